@@ -185,6 +185,8 @@ def sort_has_ties(c, a, b):
     return loose and len(a) == len(b) and (b"LIMIT" in words or sorted(a, key=key_of) == sorted(b, key=key_of))
 
 
+WATCHED_ID_WAS_SET = b"(AFTER XSETID OF A WATCHED KEY)"
+
 # reason, whether the states may differ from there on, and when it holds of (command, ours, theirs)
 ACCEPTED = [
     ("two clocks", False, times_are_near),
@@ -238,6 +240,8 @@ ACCEPTED = [
      lambda c, a, b: c[0] in (b"INCRBYFLOAT", b"HINCRBYFLOAT") and none_is_error(a, b) and floats(a, b)),
     ("PFCOUNT writes nothing here, so scripts that only read may call it", False,
      lambda c, a, b: c[0] == b"PFCOUNT" and b == Error(b"ERR Write commands are not allowed from read-only scripts.")),
+    ("XSETID changes a stream, but Redis forgets to tell the clients that watch it", True,
+     lambda c, a, b: c == [b"EXEC", WATCHED_ID_WAS_SET] and a is None and isinstance(b, list)),
     ("counters reach to 1.7e21 here", True,
      lambda c, a, b: c[0] in (b"INCRBYFLOAT", b"HINCRBYFLOAT") and is_error(a) and none_is_error(b) and abs(float(b)) > 1e20),
 ]
@@ -356,15 +360,32 @@ def start_over(batch, at, *connections):
         must(c.ask(b"FLUSHALL") == b"+OK", b"FLUSHALL")
 
 
-def answers(command, queue, a, b):
-    """[(command, ours, theirs)]. The reply of EXEC has one for each command in the queue, which this keeps."""
-    if command[0].upper() == b"EXEC" and isinstance(a, list) and isinstance(b, list) and len(a) == len(b) == len(queue):
-        return list(zip(queue, a, b))
-    if b == b"+QUEUED":
-        queue.append(command)
-    elif command[0].upper() == b"MULTI" and b == b"+OK":
-        queue.clear()
-    return [(command, a, b)]
+class Transaction:
+    """Follows which keys the client watches, and which commands wait for EXEC."""
+
+    def __init__(self):
+        self.queue, self.watched, self.id_was_set = [], set(), False
+
+    def answers(self, command, a, b):
+        """[(command, ours, theirs)]. The reply of EXEC has one for each command in the queue."""
+        name, inner, found = command[0].upper(), without_script(command), [(command, a, b)]
+        if name == b"EXEC" and isinstance(a, list) and isinstance(b, list) and len(a) == len(b) == len(self.queue):
+            found = list(zip(self.queue, a, b))
+        elif name == b"EXEC" and self.id_was_set:
+            found = [(command + [WATCHED_ID_WAS_SET], a, b)]
+        if b == b"+QUEUED":
+            self.queue.append(command)
+        elif is_error(b):
+            pass
+        elif name == b"MULTI":
+            self.queue = []
+        elif name == b"WATCH":
+            self.watched.update(command[1:])
+        elif name in (b"EXEC", b"DISCARD", b"UNWATCH"):
+            self.watched, self.id_was_set = set(), False
+        elif inner[0].upper() == b"XSETID" and self.watched & set(inner[1:2]):
+            self.id_was_set = True
+        return found
 
 
 def judge(command, a, b, allowed, before):
@@ -387,13 +408,13 @@ def judge(command, a, b, allowed, before):
 
 def compare(batch, protocol, ours, theirs, tally, allowed):
     """How many replies were compared."""
-    queue = []
+    transaction = Transaction()
     must(len(ours.ask(b"HELLO", protocol)) == len(theirs.ask(b"HELLO", protocol)), b"HELLO", protocol)
     ours.send(batch)
     theirs.send(batch)
     for i, command in enumerate(batch):
         tally[command[0].upper()] = tally.get(command[0].upper(), 0) + 1
-        if any(judge(*answer, allowed, batch[max(0, i - 12):i]) for answer in answers(command, queue, ours.reply(), theirs.reply())):
+        if any(judge(*answer, allowed, batch[max(0, i - 12):i]) for answer in transaction.answers(command, ours.reply(), theirs.reply())):
             start_over(batch, i, ours, theirs)
             return i + 1
     return len(batch)
