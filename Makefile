@@ -6,7 +6,8 @@ SAN     ?=
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror
 PKGS    := msgpack libsodium libxxhash liblz4 libzstd libcrypto
 PACKAGES := gcc make pkg-config libmsgpack-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libcmocka-dev libjemalloc-dev \
-            libjansson-dev liblua5.1-0-dev libc6-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools
+            libjansson-dev liblua5.1-0-dev libc6-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
+            memcached libmemcached-tools python3-pymemcache
 PYTHON  := /usr/bin/python3
 PREFIX  ?= /usr/local
 comma   := ,
@@ -51,7 +52,7 @@ NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main.c,$(wildcard net/*.
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(findstring clang,$(CC)),,-flto=auto)
-$(call obj,$(filter core/% lattice/% net/clients/% net/commands/% net/resp/% net/script/% net/server/%,$(NODE))): CFLAGS += $(if $(LTO),$(LTO) -ffat-lto-objects)
+$(call obj,$(filter core/% lattice/% net/clients/% net/commands/% net/memcached/% net/resp/% net/script/% net/server/%,$(NODE))): CFLAGS += $(if $(LTO),$(LTO) -ffat-lto-objects)
 # A unit test links its own layer and what is below, so a broken layer fails to link.
 CORE_TESTS    := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/core_*.c))
 LATTICE_TESTS := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/lattice_*.c))
@@ -70,7 +71,7 @@ TESTS   := $(CORE_TESTS) $(LATTICE_TESTS) $(GOSSIP_TESTS) $(PERSIST_TESTS) $(NET
 FUZZ    := build/fuzz
 FUZZ_CC := clang
 FUZZ_SAN := -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
-FUZZ_TARGETS := numbers glob script texts table ranked records resp rdb s3 session commands wire liar settle keeper objects gossip maelstrom
+FUZZ_TARGETS := numbers glob script texts table ranked records resp rdb s3 session memcached commands wire liar settle keeper objects gossip maelstrom
 FUZZ_SHARED := $(filter-out $(patsubst %,test/fuzz/%.c,$(FUZZ_TARGETS)),$(wildcard test/fuzz/*.c))
 FUZZ_SOURCES := $(filter-out $(OS_FILES),$(NODE)) $(FUZZ_SHARED)
 FUZZ_BINARIES := $(patsubst %,$(FUZZ)/%,$(FUZZ_TARGETS))
@@ -81,7 +82,7 @@ STORE_CLIENT := $(BUILD)/test/integration/store
 WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 
 # Applications from Debian; those from npm are in test/applications/package.json.
-APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis
+APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
 .PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-deps bench-durable bench-gossip bench-hits bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean

@@ -247,6 +247,8 @@ uint64_t gossip_digest(struct gossip *g, int64_t shard);
 struct now gossip_now(const struct gossip *g, struct now now);
 /* The time from which EX 10 counts. It is later than gossip_now only if clocks differ and no majority agrees. */
 int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us);
+/* A time that no member has reached yet, by the cluster's time or by its own clock, as far as this node knows. */
+int64_t gossip_latest_ms(const struct gossip *g, int64_t mono_us);
 /* OWN: no other clock is known. UNDECIDED: others are known, but no majority has agreed yet. */
 enum time_from { TIME_OWN, TIME_UNDECIDED, TIME_MAJORITY };
 enum time_from gossip_time_from(const struct gossip *g);

@@ -225,6 +225,7 @@ struct shard_view {
 /* The cluster's time (time.c). Any thread reads the atomic fields. */
 struct cluster_time {
     _Atomic int64_t early_ms, late_ms; /* ahead of this node's monotonic clock. They differ if two clocks are in the middle */
+    _Atomic int64_t latest_ms;         /* the offset of the member whose clock is furthest ahead, also if it is down */
     _Atomic enum time_from from;
     atomic_bool removes;        /* expired keys may be removed */
     int64_t own_ms;             /* this node's wall clock, ahead of its monotonic clock */

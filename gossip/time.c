@@ -165,6 +165,15 @@ static uint32_t count_near(const struct gossip *g, int64_t to_ms) {
     return near;
 }
 
+static int64_t latest_offset(const struct gossip *g) {
+    int64_t late_ms = atomic_load(&g->time.late_ms), latest_ms = g->time.own_ms > late_ms ? g->time.own_ms : late_ms;
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        if (m->clock.known && member_counts(m) && least_delayed(&m->clock) > latest_ms) latest_ms = least_delayed(&m->clock);
+    }
+    return latest_ms;
+}
+
 void time_settle(struct gossip *g) {
     struct cluster_time *t = &g->time;
     int64_t offsets[KNOWN_MAX + 1];
@@ -175,6 +184,7 @@ void time_settle(struct gossip *g) {
     if (agrees) adopt(g, early_ms, late_ms);
     else if (!agreed) adopt(g, offsets[0], offsets[known - 1]);
     atomic_store(&t->from, agreed ? TIME_MAJORITY : known > 1 ? TIME_UNDECIDED : TIME_OWN);
+    atomic_store(&t->latest_ms, latest_offset(g));
     atomic_store(&t->removes, !t->others || majority || agreed);
 }
 
@@ -186,6 +196,9 @@ struct now gossip_now(const struct gossip *g, struct now now) {
 int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us) {
     return mono_us / MS + atomic_load_explicit(&g->time.late_ms, memory_order_relaxed);
 }
+
+/* Offsets look too small by the time that a message takes, so a margin is added. */
+int64_t gossip_latest_ms(const struct gossip *g, int64_t mono_us) { return mono_us / MS + atomic_load(&g->time.latest_ms) + AGREE_MS; }
 
 bool gossip_removes_expired(const struct gossip *g) { return atomic_load(&g->time.removes); }
 enum time_from gossip_time_from(const struct gossip *g) { return atomic_load_explicit(&g->time.from, memory_order_relaxed); }

@@ -287,6 +287,6 @@ void ghosts_fill(struct shard *shard, const struct parsed *p) {
         const struct unit *u = &p->units[i];
         for (uint32_t k = 0; k < u->dots_count; k++) fill(shard, u, &p->payloads[u->dots_at + k]);
         if (u->dots_count && shard_key_by_hash(shard, u->key_hash)) ghosts_note_partial(shard, u->key_hash);
-        if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
+        unit_arrived(shard, p, u);
     }
 }

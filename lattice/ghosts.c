@@ -185,7 +185,7 @@ void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
     if (is_here(shard, ghost)) return;
     learned.learned = true;
     ghosts_add(shard, &learned);
-    if (ghost->field_hash == KIND_EXPIRY && ghost->at_ms != EXPIRY_NEVER) due_push(&shard->due, (struct due){ghost->at_ms, ghost->key_hash});
+    if (ghost->field_hash == KIND_EXPIRY) expiry_hint(shard, ghost->at_ms, ghost->key_hash);
     if (shard_key_by_hash(shard, ghost->key_hash)) ghosts_note_partial(shard, ghost->key_hash);
 }
 

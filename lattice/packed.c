@@ -83,9 +83,8 @@ static size_t counts_size(const struct element *e) {
 /* --------------------------------------------------------------- reading */
 
 const uint8_t *packed_skip_expiry(const uint8_t *at) {
-    uint64_t clock;
     at += EXPIRY_BYTES;
-    take_dot(&at, &clock);
+    for (int varints = 4; varints; at++) varints -= *at < 0x80;
     return at;
 }
 
@@ -148,7 +147,10 @@ const struct element *packed_view_expiry(const void *packed, struct view *view) 
     view->one.data = (uint8_t *)(uintptr_t)at;
     view->one.len = EXPIRY_BYTES;
     at += EXPIRY_BYTES;
-    view->one.dot = take_dot(&at, &view->one.clock);
+    uint16_t replica = (uint16_t)varint_take(&at);
+    view->one.dot = dot_make(replica, varint_take(&at));
+    view->one.clock = ((uint64_t)expiry_time(view->one.data) - varint_take(&at)) << 16;
+    view->one.clock |= varint_take(&at);
     view->element.siblings = &view->one;
     view->element.sibling_count = 1;
     return &view->element;
@@ -170,10 +172,16 @@ bool packed_takes(const struct element *e) {
     return true;
 }
 
+/* A clock has 48 bits of milliseconds, so the bits above them do not matter. */
+static uint64_t lead_of(const struct sibling *expiry) { return ((uint64_t)expiry_time(expiry->data) - (expiry->clock >> 16)) & (UINT64_MAX >> 16); }
+
+static size_t expiry_size(const struct sibling *s) {
+    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead_of(s)) + varint_len(s->clock & UINT16_MAX);
+}
+
 size_t packed_head_size(struct bytes name, const struct element *expiry) {
     size_t size = 1 + varint_len(name.len) + name.len;
-    for (uint32_t i = 0; expiry && i < expiry->sibling_count; i++)
-        size += EXPIRY_BYTES + dot_size(dot_replica(expiry->siblings[i].dot), dot_counter(expiry->siblings[i].dot));
+    for (uint32_t i = 0; expiry && i < expiry->sibling_count; i++) size += expiry_size(&expiry->siblings[i]);
     return size;
 }
 
@@ -189,7 +197,8 @@ static uint8_t *put_expiry(uint8_t *at, unsigned *form, const struct element *ex
     const struct sibling *s = expiry->siblings;
     *form |= FORM_TIMED | FORM_EXPIRY;
     memcpy(at, s->data, EXPIRY_BYTES);
-    return put_dot(at + EXPIRY_BYTES, dot_replica(s->dot), dot_counter(s->dot), s->clock);
+    at = varint_put(varint_put(at + EXPIRY_BYTES, dot_replica(s->dot)), dot_counter(s->dot));
+    return varint_put(varint_put(at, lead_of(s)), s->clock & UINT16_MAX);
 }
 
 uint8_t *packed_put_head(uint8_t *packed, unsigned form, struct bytes name, const struct element *expiry) {

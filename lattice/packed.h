@@ -3,20 +3,21 @@
  * 15 bytes more than name and value.
  *
  *   packed := form | name length | name | expiry | write | counts          the form says which of the last three are there
- *   expiry := time (8) | dot
+ *   expiry := time (8) | replica | counter | lead | tick       its clock was `lead` milliseconds before the time; `tick` is the rest of the clock
  *   write  := value length | dot | value
  *   counts := length of what follows | count+
  *   count  := dot | gen | total | floor_n | floor                one replica's entry: its n is the dot's counter. No floor if floor_n is 0
  *   dot    := replica | counter | clock (8)
  *
- * Lengths, replicas, counters, gen and floor_n are varints. Totals and floors take as many bytes as they need. An expiry
- * takes 19 bytes, a count about 23. Concurrent writes and counters of more replicas need the loose form (shard_state.h).
+ * Lengths, replicas, counters, lead, tick, gen and floor_n are varints. Totals and floors take as many bytes as they need. An expiry
+ * takes about 16 bytes, a count about 23. Concurrent writes and counters of more replicas need the loose form (shard_state.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_PACKED_H
 #define ANNEAL_LATTICE_PACKED_H
 
 #include <assert.h>
+#include <endian.h>
 
 #include "lattice/element.h"
 #include "lattice/varint.h"
@@ -41,6 +42,11 @@ enum form {
 static inline unsigned form_of(const void *item) { return *(const uint8_t *)item; }
 
 #define EXPIRY_BYTES 8 /* the value of an expiry: big-endian milliseconds */
+static inline int64_t expiry_time(const uint8_t at[EXPIRY_BYTES]) {
+    uint64_t big_endian;
+    memcpy(&big_endian, at, sizeof big_endian);
+    return (int64_t)be64toh(big_endian);
+}
 
 /* form_of and the next five functions work for small collections as well. */
 static inline struct bytes packed_name(const void *packed) {

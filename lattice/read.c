@@ -13,12 +13,22 @@ int64_t key_expiry(const struct key *key) {
     return expiry_latest(&key->expiry);
 }
 
-struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key = shard_key_by_ref(shard, ref);
     if (!key || !key_visible(key, now_ms) || key_is_partial(&shard->ghosts, ref.hash)) return NULL;
-    key_used(shard, key, ref.hash);
     return key;
+}
+
+struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_peek(shard, ref, now_ms);
+    if (key) key_used(shard, key, ref.hash);
+    return key;
+}
+
+bool key_is_counter(const struct key *key) {
+    struct view view;
+    return element_has_increments(key_string_element(key, &view));
 }
 
 struct bytes key_string(const struct shard *shard, const struct key *key, struct scratch *scratch) {
@@ -137,10 +147,13 @@ static const struct table *keys_of(const struct shard *shard, unsigned database)
     return !database ? &shard->keys : base ? &base->keys : &none;
 }
 
-static struct key *next_visible(const struct table *table, size_t *at, int64_t now_ms) {
+/* True if KEYS, SCAN and RANDOMKEY show the key. */
+static bool is_listed(const struct shard *shard, const struct key *key, int64_t now_ms) { return key_visible(key, now_ms) && !key_is_purged(shard, key); }
+
+static struct key *next_listed(const struct shard *shard, const struct table *table, size_t *at, int64_t now_ms) {
     struct key *key;
     while ((key = table_next(table, at)))
-        if (key_visible(key, now_ms)) return key;
+        if (is_listed(shard, key, now_ms)) return key;
     return NULL;
 }
 
@@ -151,19 +164,19 @@ struct key *shard_key_random(struct shard *shard, unsigned database, struct rng 
     const struct table *table = keys_of(shard, database);
     for (int i = 0; i < RANDOM_TRIES; i++) {
         struct key *key = table_random(table, rng);
-        if (key && key_visible(key, now_ms)) return key;
+        if (key && is_listed(shard, key, now_ms)) return key;
     }
     size_t at = table->count ? (size_t)rng_below(rng, table_end(table)) : 0;
-    struct key *key = next_visible(table, &at, now_ms);
+    struct key *key = next_listed(shard, table, &at, now_ms);
     at = 0;
-    return key ? key : next_visible(table, &at, now_ms);
+    return key ? key : next_listed(shard, table, &at, now_ms);
 }
 
 struct key *shard_key_next(struct shard *shard, struct keys_at *at, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key;
     while ((key = keys_next(shard, at)))
-        if (key_visible(key, now_ms)) return key;
+        if (is_listed(shard, key, now_ms)) return key;
     return NULL;
 }
 
@@ -181,6 +194,7 @@ struct field *key_field_random(const struct key *key, enum key_type type, struct
 }
 
 struct key_visit {
+    const struct shard *shard;
     void (*visit)(struct key *key, void *arg);
     void *arg;
     int64_t now_ms;
@@ -188,13 +202,13 @@ struct key_visit {
 
 static void visit_visible(void *item, void *arg) {
     const struct key_visit *v = arg;
-    if (key_visible(item, v->now_ms)) v->visit(item, v->arg);
+    if (is_listed(v->shard, item, v->now_ms)) v->visit(item, v->arg);
 }
 
 uint32_t shard_key_scan(struct shard *shard, unsigned database, uint32_t cursor, size_t want, int64_t now_ms,
                         void (*visit)(struct key *key, void *arg), void *arg) {
     shard_assert_held(shard);
-    struct key_visit v = {visit, arg, now_ms};
+    struct key_visit v = {shard, visit, arg, now_ms};
     return table_scan(keys_of(shard, database), cursor, want, visit_visible, &v);
 }
 

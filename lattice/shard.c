@@ -91,6 +91,7 @@ void shard_tell_gone(const struct shard *shard, uint64_t key_hash) {
 void shard_reset(struct shard *shard, uint16_t self) {
     shard_assert_held(shard);
     uint64_t clock = shard->clock;
+    purges_reset(shard);
     shard_clear(shard);
     struct feed feed = shard->feed;
     memset(&shard->keys, 0, sizeof *shard - offsetof(struct shard, keys));
@@ -193,10 +194,9 @@ uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->contex
 const struct vclock *shard_applied(const struct shard *shard) { return &shard->context.applied; }
 const struct shard_paths *shard_paths(const struct shard *shard) { return &shard->paths; }
 uint64_t shard_log_bytes(const struct shard *shard) { return shard->log.bytes + shard->feed.delta.bytes.len; }
-#define HINT_BYTES 24u /* of a key that expires, in the heap of times, which has a third more places than it needs */
 
 uint64_t shard_mem_bytes(const struct shard *shard) {
-    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + (shard->expiring + shard->ghosts.timed) * HINT_BYTES;
+    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + (shard->expiring || shard->ghosts.timed ? shard->due.cap * sizeof(struct due) : 0);
 }
 
 uint64_t shard_digest(const struct shard *shard) {

@@ -21,6 +21,7 @@
 #include "lattice/wire.h"
 
 struct conflicts;
+struct purges;
 struct shard;
 struct key;
 struct field; /* a member of a set, a field of a hash, ... */
@@ -38,6 +39,7 @@ struct shard_config {
     bool shared;               /* several threads use the shard; builds that check locks check this one */
     struct conflicts *conflicts; /* keeps the last concurrent writes that met (conflicts.h); free it after the shards. NULL: nobody asks */
     struct mem_total *total;   /* counts the memory of all shards of a node; NULL: nobody needs to know */
+    struct purges *purges;     /* the purged tags of the node (purges.h); free it after the shards. NULL: no tag is ever purged */
 };
 
 struct shard *shard_new(uint32_t index, const struct shard_config *config);
@@ -86,6 +88,7 @@ void shard_hint(const struct shard *shard, uint64_t key_hash, enum shard_hint st
 
 /* NULL if the key does not exist, was removed, or has expired. */
 struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms);
+struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms); /* the same, but does not count as a use of the key */
 enum key_type key_type(const struct shard *shard, const struct key *key);
 const char *key_encoding(const struct key *key, enum key_type type); /* for OBJECT ENCODING; NULL for a string, whose value decides */
 struct bytes key_name(const struct key *key);
@@ -93,6 +96,7 @@ int64_t key_expiry(const struct key *key); /* EXPIRY_NEVER if it has none */
 
 /* The string as clients see it: the value that was written last, plus the increments if it is a number. */
 struct bytes key_string(const struct shard *shard, const struct key *key, struct scratch *scratch);
+bool key_is_counter(const struct key *key); /* the string has increments */
 
 uint64_t key_field_count(const struct key *key, enum key_type type); /* without removed ones */
 struct field *key_field(const struct shard *shard, const struct key *key, enum key_type type,

@@ -13,6 +13,7 @@
 #include "lattice/ghosts.h"
 #include "lattice/heat.h"
 #include "lattice/packed.h"
+#include "lattice/purges.h"
 #include "lattice/records.h"
 #include "lattice/revoked.h"
 #include "lattice/runs.h"
@@ -141,13 +142,15 @@ struct shard {
      * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. */
     struct element_names dead_recent, dead_waiting;
     struct vclock dead_waiting_at;
-    struct due_heap due; /* when keys expire; at least one entry for each key with an expiry */
+    struct due_heap due; /* when keys expire */
+    int64_t expired_ms;  /* when shard_expire_due was called last */
     uint64_t expiring;   /* keys with an expiry */
     uint64_t timed;      /* of these, the ones without PERSIST */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
     struct ghosts ghosts;
     struct mem_account aside; /* their memory, and that of `revoked` */
     struct revoked revoked;
+    struct sweep sweep;
     struct heat heat;
     bool watches_use; /* the table of keys has notes for it */
     struct vclock elsewhere; /* for each replica, up to which counter another member has its writes */
@@ -355,10 +358,20 @@ void ages_end_change(struct shard *shard, const struct handle *handle);
 
 /* --------------------------------------------------------- expiry.c: when keys expire */
 
-int64_t expiry_time(const uint8_t at[EXPIRY_BYTES]);
 int64_t expiry_latest(const struct element *expiry); /* the latest of concurrent expiries; EXPIRY_NEVER if there is none */
+void expiry_hint(struct shard *shard, int64_t at_ms, uint64_t key_hash); /* the key is to be looked at then */
 void expiry_note_due(struct shard *shard, const struct key *key);
 void expiry_end_change(struct shard *shard, struct handle *handle); /* the part of handle_end_change for expiries */
+
+/* ------------------------------------------------------ note.c: flags, tags, leases */
+
+/* For a key with nothing but notes: when its last lease ends, or 0. */
+int64_t notes_due(const struct key *key);
+/* For a key with nothing but notes: false if a value that they belong to may still arrive. *origin is the replica that removes them first. */
+bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *origin);
+void note_arrives(struct shard *shard, struct bytes text); /* from another node, a disk or a store */
+/* Writes the tags of a visible key again, before a part of its value is written. The key stays where it is in memory. */
+void note_repeat_tags(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms);
 
 /* --------------------------------------------------- watch.c: keys that clients watch */
 
@@ -395,7 +408,7 @@ static inline void key_clear(struct shard *shard, struct key *key, int64_t now_m
 /* Removes what was written to the key before `clock`. The key may not exist, and may be freed. */
 void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock, int64_t now_ms);
 void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms); /* also if the key does not exist */
-/* Writes a note with the clock of the value that it belongs to: see note.c. The key must be visible. */
+/* Writes a note with the clock of the value that it belongs to: see note.c. `key` is NULL if clients do not see it. */
 void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes text, uint64_t clock, int64_t now_ms);
 void note_use(struct shard *shard, const struct key *key, uint64_t hash); /* evict.c */
 static inline void key_used(struct shard *shard, const struct key *key, uint64_t hash) {

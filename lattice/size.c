@@ -27,7 +27,7 @@ static uint64_t part_bytes(const struct part *part, uint64_t samples) {
 }
 
 uint64_t key_mem_bytes(const struct key *key, uint64_t samples) {
-    uint64_t around = sizeof(uint64_t) + (key_expiry(key) != EXPIRY_NEVER ? sizeof(struct due) : 0); /* its slot in the table, its place in the heap */
+    uint64_t around = sizeof(uint64_t); /* its slot in the table */
     if (is_small(key)) return around + mem_held(small_size(key));
     if (form_of(key) != FORM_LOOSE) return around + mem_held(packed_size(key));
     uint64_t bytes = around + mem_held(sizeof *key + key->name_len) + element_bytes(&key->string) + element_bytes(&key->expiry);

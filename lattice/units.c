@@ -172,6 +172,13 @@ bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const s
     return false;
 }
 
+void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    bool is_note = kind_of(u->field_hash) == KIND_NOTE, is_purge = database_has_head(u->key) && bytes_equal(u->key, bytes_str(PURGES_KEY));
+    for (uint32_t i = 0; is_note && i < u->dots_count; i++) note_arrives(shard, p->payloads[u->dots_at + i].value);
+    for (uint32_t i = 0; is_purge && i < u->dots_count; i++) purges_field_arrives(shard, u->field, p->payloads[u->dots_at + i].value);
+    if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
+}
+
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
     if (!u->increments_count && !unit_has_new_dot(shard, p, u)) return;
     struct handle handle;
@@ -191,7 +198,7 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     if (handle.element->sibling_count > 1 && u->dots_count) conflict_met(shard, &handle);
     handle_settle(shard, &handle, was_live);
     if (made) ghosts_note_partial(shard, u->key_hash);
-    if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
+    unit_arrived(shard, p, u);
 }
 
 void units_expect(const struct shard *shard, const struct parsed *p, size_t from) {

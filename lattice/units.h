@@ -98,6 +98,8 @@ void *units_find_names(const struct shard *shard, struct parsed *p);
 bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Adds the unit's values that this shard has not heard of, and merges its increments. */
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u);
+/* Tells revocations and purges of an element that was added. */
+void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Gives the values back to ghosts that have their dots (evict.c). */
 void ghosts_fill(struct shard *shard, const struct parsed *p);
 /* Moves the shard's clock forward to the sender's. */

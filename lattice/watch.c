@@ -57,7 +57,8 @@ void shard_watch(struct shard *shard, struct key_ref ref, int64_t now_ms, struct
 bool shard_watch_broken(struct shard *shard, struct key_ref ref, const struct watch *watch, int64_t now_ms) {
     shard_assert_held(shard);
     const struct watched_key *watched = find(shard, ref.hash);
-    bool exists = shard_find(shard, ref, now_ms) != NULL;
+    const struct key *key = shard_find(shard, ref, now_ms);
+    bool exists = key && !key_is_purged(shard, key);
     assert(watched);
     if (!exists && watch->had_expired) return false; /* at most, the expired key was removed meanwhile */
     return watched->state != watch->state || (watch->existed && !exists);

@@ -140,6 +140,13 @@ static struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_
     return shard_key_by_ref(shard, ref);
 }
 
+/* key_for_write, for a write of a part of the value. */
+static struct key *key_for_part(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = key_for_write(shard, ref, now_ms);
+    if (shard->sweep.has_tags && key && key_live(key)) note_repeat_tags(shard, ref, key, now_ms);
+    return key;
+}
+
 /* Returns the score of a member as clients see it, 0 if it has none, and NAN if it does not exist. NAN differs from every score. */
 static double shown(const struct shard *shard, const struct handle *handle) {
     if (!element_live(handle->element)) return NAN;
@@ -194,9 +201,17 @@ static void write_element(struct shard *shard, struct key_ref ref, struct key *k
 
 static bool is_own(struct dot dot, const void *shard) { return dot_replica(dot) == self_of(shard); }
 
+/* key_for_write, but the leases of other nodes stay. Else two nodes could end each other's leases for ever. */
+static struct key *key_for_lease(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_key_by_ref(shard, ref);
+    return key && key_is_only_note(key) && !has_ghosts(shard, key, ref.hash) ? key : key_for_write(shard, ref, now_ms);
+}
+
 /* Notes of other nodes about the same value stay. Otherwise a third node could hear of the new note before it hears of the value, and delete
  * the key: then the value would arrive there without the flags that its writer gave it. */
 void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes text, uint64_t clock, int64_t now_ms) {
+    bool was_live = key != NULL;
+    if (!was_live) key = key_for_lease(shard, ref, now_ms);
     uint64_t hash = shard_field_hash(shard, KIND_NOTE, name), n = next_dot(shard, now_ms);
     struct handle handle;
     handle_make(shard, ref, key, hash, name, &handle);
@@ -205,7 +220,7 @@ void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct
     handle_add(shard, &handle, dot_make(self_of(shard), n), clock, text);
     handle_end_change(shard, &handle);
     log_mutation(shard, n, ref.hash, hash, name);
-    handle_settle(shard, &handle, true);
+    handle_settle(shard, &handle, was_live);
 }
 
 void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
@@ -251,7 +266,7 @@ void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int
 
 static void increase(struct shard *shard, struct key_ref ref, enum kind kind, struct bytes field, __int128 by,
                      int64_t now_ms) {
-    struct key *key = key_for_write(shard, ref, now_ms);
+    struct key *key = key_for_part(shard, ref, now_ms);
     uint64_t n = next_dot(shard, now_ms), hash = shard_field_hash(shard, kind, field);
     struct handle handle;
     handle_make(shard, ref, key, hash, field, &handle);
@@ -275,7 +290,7 @@ void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type t
 }
 
 void shard_write_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, struct bytes value, int64_t now_ms) {
-    write_element(shard, ref, key_for_write(shard, ref, now_ms), shard_field_hash(shard, type_kind(type), name), name, value, now_ms);
+    write_element(shard, ref, key_for_part(shard, ref, now_ms), shard_field_hash(shard, type_kind(type), name), name, value, now_ms);
 }
 
 /* Removes a live field of a visible key. */
@@ -329,7 +344,7 @@ static void add_item(struct shard *shard, struct key_ref ref, struct key *key, u
 
 void shard_insert_item(struct shard *shard, struct key_ref ref, uint64_t rank, struct bytes value, int64_t now_ms) {
     static const struct ranked nothing;
-    struct key *key = key_for_write(shard, ref, now_ms);
+    struct key *key = key_for_part(shard, ref, now_ms);
     const struct ranked *order = key && key_live(key) ? key_order(key, KEY_LIST) : &nothing;
     if (!shard->writer) shard->writer = position_writer_id(replicas_id(shard->config.replicas, self_of(shard)));
     struct position_writer writer = {shard->writer, shard_own(shard) + 1};
@@ -437,6 +452,7 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
     context_copy(&flush->seen, &shard->context);
     shard_log_add(shard, &(struct record){.dot = dot_make(self_of(shard), n), .field_hash = KIND_FLUSH, .flush = flush});
     revoked_write(shard, &revocations, now_ms);
+    purges_flushed(shard, now_ms);
 }
 
 /* A shard has one context for all databases, and so it cannot tell which writes of the context were to this one. But if it holds no key of

@@ -16,6 +16,7 @@
 #include "net/http/report.h"
 #include "net/http/web.h"
 #include "net/jobs_posix.h"
+#include "net/memcached/client.h"
 #include "net/metrics.h"
 #include "net/options.h"
 #include "net/peers/replicator_nng.h"
@@ -378,6 +379,7 @@ static bool open_clients(struct app *a) {
     struct server_options options = {
         .host = bind,
         .port = (uint16_t)config_integer(a->config, OPTION_PORT),
+        .second_port = (uint16_t)config_integer(a->config, OPTION_MEMCACHED_PORT),
         .threads = (int)config_integer(a->config, OPTION_THREADS),
         .backlog = (int)config_integer(a->config, OPTION_TCP_BACKLOG),
         .clients_max = (size_t)config_integer(a->config, OPTION_MAXCLIENTS),
@@ -388,9 +390,11 @@ static bool open_clients(struct app *a) {
         .buffer_bytes_max = (size_t)config_integer(a->config, OPTION_MAXMEMORY_CLIENTS),
     };
     struct buf why = {0};
-    enum status status = server_is_host(bind, &why) ? clients_open(&a->host, &resp_protocol, &options, &a->clients) : STATUS_ERR_INVALID;
+    enum status status = server_is_host(bind, &why) ? clients_open(&a->host, &resp_protocol, &memcached_protocol, &options, &a->clients) : STATUS_ERR_INVALID;
     if (why.len)
         buf_printf(&a->error, "bind: %.*s", (int)why.len, (char *)why.data);
+    else if (status != STATUS_OK && options.second_port)
+        buf_printf(&a->error, "cannot listen for clients on %s port %u or memcached-port %u: %s", bind, options.port, options.second_port, strerror(errno));
     else if (status != STATUS_OK)
         buf_printf(&a->error, "cannot listen for clients on %s port %u: %s", bind, options.port, strerror(errno));
     buf_fini(&why);

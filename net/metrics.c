@@ -340,7 +340,7 @@ static void put_databases(const struct snapshot *s, struct buf *out) {
 /* Calls `visit` for each command that was called. */
 static void each_called(const struct snapshot *s, struct buf *out, void (*visit)(const char *name, const struct command_totals *t, struct buf *out)) {
     struct command_totals *totals = mem_alloc(sizeof *totals);
-    for (size_t i = 0; i < command_count(); i++)
+    for (size_t i = 0; i < command_count_all(); i++)
         if (command_totals(s->host, i, totals)) visit(command_at(i)->name, totals, out);
     mem_free(totals);
 }

@@ -187,7 +187,9 @@ struct node *node_new(const struct node_config *config) {
     uint16_t index;
     if (replicas_intern(node->replicas, self, &index) != STATUS_OK) assert(false);
     node->conflicts = conflicts_new();
-    struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory};
+    purges_init(&node->purges, node_shard_of(node, bytes_str(PURGES_KEY)));
+    struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
+                                 &node->purges};
     node->shards = mem_zero(config->shards, sizeof *node->shards);
     node->locked_at = mem_zero(config->shards, sizeof *node->locked_at);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
@@ -204,6 +206,7 @@ void node_free(struct node *node) {
     mem_free(node->shards);
     mem_free(node->locked_at);
     conflicts_free(node->conflicts);
+    purges_fini(&node->purges);
     replicas_free(node->replicas);
     pthread_mutex_destroy(&node->growing);
     mem_free(node);
@@ -354,6 +357,7 @@ size_t node_expire(struct node *node, uint32_t first, uint32_t step) {
             int64_t grace_ms = gossip_removes_expired(node->gossip) ? EXPIRE_GRACE_MS : GRACE_FOREVER;
             int64_t now_ms = gossip_now(node->gossip, now).wall_ms;
             if (watches || node->room.watched) shard_watch_use(node->shards[i], watches);
+            shard_sweep_purged(node->shards[i], now_ms);
             removed += of_shard = shard_expire_due(node->shards[i], now_ms, grace_ms, EXPIRE_AT_ONCE, &next_ms);
             node_unlock(node, i);
         } while (of_shard == EXPIRE_AT_ONCE && removed < EXPIRE_A_STEP);

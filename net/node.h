@@ -9,7 +9,7 @@
 
 #include "core/port.h"
 #include "gossip/gossip.h"
-#include "lattice/shard.h"
+#include "lattice/purges.h"
 #include "net/databases.h"
 #include "net/room.h"
 
@@ -73,6 +73,7 @@ struct node {
         void *arg;
     } report; /* set it before the first step of gossip */
     struct databases databases;
+    struct purges purges;
 };
 
 struct node *node_new(const struct node_config *config);

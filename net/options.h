@@ -48,6 +48,10 @@
       "how many keys that clients cache are remembered for CLIENT TRACKING; beyond that, some are reported as changed; 0: no limit")                 \
     X("enable-debug-command", ENABLE_DEBUG_COMMAND, CONFIG_CHOICE, 0, "no", 0, 0, "no|yes|local",                                                    \
       "who may use DEBUG: nobody, every client, or only clients on this machine")                                                                    \
+    X("memcached-port", MEMCACHED_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                        \
+      "TCP port for memcached clients, on the addresses of bind; they use the strings of database 0; 0: none")                                       \
+    X("memcached-max-item-size", MEMCACHED_MAX_ITEM_SIZE, CONFIG_BYTES, CONFIG_LIVE, "1mb", 1 << 10, 512 << 20, "",                                  \
+      "largest item that memcached clients may store")                                                                                               \
     X("http-port", HTTP_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                                  \
       "port for a page about the cluster, /metrics for Prometheus, and /healthz and /readyz for load balancers; 0: none")                            \
     X("http-bind", HTTP_BIND, CONFIG_STRING, 0, "127.0.0.1", 0, 0, "", "IP address of that port; 0.0.0.0 for all of IPv4, :: for all")               \

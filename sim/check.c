@@ -434,6 +434,10 @@ void check_settled(struct run *r) {
         for (uint32_t i = 0; i < nodes; i++) client_expires(r, i);
         settle(r);
     }
+    if (r->swarm.tags && !r->failed) {
+        for (uint32_t i = 0; i < nodes; i++) tags_check(r, i);
+        settle(r);
+    }
     bool drained = !r->failed && jobs_drain(r);
     if (drained) settle(r);
     for (uint32_t i = 0; i < nodes && !r->failed; i++) {

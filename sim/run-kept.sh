@@ -2,7 +2,7 @@
 # Runs the simulator with each line of sim/seeds: run-kept.sh BINARY
 binary=$1 failed=0 count=0
 # Settings that are younger than the seeds, and which would make other runs of them.
-younger="--sketches 0 --streams 0 --databases 0 --posts 0"
+younger="--sketches 0 --streams 0 --databases 0 --posts 0 --tags 0"
 while read -r options; do
     case $options in '' | '#'*) continue ;; esac
     count=$((count + 1))

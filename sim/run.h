@@ -53,6 +53,7 @@
     X(revoked, "keys that were revoked")                                                               \
     X(void_writes, "writes to revoked keys that were refused")                                         \
     X(stayed_away, "revoked keys that were absent")                                                    \
+    X(purged_unseen, "values that a node purged without showing them")                                 \
     X(recounts, "shards whose counts were checked")                                                    \
     X(chunks, "runs with more than 256 replicas")
 
@@ -141,6 +142,21 @@ struct revoked_key {
     bool exact; /* its node's clock was right */
 };
 
+/* Values with tags, and purges, both by their numbers from 1 on; see tags.c. */
+#define TAGGED_MAX 2048u
+struct tags {
+    uint32_t value_count, purge_count;
+    struct tagged_value {
+        unsigned tag;
+        uint32_t doomed_by; /* the first purge that must remove it; 0: none */
+        int64_t written_us;
+    } values[TAGGED_MAX];
+    struct purge_made {
+        struct replica_id by;
+        uint64_t counter; /* the mutation that made it */
+    } purges[TAGGED_MAX];
+};
+
 /* The jobs that were added to queues, by number; see jobs.c. */
 #define JOBS_MAX 4096u
 struct jobs {
@@ -190,6 +206,7 @@ struct run {
         uint32_t keys; /* bits: this process has shown the key; see databases.c */
     } kept[WORLD_NODES_MAX];
     struct jobs jobs;
+    struct tags tags;
     struct traveller traveller;
     uint64_t posted; /* messages of channels */
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
@@ -308,6 +325,11 @@ void lifetimes_left_to(struct run *r, uint32_t index);
 void revocations_act(struct run *r, uint32_t index);     /* revokes, writes or reads a key, and checks that none comes back */
 void revocations_flushed(struct run *r, const struct node *node, uint32_t shard); /* the node has done a FLUSHALL, or the same for one database */
 void revocations_check(struct run *r, uint32_t index);   /* reads all these keys */
+
+/* tags.c */
+void tags_act(struct run *r, uint32_t index); /* purges a tag, or writes or reads a key with tags */
+void tags_flushed(struct run *r, const struct node *node, uint32_t shard);
+void tags_check(struct run *r, uint32_t index); /* reads all these keys, which removes the purged ones */
 
 /* watch.c */
 void watch(struct run *r, uint32_t index, const struct gossip_event *event);

@@ -243,6 +243,14 @@ static void pick_revokes(uint64_t seed, struct swarm *s) {
     if (s->revokes && !s->lives) s->lives = 1;
 }
 
+/* In half of these runs all clocks are right, so that more can be checked. */
+static void pick_tags(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x7a95);
+    s->tags = maybe(&rng, 20, 50);
+    if (s->tags && rng_percent(&rng, 50)) s->skew_ms = s->jumps = s->drift = 0;
+}
+
 /* Values that are evicted on some nodes are lost with the memory of the others. What a node shows of keys whose values it has evicted depends on
  * the moment, so the checks that need a reply at once are left out. A node that knows only dead members takes itself for cut off: it deletes for
  * good what does not fit, and the model does not know. */
@@ -307,6 +315,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     pick_rooms(seed, out);
     if (given->nodes != SWARM_UNSET) out->rooms = out->travels = 0; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
+    if (given->tags) pick_tags(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
     else if (shape < 15) shape_late_deltas(out);

@@ -9,6 +9,7 @@
  *   j0, j1       queues of jobs (jobs.c)
  *   t0, t1 ...   keys with a time to live (lifetime.c)
  *   r0, r1 ...   keys that are revoked (revocations.c)
+ *   g0, g1 ...   keys with tags (tags.c)
  *   w0, w1 ...   written before a WAIT (client.c)
  *   {x0}s ...    written by transactions (transaction.c) */
 #include <assert.h>
@@ -142,6 +143,7 @@ static void record_flush(struct run *r, struct node *node, uint32_t shard, const
     uint64_t after = shard_own(node->shards[shard]);
     if (shard_paths(node->shards[shard])->databases_deleted == f->one_by_one) {
         if (after > f->before) revocations_flushed(r, node, shard);
+        if (after > f->before) tags_flushed(r, node, shard);
         record_op(r, node, op, f->before, after > f->before ? f->before + 1 : after, f->seen, f->count);
         return;
     }
@@ -385,6 +387,7 @@ void client_acts(struct run *r) {
     if (rng_percent(rng, 2)) check_state(r, index);
     if (s->lives && rng_percent(rng, (unsigned)s->lives)) lifetime_acts(r, index);
     else if (s->revokes && rng_percent(rng, (unsigned)s->revokes)) revocations_act(r, index);
+    else if (s->tags && rng_percent(rng, (unsigned)s->tags)) tags_act(r, index);
     else if (s->transactions && rng_percent(rng, (unsigned)s->transactions)) transaction_acts(r, index);
     else if (s->jobs && rng_percent(rng, (unsigned)s->jobs)) jobs_act(r, index);
     else if (s->caches && rng_percent(rng, (unsigned)s->caches)) cache_acts(r, index);

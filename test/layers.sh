@@ -12,8 +12,8 @@ check gossip "persist net sim test"
 check persist "gossip net sim test"
 check net "sim test"
 # Within net: commands see clients, the server runs commands, a protocol is on top.
-check net/script "net/clients net/commands net/server net/resp net/peers net/http"
-check net/clients "net/commands net/server net/resp net/peers net/http"
-check net/commands "net/server net/resp net/peers net/http"
-check net/server "net/resp net/peers net/http"
+check net/script "net/clients net/commands net/server net/resp net/memcached net/peers net/http"
+check net/clients "net/commands net/server net/resp net/memcached net/peers net/http"
+check net/commands "net/server net/resp net/memcached net/peers net/http"
+check net/server "net/resp net/memcached net/peers net/http"
 exit $bad

@@ -94,6 +94,8 @@ struct host {
     struct channels *channels; /* pub/sub */
     struct events *events; /* keyspace notifications */
     _Atomic uint64_t databases_followed; /* node->databases.changes, as far as clients know of them */
+    _Atomic uint64_t purges_followed;    /* purges_heard, as far as clients know of them */
+    _Atomic int64_t flush_at_ms;         /* when memcached's flush_all with a delay empties database 0; 0: never */
     _Atomic uint32_t workers; /* threads that run commands: see worker.h */
     /* CLIENT PAUSE; changed with the lock. */
     _Atomic int64_t paused_until_us;

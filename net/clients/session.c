@@ -135,6 +135,7 @@ void session_reply_misconf(struct buf *out, enum status failure) {
 static void refuse_unsettled(const struct session *s, enum status failure) {
     struct buf error = {0}, tail = {0}, *out = s->replies;
     session_reply_misconf(&error, failure);
+    if (s->reword_error) s->reword_error(&error, 0);
     for (size_t at = s->unsettled.len; at > 0; at -= sizeof(struct unsettled)) {
         struct unsettled u;
         memcpy(&u, s->unsettled.data + at - sizeof u, sizeof u);

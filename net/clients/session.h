@@ -47,6 +47,9 @@ struct session {
     bool background; /* it belongs to a job (job.h), which may wait */
     bool slow;   /* its last turn took that long with few commands */
     bool refused; /* the present command was refused before it ran, and its error is not counted yet */
+    bool erred;   /* a command has replied with an error since the protocol cleared this */
+    /* Turns the error that begins at out[at], which is in RESP, into one of the client's protocol. NULL: the client speaks RESP. */
+    void (*reword_error)(struct buf *out, size_t at);
     struct counts *counts; /* of the worker's thread */
     bool times_all; /* SLOWLOG wants to know how long each command took */
     bool is_seen; /* clients that run MONITOR are told of each command */

@@ -99,6 +99,22 @@ static void follow_databases(struct host *h) {
     tracking_tell_all(h->trackers);
 }
 
+/* No node knows which keys have a tag. So after a purge, any copy that a client keeps may be wrong. */
+static void follow_purges(struct host *h) {
+    uint64_t heard = purges_heard(&h->node->purges);
+    if (atomic_exchange(&h->purges_followed, heard) != heard) tracking_tell_all(h->trackers);
+}
+
+static void flush_if_due(struct host *h) {
+    int64_t at_ms = atomic_load(&h->flush_at_ms);
+    if (!at_ms || node_now(h->node).wall_ms < at_ms || node_has_slow(h->node) || !atomic_compare_exchange_strong(&h->flush_at_ms, &at_ms, 0)) return;
+    for (uint32_t i = 0; i < h->node->shard_count; i++) {
+        node_lock(h->node, i);
+        shard_flush_database(h->node->shards[i], databases_stored(&h->node->databases, 0), at_ms);
+        node_unlock(h->node, i);
+    }
+}
+
 /* Removes nothing while the node loads its data: a key may seem expired until a later record, which extends its life, is read. */
 size_t worker_expire(struct worker *w) {
     if (w->number == 0) host_sample(w->host);
@@ -108,6 +124,8 @@ size_t worker_expire(struct worker *w) {
     size_t removed = node_expire(w->host->node, w->number, atomic_load(&w->host->workers));
     latency_took(w->host, LATENCY_EXPIRE_CYCLE, node_now(w->host->node).mono_us - began_us);
     follow_databases(w->host);
+    follow_purges(w->host);
+    flush_if_due(w->host);
     if (removed) atomic_fetch_add(&w->host->expired_keys, removed);
     return removed;
 }

@@ -20,10 +20,12 @@
     X(hash_commands) X(random_hash_commands) X(set_commands) X(set_algebra_commands) X(random_set_commands)              \
     X(list_commands) X(zset_commands) X(zset_algebra_commands) X(random_zset_commands) X(geo_commands) X(sort_commands)  \
     X(stream_commands) X(group_commands) X(group_read_commands) X(group_claim_commands) X(group_info_commands) \
-    X(connection_commands) X(transaction_commands) X(tracking_commands) X(pubsub_commands) X(script_commands) X(function_commands) X(server_commands) X(slowlog_commands) X(memory_commands) X(latency_commands) X(alone_commands) X(redis_cluster_commands) X(describe_commands) X(persist_commands) X(cluster_commands) X(revoke_commands)
+    X(connection_commands) X(transaction_commands) X(tracking_commands) X(pubsub_commands) X(script_commands) X(function_commands) \
+    X(server_commands) X(slowlog_commands) X(memory_commands) X(latency_commands) X(alone_commands) X(redis_cluster_commands) \
+    X(describe_commands) X(persist_commands) X(cluster_commands) X(revoke_commands) X(cache_commands)
 
 #define X(table) extern const struct command_table table;
-TABLES(X)
+TABLES(X) X(memcached_commands)
 #undef X
 
 static const struct command_table *const tables[] = {
@@ -53,7 +55,7 @@ static uint32_t slot_of(struct bytes name) {
     return (hash ^ hash >> 15) % INDEX_SLOTS;
 }
 
-static void add(const struct command *row, const char *group) {
+static const struct command *add(const struct command *row, const char *group) {
     assert(all_count < COUNTED_COMMANDS); /* also: lookups would be slow in a table of names that is more than half full */
     struct command *c = &all[all_count].command;
     *c = *row;
@@ -61,6 +63,10 @@ static void add(const struct command *row, const char *group) {
     if (c->flags & COMMAND_READ && !(c->flags & COMMAND_QUICK)) c->flags |= COMMAND_LOOKS;
     if (traits_has_flag(c, "denyoom")) c->flags |= COMMAND_ADDS;
     groups[all_count++] = group;
+    return c;
+}
+
+static void add_name(const struct command *c) {
     struct index *index = command_is_subcommand(c) ? &subcommands : &commands;
     uint32_t slot = slot_of(bytes_str(c->name));
     while (index->slots[slot]) slot = (slot + 1) % INDEX_SLOTS;
@@ -69,7 +75,8 @@ static void add(const struct command *row, const char *group) {
 
 static void build_index(void) {
     for (size_t t = 0; t < TABLE_COUNT; t++)
-        for (size_t i = 0; i < tables[t]->count; i++) add(&tables[t]->rows[i], tables[t]->group);
+        for (size_t i = 0; i < tables[t]->count; i++) add_name(add(&tables[t]->rows[i], tables[t]->group));
+    for (size_t i = 0; i < memcached_commands.count; i++) add(&memcached_commands.rows[i], memcached_commands.group);
 }
 
 #define NAME_BYTES_MAX 32u
@@ -109,13 +116,15 @@ const struct command *command_named(struct bytes name) {
     return c ? c : look_up(&subcommands, name);
 }
 
-size_t command_count(void) {
+size_t command_count(void) { return command_count_all() - memcached_commands.count; }
+
+size_t command_count_all(void) {
     pthread_once(&indexed, build_index);
     return all_count;
 }
 
 const struct command *command_at(size_t index) {
-    assert(index < command_count());
+    assert(index < command_count_all());
     return &all[index].command;
 }
 

@@ -74,6 +74,7 @@ enum command_flag {
     COMMAND_QUICK = 1 << 16,    /* takes a few microseconds, unless it has many or long arguments, or a long reply: slowlog.c */
     COMMAND_PUBSUB = 1 << 17,   /* pub/sub */
     COMMAND_SUBSCRIBED = 1 << 18, /* allowed while a client that speaks RESP2 is subscribed */
+    COMMAND_SEES_REVOKED = 1 << 19, /* runs also if its key is revoked, and sees to that itself */
     COMMAND_ADDS = 1 << 25,     /* may need more memory: refused while the data take more than maxmemory. command.c sets it, as Redis does */
     COMMAND_BLIND = 1 << 27,    /* needs no values, but only to know whether its keys exist and when they expire; see evicted.c */
     COMMAND_SCRIPT = 1 << 21,     /* runs a script, which locks shards itself (holding.h). In a group, all shards are locked */
@@ -120,6 +121,8 @@ const struct command *command_find(const struct bytes *argv, size_t argc);
 const struct command *command_named(struct bytes name);
 /* For walking through all commands, with their subcommands. */
 size_t command_count(void);
+/* The commands of memcached come behind those. They are counted and timed like the others, but no name finds them. */
+size_t command_count_all(void);
 const struct command *command_at(size_t index);
 const char *command_group(const struct command *c);
 /* The index of a command for command_at. counts.h knows commands by it. All commands that the functions above return are `command` in here. */
@@ -158,6 +161,8 @@ bool command_misses(struct call *call);
 /* Writes to revoked keys (revoke.c). command_is_refused returns true if the call is one, and appends its reply: nil or 0. The shards are locked. */
 static inline bool command_may_be_refused(const struct node *node) { return atomic_load_explicit(&node->memory.revoked, memory_order_relaxed); }
 bool command_is_refused(struct call *call);
+/* Removes the keys of the call that are purged (lattice/purges.h). The shards are locked. */
+void command_remove_purged(const struct call *call);
 /* For ask-peers. command_asks returns true if the command must wait until other nodes have said what they have of its key; it is parked then, and was
  * not run. The shards are locked. If they have something, it sets call->shown, which the caller frees after the command has run. */
 static inline bool command_may_ask(const struct node *node) { return atomic_load_explicit(&node->asks, memory_order_relaxed); }
@@ -178,6 +183,7 @@ void command_handle(struct call *call);
 bool command_set_aside(struct call *call);
 /* For keyspace notifications: tells what the call has changed, and that a key which it wanted to read does not exist. */
 void command_notify(const struct call *call);
+void command_notify_plainly(const struct call *call); /* for changes that were not the purpose of the call */
 void command_missed(const struct call *call, struct bytes key);
 /* Locks the shards of one call, runs it, and unlocks them. */
 void command_call(struct call *call);
@@ -243,6 +249,7 @@ int64_t call_final_ms(const struct call *call, struct bytes key);
  * are revoked. */
 bool call_may_delete(struct call *call, struct bytes key);
 bool call_delete(const struct call *call, struct bytes key, const struct place *place); /* true if the key existed */
+void call_flush_database(struct call *call); /* FLUSHDB without its reply */
 /* Counts a key that the command wants to read, for commands that are neither reads nor COMMAND_LOOKS. */
 void call_looked(const struct call *call, struct bytes key, bool found);
 /* Finds the key again after a write, which may have created, moved or freed it. */

@@ -56,7 +56,7 @@ static void command_all(struct call *call) {
     for (const struct command *c; (c = next_in(NULL, &at));) put_command(call->out, c);
 }
 
-static void command_count_all(struct call *call) { resp_integer(call->out, (int64_t)count_in(NULL)); }
+static void reply_count(struct call *call) { resp_integer(call->out, (int64_t)count_in(NULL)); }
 
 static void command_info(struct call *call) {
     if (call->argc == 2) {
@@ -252,7 +252,7 @@ void command_list_markdown(struct buf *out) {
 
 static const struct command rows[] = {
     {"command", command_all, -1, DESCRIBE | COMMAND_FAMILY, 0, 0, 0, "", "2.8.13", "O(N) for N commands", "Describe all commands"},
-    {"command|count", command_count_all, 2, DESCRIBE, 0, 0, 0, "", "2.8.13", "O(1)", "Count the commands"},
+    {"command|count", reply_count, 2, DESCRIBE, 0, 0, 0, "", "2.8.13", "O(1)", "Count the commands"},
     {"command|docs", command_docs, -2, DESCRIBE, 0, 0, 0,
      "[command-name [command-name ...]]", "7.0.0", "O(N) for N commands", "Document commands: arguments, summary, since when"},
     {"command|getkeys", command_getkeys, -4, DESCRIBE, 0, 0, 0,

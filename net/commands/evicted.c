@@ -4,17 +4,23 @@
  * (session.h). Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `session->waits` stays false.
  *
  * If the values do not come, a read takes the key to be absent. A write is refused, because it would store something that depends on the old
- * value. Commands with COMMAND_BLIND need no values, and run at once. */
+ * value. Commands with COMMAND_BLIND need no values, and run at once, unless only the evicted tags of a key could tell whether it is purged. */
 #include "net/clients/session.h"
 #include "net/commands/command.h"
 #include "net/options.h"
 
-/* With the word GET, SET needs the old value. */
+/* True if the command depends on whether its keys exist, as EXISTS, SETNX and SET with XX do. */
+static bool asks_existence(const struct call *call) {
+    for (size_t i = 3; i < call->argc; i++)
+        if (bytes_is(call->argv[i], "nx") || bytes_is(call->argv[i], "xx")) return true;
+    return call->command->flags & COMMAND_READ || strstr(call->command->name, "setnx");
+}
+
+/* With the word GET or LEASE, SET needs the old value. */
 static bool needs_values(const struct call *call) {
-    if (!call->command->first_key) return false;
     if (!(call->command->flags & COMMAND_BLIND)) return true;
     for (size_t i = 3; i < call->argc; i++)
-        if (bytes_is(call->argv[i], "get")) return true;
+        if (bytes_is(call->argv[i], "get") || bytes_is(call->argv[i], "lease")) return true;
     return false;
 }
 
@@ -25,6 +31,8 @@ struct missing {
 /* `locks`: the shards are not locked yet. */
 static struct missing look_for_missing(const struct call *call, bool fetches, bool locks) {
     struct missing missing = {0};
+    bool values = needs_values(call);
+    if (!values && !(purges_heard(&call->node->purges) && asks_existence(call))) return missing;
     size_t few[16], *at = call->argc < 16 ? few : mem_alloc((call->argc + 1) * sizeof *at), count = command_keys(call->command, call->argv, call->argc, at);
     for (size_t i = 0; i < count; i++) {
         struct key_ref ref;
@@ -32,7 +40,7 @@ static struct missing look_for_missing(const struct call *call, bool fetches, bo
         struct shard *shard = call->node->shards[index];
         int64_t expiry;
         if (locks && !node_enter(call->node, index)) continue; /* a slow script has it; the command will wait for that first */
-        bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
+        bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry) && (values || shard_may_be_purged(shard, ref.hash));
         if (locks) shard_unlock(shard);
         missing.any = missing.any || evicted;
         if (evicted && fetches && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us)) missing.coming = true;
@@ -56,12 +64,12 @@ static bool may_fetch(const struct call *call) {
 }
 
 bool command_awaits(struct call *call) {
-    if (!may_fetch(call) || !needs_values(call) || !look_for_missing(call, true, false).coming) return false;
+    if (!may_fetch(call) || !look_for_missing(call, true, false).coming) return false;
     return !call->session->waits && wait_for_values(call->session, call); /* a client that waits for items is woken when they come */
 }
 
 bool command_misses(struct call *call) {
-    if (!(call->command->flags & COMMAND_WRITE) || !needs_values(call) || !look_for_missing(call, false, false).any) return false;
+    if (!(call->command->flags & COMMAND_WRITE) || !look_for_missing(call, false, false).any) return false;
     resp_error(call->out, "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written");
     return true;
 }
@@ -73,7 +81,7 @@ bool transaction_awaits(struct call *exec, const struct transaction *t) {
         call.command = q->command;
         call.argv = q->argv;
         call.argc = q->argc;
-        if (needs_values(&call) && look_for_missing(&call, true, true).coming) coming = true;
+        if (look_for_missing(&call, true, true).coming) coming = true;
     }
     return coming && wait_for_values(exec->session, exec);
 }

@@ -143,15 +143,21 @@ static bool flush_database(struct call *call, uint32_t index, void *arg) {
     return true;
 }
 
+static void flush_each_shard(struct call *call, call_visit visit) {
+    if (call->session) tracking_flush_begins(call->session);
+    call_each_shard(call, 0, visit, NULL);
+    if (call->session) tracking_flush_ends(call->session);
+}
+
+void call_flush_database(struct call *call) { flush_each_shard(call, flush_database); }
+
 /* Deletes the keys that this node knows, and not those that another node writes at the same time. */
 static void flush(struct call *call, call_visit visit) {
     if (call->argc > 2 || (call->argc == 2 && !bytes_is(call->argv[1], "sync") && !bytes_is(call->argv[1], "async"))) {
         reply_syntax(call);
         return;
     }
-    if (call->session) tracking_flush_begins(call->session);
-    call_each_shard(call, 0, visit, NULL);
-    if (call->session) tracking_flush_ends(call->session);
+    flush_each_shard(call, visit);
     resp_status(call->out, "OK");
 }
 

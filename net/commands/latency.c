@@ -196,7 +196,7 @@ static void latency_histogram(struct call *call) {
     struct buf maps = {0};
     struct command_totals *totals = mem_alloc(sizeof *totals);
     size_t count = 0;
-    for (size_t i = 0; i < command_count(); i++) {
+    for (size_t i = 0; i < command_count_all(); i++) {
         const struct command *c = command_at(i);
         if (!is_asked_for(call, c) || !command_totals(call->session->host, i, totals) || !totals->timed) continue;
         resp_bulk(&maps, bytes_str(c->name));

@@ -51,8 +51,9 @@ static const struct rule {
     {"restore", "restore", NULL, MOVES, EVENT_GENERIC}, {"sort", "sortstore", NULL, 0, EVENT_LIST},
 };
 
+static const struct rule plain;
+
 static const struct rule *rule_of(const struct command *c) {
-    static const struct rule plain;
     for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
         if (strcmp(rules[i].command, c->name) == 0) return &rules[i];
     return &plain;
@@ -142,8 +143,7 @@ static void tell_move(const struct call *call, const struct rule *rule, const st
             if (event->exists == exists) tell(call, rule, event, false);
 }
 
-void command_notify(const struct call *call) {
-    const struct rule *rule = rule_of(call->command);
+static void notify(const struct call *call, const struct rule *rule) {
     struct key_event *list = events_take();
     if (rule->flags & PAIR) tell_pair(call, rule, list);
     else if (rule->flags & BY_FATE) tell_move(call, rule, list);
@@ -154,6 +154,9 @@ void command_notify(const struct call *call) {
         }
     events_drop(list);
 }
+
+void command_notify(const struct call *call) { notify(call, rule_of(call->command)); }
+void command_notify_plainly(const struct call *call) { notify(call, &plain); }
 
 void command_missed(const struct call *call, struct bytes key) {
     if (!events_want(call->session->host, EVENT_MISS)) return;

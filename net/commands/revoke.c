@@ -98,11 +98,11 @@ static bool refuses_any(const struct call *call) {
     return any;
 }
 
-#define LOOKS_ITSELF (COMMAND_SCRIPT | COMMAND_DATABASES | COMMAND_ALONE) /* scripts call commands; COPY and MOVE may write to another database */
+#define LOOKS_ITSELF (COMMAND_SEES_REVOKED | COMMAND_SCRIPT | COMMAND_DATABASES | COMMAND_ALONE) /* scripts call commands; COPY and MOVE may write to another database */
 
 bool command_is_refused(struct call *call) {
     const struct command *c = call->command;
-    if (!(c->flags & COMMAND_WRITE) || c->flags & LOOKS_ITSELF || !c->first_key || c->handler == cmd_revoke) return false;
+    if (!(c->flags & COMMAND_WRITE) || c->flags & LOOKS_ITSELF || !c->first_key) return false;
     bool one = c->first_key == c->last_key && !(c->flags & (COMMAND_STORES | COMMAND_STREAMS));
     if (!(one ? refuses(call, (size_t)c->first_key) : refuses_any(call))) return false;
     if (replies_number(call)) resp_integer(call->out, 0);
@@ -111,7 +111,7 @@ bool command_is_refused(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"revoke", cmd_revoke, -4, COMMAND_WRITE | COMMAND_BLIND, 1, -3, 1, "key [key ...] (EX seconds | PX milliseconds)", "1.0.0", "O(N) for N keys",
+    {"revoke", cmd_revoke, -4, COMMAND_WRITE | COMMAND_BLIND | COMMAND_SEES_REVOKED, 1, -3, 1, "key [key ...] (EX seconds | PX milliseconds)", "1.0.0", "O(N) for N keys",
      "Delete keys on all nodes, and let no write bring them back for a time"},
 };
 COMMAND_TABLE(revoke_commands, "generic", rows);

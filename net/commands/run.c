@@ -207,6 +207,7 @@ static void note_reads(struct call *call) {
 static inline void handle(struct call *call) {
     if (command_may_miss(call->node) && command_misses(call)) return;
     if (command_may_be_refused(call->node) && command_is_refused(call)) return;
+    if (purges_heard(&call->node->purges)) command_remove_purged(call);
     call->command->handler(call);
     if (events_collected && call->session) command_notify(call);
     if (call->session && call->session->tracking) note_reads(call);
@@ -296,7 +297,7 @@ static bool reads(const struct call *call, struct bytes key) {
 void command_lookups(struct host *h, uint64_t *hits, uint64_t *misses) {
     struct command_totals *totals = mem_alloc(sizeof *totals);
     counted_lookups(&h->counts, hits, misses);
-    for (size_t i = 0; i < command_count(); i++) {
+    for (size_t i = 0; i < command_count_all(); i++) {
         unsigned flags = command_at(i)->flags;
         if (!(flags & COMMAND_READ) || flags & COMMAND_LOOKS || !command_totals(h, i, totals)) continue;
         *misses += totals->missed;
@@ -328,7 +329,7 @@ struct place call_place(const struct call *call, struct bytes key) {
 bool place_exists(const struct call *call, const struct place *place, int64_t *expiry) {
     int64_t at;
     if (!expiry) expiry = &at;
-    if (!place->key) return shard_is_evicted(place->shard, place->ref, call->now_ms, expiry);
+    if (!place->key) return shard_is_evicted(place->shard, place->ref, call->now_ms, expiry) && !shard_may_be_purged(place->shard, place->ref.hash);
     *expiry = key_expiry(place->key);
     return true;
 }
@@ -338,6 +339,8 @@ struct place call_place_in(const struct call *call, unsigned database, struct by
     other.database = (uint8_t)database;
     other.first_ref = (struct key_ref){0};
     other.first_key = NULL;
+    struct place place = call_locate(&other, key);
+    if (database != call->database) shard_remove_purged(place.shard, place.ref, call->now_ms);
     return call_place(&other, key);
 }
 

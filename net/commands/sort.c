@@ -113,7 +113,7 @@ static bool find_value(struct sort *s, struct bytes pattern, struct bytes name, 
     buf_put_bytes(&s->key, name);
     buf_put(&s->key, star + 1, (size_t)(keys.data + keys.len - star - 1));
     struct place place = call_place(s->call, buf_bytes(&s->key));
-    if (place.type != (field.data ? KEY_HASH : KEY_STRING)) return false;
+    if (place.type != (field.data ? KEY_HASH : KEY_STRING) || key_is_purged(place.shard, place.key)) return false;
     if (!field.data) {
         *out = place_text(&place, scratch);
         return true;

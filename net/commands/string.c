@@ -1,5 +1,5 @@
 /* Strings and counters. Conditions (NX, XX, MSETNX) are checked on this node only. If one fails, nothing is written or replicated. */
-#include "net/commands/command.h"
+#include "net/commands/cache.h"
 
 static void reply_text(struct call *call, const struct place *place) {
     struct scratch scratch;
@@ -42,6 +42,7 @@ struct set_options {
     const struct expiry_unit *unit; /* the unit of `time`; NULL if no time is given */
     struct bytes time;
     int64_t at_ms;
+    uint32_t lease, tags; /* where the lease and the first tag are among the arguments; 0: there is none */
 };
 
 /* Converts the time of an option to absolute milliseconds, in at_ms. */
@@ -90,6 +91,14 @@ static bool read_options(struct call *call, size_t from, bool getex, struct set_
             *(getex ? &o->persist : &o->keep_ttl) = true;
             continue;
         }
+        if (!getex && i + 1 < call->argc && bytes_is(word, "lease")) {
+            o->lease = (uint32_t)++i;
+            continue;
+        }
+        if (!getex && i + 1 < call->argc && bytes_is(word, "tag")) {
+            o->tags = (uint32_t)i + 1;
+            break;
+        }
         if (i + 1 == call->argc || !take_unit(o, word, call->argv[++i])) {
             reply_syntax(call);
             return false;
@@ -103,22 +112,55 @@ static void write_text(struct call *call, struct place *place, struct bytes valu
     if (o->unit) shard_expire(place->shard, place->ref, o->at_ms, call->now_ms);
 }
 
-static void cmd_set(struct call *call) {
-    struct set_options o = {0};
-    if (!read_options(call, 3, false, &o)) return;
-    if (o.unit && !read_expiry(call, &o)) return;
-    bool asks = o.get || o.nx || o.xx;
-    struct place place = asks ? call_place(call, call->argv[1]) : call_locate(call, call->argv[1]);
-    if (o.get && call->session) call_looked(call, call->argv[1], place.key);
-    if (o.get && !call_expects(call, &place, KEY_STRING)) return;
-    bool exists = asks && place_exists(call, &place, NULL), write = !(o.nx && exists) && !(o.xx && !exists);
-    if (o.get)
-        reply_text(call, &place);
+/* Replies to SET, and returns true if the value is to be written. `allowed`: the conditions other than NX and XX hold. */
+static bool answer_set(struct call *call, const struct place *place, const struct set_options *o, bool allowed) {
+    if (o->get && call->session) call_looked(call, call->argv[1], place->key);
+    if (o->get && !call_expects(call, place, KEY_STRING)) return false;
+    bool write = allowed && (!(o->nx || o->xx) || place_exists(call, place, NULL) == o->xx);
+    if (o->get)
+        reply_text(call, place);
     else if (write)
         resp_status(call->out, "OK");
     else
         resp_null(call->out);
-    if (write) write_text(call, &place, call->argv[2], &o);
+    return write;
+}
+
+/* A lease whose value is refused because of a purge ends, so that the next client need not wait for its time. */
+static bool redeem(struct call *call, struct place *place, struct bytes lease, const struct note *fresh) {
+    struct cached c;
+    int64_t version;
+    if (!bytes_to_i64(lease, &version) || (place->key && place->type != KEY_STRING)) return false;
+    cached_read(call, place, &c);
+    if (!c.leased || c.version != (uint64_t)version) return false;
+    if (!cached_is_outdated(&c, fresh)) return true;
+    cached_lease(call, &c, call->now_ms);
+    *place = c.place;
+    return false;
+}
+
+/* SET with TAG or LEASE. */
+static __attribute__((noinline)) void set_cached(struct call *call, const struct set_options *o) {
+    struct place place = call_place(call, call->argv[1]);
+    struct note note;
+    note_clear(&note);
+    if (o->tags && !call_add_tags(call, &place, o->tags, &note)) return;
+    bool allowed = !o->lease || redeem(call, &place, call->argv[o->lease], &note);
+    if (!answer_set(call, &place, o, allowed)) return;
+    write_text(call, &place, call->argv[2], o);
+    shard_write_note(place.shard, place.ref, &note, call->now_ms);
+}
+
+static void cmd_set(struct call *call) {
+    struct set_options o = {0};
+    if (!read_options(call, 3, false, &o)) return;
+    if (o.unit && !read_expiry(call, &o)) return;
+    if (o.lease || o.tags) {
+        set_cached(call, &o);
+        return;
+    }
+    struct place place = o.get || o.nx || o.xx ? call_place(call, call->argv[1]) : call_locate(call, call->argv[1]);
+    if (answer_set(call, &place, &o, true)) write_text(call, &place, call->argv[2], &o);
 }
 
 static void cmd_setnx(struct call *call) {
@@ -274,7 +316,7 @@ static void cmd_incrbyfloat(struct call *call) {
 static const struct command rows[] = {
     {"get", cmd_get, 2, COMMAND_READ | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the string at a key"},
     {"set", cmd_set, -3, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1,
-     "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+     "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [LEASE lease] [TAG tag [tag ...]]",
      "1.0.0", "O(1)", "Set a string, with conditions and an expiry"},
     {"setnx", cmd_setnx, 3, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key value", "1.0.0", "O(1)", "Set a string unless the key exists"},
     {"setex", cmd_setex, 4, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key seconds value", "2.0.0", "O(1)", "Set a string that expires after seconds"},

@@ -25,7 +25,7 @@ static bool is_timed(const struct command *c) { return !(c->flags & COMMAND_WAIT
 static void add_up(struct history *history) {
     struct command_totals *now = &history->now, *one = &history->one;
     *now = (struct command_totals){0};
-    for (size_t i = 0; i < command_count(); i++) {
+    for (size_t i = 0; i < command_count_all(); i++) {
         if (!is_timed(command_at(i)) || !command_totals(history->host, i, one)) continue;
         now->timed += one->timed;
         for (unsigned b = 0; b < LATENCY_BUCKETS; b++) now->took[b] += one->took[b];

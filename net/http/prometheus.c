@@ -169,7 +169,7 @@ static void put_error_code(void *out, const char *code, uint64_t count) {
 static void put_commands(struct host *h, struct buf *out) {
     struct buf lines[sizeof command_counts / sizeof *command_counts] = {0}, histograms = {0};
     struct command_totals *t = mem_alloc(sizeof *t);
-    for (size_t i = 0; i < command_count(); i++) {
+    for (size_t i = 0; i < command_count_all(); i++) {
         const char *name = command_at(i)->name;
         if (!command_totals(h, i, t)) continue;
         for (size_t k = 0; k < sizeof lines / sizeof *lines; k++) {

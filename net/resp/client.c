@@ -1,7 +1,7 @@
 #include "net/resp/client.h"
 
 #include "net/resp/parser.h"
-#include "net/resp/pipeline.h"
+#include "net/server/pipeline.h"
 #include "net/server/protocol.h"
 
 struct resp_client {
@@ -26,6 +26,15 @@ static bool is_http(struct bytes name) {
     return (name.len == 4 && bytes_is(name, "post")) || (name.len == 5 && bytes_is(name, "host:"));
 }
 
+/* Prefetches the keys of the client's next commands, from the offset `from` on. */
+static void look_ahead(struct pipeline *p, struct session *s, struct bytes query, size_t from) {
+    struct bytes key;
+    pipeline_init(p);
+    p->upto = from;
+    while (p->count < PIPELINE_AHEAD && resp_peek(query, &p->upto, &key)) pipeline_add(p, s, key);
+    pipeline_fetch(p, s->host->node);
+}
+
 bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *out) {
     struct session *s = c->session;
     struct resp_parser *parser = &c->parser;
@@ -41,7 +50,7 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
         pipeline_take(&pipeline, &call);
         if (is_http(call.argv[0])) request_refuse(&turn, "Protocol error: HTTP is not spoken here");
         else request_run(&turn, &call);
-        if (parser->pos >= pipeline.upto) pipeline_look(&pipeline, s, *query, parser->pos);
+        if (parser->pos >= pipeline.upto) look_ahead(&pipeline, s, *query, parser->pos);
     }
     if (r == RESP_ERROR) request_refuse(&turn, parser->error);
     turn_end(&turn);
@@ -80,4 +89,5 @@ static void put_message(void *client, struct bytes message, struct buf *out) {
     if (s->resp3 && begins(message, "*")) out->data[at] = '>';
 }
 
-const struct protocol resp_protocol = {.open = open_client, .close = close_client, .data = take_data, .message = put_message};
+const struct protocol resp_protocol = {.open = open_client, .close = close_client, .data = take_data, .message = put_message,
+                                       .too_many = "-ERR max number of clients reached\r\n"};

@@ -9,8 +9,10 @@
 
 struct clients;
 
-/* Starts to listen. host must outlive the clients. *out is set before the first client is served. */
-enum status clients_open(struct host *host, const struct protocol *protocol, const struct server_options *options, struct clients **out) MUST_CHECK;
+/* Starts to listen. host must outlive the clients. *out is set before the first client is served. `second` is the protocol of
+ * options->second_port, or NULL. */
+enum status clients_open(struct host *host, const struct protocol *protocol, const struct protocol *second, const struct server_options *options,
+                         struct clients **out) MUST_CHECK;
 /* Closes all connections and stops listening. Other threads may still call clients_wake, and send messages, until clients_free. */
 void clients_stop(struct clients *c);
 void clients_free(struct clients *c);

@@ -9,6 +9,7 @@
 struct client {
     struct thread *thread;
     struct session *session;
+    const struct protocol *protocol;
     void *protocol_client; /* what protocol->open returned */
     struct connection *connection;
     unsigned limited; /* by which limits of its host: see limit_replies */
@@ -26,7 +27,7 @@ struct thread {
 
 struct clients {
     struct host *host;
-    const struct protocol *protocol;
+    const struct protocol *protocols[2]; /* of the port, and of the second port */
     struct server *server;
     int thread_count;
     /* Number of threads that are in wake_thread now. They use the server, so it is stopped only when there are none. */
@@ -79,8 +80,10 @@ static void *on_open(void *app, struct connection *connection) {
     s->turn_over = turn_over;
     s->turn_over_arg = connection;
     client->session = s;
-    client->protocol_client = c->protocol->open(s);
+    client->protocol = c->protocols[connection_is_second(connection)];
+    client->protocol_client = client->protocol->open(s);
     set_limit(client);
+    if (s->closing && s->reword_error) s->reword_error(connection_out(connection), 0);
     if (s->closing) connection_close_after_reply(connection);
     return client;
 }
@@ -111,7 +114,7 @@ static void tick_when_due(struct client *client) {
 
 static bool on_data(void *session, struct connection *connection, struct bytes *query, struct buf *out) {
     struct client *client = session;
-    bool stays = client->thread->clients->protocol->data(client->protocol_client, query, out);
+    bool stays = client->protocol->data(client->protocol_client, query, out);
     set_limit(client);
     connection_keeps(connection, client->session->transaction ? client->session->transaction->bytes : 0);
     if (client->session->yields) connection_yield(connection);
@@ -128,7 +131,7 @@ static void on_close(void *session, enum connection_end why) {
     struct client *client = session;
     struct host *h = client->session->host;
     if (client->parked_at) list_drop(client);
-    client->thread->clients->protocol->close(client->protocol_client);
+    client->protocol->close(client->protocol_client);
     session_free(client->session);
     mem_free(client);
     if (why == CONNECTION_UNREAD) atomic_fetch_add(&h->client_output_buffer_limit_disconnections, 1);
@@ -182,7 +185,7 @@ static void end_waiting(struct thread *t) {
 
 static void on_message(void *session, struct bytes message) {
     struct client *client = ((struct session *)session)->owner;
-    client->thread->clients->protocol->message(client->protocol_client, message, connection_out(client->connection));
+    client->protocol->message(client->protocol_client, message, connection_out(client->connection));
     connection_check(client->connection);
 }
 
@@ -240,12 +243,17 @@ static void free_clients(struct clients *c) {
     mem_free(c);
 }
 
-enum status clients_open(struct host *host, const struct protocol *protocol, const struct server_options *options, struct clients **out) {
+enum status clients_open(struct host *host, const struct protocol *protocol, const struct protocol *second, const struct server_options *options,
+                         struct clients **out) {
     static const struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close, .counted = on_counted, .woken = on_woken, .tick = on_tick,
                                           .batch_end = on_batch_end, .batch_done = on_batch_done};
     struct clients *c = mem_zero(1, sizeof *c + (size_t)options->threads * sizeof *c->threads);
     c->host = host;
-    c->protocol = protocol;
+    struct server_options with_texts = *options;
+    c->protocols[0] = protocol;
+    c->protocols[1] = second;
+    with_texts.too_many[0] = protocol->too_many;
+    with_texts.too_many[1] = second ? second->too_many : NULL;
     c->thread_count = options->threads;
     for (int i = 0; i < options->threads; i++) {
         struct thread *t = &c->threads[i];
@@ -256,7 +264,7 @@ enum status clients_open(struct host *host, const struct protocol *protocol, con
         t->worker.outboxes.arg = t;
     }
     *out = c;
-    enum status status = server_open(options, &ops, c, &c->server);
+    enum status status = server_open(&with_texts, &ops, c, &c->server);
     if (status != STATUS_OK) {
         *out = NULL;
         free_clients(c);

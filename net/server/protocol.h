@@ -14,6 +14,7 @@ struct protocol {
     bool (*data)(void *client, struct bytes *query, struct buf *out);
     /* Appends a message that another thread sent (outbox.h). It comes between two replies. */
     void (*message)(void *client, struct bytes message, struct buf *out);
+    const char *too_many; /* the reply to a client that is refused because of maxclients; may be NULL */
 };
 
 #endif

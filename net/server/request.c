@@ -43,6 +43,8 @@ static void count_reply(struct session *s, struct buf *out, size_t before) {
         const struct command *c = atomic_load_explicit(&s->last, memory_order_relaxed);
         command_erred(s, c, bytes_of(out->data + before, out->len - before), !s->refused);
         s->refused = false;
+        s->erred = true;
+        if (s->reword_error) s->reword_error(out, before);
     }
     if ((s->reply_mode == REPLY_OFF || s->reply_mode == REPLY_SKIPPING) && !is_message(s, out, before)) out->len = before;
     if (s->reply_mode == REPLY_SKIPPING) s->reply_mode = REPLY_ON;
@@ -163,7 +165,7 @@ static __attribute__((noinline)) void sample_keys(struct session *s, const struc
 static void run(struct session *s, struct call *call, struct now now) {
     struct host *h = s->host;
     struct buf *out = call->out;
-    const struct command *c = command_find(call->argv, call->argc);
+    const struct command *c = call->command ? call->command : command_find(call->argv, call->argc);
     size_t before = out->len;
     call->node = h->node;
     call->command = c;
@@ -250,7 +252,7 @@ bool request_retry(struct session *s, struct buf *out) {
     if (blocked == UNBLOCKED_BY_TIMEOUT) s->deadline_us = 0;
     serve(s);
     if (s->waiter_count && s->waits_in != session_database(s)) waiters_leave(s); /* after SWAPDB it waits for other keys */
-    run(s, &(struct call){.argv = s->waiting_argv, .argc = s->waiting_argc, .out = out}, node_now(s->host->node));
+    run(s, &(struct call){.command = s->last, .argv = s->waiting_argv, .argc = s->waiting_argc, .out = out}, node_now(s->host->node));
     serve(NULL);
     names_forget(&s->names, NULL);
     if (s->unsettled.len) worker_add_unsettled(s->worker, s);

@@ -36,7 +36,8 @@ static inline bool turn_goes_on(const struct turn *turn) {
     const struct session *s = turn->session;
     return !s->closing && !s->parked && !s->yields && !(s->turn_over && s->turn_over(s->turn_over_arg));
 }
-/* Appends the reply to out, or parks the session. The caller sets argv and argc, and may set first_ref and first_shard (pipeline.h). */
+/* Appends the reply to out, or parks the session. The caller sets argv and argc, and may set first_ref and first_shard (pipeline.h).
+ * Unless it sets the command, too, argv[0] names one of Redis. */
 void request_run(struct turn *turn, struct call *call);
 /* For bytes that are no request: appends the error, and marks the session as closing. */
 void request_refuse(struct turn *turn, const char *why);

@@ -63,6 +63,8 @@ struct server_options {
      * IPv4 address, "::" or "::*" every IPv6 address. NULL: "*" */
     const char *host;
     uint16_t port;    /* 0: any free one, which server_port returns */
+    uint16_t second_port; /* on the same addresses, for another protocol; 0: there is none */
+    const char *too_many[2]; /* for each port: the reply to a client that exceeds clients_max; may be NULL */
     int threads;      /* 1 to SERVER_THREADS_MAX */
     int backlog;
     size_t clients_max;
@@ -101,6 +103,7 @@ MUST_CHECK bool server_kill(struct server *s, uint64_t id);
 void server_stop(struct server **s);
 
 uint64_t connection_id(const struct connection *c); /* never reused, never 0 */
+bool connection_is_second(const struct connection *c); /* it came to second_port */
 int connection_thread(const struct connection *c);
 const char *connection_peer(const struct connection *c);  /* "10.0.0.1:4711" */
 const char *connection_local(const struct connection *c); /* the server's address, as the client sees it */

@@ -75,7 +75,7 @@ struct connection {
     int fd;
     uint32_t interest;
     bool dirty, resumed, paused, closing, doomed;
-    bool never_evicted;
+    bool never_evicted, second;
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
     bool ended; /* the client has closed its side */
@@ -86,6 +86,7 @@ struct connection {
 /* A new socket, on its way to its thread. */
 struct accepted {
     int fd;
+    bool second; /* it came to second_port */
     uint64_t id;
     struct sockaddr_storage peer;
 };
@@ -111,7 +112,8 @@ struct server {
     struct server_options options;
     struct server_ops ops;
     void *app;
-    int listeners[SERVER_ADDRESSES_MAX], listener_count;
+    int listeners[2 * SERVER_ADDRESSES_MAX], listener_count;
+    int first_count; /* the listeners behind so many are those of second_port */
     bool listening; /* the listeners are in the epoll set of thread 0 */
     uint16_t port;
     uint64_t sequence;
@@ -198,7 +200,7 @@ static void format_address(const struct sockaddr_storage *from, char *out, size_
 
 static void add_connection(struct thread *t, const struct accepted *a) {
     struct connection *c = mem_zero(1, sizeof *c);
-    *c = (struct connection){.thread = t, .fd = a->fd, .id = a->id, .active_ms = t->now_ms, .interest = EPOLLIN,
+    *c = (struct connection){.thread = t, .fd = a->fd, .id = a->id, .second = a->second, .active_ms = t->now_ms, .interest = EPOLLIN,
                              .bytes_max = SIZE_MAX, .out_max = t->server->options.out_bytes_max, .soft_max = SIZE_MAX};
     struct sockaddr_storage local = {0};
     socklen_t len = sizeof local;
@@ -255,9 +257,9 @@ static void set_socket_options(const struct server *s, int fd) {
 }
 
 static void assign_thread(struct server *s, struct accepted *a) {
-    static const char full[] = "-ERR max number of clients reached\r\n";
+    const char *too_many = s->options.too_many[a->second];
     if (atomic_load(&s->clients) >= s->options.clients_max) {
-        (void)!send(a->fd, full, sizeof full - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+        if (too_many) (void)!send(a->fd, too_many, strlen(too_many), MSG_NOSIGNAL | MSG_DONTWAIT);
         close(a->fd);
         atomic_fetch_add(&s->rejected, 1);
         return;
@@ -276,9 +278,9 @@ static void assign_thread(struct server *s, struct accepted *a) {
     ring(t);
 }
 
-static void accept_some(struct server *s, int listener) {
+static void accept_some(struct server *s, int listener, bool second) {
     for (int i = 0; i < 128; i++) {
-        struct accepted a = {0};
+        struct accepted a = {.second = second};
         socklen_t len = sizeof a.peer;
         a.fd = accept4(listener, (struct sockaddr *)&a.peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (a.fd >= 0) {
@@ -292,7 +294,7 @@ static void accept_some(struct server *s, int listener) {
 }
 
 static void accept_all(struct server *s) {
-    for (int i = 0; i < s->listener_count; i++) accept_some(s, s->listeners[i]);
+    for (int i = 0; i < s->listener_count; i++) accept_some(s, s->listeners[i], i >= s->first_count);
 }
 
 static void resume_later(struct connection *c) {
@@ -709,20 +711,20 @@ static int listener_open(struct place *p, int backlog, uint16_t *port) {
 }
 
 /* Opens a listener for each address, all with the same port. */
-static bool listeners_open(struct server *s) {
+static bool listeners_open(struct server *s, uint16_t *port) {
     const char *list = s->options.host ? s->options.host : "*";
     char word[INET6_ADDRSTRLEN + 2];
-    s->port = s->options.port;
+    int before = s->listener_count;
     while (next_address(&list, word, sizeof word)) {
         struct place place;
-        if (s->listener_count == SERVER_ADDRESSES_MAX || !read_place(word, s->port, &place)) return false;
-        int fd = listener_open(&place, s->options.backlog, &s->port);
+        if (s->listener_count - before == SERVER_ADDRESSES_MAX || !read_place(word, *port, &place)) return false;
+        int fd = listener_open(&place, s->options.backlog, port);
         if (fd >= 0)
             s->listeners[s->listener_count++] = fd;
         else if (!place.optional || (errno != EADDRNOTAVAIL && errno != EAFNOSUPPORT))
             return false;
     }
-    return s->listener_count > 0;
+    return s->listener_count > before;
 }
 
 static bool thread_init(struct server *s, int index) {
@@ -770,7 +772,10 @@ enum status server_open(const struct server_options *options, const struct serve
     s->app = app;
     *out = s;
     int made = 0, started = 0;
-    if (!listeners_open(s)) goto fail;
+    s->port = options->port;
+    if (!listeners_open(s, &s->port)) goto fail;
+    s->first_count = s->listener_count;
+    if (options->second_port && !listeners_open(s, &s->options.second_port)) goto fail;
     while (made < options->threads)
         if (!thread_init(s, made++)) goto fail;
     listen_on(s, true);
@@ -823,6 +828,7 @@ void server_stop(struct server **s) {
 }
 
 uint64_t connection_id(const struct connection *c) { return c->id; }
+bool connection_is_second(const struct connection *c) { return c->second; }
 int connection_thread(const struct connection *c) { return c->thread->index; }
 const char *connection_peer(const struct connection *c) { return c->peer; }
 const char *connection_local(const struct connection *c) { return c->local; }

@@ -21,8 +21,8 @@ from servers import PATIENCE, Cluster, Server, connected, free_port  # noqa: E40
 
 MODULES = os.path.join(ROOT, "build", "applications", "node_modules")
 INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["ruby"], ".php": ["php"]}
-HELPERS = "run", "story"
-LIMIT_S = 30 * PATIENCE
+HELPERS = "run", "story", "shop"
+LIMIT_S = 100 * PATIENCE
 
 
 def programs():
@@ -63,7 +63,7 @@ def run(name, program, ports):
 @contextlib.contextmanager
 def nodes():
     """The ports of three nodes that know each other."""
-    with Cluster(3) as cluster:
+    with Cluster(3, memcached=True) as cluster:
         connected([redis.Redis(port=port) for port in cluster.ports])
         yield cluster.ports
 

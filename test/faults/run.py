@@ -36,7 +36,7 @@ def commands(test, program, seeds):
         return [[program, "--seed", "1", "--seeds", str(seeds), "--ops", "400", "--stop"]]
     if test == "kept seeds":
         lines = (plant.ROOT / "sim/seeds").read_text().splitlines()
-        return [[program, "--sketches", "0", "--streams", "0", *shlex.split(line), "--stop"] for line in lines if line and line[0] != "#"]
+        return [[program, "--sketches", "0", "--streams", "0", "--tags", "0", *shlex.split(line), "--stop"] for line in lines if line and line[0] != "#"]
     return [[program]]
 
 

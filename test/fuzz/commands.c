@@ -30,7 +30,9 @@ static const char *const words[] = {
     "LEAVE", "FORGET", "DOCS", "GETKEYS", "FILTERBY", "PATTERN", "ACLCAT", "MODULE", "server", "memory", "everything", "NOSAVE", "NOW",
     "ABORT", "127.0.0.1:1", "user", "0000000000000001",
     /* sorting, streams */
-    "BY", "a*", "#", "ALPHA", "DESC", "STORE", "STREAMS", "MAXLEN", "~", "5-5", "5-*", "$", "-", "+", "STREAM", "FULL"};
+    "BY", "a*", "#", "ALPHA", "DESC", "STORE", "STREAMS", "MAXLEN", "~", "5-5", "5-*", "$", "-", "+", "STREAM", "FULL",
+    /* tags, leases */
+    "TAG", "SOFT", "LEASE", "EARLY"};
 enum { KEYS = sizeof keys / sizeof *keys, WORDS = sizeof words / sizeof *words };
 _Static_assert(WORDS < ARGUMENT_ANY, "a byte for each");
 

@@ -1,5 +1,6 @@
 #include "test/fuzz/host.h"
 
+#include "lattice/shard_state.h"
 #include "test/fuzz/recount.h"
 
 static bool kill_nobody(void *arg, uint64_t id) {
@@ -68,12 +69,15 @@ static void check_answer(struct node *node, uint32_t index) {
     replicas_free(replicas);
 }
 
+/* Only revocations and the floor of purges outlive a flush. */
 static void check_cleared(struct shard *shard, int64_t now_ms) {
     shard_flush(shard, now_ms);
-    CHECK(shard_key_count(shard) == 0);
+    bool has_floor = shard_find(shard, shard_ref(shard, bytes_str(PURGES_KEY)), now_ms);
+    CHECK(shard_key_count(shard) == has_floor);
     for (int i = 0; i < 4; i++) shard_stable(shard, shard_applied(shard));
     recount_shard(shard);
-    CHECK(shard_mem_bytes(shard) == 0);
+    CHECK(shard_key_total(shard) == has_floor + revoked_keys(shard));
+    CHECK(has_floor || shard->revoked.table.slots || shard_mem_bytes(shard) == 0);
 }
 
 void fuzz_host_check(struct fuzz_host *h) {

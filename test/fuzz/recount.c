@@ -176,6 +176,7 @@ static void count_order(struct count *c, const struct shard *shard, const struct
 }
 
 static bool has_hint(const struct shard *shard, uint64_t key_hash) {
+    if (!due_covers(&shard->due, key_expiry(shard_key_by_hash(shard, key_hash)))) return true;
     for (size_t i = 0; i < shard->due.count; i++)
         if (shard->due.items[i].key_hash == key_hash) return true;
     return false;

@@ -174,6 +174,9 @@ def named(c, reply):
     return [f for f in found if (f[0] if isinstance(f, tuple) else f) != b""]
 
 
+NIL_ENDS = b"(a nil ends the reply)"  # is added to a command that a script runs in RESP3: there a nil ends a table
+
+
 def sort_has_ties(c, a, b):
     """SORT by texts, of which some are equal (for Redis a text ends at a zero byte), or of a set that is not sorted: no order is promised.
     Without LIMIT, the same must be found."""
@@ -182,10 +185,10 @@ def sort_has_ties(c, a, b):
         return False
     weighed, zeros = b"BY" in words, any(w and b"\0" in w for w in a + b)
     loose = b"ALPHA" in words and (weighed or zeros or b"GET" in words) or weighed and b"*" not in c[words.index(b"BY") + 1]
+    if loose and b"GET" in words and NIL_ENDS in c:
+        return True
     return loose and len(a) == len(b) and (b"LIMIT" in words or sorted(a, key=key_of) == sorted(b, key=key_of))
 
-
-WATCHED_ID_WAS_SET = b"(AFTER XSETID OF A WATCHED KEY)"
 
 # reason, whether the states may differ from there on, and when it holds of (command, ours, theirs)
 ACCEPTED = [
@@ -241,7 +244,12 @@ ACCEPTED = [
     ("PFCOUNT writes nothing here, so scripts that only read may call it", False,
      lambda c, a, b: c[0] == b"PFCOUNT" and b == Error(b"ERR Write commands are not allowed from read-only scripts.")),
     ("XSETID changes a stream, but Redis forgets to tell the clients that watch it", True,
-     lambda c, a, b: c == [b"EXEC", WATCHED_ID_WAS_SET] and a is None and isinstance(b, list)),
+     lambda c, a, b: c[0] == b"EXEC" and b"XSETID" in c and a is None and isinstance(b, list)),
+    ("for Redis, an LTRIM that removes nothing changes a watched key", True,
+     lambda c, a, b: c[0] == b"EXEC" and b"LTRIM" in c and b is None and isinstance(a, list)),
+    ("Redis takes the word STREAMS for the start of the keys also where it stands in place of a number", False,
+     lambda c, a, b: c[0] == b"COMMAND" and c[1].startswith(b"GETKEYS") and none_is_error(b)
+     and any(w.upper() in (b"COUNT", b"BLOCK") and after.upper() == b"STREAMS" for w, after in zip(c, c[1:]))),
     ("counters reach to 1.7e21 here", True,
      lambda c, a, b: c[0] in (b"INCRBYFLOAT", b"HINCRBYFLOAT") and is_error(a) and none_is_error(b) and abs(float(b)) > 1e20),
 ]
@@ -364,15 +372,15 @@ class Transaction:
     """Follows which keys the client watches, and which commands wait for EXEC."""
 
     def __init__(self):
-        self.queue, self.watched, self.id_was_set = [], set(), False
+        self.queue, self.watched, self.users = [], set(), []  # users: names of the commands that have used a watched key
 
     def answers(self, command, a, b):
         """[(command, ours, theirs)]. The reply of EXEC has one for each command in the queue."""
         name, inner, found = command[0].upper(), without_script(command), [(command, a, b)]
         if name == b"EXEC" and isinstance(a, list) and isinstance(b, list) and len(a) == len(b) == len(self.queue):
             found = list(zip(self.queue, a, b))
-        elif name == b"EXEC" and self.id_was_set:
-            found = [(command + [WATCHED_ID_WAS_SET], a, b)]
+        elif name == b"EXEC" and (a is None) != (b is None):
+            found = [(command + self.users, a, b)]
         if b == b"+QUEUED":
             self.queue.append(command)
         elif is_error(b):
@@ -382,9 +390,9 @@ class Transaction:
         elif name == b"WATCH":
             self.watched.update(command[1:])
         elif name in (b"EXEC", b"DISCARD", b"UNWATCH"):
-            self.watched, self.id_was_set = set(), False
-        elif inner[0].upper() == b"XSETID" and self.watched & set(inner[1:2]):
-            self.id_was_set = True
+            self.watched, self.users = set(), []
+        elif self.watched & set(inner[1:2]):
+            self.users.append(inner[0].upper())
         return found
 
 
@@ -394,7 +402,7 @@ def judge(command, a, b, allowed, before):
     inner = without_script(command)
     if inner is not command:
         a, b = said_in_script(command, a), said_in_script(command, b)
-        command = inner
+        command = inner + [NIL_ENDS] * (b"setresp(3)" in command[1] and inner[0].upper().startswith(b"SORT"))
     a, b = normal(command, a), normal(command, b)
     if a == b:
         must(shapes[0] == shapes[1], command, *shapes, "are the types for", a)
@@ -438,6 +446,7 @@ def run(count, seed):
     generator, tally, allowed, done = Generator(r), {}, {}, 0
     with Cluster(1, redis=True) as cluster:
         ours, theirs = Connection(cluster.ports[0]), Connection(cluster.redis.port)
+        theirs.ask(b"CONFIG", b"SET", b"hz", b"500")  # else a BLPOP that waits for 1 ms takes 100 there
         started, shown = time.monotonic(), 0.0
         try:
             while done < count:

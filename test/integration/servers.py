@@ -132,14 +132,15 @@ class Server:
 class Cluster:
     """Nodes of anneal that know each other; `with` ends them and removes their directories."""
 
-    def __init__(self, nodes, *options, redis=False, clocks=None):
-        """clocks: by how many seconds those of some nodes are ahead, by node."""
+    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False):
+        """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port."""
         self.dir = tempfile.mkdtemp(prefix="anneal-test-")
         self.clocks = set()
         for i, seconds in (clocks or {}).items():
             self.set_clock(i, seconds)
         self.ports = [free_port() for _ in range(nodes)]
         self.gossip = [free_port() for _ in range(nodes)]
+        self.memcached = [free_port() for _ in range(nodes)] if memcached else []
         self.options = list(options)
         self.nodes = [None] * nodes
         for i in range(nodes):
@@ -169,6 +170,8 @@ class Cluster:
         join = ",".join(f"127.0.0.1:{p}" for p in self.gossip)
         command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory, "--join", join,
                    "--enable-debug-command", "local", "--join-patience-ms", "0"] + self.options + list(options)
+        if self.memcached:
+            command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be
             sanitizer = "ASAN_OPTIONS=" + os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
             command = ["env", sanitizer, "LD_PRELOAD=" + CLOCK, "WRONG_CLOCK=" + self.clock_of(i)] + command

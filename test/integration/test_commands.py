@@ -8,7 +8,8 @@ from differential import Connection, Error
 from servers import Cluster, until
 
 # Commands that only one of the two has
-OURS = {"anneal": "the cluster", "revoke": "a delete that is final", "waitaof": "of Redis 7.2", "debug": "Redis does not list its subcommands"}
+OURS = {"anneal": "the cluster", "revoke": "a delete that is final", "waitaof": "of Redis 7.2", "debug": "Redis does not list its subcommands",
+        "tag": "tags", "purge": "tags", "getlease": "leases", "stale": "leases"}
 THEIRS = {"restore-asking": "Redis Cluster uses it", "replconf": "replicas of Redis use it", "pfdebug": "tests of Redis use it",
           "pfselftest": "tests of Redis use it"}
 DIFFERS = {("wait", "arity"): "WAIT 1 100 REGION LOCAL"}

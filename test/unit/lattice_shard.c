@@ -192,8 +192,8 @@ static void mark(struct shard *s, struct key_ref ref, int64_t number, int64_t no
     struct note note;
     if (!key) return;
     shard_read_note(s, key, &note);
-    note.stale = shard_next_version(s);
-    assert_true(note_add_tag(&note, (uint64_t)number));
+    note.stale = shard_new_version(s, 0);
+    assert_true(note_add_tag(&note, (struct tag){(uint64_t)number, 1}));
     shard_write_note(s, ref, &note, now);
 }
 

@@ -747,7 +747,7 @@ static void set_flags(struct cast *c, int at, const char *value, uint32_t flags,
 
 static void add_tag(struct cast *c, int at, uint64_t tag) {
     struct note note = note_at(c, at, "k");
-    assert_true(note_add_tag(&note, tag));
+    assert_true(note_add_tag(&note, (struct tag){tag, 1}));
     shard_write_note(c->shard[at], ref(c, at, "k"), &note, 1000);
 }
 
@@ -789,8 +789,8 @@ static void tags_that_two_nodes_add_at_once_all_count(void **state) {
     }
     for (uint64_t tag = 100; tag < 100 + NOTE_TAGS_MAX - 2; tag++) add_tag(&c, A, tag);
     struct note full = note_at(&c, A, "k");
-    assert_false(note_add_tag(&full, 1));
-    assert_true(note_add_tag(&full, 7));
+    assert_false(note_add_tag(&full, (struct tag){1, 1}));
+    assert_true(note_add_tag(&full, (struct tag){7, 1}));
     add_tag(&c, B, 1); /* together they have one more than a note can hold */
     tell(&c, B, A, 1000);
     tell(&c, A, B, 1000);
@@ -841,7 +841,7 @@ static void a_version_grows_with_each_write(void **state) {
         int at = i % 2;
         struct note note = note_at(&c, at, "k");
         if (i % 4 == 2) shard_increase(c.shard[at], ref(&c, at, "k"), 1, 1577836800000);
-        else if (i % 4 == 3) note.stale = (shard_tick(c.shard[at], 1577836800000), shard_next_version(c.shard[at]));
+        else if (i % 4 == 3) note.stale = shard_new_version(c.shard[at], 1577836800000);
         else shard_set(c.shard[at], ref(&c, at, "k"), bytes_str("1"), false, 1577836800000);
         if (i % 4 == 3) shard_write_note(c.shard[at], ref(&c, at, "k"), &note, 1577836800000);
         tell(&c, at, !at, 1577836800000);

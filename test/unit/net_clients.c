@@ -40,7 +40,7 @@ static void serve_protocol(struct home *p, const struct protocol *protocol) {
     p->node = node_new(&node);
     assert_int_equal(config_load_args(p->config, 2, (char *[]){"--client-output-buffer-limit", "1mb"}, &(struct buf){0}), STATUS_OK);
     host_init(&p->host, p->node, p->config, NULL);
-    assert_int_equal(clients_open(&p->host, protocol, &options, &p->clients), STATUS_OK);
+    assert_int_equal(clients_open(&p->host, protocol, NULL, &options, &p->clients), STATUS_OK);
 }
 
 static void serve(struct home *p) { serve_protocol(p, &resp_protocol); }
@@ -184,7 +184,7 @@ static void line_message(void *client, struct bytes message, struct buf *out) {
 
 static void another_protocol_takes_a_parser_and_no_more(void **state) {
     (void)state;
-    static const struct protocol lines = {line_open, line_close, line_data, line_message};
+    static const struct protocol lines = {line_open, line_close, line_data, line_message, NULL};
     struct home p;
     serve_protocol(&p, &lines);
     int fd = dial(&p);

@@ -392,7 +392,7 @@ static void a_client_that_reads_slowly_is_not_idle(void **state) {
 
 static void one_client_too_many_is_told_so(void **state) {
     (void)state;
-    start((struct server_options){.clients_max = 2});
+    start((struct server_options){.clients_max = 2, .too_many = {"-ERR max number of clients reached\r\n"}});
     int a = dial(), b = dial();
     say(a, "PING\n"), expect(a, "+PONG\r\n");
     say(b, "PING\n"), expect(b, "+PONG\r\n");

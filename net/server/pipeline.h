@@ -2,8 +2,8 @@
  *
  * The second argument of each command is taken for its key. Its hash and shard are computed here, and reused when the command runs. A
  * second argument that is not a key costs a little time, and changes no result. */
-#ifndef ANNEAL_NET_RESP_PIPELINE_H
-#define ANNEAL_NET_RESP_PIPELINE_H
+#ifndef ANNEAL_NET_SERVER_PIPELINE_H
+#define ANNEAL_NET_SERVER_PIPELINE_H
 
 #include "net/commands/command.h"
 
@@ -20,8 +20,10 @@ struct pipeline {
 
 /* Leaves the arrays uninitialised, since clearing them would cost more than a command. */
 static inline void pipeline_init(struct pipeline *p) { p->upto = p->count = p->next = 0; }
-/* Prefetches the keys of the client's next commands, from the offset `from` on. Locks their shards, one at a time. */
-void pipeline_look(struct pipeline *p, struct session *s, struct bytes query, size_t from);
+/* Notes the key of a command that is still to run. The pipeline must have fewer than PIPELINE_AHEAD. */
+void pipeline_add(struct pipeline *p, struct session *s, struct bytes key);
+/* Prefetches the keys that were noted. Locks their shards, one at a time. */
+void pipeline_fetch(const struct pipeline *p, struct node *node);
 /* Gives the call the hash and shard of its first key, if they were computed. Calls must come in the order of the query. */
 void pipeline_take(struct pipeline *p, struct call *call);
 

@@ -1,0 +1,86 @@
+/* Purged tags. PURGE article:7 makes all values absent that were written with the tag article:7, on all nodes, and touches none of them.
+ *
+ * Each tag of a value has the clock at which it was given (note.h). Each purged tag has the clock of its last purge, and of two such clocks the
+ * greater one counts. A value is **purged** if the clock of one of its tags is not later than the purge of that tag. A soft purge has a clock of its own,
+ * and only makes values stale.
+ *
+ *   SET page x TAG t    clock 10
+ *   PURGE t             clock 1011     later than all tags that its node has seen, and than the time on any node
+ *   SET page y TAG t    clock 1012     later than the purges of t that its node knows, so y stays
+ *   SET news z TAG t    clock 12       on a node that has not heard of the purge: z goes when it has
+ *
+ * The purges are the fields of one hidden hash, so they reach all nodes, disks and stores as any write does:
+ *
+ *   field := how (1) | tag (8)     value := clock (8)      the field without a name is the floor
+ *
+ * When there are too many, the oldest ones are replaced by the **floor**: a purge of all tags. FLUSHALL replaces all of them by the floor.
+ *
+ * All shards of a node look purges up in one table, `struct purges`, which follows that hash. A node that finds a purged value removes it by a write of
+ * its own, like DEL. So merges know nothing of purges.
+ *
+ * Threads: functions that take a shard need its lock. The table has a lock of its own, which is taken last. */
+#ifndef ANNEAL_LATTICE_PURGES_H
+#define ANNEAL_LATTICE_PURGES_H
+
+#include <pthread.h>
+
+#include "lattice/shard.h"
+
+#define PURGES_KEY DATABASE_HEAD "\xff" "purges"
+#define PURGES_MOST (1u << 18)
+
+enum purge_how { PURGE_HARD, PURGE_SOFT, PURGE_HOWS };
+
+/* The purges of one tag that this node knows. */
+struct purge {
+    uint64_t tag;
+    uint64_t clock[PURGE_HOWS]; /* 0: there was none */
+    uint64_t heard;             /* purges_heard, when the last one became known here */
+};
+
+struct purges {
+    uint32_t shard; /* that has PURGES_KEY */
+    size_t most;    /* fields of PURGES_KEY */
+    _Atomic uint64_t heard;
+    _Atomic uint64_t newest; /* the latest clock of all tags and purges that this node has seen */
+    pthread_mutex_t lock;    /* of the rest */
+    struct table table;      /* of struct purge */
+    struct mem_account account;
+    struct purge floor;
+};
+
+void purges_init(struct purges *p, uint32_t shard);
+void purges_fini(struct purges *p);
+/* How many purges this process has heard of. While it is 0, no value is purged. */
+static inline uint64_t purges_heard(const struct purges *p) { return atomic_load_explicit(&p->heard, memory_order_relaxed); }
+struct purge purges_of(struct purges *p, uint64_t tag); /* with the floor */
+uint64_t purges_count(struct purges *p);                /* tags in the table */
+
+/* Purges a tag. `shard` is the one with PURGES_KEY. No node's time is later than latest_ms now. */
+void shard_purge(struct shard *shard, struct bytes tag, enum purge_how how, int64_t latest_ms, int64_t now_ms);
+bool key_is_purged(const struct shard *shard, const struct key *key);
+/* Removes the key if it is purged. Call it before a command looks the key up: lookups do not hide purged keys, since another thread may hear of a
+ * purge between two of them. */
+void shard_remove_purged(struct shard *shard, struct key_ref ref, int64_t now_ms);
+/* True if the key's note is evicted, so that this node cannot tell whether the key is purged. */
+bool shard_may_be_purged(const struct shard *shard, uint64_t key_hash);
+/* Frees the memory of purged values that no client asks for. Each call looks at a few keys, until all were looked at since the last purge. */
+void shard_sweep_purged(struct shard *shard, int64_t now_ms);
+
+/* ---------------------------------------------------- for the sources in this folder */
+
+/* How far shard_sweep_purged is. Starts as {0}. */
+struct sweep {
+    bool has_tags;  /* a key of the shard has had tags */
+    bool runs;
+    uint64_t heard; /* purges_heard, when the last pass began */
+    unsigned database;
+    uint32_t cursor;
+};
+
+void purges_saw_tag(struct shard *shard, uint64_t tag, uint64_t clock); /* a value has got this tag, here or elsewhere */
+void purges_field_arrives(struct shard *shard, struct bytes name, struct bytes value); /* of PURGES_KEY */
+void purges_flushed(struct shard *shard, int64_t now_ms); /* after FLUSHALL */
+void purges_reset(struct shard *shard);                   /* the shard starts over */
+
+#endif

@@ -1,0 +1,264 @@
+/* Runs the requests of a memcached client.
+ *
+ * `get a b c` is one call for each key. So a turn can end, and the client can wait for an evicted value, between two keys, and a request with
+ * many keys never needs much memory for its reply. The rest of its line stays in the query meanwhile. */
+#include "net/memcached/client.h"
+
+#include "net/memcached/line.h"
+#include "net/server/pipeline.h"
+#include "net/server/request.h"
+
+#define LINE_BYTES_MAX 2048u       /* only lines of get and its kin may be longer */
+#define LOGIN_BYTES_MAX (16u << 10)
+#define BINARY_REQUEST 0x80        /* the first byte of a request in the binary protocol */
+
+struct client {
+    struct session *session;
+    const struct command *commands[MC_COMMANDS];
+    size_t searched; /* so many bytes at the front of the query have no line end */
+    uint64_t skips;  /* bytes of a value that was refused, which are still to come */
+    struct retrieval {
+        size_t keys, rest; /* bytes at the front of the query: with keys, and up to the next line. rest 0: no retrieval is running */
+        enum memcached_command command;
+        struct bytes name;
+        int64_t exptime;
+    } retrieval;
+};
+
+/* One turn of a client. */
+struct serving {
+    struct client *client;
+    struct turn turn;
+    struct pipeline pipeline;
+    struct bytes query;
+    size_t at; /* the requests before this offset are done */
+};
+
+static struct bytes from(const struct serving *v, size_t at) { return bytes_of(v->query.data + at, v->query.len - at); }
+static bool begins(struct bytes text, const char *with) { return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0; }
+
+/* ------------------------------------------------------------------ errors */
+
+/* Clients know the text for a full server. */
+static void reword_error(struct buf *out, size_t at) {
+    struct buf text = {0};
+    buf_put(&text, out->data + at + 1, out->len - at - 1);
+    out->len = at;
+    buf_put_str(out, "SERVER_ERROR ");
+    buf_put_bytes(out, begins(buf_bytes(&text), "OOM") ? bytes_str("out of memory storing object\r\n") : buf_bytes(&text));
+    buf_fini(&text);
+}
+
+static void reply_error(struct serving *v, const struct line *l, const char *error) {
+    atomic_fetch_add_explicit(&v->client->session->host->total_error_replies, 1, memory_order_relaxed);
+    if (!l->noreply) memcached_line(v->turn.out, error);
+}
+
+static void hang_up(struct serving *v, struct bytes last_words) {
+    buf_put_bytes(v->turn.out, last_words);
+    atomic_fetch_add(&v->client->session->host->protocol_errors, 1);
+    v->client->session->closing = true;
+}
+
+/* The answer is in the binary protocol, so that the client can show it: a header with the status "not supported", and a text. */
+static void refuse_binary(struct serving *v) {
+    static const char text[] = "The binary protocol is not supported: use the text protocol";
+    struct bytes request = from(v, v->at);
+    uint8_t header[24] = {0x81, request.len > 1 ? request.data[1] : 0, [7] = 0x83, [11] = sizeof text - 1};
+    buf_put(v->turn.out, header, sizeof header);
+    hang_up(v, bytes_str(text));
+}
+
+/* A web page can make a browser post any lines to this port. */
+static bool is_http(struct bytes text) { return text.len > 9 && begins(bytes_of(text.data + text.len - 9, 9), " HTTP/"); }
+
+/* ------------------------------------------------------------- prefetching */
+
+static struct bytes line_before(struct bytes text, const uint8_t *end) {
+    return bytes_of(text.data, (size_t)(end - text.data) - (end > text.data && end[-1] == '\r'));
+}
+
+#define LOOK_BYTES_MAX 8192u
+
+/* Takes the second word of the next lines for their keys. Lines within values are looked at in vain, which changes no result. */
+static void look_at_lines(struct serving *v) {
+    struct pipeline *p = &v->pipeline;
+    size_t upto = v->query.len - v->at < LOOK_BYTES_MAX ? v->query.len : v->at + LOOK_BYTES_MAX;
+    pipeline_init(p);
+    for (p->upto = v->at; p->count < PIPELINE_AHEAD && p->upto < upto;) {
+        const uint8_t *end = memchr(v->query.data + p->upto, '\n', upto - p->upto);
+        struct bytes text = end ? line_before(from(v, p->upto), end) : bytes_str("");
+        const uint8_t *space = memchr(text.data, ' ', text.len < sizeof "replace" ? text.len : sizeof "replace");
+        if (space) text = bytes_of(space, text.len - (size_t)(space - text.data));
+        if (space) pipeline_add(p, v->client->session, line_word(&text));
+        p->upto = end ? (size_t)(end + 1 - v->query.data) : upto;
+    }
+    pipeline_fetch(p, v->client->session->host->node);
+}
+
+static void look_at_keys(struct serving *v, struct bytes keys) {
+    struct pipeline *p = &v->pipeline;
+    pipeline_init(p);
+    while (p->count < PIPELINE_AHEAD && keys.len) pipeline_add(p, v->client->session, line_word(&keys));
+    p->upto = (size_t)(keys.data - v->query.data);
+    pipeline_fetch(p, v->client->session->host->node);
+}
+
+/* ---------------------------------------------------------------- requests */
+
+static void run(struct serving *v, enum memcached_command command, const struct bytes *argv, size_t argc, bool noreply) {
+    struct call call = {.command = v->client->commands[command], .argv = argv, .argc = argc};
+    if (noreply) v->client->session->reply_mode = REPLY_SKIPPING;
+    pipeline_take(&v->pipeline, &call);
+    request_run(&v->turn, &call);
+}
+
+static void begin_retrieval(struct serving *v, const struct line *l, size_t next) {
+    v->at = (size_t)(l->keys.data - v->query.data);
+    v->client->retrieval = (struct retrieval){l->keys.len, next - v->at, l->command, l->argv[0], l->exptime};
+    v->client->session->erred = false;
+    if (l->keys.len > 1 && memchr(l->keys.data + 1, ' ', l->keys.len - 1)) look_at_keys(v, l->keys);
+}
+
+/* Gets the next key, or ends the reply. An error ends it, too. */
+static void retrieve(struct serving *v) {
+    struct retrieval *r = &v->client->retrieval;
+    struct bytes keys = bytes_of(v->query.data + v->at, r->keys), left = keys;
+    char digits[24];
+    struct bytes argv[3] = {r->name, line_word(&left)};
+    bool touches = r->command == MC_GAT || r->command == MC_GATS, erred = v->client->session->erred;
+    if (!argv[1].len || erred) {
+        if (!erred) memcached_line(v->turn.out, "END");
+        v->at += r->rest;
+        r->rest = 0;
+        return;
+    }
+    if (left.len && v->at >= v->pipeline.upto) look_at_keys(v, keys);
+    if (touches) argv[2] = bytes_of(digits, bytes_from_i64(r->exptime, digits));
+    run(v, r->command, argv, touches ? 3 : 2, false);
+    v->at += keys.len - left.len;
+    r->rest -= keys.len - left.len;
+    r->keys = left.len;
+}
+
+/* A client logs in by a set of any key, whose value is "user password". There are no users here, so any name will do. */
+static void log_in(struct serving *v, const struct line *l) {
+    struct session *s = v->client->session;
+    struct bytes value = l->argv[2];
+    const uint8_t *space = memchr(value.data, ' ', value.len);
+    if (!space) {
+        reply_error(v, l, "CLIENT_ERROR bad authentication token format");
+    } else if (host_has_password(s->host) && host_is_password(s->host, bytes_of(space + 1, value.len - (size_t)(space + 1 - value.data)))) {
+        s->authenticated = true;
+        if (!l->noreply) memcached_line(v->turn.out, "STORED");
+    } else {
+        atomic_fetch_add(&s->host->acl_access_denied_auth, 1);
+        reply_error(v, l, "CLIENT_ERROR authentication failure");
+    }
+}
+
+/* Refuses what the line announces. A set that is too large deletes the old value, which its client meant to replace. */
+static bool refuses(struct serving *v, const struct line *l) {
+    const struct session *s = v->client->session;
+    if (!s->authenticated && (l->command != MC_SET || l->value_bytes > LOGIN_BYTES_MAX)) {
+        reply_error(v, l, "CLIENT_ERROR unauthenticated");
+    } else if (l->error) {
+        reply_error(v, l, l->error);
+    } else if (s->authenticated && l->has_value && !memcached_fits(s->host, l->argv[1].len, l->value_bytes, l->has_flags)) {
+        const struct bytes expired[] = {bytes_str("set"), l->argv[1], bytes_str(""), bytes_str("0"), bytes_str("-1")};
+        reply_error(v, l, "SERVER_ERROR object too large for cache");
+        if (l->command == MC_SET || l->command == MC_MS) run(v, MC_SET, expired, sizeof expired / sizeof *expired, true);
+    } else {
+        return false;
+    }
+    v->client->skips = l->has_value ? l->value_bytes + 2 : 0;
+    return true;
+}
+
+/* The value begins at the offset `next`. Returns false if it has not arrived completely. */
+static bool store(struct serving *v, struct line *l, size_t next) {
+    if (v->query.len - next < l->value_bytes + 2) return false;
+    l->argv[2] = bytes_of(v->query.data + next, l->value_bytes);
+    v->at = next + l->value_bytes + 2;
+    if (memcmp(v->query.data + v->at - 2, "\r\n", 2) != 0) reply_error(v, l, "CLIENT_ERROR bad data chunk");
+    else if (!v->client->session->authenticated) log_in(v, l);
+    else run(v, l->command, l->argv, l->argc, l->noreply);
+    return true;
+}
+
+static bool may_be_long(const struct client *c, struct bytes line) {
+    return c->session->authenticated && (begins(line, "get ") || begins(line, "gets ") || begins(line, "gat ") || begins(line, "gats "));
+}
+
+/* Returns the end of the next line. NULL: it has not arrived, or the connection closes. */
+static const uint8_t *find_line_end(struct serving *v) {
+    struct client *c = v->client;
+    struct bytes left = from(v, v->at);
+    const uint8_t *end = memchr(left.data + c->searched, '\n', left.len - c->searched);
+    c->searched = end ? 0 : left.len;
+    if (left.data[0] == BINARY_REQUEST) refuse_binary(v);
+    else if ((end ? (size_t)(end - left.data) : left.len) > LINE_BYTES_MAX && !may_be_long(c, left)) hang_up(v, bytes_str("CLIENT_ERROR line is too long\r\n"));
+    return c->session->closing ? NULL : end;
+}
+
+/* Returns false if the next request has not arrived completely. */
+static bool serve_line(struct serving *v) {
+    struct line l;
+    const uint8_t *end = find_line_end(v);
+    if (!end) return false;
+    struct bytes text = line_before(from(v, v->at), end);
+    size_t next = (size_t)(end + 1 - v->query.data);
+    line_read(text, &l);
+    if (v->at >= v->pipeline.upto && next + l.value_bytes + 2 < v->query.len) look_at_lines(v);
+    if (l.error && is_http(text)) hang_up(v, bytes_str("ERROR HTTP is not spoken here\r\n"));
+    else if (l.kind == LINE_QUIT) v->client->session->closing = true;
+    else if (refuses(v, &l)) v->at = next;
+    else if (l.has_value) return store(v, &l, next);
+    else if (l.kind == LINE_RETRIEVAL) begin_retrieval(v, &l, next);
+    else v->at = next, run(v, l.command, l.argv, l.argc, l.noreply);
+    return true;
+}
+
+static void skip(struct serving *v) {
+    size_t bytes = v->query.len - v->at < v->client->skips ? v->query.len - v->at : v->client->skips;
+    v->at += bytes;
+    v->client->skips -= bytes;
+}
+
+/* ---------------------------------------------------------------- protocol */
+
+static bool take_data(void *client, struct bytes *query, struct buf *out) {
+    struct client *c = client;
+    struct session *s = c->session;
+    struct serving v;
+    v.client = c;
+    v.query = *query;
+    v.at = 0;
+    if (!s->authenticated && s->local) s->authenticated = !host_has_password(s->host);
+    pipeline_init(&v.pipeline);
+    turn_begin(&v.turn, s, out);
+    while (v.at < v.query.len && turn_goes_on(&v.turn)) {
+        if (c->skips) skip(&v);
+        else if (c->retrieval.rest) retrieve(&v);
+        else if (!serve_line(&v)) break;
+    }
+    turn_end(&v.turn);
+    if (v.at) *query = from(&v, v.at);
+    return !s->closing;
+}
+
+/* Clients on other machines always need the password, whatever protected-mode says. */
+static void *open_client(struct session *s) {
+    struct client *c = mem_zero(1, sizeof *c);
+    c->session = s;
+    for (enum memcached_command which = 0; which < MC_COMMANDS; which++) c->commands[which] = memcached_command(which);
+    s->reword_error = reword_error;
+    s->authenticated = s->authenticated && s->local;
+    return c;
+}
+
+/* A Redis client can send the messages of its CLIENT TRACKING to any connection. */
+static void drop_message(void *client, struct bytes message, struct buf *out) { (void)client, (void)message, (void)out; }
+
+const struct protocol memcached_protocol = {.open = open_client, .close = mem_free, .data = take_data, .message = drop_message,
+                                            .too_many = "ERROR Too many open connections\r\n"};

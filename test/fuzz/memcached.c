@@ -1,0 +1,69 @@
+/* Fuzzes the memcached protocol. The same bytes go to two nodes: to one at once, to the other in pieces and with short turns. Both must reply the same.
+ *
+ * input := flags, length of the pieces, bytes */
+#define _GNU_SOURCE /* memmem */
+#include "net/memcached/client.h"
+#include "test/fuzz/host.h"
+
+static bool has_reply(const void *out) { return ((const struct buf *)out)->len > 0; }
+
+static void talk(struct bytes text, uint8_t flags, size_t piece, struct buf *replies) {
+    struct fuzz_host host;
+    struct buf query = {0}, out = {0};
+    struct input in = input_of(text.data, text.len);
+    fuzz_host_open(&host, flags & 1 ? "requirepass x\n" : "memcached-max-item-size 1kb\nfinal-deletes s 9\nprotected-mode no\n");
+    struct session *s = session_new(&host.worker, 1, "10.0.0.1:4000", "127.0.0.1:11211", !(flags & 2), &out);
+    void *client = memcached_protocol.open(s);
+    if (piece < text.len) s->turn_over = has_reply, s->turn_over_arg = &out;
+    for (bool moves = true; !s->closing && (in.left || moves);) {
+        buf_put_bytes(&query, input_bytes(&in, piece));
+        struct bytes exact = fuzz_exact(buf_bytes(&query)), left = exact;
+        memcached_protocol.data(client, &left, &out);
+        moves = left.len < query.len;
+        buf_drop_front(&query, query.len - left.len);
+        fuzz_exact_free(exact);
+        buf_put_bytes(replies, buf_bytes(&out));
+        out.len = 0;
+    }
+    if ((flags & 3) == 2) CHECK(!host.host.total_commands_processed); /* another machine, and no password that it could give */
+    fuzz_show("<-", buf_bytes(replies));
+    memcached_protocol.close(client);
+    session_free(s);
+    fuzz_host_tick(&host);
+    fuzz_host_check(&host);
+    fuzz_host_close(&host);
+    buf_fini(&query);
+    buf_fini(&out);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+    struct input in = input_of(data, size);
+    uint8_t flags = input_byte(&in), piece = input_byte(&in);
+    struct bytes text = input_bytes(&in, in.left);
+    struct buf whole = {0}, cut = {0};
+    if (!text.len) return 0;
+    fuzz_show("->", text);
+    talk(text, flags, text.len, &whole);
+    talk(text, flags, 1u + piece, &cut);
+    CHECK(whole.len == cut.len);
+    bool binary = whole.len && memmem(whole.data, whole.len, "binary", 6); /* its refusal repeats the second byte, if that has arrived */
+    CHECK(binary || bytes_equal(buf_bytes(&whole), buf_bytes(&cut)));
+    buf_fini(&whole);
+    buf_fini(&cut);
+    return 0;
+}
+
+void fuzz_seeds(void) {
+    static const char *const requests[] = {
+        "set a 1 0 3\r\nu x\r\nset a 1 9 1\r\n7\r\nincr a 2\r\ndecr a 99 noreply\r\ngets a b a\r\ngat 5 a\r\nappend a 0 0 1\r\nx\r\ndelete a\r\n",
+        "mg a N9 v c t\r\nms a 1 C1 I T5 F3\r\n1\r\nmd a I T9\r\nmg a R99 k s f Ox\r\nma a N1 J5 D2 MD v\r\nme a\r\nmg YQ== b k u\r\nmn\r\n",
+        "add s 0 0 0\r\n\r\ncas s 0 0 1 5\r\nx\r\ntouch s -1\r\nmd s q\r\nflush_all 1\r\nstats\r\nstats settings\r\nversion\r\nset a 0 0 999\r\nquit\r\n"};
+    for (uint8_t flags = 0; flags < 4; flags++)
+        for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+            struct buf seed = {0};
+            buf_put(&seed, (uint8_t[]){flags, 2}, 2);
+            buf_put_str(&seed, requests[i]);
+            fuzz_seed(buf_bytes(&seed));
+            buf_fini(&seed);
+        }
+}
