@@ -85,7 +85,7 @@ WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-deps bench-durable bench-gossip bench-hits bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -205,6 +205,16 @@ bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts and 
 bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle with a million keys, after a cut; and between two regions
 	@$(PYTHON) -B test/bench/gossip.py
 	@$(PYTHON) -B test/bench/regions.py
+
+bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue and an evicted value take from one node to another
+	@$(PYTHON) -B test/bench/across.py
+
+bench-full: $(BUILD)/anneal-server ## memory and speed of two nodes that are always full; TIME=30 seconds
+	@$(PYTHON) -B test/bench/full.py $(TIME)
+
+bench-instructions: $(BUILD)/anneal-server ## instructions of GET, SET and INCR; BESIDE=another anneal-server
+	@sh test/deps/packages.sh valgrind
+	@$(PYTHON) -B test/bench/instructions.py $< $(BESIDE)
 
 bench-peers: $(BUILD)/test/bench/peers ## frames to 1 to 8 peers, to each or to all at once: rate, latency, CPU
 	$<

@@ -9,7 +9,7 @@ import loads
 import report
 import servers
 
-ONLY = ["set", "get", "mix", "incr", "hset", "sadd", "zadd", "zincrby", "zrank", "zrange", "zrangebyscore", "lpush", "lrange", "lpop", "pfadd", "pfcount", "xadd", "xread", "eval", "ttl", "memory", "counters", "lists", "streams", "start", "replication"]
+ONLY = [*{**loads.RESP, **loads.OWN, **loads.MEMCACHE}, "mix", "ttl", "memory", "counters", "lists", "streams", "start", "replication"]
 OPS = {1: 60000, 16: 500000}
 RESULTS = "test/bench/results"
 BOUND_S = 1500  # a run that takes longer has hung
@@ -18,10 +18,10 @@ NOTES = [
                                                                                     servers.CLIENT_CPU),
     "64-byte values, 16-byte keys, 1,000,000 of them, 50 clients; cpu is user and system time of the server a command",
     "servers have one thread for clients; RESP is driven by redis-benchmark, latencies are its own",
-    "memcached is driven by a Python client with ready batches of set, mg (meta get) and incr: its cpu compares,"
-    " its ops/s and latencies are bounded by that client",
+    "memcached's protocol, SETBIT and MULTI are driven by a Python client with ready batches: their cpu compares,"
+    " their ops/s and latencies are bounded by that client",
     "mix: 80 % GET and 20 % SET, by two load generators side by side; its latencies are those of the GETs",
-    "replication: 3 nodes (anneal), a primary with 1 and 2 asynchronous replicas (redis); cpu of the node that"
+    "replication: 2 and 9 nodes (anneal), a primary with an asynchronous replica (redis); cpu of the node that"
     " the clients use, and of one of the others (receiver)",
     "wire: bytes sent on lo a SET, less those of the same load on a lone server; TCP and IP headers count,"
     " and any other traffic on lo",
@@ -54,7 +54,7 @@ def start_and_fill(figures, name, only):
 
 
 def measure_commands(figures, server, only):
-    able = loads.MEMCACHE if server.protocol == "memcache" else [*loads.RESP, "mix"]
+    able = loads.MEMCACHE if server.protocol == "memcache" else [*loads.RESP, *loads.OWN, "mix"]
     for op in [op for op in able if op in only]:
         for pipeline, ops in OPS.items():
             result = loads.measure(server, op, pipeline, ops)
@@ -180,7 +180,7 @@ def measure_group(figures, kind, nodes):
         for op in "set", "get":
             for pipeline, ops in OPS.items():
                 replicated_load(figures, system, group, op, pipeline, ops)
-        if nodes > 1:
+        if nodes == 2:
             measure_lag(figures, system, group)
     finally:
         for server in group:
@@ -204,7 +204,7 @@ def options():
     unknown = [x for x in only if x not in ONLY] + [x for x in peers if x not in servers.TABLE]
     if unknown:
         sys.exit("unknown: %s; ONLY=%s PEERS=%s" % (" ".join(unknown), ",".join(ONLY), ",".join(servers.TABLE)))
-    base = [] if "redis-again" in peers else ["anneal"]  # PEERS=redis,redis-again shows the noise
+    base = [] if {"redis-again", "anneal-memcached"} & set(peers) else ["anneal"]  # PEERS=redis,redis-again shows the noise
     names = list(dict.fromkeys(base + peers))
     for name in [n for n in names if not servers.find(n)]:
         progress("%s is not on this machine: left out" % name)
@@ -229,9 +229,10 @@ def main():
     signal.signal(signal.SIGALRM, give_up)
     signal.signal(signal.SIGTERM, give_up)
     signal.alarm(BOUND_S)
+    os.sched_setaffinity(0, {int(servers.CLIENT_CPU)})
     figures = report.Figures()
     figures.notes += NOTES + ["load of the machine before the run: %.1f %.1f %.1f" % os.getloadavg()]
-    groups = [("anneal", 3), ("anneal", 1), ("redis", 1), ("redis", 2), ("redis", 3)]
+    groups = [("anneal", 2), ("anneal", 1), ("anneal", 9), ("redis", 1), ("redis", 2)]
     for number in range(rounds):
         progress("round %d of %d" % (number + 1, rounds))
         for name in peers:

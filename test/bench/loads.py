@@ -1,5 +1,6 @@
-"""Loads: redis-benchmark for RESP, an own pipelining client for memcached, and the probes of replication."""
+"""Loads: redis-benchmark for RESP, an own pipelining client for what that cannot send, and the probes of replication."""
 import contextlib
+import itertools
 import multiprocessing
 import random
 import re
@@ -21,18 +22,74 @@ RESP = {"set": ["SET", "key:__rand_int__", VALUE], "get": ["GET", "key:__rand_in
         "xadd": ["XADD", "readings", "*", "sensor", "__rand_int__"], "xread": ["XREAD", "COUNT", "10", "STREAMS", "readings", "0"],
         "zrangebyscore": ["ZRANGE", "scores", "__rand_int__", "+inf", "BYSCORE", "LIMIT", "0", "10"],
         "eval": ["EVAL", "return redis.call('GET', KEYS[1])", "1", "key:__rand_int__"],
+        "geosearch": ["GEOSEARCH", "places", "FROMLONLAT", "13.5", "52.5", "BYRADIUS", "2", "km", "ASC"],
+        "publish": ["PUBLISH", "news", VALUE], "publish100": ["PUBLISH", "news", VALUE],
         # One list, which is filled first and emptied last.
         "lpush": ["LPUSH", "list", "item:__rand_int__"], "lrange": ["LRANGE", "list", "0", "99"], "lpop": ["LPOP", "list"]}
 MIX = {"get": .8, "set": .2}  # of the load "mix"
-MEMCACHE = {"set", "get", "incr"}
+
+
+def resp(*words):
+    return "*%d\r\n" % len(words) + "".join("$%d\r\n%s\r\n" % (len(str(w)), w) for w in words)
+
+
+def any_key(prefix="key:"):
+    return "%s%012d" % (prefix, random.randrange(KEYS))
+
+
+# The loads of our own client: what makes a request, and the lines of its reply.
+OWN = {"setbit": (lambda: resp("SETBIT", "bits", random.randrange(KEYS), random.randrange(2)), 1),
+       "multi": (lambda: resp("MULTI") + "".join(resp("SET", any_key(), VALUE) for _ in range(10)) + resp("EXEC"), 22)}
+MEMCACHE = {"set": (lambda: "set %s 0 0 64\r\n%s\r\n" % (any_key(), VALUE), 1), "get": (lambda: "get %s\r\n" % any_key(), 3),
+            "mg": (lambda: "mg %s v\r\n" % any_key(), 2), "incr": (lambda: "incr %s 1\r\n" % any_key("ctr:"), 1),
+            "multiget": (lambda: "get %s\r\n" % " ".join(any_key() for _ in range(16)), 33)}
+COSTLY = {"multi", "multiget", "geosearch", "publish100", "lrange"}  # a tenth as many requests are enough
+SUBSCRIBERS = {"publish": 1, "publish100": 100}
+
+
+def drain(sockets):
+    watch = selectors.DefaultSelector()
+    for s in sockets:
+        watch.register(s, selectors.EVENT_READ)
+    while True:
+        for key, _ in watch.select():
+            key.fileobj.recv(1 << 18)
+
+
+@contextlib.contextmanager
+def beside(work, *arguments):
+    """Another process does this meanwhile."""
+    process = multiprocessing.Process(target=work, args=arguments, daemon=True)
+    process.start()
+    try:
+        yield
+    finally:
+        process.terminate()
+        process.join()
+
+
+@contextlib.contextmanager
+def prepared(server, op):
+    """With the places and the subscribers that a load needs."""
+    with contextlib.ExitStack() as stack:
+        if op == "geosearch":
+            ask(stack.enter_context(connect(server)), "GEOADD", "places", *[w for n in range(10000) for w in (13 + n % 100 / 100, 52 + n // 100 / 100, n)])
+        sockets = [stack.enter_context(connect(server)) for _ in range(SUBSCRIBERS.get(op, 0))]
+        for s in sockets:
+            ask(s, "SUBSCRIBE", "news")
+        if sockets:
+            stack.enter_context(beside(drain, sockets))
+        yield
 
 
 def measure(server, op, pipeline, ops):
     """CPU per op, rate and latencies of one load on one server."""
-    drive = memcache_load if server.protocol == "memcache" else resp_load
-    before = server.cpu_us()
-    result = drive(server.port, op, pipeline, ops)
-    result["cpu"] = (server.cpu_us() - before) / ops
+    own = (MEMCACHE if server.protocol == "memcache" else OWN).get(op)
+    ops //= 10 if op in COSTLY else 1
+    with prepared(server, op):
+        before = server.cpu_us()
+        result = own_load(server.port, own, pipeline, ops) if own else resp_load(server.port, op, pipeline, ops)
+        result["cpu"] = (server.cpu_us() - before) / ops
     return result
 
 
@@ -67,21 +124,12 @@ def benchmark_result(text):
             "p99.9": next(ms for p, ms in steps if p >= 99.9)}
 
 
-def memcache_requests(op, pipeline):
-    """Ready batches, so that the client costs as little as Python can.
-
-    The meta command for GET: the old one is answered by a write of its own each."""
-    key = {"set": "set key:%012d 0 0 64\r\n" + VALUE + "\r\n", "get": "mg key:%012d v\r\n",
-           "incr": "incr ctr:%012d 1\r\n"}[op]
-    return ["".join(key % random.randrange(KEYS) for _ in range(pipeline)).encode()
-            for _ in range(100000 // pipeline)]
-
-
-def memcache_load(port, op, pipeline, ops):
-    """CLIENTS connections, each with one batch in flight; replies are counted by their lines."""
-    lines = pipeline * {"set": 1, "get": 2, "incr": 1}[op]  # every key is there
-    batches, watch, latencies = memcache_requests(op, pipeline), selectors.DefaultSelector(), []
-    send, sent = iter(batches * (ops // 100000 + 1)), 0
+def own_load(port, load, pipeline, ops):
+    """CLIENTS connections, each with one batch in flight. Batches are made before, so that the client costs as little as Python can. Replies are
+    counted by their lines."""
+    request, lines = load[0], pipeline * load[1]
+    send = itertools.cycle(["".join(request() for _ in range(pipeline)).encode() for _ in range(min(ops, 200000) // pipeline)])
+    watch, latencies, sent = selectors.DefaultSelector(), [], 0
     state = {}
     for _ in range(CLIENTS):
         s = socket.create_connection(("127.0.0.1", port), 10)
@@ -181,6 +229,12 @@ def connect(server):
     return s
 
 
+def ask(s, *words):
+    """For short replies."""
+    s.sendall(resp(*words).encode())
+    return s.recv(65536)
+
+
 def dbsize(s):
     s.sendall(b"DBSIZE\r\n")
     return int(s.recv(64)[1:])
@@ -225,16 +279,9 @@ def write_on(port, per_ms):
             time.sleep(max(0, due - time.perf_counter()))
 
 
-@contextlib.contextmanager
 def writing(server, per_second):
     """Somebody else writes so much meanwhile."""
-    process = multiprocessing.Process(target=write_on, args=(server.port, per_second // 1000), daemon=True)
-    process.start()
-    try:
-        yield
-    finally:
-        process.terminate()
-        process.join()
+    return beside(write_on, server.port, per_second // 1000)
 
 
 def rank_us(seen, share, window=200):

@@ -7,7 +7,6 @@ import tempfile
 import time
 
 SERVER_CPU, CLIENT_CPU = "0", "1"
-TICK_US = 1e6 / os.sysconf("SC_CLK_TCK")
 REDIS = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0"]
 
 
@@ -26,6 +25,10 @@ def anneal(binary):
     return command
 
 
+def anneal_memcached(binary):
+    return lambda port, folder, join: anneal(binary)(port, folder, join) + ["--port", "0", "--memcached-port", str(port)]
+
+
 def memcached(binary):
     def command(port, folder, join):
         user = ["-u", "root"] if os.getuid() == 0 else []
@@ -39,6 +42,7 @@ TABLE = {
     "redis": (["redis-server"], redis_like, "resp"),
     "redis-again": (["redis-server"], redis_like, "resp"),
     "valkey": (["valkey-server", "build/valkey/usr/bin/valkey-server"], redis_like, "resp"),
+    "anneal-memcached": (["build/anneal-server"], anneal_memcached, "memcache"),
     "memcached": (["memcached"], memcached, "memcache"),
 }
 
@@ -60,13 +64,13 @@ def free_port():
 
 
 class Server:
-    def __init__(self, name, join=(), options=(), folder=None, patience_s=10):
+    def __init__(self, name, join=(), options=(), folder=None, patience_s=10, cpus=SERVER_CPU):
         """In a folder that is removed with it, unless it is given one."""
         _, make, self.protocol = TABLE[name]
         self.name, self.port, self.process = name, free_port(), None
         self.kept = folder is not None
         self.folder = folder or tempfile.mkdtemp(prefix="anneal-bench-")
-        command = ["setpriv", "--pdeathsig", "TERM", "taskset", "-c", SERVER_CPU] + make(find(name))(self.port, self.folder, join) + list(options)
+        command = ["setpriv", "--pdeathsig", "TERM", "taskset", "-c", cpus] + make(find(name))(self.port, self.folder, join) + list(options)
         began = time.monotonic()
         try:
             self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -76,9 +80,15 @@ class Server:
             raise
         self.start_ms = (time.monotonic() - began) * 1e3
 
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
+
     def probe(self):
         """What is asked until it answers, and how the answer begins."""
-        return (b"version\r\n", b"V") if self.protocol == "memcache" else (b"PING\r\n", b"+")
+        return (b"get x\r\n", b"END") if self.protocol == "memcache" else (b"PING\r\n", b"+")
 
     def await_answer(self, until):
         question, answer = self.probe()
@@ -96,10 +106,8 @@ class Server:
         raise RuntimeError("%s does not answer" % self.name)
 
     def cpu_us(self):
-        """User and system time so far; the clock ticks every 10 ms."""
-        with open("/proc/%d/stat" % self.process.pid) as f:
-            fields = f.read().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) * TICK_US
+        """User and system time so far, by the clock that clock_getcpuclockid gives for the process."""
+        return time.clock_gettime(~self.process.pid << 3 | 2) * 1e6
 
     def rss(self):
         with open("/proc/%d/statm" % self.process.pid) as f:
