@@ -2,7 +2,6 @@
 
 #include <stdarg.h>
 #include <stdio.h>
-#include <strings.h>
 
 #include "core/mem.h"
 
@@ -13,9 +12,12 @@ int bytes_compare(struct bytes a, struct bytes b) {
     return (a.len > b.len) - (a.len < b.len);
 }
 
+static uint8_t lower(uint8_t letter) { return letter >= 'A' && letter <= 'Z' ? letter | 0x20u : letter; }
+
 bool bytes_is(struct bytes a, const char *word) {
-    size_t len = strlen(word);
-    return a.len == len && (len == 0 || strncasecmp((const char *)a.data, word, len) == 0);
+    for (size_t i = 0; i < a.len; i++)
+        if (!word[i] || lower(a.data[i]) != lower((uint8_t)word[i])) return false;
+    return !word[a.len];
 }
 
 bool bytes_to_i64(struct bytes a, int64_t *out) {

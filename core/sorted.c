@@ -3,7 +3,9 @@
 #include <assert.h>
 #include <string.h>
 
-#define PAGE_MOST 64u /* records in a page, on average, before there are more pages */
+#include "core/table.h"
+
+#define PAGE_MOST 16u /* records in a page, on average, before there are more pages */
 #define BITS_MOST 28u
 
 static size_t page_count(const struct sorted *s) { return (size_t)1 << s->bits; }
@@ -74,6 +76,12 @@ void sorted_add(struct sorted *s, const void *record, struct mem_account *accoun
     memcpy(place, record, s->width);
     page->count++;
     s->count++;
+}
+
+void sorted_expect(const struct sorted *s, uint64_t key, bool records) {
+    const struct sorted_page *page = &s->pages[page_of(s, key)];
+    table_fetch(page);
+    for (size_t at = 0; records && at < (size_t)page->count * s->width && at < PAGE_MOST * s->width; at += 64) table_fetch(page->records + at);
 }
 
 struct sorted_at sorted_find(const struct sorted *s, uint64_t key) {

@@ -4,8 +4,8 @@
  *   page 1    [ 4c.. | 71.. ]                     01
  *   ...
  *
- * Records are copied into pages, whose number doubles as they fill. A page has 32 to 64 records on average, so a search halves its way
- * through one page, and an insertion moves the records behind it. There are no pointers and few free places: a record takes about a tenth
+ * Records are copied into pages, whose number doubles as they fill. A page has 8 to 16 records on average, so a search halves its way
+ * through one page, and an insertion moves the records behind it. There are no pointers and few free places: a record takes about a sixth
  * more than its size. Several records may have the same key.
  *
  * Starts as {.width = bytes of a record, a multiple of 8}. Not thread-safe. */
@@ -46,5 +46,7 @@ void sorted_remove(struct sorted *s, struct sorted_at at, struct mem_account *ac
 void sorted_fini(struct sorted *s, struct mem_account *account); /* leaves it without records */
 /* How much memory it takes, as it was asked for; adds the number of allocations to *pieces. */
 uint64_t sorted_bytes(const struct sorted *s, uint64_t *pieces);
+/* Prefetches the page of a key, and in a later call its records. There must be records. */
+void sorted_expect(const struct sorted *s, uint64_t key, bool records);
 
 #endif

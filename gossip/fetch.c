@@ -2,8 +2,8 @@
  *
  *   FETCH   := (shard + 1, key hash)* 0            the sender has evicted these keys, and a client wants them
  *   FETCHED := (shard + 1, key hash, key)* 0       what the asked node has of each; it may be nothing
- *   ROOM    := maxmemory asks                      of the sender, the least that it ever was; UINT64_MAX: it never had a limit. asks is 1 if it
- *                                                  wants to know the receiver's, too
+ *   ROOM    := maxmemory asks short                of the sender, the least that it ever was; UINT64_MAX: it never had a limit. asks is 1 if it
+ *                                                  wants to know the receiver's, too. short is 1 if the sender is too small for the data
  *
  * The nearest member is asked first. If it has evicted the key as well, or does not answer soon, the next one is asked. When all have answered and
  * none has the value, that is remembered for a while, so that clients that ask again get their answer at once.
@@ -253,6 +253,8 @@ void gossip_evicts(struct gossip *g, uint64_t room_bytes) {
     if (atomic_exchange(&f->room_bytes, room_bytes) != room_bytes) gossip_hurry(g);
 }
 
+void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->fetches.too_small, too_small); }
+
 static bool comes_before(const struct gossip *g, const struct member *m) {
     uint64_t ours = atomic_load(&g->fetches.most_bytes);
     return m->room_bytes != ours ? m->room_bytes > ours : m->id.node < g->config.self.node;
@@ -317,6 +319,7 @@ static void write_room(struct gossip *g, struct wire_writer *w, bool asks) {
     uint64_t least = atomic_load(&g->fetches.least_bytes);
     wire_u64(w, least ? least : UINT64_MAX);
     wire_u64(w, asks);
+    wire_u64(w, atomic_load(&g->fetches.too_small));
 }
 
 static void tell_room(struct gossip *g) {
@@ -329,11 +332,12 @@ static void tell_room(struct gossip *g) {
 
 void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t bytes = wire_read_u64(r);
-    bool asks = wire_read_u64(r);
+    bool asks = wire_read_u64(r), too_small = !r->bad && r->at != r->end && wire_read_u64(r);
     struct wire_writer w;
     if (r->bad) return;
     from->room_known = true;
     from->room_bytes = bytes;
+    from->too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (!asks || atomic_load(&g->fetches.room_bytes)) return; /* a node that evicts tells all soon */
     write_room(g, &w, false);
     transfer_send(g, from, &w);

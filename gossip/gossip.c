@@ -77,15 +77,22 @@ static struct now look_at_clock(const struct gossip *g) { return gossip_now(g, g
 
 static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
 
-/* Sending a batch of n writes saves n - 1 frames. So after a batch of n writes, the next one waits (n - 1) * QUIET_US, and at most
- * batch_us. Clients that write less often than every QUIET_US never wait. */
+/* Sending a batch of n writes saves n - 1 frames. So after a batch of n writes, the next one waits (n - 1) * QUIET_US. Clients that write less
+ * often than every QUIET_US never wait. It waits longer than PROMPT_US, up to batch_us, only if they write more often than every BUSY_US. */
 #define QUIET_US 100
+#define BUSY_US 25
+#define PROMPT_US 400
 #define ALONE_US 20000 /* while nobody hears this node, it looks at its writes so seldom */
 
 /* Returns how many writes and messages of clients there were. */
 static uint64_t send_new(struct gossip *g) {
     uint64_t writes = publish_dirty(g);
     return writes + posts_send(g);
+}
+
+static int64_t wait_after(int64_t writes) {
+    if (writes * BUSY_US > PROMPT_US) return writes * BUSY_US;
+    return writes ? earlier((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
 static void publish_at(struct gossip *g, struct now now) {
@@ -95,9 +102,7 @@ static void publish_at(struct gossip *g, struct now now) {
         g->publish_not_before_us = opens_us;
         return;
     }
-    uint64_t mutations = send_new(g), most = (uint64_t)g->config.batch_us / QUIET_US + 1;
-    if (mutations > most) mutations = most;
-    int64_t wait_us = mutations > 1 ? (int64_t)(mutations - 1) * QUIET_US : 0;
+    int64_t wait_us = wait_after((int64_t)send_new(g));
     g->publish_not_before_us = now.mono_us + (publish_has_peers(g) ? earlier(wait_us, g->config.batch_us) : ALONE_US);
     relay_due(g);
 }
@@ -132,6 +137,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     time_tick(g);
     int64_t next = atomic_load(&g->paused) ? now.mono_us + PAUSED_MS * MS : do_what_is_due(g);
     g->planned_us = next;
+    atomic_store_explicit(&g->posts.unheard, !g->member_count, memory_order_relaxed);
     pthread_mutex_unlock(&g->lock);
     return next;
 }
@@ -188,12 +194,12 @@ static void wake_sleeper(struct gossip *g) {
     if (atomic_load(&g->sleeping) && atomic_exchange(&g->sleeping, false) && g->config.wake) g->config.wake(g->config.arg);
 }
 
-bool gossip_deltas(struct gossip *g, struct bytes frame, struct now now) {
+bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (pthread_mutex_trylock(&g->lock) != 0) return false;
     g->now = gossip_now(g, now);
-    bool taken = !atomic_load(&g->paused) && transfer_deltas(g, frame);
+    bool taken = !atomic_load(&g->paused) && transfer_urgent(g, frame);
     if (taken) tokens_tick(g);
-    bool sooner = taken && earlier(relay_due(g), earlier(g->next_pull_us, digests_due(g))) < g->planned_us;
+    bool sooner = taken && earlier(earlier(relay_due(g), g->fetches.next_us), earlier(g->next_pull_us, digests_due(g))) < g->planned_us;
     pthread_mutex_unlock(&g->lock);
     if (sooner) wake_sleeper(g);
     return taken;
@@ -328,6 +334,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
                                 .bytes_sent = window_bytes(g, m), .bytes_received = m->bytes_received};
     memcpy(out->address, m->address, sizeof out->address);
     memcpy(out->region, m->region, sizeof out->region);
+    out->too_small = mono_us < m->too_small_until_us;
     time_info(g, m, out);
     if (m->present) fill_counts(g, m, out);
 }
@@ -336,6 +343,7 @@ static void fill_self(struct gossip *g, struct member_info *out) {
     *out = (struct member_info){.id = g->config.self, .status = g->refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true, .heard = true, .same = true};
     snprintf(out->address, sizeof out->address, "%s", g->config.address);
     snprintf(out->region, sizeof out->region, "%s", g->config.region);
+    out->too_small = atomic_load(&g->fetches.too_small);
     time_info(g, NULL, out);
 }
 

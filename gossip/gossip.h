@@ -153,9 +153,9 @@ void gossip_add_members(struct gossip *g, struct bytes table);
 /* Data from the object store was applied to a shard. */
 void gossip_shard_changed(struct gossip *g, uint32_t shard);
 
-/* Applies a frame of deltas in the calling thread, which saves waking the gossip thread. Returns false for other frames, and if the
- * lock of gossip is taken: pass the frame to gossip_step then. Any thread. */
-bool gossip_deltas(struct gossip *g, struct bytes frame, struct now now);
+/* Handles a frame for which clients wait (deltas, their messages, evicted values) in the calling thread, which saves waking the gossip thread.
+ * Returns false for other frames, and if the lock of gossip is taken: pass the frame to gossip_step then. Any thread. */
+bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now);
 
 /* True if one of the cluster's keys decrypts the frame. Any thread. */
 bool gossip_can_open(const struct gossip *g, struct bytes frame);
@@ -187,6 +187,8 @@ bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t n
 /* This node evicts values when it has no room for more than so many bytes; 0: it does not. So its shards must know which values other nodes have
  * (shard_set_elsewhere). Any thread. */
 void gossip_evicts(struct gossip *g, uint64_t room_bytes);
+/* Says whether this node refuses writes because nothing more can be evicted. A node that evicts tells the others. Any thread. */
+void gossip_too_small(struct gossip *g, bool too_small);
 /* Whether others can have what this node evicts. CUT_OFF: there are other members, and none is heard. LARGEST: some are heard, and none has more
  * room than this node. Only known after gossip_evicts. */
 enum company { COMPANY_UNKNOWN, COMPANY_ALONE, COMPANY_CUT_OFF, COMPANY_HEARD, COMPANY_LARGEST };
@@ -275,6 +277,7 @@ struct member_info {
     uint64_t outbox_bytes; /* bytes that wait to be sent to it */
     bool clock_known;
     int64_t clock_offset_ms; /* by how much its clock is ahead of the cluster's time */
+    bool too_small; /* see gossip_too_small */
 };
 /* Stores up to `max` members: this node first, then the present ones, then the absent ones. Returns how many there are in all. */
 size_t gossip_members(struct gossip *g, struct member_info *out, size_t max);

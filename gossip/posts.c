@@ -41,6 +41,7 @@ void posts_init(struct gossip *g) {
 enum status gossip_post(struct gossip *g, const struct post *post) {
     struct posts *p = &g->posts;
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
+    if (atomic_load_explicit(&p->unheard, memory_order_relaxed)) return STATUS_OK;
     pthread_mutex_lock(&p->lock);
     bool fits = p->bytes + weight(post) <= WAITING_BYTES_MAX;
     if (fits) {

@@ -109,6 +109,7 @@ struct member {
     uint16_t replica;     /* its index in g->config.replicas */
     char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX];
     bool near;          /* it is in this node's region */
+    int64_t too_small_until_us; /* it has said lately that it is too small for the data */
     bool room_known;     /* it has told its maxmemory, */
     uint64_t room_bytes; /* of which this is the least that it ever was; UINT64_MAX: there is no limit */
     bool lacks_values;   /* it has applied writes whose values it never got, as it said */
@@ -259,6 +260,7 @@ struct awaited {
 
 /* Messages that clients of this node have published, and that wait to be sent (posts.c). */
 struct posts {
+    atomic_bool unheard; /* there is no other member, so messages need not wait here */
     pthread_mutex_t lock;
     struct waiting_post *first, **end;
     uint64_t bytes;      /* their memory */
@@ -268,6 +270,7 @@ struct posts {
 
 /* Evicted values that clients want back (fetch.c). */
 struct fetches {
+    atomic_bool too_small; /* see gossip_too_small */
     pthread_mutex_t lock;
     struct table keys; /* struct fetch */
     struct mem_account account;
@@ -389,7 +392,7 @@ void transfer_forget(struct gossip *g, struct member *m); /* drops all messages 
 void transfer_give_up(struct gossip *g, struct member *m); /* drops the message that is arriving from it in parts */
 void transfer_frame(struct gossip *g, struct bytes frame);
 /* Applies a frame if it holds deltas of a present member. Otherwise returns false, and does nothing. */
-bool transfer_deltas(struct gossip *g, struct bytes frame);
+bool transfer_urgent(struct gossip *g, struct bytes frame);
 /* Sends it to some members, and encrypts it only once. */
 void transfer_send_some(struct gossip *g, struct member *const *members, uint32_t count, struct wire_writer *message);
 /* Sends it to every near peer, but relays do not forward it. */

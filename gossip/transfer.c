@@ -389,18 +389,21 @@ bool transfer_relayed(struct gossip *g, struct bytes plain) {
     return true;
 }
 
-bool transfer_deltas(struct gossip *g, struct bytes frame) {
+/* Clients wait for these messages. */
+static bool is_urgent(uint64_t kind) { return kind == MESSAGE_DELTAS || kind == MESSAGE_POSTS || kind == MESSAGE_FETCH || kind == MESSAGE_FETCHED; }
+
+bool transfer_urgent(struct gossip *g, struct bytes frame) {
     struct replica_id sender;
     struct part part;
     struct message m;
     if (open_part(g, frame, &sender, &part) != STATUS_OK || part.count != 1) return false;
     if (message_open(g, &m, part.bytes, sender) != STATUS_OK) return false;
-    bool deltas = m.kind == MESSAGE_DELTAS && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */
-    if (deltas) {
+    bool taken = is_urgent(m.kind) && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */
+    if (taken) {
         count_frame(g, frame);
         hear(g, m.from, &part);
         message_read(g, &m);
     }
     wire_close(&m.r);
-    return deltas;
+    return taken;
 }

@@ -1,6 +1,8 @@
 #include "lattice/element.h"
 
 #include <assert.h>
+#define XXH_INLINE_ALL /* with lengths and seeds that the compiler knows, a hash takes a third of the instructions */
+#include <xxhash.h>
 
 #include "lattice/hash.h"
 
@@ -79,10 +81,10 @@ void increment_increase(struct increment *i, uint64_t n, uint64_t clock, __int12
     if (!increment_live(i)) {
         i->gen = n;
         i->total = 0;
+        i->clock = clock;
     }
     i->total = fixed_add(i->total, by);
     i->n = n;
-    i->clock = clock;
 }
 
 bool element_reset_increments(struct element *e) {
@@ -217,15 +219,14 @@ void element_fini(struct element *e, struct mem_account *account) {
 }
 
 /* A sum over the entries. So it does not depend on their order, which differs between nodes. */
-uint64_t element_hash(const struct element *e, const struct replicas *replicas, uint64_t key_hash,
-                      uint64_t field_hash) {
+__attribute__((flatten)) uint64_t element_hash(const struct element *e, const struct replicas *replicas, uint64_t key_hash, uint64_t field_hash) {
     uint64_t sum = 0;
     for (uint32_t i = 0; i < e->sibling_count; i++) {
         const struct sibling *s = &e->siblings[i];
         struct replica_id id = replicas_id(replicas, dot_replica(s->dot));
         uint64_t content = hash_content(bytes_of(s->data, s->len), dot_counter(s->dot));
         uint64_t words[6] = {key_hash, field_hash, id.node, id.incarnation, s->clock, content};
-        sum += hash_content(bytes_of(words, sizeof words), 1);
+        sum += XXH3_64bits_withSeed(words, sizeof words, 1);
     }
     for (uint32_t i = 0; i < e->increment_count; i++) {
         const struct increment *inc = &e->increments[i];
@@ -234,7 +235,7 @@ uint64_t element_hash(const struct element *e, const struct replicas *replicas, 
         __int128 value = increment_value(inc);
         uint64_t words[7] = {key_hash, field_hash, id.node, id.incarnation, inc->n,
                              (uint64_t)value, (uint64_t)((unsigned __int128)value >> 64)};
-        sum += hash_content(bytes_of(words, sizeof words), 2);
+        sum += XXH3_64bits_withSeed(words, sizeof words, 2);
     }
     return sum;
 }

@@ -31,7 +31,7 @@ struct increment {
     uint16_t replica; /* only this replica changes n, gen and total */
     uint64_t n;       /* counter of its newest increment */
     uint64_t gen;     /* counter of the first increment of this generation */
-    uint64_t clock;
+    uint64_t clock; /* of the increment `gen` */
     __int128 total;   /* of the increments since gen, fixed point */
     uint64_t floor_n; /* increments up to this one were reset ... */
     __int128 floor;   /* ... when the total was this */

@@ -120,8 +120,11 @@ static uint64_t worth_of(const struct shard *shard, const struct table *t, const
 /* Takes the one that is worth least out of the list. */
 static struct key *take_worst(struct candidate *found, size_t *count) {
     size_t worst = 0;
-    for (size_t i = 1; i < *count; i++)
-        if (found[i].worth < found[worst].worth) worst = i;
+    uint64_t least = found->worth;
+    for (size_t i = 1; i < *count; i++) {
+        worst = found[i].worth < least ? i : worst;
+        least = found[i].worth < least ? found[i].worth : least;
+    }
     struct key *key = found[worst].key;
     found[worst] = found[--*count];
     return key;
@@ -142,13 +145,14 @@ static const struct table *any_table(const struct shard *shard, const struct evi
 static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, struct candidate found[SAMPLES]) {
     const struct table *t = any_table(shard, how, rng);
     size_t end = t->count ? table_end(t) : 0, from = end ? (size_t)rng_below(rng, end) : 0, count = 0;
+    bool reads_keys = how->expiring || how->by == EVICT_TTL;
     for (size_t i = 0; i < end && count < SAMPLES; i++) {
         size_t at = from + i < end ? from + i : from + i - end;
         uint64_t slot = t->slots[at];
-        if (!slot) continue;
         struct key *key = table_slot_item(slot);
-        if (how->expiring && key_expiry(key) == EXPIRY_NEVER) continue;
-        found[count++] = (struct candidate){key, worth_of(shard, t, how, at, key, rng)};
+        if (reads_keys && (!slot || (how->expiring && key_expiry(key) == EXPIRY_NEVER))) continue;
+        found[count] = (struct candidate){key, worth_of(shard, t, how, at, key, rng)};
+        count += slot != 0; /* without a branch, which the processor could not predict */
     }
     return count;
 }
@@ -193,18 +197,41 @@ static bool delete_ghosts(struct shard *shard, const struct eviction *how, struc
     return true;
 }
 
+#define TOGETHER 8u
+
+/* Chooses several keys first, so that their cache misses overlap, and evicts them while the shard takes more than `aim`. Returns how many went. */
+static size_t evict_together(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t aim, int64_t now_ms) {
+    struct candidate found[SAMPLES];
+    struct key *keys[TOGETHER];
+    uint64_t hashes[TOGETHER], wanted = 1 + (shard_mem_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1);
+    size_t chosen = 0, evicted = 0, count;
+    for (size_t i = 0; i < TOGETHER && i < wanted && (count = choose(shard, how, rng, found)); i++) {
+        size_t same = 0;
+        table_fetch(keys[chosen] = take_worst(found, &count));
+        while (keys[same] != keys[chosen]) same++;
+        chosen += same == chosen;
+    }
+    for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i] = key_hash(shard, keys[i]), SHARD_HINT_PLACE);
+    for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i], SHARD_HINT_KEY);
+    for (size_t i = 0; i < chosen && shard_mem_bytes(shard) > aim; i++) evicted += make_go(shard, how, keys[i], now_ms);
+    return evicted;
+}
+
+/* For when the coldest keys have to stay: tries all of one sample. */
+static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
+    struct candidate found[SAMPLES];
+    for (size_t count = choose(shard, how, rng, found); count;)
+        if (make_go(shard, how, take_worst(found, &count), now_ms)) return true;
+    return false;
+}
+
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms) {
     shard_assert_held(shard);
-    struct candidate found[SAMPLES];
-    uint64_t before = shard_mem_bytes(shard);
+    uint64_t before = shard_mem_bytes(shard), aim = before - (bytes < before / PART_MOST ? bytes : before / PART_MOST);
     size_t evicted = 0;
-    bool any = true;
-    if (bytes > before / PART_MOST) bytes = before / PART_MOST;
-    while (any && shard_mem_bytes(shard) + bytes > before) {
-        size_t count = how->how == EVICT_GHOSTS ? 0 : choose(shard, how, rng, found);
-        any = how->how == EVICT_GHOSTS && delete_ghosts(shard, how, rng, now_ms);
-        while (count && !any) any = make_go(shard, how, take_worst(found, &count), now_ms);
-        evicted += any;
+    for (size_t some = 1; some && shard_mem_bytes(shard) > aim; evicted += some) {
+        if (how->how == EVICT_GHOSTS) some = delete_ghosts(shard, how, rng, now_ms);
+        else if (!(some = evict_together(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
     }
     return evicted;
 }

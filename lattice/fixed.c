@@ -48,6 +48,8 @@ static bool scale(wide digits, int shift, wide *size) {
 }
 
 enum status fixed_parse(struct bytes text, __int128 *out) {
+    int64_t integer;
+    if (bytes_to_i64(text, &integer)) return *out = fixed_from_i64(integer), STATUS_OK;
     size_t at = 0;
     unsigned d;
     bool negative = false, any = false;
@@ -82,7 +84,8 @@ size_t fixed_print(__int128 value, char *out) {
     char reversed[FIXED_TEXT_MAX];
     size_t count = 0, len = 0;
     wide size = value < 0 ? (wide)0 - (wide)value : (wide)value;
-    wide whole = size / (wide)FIXED_ONE, rest = size % (wide)FIXED_ONE;
+    wide whole = size / (wide)FIXED_ONE, rest = size - whole * (wide)FIXED_ONE;
+    if (!rest && whole <= INT64_MAX) return bytes_from_i64(value < 0 ? -(int64_t)whole : (int64_t)whole, out);
     do {
         reversed[count++] = (char)('0' + (int)(whole % 10));
         whole /= 10;

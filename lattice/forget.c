@@ -90,6 +90,8 @@ void shard_stable(struct shard *shard, const struct vclock *stable) {
     struct dot dot;
     forget_stable(shard, stable);
     revoked_stable(shard, stable);
+    if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&shard->log))
+        vclock_join(&shard->forgotten, &shard->context.applied);
     while (records_peek(&shard->log, &dot) && (dot_replica(dot) != self_of(shard) || dot_counter(dot) <= upto) &&
            vclock_get(stable, dot_replica(dot)) >= dot_counter(dot))
         shard_log_drop(shard);

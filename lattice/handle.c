@@ -303,6 +303,7 @@ static uint64_t *cell_of(struct shard *shard, const struct handle *handle) {
 }
 
 uint64_t handle_hash(const struct shard *shard, const struct handle *handle) {
+    if (!handle->element->sibling_count && !handle->element->increment_count) return 0;
     return element_hash(handle->element, shard->config.replicas, handle->key_hash, handle->field_hash);
 }
 

@@ -2,6 +2,7 @@
 
 #include <endian.h>
 #include <sodium/crypto_shorthash.h>
+#define XXH_INLINE_ALL
 #include <xxhash.h>
 
 _Static_assert(sizeof(struct hash_seed) == crypto_shorthash_KEYBYTES, "a SipHash key");

@@ -78,13 +78,6 @@ struct key *shard_key_by_hash(const struct shard *shard, uint64_t hash) {
     return find_in_all(shard, hash, key_has_hash, &ref);
 }
 
-/* For prefetching: any of the few keys that share a tag will do. */
-static bool is_any(void *item, const void *arg) {
-    (void)item;
-    (void)arg;
-    return true;
-}
-
 struct key *shard_key_of(const struct shard *shard, const struct record *record) {
     struct key_record ref = {shard, record};
     return find_in_all(shard, record->key_hash, is_key_of, &ref);
@@ -95,14 +88,8 @@ struct key *shard_key_by_ref(const struct shard *shard, struct key_ref ref) {
 }
 
 static void hint(const struct table *table, uint64_t key_hash, enum shard_hint step) {
-    const struct key *key;
     if (step == SHARD_HINT_PLACE) table_expect(table, key_hash);
     if (step == SHARD_HINT_KEY) table_expect_item(table, key_hash);
-    if (step == SHARD_HINT_CONTENT && (key = table_find(table, key_hash, is_any, NULL)) && form_of(key) == FORM_LOOSE) {
-        table_fetch(key->name);
-        table_fetch(key->string.increments);
-        table_fetch(key->string.siblings);
-    }
 }
 
 /* --------------------------------------------------------------- databases */
@@ -161,6 +148,8 @@ void tables_trim(struct shard *shard) {
 
 void shard_hint(const struct shard *shard, uint64_t key_hash, enum shard_hint step) {
     hint(&shard->keys, key_hash, step);
+    if (step == SHARD_HINT_PLACE) table_fetch(&shard->cells[cell_index(key_hash, KIND_STRING)]);
+    if (shard->ghosts.strings.count) sorted_expect(&shard->ghosts.strings, key_hash, step == SHARD_HINT_KEY);
     for (const struct base *base = shard->bases; base; base = base->next) hint(&base->keys, key_hash, step);
 }
 

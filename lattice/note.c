@@ -281,9 +281,9 @@ bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *or
 
 #define EPOCH_MS UINT64_C(1577836800000) /* the beginning of 2020, so that a version has room for the writer */
 
-/* The clock, and 7 bits of the writer. shard_version adds less than 128. */
+/* The clock, and 8 bits of the writer. */
 static uint64_t version_of(uint64_t clock, struct replica_id writer) {
-    return (clock - (EPOCH_MS << 16)) << 8 | (bits_of(writer) & INT8_MAX);
+    return (clock - (EPOCH_MS << 16)) << 8 | (bits_of(writer) & UINT8_MAX);
 }
 
 uint64_t shard_version(const struct shard *shard, const struct key *key, const struct note *note) {
@@ -292,10 +292,10 @@ uint64_t shard_version(const struct shard *shard, const struct key *key, const s
     const struct element *e = key_string_element(key, &view);
     struct age age = shard_age(shard, e);
     uint64_t version = version_of(age.clock, age.id);
-    uint64_t others = note ? note_purges(shard, note).clock[PURGE_SOFT] : 0; /* changes that the newest clock may not show */
-    for (uint32_t i = 0; i < e->increment_count; i++) others += increment_live(&e->increments[i]) ? e->increments[i].n : 0;
     if (note && note->stale > version) version = note->stale;
-    return others ? version + 1 + others % 127 : version;
+    for (uint32_t i = 0; i < e->increment_count; i++) version += increment_live(&e->increments[i]) ? e->increments[i].n - e->increments[i].gen + 1 : 0;
+    uint64_t soft = note ? note_purges(shard, note).clock[PURGE_SOFT] : 0;
+    return soft ? version + 1 + soft % 65521 : version; /* a prime, so that all bits of the clock count */
 }
 
 uint64_t shard_new_version(struct shard *shard, int64_t now_ms) {

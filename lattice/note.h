@@ -54,8 +54,8 @@ struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_m
 /* Joins the purges of all tags of the note. Clocks of purges that came before their tag was given are left out. */
 struct purge note_purges(const struct shard *shard, const struct note *note);
 
-/* A number that is greater after each write of a string, and the same on all nodes that have the same writes. It also changes when the value
- * becomes stale. Two concurrent writes have the same version with a chance of 1 in 128, and only if they have the same clock. */
+/* A number that changes with each write of a string, grows with time, and is the same on all nodes that have the same writes. It also changes
+ * when the value becomes stale. Two concurrent writes have the same version with a chance of 1 in 256, and only if they have the same clock. */
 uint64_t shard_version(const struct shard *shard, const struct key *key, const struct note *note);
 uint64_t shard_new_version(struct shard *shard, int64_t now_ms); /* one that no value has had; for `stale` and for leases */
 

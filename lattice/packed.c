@@ -6,28 +6,31 @@
 
 /* --------------------------------------------------------------- numbers */
 
-/* As few bytes as possible, the lowest first, after a byte that says how many. */
+/* 8 to 16 bytes, the lowest first, after a byte that says how many. With its 17 decimals, even the number 1 needs 8. */
 static size_t number_len(__int128 number) {
     unsigned __int128 size = (unsigned __int128)(number < 0 ? ~number : number);
     uint64_t high = (uint64_t)(size >> 64), low = (uint64_t)size;
-    unsigned bits = high ? 128u - (unsigned)__builtin_clzll(high) : low ? 64u - (unsigned)__builtin_clzll(low) : 0;
+    unsigned bits = high ? 128u - (unsigned)__builtin_clzll(high) : 63u + (unsigned)(low >> 63);
     return 1 + bits / 8 + 1; /* with a bit for the sign */
 }
 
 static uint8_t *put_number(uint8_t *at, __int128 number) {
     size_t len = number_len(number);
     *at = (uint8_t)(len - 1);
-    memcpy(at + 1, &number, len - 1);
+    uint64_t low = (uint64_t)number, high = (uint64_t)(number >> 8 * (len - 9));
+    memcpy(at + 1, &low, sizeof low);
+    memcpy(at + len - sizeof high, &high, sizeof high);
     return at + len;
 }
 
 static __int128 take_number(const uint8_t **at) {
     size_t len = **at;
-    unsigned above = 128 - 8 * (unsigned)len;
-    unsigned __int128 number = 0;
-    memcpy(&number, *at + 1, len);
+    uint64_t low, high;
+    memcpy(&low, *at + 1, sizeof low);
     *at += 1 + len;
-    return (__int128)(number << above) >> above; /* extends the sign */
+    memcpy(&high, *at - sizeof high, sizeof high); /* it may overlap the low half */
+    int64_t above = (int64_t)high >> (len == 8 ? 63 : 8 * (16 - len));
+    return (__int128)((unsigned __int128)above << 64 | low);
 }
 
 /* ------------------------------------------------------------------ dots */

@@ -84,8 +84,8 @@ bool packed_takes(const struct element *e);
 /* `expiry` may be NULL. */
 void *packed_new(struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
 /* Replaces the content of *packed. True if its size stayed the same, so that it was written in place; else *packed is a new
- * allocation. `name` must be the name that it has. A value may point into *packed only if neither the value nor the expiry
- * changes. */
+ * allocation. `name` must be the name that it has. A value may point into *packed only if it is the one that lies there, and
+ * the expiry does not change. */
 bool packed_renew(void **packed, struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
 void packed_free(void *packed, struct mem_account *account);
 

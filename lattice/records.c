@@ -116,6 +116,7 @@ void records_add(struct records *r, const struct record *record, uint16_t self) 
     r->last = record->dot;
     r->bytes += len + bytes_held(record);
     r->count++;
+    r->flushes += record->flush != NULL;
 }
 
 static void drop_chunk(struct records *r) {
@@ -130,6 +131,13 @@ static void drop_chunk(struct records *r) {
     else
         r->newest = NULL;
     mem_free(chunk);
+}
+
+bool records_drop_all(struct records *r) {
+    if (!r->count || r->flushes) return false;
+    while (r->oldest) drop_chunk(r);
+    r->bytes = r->count = 0;
+    return true;
 }
 
 bool records_peek(const struct records *r, struct dot *out) {
@@ -151,6 +159,7 @@ bool records_pop(struct records *r, struct record *out) {
     r->oldest_at += len;
     r->bytes -= len + bytes_held(out);
     r->count--;
+    r->flushes -= out->flush != NULL;
     if (r->oldest_at == r->oldest->used) drop_chunk(r);
     return true;
 }

@@ -48,7 +48,7 @@ struct records {
     struct dot before; /* ... and the dot of the record before it */
     struct dot last;  /* dot of the newest record */
     uint64_t bytes;   /* memory of the records, and of what FLUSHALLs had seen */
-    size_t count;
+    size_t count, flushes; /* records, and FLUSHALLs among them */
     struct records_mark {
         uint64_t own; /* own records up to this counter are before `place`, later ones behind it */
         struct records_at place; /* if its chunk is NULL, this mark is free */
@@ -56,6 +56,8 @@ struct records {
     uint32_t next_mark;
 };
 
+/* Empties the log without reading its records. Returns false, and does nothing, if it is empty or has a FLUSHALL, whose memory its owner frees. */
+bool records_drop_all(struct records *r);
 /* Appends a record. It copies `removed`, and takes over `flush`, which must not change any more. Initialise `struct
  * records` with {0}. */
 void records_add(struct records *r, const struct record *record, uint16_t self);

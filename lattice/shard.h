@@ -81,9 +81,8 @@ struct key_ref {
 struct key_ref shard_ref(const struct shard *shard, struct bytes name);
 
 /* Prefetches a key that will be looked up soon. Commands further down a pipeline use this, so that their cache misses
- * overlap. Call it for all keys with the first step, then for all with the next one: the slot in the table, the key, its
- * value. */
-enum shard_hint { SHARD_HINT_PLACE, SHARD_HINT_KEY, SHARD_HINT_CONTENT, SHARD_HINTS };
+ * overlap. Call it for all keys with the first step, then for all with the next one: the slot in the table, then the key. */
+enum shard_hint { SHARD_HINT_PLACE, SHARD_HINT_KEY, SHARD_HINTS };
 void shard_hint(const struct shard *shard, uint64_t key_hash, enum shard_hint step);
 
 /* NULL if the key does not exist, was removed, or has expired. */
@@ -163,6 +162,8 @@ void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool
                int64_t now_ms);
 /* Replaces the string by one that was made from it, as APPEND does. The key keeps its expiry and its note (note.h). */
 void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int64_t now_ms);
+/* shard_edit for a change of some bytes, as SETRANGE makes it. A string that is too short gets zeros first. A long one is usually not copied. */
+void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct bytes part, int64_t now_ms);
 /* Adds `by` to the string, which must be a number or absent. The caller has checked that the sum is in range. */
 void shard_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_t now_ms);
 /* Writes a field of a hash, a member of a set, and so on. Members of sets have an empty value. */

@@ -91,16 +91,24 @@ struct ages_around {
     int64_t now_ms;
 };
 
+/* A counter is as old as its oldest generation, since a total does not tell which part of it came later. */
+static bool is_before(const struct shard *shard, const struct element *e, uint64_t clock) {
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i]) && e->increments[i].clock < clock) return true;
+    const struct sibling *newest = element_newest(e, shard->config.replicas);
+    return newest && newest->clock < clock;
+}
+
 static void count_by_age(struct shard *shard, struct handle *handle, void *arg) {
     struct ages_around *a = arg;
-    if (handle->field_hash == KIND_EXPIRY || kind_of(handle->field_hash) == KIND_NOTE) return;
-    *(shard_age(shard, handle->element).clock < a->clock ? &a->before : &a->later) += 1;
+    if (handle->field_hash == KIND_EXPIRY || kind_of(handle->field_hash) == KIND_NOTE || !element_live(handle->element)) return;
+    *(is_before(shard, handle->element, a->clock) ? &a->before : &a->later) += 1;
 }
 
 static void clear_if_before(struct shard *shard, struct handle *handle, void *arg) {
     const struct ages_around *a = arg;
     if (kind_of(handle->field_hash) == KIND_NOTE) return; /* it belongs to a value, and counts as long as that */
-    if (shard_age(shard, handle->element).clock >= a->clock) return;
+    if (!is_before(shard, handle->element, a->clock)) return;
     struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};
     uint64_t n = next_dot(shard, a->now_ms);
     clear_element(shard, handle, NULL);
@@ -181,9 +189,15 @@ static void end_watched(struct shard *shard, const struct handle *handle, struct
     watched_changed(shard, handle, 1);
 }
 
-/* Replaces all siblings of the element by one, and resets its increments. */
-static void write_element(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field,
-                       struct bytes value, int64_t now_ms) {
+struct patch {
+    size_t at;
+    struct bytes bytes;
+};
+
+/* Replaces all siblings of the element by one, and resets its increments. With a patch, `value` is the old value of a packed key, and is changed where
+ * it lies. */
+static void write_patched(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
+                          const struct patch *patch, int64_t now_ms) {
     uint64_t n = next_dot(shard, now_ms);
     struct handle handle;
     handle_make(shard, ref, key, field_hash, field, &handle);
@@ -191,12 +205,17 @@ static void write_element(struct shard *shard, struct key_ref ref, struct key *k
     struct seen before = {0};
     if (shard->watched) before = begin_watched(shard, &handle);
     clear_element(shard, &handle, NULL);
+    if (patch) memcpy((uint8_t *)(uintptr_t)value.data + patch->at, patch->bytes.data, patch->bytes.len);
     handle_begin_change(shard, &handle);
     handle_add(shard, &handle, dot_make(self_of(shard), n), shard->clock, value);
     handle_end_change(shard, &handle);
     log_mutation(shard, n, ref.hash, field_hash, field);
     if (shard->watched) end_watched(shard, &handle, before);
     handle_settle(shard, &handle, was_live);
+}
+
+static void write_element(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value, int64_t now_ms) {
+    write_patched(shard, ref, key, field_hash, field, value, NULL, now_ms);
 }
 
 static bool is_own(struct dot dot, const void *shard) { return dot_replica(dot) == self_of(shard); }
@@ -262,6 +281,24 @@ void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int
     bool noted = key && shard_read_note(shard, key, &note);
     shard_set(shard, ref, value, true, now_ms);
     if (noted) shard_write_note(shard, ref, &note, now_ms);
+}
+
+void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct bytes part, int64_t now_ms) {
+    struct key *key = shard_peek(shard, ref, now_ms);
+    struct scratch scratch;
+    struct bytes old = key ? key_string(shard, key, &scratch) : (struct bytes){0};
+    size_t len = at + part.len > old.len ? at + part.len : old.len;
+    assert(part.len > 0);
+    if (len == old.len && (form_of(key) & (FORM_PACKED | FORM_COUNTED)) == FORM_PACKED) {
+        write_patched(shard, ref, key, KIND_STRING, (struct bytes){0}, old, &(struct patch){at, part}, now_ms);
+        return;
+    }
+    uint8_t *text = mem_alloc(len);
+    if (old.len) memcpy(text, old.data, old.len);
+    memset(text + old.len, 0, len - old.len);
+    memcpy(text + at, part.data, part.len);
+    shard_edit(shard, ref, bytes_of(text, len), now_ms);
+    mem_free(text);
 }
 
 static void increase(struct shard *shard, struct key_ref ref, enum kind kind, struct bytes field, __int128 by,

@@ -189,10 +189,10 @@ struct arriving {
 static void offer(void *arg) {
     struct arriving *a = arg;
     gossip_awake(a->node->gossip);
-    a->taken = gossip_deltas(a->node->gossip, a->frame, node_now(a->node));
+    a->taken = gossip_urgent(a->node->gossip, a->frame, node_now(a->node));
 }
 
-/* Nodes with odd numbers first offer a frame to gossip_deltas, as the server's other threads do with deltas. Only what it does not take
+/* Nodes with odd numbers first offer a frame to gossip_urgent, as the server's other threads do with deltas. Only what it does not take
  * goes to gossip's step. */
 void link_arrive(struct world *w, const struct event *e) {
     struct sim_node *n = &w->nodes[e->node];

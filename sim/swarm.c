@@ -256,7 +256,8 @@ static void pick_tags(uint64_t seed, struct swarm *s) {
  * good what does not fit, and the model does not know. */
 static void keep_values(struct swarm *s) {
     s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->stores = s->pods = s->dead = s->late = 0;
-    s->lives = s->transactions = s->caches = s->revokes = 0;
+    s->lives = s->transactions = s->caches = 0;
+    if (s->revokes) s->skew_ms = s->jumps = s->drift = 0; /* without `lives`, all clocks would be wrong */
     s->gone_ms = INT64_C(86400000);
 }
 

@@ -67,6 +67,7 @@ static struct subscription *find_own(const struct session *s, enum subject subje
 
 static struct message *message_of(const char *kind, const struct bytes *parts, size_t count) {
     struct buf text = {0};
+    buf_reserve(&text, parts[0].len + parts[count - 1].len + 96); /* so that it seldom grows */
     resp_array(&text, count + 1);
     resp_bulk(&text, bytes_str(kind));
     for (size_t i = 0; i < count; i++) resp_bulk(&text, parts[i]);

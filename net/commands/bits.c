@@ -72,10 +72,9 @@ static void cmd_setbit(struct call *call) {
     struct bytes old = place_text(&place, &scratch);
     int64_t was = (int64_t)read_bits(old, offset, 1);
     if (was != bit || offset / 8 >= old.len) { /* otherwise nothing changes, and nothing is written */
-        struct buf text = copy_of(old, offset / 8 + 1);
-        write_bits(text.data, offset, 1, (uint64_t)bit);
-        shard_edit(place.shard, place.ref, buf_bytes(&text), call->now_ms);
-        buf_fini(&text);
+        uint8_t byte = (uint8_t)read_bits(old, offset / 8 * 8, 8);
+        write_bits(&byte, offset % 8, 1, (uint64_t)bit);
+        shard_patch(place.shard, place.ref, offset / 8, bytes_of(&byte, 1), call->now_ms);
     }
     resp_integer(call->out, was);
 }

@@ -149,7 +149,7 @@ static void anneal_nodes(struct call *call) {
         char id[20], incarnation[20];
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
-        resp_map(call->out, 11);
+        resp_map(call->out, 12);
         put_text(call, "node", id);
         put_text(call, "incarnation", incarnation);
         put_text(call, "address", m[i].address);
@@ -163,6 +163,7 @@ static void anneal_nodes(struct call *call) {
         put_number(call, "round-trip-us", m[i].ack_us);
         put_number(call, "unacked", (int64_t)m[i].unacked);
         put_number(call, "missing", (int64_t)m[i].missing);
+        put_text(call, "memory", m[i].too_small ? "too-small" : "ok");
     }
     mem_free(m);
 }

@@ -85,7 +85,7 @@ static void build_index(void) {
 static inline bool is_name(struct bytes name, const char *word) {
     for (size_t i = 0; i < name.len; i++) {
         uint8_t letter = name.data[i] >= 'A' && name.data[i] <= 'Z' ? name.data[i] | 0x20u : name.data[i];
-        if (letter != (uint8_t)word[i]) return false; /* also at the terminating 0 of a shorter word */
+        if (letter != (uint8_t)word[i] || !letter) return false; /* also at the terminating 0 of a shorter word */
     }
     return word[name.len] == 0;
 }

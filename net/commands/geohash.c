@@ -92,6 +92,8 @@ double geo_distance_m(struct geo_place a, struct geo_place b) {
 
 /* A box is as wide at the place's latitude as at its center, so it is no rectangle on a map. */
 bool geo_contains(const struct geo_area *area, struct geo_place p, double *distance_m) {
+    double arc_m = EARTH_RADIUS_M * radians(fabs(p.latitude - area->center.latitude));
+    if (arc_m > (area->is_box ? area->height_m / 2 : area->radius_m) + 1) return false; /* needs no sines; the metre is for their rounding */
     if (area->is_box) {
         struct geo_place across = {area->center.longitude, p.latitude};
         if (geo_distance_m(p, across) > area->width_m / 2 || geo_distance_m(across, area->center) > area->height_m / 2) return false;

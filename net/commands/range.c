@@ -50,16 +50,9 @@ static void cmd_setrange(struct call *call) {
         return;
     }
     if (!call_fits(call, (uint64_t)at + part.len)) return; /* cannot overflow: both are below 2^63 */
-    struct buf text = {0};
-    size_t end = (size_t)at + part.len, len = end > old.len ? end : old.len;
-    buf_reserve(&text, len);
-    memset(text.data, 0, len);
-    if (old.len) memcpy(text.data, old.data, old.len);
-    memcpy(text.data + at, part.data, part.len);
-    text.len = len;
-    shard_edit(place.shard, place.ref, buf_bytes(&text), call->now_ms);
-    resp_integer(call->out, (int64_t)len);
-    buf_fini(&text);
+    size_t end = (size_t)at + part.len;
+    resp_integer(call->out, (int64_t)(end > old.len ? end : old.len));
+    shard_patch(place.shard, place.ref, (size_t)at, part, call->now_ms);
 }
 
 /* --------------------------------------------------------------------- LCS */

@@ -113,9 +113,9 @@ static bool sleep_until(struct replicator *r, int64_t due_us, int64_t now_us, in
 }
 
 /* Called by the thread that reads frames. */
-static bool take_deltas(void *arg, struct bytes frame) {
+static bool take_urgent(void *arg, struct bytes frame) {
     struct node *node = arg;
-    bool taken = gossip_deltas(node->gossip, frame, node_now(node));
+    bool taken = gossip_urgent(node->gossip, frame, node_now(node));
     if (taken) room_make(node);
     return taken;
 }
@@ -124,7 +124,7 @@ static bool knows(void *arg, struct bytes frame) { return gossip_can_open(((stru
 
 void replicator_run(struct replicator *r, struct node *node, int extra_fd, int64_t deadline_us) {
     bool going = true;
-    peers_take(r->peers, take_deltas, knows, node);
+    peers_take(r->peers, take_urgent, knows, node);
     while (going) {
         int64_t due_us = take_events(r, node);
         if (!gossip_may_sleep(node->gossip))

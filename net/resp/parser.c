@@ -233,6 +233,39 @@ static enum resp_result inline_line(struct resp_parser *p, struct bytes in) {
     return RESP_COMMAND;
 }
 
+/* Reads a short line such as "$3", and returns what follows; else NULL. Most have one digit or two. */
+static inline const uint8_t *short_line(const uint8_t *at, const uint8_t *end, uint8_t type, size_t *out) {
+    if (end - at < 6 || *at != type) return NULL;
+    size_t first = (size_t)at[1] - '0', second = (size_t)at[2] - '0';
+    if (first <= 9 && at[2] == '\r') return *out = first, at + 4;
+    if (first - 1 <= 8 && second <= 9 && at[3] == '\r') return *out = first * 10 + second, at + 5;
+    return short_number(at + 1, end, out);
+}
+
+/* Reads an array that has arrived completely, with short lengths and at most `most` arguments, and moves *pos behind it. Returns the number of its
+ * arguments, or 0 if anything else is at *pos. */
+static inline size_t plain_array(struct bytes in, size_t *pos, struct bytes *argv, size_t most) {
+    size_t argc, len;
+    if (*pos >= in.len) return 0;
+    const uint8_t *end = in.data + in.len, *at = short_line(in.data + *pos, end, '*', &argc);
+    if (!at || !argc || argc > most) return 0;
+    for (size_t i = 0; i < argc; i++, at += len + 2) {
+        if (!(at = short_line(at, end, '$', &len)) || (size_t)(end - at) < len + 2) return 0;
+        argv[i] = bytes_of(at, len);
+    }
+    *pos = (size_t)(at - in.data);
+    return argc;
+}
+
+/* Nearly all requests are plain arrays far below the limits. These need none of the state that lets the parser go on in the middle of a request. */
+static bool take_plain(struct resp_parser *p, struct bytes in) {
+    size_t end = p->pos, argc = p->stranger ? 0 : plain_array(in, &end, p->argv, p->cap);
+    if (!argc || argc > p->limits->args_max || end - p->pos > p->limits->bulk_bytes_max || end - p->start > p->limits->query_bytes_max) return false;
+    p->start = p->scan = p->pos = end;
+    p->argc = argc;
+    return true;
+}
+
 enum resp_result resp_next(struct resp_parser *p, struct bytes in, const struct bytes **argv, size_t *argc) {
     assert(p->start <= p->pos);
     assert(p->pos <= in.len);
@@ -241,6 +274,7 @@ enum resp_result resp_next(struct resp_parser *p, struct bytes in, const struct 
         if (!p->args_left) {
             if (p->pos == in.len) return RESP_MORE;
             begin(p);
+            if (take_plain(p, in)) return *argv = p->argv, *argc = p->argc, RESP_COMMAND;
             if (in.data[p->pos] != '*') {
                 r = inline_line(p, in);
                 if (r == RESP_COMMAND && p->argc) return finish(p, p->text.data, argv, argc);
@@ -258,23 +292,9 @@ enum resp_result resp_next(struct resp_parser *p, struct bytes in, const struct 
 
 #define PEEK_ARGS 16u
 
-/* Reads a short line such as "$3", and moves *at behind it. */
-static inline bool peek_length(struct bytes in, size_t *at, uint8_t type, size_t *out) {
-    if (in.data[*at] != type) return false;
-    const uint8_t *end = short_number(in.data + *at + 1, in.data + in.len, out);
-    if (end) *at = (size_t)(end - in.data);
-    return end != NULL;
-}
-
 bool resp_peek(struct bytes in, size_t *at, struct bytes *second) {
-    size_t pos = *at, argc, len;
-    *second = (struct bytes){0};
-    if (pos >= in.len || !peek_length(in, &pos, '*', &argc) || argc == 0 || argc > PEEK_ARGS) return false;
-    for (size_t i = 0; i < argc; i++) {
-        if (pos >= in.len || !peek_length(in, &pos, '$', &len) || in.len - pos < len + 2) return false;
-        if (i == 1) *second = bytes_of(in.data + pos, len);
-        pos += len + 2;
-    }
-    *at = pos;
-    return true;
+    struct bytes argv[PEEK_ARGS];
+    size_t argc = plain_array(in, at, argv, PEEK_ARGS);
+    *second = argc > 1 ? argv[1] : (struct bytes){0};
+    return argc;
 }

@@ -124,6 +124,8 @@ struct server {
     struct thread threads[];
 };
 
+static _Thread_local struct thread *this_thread; /* a thread that wakes itself needs no system call for that */
+
 static int64_t mono_ms(void) { return os_mono_us() / 1000; }
 
 static void ring(struct thread *t) {
@@ -505,7 +507,10 @@ static void read_mailbox(struct thread *t) {
     kill_some(t, &kills);
     buf_fini(&arrivals);
     buf_fini(&kills);
-    if (atomic_exchange(&t->woken, false) && t->server->ops.woken) t->server->ops.woken(t->server->app, t->index);
+}
+
+static void answer_wake(struct thread *t) {
+    if (atomic_load(&t->woken) && atomic_exchange(&t->woken, false) && t->server->ops.woken) t->server->ops.woken(t->server->app, t->index);
 }
 
 /* Closes clients that have been idle for too long. at_ms is when the last events were read, so a request that came since does not make its
@@ -618,8 +623,9 @@ static void *run(void *arg) {
     struct server *s = t->server;
     struct epoll_event events[EVENTS];
     bool checks_due = false;
+    this_thread = t;
     for (;;) {
-        int64_t wait = t->resumed || t->dirty ? 0 : t->tick_ms - t->now_ms;
+        int64_t wait = t->resumed || t->dirty || atomic_load(&t->woken) ? 0 : t->tick_ms - t->now_ms;
         int n = epoll_wait(t->epoll, events, EVENTS, wait > 0 ? (int)wait : 0);
         int64_t woken_ms = t->now_ms = mono_ms();
         bool has_mail = false, ticks = t->now_ms >= t->tick_ms;
@@ -629,6 +635,7 @@ static void *run(void *arg) {
             else event(events[i].data.ptr, events[i].events);
         }
         if (has_mail) read_mailbox(t);
+        answer_wake(t);
         if (ticks) tick(t);
         if (t->resumed) resume_some(t);
         if (s->ops.batch_end) s->ops.batch_end(s->app, t->index);
@@ -808,7 +815,7 @@ struct server_traffic server_traffic(const struct server *s) {
 }
 
 void server_wake(struct server *s, int thread) {
-    if (!atomic_exchange(&s->threads[thread].woken, true)) ring(&s->threads[thread]);
+    if (!atomic_exchange(&s->threads[thread].woken, true) && this_thread != &s->threads[thread]) ring(&s->threads[thread]);
 }
 
 bool server_kill(struct server *s, uint64_t id) {

@@ -13,7 +13,7 @@ from django.core.wsgi import get_wsgi_application
 from django.http import HttpResponse
 from django.urls import path
 
-from story import start, tell, until
+from story import clients, start, tell, until
 
 
 def configure(port):
@@ -74,6 +74,8 @@ def read(file):
 
 
 def story(first, second, _):
+    for node in clients([first, second]):  # Django deletes a cookie whose session it does not find
+        node.config_set("ask-peers", "django:1:django.contrib.sessions 2000")
     for port, name in (first, "a"), (second, "b"):
         start(sys.executable, __file__, "serve", str(port), name)
     a, b = [f"http://127.0.0.1:{until(lambda: os.path.exists(name) and read(name))}/" for name in "ab"]

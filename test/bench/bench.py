@@ -1,4 +1,6 @@
 """Compares servers in one run, in rounds (A B C A B C ...): bench.py, with ROUNDS, ONLY and PEERS from make."""
+import contextlib
+import itertools
 import os
 import signal
 import statistics
@@ -10,7 +12,8 @@ import report
 import servers
 
 ONLY = [*{**loads.RESP, **loads.OWN, **loads.MEMCACHE}, "mix", "ttl", "memory", "counters", "lists", "streams", "start", "replication"]
-OPS = {1: 60000, 16: 500000}
+OPS = {1: 60000, 16: 480000}
+TURNS = 5
 RESULTS = "test/bench/results"
 BOUND_S = 1500  # a run that takes longer has hung
 NOTES = [
@@ -53,16 +56,17 @@ def start_and_fill(figures, name, only):
         raise
 
 
-def measure_commands(figures, server, only):
-    able = loads.MEMCACHE if server.protocol == "memcache" else [*loads.RESP, *loads.OWN, "mix"]
-    for op in [op for op in able if op in only]:
-        for pipeline, ops in OPS.items():
-            result = loads.measure(server, op, pipeline, ops)
-            figure = "%s P%d " % (op.upper(), pipeline)
-            figures.add(figure + "cpu", "us", server.name, result["cpu"])
-            figures.add(figure + "ops", "/s", server.name, result["ops"])
-            for rank in ("p50", "p99", "p99.9"):
-                figures.add(figure + rank, "ms", server.name, result[rank])
+def measure_commands(figures, group, only):
+    """The servers take short turns, since the speed of a shared machine changes within seconds."""
+    for op, (pipeline, ops), _, server in itertools.product([op for op in ONLY if op in only], OPS.items(), range(TURNS), group):
+        if op not in (loads.MEMCACHE if server.protocol == "memcache" else [*loads.RESP, *loads.OWN, "mix"]):
+            continue
+        result = loads.measure(server, op, pipeline, ops // TURNS)
+        figure = "%s P%d " % (op.upper(), pipeline)
+        figures.add(figure + "cpu", "us", server.name, result["cpu"])
+        figures.add(figure + "ops", "/s", server.name, result["ops"])
+        for rank in ("p50", "p99", "p99.9"):
+            figures.add(figure + rank, "ms", server.name, result[rank])
 
 
 def measure_ttl(figures, name):
@@ -113,14 +117,11 @@ def measure_streams(figures, name):
 
 
 def measure_alone(figures, peers, only):
-    """Each server alone on its CPU, started and filled anew in every round."""
-    for name in peers:
-        progress("  %s" % name)
-        server = start_and_fill(figures, name, only)
-        try:
-            measure_commands(figures, server, only)
-        finally:
-            server.stop()
+    """Servers without peers, started and filled anew in every round. One works at a time."""
+    with contextlib.ExitStack() as stack:
+        group = [stack.enter_context(start_and_fill(figures, name, only)) for name in peers]
+        measure_commands(figures, group, only)
+    for name, server in zip(peers, group):
         if "ttl" in only and server.protocol == "resp":
             measure_ttl(figures, name)
         if "counters" in only and server.protocol == "resp":
@@ -216,7 +217,7 @@ def give_up(number, frame):
 
 
 def attempt(figures, system, step, *arguments):
-    """A server that fails is a note in the report, never the end of the others' run."""
+    """A step that fails is a note in the report, and the other steps run."""
     try:
         step(figures, *arguments)
     except Exception as error:
@@ -235,8 +236,7 @@ def main():
     groups = [("anneal", 2), ("anneal", 1), ("anneal", 9), ("redis", 1), ("redis", 2)]
     for number in range(rounds):
         progress("round %d of %d" % (number + 1, rounds))
-        for name in peers:
-            attempt(figures, name, measure_alone, [name], only)
+        attempt(figures, "lone servers", measure_alone, peers, only)
         for kind, nodes in groups if "replication" in only else []:
             if kind in peers:
                 attempt(figures, "%s x%d" % (kind, nodes), measure_group, kind, nodes)

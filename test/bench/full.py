@@ -1,4 +1,4 @@
-"""Two nodes get new keys at full speed, first with room and then with maxmemory: full.py [SECONDS [MEGABYTES]], or make bench-full."""
+"""Two nodes get new keys at full speed, first with room and then with maxmemory: full.py [SECONDS [DEPTH OF PIPELINES]], or make bench-full."""
 import subprocess
 import sys
 import time
@@ -7,8 +7,8 @@ import redis
 
 import servers
 
-SECONDS, MOST = int((sys.argv[1:] or [30])[0]), int((sys.argv[2:] or [256])[0]) << 20
-LOAD = ["timeout", str(SECONDS + 60), "redis-benchmark", "-q", "-P", "16", "-c", "20", "-n", "2000000000", "-r", "2000000000", "-d", "256", "-t", "set", "-p"]
+SECONDS, DEPTH, MOST = int((sys.argv[1:] or [30])[0]), (sys.argv[2:] or ["16"])[0], 256 << 20
+LOAD = ["timeout", str(SECONDS + 60), "redis-benchmark", "-q", "-P", DEPTH, "-c", "20", "-n", "2000000000", "-r", "2000000000", "-d", "256", "-t", "set", "-p"]
 
 
 def run(seconds, options):
@@ -18,7 +18,7 @@ def run(seconds, options):
         done = lambda: sum(c.info("stats")["total_commands_processed"] for c in clients)
         time.sleep(4)  # until they know each other's limits
         empty, used, grown = a.rss(), 0, 0
-        loads = [subprocess.Popen(LOAD + [str(s.port)], stdout=subprocess.DEVNULL) for s in (a, b)]
+        loads = [subprocess.Popen(LOAD + [str(s.port)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for s in (a, b)]
         try:
             for _ in range(2):
                 began, before = time.monotonic(), done()
@@ -33,8 +33,8 @@ def run(seconds, options):
                 load.terminate()
                 load.wait()
         unit = MOST if options else used
-        print("%s: %.0f SETs a second. used_memory was %d MB at most (%.3f), and a process grew by %d MB (%.3f)"
-              % ("full" if options else "with room", rate, used >> 20, used / unit, grown >> 20, grown / unit), flush=True)
+        print("%s: %.0f SETs a second. used_memory was %d MB at most (%.3f), and a process grew by %d MB (%.3f), in the end %.3f"
+              % ("full" if options else "with room", rate, used >> 20, used / unit, grown >> 20, grown / unit, (a.rss() - empty) / unit), flush=True)
         return rate
 
 

@@ -12,7 +12,7 @@ import time
 import servers
 
 KEYS, CLIENTS, VALUE = 1000000, 50, "v" * 64
-RESP = {"set": ["SET", "key:__rand_int__", VALUE], "get": ["GET", "key:__rand_int__"],
+RESP = {"ping": ["PING"], "set": ["SET", "key:__rand_int__", VALUE], "get": ["GET", "key:__rand_int__"],
         "incr": ["INCR", "ctr:__rand_int__"], "hset": ["HSET", "hash:__rand_int__", "field", VALUE],
         "sadd": ["SADD", "sets", "member:__rand_int__"],
         # One sorted set, which the ZADDs fill: with some 400,000 members.
@@ -64,7 +64,7 @@ def beside(work, *arguments):
     try:
         yield
     finally:
-        process.terminate()
+        process.kill()
         process.join()
 
 

@@ -79,7 +79,7 @@ void net_event(struct net *n, unsigned node, const struct gossip_event *event) {
 
 void net_hear(struct net *n, unsigned node, struct bytes frame) {
     struct node *it = n->nodes[node].node;
-    if (n->short_cuts && gossip_deltas(it->gossip, frame, node_now(it))) return;
+    if (n->short_cuts && gossip_urgent(it->gossip, frame, node_now(it))) return;
     net_event(n, node, &(struct gossip_event){.kind = GOSSIP_FRAME, .frame = frame});
 }
 

@@ -161,3 +161,16 @@ def test_memory_usage_says_what_a_key_takes(lone):
     assert 10000 < lone.memory_usage("s") < 11000 and 110000 < lone.memory_usage("h") < 200000 and lone.memory_usage("none") is None
     assert lone.memory_stats()["keys.count"] == 2
     assert "memory" in lone.execute_command("MEMORY", "DOCTOR").decode()
+
+
+def test_all_nodes_show_which_one_is_too_small():
+    with Cluster(2) as cluster:
+        small, large = clients = [redis.Redis(port=port) for port in cluster.ports]
+        connected(clients)
+        memory = lambda client: [dict(zip(node[::2], node[1::2]))[b"memory"] for node in client.execute_command("ANNEAL", "NODES")]
+        small.execute_command("CONFIG", "SET", "maxmemory", "100kb", "maxmemory-policy", "allkeys-lru")
+        fill(large, 20000)
+        until(lambda: memory(small) == [b"too-small", b"ok"] and memory(large) == [b"ok", b"too-small"])
+        assert large.dbsize() == 20000
+        small.config_set("maxmemory", "0")
+        until(lambda: memory(small) == memory(large) == [b"ok", b"ok"])

@@ -704,7 +704,7 @@ static void a_leaving_node_does_not_hold_large_values_back(void **state) {
     stop(&b);
 }
 
-/* This holds for gossip_deltas and for gossip_step. */
+/* This holds for gossip_urgent and for gossip_step. */
 static void late_writes_of_a_member_that_left_are_dropped(void **state) {
     struct side a, b;
     struct gossip_stats before, after;
@@ -720,7 +720,7 @@ static void late_writes_of_a_member_that_left_are_dropped(void **state) {
     uint64_t digest = gossip_digest(a.gossip, -1);
     size_t late = a.frame_count; /* the delta, and a digest */
     assert_true(late > 0);
-    for (size_t i = 0; i < late; i++) assert_false(gossip_deltas(a.gossip, buf_bytes(&a.frames[i].bytes), now(NULL)));
+    for (size_t i = 0; i < late; i++) assert_false(gossip_urgent(a.gossip, buf_bytes(&a.frames[i].bytes), now(NULL)));
     gossip_stats(a.gossip, &before);
     now_ms += 60000;
     step(&a);
@@ -813,7 +813,7 @@ static void an_answer_to_an_earlier_process_is_no_answer(void **state) {
     }
 }
 
-/* gossip_deltas runs in a thread that must not hang up. So a member that would replace another at its address waits for gossip_step. */
+/* gossip_urgent runs in a thread that must not hang up. So a member that would replace another at its address waits for gossip_step. */
 static void a_delta_alone_does_not_claim_an_address(void **state) {
     struct side a, b, c;
     (void)state;
@@ -831,7 +831,7 @@ static void a_delta_alone_does_not_claim_an_address(void **state) {
     gossip_flush(c.gossip);
     assert_true(a.frame_count > 0);
     in_short_cut = true;
-    for (size_t i = 0; i < a.frame_count; i++) assert_false(gossip_deltas(a.gossip, buf_bytes(&a.frames[i].bytes), now(NULL)));
+    for (size_t i = 0; i < a.frame_count; i++) assert_false(gossip_urgent(a.gossip, buf_bytes(&a.frames[i].bytes), now(NULL)));
     in_short_cut = false;
     step(&a);
     assert_false(is_connected(&a, 2));
@@ -839,7 +839,7 @@ static void a_delta_alone_does_not_claim_an_address(void **state) {
     write_to(&c, 1, "m");
     gossip_flush(c.gossip);
     in_short_cut = true;
-    assert_true(gossip_deltas(a.gossip, buf_bytes(&a.frames[0].bytes), now(NULL)));
+    assert_true(gossip_urgent(a.gossip, buf_bytes(&a.frames[0].bytes), now(NULL)));
     in_short_cut = false;
     assert_true(has(&a, 1, "m"));
     stop(&a);
@@ -1109,7 +1109,7 @@ static void a_leaving_node_sends_its_writes_first(void **state) {
     stop(&b);
 }
 
-/* This also holds for gossip_flush and gossip_deltas, which other threads call. */
+/* This also holds for gossip_flush and gossip_urgent, which other threads call. */
 static void a_paused_node_neither_sends_nor_receives(void **state) {
     struct side a, b;
     (void)state;
@@ -1124,7 +1124,7 @@ static void a_paused_node_neither_sends_nor_receives(void **state) {
     write_to(&b, 1, "l");
     gossip_flush(b.gossip);
     assert_true(a.frame_count > 0);
-    for (size_t i = 0; i < a.frame_count; i++) assert_false(gossip_deltas(a.gossip, buf_bytes(&a.frames[i].bytes), now(NULL)));
+    for (size_t i = 0; i < a.frame_count; i++) assert_false(gossip_urgent(a.gossip, buf_bytes(&a.frames[i].bytes), now(NULL)));
     step(&a);
     assert_false(has(&a, 1, "l"));
     gossip_pause(a.gossip, false);

@@ -174,6 +174,21 @@ static void a_late_write_does_not_bring_it_back(void **state) {
     node_free(b);
 }
 
+static void a_counter_that_goes_on_after_the_end_is_void(void **state) {
+    struct node *a = fresh_node(), *b = node_beside(2);
+    (void)state;
+    says(a, "REVOKE k l EX 10", ":0\r\n");
+    says(b, "INCR k", ":1\r\n");
+    says(b, "SET l 5", OK);
+    wall_ms += 20000;
+    says(b, "INCR k", ":2\r\n");
+    says(b, "INCR l", ":6\r\n");
+    tell(b, a);
+    says(a, "EXISTS k l", ":0\r\n");
+    node_free(a);
+    node_free(b);
+}
+
 static void flushes_leave_revocations(void **state) {
     (void)state;
     struct node *a = fresh_node(), *b = node_beside(2);
@@ -266,6 +281,7 @@ int main(void) {
         ON_A_NODE(times_are_checked),
         cmocka_unit_test(a_write_of_another_node_does_not_bring_it_back),
         cmocka_unit_test(a_late_write_does_not_bring_it_back),
+        cmocka_unit_test(a_counter_that_goes_on_after_the_end_is_void),
         cmocka_unit_test(flushes_leave_revocations),
         cmocka_unit_test(it_is_forgotten_after_its_end),
         ON_A_NODE(it_stays_until_all_members_have_applied_it),
