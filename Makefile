@@ -85,7 +85,7 @@ WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants faults commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -131,6 +131,9 @@ sim-same: $(BUILD)/anneal-sim fuzz-deps ## the same trace from gcc -O2 and clang
 mutants: deps ## plant the faults of test/faults/planted.txt, one after the other: tests must notice each; ONLY=name,... SEEDS=300
 	@$(PYTHON) -B test/faults/run.py --jobs $(JOBS) --seeds $(if $(filter file,$(origin SEEDS)),300,$(SEEDS)) $(subst $(comma), ,$(ONLY))
 
+faults: deps ## plant random mistakes, and list those that no test notices; N=100 SEED=... ONLY=lattice,net/room.c TIME=seconds
+	@$(PYTHON) -B test/faults/chance.py $(if $(N),--count $(N)) $(if $(SEED),--seed $(SEED)) $(if $(TIME),--seconds $(TIME)) $(subst $(comma), ,$(ONLY))
+
 maelstrom: deps ## Maelstrom's workloads under partitions, judged by us, some minutes; MAELSTROM_ARGS="--only g-set --nodes 5"
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-maelstrom
 	@$(PYTHON) -B test/maelstrom/run.py --binary $(BUILD)/anneal-maelstrom --seconds 15 --rate 150 --cut 4 --rounds 2 $(MAELSTROM_ARGS)
@@ -172,7 +175,9 @@ bench-memory: $(BUILD)/test/bench/memory ## what a key costs in bytes and time; 
 	@$< $(MEMORY_ARGS)
 
 bench-hits: $(BUILD)/test/bench/hits ## hit ratios of eviction beside Redis's and the best published ones; HITS_ARGS="requests keys room"
-	@$< $(HITS_ARGS)
+	@sh test/deps/packages.sh gnuplot-nox
+	@$< $(HITS_ARGS) | tee build/hits.txt
+	@gnuplot test/bench/hits.gnuplot && echo "a plot of this is in build/hits.png"
 
 bench-ranked: $(BUILD)/test/bench/ranked ## the order of sorted sets beside a skip list like that of Redis; RANKED_ARGS=items
 	@$< $(RANKED_ARGS)
@@ -215,6 +220,9 @@ bench-full: $(BUILD)/anneal-server ## memory and speed of two nodes that are alw
 bench-instructions: $(BUILD)/anneal-server ## instructions of GET, SET and INCR; BESIDE=another anneal-server
 	@sh test/deps/packages.sh valgrind
 	@$(PYTHON) -B test/bench/instructions.py $< $(BESIDE)
+
+bench-watched: $(BUILD)/anneal-server ## what /metrics and the page cost; used_memory beside the growth of the process
+	@$(PYTHON) -B test/bench/watched.py
 
 bench-peers: $(BUILD)/test/bench/peers ## frames to 1 to 8 peers, to each or to all at once: rate, latency, CPU
 	$<

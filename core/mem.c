@@ -43,6 +43,13 @@ void mem_free(void *old) {
 /* jemalloc's; builds with sanitizers have other allocators */
 int mallctl(const char *name, void *old, size_t *old_len, void *fresh, size_t fresh_len) __attribute__((weak));
 
+/* jemalloc reads its options here. With its own ones, the tables that a growing node has left behind make the process a quarter larger. */
+__attribute__((used)) const char *malloc_conf = "dirty_decay_ms:1000,tcache_max:4096";
+
+void mem_tick(void) {
+    if (mallctl) mallctl("arena.4096.decay", NULL, NULL, NULL, 0);
+}
+
 void mem_purge(void) {
     if (mallctl) mallctl("arena.4096.purge", NULL, NULL, NULL, 0); /* 4096: all arenas */
 }

@@ -17,6 +17,7 @@ void *mem_zero(size_t count, size_t size); /* zeroed */
 void *mem_realloc(void *old, size_t size);
 void mem_free(void *old);
 void mem_purge(void); /* gives free memory back to the operating system */
+void mem_tick(void);  /* gives back what has been free for a second. Without this call, an idle process keeps it */
 
 /* Replaces malloc and free in the simulator, which lets processes run out of memory. `resize` works as realloc does. Its size is at
  * least 1, and it never returns NULL: when memory is out it leaves `old` as it is and does not return. Both functions must accept

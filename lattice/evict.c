@@ -103,12 +103,13 @@ struct candidate {
     uint64_t worth; /* of keeping it; the least goes first */
 };
 
-#define FRESH_TICKS 4u
+#define FRESH_TICKS 2u
 
 /* How often it was used lately. A key that was used a moment ago stays in any case: a client may wait for its value, which has just come from
- * another node. Of equal ones, any may go: if the oldest always went, nothing would be left of a loop that is a little too long. */
+ * another node. Of equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. */
 static unsigned worth_of_use(const struct heat *heat, uint16_t note) {
-    return heat_age(heat, note) < FRESH_TICKS ? HEAT_COUNT_MAX : heat_count(note);
+    unsigned age = heat_age(heat, note);
+    return age < FRESH_TICKS ? UINT32_MAX - age : heat_count(note) * (HEAT_TICK_MAX + 1) + age;
 }
 
 static uint64_t worth_of(const struct shard *shard, const struct table *t, const struct eviction *how, size_t at, const struct key *key, struct rng *rng) {
@@ -166,9 +167,19 @@ static void look_for_unshared(struct shard *shard, struct handle *handle, void *
     if (mine && mine->n > there) *(bool *)found = true;
 }
 
+/* A lease on a missing value ends early when its node needs the room, since a ghost could not tell when it is over. */
+static bool end_lease(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
+    uint16_t origin;
+    if (!key_is_only_note(key) || shard_has_ghosts(shard, key_hash(shard, key)) || !notes_may_go(shard, key, &origin)) return false;
+    if (origin != self_of(shard) && how->how != EVICT_KEYS) return false;
+    key_clear(shard, key, now_ms);
+    return true;
+}
+
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
     bool unshared = false;
+    if (end_lease(shard, how, key, now_ms)) return true;
     if (how->how == EVICT_VALUES && !evict_key(shard, key, how->all_sizes)) return false;
     heat_evicted(&shard->heat, hash);
     if (how->how == EVICT_VALUES) return true;

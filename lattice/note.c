@@ -10,7 +10,7 @@
 enum field_number { FIELD_FLAGS = 1, FIELD_STALE, FIELD_TAGS, FIELD_LEASE };
 #define HEAD_BYTES 3u
 #define TAG_BYTES 16u
-#define LEASE_BYTES 25u
+#define LEASE_BYTES 33u
 #define NOTE_BYTES_MAX (3 * HEAD_BYTES + 4 + 8 + TAG_BYTES * NOTE_TAGS_MAX)
 
 /* ---------------------------------------------------------------- as bytes */
@@ -218,7 +218,8 @@ static bool is_lease(const struct sibling *s, struct lease *out) {
     struct bytes text = bytes_of(s->data, s->len), field;
     unsigned number;
     if (!next_field(&text, &number, &field) || number != FIELD_LEASE || field.len != LEASE_BYTES) return false;
-    *out = (struct lease){take_big_endian(field.data, 8), (int64_t)take_big_endian(field.data + 8, 8), take_big_endian(field.data + 16, 8), field.data[24]};
+    *out = (struct lease){.version = take_big_endian(field.data, 8), .until_ms = (int64_t)take_big_endian(field.data + 8, 8),
+                          .heard = take_big_endian(field.data + 16, 8), .token = take_big_endian(field.data + 24, 8), .of_value = field.data[32]};
     return true;
 }
 
@@ -239,7 +240,8 @@ void shard_write_lease(struct shard *shard, struct key_ref ref, const struct lea
     put_big_endian(at, lease->version, 8);
     put_big_endian(at + 8, (uint64_t)lease->until_ms, 8);
     put_big_endian(at + 16, lease->heard, 8);
-    at[24] = lease->of_value;
+    put_big_endian(at + 24, lease->token, 8);
+    at[32] = lease->of_value;
     write_note(shard, ref, shard_peek(shard, ref, now_ms), bytes_of(name.text, name.len), bytes_of(text, sizeof text), name.clock, now_ms);
 }
 

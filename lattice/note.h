@@ -62,6 +62,7 @@ uint64_t shard_new_version(struct shard *shard, int64_t now_ms); /* one that no 
 /* A lease says that a client of this node computes a new value for the key. It is a note with the name of the node. So a SET or DEL on any node that has
  * seen the lease ends it, also if the key has no value. */
 struct lease {
+    uint64_t token;   /* tells this lease from an earlier one on the same value */
     uint64_t version; /* of the value that is to be replaced */
     int64_t until_ms;
     uint64_t heard;   /* purges_heard, when it began */

@@ -19,6 +19,14 @@ void purges_init(struct purges *p, uint32_t shard) {
     pthread_mutex_init(&p->lock, NULL);
 }
 
+#define PURGE_BYTES 90u /* in the table and in the hidden hash */
+#define PURGES_LEAST 64u
+
+void purges_limit(struct purges *p, uint64_t bytes) {
+    uint64_t most = PURGES_LEAST + bytes / PURGE_BYTES;
+    atomic_store(&p->most, bytes && most < PURGES_MOST ? most : PURGES_MOST);
+}
+
 static uint64_t later(uint64_t a, uint64_t b) { return a > b ? a : b; }
 
 /* Drops the tags whose purges are not later than `clock`. */
@@ -137,8 +145,11 @@ static struct stored stored_in(const struct field *field) {
     return one;
 }
 
-/* Replaces the oldest purges by the floor, so that `kept` are left. */
-static void fold_oldest(struct shard *shard, const struct key *key, size_t kept, int64_t now_ms) {
+/* Replaces the oldest purges by the floor, if there are too many. */
+static void fold_oldest(struct shard *shard, int64_t now_ms) {
+    const struct key *key = shard_peek(shard, hidden_key(shard), now_ms);
+    size_t most = atomic_load(&shard->config.purges->most), kept = most / 8 * 7;
+    if (!key || key_field_count(key, KEY_HASH) < most) return;
     struct stored *all = mem_alloc(key_field_count(key, KEY_HASH) * sizeof *all);
     size_t at = 0, count = 0;
     for (const struct field *field; (field = key_field_next(key, KEY_HASH, &at));)
@@ -152,8 +163,7 @@ static void fold_oldest(struct shard *shard, const struct key *key, size_t kept,
 void shard_purge(struct shard *shard, struct bytes tag, enum purge_how how, int64_t latest_ms, int64_t now_ms) {
     struct purges *p = table_fed_by(shard);
     assert(p);
-    const struct key *key = shard_find(shard, hidden_key(shard), now_ms);
-    if (key && key_field_count(key, KEY_HASH) >= p->most) fold_oldest(shard, key, p->most / 8 * 7, now_ms);
+    fold_oldest(shard, now_ms);
     uint64_t clock = atomic_load(&p->newest);
     uint8_t name[NAME_BYTES] = {(uint8_t)how};
     put_big_endian(name + 1, shard_ref(shard, tag).hash, 8);
@@ -168,6 +178,8 @@ void purges_flushed(struct shard *shard, int64_t now_ms) {
     for (size_t at = 0; (one = table_next(&p->table, &at));) last = later(last, later(one->clock[PURGE_HARD], one->clock[PURGE_SOFT]));
     if (last) write_floor(shard, last, now_ms);
 }
+
+uint64_t purges_bytes(const struct shard *shard) { return table_fed_by(shard) ? shard->config.purges->account.held : 0; }
 
 void purges_reset(struct shard *shard) {
     struct purges *p = table_fed_by(shard);
@@ -219,6 +231,7 @@ static void collect_noted(void *key, void *keys) {
 void shard_sweep_purged(struct shard *shard, int64_t now_ms) {
     struct sweep *s = &shard->sweep;
     struct buf noted = {0};
+    if (table_fed_by(shard)) fold_oldest(shard, now_ms);
     if (!s->has_tags || (!s->runs && s->heard == purges_heard(shard->config.purges))) return;
     if (!s->runs) *s = (struct sweep){.has_tags = true, .runs = true, .heard = purges_heard(shard->config.purges)};
     const struct base *base = s->database ? base_find(shard, s->database) : NULL, *next = base ? base->next : shard->bases;

@@ -40,7 +40,7 @@ struct purge {
 
 struct purges {
     uint32_t shard; /* that has PURGES_KEY */
-    size_t most;    /* fields of PURGES_KEY */
+    _Atomic size_t most; /* fields of PURGES_KEY */
     _Atomic uint64_t heard;
     _Atomic uint64_t newest; /* the latest clock of all tags and purges that this node has seen */
     pthread_mutex_t lock;    /* of the rest */
@@ -51,6 +51,7 @@ struct purges {
 
 void purges_init(struct purges *p, uint32_t shard);
 void purges_fini(struct purges *p);
+void purges_limit(struct purges *p, uint64_t bytes); /* of memory for them; 0: only PURGES_MOST counts */
 /* How many purges this process has heard of. While it is 0, no value is purged. */
 static inline uint64_t purges_heard(const struct purges *p) { return atomic_load_explicit(&p->heard, memory_order_relaxed); }
 struct purge purges_of(struct purges *p, uint64_t tag); /* with the floor */
@@ -64,7 +65,8 @@ bool key_is_purged(const struct shard *shard, const struct key *key);
 void shard_remove_purged(struct shard *shard, struct key_ref ref, int64_t now_ms);
 /* True if the key's note is evicted, so that this node cannot tell whether the key is purged. */
 bool shard_may_be_purged(const struct shard *shard, uint64_t key_hash);
-/* Frees the memory of purged values that no client asks for. Each call looks at a few keys, until all were looked at since the last purge. */
+/* Frees the memory of purged values that no client asks for. Each call looks at a few keys, until all were looked at since the last purge. It also
+ * replaces the oldest purges by the floor, if other nodes have sent too many. */
 void shard_sweep_purged(struct shard *shard, int64_t now_ms);
 
 /* ---------------------------------------------------- for the sources in this folder */
@@ -81,6 +83,7 @@ struct sweep {
 void purges_saw_tag(struct shard *shard, uint64_t tag, uint64_t clock); /* a value has got this tag, here or elsewhere */
 void purges_field_arrives(struct shard *shard, struct bytes name, struct bytes value); /* of PURGES_KEY */
 void purges_flushed(struct shard *shard, int64_t now_ms); /* after FLUSHALL */
+uint64_t purges_bytes(const struct shard *shard);         /* memory of the table, if this shard has PURGES_KEY */
 void purges_reset(struct shard *shard);                   /* the shard starts over */
 
 #endif

@@ -196,7 +196,8 @@ const struct shard_paths *shard_paths(const struct shard *shard) { return &shard
 uint64_t shard_log_bytes(const struct shard *shard) { return shard->log.bytes + shard->feed.delta.bytes.len; }
 
 uint64_t shard_mem_bytes(const struct shard *shard) {
-    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + (shard->expiring || shard->ghosts.timed ? shard->due.cap * sizeof(struct due) : 0);
+    uint64_t hints = shard->expiring || shard->ghosts.timed ? shard->due.cap * sizeof(struct due) : 0;
+    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + purges_bytes(shard);
 }
 
 uint64_t shard_digest(const struct shard *shard) {

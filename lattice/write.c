@@ -248,7 +248,7 @@ void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, in
     write_element(shard, ref, shard_key_by_ref(shard, ref), KIND_EXPIRY, (struct bytes){0}, bytes_of(text, sizeof text), now_ms);
 }
 
-#define USES_OF_BACK 3 /* a key that was evicted lately counts as used so often */
+#define USES_OF_BACK 2 /* a key that was evicted lately counts as used so often */
 
 static void key_written(struct shard *shard, struct key_ref ref) {
     struct table *table = shard_table(shard, ref.name);

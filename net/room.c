@@ -20,6 +20,7 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->memory.step, step_for(node, most));
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
+    purges_limit(&node->purges, policy == ROOM_NOEVICTION ? 0 : most / 8);
     if (room_watches_use(node)) atomic_store(&node->room.watched, true);
     gossip_evicts(node->gossip, policy == ROOM_NOEVICTION ? 0 : most);
 }

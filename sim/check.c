@@ -222,6 +222,8 @@ static void check_progress(struct run *r, uint32_t index) {
 }
 
 void check_state(struct run *r, uint32_t index) {
+    for (uint32_t i = 0; i < world_node_count(r->world) && r->swarm.rooms; i++) /* full nodes also write without a client: they end leases */
+        if (world_node(r->world, i)) note_issued(r, world_node(r->world, i));
     const struct node *node = world_node(r->world, index);
     check_progress(r, index);
     for (uint32_t s = 0; s < node->shard_count && !r->failed; s++) {

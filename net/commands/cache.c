@@ -74,8 +74,11 @@ bool cached_needs_refresh(const struct call *call, const struct cached *c, int64
 }
 
 void cached_lease(const struct call *call, struct cached *c, int64_t until_ms) {
-    if (!c->place.key && !c->leased) c->version = shard_new_version(c->place.shard, call->now_ms);
-    if (!c->leased) c->lease = (struct lease){.version = c->version, .heard = purges_heard(&call->node->purges), .of_value = c->place.key};
+    if (!c->leased) {
+        uint64_t token = shard_new_version(c->place.shard, call->now_ms);
+        if (!c->place.key) c->version = token;
+        c->lease = (struct lease){.token = token, .version = c->version, .heard = purges_heard(&call->node->purges), .of_value = c->place.key};
+    }
     c->lease.until_ms = until_ms < call->now_ms + LEASE_MS_MAX ? until_ms : call->now_ms + LEASE_MS_MAX;
     c->leased = true;
     shard_write_lease(c->place.shard, c->place.ref, &c->lease, call->now_ms);
@@ -102,7 +105,7 @@ static void reply_leased(struct call *call, const struct cached *c, bool wins) {
     if (c->place.key) resp_bulk(call->out, place_text(&c->place, &scratch));
     else resp_null(call->out);
     resp_boolean(call->out, c->stale);
-    if (wins) resp_bulk_integer(call->out, (int64_t)c->version);
+    if (wins) resp_bulk_integer(call->out, (int64_t)c->lease.token);
     else resp_null(call->out);
 }
 

@@ -1,8 +1,8 @@
 /* Strings that cache something which is costly to compute. Redis's protocol (cache.c) and memcached's (memcached*.c) both use this.
  *
  * When such a value is missing, stale, or about to expire, one client of each node gets a **lease**, and computes the new value. The other clients get
- * the old value meanwhile. The client with the lease names the **version** that it has seen when it stores the result. The result is refused if the
- * key was written, deleted or marked as stale since then, or if one of its tags was purged.
+ * the old value meanwhile. The client with the lease names the lease, or in memcached the **version** that it has seen, when it stores the result.
+ * The result is refused if the key was written, deleted or marked as stale since then, or if one of its tags was purged.
  *
  * The shard of the key is locked for all calls. */
 #ifndef ANNEAL_NET_COMMANDS_CACHE_H

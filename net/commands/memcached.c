@@ -117,10 +117,12 @@ static enum item_outcome extend_item(const struct call *call, struct cached *ite
     return ITEM_STORED;
 }
 
-/* The value was invalidated while its client computed it, but is newer than the stored one. The expiry stays, and no further client gets a lease. */
+/* The value was invalidated while its client computed it, but is newer than the stored one. Expiry and tags stay, and no further client gets a lease. */
 static enum item_outcome store_as_stale(const struct call *call, const struct cached *old, const struct item_store *store) {
     struct cached item;
-    replace_item(call, &old->place, store, item_expiry(old));
+    struct note note = old->note;
+    note.flags = store->flags;
+    write_item(call, &old->place, store->value, &note, item_expiry(old));
     item_find(call, &item);
     cached_mark_stale(call, &item);
     item_find(call, &item);

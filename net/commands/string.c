@@ -129,10 +129,10 @@ static bool answer_set(struct call *call, const struct place *place, const struc
 /* A lease whose value is refused because of a purge ends, so that the next client need not wait for its time. */
 static bool redeem(struct call *call, struct place *place, struct bytes lease, const struct note *fresh) {
     struct cached c;
-    int64_t version;
-    if (!bytes_to_i64(lease, &version) || (place->key && place->type != KEY_STRING)) return false;
+    int64_t token;
+    if (!bytes_to_i64(lease, &token) || (place->key && place->type != KEY_STRING)) return false;
     cached_read(call, place, &c);
-    if (!c.leased || c.version != (uint64_t)version) return false;
+    if (!c.leased || c.lease.token != (uint64_t)token) return false;
     if (!cached_is_outdated(&c, fresh)) return true;
     cached_lease(call, &c, call->now_ms);
     *place = c.place;

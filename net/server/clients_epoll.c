@@ -204,6 +204,7 @@ static void on_tick(void *app, int thread) {
     worker_expire(&t->worker);
     if (thread == 0 && room_warns(t->clients->host->node))
         log_line(LOG_WARNING, "the data take more than maxmemory, and nothing more can be evicted: clients cannot write what needs memory");
+    if (thread == 0) mem_tick();
     worker_tick(&t->worker);
     end_waiting(t);
     retry_parked(t);

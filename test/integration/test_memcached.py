@@ -132,6 +132,12 @@ def test_both_protocols_have_the_same_data(lone):
     until(lambda: other.dbsize() == 0)
 
 
+def test_a_value_that_is_stored_as_stale_keeps_the_tags(lone):
+    c, other = Connection(lone.memcached[0]), redis.Redis(port=lone.ports[0])
+    assert other.execute_command("SET", "a", "x", "TAG", "t") and c.ask("ms a 1 C1 I\r\ny") == "HD" and other.get("a") == b"y"
+    assert other.execute_command("PURGE", "t") and other.get("a") is None
+
+
 def test_errors_of_the_node_are_server_errors(lone):
     c, other = Connection(lone.memcached[0]), redis.Redis(port=lone.ports[0])
     assert c.ask(f"set a 0 0 5000\r\n{'x' * 5000}") == "STORED"

@@ -281,6 +281,34 @@ static void a_lease_ends_and_leaves_nothing(void **state) {
     assert_int_equal(keys_in(n) + keys_in(other), 0);
 }
 
+static void a_new_lease_does_not_revive_the_last_one(void **state) {
+    (void)state;
+    says(n, "SET a x EX 50", OK);
+    long long first = lease_of(n, "GETLEASE a 100 EARLY 99000", FRESH);
+    says(n, "PURGE t", OK);
+    wall_ms += 100;
+    lease_of(n, "GETLEASE a 100 EARLY 99000", FRESH);
+    replies(n, NIL, "SET a y LEASE %lld TAG t", first);
+}
+
+static void leases_and_purges_do_not_fill_a_small_node(void **state) {
+    char line[64];
+    (void)state;
+    room_set(n, 200000, ROOM_ALLKEYS_LRU);
+    for (int i = 0; i < 5000; i++) {
+        snprintf(line, sizeof line, "GETLEASE k%d 3600000", i);
+        lease_of(n, line, MISSING);
+        replies(other, OK, "PURGE t%d", i);
+        if (i % 1000 == 999) tell_shard(other, n, n->purges.shard, (uint64_t)i - 999, wall_ms);
+    }
+    for (int i = 0; i < 10; i++, wall_ms += 1000) {
+        node_expire(n, 0, 1);
+        gossip_step(n->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(n));
+        room_make(n);
+    }
+    assert_true(room_make(n));
+}
+
 static void wrong_requests_get_no_lease(void **state) {
     (void)state;
     says(n, "SADD s a", ONE);
@@ -333,6 +361,8 @@ int main(void) {
         ON_A_NODE(a_value_is_refreshed_before_it_expires),
         cmocka_unit_test(a_value_that_was_invalidated_meanwhile_is_refused),
         ON_TWO_NODES(a_lease_ends_and_leaves_nothing),
+        ON_A_NODE(a_new_lease_does_not_revive_the_last_one),
+        ON_TWO_NODES(leases_and_purges_do_not_fill_a_small_node),
         ON_A_NODE(wrong_requests_get_no_lease),
         ON_A_NODE(each_of_many_keys_is_removed_when_it_expires),
         ON_TWO_NODES(a_time_to_live_takes_20_bytes_at_most),
