@@ -193,12 +193,12 @@ void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         uint64_t key_hash = wire_read_u64(r);
         if (number > g->config.shard_count) r->bad = true;
         if (r->bad) break;
+        if (!shard_view_enter(g, (uint32_t)number - 1)) continue; /* a slow script has it; the sender asks again */
         if (!open) wire_init(&w, g->config.replicas);
         if (!open) wire_u64(&w, MESSAGE_FETCHED);
         struct shard *shard = g->config.shards[number - 1];
         wire_u64(&w, number);
         wire_u64(&w, key_hash);
-        shard_lock(shard);
         shard_write_key(shard, &w, key_hash);
         shard_unlock(shard);
         open = w.body.len < ANSWER_BYTES;
@@ -230,7 +230,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (number > g->config.shard_count) r->bad = true;
         if (r->bad) break;
         struct shard *shard = g->config.shards[number - 1];
-        shard_lock(shard);
+        if (!shard_view_enter(g, (uint32_t)number - 1)) break; /* a slow script has it; this key and the rest are asked for again */
         if (shard_read_key(shard, r) != STATUS_OK) r->bad = true;
         bool complete = !shard_has_ghosts(shard, key_hash);
         shard_unlock(shard);
@@ -282,7 +282,7 @@ void elsewhere_heard(struct gossip *g, const struct member *m, uint32_t shard) {
         g->fetches.elsewhere_us = 0; /* look at all members soon */
         return;
     }
-    shard_lock(g->config.shards[shard]);
+    if (!shard_view_enter(g, shard)) return;
     shard_add_elsewhere(g->config.shards[shard], &m->latest[shard]);
     shard_unlock(g->config.shards[shard]);
 }
@@ -356,8 +356,8 @@ int64_t elsewhere_tick(struct gossip *g) {
     tell_room(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct vclock held = {0};
+        if (!shard_view_enter(g, s)) continue;
         find_elsewhere(g, s, first, &held);
-        shard_lock(g->config.shards[s]);
         shard_set_elsewhere(g->config.shards[s], &held);
         shard_unlock(g->config.shards[s]);
         vclock_fini(&held);

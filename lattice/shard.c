@@ -133,7 +133,7 @@ static inline uint64_t quick_bytes(const struct shard *shard) { return shard->ac
 static __attribute__((noinline)) void tell_total(struct shard *shard) {
     uint64_t now = shard_mem_bytes(shard);
     mem_tell(shard->config.total, shard->told_bytes, now);
-    shard->told_bytes = now;
+    __atomic_store_n(&shard->told_bytes, now, __ATOMIC_RELAXED);
     shard->told_quick = quick_bytes(shard);
 }
 
@@ -199,6 +199,8 @@ uint64_t shard_mem_bytes(const struct shard *shard) {
     uint64_t hints = shard->expiring || shard->ghosts.timed ? shard->due.cap * sizeof(struct due) : 0;
     return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + purges_bytes(shard);
 }
+
+uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&shard->told_bytes, __ATOMIC_RELAXED); }
 
 uint64_t shard_digest(const struct shard *shard) {
     shard_assert_held(shard);

@@ -345,6 +345,7 @@ uint64_t shard_own(const struct shard *shard);
 uint64_t shard_digest(const struct shard *shard);
 /* By how much the process has grown for this shard: for its data, and for the log of its writes. */
 uint64_t shard_mem_bytes(const struct shard *shard);
+uint64_t shard_mem_about(const struct shard *shard); /* about that, when it was last unlocked; needs no lock */
 uint64_t shard_log_bytes(const struct shard *shard); /* the part of it that is the log */
 /* The memory that the key takes. Of its fields, only `samples` are looked at, and the others are taken to be as large; 0: all are. */
 uint64_t key_mem_bytes(const struct key *key, uint64_t samples);

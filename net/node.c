@@ -192,6 +192,7 @@ struct node *node_new(const struct node_config *config) {
                                  &node->purges};
     node->shards = mem_zero(config->shards, sizeof *node->shards);
     node->locked_at = mem_zero(config->shards, sizeof *node->locked_at);
+    node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
     databases_init(node);
     pthread_mutex_init(&node->growing, NULL);
@@ -205,6 +206,7 @@ void node_free(struct node *node) {
     for (uint32_t i = 0; i < node->shard_count; i++) shard_free(node->shards[i]);
     mem_free(node->shards);
     mem_free(node->locked_at);
+    mem_free((void *)node->writes_seen);
     conflicts_free(node->conflicts);
     purges_fini(&node->purges);
     replicas_free(node->replicas);
@@ -244,11 +246,25 @@ struct database_counts node_database_counts(const struct node *node, unsigned da
     return sum;
 }
 
+#define PATIENCE_US 2000 /* after so long, a thread looks again whether it waits for a slow script */
+
+static int64_t patience(const struct node *node) { return node->clock.now(node->clock.self).mono_us + PATIENCE_US; }
+
+/* False: a slow script has the shard. */
+static bool lock_unless_slow(const struct node *node, uint32_t shard) {
+    bool free = shard_try_lock(node->shards[shard]);
+    while (!free && !shard_is_slow(node->shards[shard])) free = shard_lock_until(node->shards[shard], patience(node));
+    return free;
+}
+
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
     uint64_t bytes = 0;
     if (logs) *logs = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        shard_lock(node->shards[i]);
+        if (!lock_unless_slow(node, i)) {
+            bytes += shard_mem_about(node->shards[i]);
+            continue;
+        }
         bytes += shard_mem_bytes(node->shards[i]);
         if (logs) *logs += shard_log_bytes(node->shards[i]);
         shard_unlock(node->shards[i]);
@@ -259,10 +275,14 @@ uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
 uint64_t node_write_count(const struct node *node) {
     uint64_t writes = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        shard_lock(node->shards[i]);
-        const struct vclock *applied = shard_applied(node->shards[i]);
-        for (uint32_t k = 0; k < applied->count; k++) writes += applied->counter[k];
-        shard_unlock(node->shards[i]);
+        if (lock_unless_slow(node, i)) {
+            const struct vclock *applied = shard_applied(node->shards[i]);
+            uint64_t sum = 0;
+            for (uint32_t k = 0; k < applied->count; k++) sum += applied->counter[k];
+            atomic_store(&node->writes_seen[i], sum);
+            shard_unlock(node->shards[i]);
+        }
+        writes += atomic_load(&node->writes_seen[i]);
     }
     return writes;
 }
@@ -288,13 +308,8 @@ bool node_try_lock(struct node *node, uint32_t shard) {
     return true;
 }
 
-#define PATIENCE_US 2000 /* after so long, a thread looks again whether it waits for a slow script */
-
-static int64_t patience(const struct node *node) { return node->clock.now(node->clock.self).mono_us + PATIENCE_US; }
-
 bool node_wait(struct node *node, uint32_t shard) {
-    bool free = false;
-    while (!free && !shard_is_slow(node->shards[shard])) free = shard_lock_until(node->shards[shard], patience(node));
+    bool free = lock_unless_slow(node, shard);
     if (free) locked(node, shard);
     return free;
 }

@@ -48,6 +48,7 @@ struct node {
     atomic_uint slow_count;   /* shards that slow scripts have locked */
     atomic_bool slow_growing; /* a slow script has `growing` */
     uint64_t *locked_at; /* for each shard: how many writes this node had made when a client locked it. By this, node_unlock sees new writes */
+    _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
     struct room room;
     struct gossip *gossip;

@@ -37,7 +37,7 @@ struct outbox {
     atomic_bool listed, full, closed;
     /* Only the client's thread uses the rest. */
     void *client; /* NULL: the client is gone */
-    bool told_full;
+    bool told_full, paused;
 };
 
 struct message *message_new(struct bytes bytes) {
@@ -138,7 +138,13 @@ void outbox_close(struct outbox *o) {
     empty(o);
 }
 
+void outbox_pause(struct outbox *o, bool paused) {
+    o->paused = paused;
+    if (!paused) list(o);
+}
+
 static void deliver(struct outbox *o, const struct outbox_receiver *to) {
+    if (o->paused) return;
     bool full = atomic_load(&o->full); /* read before the messages are taken, so that all that were sent before it was full are among them */
     for (struct entry *entry = take_entries(o); entry; entry = free_entry(o, entry))
         if (o->client && !o->told_full) to->message(o->client, bytes_of(entry->message->data, entry->message->len));

@@ -47,6 +47,7 @@ bool outbox_send(struct outbox *o, struct message *m);
 
 /* The client is gone: drops its messages. Must be called in the client's thread. */
 void outbox_close(struct outbox *o);
+void outbox_pause(struct outbox *o, bool paused); /* messages wait meanwhile. In the client's thread */
 struct outbox_receiver {
     void (*message)(void *client, struct bytes message);
     void (*full)(void *client); /* the outbox was full; called once, after the messages that it took before */

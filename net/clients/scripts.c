@@ -4,6 +4,7 @@
 #include <openssl/sha.h>
 
 #include "lattice/hash.h"
+#include "net/clients/counts.h"
 #include "net/clients/libraries.h"
 
 /* -------------------------------------------------------------------- texts */
@@ -191,6 +192,11 @@ void interpreter_give_back(struct scripts *s, struct interpreter *i) {
     i->next_spare = s->spare;
     s->spare = i;
     pthread_mutex_unlock(&s->lock);
+}
+
+struct counts *interpreter_counts(struct interpreter *i, struct host *h) {
+    if (!i->counts) i->counts = counts_new(h);
+    return i->counts;
 }
 
 static bool has_body(void *item, const void *body) { return bytes_equal(((struct compiled *)item)->script->body, *(const struct bytes *)body); }

@@ -105,6 +105,7 @@ void interpreter_free(struct scripts *s, struct interpreter *i);
 /* For threads that run one script. */
 struct interpreter *interpreter_borrow(struct scripts *s);
 void interpreter_give_back(struct scripts *s, struct interpreter *i);
+struct counts *interpreter_counts(struct interpreter *i, struct host *h);
 /* Return a script that this thread has compiled, or NULL. The pointer is valid until the next call of interpreter_add. */
 struct compiled *interpreter_find_body(struct interpreter *i, struct bytes body);
 struct compiled *interpreter_find_sha(struct interpreter *i, struct bytes sha);

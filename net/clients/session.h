@@ -43,6 +43,8 @@ struct session {
     /* Returns true when this client has had enough replies for one turn. NULL: there is no limit. */
     bool (*turn_over)(const void *arg);
     const void *turn_over_arg;
+    /* Called when the present request turns out to take long: another thread serves the other clients until it is done. May be NULL. */
+    void (*takes_long)(void *owner);
     bool yields; /* its turn has taken its time: other clients come first, and requests may be left */
     bool background; /* it belongs to a job (job.h), which may wait */
     bool slow;   /* its last turn took that long with few commands */

@@ -29,6 +29,35 @@ void worker_fini(struct worker *w) {
     pthread_mutex_destroy(&w->ready_lock);
 }
 
+void worker_split(struct session *s) {
+    struct worker *usual = s->worker, *own = mem_alloc(sizeof *own);
+    struct session **at = &usual->unsettled;
+    *own = (struct worker){.host = s->host, .interpreter = usual->interpreter};
+    pthread_mutex_init(&own->ready_lock, NULL);
+    hotkeys_init(&own->hotkeys, 0);
+    usual->interpreter = interpreter_borrow(s->host->scripts);
+    while (s->listed && *at != s) at = &(*at)->next_unsettled;
+    if (s->listed) *at = s->next_unsettled;
+    s->listed = false;
+    outbox_pause(s->outbox, true);
+    s->counts = interpreter_counts(own->interpreter, s->host);
+    s->worker = own;
+}
+
+void worker_rejoin(struct worker *usual, struct session *s) {
+    struct worker *own = s->worker;
+    interpreter_give_back(s->host->scripts, usual->interpreter);
+    usual->interpreter = own->interpreter;
+    s->worker = usual;
+    s->counts = usual->counts;
+    s->listed = false;
+    if (s->unsettled.len) worker_add_unsettled(usual, s);
+    outbox_pause(s->outbox, false);
+    hotkeys_fini(&own->hotkeys);
+    pthread_mutex_destroy(&own->ready_lock);
+    mem_free(own);
+}
+
 /* ------------------------------------------------------------------- ready */
 
 void worker_add_ready(struct worker *w, struct session *s) {

@@ -37,6 +37,11 @@ void worker_init(struct worker *w, struct host *host);
 /* Free the sessions first. No thread may send messages to its clients any more. */
 void worker_fini(struct worker *w);
 
+/* Gives a session that runs a script a worker of its own, with the interpreter, so that another thread can use the usual worker meanwhile.
+ * worker_rejoin ends that, when the request is done. */
+void worker_split(struct session *s);
+void worker_rejoin(struct worker *usual, struct session *s);
+
 /* Notes that the session has replies to writes, which wait for worker_commit. */
 void worker_add_unsettled(struct worker *w, struct session *s);
 /* Also returns STATUS_OK if nothing was written, or if there is no log. */

@@ -118,6 +118,7 @@ void holding_slow(struct holding *h) {
     if (h->every) say_all_slow(h, true);
     for (size_t i = 0; i < h->count; i++) say_slow(h, h->shards[i], true);
     if (h->heavy) node_set_slow_growing(h->call->node, true);
+    if (h->call->session && h->call->session->takes_long) h->call->session->takes_long(h->call->session->owner);
 }
 
 void holding_end(struct holding *h) {

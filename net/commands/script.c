@@ -243,8 +243,7 @@ static void job_run(struct job *job) {
     j->call.now_ms = now.wall_ms;
     j->call.mono_us = now.mono_us;
     struct interpreter *i = j->worker.interpreter = interpreter_borrow(h->scripts);
-    if (!i->counts) i->counts = counts_new(h);
-    j->session.counts = i->counts;
+    j->session.counts = interpreter_counts(i, h);
     resp_speak(j->session.resp3);
     j->call.command->handler(&j->call);
     interpreter_give_back(h->scripts, i);

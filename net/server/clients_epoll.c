@@ -12,6 +12,7 @@ struct client {
     const struct protocol *protocol;
     void *protocol_client; /* what protocol->open returned */
     struct connection *connection;
+    bool aside;       /* its request takes long, and another thread serves the others */
     unsigned limited; /* by which limits of its host: see limit_replies */
     struct client *next_parked, **parked_at; /* parked_at points to the pointer that leads to this client; NULL: it is in no list */
 };
@@ -67,27 +68,6 @@ static void set_limit(struct client *client) {
     connection_never_evict(client->connection, atomic_load_explicit(&client->session->no_evict, memory_order_relaxed));
 }
 
-static void *on_open(void *app, struct connection *connection) {
-    struct clients *c = app;
-    struct client *client = mem_zero(1, sizeof *client);
-    const char *peer = connection_peer(connection);
-    client->thread = &c->threads[connection_thread(connection)];
-    client->connection = connection;
-    struct session *s = session_new(&client->thread->worker, connection_id(connection), peer, connection_local(connection), is_local(peer),
-                                    connection_out(connection));
-    s->owner = client;
-    s->fd = connection_fd(connection);
-    s->turn_over = turn_over;
-    s->turn_over_arg = connection;
-    client->session = s;
-    client->protocol = c->protocols[connection_is_second(connection)];
-    client->protocol_client = client->protocol->open(s);
-    set_limit(client);
-    if (s->closing && s->reword_error) s->reword_error(connection_out(connection), 0);
-    if (s->closing) connection_close_after_reply(connection);
-    return client;
-}
-
 static void list_add(struct client *client) {
     struct client **list = client->session->waiter_count ? &client->thread->waiting : &client->thread->parked;
     client->next_parked = *list;
@@ -104,6 +84,47 @@ static void list_drop(struct client *client) {
     atomic_fetch_sub(&client->thread->clients->parked, 1);
 }
 
+/* The other parked clients are tried again, since this thread may have been in the middle of that. */
+static void step_aside(void *arg) {
+    struct client *client = arg;
+    struct thread *t = client->thread;
+    if (client->aside) return;
+    if (client->parked_at) list_drop(client);
+    client->session->yields = true;
+    server_wake(t->clients->server, t->index);
+    worker_split(client->session);
+    client->aside = connection_step_aside(client->connection);
+    if (!client->aside) worker_rejoin(&t->worker, client->session);
+}
+
+static void come_back(struct client *client) {
+    connection_come_back(client->connection);
+    worker_rejoin(&client->thread->worker, client->session);
+    client->aside = false;
+}
+
+static void *on_open(void *app, struct connection *connection) {
+    struct clients *c = app;
+    struct client *client = mem_zero(1, sizeof *client);
+    const char *peer = connection_peer(connection);
+    client->thread = &c->threads[connection_thread(connection)];
+    client->connection = connection;
+    struct session *s = session_new(&client->thread->worker, connection_id(connection), peer, connection_local(connection), is_local(peer),
+                                    connection_out(connection));
+    s->owner = client;
+    s->fd = connection_fd(connection);
+    s->takes_long = step_aside;
+    s->turn_over = turn_over;
+    s->turn_over_arg = connection;
+    client->session = s;
+    client->protocol = c->protocols[connection_is_second(connection)];
+    client->protocol_client = client->protocol->open(s);
+    set_limit(client);
+    if (s->closing && s->reword_error) s->reword_error(connection_out(connection), 0);
+    if (s->closing) connection_close_after_reply(connection);
+    return client;
+}
+
 static int64_t due_us(const struct session *s) { return s->waiter_count ? s->retry_us : s->deadline_us; }
 
 /* Makes the next tick come when the client's command must be called again, since the usual one may be 100 ms later. */
@@ -115,6 +136,7 @@ static void tick_when_due(struct client *client) {
 static bool on_data(void *session, struct connection *connection, struct bytes *query, struct buf *out) {
     struct client *client = session;
     bool stays = client->protocol->data(client->protocol_client, query, out);
+    if (client->aside) come_back(client);
     set_limit(client);
     connection_keeps(connection, client->session->transaction ? client->session->transaction->bytes : 0);
     if (client->session->yields) connection_yield(connection);
@@ -138,14 +160,19 @@ static void on_close(void *session, enum connection_end why) {
     if (why == CONNECTION_EVICTED) atomic_fetch_add(&h->evicted_clients, 1);
 }
 
-static void retry(struct client *client) {
-    if (!request_retry(client->session, connection_out(client->connection))) {
+/* Returns false if other clients were served meanwhile, and may be gone. */
+static bool retry(struct client *client) {
+    bool replied = request_retry(client->session, connection_out(client->connection)), was_aside = client->aside;
+    if (was_aside) come_back(client);
+    if (replied) {
+        if (client->parked_at) list_drop(client);
+        connection_resume(client->connection);
+        if (client->session->closing) connection_close_after_reply(client->connection);
+    } else {
+        if (!client->parked_at) list_add(client);
         tick_when_due(client);
-        return;
     }
-    list_drop(client);
-    connection_resume(client->connection);
-    if (client->session->closing) connection_close_after_reply(client->connection);
+    return !was_aside;
 }
 
 /* For CLIENT LIST, which other threads run. */
@@ -161,7 +188,7 @@ static void retry_parked(struct thread *t) {
     struct client *next;
     for (struct client *client = t->parked; client; client = next) {
         next = client->next_parked;
-        retry(client);
+        if (!retry(client)) return;
     }
 }
 

@@ -132,6 +132,11 @@ void connection_pause(struct connection *c);
 /* For a paused connection whose client waits for something that must not be lost: if the client closes its side, the connection closes at
  * once. */
 void connection_close_with_client(struct connection *c);
+/* For a request that takes long. A new thread goes on with all other connections of this one, whose ops it then calls. The calling thread may use only
+ * the requests and replies of its connection, and connection_turn_over, until connection_come_back has given it the others back. Connections that it knew
+ * may be gone then. False: too many have stepped aside, and nothing has changed. */
+MUST_CHECK bool connection_step_aside(struct connection *c);
+void connection_come_back(struct connection *c);
 bool connection_is_lost(const struct connection *c); /* it is about to close, and sends nothing any more */
 void connection_resume(struct connection *c);
 void connection_close_after_reply(struct connection *c);

@@ -2,6 +2,9 @@
  * finds it without a table. A thread passes something to another one by its mailbox: a list of new sockets and a list of ids to
  * close, under a lock, and an eventfd that wakes the thread.
  *
+ * Stepping aside. A `struct thread` is run by one thread of the system at a time, but not always by the same one. A thread whose request takes long
+ * starts another one in its place, and ends that one when it comes back.
+ *
  * Closing. A connection that must be closed is marked as `doomed`, and freed in flush(), after all events of this wake were handled. So
  * no event refers to a connection that has been freed.
  *
@@ -47,6 +50,7 @@
 #define POOL_BYTES_MAX (64u << 10)
 #define TICK_MS 100
 #define LINGER_MS 5000
+#define ASIDE_MAX 16u /* of each thread */
 
 struct list {
     struct connection *first, *last;
@@ -61,6 +65,7 @@ struct connection {
     uint64_t id;
     int64_t active_ms;
     struct buf query, out;
+    struct buf lent;  /* while it has stepped aside: the thread's buffer, which may have its requests */
     size_t handled;   /* bytes at the front of query that are done with */
     size_t sent;      /* bytes at the front of out that are sent */
     size_t asked;     /* bytes of requests that came since out was last empty */
@@ -94,15 +99,20 @@ struct accepted {
 struct thread {
     struct server *server;
     int index, epoll, wake;
-    pthread_t handle;
     struct list live, lingering;
     unsigned over; /* connections for which more waits than their soft limit allows */
-    struct connection *dirty, *resumed;
+    struct connection *dirty, *resumed, *resuming; /* resuming: the resumed ones whose turn has come */
+    unsigned aside; /* connections that have stepped aside */
+    bool came_back; /* the events of this wake are out of date */
     struct buf query, pool[POOL];
     int pooled;
     int64_t now_ms, tick_ms, stop_ms;
     _Atomic uint64_t received, sent, reads, writes; /* as in struct server_traffic; only this thread writes them */
-    pthread_mutex_t lock; /* guards the two below */
+    pthread_mutex_t lock; /* guards the rest, but for the atomics */
+    pthread_cond_t left;  /* `state` is no longer RUNS */
+    enum { RUNS, VACANT, ENDED } state;
+    pthread_t last;       /* the thread that has left, which must be joined */
+    atomic_uint coming;   /* threads that want to come back */
     struct buf arrivals; /* array of struct accepted, at most clients_max */
     struct buf kills;    /* array of ids (uint64_t) to close, at most clients_max */
     atomic_bool woken;
@@ -222,15 +232,18 @@ static void close_socket(struct connection *c) {
     close(c->fd);
 }
 
+static void unlist_resumed(struct connection *c) {
+    struct connection **at = &c->thread->resumed;
+    while (*at != c) at = &(*at)->resumed_next;
+    *at = c->resumed_next;
+    c->resumed = false;
+}
+
 static void destroy(struct connection *c) {
     struct server *s = c->thread->server;
     if (s->ops.close) s->ops.close(c->session, c->why);
     atomic_fetch_sub(&s->buffer_bytes, c->counted.memory);
-    if (c->resumed) {
-        struct connection **at = &c->thread->resumed;
-        while (*at != c) at = &(*at)->resumed_next;
-        *at = c->resumed_next;
-    }
+    if (c->resumed) unlist_resumed(c);
     list_remove(c);
     if (c->over_ms) c->thread->over--;
     close_socket(c);
@@ -591,12 +604,12 @@ static void resume(struct connection *c) {
 }
 
 static void resume_some(struct thread *t) {
-    struct connection *c = t->resumed;
+    t->resuming = t->resumed;
     t->resumed = NULL;
-    while (c) {
-        struct connection *next = c->resumed_next;
+    while (t->resuming) {
+        struct connection *c = t->resuming;
+        t->resuming = c->resumed_next;
         resume(c);
-        c = next;
     }
 }
 
@@ -615,7 +628,25 @@ static bool drain(struct thread *t) {
     drain_list(t, &t->live);
     drain_list(t, &t->lingering);
     flush(t);
-    return !t->live.first && !t->lingering.first;
+    return !t->live.first && !t->lingering.first && !t->aside;
+}
+
+static void *leave(struct thread *t, bool for_good) {
+    pthread_mutex_lock(&t->lock);
+    t->state = for_good ? ENDED : VACANT;
+    t->last = pthread_self();
+    pthread_cond_broadcast(&t->left);
+    pthread_mutex_unlock(&t->lock);
+    return NULL;
+}
+
+/* Waits until the thread that runs t has left, and takes its place. */
+static void succeed(struct thread *t, bool for_good) {
+    pthread_mutex_lock(&t->lock);
+    while (t->state != (for_good ? ENDED : VACANT)) pthread_cond_wait(&t->left, &t->lock);
+    t->state = RUNS;
+    pthread_mutex_unlock(&t->lock);
+    pthread_join(t->last, NULL);
 }
 
 static void *run(void *arg) {
@@ -629,7 +660,8 @@ static void *run(void *arg) {
         int n = epoll_wait(t->epoll, events, EVENTS, wait > 0 ? (int)wait : 0);
         int64_t woken_ms = t->now_ms = mono_ms();
         bool has_mail = false, ticks = t->now_ms >= t->tick_ms;
-        for (int i = 0; i < n; i++) {
+        t->came_back = false;
+        for (int i = 0; i < n && !t->came_back; i++) {
             if (events[i].data.ptr == t) has_mail = true;
             else if (events[i].data.ptr == s) accept_all(s);
             else event(events[i].data.ptr, events[i].events);
@@ -650,8 +682,59 @@ static void *run(void *arg) {
             close_over(t);
             checks_due = false;
         }
-        if (atomic_load(&s->stopping) && drain(t)) return NULL;
+        if (atomic_load(&s->stopping) && drain(t)) return leave(t, true);
+        if (atomic_load(&t->coming)) return leave(t, false);
     }
+}
+
+/* Takes the connection out of everything that its thread knows. */
+static void detach(struct connection *c) {
+    struct thread *t = c->thread;
+    struct connection **at = &t->resumed;
+    while (*at) at = &(*at)->resumed_next;
+    *at = t->resuming;
+    t->resuming = NULL;
+    if (c->resumed) unlist_resumed(c);
+    for (at = &t->dirty; c->dirty && *at != c;) at = &(*at)->dirty_next;
+    if (c->dirty) *at = c->dirty_next;
+    c->dirty = false;
+    list_remove(c);
+    epoll_ctl(t->epoll, EPOLL_CTL_DEL, c->fd, NULL);
+    c->lent = t->query;
+    t->query = (struct buf){0};
+    t->aside++;
+    this_thread = NULL;
+}
+
+static void attach(struct connection *c) {
+    struct thread *t = this_thread = c->thread;
+    struct epoll_event e = {.events = c->interest, .data.ptr = c};
+    t->aside--;
+    t->came_back = true;
+    buf_fini(&t->query);
+    t->query = c->lent;
+    c->active_ms = t->now_ms;
+    list_append(c->in, c);
+    make_dirty(c);
+    if (epoll_ctl(t->epoll, EPOLL_CTL_ADD, c->fd, &e) < 0) doom(c);
+}
+
+bool connection_step_aside(struct connection *c) {
+    pthread_t other;
+    if (c->thread->aside == ASIDE_MAX) return false;
+    detach(c);
+    ring(c->thread); /* so that the new thread does not sleep first */
+    bool started = pthread_create(&other, NULL, run, c->thread) == 0;
+    if (!started) attach(c);
+    return started;
+}
+
+void connection_come_back(struct connection *c) {
+    atomic_fetch_add(&c->thread->coming, 1);
+    ring(c->thread);
+    succeed(c->thread, false);
+    atomic_fetch_sub(&c->thread->coming, 1);
+    attach(c);
 }
 
 /* One address of a list. */
@@ -739,6 +822,7 @@ static bool thread_init(struct server *s, int index) {
     t->server = s;
     t->index = index;
     pthread_mutex_init(&t->lock, NULL);
+    pthread_cond_init(&t->left, NULL);
     t->epoll = epoll_create1(EPOLL_CLOEXEC);
     t->wake = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     t->now_ms = mono_ms();
@@ -758,13 +842,14 @@ static void thread_fini(struct thread *t) {
     while (t->pooled) buf_fini(&t->pool[--t->pooled]);
     if (t->epoll >= 0) close(t->epoll);
     if (t->wake >= 0) close(t->wake);
+    pthread_cond_destroy(&t->left);
     pthread_mutex_destroy(&t->lock);
 }
 
 static void end(struct server *s, int made, int started) {
     atomic_store(&s->stopping, true);
     for (int i = 0; i < started; i++) ring(&s->threads[i]);
-    for (int i = 0; i < started; i++) pthread_join(s->threads[i].handle, NULL);
+    for (int i = 0; i < started; i++) succeed(&s->threads[i], true);
     for (int i = 0; i < made; i++) thread_fini(&s->threads[i]);
     for (int i = 0; i < s->listener_count; i++) close(s->listeners[i]);
     mem_free(s);
@@ -787,7 +872,7 @@ enum status server_open(const struct server_options *options, const struct serve
         if (!thread_init(s, made++)) goto fail;
     listen_on(s, true);
     for (; started < options->threads; started++)
-        if (pthread_create(&s->threads[started].handle, NULL, run, &s->threads[started])) goto fail;
+        if (pthread_create(&(pthread_t){0}, NULL, run, &s->threads[started])) goto fail;
     return STATUS_OK;
 fail:
     end(s, made, started);

@@ -1,4 +1,5 @@
 """Lua scripts and functions of real clients: the replies of Redis, scripts as libraries for locks, limits and queues use them, and slow ones."""
+import concurrent.futures
 import os
 import shlex
 import threading
@@ -280,3 +281,32 @@ def test_commands_on_its_keys_wait_a_moment_for_a_script(a):
         assert p.incr("n").get("n").execute() in ([1, b"1"], [2, b"2"])
     thread.join()
     assert replies[0] + int(a.get("n")) in (3, 4)
+
+
+SPINS = ("redis.call('INCR', KEYS[1]) local t = redis.call('TIME') "
+         "repeat local n = redis.call('TIME') until (n[1] - t[1]) * 1e6 + n[2] - t[2] >= tonumber(ARGV[1]) return redis.call('INCR', KEYS[1])")
+
+
+def test_the_only_thread_goes_on_while_a_script_keeps_it():
+    """Neither script can begin anew in a thread of its own: one is in a transaction, and the other was quick before and has written."""
+    with Cluster(1, "--threads", "1", "--busy-reply-threshold", "50") as cluster:
+        slow, other = Connection(cluster.ports[0]), redis.Redis(port=cluster.ports[0], socket_timeout=30)
+        slow.send([[b"MULTI"], [b"EVAL", b"while true do end", b"0"], [b"EXEC"], [b"PING"]])
+        until(lambda: kills(other))
+        assert b"Script killed" in [slow.reply() for _ in range(3)][2][0] and slow.reply() == b"+PONG"
+        for _ in range(5):
+            other.eval(SPINS, 1, "n", 0)
+        slow.send([[b"EVAL", SPINS.encode(), b"1", b"n", b"1e12"]])
+        probe = Connection(cluster.ports[0])
+        until(lambda: probe.ask(b"GET", b"n").startswith(b"BUSY"))
+        assert other.set("elsewhere", 1) and other.info()["connected_clients"] == 3
+
+
+def test_many_scripts_that_turn_out_slow_get_their_replies():
+    def work(number):
+        for turn in range(20):
+            with redis.Redis(port=cluster.ports[0], socket_timeout=60).pipeline(transaction=number % 2) as p:
+                assert p.eval(SPINS, 1, number, 5000 * (turn % 3 == 2)).incr(number).execute() == [3 * turn + 2, 3 * turn + 3]
+
+    with Cluster(1, "--appendonly", "yes", "--busy-reply-threshold", "60000") as cluster, concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(work, range(8)))
