@@ -9,7 +9,7 @@
 
 struct value {
     _Atomic int64_t number;
-    struct buf text; /* for CONFIG_STRING and CONFIG_PREFIXES; guarded by `lock` */
+    struct buf text; /* see has_text; guarded by `lock` */
     _Atomic int64_t limits[CONFIG_CLASSES][3]; /* for CONFIG_BUFFER_LIMIT */
     unsigned changed; /* since the start, so config_rewrite writes it; of CONFIG_BUFFER_LIMIT, a bit for each class; guarded by `setting` */
 };
@@ -182,6 +182,17 @@ static bool read_prefixes(const struct config_option *o, struct bytes text, int6
     return true;
 }
 
+static bool take_pair(struct bytes *text, int64_t *seconds, int64_t *changes) {
+    return bytes_to_i64(take_word(text), seconds) && bytes_to_i64(take_word(text), changes) && *seconds > 0 && *changes >= 0;
+}
+
+/* Counts the pairs. */
+static bool read_schedule(struct bytes text, int64_t *out) {
+    for (int64_t seconds, changes; text.len; ++*out)
+        if (!take_pair(&text, &seconds, &changes)) return false;
+    return true;
+}
+
 /* Checks a value, and stores the number of one that is not a CONFIG_STRING in *out. The errors are worded as Redis words them. */
 static bool parse_value(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
     *out = 0;
@@ -211,6 +222,10 @@ static bool parse_value(const struct config_option *o, struct bytes text, int64_
         buf_put_str(error, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
         return false;
     case CONFIG_PREFIXES: return read_prefixes(o, text, out, error);
+    case CONFIG_SCHEDULE:
+        if (read_schedule(text, out)) return true;
+        buf_put_str(error, "Invalid save parameters");
+        return false;
     case CONFIG_STRING:
         if (!text.len || !memchr(text.data, 0, text.len)) return true;
         buf_put_str(error, "argument must not hold a zero byte");
@@ -235,7 +250,7 @@ static unsigned assign_limits(struct config *c, size_t option, struct bytes text
     return limits.given;
 }
 
-static bool has_text(const struct config_option *o) { return o->kind == CONFIG_STRING || o->kind == CONFIG_PREFIXES; }
+static bool has_text(const struct config_option *o) { return o->kind == CONFIG_STRING || o->kind == CONFIG_PREFIXES || o->kind == CONFIG_SCHEDULE; }
 
 /* text and number come from parse_value. */
 static void assign(struct config *c, size_t option, struct bytes text, int64_t number) {
@@ -386,15 +401,19 @@ static enum status load_foreign(struct config *c, const struct config_foreign *f
 static enum status load_own(struct config *c, size_t option, const struct setting *s, struct buf *error) {
     const struct config_option *o = &c->table[option];
     int64_t number;
-    struct buf why = {0};
-    bool many = s->values > 1 && !(o->flags & CONFIG_WORDS), good = !many && parse_value(o, buf_bytes(&s->value), &number, &why);
+    struct buf why = {0}, value = {0};
+    if (o->kind == CONFIG_SCHEDULE && s->value.len) config_string(c, (int)option, &value);
+    if (value.len) buf_put_byte(&value, ' ');
+    buf_put_bytes(&value, buf_bytes(&s->value));
+    bool many = s->values > 1 && !(o->flags & CONFIG_WORDS), good = !many && parse_value(o, buf_bytes(&value), &number, &why);
     if (good)
-        assign(c, option, buf_bytes(&s->value), number);
+        assign(c, option, buf_bytes(&value), number);
     else if (many)
         buf_printf(error, "'%s' has more than one value; use quotes", o->name);
     else
         buf_printf(error, "'%s': %.*s", o->name, (int)why.len, (char *)why.data);
     buf_fini(&why);
+    buf_fini(&value);
     return good ? STATUS_OK : STATUS_ERR_INVALID;
 }
 
@@ -584,11 +603,23 @@ int64_t config_prefix(const struct config *c, int option, struct bytes name) {
     return best;
 }
 
+int64_t config_changes_due(const struct config *c, int option, int64_t seconds) {
+    assert(c->table[option].kind == CONFIG_SCHEDULE);
+    pthread_mutex_t *lock = (pthread_mutex_t *)&c->lock;
+    int64_t fewest = INT64_MAX, after, changes;
+    pthread_mutex_lock(lock);
+    for (struct bytes text = buf_bytes(&c->values[option].text); text.len && take_pair(&text, &after, &changes);)
+        if (after <= seconds && changes < fewest) fewest = changes;
+    pthread_mutex_unlock(lock);
+    return fewest;
+}
+
 void config_text(const struct config *c, int option, struct buf *out) {
     const struct config_option *o = &c->table[option];
     int64_t number = config_integer(c, option);
     switch (o->kind) {
     case CONFIG_STRING:
+    case CONFIG_SCHEDULE:
     case CONFIG_PREFIXES: config_string(c, option, out); break;
     case CONFIG_BOOL: buf_put_str(out, number ? "yes" : "no"); break;
     case CONFIG_CHOICE: buf_put_bytes(out, choice_at(o->choices, number)); break;

@@ -31,6 +31,9 @@ enum config_kind {
     /* A number within [least, most] for names that begin with a prefix: "sess: 86400 cart: 3600". config_integer returns how many prefixes there are.
      * See config_prefix. */
     CONFIG_PREFIXES,
+    /* Pairs of seconds and changes, as `save` has them: "3600 1 300 100". Several lines add up, and an empty one drops those before it.
+     * config_integer returns how many pairs there are. See config_changes_due. */
+    CONFIG_SCHEDULE,
 };
 
 #define CONFIG_EVENT_LETTERS "g$lshzxetdnKEm"
@@ -99,6 +102,8 @@ struct config_limit config_buffer_limit(const struct config *config, int option,
 void config_string(const struct config *config, int option, struct buf *out); /* appends */
 /* The number of the longest prefix with which the name begins; 0 if there is none. */
 int64_t config_prefix(const struct config *config, int option, struct bytes name);
+/* The fewest changes that any pair asks for whose seconds are over; INT64_MAX if there is no such pair. */
+int64_t config_changes_due(const struct config *config, int option, int64_t seconds);
 /* Appends the value of an option of any kind, as CONFIG GET shows it. */
 void config_text(const struct config *config, int option, struct buf *out);
 const struct config_option *config_table(const struct config *config, size_t *count);

@@ -251,11 +251,13 @@ struct now gossip_now(const struct gossip *g, struct now now);
 int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us);
 /* A time that no member has reached yet, by the cluster's time or by its own clock, as far as this node knows. */
 int64_t gossip_latest_ms(const struct gossip *g, int64_t mono_us);
+int64_t gossip_earliest_ms(const struct gossip *g, int64_t mono_us); /* likewise, a time that all members have reached */
 /* OWN: no other clock is known. UNDECIDED: others are known, but no majority has agreed yet. */
 enum time_from { TIME_OWN, TIME_UNDECIDED, TIME_MAJORITY };
 enum time_from gossip_time_from(const struct gossip *g);
 const char *time_from_text(enum time_from from);
-/* False if too few clocks of the other members are known. Expired keys are then hidden, and must not be removed. */
+/* False if too few clocks of the other members are known. Expired keys are then hidden. Only the node that gave a key its expiry may
+ * remove it, by gossip_earliest_ms. */
 bool gossip_removes_expired(const struct gossip *g);
 
 enum member_status { MEMBER_SELF, MEMBER_UP, MEMBER_SUSPECT, MEMBER_DOWN, MEMBER_LEFT, MEMBER_GONE, MEMBER_REFUSED }; /* REFUSED: this node was refused */

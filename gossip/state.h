@@ -226,7 +226,7 @@ struct shard_view {
 /* The cluster's time (time.c). Any thread reads the atomic fields. */
 struct cluster_time {
     _Atomic int64_t early_ms, late_ms; /* ahead of this node's monotonic clock. They differ if two clocks are in the middle */
-    _Atomic int64_t latest_ms;         /* the offset of the member whose clock is furthest ahead, also if it is down */
+    _Atomic int64_t earliest_ms, latest_ms; /* the offsets of the members whose clocks are furthest behind and ahead, also if they are down */
     _Atomic enum time_from from;
     atomic_bool removes;        /* expired keys may be removed */
     int64_t own_ms;             /* this node's wall clock, ahead of its monotonic clock */

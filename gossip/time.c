@@ -165,13 +165,17 @@ static uint32_t count_near(const struct gossip *g, int64_t to_ms) {
     return near;
 }
 
-static int64_t latest_offset(const struct gossip *g) {
+static void find_extremes(struct gossip *g) {
+    int64_t earliest_ms = atomic_load(&g->time.early_ms);
     int64_t late_ms = atomic_load(&g->time.late_ms), latest_ms = g->time.own_ms > late_ms ? g->time.own_ms : late_ms;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (m->clock.known && member_counts(m) && least_delayed(&m->clock) > latest_ms) latest_ms = least_delayed(&m->clock);
+        if (!m->clock.known || !member_counts(m)) continue;
+        if (least_delayed(&m->clock) > latest_ms) latest_ms = least_delayed(&m->clock);
+        if (least_delayed(&m->clock) < earliest_ms) earliest_ms = least_delayed(&m->clock);
     }
-    return latest_ms;
+    atomic_store(&g->time.earliest_ms, earliest_ms);
+    atomic_store(&g->time.latest_ms, latest_ms);
 }
 
 void time_settle(struct gossip *g) {
@@ -184,7 +188,7 @@ void time_settle(struct gossip *g) {
     if (agrees) adopt(g, early_ms, late_ms);
     else if (!agreed) adopt(g, offsets[0], offsets[known - 1]);
     atomic_store(&t->from, agreed ? TIME_MAJORITY : known > 1 ? TIME_UNDECIDED : TIME_OWN);
-    atomic_store(&t->latest_ms, latest_offset(g));
+    find_extremes(g);
     atomic_store(&t->removes, !t->others || majority || agreed);
 }
 
@@ -199,6 +203,7 @@ int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us) {
 
 /* Offsets look too small by the time that a message takes, so a margin is added. */
 int64_t gossip_latest_ms(const struct gossip *g, int64_t mono_us) { return mono_us / MS + atomic_load(&g->time.latest_ms) + AGREE_MS; }
+int64_t gossip_earliest_ms(const struct gossip *g, int64_t mono_us) { return mono_us / MS + atomic_load(&g->time.earliest_ms); }
 
 bool gossip_removes_expired(const struct gossip *g) { return atomic_load(&g->time.removes); }
 enum time_from gossip_time_from(const struct gossip *g) { return atomic_load_explicit(&g->time.from, memory_order_relaxed); }

@@ -9,7 +9,7 @@
  *   count  := dot | gen | total | floor_n | floor                one replica's entry: its n is the dot's counter. No floor if floor_n is 0
  *   dot    := replica | counter | clock (8)
  *
- * Lengths, replicas, counters, lead, tick, gen and floor_n are varints. Totals and floors take as many bytes as they need. An expiry
+ * Lengths, replicas, counters, lead, tick, gen and floor_n are varints. Totals and floors take 8 to 16 bytes. An expiry
  * takes about 16 bytes, a count about 23. Concurrent writes and counters of more replicas need the loose form (shard_state.h).
  *
  * Threads: hold the shard's lock. */

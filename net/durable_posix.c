@@ -10,6 +10,8 @@
 #define WAIT_US INT64_C(100000)      /* while loading, signals are checked this often */
 #define REPORT_US INT64_C(2000000)
 #define ALIVE_US INT64_C(1000000)
+#define SCHEDULE_US INT64_C(1000000) /* the option `save` is looked at this often */
+#define SAVE_AGAIN_US INT64_C(5000000) /* after a checkpoint has failed */
 #define LAST_WORDS_US INT64_C(5000000)
 
 struct durable {
@@ -19,6 +21,10 @@ struct durable {
     struct archiver *archiver; /* NULL: there is no object store */
     pthread_t thread;
     int64_t alive_at_us; /* when the archive is told next which members are alive */
+    struct {
+        int64_t look_at_us, saved_at_us;
+        uint64_t seen, saved; /* node_write_count: as last seen while no checkpoint was being written, and before the last good one began */
+    } schedule;
     struct bell bell; /* rings when the store has answered, and when the thread must end */
     atomic_bool stopping;
 };
@@ -38,13 +44,32 @@ static void follow_options(struct durable *d) {
 
 static void ring(void *arg) { bell_ring(&((struct durable *)arg)->bell); }
 
+/* Asks for a checkpoint when the option `save` says so. */
+static void follow_schedule(struct durable *d, int64_t now_us) {
+    if (now_us < d->schedule.look_at_us || !config_integer(d->host->config, OPTION_SAVE)) return;
+    d->schedule.look_at_us = now_us + SCHEDULE_US;
+    d->schedule.seen = node_write_count(d->host->node);
+    int64_t due = config_changes_due(d->host->config, OPTION_SAVE, (now_us - d->schedule.saved_at_us) / 1000000);
+    if (d->schedule.seen - d->schedule.saved >= (uint64_t)due) keeper_save(d->keeper, false);
+}
+
+static void note_saved(struct durable *d) {
+    d->schedule.saved_at_us = node_now(d->host->node).mono_us;
+    d->schedule.saved = d->schedule.seen;
+}
+
 /* Also wakes clients that wait in SAVE when a checkpoint is complete. */
 static int64_t step_keeper(struct durable *d) {
     struct keeper_status before, after;
     keeper_status(d->keeper, &before);
-    int64_t due_us = keeper_step(d->keeper, node_now(d->host->node));
+    struct now now = node_now(d->host->node);
+    if (!before.saving) follow_schedule(d, now.mono_us);
+    int64_t due_us = keeper_step(d->keeper, now);
     keeper_status(d->keeper, &after);
-    if (after.saves != before.saves && d->host->ports.wake) d->host->ports.wake(d->host->ports.arg);
+    if (after.saves == before.saves) return due_us;
+    if (after.last_save == STATUS_OK) note_saved(d);
+    else d->schedule.look_at_us = now.mono_us + SAVE_AGAIN_US;
+    if (d->host->ports.wake) d->host->ports.wake(d->host->ports.arg);
     return due_us;
 }
 
@@ -93,6 +118,8 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
     report(&recovery, node_now(d->host->node).mono_us - began.mono_us);
     *any = recovery.images || recovery.messages;
     node_keep(d->host->node, d->keeper, *any);
+    d->schedule.seen = node_write_count(d->host->node);
+    note_saved(d);
     return true;
 }
 
@@ -196,10 +223,22 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     return NULL; /* d is not freed: clients that call INFO may still use it until the process ends */
 }
 
+static bool saves_at_end(const struct durable *d) { return config_integer(d->host->config, OPTION_SAVE) && !atomic_load(&d->host->no_last_save); }
+
+/* Returns false if the checkpoint has failed. The keeper has logged why. */
+static bool save_now(struct durable *d) {
+    struct keeper_status status;
+    uint64_t number = keeper_save(d->keeper, true);
+    log_line(LOG_NOTICE, "writing a last checkpoint");
+    for (int64_t due_us = 0; keeper_status(d->keeper, &status), status.saves < number; due_us = keeper_step(d->keeper, node_now(d->host->node)))
+        bell_sleep(&d->bell, due_us);
+    return status.last_save == STATUS_OK;
+}
+
 bool durable_keeps(struct durable *d) {
     struct keeper_status status;
     keeper_status(d->keeper, &status);
-    return status.logs || status.log_bytes || status.checkpoint_bytes;
+    return status.logs || status.log_bytes || status.checkpoint_bytes || saves_at_end(d);
 }
 
 bool durable_close(struct durable *d) {
@@ -211,6 +250,7 @@ bool durable_close(struct durable *d) {
         close_archive(d);
         well = archive_phase(archiver_archive(d->archiver)) != ARCHIVE_STOPPED;
     }
+    if (saves_at_end(d) && !save_now(d)) well = false;
     enum status status = keeper_close(d->keeper);
     if (status != STATUS_OK) log_line(LOG_WARNING, "the last writes are not on the disk: %s", status_text(status));
     free_durable(d);

@@ -14,7 +14,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
 /* True if the directory has data for the next start. */
 bool durable_keeps(struct durable *d);
 /* Writes everything to the disk, and to the object store if it answers soon. No client may write any more. Returns false if the archive
- * had stopped because of an error. */
+ * had stopped because of an error, or if the last checkpoint of the option `save` has failed. */
 bool durable_close(struct durable *d);
 
 #endif

@@ -369,8 +369,9 @@ size_t node_expire(struct node *node, uint32_t first, uint32_t step) {
         size_t of_shard = 0;
         do {
             if (!node_enter(node, i)) break; /* locked before the time is read, so that no write of a peer comes in between */
-            int64_t grace_ms = gossip_removes_expired(node->gossip) ? EXPIRE_GRACE_MS : GRACE_FOREVER;
-            int64_t now_ms = gossip_now(node->gossip, now).wall_ms;
+            bool knows_time = gossip_removes_expired(node->gossip);
+            int64_t grace_ms = knows_time ? EXPIRE_GRACE_MS : GRACE_FOREVER;
+            int64_t now_ms = knows_time ? gossip_now(node->gossip, now).wall_ms : gossip_earliest_ms(node->gossip, now.mono_us);
             if (watches || node->room.watched) shard_watch_use(node->shards[i], watches);
             shard_sweep_purged(node->shards[i], now_ms);
             removed += of_shard = shard_expire_due(node->shards[i], now_ms, grace_ms, EXPIRE_AT_ONCE, &next_ms);

@@ -11,7 +11,6 @@ const struct config_option option_table[OPTION_COUNT] = {
 #define IDLE(name) {name, false, "", ""}
 
 const struct config_foreign redis_options[] = {
-    {"save", false, "", "appendonly yes keeps data on disk"},
     IDLE("client-output-buffer-limit replica"), IDLE("client-output-buffer-limit slave"), /* other nodes have buffers of their own: gossip/README.md */
     {"lua-time-limit", false, "", "busy-reply-threshold says after how long a script counts as busy"},
     {"rename-command", true, "", "commands cannot be renamed here, so clients could still use the old name"},

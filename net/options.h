@@ -109,6 +109,8 @@
     X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "no", 0, 0, "", "log every write to a file in dir, and load it at the next start")                   \
     X("appendfsync", APPENDFSYNC, CONFIG_CHOICE, CONFIG_LIVE, "everysec", 0, 0, "no|everysec|always",                                                \
       "when the log is flushed to the disk: when the system likes, every second, or before each reply")                                              \
+    X("save", SAVE, CONFIG_SCHEDULE, CONFIG_LIVE | CONFIG_WORDS, "", 0, 0, "",                                                                       \
+      "write a checkpoint after so many seconds and writes, such as 3600 1 300 100, and when the node stops")                                        \
     X("auto-aof-rewrite-percentage", REWRITE_PERCENTAGE, CONFIG_INTEGER, CONFIG_LIVE, "100", 0, 1000000, "",                                         \
       "make a new checkpoint, and delete the old log, once the log is as large as this percentage of the last checkpoint; 0: never")                 \
     X("auto-aof-rewrite-min-size", REWRITE_MIN_SIZE, CONFIG_BYTES, CONFIG_LIVE, "64mb", 1 << 20, INT64_MAX, "",                                      \

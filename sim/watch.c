@@ -4,7 +4,8 @@
 #include "net/commands/command.h"
 #include "sim/run.h"
 
-/* Runs the command directly on the node, not in a client's session, so that watching does not change the run. */
+/* Runs the command directly on the node, not in a client's session, so that watching does not change the run. (It does if the key is
+ * purged: then a read removes the key.) */
 static void put_texts(struct node *node, int argc, const char *const *words, struct buf *out) {
     struct buf reply = {0};
     struct bytes argv[5];
@@ -27,6 +28,7 @@ void watch(struct run *r, uint32_t index, const struct gossip_event *event) {
     if (line.len) snprintf(type, sizeof type, "%.*s", (int)line.len - 1, (char *)line.data + 1);
     int argc = words_to_read(type, r->watch, argv);
     if (argc) put_texts(node, argc, argv, &line);
+    note_issued(r, node);
     uint32_t count = vector_of(node, node_shard_of(node, bytes_str(r->watch)), seen);
     buf_put_str(&line, " |");
     for (uint32_t i = 0; i < count; i++)

@@ -77,6 +77,7 @@ struct host {
     } out_limits[2];
     atomic_uint limited;
     struct now started;
+    atomic_bool no_last_save; /* SHUTDOWN NOSAVE */
     atomic_bool loading; /* what the node had before: most commands are refused, */
     atomic_bool joining; /* and then, until it has what the other nodes have */
     uint64_t run_id[2];

@@ -124,7 +124,7 @@ static void cmd_time(struct call *call) {
 
 /* Reads NOSAVE, SAVE, NOW, FORCE, ABORT. Returns false after an error. NOW and FORCE change nothing, because the log is always closed
  * properly. ABORT is an error, because a shutdown never waits. */
-static bool read_shutdown(struct call *call, bool *save) {
+static bool read_shutdown(struct call *call, bool *save, bool *nosave) {
     static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
     enum { NOSAVE = 1, SAVE = 2, ABORT = 16 };
     unsigned given = 0;
@@ -139,19 +139,20 @@ static bool read_shutdown(struct call *call, bool *save) {
     else if (given & ABORT)
         resp_error(call->out, "ERR No shutdown in progress.");
     else
-        *save = given & SAVE;
+        *save = given & SAVE, *nosave = given & NOSAVE;
     return !bad && !(given & ABORT);
 }
 
 static void cmd_shutdown(struct call *call) {
     struct host *h = call->session->host;
-    bool save;
-    if (!read_shutdown(call, &save)) return;
+    bool save, nosave;
+    if (!read_shutdown(call, &save, &nosave)) return;
     if (save && !atomic_load(&h->loading) && !call_save(call, true)) return; /* while loading, nothing needs to be saved */
     if (!h->ports.shutdown) {
         resp_error(call->out, "ERR Errors trying to SHUTDOWN. Check logs.");
         return;
     }
+    atomic_store(&h->no_last_save, nosave);
     h->ports.shutdown(h->ports.arg);
     call->session->closing = true;
 }

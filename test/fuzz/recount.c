@@ -34,8 +34,13 @@ static bool fits_one_piece(const struct element *e) {
 
 static size_t dot_bytes(struct dot dot) { return varint_len(dot_replica(dot)) + varint_len(dot_counter(dot)) + 8; }
 
+static size_t expiry_bytes(const struct sibling *s) {
+    uint64_t lead = ((uint64_t)expiry_time(s->data) - s->clock / 65536) % (UINT64_C(1) << 48);
+    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead) + varint_len(s->clock % 65536);
+}
+
 static size_t number_bytes(__int128 number) {
-    size_t bytes = 1;
+    size_t bytes = 8;
     while (bytes < 16 && (number < -((__int128)1 << (8 * bytes - 1)) || number >= (__int128)1 << (8 * bytes - 1))) bytes++;
     return 1 + bytes;
 }
@@ -54,7 +59,7 @@ static void count_packed(struct count *c, const void *packed, struct bytes name)
     CHECK(!(form & FORM_TIMED) == !(form & FORM_EXPIRY) && !(form & FORM_WRITTEN) == !(form & FORM_WRITE));
     const struct element *e = packed_view_expiry(packed, &view);
     c->expiring += e->sibling_count;
-    if (e->sibling_count) bytes += EXPIRY_BYTES + dot_bytes(e->siblings->dot);
+    if (e->sibling_count) bytes += expiry_bytes(e->siblings);
     e = packed_view(packed, &view);
     CHECK(!(form & FORM_COUNTED) == !e->increment_count && !(form & FORM_WRITE) == !e->sibling_count);
     CHECK(!(form & FORM_COUNT) == !element_has_increments(e));
@@ -124,7 +129,7 @@ static void count_small(struct shard *shard, struct count *c, const struct key *
     size_t before = 1 + varint_len(name.len) + name.len + 3 + varint_len(kind);
     CHECK(!packed_has_slack(key) && key_live(key));
     const struct element *expiry = packed_view_expiry(key, &view);
-    if (expiry->sibling_count) before += EXPIRY_BYTES + dot_bytes(expiry->siblings->dot);
+    if (expiry->sibling_count) before += expiry_bytes(expiry->siblings);
     CHECK((size_t)(first - (const uint8_t *)key) == before);
     for (struct field *field; (field = small_next(&walk)); count++) {
         struct bytes of = field_name(field);

@@ -269,6 +269,26 @@ def test_save_and_its_kin():
         assert connect(cluster, 0).get("x") == b"1"
 
 
+def test_the_option_save_writes_checkpoints():
+    with Cluster(1, "--save", "3600", "1") as cluster:
+        a = connect(cluster, 0)
+        a.mset({"a": 1, "b": 2, "c": 3})
+        a.config_set("save", "1 3")
+        until(lambda: a.info("persistence")["rdb_saves"] == 1)
+        cluster.nodes[0].kill()
+        cluster.start(0)
+        connect(cluster, 0).set("d", "before SIGTERM")
+        assert cluster.nodes[0].stop() == 0
+        cluster.start(0)
+        a = connect(cluster, 0)
+        a.set("e", "before NOSAVE")
+        with pytest.raises(redis.ConnectionError):
+            a.execute_command("SHUTDOWN", "NOSAVE")
+        cluster.nodes[0].process.wait(10)
+        cluster.start(0)
+        assert sorted(connect(cluster, 0).keys()) == [b"a", b"b", b"c", b"d"]
+
+
 def test_a_rewrite_that_ends_while_the_node_leaves():
     """Clients are gone by then, and must not be told. A peer that does not answer makes leaving last."""
     with Cluster(2, *LOG) as cluster:

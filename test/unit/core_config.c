@@ -10,7 +10,7 @@
 #include "core/config.h"
 #include "core/mem.h"
 
-enum { FLAG, PORT, SIZE, NAME, LEVEL, BIND, LIMIT, FINAL, COUNT };
+enum { FLAG, PORT, SIZE, NAME, LEVEL, BIND, LIMIT, FINAL, WHEN, COUNT };
 static const struct config_option table[COUNT] = {
     {"flag", CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "", "a flag"},
     {"port", CONFIG_INTEGER, 0, "6379", 0, 65535, "", "a port"},
@@ -20,6 +20,7 @@ static const struct config_option table[COUNT] = {
     {"bind", CONFIG_STRING, CONFIG_WORDS, "::1", 0, 0, "", "addresses"},
     {"limit", CONFIG_BUFFER_LIMIT, CONFIG_WORDS | CONFIG_LIVE, "1gb", 1000, INT64_MAX, "", "a limit"},
     {"final", CONFIG_PREFIXES, CONFIG_WORDS | CONFIG_LIVE, "", 1, 100, "", "numbers by prefix"},
+    {"when", CONFIG_SCHEDULE, CONFIG_WORDS | CONFIG_LIVE, "", 0, 0, "", "a schedule"},
 };
 static const struct config_foreign foreign[] = {
     {"hz", false, "", ""}, {"save", false, "", "use log"}, {"limit pubsub", false, "", ""}, {"cluster", true, "no|0", "there is none"},
@@ -31,6 +32,22 @@ static void expect_text(struct config *c, int option, const char *want) {
     buf_put_byte(&text, 0);
     assert_string_equal((char *)text.data, want);
     buf_fini(&text);
+}
+
+static void the_lines_of_a_schedule_add_up(void **state) {
+    (void)state;
+    struct config *c = config_new(table, COUNT);
+    struct buf error = {0};
+    assert_int_equal(config_load_text(c, "f", bytes_str("when 1 1\nwhen ''\nwhen 900 1\nwhen 300 10 60 10000"), &error), STATUS_OK);
+    expect_text(c, WHEN, "900 1 300 10 60 10000");
+    assert_int_equal(config_changes_due(c, WHEN, 59), INT64_MAX);
+    assert_int_equal(config_changes_due(c, WHEN, 60), 10000);
+    assert_int_equal(config_changes_due(c, WHEN, 900), 1);
+    const char *bad[] = {"when 5", "when 0 1", "when 1 -1", "when x 1"};
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) assert_int_equal(config_load_text(c, "f", bytes_str(bad[i]), &error), STATUS_ERR_INVALID);
+    assert_int_equal(config_integer(c, WHEN), 3);
+    buf_fini(&error);
+    config_free(c);
 }
 
 static void the_longest_prefix_counts(void **state) {
@@ -329,7 +346,8 @@ static void a_rewrite_adds_what_was_changed_alone(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(values_are_read),
-        cmocka_unit_test(the_longest_prefix_counts), cmocka_unit_test(an_error_names_the_line_of_a_bad_option),
+        cmocka_unit_test(the_longest_prefix_counts),
+        cmocka_unit_test(the_lines_of_a_schedule_add_up), cmocka_unit_test(an_error_names_the_line_of_a_bad_option),
         cmocka_unit_test(a_file_that_is_no_config_file_has_few_errors), cmocka_unit_test(foreign_options_are_ignored_or_refused),
         cmocka_unit_test(a_rewrite_keeps_foreign_lines), cmocka_unit_test(a_rewrite_keeps_each_class_on_its_line), cmocka_unit_test(arguments_are_read), cmocka_unit_test(only_live_options_change_while_running),
         cmocka_unit_test(many_options_are_set_together_or_not_at_all),
