@@ -251,7 +251,7 @@ struct now gossip_now(const struct gossip *g, struct now now);
 int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us);
 /* A time that no member has reached yet, by the cluster's time or by its own clock, as far as this node knows. */
 int64_t gossip_latest_ms(const struct gossip *g, int64_t mono_us);
-int64_t gossip_earliest_ms(const struct gossip *g, int64_t mono_us); /* likewise, a time that all members have reached */
+int64_t gossip_earliest_ms(const struct gossip *g, int64_t mono_us); /* likewise, a time that all have reached, also those that left */
 /* OWN: no other clock is known. UNDECIDED: others are known, but no majority has agreed yet. */
 enum time_from { TIME_OWN, TIME_UNDECIDED, TIME_MAJORITY };
 enum time_from gossip_time_from(const struct gossip *g);

@@ -170,8 +170,8 @@ static void find_extremes(struct gossip *g) {
     int64_t late_ms = atomic_load(&g->time.late_ms), latest_ms = g->time.own_ms > late_ms ? g->time.own_ms : late_ms;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (!m->clock.known || !member_counts(m)) continue;
-        if (least_delayed(&m->clock) > latest_ms) latest_ms = least_delayed(&m->clock);
+        if (!m->clock.known) continue;
+        if (member_counts(m) && least_delayed(&m->clock) > latest_ms) latest_ms = least_delayed(&m->clock);
         if (least_delayed(&m->clock) < earliest_ms) earliest_ms = least_delayed(&m->clock);
     }
     atomic_store(&g->time.earliest_ms, earliest_ms);

@@ -384,6 +384,8 @@ void client_acts(struct run *r) {
     /* A node removes void values when a client uses a shard. Let it do so now, since the checks below look at what a command writes. */
     if (s->revokes || rng_percent(rng, 6)) client_expires(r, index);
     if (!world_node(r->world, index)) return;
+    /* Likewise, a full node makes room before a write, and removes tags whose values are gone. */
+    if (s->rooms && s->tags) client_ask(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"});
     if (rng_percent(rng, 2)) check_state(r, index);
     if (s->lives && rng_percent(rng, (unsigned)s->lives)) lifetime_acts(r, index);
     else if (s->revokes && rng_percent(rng, (unsigned)s->revokes)) revocations_act(r, index);

@@ -238,7 +238,7 @@ static inline struct bytes place_text(const struct place *place, struct scratch 
 struct place call_place(const struct call *call, struct bytes key);
 /* True if the key exists, here or evicted. For commands with COMMAND_BLIND. *expiry is when it expires; may be NULL. */
 bool place_exists(const struct call *call, const struct place *place, int64_t *expiry);
-/* The same in another stored database, for commands with COMMAND_DATABASES. */
+/* call_place for the destination of a command with COMMAND_DATABASES, which may be in another stored database. It counts as no hit or miss. */
 struct place call_place_in(const struct call *call, unsigned database, struct bytes key);
 /* Only finds the shard, for writes that need not know the old value: key stays NULL. */
 struct place call_locate(const struct call *call, struct bytes key);

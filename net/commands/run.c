@@ -341,7 +341,8 @@ struct place call_place_in(const struct call *call, unsigned database, struct by
     other.first_key = NULL;
     struct place place = call_locate(&other, key);
     if (database != call->database) shard_remove_purged(place.shard, place.ref, call->now_ms);
-    return call_place(&other, key);
+    call_place_again(&other, &place);
+    return place;
 }
 
 void call_place_again(const struct call *call, struct place *place) {

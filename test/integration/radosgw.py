@@ -154,9 +154,9 @@ class Gateway:
         with open(os.path.join(self.dir, "daemons.log"), errors="replace") as f:
             return f.read()[-2000:]
 
-    def uploads(self):
-        """How many uploads in parts are neither completed nor aborted."""
-        return self.ask("GET", f"/{self.bucket}?uploads")[1].count(b"<UploadId>")
+    def uploads(self, key):
+        """How many uploads in parts of this key are neither completed nor aborted."""
+        return self.ask("GET", f"/{self.bucket}?uploads")[1].count(key.encode() + b"</Key>")
 
     def ask(self, method, path):
         """Status and body of a request without one, signed with Signature V2: not by the code under test."""

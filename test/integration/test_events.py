@@ -4,7 +4,7 @@ import re
 
 import redis
 
-from differential import Connection, is_error, normal
+from differential import Connection, normal
 from grammar import Generator
 from servers import Cluster, connected
 
@@ -36,8 +36,9 @@ def misses(events):
     return {(key, database) for event, key, database in events if event == b"keymiss"}
 
 
-def has_error(reply):
-    return is_error(reply) or isinstance(reply, list) and any(map(has_error, reply))
+def errors_so_far(connection):
+    """Also those that a script has caught."""
+    return connection.ask(b"INFO", b"errorstats")
 
 
 def is_same(command, ours, theirs):
@@ -60,14 +61,15 @@ def test_events_are_those_of_redis():
         subscribers, others = [Subscriber(port) for port in ports], [Connection(port) for port in ports]
         before = []
         for command in generator.commands(6000):
+            errors = errors_so_far(others[1])
             ours, theirs = (c.ask(*command) for c in clients)
             a, b = (s.heard(o) for s, o in zip(subscribers, others))
             before.append(command)
             if normal(command, ours) != normal(command, theirs):  # differential.py has the reasons
                 for c in clients:
                     c.ask(b"FLUSHALL")
-            elif not has_error(theirs):
-                assert is_same(command, a, b), f"seed {seed}: {before[-9:]}\nanneal {a}\nredis  {b}"
+            elif not is_same(command, a, b):  # a command that fails may do so before or after it has looked for its key
+                assert errors_so_far(others[1]) != errors, f"seed {seed}: {before[-9:]}\nanneal {a}\nredis  {b}"
 
 
 def test_changes_of_other_nodes_are_told():

@@ -361,15 +361,14 @@ def test_an_error_after_200_is_one(parts, proxy):
 
 
 def test_an_upload_that_fails_is_removed(s3, parts, proxy):
-    before = s3.uploads()
     proxy.fault(r"PUT .*partNumber=2&", "status", status=403, code="AccessDenied")
     put = parts.ask("put", "parts/refused", SIZE, 7)
     assert put.result == "REFUSED", put
     assert parts.ask("head", "parts/refused").result == "MISSING"
     deadline = time.monotonic() + 5
-    while s3.uploads() > before and time.monotonic() < deadline:
+    while s3.uploads("parts/refused") and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert s3.uploads() == before
+    assert s3.uploads("parts/refused") == 0
     assert any(line.startswith("DELETE ") and "uploadId=" in line for line in proxy.clear())
 
 
