@@ -286,7 +286,7 @@ static bool reads(const struct call *call, struct bytes key) {
     bool named = false;
     if (c->flags & COMMAND_READ || (c->first_key == c->last_key && !(c->flags & COMMAND_STORES))) return true;
     for (size_t at = 1; at < call->argc; at++) {
-        if (call->argv[at].data != key.data) continue;
+        if (call->argv[at].data != key.data || call->argv[at].len != key.len) continue;
         if (traits_reads_key(c, call->argv, call->argc, at)) return true;
         named = true;
     }
