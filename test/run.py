@@ -35,7 +35,7 @@ QUICK = [
     ("unit tests", 30, f"{MAKE} unit"),
     ("kept seeds", 9, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
     ("simulator", 35, f"{SEEDS} 1 {FEW} 1000 {FEW}"),
-    ("differential", 10, f"{PYTHON} test/integration/differential.py {20000 if SAN else 200000}"),
+    ("differential", 10, f"{PYTHON} test/integration/differential.py {20000 if SAN else 200000} 1"),  # make differential draws a new seed
     ("integration", 50, f"{PYTEST} -n {2 * CORES} -m 'not s3' test/integration test/stress"),
 ]
 REST = [

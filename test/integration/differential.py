@@ -8,6 +8,7 @@ asked between the batches, and judged by what it may say. ACCEPTED lists the dif
 each with its reason; everything else is a bug of ours. The seed of a run is printed, and replays it.
 """
 import random
+import re
 import socket
 import sys
 import time
@@ -247,6 +248,11 @@ ACCEPTED = [
      lambda c, a, b: c[0] == b"EXEC" and b"XSETID" in c and a is None and isinstance(b, list)),
     ("for Redis, an LTRIM that removes nothing changes a watched key", True,
      lambda c, a, b: c[0] == b"EXEC" and b"LTRIM" in c and b is None and isinstance(a, list)),
+    ("SWAPDBs that undo each other before EXEC change no watched key here", True,
+     lambda c, a, b: c[0] == b"EXEC" and c.count(b"SWAPDB") > 1 and b is None and isinstance(a, list)),
+    ("GETKEYS of Redis takes words like 1e-3 for a number of keys, which the command itself refuses", False,
+     lambda c, a, b: c[0] == b"COMMAND" and c[1].startswith(b"GETKEYS") and none_is_error(b) and a == Error(b"ERR Invalid arguments specified for command")
+     and any(re.match(rb"\s*\+?\d", w) and not re.fullmatch(rb"0|[1-9]\d*", w) for w in c[3:5])),
     ("Redis takes the word STREAMS for the start of the keys also where it stands in place of a number", False,
      lambda c, a, b: c[0] == b"COMMAND" and c[1].startswith(b"GETKEYS") and none_is_error(b)
      and any(w.upper() in (b"COUNT", b"BLOCK") and after.upper() == b"STREAMS" for w, after in zip(c, c[1:]))),
@@ -391,7 +397,7 @@ class Transaction:
             self.watched.update(command[1:])
         elif name in (b"EXEC", b"DISCARD", b"UNWATCH"):
             self.watched, self.users = set(), []
-        elif self.watched & set(inner[1:2]):
+        elif self.watched & set(inner[1:2]) or (self.watched and inner[0].upper() == b"SWAPDB"):
             self.users.append(inner[0].upper())
         return found
 
