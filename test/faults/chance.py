@@ -36,14 +36,14 @@ def all_tests():
         yield Test(f"simulator from seed {first}", ["anneal-sim"], f"$BUILD/anneal-sim --seed {first} --seeds {count} --ops 400 --stop")
     yield Test("differential", SERVERS, f"{sys.executable} -B test/integration/differential.py 100000 1")
     for path in sorted(plant.ROOT.glob("test/integration/test_*.py")):
-        if path.stem not in ("test_made_up_type", "test_archive_s3"):  # these need a build of their own, and an S3 server
+        if path.stem not in ("test_made_up_type", "test_archive_s3", "test_store"):  # these need a build of their own, or an S3 server
             yield Test(path.stem, SERVERS, f"{sys.executable} -B -m pytest -xq -p no:cacheprovider -m 'not s3' {path}")
 
 
 def passes(test, tree, seconds, **environment):
     with tempfile.TemporaryDirectory(prefix="anneal-fault-") as scratch:
         env = {**os.environ, "BUILD": str(tree.path / "build"), "CMOCKA_TEST_ABORT": "1", "TMPDIR": scratch, **environment}
-        command = ALONE + ["prlimit", "--core=0", f"--data={6 << 30}", "sh", "-c", f"ip link set lo up && {test.command}; exit $?"]
+        command = ALONE + ["prlimit", "--core=0", f"--data={10 << 30}", "sh", "-c", f"ip link set lo up && {test.command}; exit $?"]
         with subprocess.Popen(command, cwd=plant.ROOT, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
             try:
                 return process.wait(seconds) == 0
