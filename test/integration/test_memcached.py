@@ -201,3 +201,8 @@ def test_a_purge_outlives_a_restart():
         cluster.nodes[0].kill()
         cluster.start(0)
         assert Connection(cluster.memcached[0]).ask("mg a\r\nmg b\r\nmg c") == "HD X W\r\nHD X W\r\nHD"
+
+
+def test_verbosity_sets_the_level_of_the_log(lone):
+    assert Connection(lone.memcached[0]).line("verbosity 1") == "OK"
+    assert redis.Redis(port=lone.ports[0], decode_responses=True).config_get("loglevel") == {"loglevel": "verbose"}

@@ -37,6 +37,8 @@ static void ids_must_grow(void **state) {
     says(n, "XLEN k", ":0\r\n");
     says(n, "XADD k 5-5 a 1", TOO_SMALL);
     says(n, "XSETID k 9-0", OK);
+    says(n, "XADD one 1-1 f v", "$3\r\n1-1\r\n");
+    says(n, "XSETID one 9-0 ENTRIESADDED 0", "-ERR The entries_added specified in XSETID is smaller than the target stream length\r\n");
     says(n, "XADD k 9-* a 1", B(3, "9-1"));
     says(n, "XADD k 18446744073709551615-18446744073709551615 a 1", "$41\r\n18446744073709551615-18446744073709551615\r\n");
     says(n, "XADD k * a 1", "-ERR The stream has exhausted the last possible ID, unable to add more items\r\n");

@@ -260,6 +260,7 @@ static void a_client_is_disconnected_if_the_replies_are_too_long(void **state) {
     says(&c, "SETRANGE a 599 x\r\nMULTI\r\nGET a\r\nGET a\r\nSET b 1\r\nINFO keyspace\r\nGET a\r\n", ":600\r\n" OK QUEUED QUEUED QUEUED QUEUED QUEUED);
     assert_false(send(&c, "EXEC\r\n"));
     hears(&c, "-ERR the transaction was done, but its replies exceed client-output-buffer-limit\r\n");
+    assert_int_equal(atomic_load(&p->host.client_output_buffer_limit_disconnections), 1);
     hang_up(&c);
     c = connect(p);
     says(&c, "GET b\r\n", "$1\r\n1\r\n");
