@@ -86,7 +86,9 @@ def test_reads_ask_other_nodes(nodes):
     here.execute_command("DEBUG", "GOSSIP", "PAUSE")  # its writes do not get out, nor its answers
     here.set("sess:1", 1, ex=100)
     assert there.get("sess:1") is None  # nobody answers in time
+    until(lambda: there.info("replication")["peers_up"] == 1)
     here.execute_command("DEBUG", "GOSSIP", "RESUME")
+    connected(nodes)  # a node is not asked while it is suspected
     for i in range(200):
         for command, (want, _) in READS.items():
             here.set("sess:%s%d" % (command, i), 1, ex=100)
