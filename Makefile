@@ -85,7 +85,7 @@ WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants faults commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants faults commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -210,6 +210,9 @@ bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts and 
 bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle with a million keys, after a cut; and between two regions
 	@$(PYTHON) -B test/bench/gossip.py
 	@$(PYTHON) -B test/bench/regions.py
+
+bench-maelstrom: $(BUILD)/anneal-maelstrom ## messages for each request of Maelstrom's broadcast, with 25 nodes that are 100 ms apart
+	@$(PYTHON) -B test/maelstrom/cost.py --binary $<
 
 bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue and an evicted value take from one node to another
 	@$(PYTHON) -B test/bench/across.py

@@ -17,14 +17,13 @@
  * The relay to a region is the first node, by id, that hears a node there. Every node says in its digests which regions it does not hear. So all
  * agree on the relay soon, and another node takes over if it stops, or if only its own way to that region is cut. */
 #include <assert.h>
-#include <zstd.h>
 
+#include "core/compress.h"
 #include "gossip/state.h"
 
 #define BUNDLE_BYTES (192u << 10)    /* a bundle is sent at once when it has so many */
 #define BUNDLE_BYTES_MAX (16u << 20) /* longer ones are refused */
 #define LENGTH_BYTES 4u
-#define COMPRESSION 1
 
 /* ------------------------------------------------------------- who is a relay */
 
@@ -131,10 +130,7 @@ static uint32_t find_targets(struct gossip *g, struct member **targets) {
 static void write_bundle(struct wire_writer *w, struct gossip *g) {
     struct buf packed = {0};
     struct buf *parts = &g->relay.bundle;
-    size_t room = ZSTD_compressBound(parts->len);
-    buf_reserve(&packed, room);
-    packed.len = ZSTD_compress(packed.data, room, parts->data, parts->len, COMPRESSION);
-    assert(!ZSTD_isError(packed.len)); /* there is room enough */
+    compress_bytes(buf_bytes(parts), &packed);
     wire_u64(w, MESSAGE_BUNDLE);
     wire_u64(w, parts->len);
     wire_bytes(w, buf_bytes(&packed));
@@ -216,8 +212,7 @@ void bundle_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     }
     struct buf *plain = &g->relay.plain;
     plain->len = 0;
-    buf_reserve(plain, size);
-    if (ZSTD_decompress(plain->data, size, packed.data, packed.len) != size) {
+    if (!compress_undo(packed, size, plain)) {
         r->bad = true;
         return;
     }

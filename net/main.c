@@ -157,11 +157,12 @@ static bool load_keys(struct app *a, struct keyring *keys) {
 }
 
 /* gossip-port 0 means port + 10000, or any free port if `port` is 0 as well. */
-static bool gossip_port(struct app *a, uint16_t *out) {
+static bool gossip_ports(struct app *a, struct peer_ports *out) {
     int64_t port = config_integer(a->config, OPTION_GOSSIP_PORT), client = config_integer(a->config, OPTION_PORT);
     if (!port && client) port = client + 10000;
     if (port > UINT16_MAX) buf_printf(&a->error, "port %lld + 10000 is not a valid port: set gossip-port", (long long)client);
-    *out = (uint16_t)port;
+    *out = (struct peer_ports){(uint16_t)port, (uint16_t)config_integer(a->config, OPTION_GOSSIP_BROADCAST_PORT)};
+    if (!out->broadcast) out->broadcast = replicator_broadcast_port(out->direct);
     return port <= UINT16_MAX;
 }
 
@@ -191,24 +192,19 @@ static bool open_peers(struct app *a) {
     config.host = bind;
     config.frame_bytes_max = GOSSIP_FRAME_BYTES_MAX;
     config.strangers_max = strangers_max();
-    bool opened = are_addresses(a, "gossip-advertise", advertise) && gossip_port(a, &config.port);
+    bool opened = are_addresses(a, "gossip-advertise", advertise) && gossip_ports(a, &config.ports);
     if (opened) {
         a->replicator = replicator_open(&config, &status);
         opened = a->replicator != NULL;
-        if (!opened) buf_printf(&a->error, "cannot listen for peers on %s port %u: %s", bind, config.port,
-                                status == STATUS_ERR_BUSY ? "something listens there already (gossip-port)" : status_text(status));
+        if (!opened) buf_printf(&a->error, "cannot listen for peers on %s, ports %u (gossip-port) and %u (gossip-broadcast-port): %s", bind, config.ports.direct,
+                                config.ports.broadcast, status == STATUS_ERR_BUSY ? "something listens there already" : status_text(status));
     }
     bool any = strcmp(bind, "0.0.0.0") == 0 || !*bind || strcmp(bind, "::") == 0;
     if (opened && !*advertise && any) {
         buf_put_str(&a->error, "gossip-bind listens on every address: set gossip-advertise to the host:port that other nodes shall use");
         opened = false;
     }
-    if (opened) {
-        if (*advertise)
-            snprintf(a->address, sizeof a->address, "%s", advertise);
-        else
-            snprintf(a->address, sizeof a->address, strchr(bind, ':') ? "[%s]:%u" : "%s:%u", bind, replicator_listens(a->replicator));
-    }
+    if (opened) replicator_address(a->replicator, bind, advertise, a->address);
     mem_free(bind);
     mem_free(advertise);
     return opened;
@@ -468,7 +464,8 @@ static bool announce(struct app *a, const char *pidfile) {
 
 static int serve(struct app *a, int signals) {
     char *pidfile = option_text(a, OPTION_PIDFILE);
-    log_line(LOG_NOTICE, "anneal %s: clients on port %u, peers on %s, node %016llx, %u shards", VERSION, clients_port(a->clients), a->address,
+    log_line(LOG_NOTICE, "anneal %s: clients on port %u, peers on %s, their broadcasts on port %u, node %016llx, %u shards", VERSION,
+             clients_port(a->clients), a->address, replicator_listens(a->replicator).broadcast,
              (unsigned long long)gossip_self(a->node->gossip).node, a->node->shard_count);
     if (a->web) log_line(LOG_NOTICE, "a page about the cluster, and /metrics, on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     join(a, signals);

@@ -62,7 +62,7 @@ function each(parent, items, keyOf, create, fill) {
 
 /* ------------------------------------------------------------------- nodes */
 
-const host = (address) => address.replace(/:\d+$/, "");
+const host = (address) => address.replace(/:[\d@]+$/, "");
 
 // Adds to each node what it says of itself, a name, and how it is.
 function describe() {

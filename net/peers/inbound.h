@@ -18,9 +18,11 @@
 
 #include "core/status.h"
 
+#define INBOUND_PORTS 2
+
 struct inbound_config {
     const char *host; /* name, IPv4 or IPv6 address; "" is every IPv4 address */
-    uint16_t port;    /* 0: any free one */
+    uint16_t ports[INBOUND_PORTS]; /* 0: any free one. Each takes both kinds of connection, so they may be equal */
     uint32_t frame_bytes_max;
     uint32_t connections_max, strangers_max; /* connections_max includes the strangers */
     int64_t stranger_ms;
@@ -36,11 +38,11 @@ struct inbound_stats {
 };
 
 struct inbound;
-/* Returns NULL on failure, with *status ERR_BUSY if the port is taken, ERR_INVALID if the host does not exist, or ERR_IO. */
+/* Returns NULL on failure, with *status ERR_BUSY if a port is taken, ERR_INVALID if the host does not exist, or ERR_IO. */
 struct inbound *inbound_open(const struct inbound_config *config, enum status *status) MUST_CHECK;
 /* Waits until `take` returns. */
 void inbound_close(struct inbound *in);
-uint16_t inbound_port(const struct inbound *in);
+uint16_t inbound_port(const struct inbound *in, int which);
 void inbound_stats(struct inbound *in, struct inbound_stats *out);
 
 #endif

@@ -46,8 +46,7 @@ struct connection {
 struct inbound {
     struct inbound_config config;
     pthread_t thread;
-    int listener, epoll, stop;
-    uint16_t port;
+    int listeners[INBOUND_PORTS], listener_count, epoll, stop;
     bool listens;
     struct connection **connections; /* packed */
     uint32_t count, stranger_count;
@@ -161,12 +160,13 @@ static void welcome(struct inbound *in, int fd) {
 static void listen_again(struct inbound *in, bool on) {
     struct epoll_event e = {.events = on ? EPOLLIN : 0, .data.ptr = in};
     in->listens = on;
-    if (epoll_ctl(in->epoll, EPOLL_CTL_MOD, in->listener, &e) < 0) in->listens = true;
+    for (int i = 0; i < in->listener_count; i++)
+        if (epoll_ctl(in->epoll, EPOLL_CTL_MOD, in->listeners[i], &e) < 0) in->listens = true;
 }
 
-static void accept_some(struct inbound *in) {
+static void accept_some(struct inbound *in, int listener) {
     for (int i = 0; i < ACCEPTS_A_TURN; i++) {
-        int fd = accept4(in->listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        int fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         bool none_left = fd < 0 && (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM);
         if (none_left && !end_a_stranger(in)) listen_again(in, false);
         if (fd < 0) return;
@@ -196,35 +196,31 @@ static void *run(void *arg) {
         }
         if (ready < EVENTS) end_the_late(in, at_ms);
         if (!in->listens) listen_again(in, true);
-        else if (comes) accept_some(in);
+        for (int i = 0; comes && i < in->listener_count; i++) accept_some(in, in->listeners[i]);
     }
 }
 
 /* --------------------------------------------------------- open and close */
 
-static enum status listen_at(struct inbound *in, const struct addrinfo *at) {
+static enum status listen_at(struct inbound *in, const struct addrinfo *at, uint16_t *port) {
     struct sockaddr_storage bound;
     socklen_t len = sizeof bound;
-    int one = 1;
-    in->listener = socket(at->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (in->listener < 0) return STATUS_ERR_IO;
-    setsockopt(in->listener, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
-    if (bind(in->listener, at->ai_addr, at->ai_addrlen) || listen(in->listener, BACKLOG) ||
-        getsockname(in->listener, (struct sockaddr *)&bound, &len)) {
-        enum status status = errno == EADDRINUSE ? STATUS_ERR_BUSY : STATUS_ERR_IO;
-        close(in->listener);
-        return status;
-    }
-    in->port = ntohs(bound.ss_family == AF_INET6 ? ((struct sockaddr_in6 *)&bound)->sin6_port : ((struct sockaddr_in *)&bound)->sin_port);
+    int one = 1, fd = socket(at->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0) return STATUS_ERR_IO;
+    in->listeners[in->listener_count++] = fd;
+    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
+    if (bind(fd, at->ai_addr, at->ai_addrlen) || listen(fd, BACKLOG) || getsockname(fd, (struct sockaddr *)&bound, &len))
+        return errno == EADDRINUSE ? STATUS_ERR_BUSY : STATUS_ERR_IO;
+    *port = ntohs(bound.ss_family == AF_INET6 ? ((struct sockaddr_in6 *)&bound)->sin6_port : ((struct sockaddr_in *)&bound)->sin_port);
     return STATUS_OK;
 }
 
-static enum status listen_on(struct inbound *in) {
+static enum status listen_on(struct inbound *in, uint16_t *port) {
     struct addrinfo hints = {.ai_flags = AI_PASSIVE | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *found;
-    char port[8];
-    snprintf(port, sizeof port, "%u", (unsigned)in->config.port);
-    if (getaddrinfo(*in->config.host ? in->config.host : "0.0.0.0", port, &hints, &found)) return STATUS_ERR_INVALID;
-    enum status status = listen_at(in, found);
+    char number[8];
+    snprintf(number, sizeof number, "%u", (unsigned)*port);
+    if (getaddrinfo(*in->config.host ? in->config.host : "0.0.0.0", number, &hints, &found)) return STATUS_ERR_INVALID;
+    enum status status = listen_at(in, found, port);
     freeaddrinfo(found);
     return status;
 }
@@ -240,13 +236,17 @@ struct inbound *inbound_open(const struct inbound_config *config, enum status *s
     struct inbound *in = mem_zero(1, sizeof *in);
     in->config = *config;
     in->listens = true;
-    *status = listen_on(in);
+    uint16_t *ports = in->config.ports;
+    *status = listen_on(in, &ports[0]);
+    if (*status == STATUS_OK && ports[1] != ports[0]) *status = listen_on(in, &ports[1]);
     if (*status != STATUS_OK) goto no_listener;
     *status = STATUS_ERR_IO;
     in->connections = mem_zero(config->connections_max, sizeof *in->connections);
     if ((in->epoll = epoll_create1(EPOLL_CLOEXEC)) < 0) goto no_epoll;
     if ((in->stop = eventfd(0, EFD_CLOEXEC)) < 0) goto no_stop;
-    if (!watch(in, in->listener, in) || !watch(in, in->stop, &in->stop) || !thread_start(&in->thread, run, in)) goto no_thread;
+    for (int i = 0; i < in->listener_count; i++)
+        if (!watch(in, in->listeners[i], in)) goto no_thread;
+    if (!watch(in, in->stop, &in->stop) || !thread_start(&in->thread, run, in)) goto no_thread;
     *status = STATUS_OK;
     return in;
 
@@ -256,8 +256,8 @@ no_stop:
     close(in->epoll);
 no_epoll:
     mem_free(in->connections);
-    close(in->listener);
 no_listener:
+    while (in->listener_count) close(in->listeners[--in->listener_count]);
     mem_free(in);
     return NULL;
 }
@@ -267,14 +267,14 @@ void inbound_close(struct inbound *in) {
     while (write(in->stop, &one, sizeof one) < 0 && errno == EINTR) {}
     pthread_join(in->thread, NULL);
     while (in->count) end(in, in->connections[0]);
-    close(in->listener);
+    while (in->listener_count) close(in->listeners[--in->listener_count]);
     close(in->epoll);
     close(in->stop);
     mem_free(in->connections);
     mem_free(in);
 }
 
-uint16_t inbound_port(const struct inbound *in) { return in->port; }
+uint16_t inbound_port(const struct inbound *in, int which) { return in->config.ports[which]; }
 
 void inbound_stats(struct inbound *in, struct inbound_stats *out) {
     *out = (struct inbound_stats){atomic_load(&in->counted), atomic_load(&in->strangers), atomic_load(&in->refused), atomic_load(&in->strangers_ended)};

@@ -3,6 +3,9 @@
  *     peers_broadcast   one nng PUB socket, which dials many peers: one call for each frame, however many peers there are
  *     peers_send        one nng PUSH socket for each peer, for messages to that one alone
  *
+ * Ports. A node has a port for each of the two. If only the direct port of a peer can be reached, broadcasts go there after watchdog_ms, and the log
+ * says so. Otherwise a firewall that lacks one rule would cut the peer off.
+ *
  * Broadcast. Each link has a queue of broadcast_frames_max frames. When it is full, nng drops its oldest frame without an error. So the caller
  * counts the frames that its peers have not confirmed, and stops before that.
  *
@@ -33,9 +36,13 @@
 #define PEER_LINKS 256    /* links are 0 .. PEER_LINKS - 1 */
 #define PEER_STRANGERS 64 /* the usual strangers_max */
 
+struct peer_ports {
+    uint16_t direct, broadcast; /* they may be equal */
+};
+
 struct peers_config {
     const char *host;         /* to listen on: a name, an IPv4 or an IPv6 address; "": every IPv4 address */
-    uint16_t port;            /* 0: any free one, which peers_port returns */
+    struct peer_ports ports;  /* 0: any free one, which peers_ports returns */
     uint32_t frame_bytes_max; /* largest frame, sent or received */
     uint32_t send_frames_max; /* per link */
     uint64_t send_bytes_max;  /* per link; at least frame_bytes_max */
@@ -82,17 +89,17 @@ struct peers_stats {
 
 struct peers;
 
-/* Listens. Returns NULL on failure, with *status ERR_INVALID for a wrong configuration, ERR_BUSY if the port is taken, or ERR_IO if the
+/* Listens. Returns NULL on failure, with *status ERR_INVALID for a wrong configuration, ERR_BUSY if a port is taken, or ERR_IO if the
  * address cannot be used for another reason. The configuration is copied. */
 struct peers *peers_open(const struct peers_config *config, enum status *status) MUST_CHECK;
 /* Release all frames before. No other call may run meanwhile, or follow. */
 void peers_close(struct peers *p);
-/* Returns the port that peers can connect to. */
-uint16_t peers_port(const struct peers *p);
+/* Returns the ports that peers can connect to. */
+struct peer_ports peers_ports(const struct peers *p);
 
-/* Connects a link to an address, and again whenever the connection is lost, until peers_hangup. `broadcasts`: it gets a connection for
- * peers_broadcast, too. Returns ERR_INVALID if the link is in use or the address is malformed. */
-enum status peers_dial(struct peers *p, int link, const char *host, uint16_t port, bool broadcasts) MUST_CHECK;
+/* Connects a link to an address, and again whenever the connection is lost, until peers_hangup. If the broadcast port is 0, the link gets no
+ * broadcasts. Returns ERR_INVALID if the link is in use or the address is malformed. */
+enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) MUST_CHECK;
 /* Closes the connection and drops the queue. No event of this link follows. Does nothing for a link that is not in use. */
 void peers_hangup(struct peers *p, int link);
 

@@ -37,6 +37,7 @@
 #include <unistd.h>
 
 #include "core/clock_posix.h"
+#include "core/log.h"
 #include "core/mem.h"
 #include "core/thread_posix.h"
 #include "net/peers/inbound.h"
@@ -63,7 +64,8 @@ struct link {
     nng_socket socket;
     nng_dialer dialer;
     nng_aio *aio;
-    char url[URL_BYTES];
+    char url[URL_BYTES], pub_url[URL_BYTES];
+    int64_t direct_only_since_ms;  /* since then the direct port has been reached, and the broadcast port has not; else 0 */
     int64_t disconnected_since_ms; /* 0: it has a connection */
     uint32_t remade;               /* how often its dialler was replaced since then; each time after twice as long */
     uint32_t starting;             /* threads in peers_send that are about to start the aio */
@@ -390,6 +392,8 @@ static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe
         l->interrupted = l->interrupted || slot->id != 0;
         *slot = pipe;
         if (is_up(l)) l->disconnected_since_ms = l->remade = 0;
+        if (l->pub_pipe.id || !l->broadcasts) l->direct_only_since_ms = 0;
+        else if (!l->direct_only_since_ms) l->direct_only_since_ms = mono_ms();
         mark(l);
     } else if (slot->id == pipe.id) {
         slot->id = 0;
@@ -424,9 +428,9 @@ static bool url_of(char url[URL_BYTES], const char *host, uint16_t port) {
 }
 
 /* Starts a dialler. *dialer is set before its first connection can begin. `control` is held. */
-static int dial_with(struct link *l, nng_socket socket, nng_dialer *dialer) {
+static int dial_with(struct link *l, nng_socket socket, const char *url, nng_dialer *dialer) {
     nng_dialer made;
-    int error = nng_dialer_create(&made, socket, l->url);
+    int error = nng_dialer_create(&made, socket, url);
     if (error) return error;
     (void)nng_dialer_set_bool(made, NNG_OPT_TCP_NODELAY, true);
     (void)nng_dialer_set_bool(made, NNG_OPT_TCP_KEEPALIVE, true);
@@ -439,9 +443,9 @@ static int dial_with(struct link *l, nng_socket socket, nng_dialer *dialer) {
 }
 
 static int link_connect(struct link *l) {
-    int error = dial_with(l, l->socket, &l->dialer);
+    int error = dial_with(l, l->socket, l->url, &l->dialer);
     if (error || !l->broadcasts) return error;
-    error = dial_with(l, l->peers->pub, &l->pub_dialer);
+    error = dial_with(l, l->peers->pub, l->pub_url, &l->pub_dialer);
     if (error) nng_dialer_close(l->dialer);
     return error;
 }
@@ -482,16 +486,17 @@ static void push_close(struct link *l) {
 }
 
 /* Sets `open` last, since other threads may call peers_send from then on. */
-enum status peers_dial(struct peers *p, int link, const char *host, uint16_t port, bool broadcasts) {
+enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) {
     assert(link >= 0 && link < PEER_LINKS);
     struct link *l = &p->links[link];
-    char url[URL_BYTES];
-    if (l->open || !*host || !port || !url_of(url, host, port)) return STATUS_ERR_INVALID;
+    char url[URL_BYTES], pub_url[URL_BYTES];
+    if (l->open || !*host || !ports.direct || !url_of(url, host, ports.direct) || !url_of(pub_url, host, ports.broadcast)) return STATUS_ERR_INVALID;
 
     pthread_mutex_lock(&p->control);
     pthread_mutex_lock(&p->lock);
-    *l = (struct link){.peers = p, .broadcasts = broadcasts, .disconnected_since_ms = mono_ms()};
+    *l = (struct link){.peers = p, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
     memcpy(l->url, url, sizeof url);
+    memcpy(l->pub_url, pub_url, sizeof pub_url);
     ring_init(&l->queue, p->config.send_frames_max);
     pthread_mutex_unlock(&p->lock);
     int error = push_open(l);
@@ -534,10 +539,23 @@ static bool needs_new_dialler(struct peers *p, struct link *l) {
     if (due) {
         l->remade += l->remade < REMADE_MAX;
         l->disconnected_since_ms = now;
+        if (!l->pipe.id) l->direct_only_since_ms = 0;
         p->stats.diallers_remade++;
     }
     pthread_mutex_unlock(&p->lock);
     return due;
+}
+
+/* Returns true if the link's broadcasts go to the direct port from now on. */
+static bool gives_up_broadcast_port(struct peers *p, struct link *l) {
+    pthread_mutex_lock(&p->lock);
+    bool due = l->open && l->pipe.id && l->direct_only_since_ms && mono_ms() - l->direct_only_since_ms >= p->config.watchdog_ms;
+    pthread_mutex_unlock(&p->lock);
+    if (!due || strcmp(l->pub_url, l->url) == 0) return false;
+    log_line(LOG_WARNING, "a peer's gossip-port %s can be reached, but its gossip-broadcast-port %s cannot. Broadcasts go to the first one now. "
+                          "Is a firewall in the way?", l->url, l->pub_url);
+    memcpy(l->pub_url, l->url, sizeof l->url);
+    return true;
 }
 
 /* The watchdog's thread. If a new dialler fails to start, the next round tries again. */
@@ -546,7 +564,7 @@ static void *watch(void *arg) {
     do {
         pthread_mutex_lock(&p->control);
         for (int i = 0; i < PEER_LINKS; i++) {
-            if (!needs_new_dialler(p, &p->links[i])) continue;
+            if (!gives_up_broadcast_port(p, &p->links[i]) && !needs_new_dialler(p, &p->links[i])) continue;
             nng_dialer_close(p->links[i].dialer);
             if (p->links[i].broadcasts) nng_dialer_close(p->links[i].pub_dialer);
             (void)link_connect(&p->links[i]);
@@ -573,8 +591,8 @@ static bool config_is_sane(const struct peers_config *c) {
 }
 
 static struct inbound *open_inbound(struct peers *p, const struct peers_config *c, enum status *status) {
-    struct inbound_config config = {.host = c->host, .port = c->port, .frame_bytes_max = c->frame_bytes_max, .connections_max = c->inbound_max,
-                                    .strangers_max = c->strangers_max, .stranger_ms = c->stranger_ms, .take = on_received, .arg = p};
+    struct inbound_config config = {.host = c->host, .ports = {c->ports.direct, c->ports.broadcast}, .frame_bytes_max = c->frame_bytes_max,
+                                    .connections_max = c->inbound_max, .strangers_max = c->strangers_max, .stranger_ms = c->stranger_ms, .take = on_received, .arg = p};
     return inbound_open(&config, status);
 }
 
@@ -615,7 +633,7 @@ struct peers *peers_open(const struct peers_config *config, enum status *status)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     char url[URL_BYTES];
     *status = STATUS_ERR_INVALID;
-    if (!config_is_sane(config) || !url_of(url, config->host, config->port)) return NULL;
+    if (!config_is_sane(config) || !url_of(url, config->host, config->ports.direct)) return NULL;
     pthread_once(&once, few_threads);
 
     struct peers *p = peers_new(config);
@@ -646,7 +664,7 @@ void peers_close(struct peers *p) {
     peers_free(p);
 }
 
-uint16_t peers_port(const struct peers *p) { return inbound_port(p->inbound); }
+struct peer_ports peers_ports(const struct peers *p) { return (struct peer_ports){inbound_port(p->inbound, 0), inbound_port(p->inbound, 1)}; }
 int peers_fd(const struct peers *p) { return p->fd; }
 
 void peers_stats(struct peers *p, struct peers_stats *stats) {

@@ -7,8 +7,8 @@
 #include <endian.h>
 #include <lz4.h>
 #include <sodium.h>
-#include <zstd.h>
 
+#include "core/compress.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"
 
@@ -19,7 +19,6 @@ static const uint8_t FLAG_OF[] = {[CODEC_NONE] = 0, [CODEC_LZ4] = FLAG_LZ4, [COD
 #define CRC_BYTES 4u
 #define SEAL_BYTES crypto_aead_xchacha20poly1305_ietf_ABYTES
 #define RATIO_MAX 255u /* LZ4 never compresses better than this, and Zstandard is not allowed to */
-#define ZSTD_LEVEL 1   /* takes two thirds of the time of level 2, for 1 % more bytes */
 _Static_assert(CRC_AT + CRC_BYTES == OBJECT_FIXED_BYTES, "the parts of the fixed part");
 
 const char *object_kind_name(enum object_kind kind) {
@@ -73,11 +72,12 @@ static bool pack_lz4(struct bytes plain, struct buf *out) {
 }
 
 static bool pack_zstd(struct bytes plain, struct buf *out) {
-    buf_reserve(out, ZSTD_compressBound(plain.len));
-    size_t len = ZSTD_compress(out->data + out->len, ZSTD_compressBound(plain.len), plain.data, plain.len, ZSTD_LEVEL);
-    if (ZSTD_isError(len) || len >= plain.len || plain.len / RATIO_MAX >= len) return false;
-    out->len += len;
-    return true;
+    size_t before = out->len;
+    compress_bytes(plain, out);
+    size_t len = out->len - before;
+    if (len < plain.len && plain.len / RATIO_MAX < len) return true;
+    out->len = before;
+    return false;
 }
 
 static enum object_codec put_body(enum object_kind kind, struct bytes plain, struct buf *out) {
@@ -162,12 +162,10 @@ static enum status unseal(const struct object *o, struct bytes before, struct by
 
 /* Decompresses the body. False unless the result has exactly `len` bytes. */
 static bool unpack(enum object_codec codec, struct bytes body, size_t len, struct buf *plain) {
-    if (codec == CODEC_LZ4 && (len > LZ4_MAX_INPUT_SIZE || body.len > LZ4_MAX_INPUT_SIZE)) return false;
+    if (codec == CODEC_ZSTD) return compress_undo(body, len, plain);
+    if (len > LZ4_MAX_INPUT_SIZE || body.len > LZ4_MAX_INPUT_SIZE) return false;
     buf_reserve(plain, len + 1); /* so that plain->data is not NULL, even if nothing is in the object */
-    uint8_t *to = plain->data + plain->len;
-    size_t got = codec == CODEC_ZSTD ? ZSTD_decompress(to, len, body.data, body.len)
-                                     : (size_t)LZ4_decompress_safe((const char *)body.data, (char *)to, (int)body.len, (int)len);
-    if (got != len) return false; /* both return an error code that cannot equal `len` */
+    if (LZ4_decompress_safe((const char *)body.data, (char *)plain->data + plain->len, (int)body.len, (int)len) != (int)len) return false;
     plain->len += len;
     return true;
 }

@@ -1,4 +1,4 @@
-"""What two nodes say to each other: a hot key, idle with a million keys, catching up after a cut."""
+"""What two nodes say to each other: large values, a hot key, idle with a million keys, catching up after a cut."""
 import time
 
 import loads
@@ -80,12 +80,40 @@ def missed(nodes, count, prefix):
         node.ask("DEBUG", "GOSSIP", "RESUME")
 
 
+def small_write_ms(nodes):
+    """How long a small write takes until the second node shows it."""
+    began = time.monotonic()
+    nodes[0].ask("SET", "small", str(began))
+    while nodes[1].ask("GETRANGE", "small", "0", "-1") != str(began):
+        pass
+    return (time.monotonic() - began) * 1e3
+
+
+def large_values(nodes):
+    nodes[0].ask("SETRANGE", "large", str(100 << 20), "x")
+    waits = [small_write_ms(nodes)]
+    while nodes[1].ask("EXISTS", "large") == "0":
+        waits.append(small_write_ms(nodes))
+    print("%d small writes behind a value of 100 MB: the slowest is shown after %.0f ms" % (len(waits), max(waits)))
+    nodes[0].ask("SET", "large", "x" * (1 << 20))
+    settle(nodes)
+    before, began = sent(nodes), time.monotonic()
+    for n in range(4500):
+        nodes[0].ask("APPEND", "large", "x" * 20)
+        time.sleep(max(0, began + n / 1500 - time.monotonic()))
+    took = time.monotonic() - began
+    print("%.0f APPENDs a second to 1 MB: %.1f MB a second" % (4500 / took, (sent(nodes) - before) / took / 1e6))
+    nodes[0].ask("DEL", "large")
+    settle(nodes)
+
+
 def main():
     nodes = []
     try:
         nodes.append(Node())
         nodes.append(Node([nodes[0].port]))
         time.sleep(2)
+        large_values(nodes)
         hot, _ = cost_of(nodes, lambda: increments(nodes[0], 10000))
         wide, _ = cost_of(nodes, lambda: loads.fill(nodes[0], 10000, prefix="wide"))
         print("10,000 INCRs of one key: %d bytes; 10,000 SETs of different keys: %d bytes; ratio %.4f"

@@ -114,7 +114,9 @@ static void peers_carrier(struct carrier *c, int receivers, bool broadcasts) {
     for (int i = 0; i < receivers; i++) {
         c->to[i] = open_one();
         c->fds[i] = peers_fd(c->to[i]);
-        must(peers_dial(c->from, i, "127.0.0.1", peers_port(c->to[i]), broadcasts) == STATUS_OK, "dial");
+        struct peer_ports ports = peers_ports(c->to[i]);
+        if (!broadcasts) ports.broadcast = 0;
+        must(peers_dial(c->from, i, "127.0.0.1", ports) == STATUS_OK, "dial");
     }
 }
 

@@ -16,7 +16,7 @@ SECONDS, WRITES = 10, 300
 def crossing_bytes(nodes):
     """The regions of nodes are told by their place: the first three are one."""
     place = {node.process.pid: i // 3 for i, node in enumerate(nodes)}
-    gossip = {node.port + 1: i // 3 for i, node in enumerate(nodes)}
+    gossip = {node.port + above: i // 3 for i, node in enumerate(nodes) for above in (1, 1001)}
     total = 0
     lines = subprocess.run(["ss", "-tniHpO"], capture_output=True, text=True, check=True).stdout.splitlines()
     for line in lines:

@@ -52,12 +52,13 @@ def find(name):
 
 
 def free_port():
-    """A port whose successor is free as well (gossip listens there)."""
+    """Gossip listens on the next port, and 1000 above that: these are free as well."""
     while True:
-        with socket.socket() as a, socket.socket() as b:
+        with socket.socket() as a, socket.socket() as b, socket.socket() as c:
             a.bind(("127.0.0.1", 0))
             try:
                 b.bind(("127.0.0.1", a.getsockname()[1] + 1))
+                c.bind(("127.0.0.1", a.getsockname()[1] + 1001))
                 return a.getsockname()[1]
             except (OSError, OverflowError):
                 continue

@@ -30,7 +30,12 @@ def share_of_worker(ports):
     return ports[int(worker)::int(workers)]
 
 
-PORTS = share_of_worker(ports_of_servers())
+def with_room_above(ports):
+    """A gossip port needs the port that is 1000 higher, for broadcasts. So every other thousand is left out."""
+    return [port for port in ports if port // 1000 % 2 == 0 and port + 1000 in ports]
+
+
+PORTS = share_of_worker(with_room_above(ports_of_servers()))
 given = set()
 
 
@@ -45,7 +50,7 @@ def is_free(port):
 
 def free_port():
     """One that was not given before."""
-    port = next(port for port in iter(lambda: random.choice(PORTS), None) if is_free(port))
+    port = next(port for port in iter(lambda: random.choice(PORTS), None) if is_free(port) and is_free(port + 1000))
     given.add(port)
     return port
 

@@ -12,7 +12,7 @@ import time
 import pytest
 import redis
 
-from servers import Cluster, agree, connected, is_free, until
+from servers import Cluster, agree, connected, free_port, is_free, until
 
 
 def clients(cluster):
@@ -313,8 +313,8 @@ plain_build = pytest.mark.skipif(os.environ.get("BUILD", "build") != "build", re
 
 @pytest.fixture
 def ports(monkeypatch):
-    """For `make run` and `make demo`: there may be a cluster on the usual ones. Gossip ports are 10000 higher, and still below servers.PORTS."""
-    first = next(p for p in iter(lambda: random.randrange(2000, 9990), None) if all(is_free(p + n) for n in (0, 1, 2, 10000, 10001, 10002)))
+    """For `make run` and `make demo`: there may be a cluster on the usual ones. Gossip ports are 10000 and 11000 higher, and still below servers.PORTS."""
+    first = next(p for p in iter(lambda: random.randrange(2000, 8990), None) if all(is_free(p + n + up) for n in range(3) for up in (0, 10000, 11000)))
     monkeypatch.setenv("FIRST_PORT", str(first))
     return first, first + 1, first + 2
 
@@ -367,3 +367,17 @@ def test_run_leaves_no_node_behind_when_its_terminal_is_closed(ports, tmp_path):
         pass
     with pytest.raises(redis.ConnectionError):
         redis.Redis("127.0.0.1", port=ports[0]).ping()
+
+
+def test_nodes_tell_each_other_their_broadcast_ports():
+    with Cluster(3) as cluster:
+        ports = [cluster.gossip[0] + 1000, free_port(), cluster.gossip[2]]  # the usual one, another one, and one port for everything
+        for i in 1, 2:
+            cluster.nodes[i].stop()
+            cluster.start(i, "--gossip-broadcast-port", str(ports[i]))
+        cs = clients(cluster)
+        connections = lambda port: subprocess.check_output(["ss", "-Htn", "state", "established", f"sport = {port}"]).count(b"\n")
+        until(lambda: [connections(port) for port in ports] == [2, 2, 4])
+        for c in cs:
+            c.incr("n")
+        until(lambda: [c.get("n") for c in cs] == [b"3"] * 3)

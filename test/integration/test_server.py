@@ -296,6 +296,7 @@ def test_config_file_and_rewrite(tmp_path):
     (["--pidfile", "a", "b"], "'pidfile' has more than one value"),
     (["--join", "127.0.0.1:7,other"], "join: 'other' is not host:port"),
     (["--join", "other:99999"], "join: 'other:99999' is not host:port"),
+    (["--gossip-advertise", "127.0.0.1:7@65537"], "is not host:port"),
     (["--gossip-advertise", "127.0.0.1"], "gossip-advertise: '127.0.0.1' is not host:port"),
 ])
 def test_what_is_wrong_at_start_ends_it_with_one_line(tmp_path, args, words):
@@ -305,7 +306,8 @@ def test_what_is_wrong_at_start_ends_it_with_one_line(tmp_path, args, words):
     assert len([line for line in done.stderr.splitlines() if line.startswith("anneal-server:")]) == 1
 
 
-@pytest.mark.parametrize("option, words", [("--port", "Address already in use"), ("--gossip-port", "something listens there already")])
+@pytest.mark.parametrize("option, words", [("--port", "Address already in use"), ("--gossip-port", "something listens there already"),
+                                           ("--gossip-broadcast-port", "(gossip-broadcast-port): something listens there already")])
 def test_a_port_that_is_taken_is_said_to_be(tmp_path, option, words):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))

@@ -101,8 +101,8 @@ class Process:
 
 
 class Faults:
-    def __init__(self, latency_ms=0.0, loss=0.0, repeat=0.0):
-        self.latency_ms, self.loss, self.repeat = latency_ms, loss, repeat
+    def __init__(self, latency_ms=0.0, loss=0.0, repeat=0.0, steady=False):
+        self.latency_ms, self.loss, self.repeat, self.steady = latency_ms, loss, repeat, steady
 
 
 class Cluster:
@@ -141,7 +141,7 @@ class Cluster:
             return
         for _ in range(2 if self.rng.random() < self.faults.repeat else 1):
             if self.faults.latency_ms:
-                delay = self.rng.expovariate(1000 / self.faults.latency_ms)
+                delay = self.faults.latency_ms / 1000 if self.faults.steady else self.rng.expovariate(1000 / self.faults.latency_ms)
                 self.loop.after(delay, lambda: self.arrive(src, dest, line))
             else:
                 self.arrive(src, dest, line)

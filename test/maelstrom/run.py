@@ -41,7 +41,7 @@ class Run:
         self.rng = random.Random(f'{self.seed} {self.title}')
         self.log = tempfile.TemporaryFile()
         o = self.options
-        faults = network.Faults(o.latency, o.loss / 100, o.repeat / 100)
+        faults = network.Faults(o.latency, o.loss / 100, o.repeat / 100, o.steady)
         self.cluster = network.Cluster(self.loop, self.rng, self.count, self.argv, self.env, self.log, faults)
         self.names = self.cluster.names
         self.workload = self.workload_class(self.rng, self.names)
@@ -110,7 +110,7 @@ class Run:
         self.todo = len(self.names)
         for name in self.names:
             self.next_op(name)
-        if self.count > 1:
+        if self.count > 1 and self.options.cut:
             self.loop.after(self.rng.random() * self.options.cut / 2, self.nemesis)
 
     def next_op(self, name):
@@ -223,15 +223,16 @@ def judge_run(run, expected):
     return good
 
 
-def parse():
+def parse(**defaults):
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument('--binary', default='build/anneal-maelstrom')
     p.add_argument('--only', action='append', choices=list(workloads.ALL), help='this workload; may be repeated')
     p.add_argument('--nodes', default='3,5,9')
     p.add_argument('--seconds', type=float, default=2.5, help='of load')
     p.add_argument('--rate', type=float, default=60, help='operations a second on a cluster')
-    p.add_argument('--cut', type=float, default=0.7, help='about how many seconds a partition lasts, and the peace after it')
+    p.add_argument('--cut', type=float, default=0.7, help='about how many seconds a partition lasts, and the peace after it; 0: none')
     p.add_argument('--latency', type=float, default=2, help='ms between nodes, on average')
+    p.add_argument('--steady', action='store_true', help='all messages take the same time, as by default in Maelstrom')
     p.add_argument('--loss', type=float, default=3, help='percent of messages between nodes')
     p.add_argument('--repeat', type=float, default=2, help='percent that arrive twice')
     p.add_argument('--settle', type=float, default=10, help='seconds after the last heal until all must be right')
@@ -240,6 +241,7 @@ def parse():
     p.add_argument('--seed', type=int, default=None)
     p.add_argument('--rounds', type=int, default=1)
     p.add_argument('--no-proof', action='store_true', help='leave the broken nodes out')
+    p.set_defaults(**defaults)
     return p.parse_args()
 
 

@@ -37,7 +37,7 @@ static struct peers *open_with(struct peers_config c) {
     struct peers *p = peers_open(&c, &status);
     assert_int_equal(status, STATUS_OK);
     assert_non_null(p);
-    assert_int_not_equal(peers_port(p), 0);
+    assert_int_not_equal(peers_ports(p).direct, 0);
     return p;
 }
 
@@ -45,14 +45,16 @@ static struct peers *open_with(struct peers_config c) {
 static struct peers *reopen(struct peers_config c, uint16_t port) {
     enum status status;
     struct peers *p = NULL;
-    c.port = port;
+    c.ports.direct = port;
     for (int i = 0; i < 100 && !(p = peers_open(&c, &status)); i++) nap_ms(20);
     assert_non_null(p);
     return p;
 }
 
+static struct peer_ports one_port(uint16_t port) { return (struct peer_ports){port, port}; }
+
 static void dial(struct peers *from, int link, const struct peers *to) {
-    assert_int_equal(peers_dial(from, link, "127.0.0.1", peers_port(to), true), STATUS_OK);
+    assert_int_equal(peers_dial(from, link, "127.0.0.1", peers_ports(to)), STATUS_OK);
 }
 
 /* Returns the next event, or false if none comes within so many ms. */
@@ -209,9 +211,9 @@ static void five_peers_talk_each_to_each(void **state) {
 static void a_link_waits_for_its_listener_and_finds_it_again(void **state) {
     (void)state;
     struct peers *a = open_with(small()), *b = open_with(small());
-    uint16_t port = peers_port(b);
+    uint16_t port = peers_ports(b).direct;
     peers_close(b);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", port, true), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
     send_text(a, 0, "early");
     nap_ms(200);
     b = reopen(small(), port);
@@ -302,17 +304,17 @@ static void malformed_addresses_are_refused(void **state) {
     enum status status;
     struct peers_config c = small();
     struct peers *a = open_with(c);
-    assert_int_equal(peers_dial(a, 0, "", 1, true), STATUS_ERR_INVALID);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", 0, true), STATUS_ERR_INVALID);
-    assert_int_equal(peers_dial(a, 0, "a/b", 1, true), STATUS_ERR_INVALID);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", 1, true), STATUS_OK); /* nobody there, perhaps later */
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", 2, true), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "", one_port(1)), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(0)), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "a/b", one_port(1)), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(1)), STATUS_OK); /* nobody there, perhaps later */
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(2)), STATUS_ERR_INVALID);
     peers_hangup(a, 0);
     peers_hangup(a, 0);
-    c.port = peers_port(a);
+    c.ports.direct = peers_ports(a).direct;
     assert_null(peers_open(&c, &status));
     assert_int_equal(status, STATUS_ERR_BUSY);
-    c.host = "192.0.2.1", c.port = 0; /* not ours */
+    c.host = "192.0.2.1", c.ports.direct = 0; /* not ours */
     assert_null(peers_open(&c, &status));
     assert_int_not_equal(status, STATUS_OK);
     c.host = "not an address";
@@ -336,7 +338,7 @@ static void names_that_are_slow_to_resolve_hold_no_other_link_up(void **state) {
     (void)state;
     struct peers *a = open_with(small()), *b = open_with(small());
     int64_t began = now_ms();
-    for (int link = 0; link < 4; link++) assert_int_equal(peers_dial(a, link, "slow.example", 1, true), STATUS_OK);
+    for (int link = 0; link < 4; link++) assert_int_equal(peers_dial(a, link, "slow.example", one_port(1)), STATUS_OK);
     dial(a, 4, b);
     await_event(a, PEER_UP, 4);
     assert_true(now_ms() - began < SLOW_MS / 2);
@@ -351,7 +353,7 @@ static void version_six_addresses_work(void **state) {
     struct peers *b = peers_open(&c, &status), *a;
     if (!b) skip();
     a = open_with(small());
-    assert_int_equal(peers_dial(a, 0, "::1", peers_port(b), true), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "::1", peers_ports(b)), STATUS_OK);
     send_text(a, 0, "six");
     expect_text(b, "six");
     peers_close(a), peers_close(b);
@@ -371,7 +373,7 @@ static int raw_listener(uint16_t *port) {
 }
 
 static int raw_dial(const struct peers *p) {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(peers_port(p))};
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(peers_ports(p).direct)};
     at.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     struct timeval limit = {.tv_sec = 15};
@@ -525,7 +527,7 @@ static void a_dialler_that_was_reset_is_made_anew(void **state) {
     uint16_t port;
     int listener = raw_listener(&port);
     struct peers *a = open_with(small());
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", port, true), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
     for (int i = 0; i < 3; i++) {
         struct pollfd ready = {.fd = listener, .events = POLLIN};
         if (poll(&ready, 1, 5000) == 1) reset(accept(listener, NULL, NULL));
@@ -790,10 +792,36 @@ static void the_queue_of_received_frames_is_bounded(void **state) {
     static uint8_t frame[60000];
     uint64_t accepted = 0;
     close(listener); /* nobody is there */
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", port, true), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
     for (int i = 0; i < 100; i++) accepted += peers_send(a, 0, bytes_of(frame, sizeof frame)) == STATUS_OK;
     assert_int_equal(accepted, (1 << 20) / sizeof frame);
     peers_close(a);
+}
+
+static void broadcasts_go_to_a_port_of_their_own(void **state) {
+    (void)state;
+    struct peers *a = open_with(small()), *b = open_with(small()), *c = open_with(small());
+    assert_int_not_equal(peers_ports(c).direct, peers_ports(c).broadcast);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", (struct peer_ports){peers_ports(b).direct, peers_ports(c).broadcast}), STATUS_OK);
+    await_event(a, PEER_UP, 0);
+    assert_int_equal(peers_broadcast(a, bytes_str("to all")), STATUS_OK);
+    expect_text(c, "to all");
+    send_text(a, 0, "to one");
+    expect_text(b, "to one");
+    peers_close(a);
+    peers_close(b);
+    peers_close(c);
+}
+
+static void a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other(void **state) {
+    (void)state;
+    struct peers *a = open_with(small()), *b = open_with(small());
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", (struct peer_ports){peers_ports(b).direct, 1}), STATUS_OK);
+    await_event(a, PEER_UP, 0);
+    assert_int_equal(peers_broadcast(a, bytes_str("to all")), STATUS_OK);
+    expect_text(b, "to all");
+    peers_close(a);
+    peers_close(b);
 }
 
 int main(void) {
@@ -822,6 +850,8 @@ int main(void) {
         cmocka_unit_test(the_taker_is_not_called_after_it_was_removed),
         cmocka_unit_test(a_refused_sender_hears_of_room),
         cmocka_unit_test(the_queue_of_received_frames_is_bounded),
+        cmocka_unit_test(broadcasts_go_to_a_port_of_their_own),
+        cmocka_unit_test(a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
