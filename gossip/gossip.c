@@ -122,6 +122,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, earlier(relay_due(g), earlier(awaited_tick(g), views_tick(g))));
     next = earlier(next, earlier(fetches_tick(g), elsewhere_tick(g)));
     next = earlier(next, tokens_tick(g));
+    next = earlier(next, transfers_tick(g));
     joining_is_over(g);
     asks_send(g);
     if (atomic_load(&g->any_dirty)) next = earlier(next, g->publish_not_before_us);
@@ -200,6 +201,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     bool taken = !atomic_load(&g->paused) && transfer_urgent(g, frame);
     if (taken) tokens_tick(g);
     bool sooner = taken && earlier(earlier(relay_due(g), g->fetches.next_us), earlier(g->next_pull_us, digests_due(g))) < g->planned_us;
+    sooner = sooner || g->transfers_interrupted;
     pthread_mutex_unlock(&g->lock);
     if (sooner) wake_sleeper(g);
     return taken;
@@ -228,6 +230,7 @@ void gossip_hurry(struct gossip *g) {
 
 /* When gossip has to be called again, because of what a client's thread has just done. */
 static int64_t due_after_flush(struct gossip *g) {
+    if (g->transfers_interrupted) return g->now.mono_us;
     int64_t next = earlier(earlier(publish_held(g), earlier(g->fetches.next_us, g->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
     return atomic_load(&g->any_dirty) ? earlier(next, g->publish_not_before_us) : next;
 }

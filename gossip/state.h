@@ -23,10 +23,12 @@ enum message_kind { MESSAGE_MEMBERS, MESSAGE_DELTAS, MESSAGE_DIGEST, MESSAGE_PUL
                     MESSAGE_AWAITED, MESSAGE_POSTS, MESSAGE_VIEWS, MESSAGE_FETCH, MESSAGE_FETCHED, MESSAGE_ROOM, MESSAGE_COUNT, MESSAGE_COUNTED,
                     MESSAGE_ASK, MESSAGE_TOLD, MESSAGE_KINDS };
 
-/* An encrypted message: frames, each behind its length. The outboxes of several members share it. */
+/* A message that waits to be sent. The outboxes of several members share it. */
 struct parcel {
     uint32_t refs;
-    struct buf frames;
+    struct replica_id sender;
+    uint64_t number;
+    struct buf head, body; /* its dictionary and the rest; joining them would copy a long message once more */
 };
 
 #define REGIONS_MAX 64u
@@ -37,7 +39,8 @@ struct parcel {
 struct outbox {
     struct parcel *parcels[OUTBOX_PARCELS]; /* a ring */
     uint32_t head, count;
-    size_t at; /* how much of the first parcel is sent */
+    uint32_t at;      /* how many parts of the first parcel are sent */
+    struct buf frame; /* the next part, encrypted, if the link had no room for it */
     uint64_t bytes;
 };
 
@@ -322,6 +325,7 @@ struct gossip {
     } digests;
     uint32_t pulls_running;
     uint64_t inbox_bytes;
+    bool transfers_interrupted; /* an outbox has parts that its link may have room for */
 
     struct {
         uint64_t count;                /* frames so far */
@@ -388,6 +392,7 @@ void transfer_send(struct gossip *g, struct member *m, struct wire_writer *messa
 void transfer_broadcast(struct gossip *g, struct wire_writer *message);
 void transfer_send_link(struct gossip *g, int link, struct wire_writer *message);
 void transfer_flush(struct gossip *g, struct member *m); /* sends what waits, as far as the link has room */
+int64_t transfers_tick(struct gossip *g); /* goes on with long messages; returns when to call it again */
 void transfer_forget(struct gossip *g, struct member *m); /* drops all messages to and from the member */
 void transfer_give_up(struct gossip *g, struct member *m); /* drops the message that is arriving from it in parts */
 void transfer_frame(struct gossip *g, struct bytes frame);

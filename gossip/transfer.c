@@ -3,8 +3,9 @@
  *   message ── cut ── part ── sealed ── frame ... frame ── opened ── part ── joined ── message
  *   part := sender's node:8 incarnation:8 message:6 broadcast:6 index:2 stays:1bit count:15bits bytes
  *
- * A message to many members is cut and encrypted only once: their outboxes share the frames (struct parcel). If an outbox is full, new
- * messages to this member are dropped. It will learn from a later digest what it has missed.
+ * A message to one member waits in that member's outbox (struct parcel). Each part is encrypted only when the link is about to take it, so a long
+ * message does not keep the node from sending small writes. If an outbox is full, new messages to this member are dropped. It will learn from a
+ * later digest what it has missed.
  *
  * A receiver joins one message of each sender at a time, the newest. Links mostly keep the order of frames, so few parts arrive too
  * early. Some of these are kept until their turn comes. */
@@ -14,7 +15,7 @@
 #include "gossip/state.h"
 
 #define PART_HEADER 32u
-#define FRAME_LENGTH_BYTES 4u /* before each frame of a parcel */
+#define PARTS_A_TURN 8u /* of a long message; then new writes are sent, however fast the link is */
 #define PART_BYTES (GOSSIP_FRAME_BYTES_MAX - SEAL_OVERHEAD_BYTES - PART_HEADER)
 
 /* ---------------------------------------------------------------- parcels */
@@ -23,70 +24,74 @@
 enum audience { TO_ONE, TO_REGION, TO_ALL };
 #define STAYS (1u << 15) /* in the field `count`: relays do not forward the part */
 
-static void add_part(struct gossip *g, struct parcel *parcel, struct bytes part, uint32_t index, uint32_t count, enum audience audience) {
-    uint8_t header[PART_HEADER], len[FRAME_LENGTH_BYTES];
-    put_big_endian(header, g->config.self.node, 8);
-    put_big_endian(header + 8, g->config.self.incarnation, 8);
-    put_big_endian(header + 16, g->message_number, 6);
-    put_big_endian(header + 22, audience == TO_ONE ? 0 : window_number(g, part.len), 6);
-    put_big_endian(header + 28, index, 2);
-    put_big_endian(header + 30, count | (audience == TO_REGION ? STAYS : 0), 2);
-    g->plain.len = 0;
-    buf_put(&g->plain, header, sizeof header);
-    buf_put_bytes(&g->plain, part);
-    put_big_endian(len, g->plain.len + SEAL_OVERHEAD_BYTES, sizeof len);
-    buf_put(&parcel->frames, len, sizeof len);
-    frame_seal(&g->config.keys, &g->sealer, buf_bytes(&g->plain), &parcel->frames);
-    if (audience == TO_ALL) relay_take(g, buf_bytes(&g->plain));
+static size_t parcel_len(const struct parcel *parcel) { return parcel->head.len + parcel->body.len; }
+static uint32_t parcel_parts(const struct parcel *parcel) { return (uint32_t)(parcel_len(parcel) / PART_BYTES + 1); }
+
+/* Appends the bytes of the message from `at` up to `end`. */
+static void put_range(const struct parcel *parcel, size_t at, size_t end, struct buf *out) {
+    size_t head = parcel->head.len, border = head < at ? at : head < end ? head : end;
+    if (at < border) buf_put(out, parcel->head.data + at, border - at);
+    if (border < end) buf_put(out, parcel->body.data + (border - head), end - border);
 }
 
-/* Finishes and frees the message. Returns NULL if it is larger than peers accept. */
-static struct parcel *parcel_of(struct gossip *g, struct wire_writer *message, enum audience audience) {
-    struct buf whole = {0};
-    wire_finish(message, &whole);
-    wire_fini(message);
-    if (whole.len > g->config.message_bytes_max) {
-        gossip_note(g, "a message of %zu bytes is larger than peers accept", whole.len);
-        buf_fini(&whole);
-        return NULL;
-    }
-    struct parcel *parcel = mem_zero(1, sizeof *parcel);
-    parcel->refs = 1;
-    g->message_number++;
-    uint32_t count = (uint32_t)(whole.len / PART_BYTES + 1);
-    assert(count < STAYS);
-    buf_reserve(&parcel->frames, whole.len + count * (FRAME_LENGTH_BYTES + SEAL_OVERHEAD_BYTES + PART_HEADER));
-    for (uint32_t i = 0; i < count; i++) {
-        size_t at = (size_t)i * PART_BYTES, left = whole.len - at;
-        add_part(g, parcel, bytes_of(whole.data + at, left < PART_BYTES ? left : PART_BYTES), i, count, audience);
-    }
-    buf_fini(&whole);
-    return parcel;
+/* Replaces `frame` by a part of the message. */
+static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
+    uint8_t header[PART_HEADER];
+    size_t at = (size_t)index * PART_BYTES, len = index + 1 == parcel_parts(parcel) ? parcel_len(parcel) - at : PART_BYTES;
+    put_big_endian(header, parcel->sender.node, 8);
+    put_big_endian(header + 8, parcel->sender.incarnation, 8);
+    put_big_endian(header + 16, parcel->number, 6);
+    put_big_endian(header + 22, audience == TO_ONE ? 0 : window_number(g, len), 6);
+    put_big_endian(header + 28, index, 2);
+    put_big_endian(header + 30, parcel_parts(parcel) | (audience == TO_REGION ? STAYS : 0), 2);
+    g->plain.len = frame->len = 0;
+    buf_put(&g->plain, header, sizeof header);
+    put_range(parcel, at, at + len, &g->plain);
+    frame_seal(&g->config.keys, &g->sealer, buf_bytes(&g->plain), frame);
+    if (audience == TO_ALL) relay_take(g, buf_bytes(&g->plain));
 }
 
 static void parcel_release(struct parcel *parcel) {
     if (!parcel || --parcel->refs) return;
-    buf_fini(&parcel->frames);
+    buf_fini(&parcel->head);
+    buf_fini(&parcel->body);
     mem_free(parcel);
+}
+
+/* Finishes and frees the message. Returns NULL if it is larger than peers accept. */
+static struct parcel *parcel_of(struct gossip *g, struct wire_writer *message) {
+    struct parcel *parcel = mem_alloc(sizeof *parcel);
+    *parcel = (struct parcel){.refs = 1, .sender = g->config.self, .number = ++g->message_number, .body = message->body};
+    message->body = (struct buf){0};
+    wire_finish(message, &parcel->head);
+    wire_fini(message);
+    if (parcel_len(parcel) > g->config.message_bytes_max) {
+        gossip_note(g, "a message of %zu bytes is larger than peers accept", parcel_len(parcel));
+        parcel_release(parcel);
+        return NULL;
+    }
+    assert(parcel_parts(parcel) < STAYS);
+    return parcel;
 }
 
 /* --------------------------------------------------------------- outboxes */
 
 static void outbox_pop(struct outbox *o) {
     struct parcel *parcel = o->parcels[o->head];
-    o->bytes -= parcel->frames.len;
+    o->bytes -= parcel_len(parcel);
     o->head = (o->head + 1) % OUTBOX_PARCELS;
     o->count--;
     o->at = 0;
+    buf_fini(&o->frame);
     parcel_release(parcel);
 }
 
 /* An empty outbox takes a message of any size, since a large one could never be sent otherwise. */
 static bool outbox_push(struct outbox *o, struct parcel *parcel) {
     if (o->count == OUTBOX_PARCELS) return false;
-    if (o->count && o->bytes + parcel->frames.len > OUTBOX_BYTES_MAX) return false;
+    if (o->count && o->bytes + parcel_len(parcel) > OUTBOX_BYTES_MAX) return false;
     o->parcels[(o->head + o->count++) % OUTBOX_PARCELS] = parcel;
-    o->bytes += parcel->frames.len;
+    o->bytes += parcel_len(parcel);
     parcel->refs++;
     return true;
 }
@@ -100,22 +105,30 @@ static enum status send_frame(struct gossip *g, int link, struct bytes frame) {
     return status;
 }
 
-static struct bytes frame_at(const struct parcel *parcel, size_t at) {
-    size_t len = (size_t)take_big_endian(parcel->frames.data + at, 4);
-    assert(at + 4 + len <= parcel->frames.len);
-    return bytes_of(parcel->frames.data + at + 4, len);
-}
-
 void transfer_flush(struct gossip *g, struct member *m) {
     struct outbox *o = &m->outbox;
     while (o->count && m->up) {
         const struct parcel *parcel = o->parcels[o->head];
-        struct bytes frame = frame_at(parcel, o->at);
-        if (send_frame(g, m->link, frame) != STATUS_OK) return;
-        m->bytes_sent += frame.len;
-        o->at += 4 + frame.len;
-        if (o->at == parcel->frames.len) outbox_pop(o);
+        if (!o->frame.len) seal_part(g, parcel, o->at, TO_ONE, &o->frame);
+        if (send_frame(g, m->link, buf_bytes(&o->frame)) != STATUS_OK) return;
+        m->bytes_sent += o->frame.len;
+        o->frame.len = 0;
+        if (++o->at == parcel_parts(parcel)) outbox_pop(o);
+        if (o->at % PARTS_A_TURN == PARTS_A_TURN - 1) {
+            g->transfers_interrupted = true;
+            return;
+        }
     }
+}
+
+int64_t transfers_tick(struct gossip *g) {
+    if (!g->transfers_interrupted) return INT64_MAX;
+    g->transfers_interrupted = false;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        transfer_flush(g, g->members[i]);
+        requests_serve(g, g->members[i]);
+    }
+    return g->transfers_interrupted ? g->now.mono_us : INT64_MAX;
 }
 
 static void send_parcel(struct gossip *g, struct member *m, struct parcel *parcel) {
@@ -131,21 +144,22 @@ void transfer_send(struct gossip *g, struct member *m, struct wire_writer *messa
 }
 
 void transfer_send_some(struct gossip *g, struct member *const *members, uint32_t count, struct wire_writer *message) {
-    struct parcel *parcel = parcel_of(g, message, TO_ONE);
+    struct parcel *parcel = parcel_of(g, message);
     for (uint32_t i = 0; i < count; i++) send_parcel(g, members[i], parcel);
     parcel_release(parcel);
 }
 
 static void broadcast(struct gossip *g, struct wire_writer *message, enum audience audience) {
-    struct parcel *parcel = parcel_of(g, message, audience);
-    for (size_t at = 0; parcel && at < parcel->frames.len;) {
-        struct bytes frame = frame_at(parcel, at);
-        g->config.transport.broadcast(g->config.transport.self, frame);
+    struct parcel *parcel = parcel_of(g, message);
+    struct buf frame = {0};
+    for (uint32_t i = 0; parcel && i < parcel_parts(parcel); i++) {
+        seal_part(g, parcel, i, audience, &frame);
+        g->config.transport.broadcast(g->config.transport.self, buf_bytes(&frame));
         g->stats.broadcasts_sent++;
         g->stats.frames_sent++;
         g->stats.bytes_sent += frame.len;
-        at += 4 + frame.len;
     }
+    buf_fini(&frame);
     parcel_release(parcel);
 }
 
@@ -154,8 +168,12 @@ void transfer_spread(struct gossip *g, struct wire_writer *message) { broadcast(
 
 /* Sends a join message, to a node that may not be a member yet. Only its first frame is sent. It is repeated if no answer comes. */
 void transfer_send_link(struct gossip *g, int link, struct wire_writer *message) {
-    struct parcel *parcel = parcel_of(g, message, TO_ONE);
-    if (parcel) (void)send_frame(g, link, frame_at(parcel, 0));
+    struct parcel *parcel = parcel_of(g, message);
+    struct buf frame = {0};
+    if (!parcel) return;
+    seal_part(g, parcel, 0, TO_ONE, &frame);
+    (void)send_frame(g, link, buf_bytes(&frame));
+    buf_fini(&frame);
     parcel_release(parcel);
 }
 
@@ -291,6 +309,8 @@ static bool join_part(struct gossip *g, struct inbox *in, const struct part *par
         inbox_clear(g, in); /* the message can never be complete now, and others need the memory */
         return false;
     }
+    uint64_t whole = (uint64_t)part->count * PART_BYTES;
+    if (!g->inbox_bytes && whole <= g->config.message_bytes_max) buf_reserve(&in->message, whole); /* growing would copy it again and again */
     g->inbox_bytes += part->bytes.len;
     if (early) {
         keep_early(in, part);

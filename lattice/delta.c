@@ -132,12 +132,12 @@ enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, u
         if (count > 1) shard_expect_keys(shard, records, count);
         for (size_t i = 0; i < count && fits; i++) {
             write_record(shard, &d, &records[i]);
-            fits = !writer->body_bytes_max || writer->body.len <= writer->body_bytes_max;
+            fits = wire_has_room(writer, 0);
         }
     }
     write_resets(shard, &d);
     if (d.evicted) return STATUS_ERR_GAP; /* receivers would take it for removed */
-    if (!fits) return STATUS_ERR_TOO_LARGE;
+    if (!wire_has_room(writer, 0)) return STATUS_ERR_TOO_LARGE;
     wire_u64(writer, 0); /* 0 ends the units: no unit has n = lo */
     *upto = hi;
     records_mark(&shard->log, hi);

@@ -15,7 +15,7 @@ static bool is_expected(const struct feed *f, uint64_t after) {
 static bool take_shared(struct shard *shard, uint64_t after, struct wire_writer *w) {
     struct feed *f = &shard->feed;
     if (!f->delta.bytes.len || f->after != after || f->upto != shard_own(shard)) return false;
-    if (w->body_bytes_max && w->body.len + f->delta.bytes.len > w->body_bytes_max) return false;
+    if (!wire_has_room(w, f->delta.bytes.len)) return false;
     return wire_put_part(w, &f->delta);
 }
 

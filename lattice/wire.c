@@ -58,7 +58,12 @@ void wire_fini(struct wire_writer *w) {
 }
 
 void wire_u64(struct wire_writer *w, uint64_t value) { put_u64(&w->body, value); }
-void wire_bytes(struct wire_writer *w, struct bytes bytes) { put_bin(&w->body, bytes); }
+
+/* A body that is above its limit is never used. So a value of 100 MB is copied only as far as it takes to pass the limit. */
+void wire_bytes(struct wire_writer *w, struct bytes bytes) {
+    if (w->body_bytes_max && bytes.len > w->body_bytes_max) bytes.len = w->body_bytes_max;
+    put_bin(&w->body, bytes);
+}
 
 static void put_words(uint8_t *out, uint64_t high, uint64_t low) {
     for (int i = 0; i < 8; i++) {

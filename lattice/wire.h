@@ -26,6 +26,7 @@ struct wire_writer {
 
 void wire_init(struct wire_writer *writer, const struct replicas *replicas);
 void wire_fini(struct wire_writer *writer);
+static inline bool wire_has_room(const struct wire_writer *w, size_t more) { return !w->body_bytes_max || w->body.len + more <= w->body_bytes_max; }
 void wire_u64(struct wire_writer *writer, uint64_t value);
 void wire_bytes(struct wire_writer *writer, struct bytes bytes);
 void wire_fixed(struct wire_writer *writer, __int128 value);
