@@ -10,10 +10,6 @@
 #define LINE_BYTES_MAX (1u << 20)
 #define OUT_BYTES_MAX (16u << 20) /* above this, the node reads no input */
 #define NODES_MAX 100u
-/* Shorter than the server's defaults, since a partition in a test lasts for seconds. */
-#define HEARTBEAT_MS 1000
-#define SUSPECT_MS 2000
-#define DOWN_MS 10000
 
 _Static_assert(LINE_BYTES_MAX > GOSSIP_FRAME_BYTES_MAX * 4 / 3 + 4096, "a frame fits into a line");
 
@@ -97,9 +93,9 @@ static void start_node(struct maelstrom *m) {
     snprintf(m->address, sizeof m->address, "%u", m->self);
     config.gossip.address = m->address;
     config.gossip.join = m->join;
-    config.gossip.heartbeat_ms = HEARTBEAT_MS;
-    config.gossip.suspect_ms = SUSPECT_MS;
-    config.gossip.down_ms = DOWN_MS;
+    config.gossip.heartbeat_ms = peers_heartbeat_ms(m);
+    config.gossip.suspect_ms = 2 * config.gossip.heartbeat_ms; /* sooner than in the server, since a partition in a test lasts for seconds */
+    config.gossip.down_ms = 10 * config.gossip.heartbeat_ms;
     m->node = node_new(&config);
 }
 

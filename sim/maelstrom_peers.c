@@ -3,7 +3,7 @@
  * Gossip expects links that come up and go down, as nng's do. When a link comes up again, gossip starts over at once, and need not
  * find out by timeouts what was lost. Maelstrom has no connections, so this file derives them from silence:
  *
- *   up      the peer was heard within SILENT_MS. Gossip sends to every peer at least each HEARTBEAT_MS
+ *   up      the peer was heard within 2.6 heartbeats. Gossip sends to every peer at each heartbeat
  *   down    the peer is silent. It gets a hello every HELLO_MS until it is heard again
  *   hello   means "I had lost you". The receiver takes its own link down and up again, because its messages were lost as well
  *
@@ -16,7 +16,7 @@
 
 #include "sim/maelstrom_state.h"
 
-#define SILENT_MS 2600
+#define HEARTBEATS_A_SECOND 12 /* the most that a node gets from all its peers together */
 #define HELLO_MS 200
 #define QUIET_MS 10000
 #define FRAMES_WAIT_BYTES (4u << 20) /* frames are refused when this much output waits */
@@ -135,14 +135,20 @@ void peers_frame(struct maelstrom *m, int peer, const json_t *body) {
 
 /* -------------------------------------------------------------------- time */
 
+/* Here a heartbeat is a message for each peer, so a large cluster has them less often than each second. Writes do not wait for them. */
+int64_t peers_heartbeat_ms(const struct maelstrom *m) {
+    return m->peer_count > HEARTBEATS_A_SECOND ? 1000 * (m->peer_count - 1) / HEARTBEATS_A_SECOND : 1000;
+}
+
 void peers_quiet(struct maelstrom *m) { m->quiet_until_us = node_now(m->node).mono_us + QUIET_MS * 1000; }
 
 void peers_known(struct maelstrom *m) { m->quiet_until_us = 0; }
 
 static int64_t peer_tick(struct maelstrom *m, int peer, int64_t now_us) {
     struct peer *p = &m->peers[peer];
-    if (p->up && now_us - p->heard_us >= SILENT_MS * 1000) set_up(m, peer, false);
-    if (p->up) return p->heard_us + SILENT_MS * 1000;
+    int64_t silent_us = 2600 * peers_heartbeat_ms(m);
+    if (p->up && now_us - p->heard_us >= silent_us) set_up(m, peer, false);
+    if (p->up) return p->heard_us + silent_us;
     if (now_us < m->quiet_until_us) return m->quiet_until_us;
     if (!p->hello_us || now_us - p->hello_us >= HELLO_MS * 1000) {
         p->hello_us = now_us;

@@ -107,6 +107,7 @@ void peers_known(struct maelstrom *m); /* a client's request proves that Maelstr
 struct transport_port peers_port(struct maelstrom *m);
 int peers_find(const struct maelstrom *m, struct bytes name); /* -1: none */
 void peers_frame(struct maelstrom *m, int peer, const json_t *body);
+int64_t peers_heartbeat_ms(const struct maelstrom *m);
 void peers_hello(struct maelstrom *m, int peer);
 int64_t peers_tick(struct maelstrom *m, struct now now); /* returns when to call it again */
 void peers_room(struct maelstrom *m);
