@@ -131,8 +131,9 @@ sim-same: $(BUILD)/anneal-sim fuzz-deps ## the same trace from gcc -O2 and clang
 mutants: deps ## plant the faults of test/faults/planted.txt, one after the other: tests must notice each; ONLY=name,... SEEDS=300
 	@$(PYTHON) -B test/faults/run.py --jobs $(JOBS) --seeds $(if $(filter file,$(origin SEEDS)),300,$(SEEDS)) $(subst $(comma), ,$(ONLY))
 
-faults: deps ## plant random mistakes, and list those that no test notices; N=100 SEED=... ONLY=lattice,net/room.c TIME=seconds
-	@$(PYTHON) -B test/faults/chance.py $(if $(N),--count $(N)) $(if $(SEED),--seed $(SEED)) $(if $(TIME),--seconds $(TIME)) $(subst $(comma), ,$(ONLY))
+faults: deps ## plant random mistakes, and list those that no test notices; N=100 SEED=... ONLY=lattice,net/room.c TIME=seconds EFFORT=seconds AGAIN=1
+	@$(PYTHON) -B test/faults/chance.py $(if $(N),--count $(N)) $(if $(SEED),--seed $(SEED)) $(if $(TIME),--seconds $(TIME)) $(if $(EFFORT),--effort $(EFFORT)) \
+	    $(if $(AGAIN),--again) $(subst $(comma), ,$(ONLY))
 
 maelstrom: deps ## Maelstrom's workloads under partitions, judged by us, some minutes; MAELSTROM_ARGS="--only g-set --nodes 5"
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-maelstrom

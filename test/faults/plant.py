@@ -83,8 +83,8 @@ class DoesNotCompile(Exception):
 class Tree:
     """A copy of the sources with a build of its own. Only what a fault changes is compiled again."""
 
-    def __init__(self, path, sources, options="-O2", warnings="-w"):
-        self.path, self.sources, self.options, self.warnings = path, sources, options, warnings
+    def __init__(self, path, sources, options="-O2", warnings="-w", sanitizer=""):
+        self.path, self.sources, self.options, self.warnings, self.sanitizer = path, sources, options, warnings, sanitizer
         self.written = {}
         for file in path.rglob("*.[ch]") if path.exists() else []:
             if str(file.relative_to(path)) not in sources:
@@ -104,7 +104,7 @@ class Tree:
 
     def build(self, targets, jobs=1):
         env = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
-        command = ["make", "-s", "-j%d" % jobs, "-C", self.path, "BUILD=build", "SAN=", "LTO=", "OPT=-DLOCKS_CHECKED", "SANFLAGS=" + self.options,
+        command = ["make", "-s", "-j%d" % jobs, "-C", self.path, "BUILD=build", "SAN=" + self.sanitizer, "LTO=", "OPT=-DLOCKS_CHECKED", "SANFLAGS=" + self.options,
                    "WARN=" + self.warnings, "NNG=%s" % (ROOT / "build/nng")]
         made = subprocess.run(command + ["build/" + target for target in targets], env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if made.returncode:
@@ -113,7 +113,7 @@ class Tree:
     def copy(self, path):
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(self.path, path, symlinks=True)
-        return Tree(path, self.sources, self.options, self.warnings)
+        return Tree(path, self.sources, self.options, self.warnings, self.sanitizer)
 
 
 if __name__ == "__main__":
