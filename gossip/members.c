@@ -766,6 +766,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) {
     struct member *m = member_of_node(g, node);
     enum status status = !m ? STATUS_ERR_NOT_FOUND : member_status_of(g, m) < MEMBER_DOWN ? STATUS_ERR_BUSY : STATUS_OK;
     if (status == STATUS_OK) members_declare_gone(g, m);
+    members_save(g); /* before the operator hears OK */
     pthread_mutex_unlock(&g->lock);
     return status;
 }
