@@ -29,7 +29,7 @@ Known = collections.namedtuple("Known", "seconds test lines")  # lines: the set 
 def all_tests():
     for path in sorted(plant.ROOT.glob("test/integration/test_*.py")):
         if path.stem == "test_store" and shutil.which("radosgw"):
-            yield Test(path.stem, path, SERVERS, f"{PYTEST} {path}", "persist/store/")
+            yield Test(path.stem, path, SERVERS + ["test/unit/persist_store"], f"{PYTEST} {path}", "persist/store/")
         elif path.stem not in ("test_made_up_type", "test_archive_s3", "test_store"):  # these need a build of their own, or an S3 server
             yield Test(path.stem, path, SERVERS, f"{PYTEST} -m 'not s3' {path}")
     for path in sorted(plant.ROOT.glob("test/unit/*.c")):

@@ -126,6 +126,14 @@ class Gateway:
                   "--secret-key", self.secret_key)
         self.revive()
 
+    def add_key(self, name):
+        """Another key of the same user, in the form of a credentials file."""
+        self._run("radosgw-admin", "key", "create", "--uid", "anneal", "--access-key", name, "--secret-key", "secret-of-" + name)
+        return f"[default]\naws_access_key_id = {name}\naws_secret_access_key = secret-of-{name}\n"
+
+    def remove_key(self, name):
+        self._run("radosgw-admin", "key", "rm", "--uid", "anneal", "--access-key", name)
+
     def revive(self):
         self._daemon("radosgw", "-n", "client.admin", "-f")
         self._wait()

@@ -347,3 +347,83 @@ def test_a_store_without_conditions_is_refused_unless_the_operator_says_so(s3, p
             cluster.nodes[0].kill()
             cluster.start(0)
         connect(cluster, 0)
+
+
+# ------------------------------------------------------------------------------------------ a store that refuses
+
+
+def comes_back_from_the_store(cluster, client):
+    flushed(client)
+    seen = contents(client)
+    cluster.nodes[0].kill()
+    wipe(cluster, 0)
+    cluster.start(0)
+    return contents(connect(cluster, 0)) == seen
+
+
+def is_refused(client, code):
+    until("the node tells of the refusal", lambda: code in str(store_info(client)["last_error"]))
+
+
+@pytest.mark.parametrize("requests, status, code", [("PUT", 403, "AccessDenied"), ("PUT", 403, "QuotaExceeded"), ("", 404, "NoSuchBucket")])
+def test_writes_that_the_store_refuses_are_stored_when_it_accepts_them_again(s3, proxy, prefix, requests, status, code):
+    with Cluster(1, *on_s3(s3, prefix, proxy.endpoint)) as cluster:
+        a = connect(cluster, 0)
+        fill(a, "before")
+        flushed(a)
+        proxy.fault(requests, "status", times=1 << 30, status=status, code=code)
+        fill(a, "meanwhile")
+        is_refused(a, code)
+        until("the log tells of it", lambda: code in cluster.nodes[0].output())
+        assert store_info(a)["behind_ms"] > 0
+        proxy.clear()
+        assert comes_back_from_the_store(cluster, a)
+
+
+def test_a_store_that_refuses_to_delete_loses_nothing(s3, proxy, prefix):
+    with Cluster(1, *on_s3(s3, prefix, proxy.endpoint), "--object-store-checkpoints", "1") as cluster:
+        a = connect(cluster, 0)
+        flushed(a)
+        proxy.fault("DELETE .*/(segment|checkpoint)/", "status", times=1 << 30, status=403, code="AccessDenied")
+        for name in "first", "second":
+            fill(a, name)
+            flushed(a)
+        a.bgsave()
+        is_refused(a, "AccessDenied")
+        fill(a, "later")
+        assert comes_back_from_the_store(cluster, a)
+
+
+def test_a_new_node_that_may_not_read_the_store_does_not_start_empty(s3, proxy, prefix):
+    with Cluster(1, *on_s3(s3, prefix, proxy.endpoint)) as cluster:
+        connect(cluster, 0).set("k", "stored")
+        cluster.nodes[0].stop()
+        wipe(cluster, 0)
+        proxy.fault("GET [^?]*/segment/", "status", times=1 << 30, status=403, code="AccessDenied")
+        node = cluster.start(0, loaded=False)
+        is_refused(client_of(node.port), "AccessDenied")
+        assert not node.has_loaded()
+        proxy.clear()
+        assert connect(cluster, 0).get("k") == b"stored"
+
+
+def test_credentials_are_changed_while_a_node_runs(s3, prefix, tmp_path):
+    file = tmp_path / "credentials"
+    file.write_text(s3.add_key("first"))
+    options = ["--object-store", f"s3://{s3.bucket}/{prefix}", "--object-store-endpoint", s3.endpoint, "--object-store-credentials-file", str(file)]
+    with Cluster(1, *options) as cluster:
+        a = connect(cluster, 0)
+        flushed(a)
+        file.write_text(s3.add_key("second"))  # in time
+        s3.remove_key("first")
+        fill(a, "second")
+        flushed(a)
+        assert store_info(a)["failures"] == 0
+        third = s3.add_key("third")
+        file.write_text(third[:20])  # too late, and half written at first
+        s3.remove_key("second")
+        fill(a, "third")
+        is_refused(a, "403")
+        file.write_text(third)
+        assert comes_back_from_the_store(cluster, a)
+        assert "secret-of" not in cluster.nodes[0].output()
