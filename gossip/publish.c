@@ -1,12 +1,17 @@
 /* Sends this node's writes to its peers, and applies theirs.
  *
  *   DELTAS := (shard + 1, delta)* 0
+ *   AFTER  := shard vector DELTAS
  *
  * A delta has all writes to a shard since the last delta. A peer that has applied the last one can apply this one. If no peer is
  * connected, no delta is made: peers will see in the next digest what they lack, and pull it. The same happens if a delta is larger
- * than peers accept, such as four values of 400 MB. */
+ * than peers accept, such as four values of 400 MB.
+ *
+ * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/purges.h) is sent as AFTER, with the
+ * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/state.h"
 #include "lattice/feed.h"
+#include "lattice/purges.h"
 
 #define BATCH_BYTES (64u << 10)
 
@@ -63,6 +68,32 @@ bool shard_view_enter(struct gossip *g, uint32_t index) {
     return locked;
 }
 
+static void send_after(struct gossip *g, uint32_t index, const struct vclock *applied, struct wire_writer *deltas) {
+    struct wire_writer w;
+    struct buf inner = {0};
+    wire_u64(deltas, 0);
+    wire_finish(deltas, &inner);
+    wire_init(&w, g->config.replicas);
+    wire_u64(&w, MESSAGE_AFTER);
+    wire_u64(&w, index);
+    wire_vclock(&w, applied);
+    wire_bytes(&w, buf_bytes(&inner));
+    buf_fini(&inner);
+    transfer_broadcast(g, &w);
+}
+
+static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
+    struct shard *shard = g->config.shards[index];
+    struct wire_writer apart;
+    bool in_order = shard_has_untagged(shard);
+    call_before_send(g, index);
+    if (in_order) batch_open(g, w = &apart);
+    bool made = feed_read(shard, FEED_PEERS, &g->shards[index].published, w) == STATUS_OK;
+    g->stats.deltas_sent += made;
+    if (in_order && made) send_after(g, index, shard_applied(shard), w);
+    if (in_order) wire_fini(w);
+}
+
 /* Adds a delta of the shard to the message, unless there is none (w is NULL). This fails if the log no longer has all writes since the
  * last delta, or if the message becomes too long. Peers will then pull. Returns how many writes there were. */
 static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writer *w) {
@@ -74,10 +105,7 @@ static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writ
         return 0;
     }
     uint64_t own = shard_own(shard), before = v->published;
-    if (w && own > before) {
-        call_before_send(g, index);
-        if (feed_read(shard, FEED_PEERS, &v->published, w) == STATUS_OK) g->stats.deltas_sent++;
-    }
+    if (w && own > before) add_delta(g, index, w);
     v->published = own;
     if (is_alone(g)) shard_stable(shard, shard_applied(shard));
     shard_unlock(shard);
@@ -170,4 +198,33 @@ void publish_read(struct gossip *g, struct wire_reader *r, struct member *from, 
         }
     }
     if (any && g->config.applied.deltas) g->config.applied.deltas(g->config.applied.self, message);
+}
+
+/* True if this node has applied all writes of other nodes that the sender had. If not, it will pull. */
+static bool has_caught_up(struct gossip *g, uint32_t index, const struct vclock *theirs, struct member *from) {
+    shard_view_look(g, index);
+    for (uint32_t i = 1; i < theirs->count; i++) {
+        if (i == from->replica || theirs->counter[i] <= vclock_get(&g->shards[index].applied, (uint16_t)i)) continue;
+        g->stats.deltas_gap++;
+        vclock_raise(&from->latest[index], from->replica, vclock_get(theirs, from->replica));
+        shard_view_behind(g, index, 0);
+        return false;
+    }
+    return true;
+}
+
+void publish_read_after(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct vclock theirs = {0};
+    struct wire_reader inner;
+    uint64_t index = wire_read_u64(r);
+    wire_read_vclock(r, &theirs);
+    struct bytes deltas = wire_read_bytes(r);
+    r->bad = r->bad || index >= g->config.shard_count || wire_open(&inner, deltas, g->config.replicas) != STATUS_OK;
+    if (!r->bad) {
+        if (wire_read_u64(&inner) != MESSAGE_DELTAS) inner.bad = true;
+        else if (has_caught_up(g, (uint32_t)index, &theirs, from)) publish_read(g, &inner, from, deltas);
+        r->bad = inner.bad;
+        wire_close(&inner);
+    }
+    vclock_fini(&theirs);
 }

@@ -21,7 +21,7 @@ _Static_assert(MEMBERS_MAX + JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a link for
 
 enum message_kind { MESSAGE_MEMBERS, MESSAGE_DELTAS, MESSAGE_DIGEST, MESSAGE_PULL, MESSAGE_ANSWER, MESSAGE_AUDIT, MESSAGE_TAKEN, MESSAGE_BUNDLE,
                     MESSAGE_AWAITED, MESSAGE_POSTS, MESSAGE_VIEWS, MESSAGE_FETCH, MESSAGE_FETCHED, MESSAGE_ROOM, MESSAGE_COUNT, MESSAGE_COUNTED,
-                    MESSAGE_ASK, MESSAGE_TOLD, MESSAGE_KINDS };
+                    MESSAGE_ASK, MESSAGE_TOLD, MESSAGE_AFTER, MESSAGE_KINDS };
 
 /* A message that waits to be sent. The outboxes of several members share it. */
 struct parcel {
@@ -539,6 +539,7 @@ void publish_hold_nothing(struct gossip *g); /* this node leaves: all writes can
 bool publish_has_peers(const struct gossip *g);
 void call_before_send(struct gossip *g, uint32_t shard); /* calls config.before_send, with the shard's lock */
 void publish_read(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message);
+void publish_read_after(struct gossip *g, struct wire_reader *r, struct member *from);
 
 /* agree.c: digests, pulls, audits, stability. The ticks return when they must be called again. */
 void shard_view_changed(struct gossip *g, uint32_t shard);

@@ -224,6 +224,7 @@ static void message_read(struct gossip *g, struct message *m) {
     if (m->kind == MESSAGE_MEMBERS) members_read(g, r, m->sender);
     else if (is_stranger(m)) g->stats.frames_stranger++;
     else if (m->kind == MESSAGE_DELTAS) publish_read(g, r, m->from, m->bytes);
+    else if (m->kind == MESSAGE_AFTER) publish_read_after(g, r, m->from);
     else if (m->kind == MESSAGE_DIGEST) digest_read(g, r, m->from);
     else if (m->kind == MESSAGE_PULL) pull_read(g, r, m->from);
     else if (m->kind == MESSAGE_ANSWER) answer_read(g, r, m->from);

@@ -233,7 +233,7 @@ void shard_sweep_purged(struct shard *shard, int64_t now_ms) {
     struct buf noted = {0};
     if (table_fed_by(shard)) fold_oldest(shard, now_ms);
     if (!s->has_tags || (!s->runs && s->heard == purges_heard(shard->config.purges))) return;
-    if (!s->runs) *s = (struct sweep){.has_tags = true, .runs = true, .heard = purges_heard(shard->config.purges)};
+    if (!s->runs) *s = (struct sweep){.has_tags = true, .untagged = s->untagged, .runs = true, .heard = purges_heard(shard->config.purges)};
     const struct base *base = s->database ? base_find(shard, s->database) : NULL, *next = base ? base->next : shard->bases;
     s->cursor = table_scan(base ? &base->keys : &shard->keys, s->cursor, SWEEP_KEYS, collect_noted, &noted);
     for (size_t i = 0; i < noted.len / sizeof(struct key *); i++) remove_if_purged(shard, ((struct key **)(void *)noted.data)[i], now_ms);
@@ -243,4 +243,10 @@ void shard_sweep_purged(struct shard *shard, int64_t now_ms) {
     s->cursor = 0;
     s->runs = next != NULL;
     if (next) s->database = next->database;
+}
+
+bool shard_has_untagged(struct shard *shard) {
+    bool untagged = shard->sweep.untagged;
+    shard->sweep.untagged = false;
+    return untagged;
 }

@@ -65,6 +65,9 @@ bool key_is_purged(const struct shard *shard, const struct key *key);
 void shard_remove_purged(struct shard *shard, struct key_ref ref, int64_t now_ms);
 /* True if the key's note is evicted, so that this node cannot tell whether the key is purged. */
 bool shard_may_be_purged(const struct shard *shard, uint64_t key_hash);
+/* True if this node has removed a collection with tags since the last call. Peers must not apply that before the removals that this node had seen:
+ * members that only an earlier removal takes would be left without their tags. */
+bool shard_has_untagged(struct shard *shard);
 /* Frees the memory of purged values that no client asks for. Each call looks at a few keys, until all were looked at since the last purge. It also
  * replaces the oldest purges by the floor, if other nodes have sent too many. */
 void shard_sweep_purged(struct shard *shard, int64_t now_ms);
@@ -74,6 +77,7 @@ void shard_sweep_purged(struct shard *shard, int64_t now_ms);
 /* How far shard_sweep_purged is. Starts as {0}. */
 struct sweep {
     bool has_tags;  /* a key of the shard has had tags */
+    bool untagged;  /* see shard_has_untagged */
     bool runs;
     uint64_t heard; /* purges_heard, when the last pass began */
     unsigned database;

@@ -71,7 +71,12 @@ static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_ha
     shard_log_add(shard, &record);
 }
 
+static bool may_be_tagged_collection(const struct shard *shard, const struct key *key, uint64_t hash) {
+    return shard_may_be_purged(shard, hash) || (key && key_part(key, KIND_NOTE) && !(key_live(key) && key_type(shard, key) == KEY_STRING));
+}
+
 void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+    if (shard->sweep.has_tags && may_be_tagged_collection(shard, key, hash)) shard->sweep.untagged = true;
     bool was_live = key && key_live(key), unseen = key && shard->watched && !key_visible(key, now_ms);
     uint64_t n = next_dot(shard, now_ms);
     if (unseen && was_live) watched_expired(shard, key, hash);

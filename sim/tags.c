@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lattice/note.h"
 #include "sim/run.h"
 
 #define KEYS 8u
@@ -34,32 +33,12 @@ static bool knows(const struct run *r, const struct node *node, uint32_t purge) 
     return true;
 }
 
-/* Two nodes may each remove a part of a collection: one the older members, the other one the rest and the tags. A node that has only the second
- * removal shows the older members without tags. lattice/README.md names this limit. */
-static bool is_half_removed(struct run *r, uint32_t index, unsigned key) {
-    struct node *node = world_node(r->world, index);
-    struct note note = NOTE_EMPTY;
-    char name[16];
-    if (!node || shape_of(key) == STRING) return false;
-    name_key(name, sizeof name, 'g', key);
-    uint32_t s = node_shard_of(node, bytes_str(name));
-    struct key_ref ref = shard_ref(node->shards[s], bytes_str(name));
-    bool lacks_writes = false;
-    for (uint32_t i = 0; i < r->issued_count; i++) lacks_writes |= applied_of(node, s, r->issued[i].id) < r->issued[i].counters[s];
-    shard_lock(node->shards[s]);
-    const struct key *found = shard_peek(node->shards[s], ref, 0);
-    bool has_tags = (found && shard_read_note(node->shards[s], found, &note) && note.tag_count) || shard_may_be_purged(node->shards[s], ref.hash);
-    shard_unlock(node->shards[s]);
-    return lacks_writes && !has_tags;
-}
-
 static void judge(struct run *r, uint32_t index, unsigned key) {
     char text[32];
     struct bytes reply = read_whole(r, index, key);
     while (!r->failed && next_text(&reply, text, sizeof text)) {
         uint32_t purge = r->tags.values[atoi(text)].doomed_by;
-        if (purge && knows(r, world_node(r->world, index), purge) && !is_half_removed(r, index, key))
-            run_fail(r, index, "g%u shows %s, which was purged", key, text);
+        if (purge && knows(r, world_node(r->world, index), purge)) run_fail(r, index, "g%u shows %s, which was purged", key, text);
     }
 }
 
@@ -96,7 +75,7 @@ static struct bytes add(struct run *r, uint32_t index, enum shape shape, const c
 static bool is_tagged(struct run *r, uint32_t index, unsigned key, const char *name) {
     char text[32];
     for (struct bytes reply = read_whole(r, index, key); next_text(&reply, text, sizeof text);)
-        if (atoi(text)) return !is_half_removed(r, index, key);
+        if (atoi(text)) return true;
     return world_node(r->world, index) && add(r, index, shape_of(key), name, "0").data[0] == ':' &&
            bytes_equal(client_ask(r, index, 3, (const char *[]){"TAG", name, TAGS[tag_of(key)]}), bytes_str(":1\r\n"));
 }

@@ -64,6 +64,20 @@ static void put_deltas(struct rumour *r) {
     put(r, 0);
 }
 
+static void put_after(struct rumour *r) {
+    struct rumour inner = *r;
+    struct buf deltas = {0};
+    put(r, input_below(r->in, NET_SHARDS + 1));
+    put_vector(r);
+    wire_init(&inner.w, r->numbers);
+    put(&inner, some(r) ? MESSAGE_DELTAS : number(r));
+    put_deltas(&inner);
+    wire_finish(&inner.w, &deltas);
+    wire_bytes(&r->w, bytes_of(deltas.data, some(r) ? deltas.len : deltas.len / 2));
+    wire_fini(&inner.w);
+    buf_fini(&deltas);
+}
+
 static void put_digest(struct rumour *r) {
     put_number(r); /* heartbeat */
     put(r, input_below(r->in, 64));
@@ -253,6 +267,7 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_COUNT: put_count(&r); break;
     case MESSAGE_COUNTED: put_number(&r), put_awaited(&r); break;
     case MESSAGE_VIEWS: put_views(&r); break;
+    case MESSAGE_AFTER: put_after(&r); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);
