@@ -57,7 +57,7 @@ void client_limit(struct run *r, uint32_t index, int64_t bytes) {
 static void limit_soon(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
     struct member_info info[2];
-    if (r->checking || c->limited || !c->session || gossip_members(world_node(r->world, index)->gossip, info, 2) < 2) return;
+    if (r->checking || c->limited || !c->session || world_members(r->world, index, info, 2) < 2) return;
     if (!info[1].connected || info[1].status != MEMBER_UP) return;
     client_limit(r, index, r->swarm.rooms);
     c->limited = true;

@@ -7,7 +7,8 @@
  *               writer knew other clocks than their own.
  *   too long    A node shows the key after its end. This is an error if both this node and the writer used the time of a majority.
  *
- * Nodes compare their clocks by messages, so the delays of the network are tolerated. */
+ * Nodes compare their clocks by messages, so the delays of the network are tolerated. Clocks that differ by less than a second agree. So of
+ * two nodes, the writer may count from a clock that is 0.6 s ahead, and the reader may go by the same clock after it has jumped to 0.6 s behind. */
 #include <stdio.h>
 
 #include "sim/run.h"
@@ -44,8 +45,10 @@ static void begin(struct run *r, uint32_t index) {
     struct bytes reply = write_key(r, index, key, life_ms);
     if (reply.data[0] == '-') return;
     uint32_t shard = node_shard_of(node, bytes_str(key));
+    int64_t lead_us = 1000 * (gossip_later_ms(node->gossip, world_now_us(r->world)) - world_time_ms(r->world));
     *l = (struct lifetime){.number = r->lifetime_next, .shard = shard, .by = self_of(node), .counter = shard_own(node->shards[shard]),
-                           .end_us = world_now_us(r->world) + life_ms * 1000, .exact = from == TIME_MAJORITY};
+                           .end_us = world_now_us(r->world) + life_ms * 1000, .exact = from == TIME_MAJORITY,
+                           .lead_us = lead_us > 0 && lead_us <= TOLERANCE_US ? lead_us : 0};
 }
 
 static void judge(struct run *r, uint32_t index, const struct lifetime *l) {
@@ -59,7 +62,7 @@ static void judge(struct run *r, uint32_t index, const struct lifetime *l) {
     if (reply.data[0] != '$') return;
     bool shown = reply.data[1] != '-', exact = l->exact && from == TIME_MAJORITY;
     if (!shown && left_us > tolerance_us) run_fail(r, index, "%s is gone %lld ms before its end", key, (long long)left_us / 1000);
-    if (shown && exact && -left_us > tolerance_us) run_fail(r, index, "%s is shown %lld ms after its end", key, (long long)-left_us / 1000);
+    if (shown && exact && -left_us > tolerance_us + l->lead_us) run_fail(r, index, "%s is shown %lld ms after its end", key, (long long)-left_us / 1000);
     r->counts.lived += shown && left_us > 0;
     r->counts.ended += !shown && left_us < 0;
 }
@@ -74,7 +77,7 @@ void lifetimes_end(struct run *r) { memset(r->lifetimes, 0, sizeof r->lifetimes)
 void lifetimes_left_to(struct run *r, uint32_t index) {
     struct member_info m[WORLD_NODES_MAX + 1];
     if (!r->swarm.lives || time_of(r, index) != TIME_OWN) return;
-    size_t count = gossip_members(world_node(r->world, index)->gossip, m, WORLD_NODES_MAX + 1);
+    size_t count = world_members(r->world, index, m, WORLD_NODES_MAX + 1);
     for (size_t i = 1; i < count; i++)
         if (m[i].address[0] && m[i].status != MEMBER_LEFT && m[i].status != MEMBER_GONE) return;
     lifetimes_end(r);

@@ -127,6 +127,7 @@ struct lifetime {
     struct replica_id by; /* the replica that wrote it */
     uint64_t counter;     /* the mutation that wrote it */
     int64_t end_us;
+    int64_t lead_us; /* the writer counted from a clock that was so far ahead; at most the second within which clocks agree */
     bool exact; /* the writer's time was that of a majority of nodes */
 };
 

@@ -441,6 +441,14 @@ void world_free(struct world *w) {
 }
 
 struct node *world_node(struct world *w, uint32_t index) { return w->nodes[index].dead || w->nodes[index].loading ? NULL : w->nodes[index].node; }
+
+size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max) {
+    struct memory *caller = memory_switch(w->nodes[index].memory);
+    size_t count = gossip_members(w->nodes[index].node->gossip, out, max);
+    memory_switch(caller);
+    return count;
+}
+
 bool world_lost_power(const struct world *w, uint32_t index) { return w->nodes[index].lost_power; }
 void world_gives_up(struct world *w, uint32_t index) { w->nodes[index].given_up = true; }
 bool world_was_ended_alive(const struct world *w, uint32_t index) { return w->nodes[index].ended_alive; }

@@ -110,6 +110,8 @@ void world_free(struct world *w);
 
 /* NULL while the node is down, or still reads the object store. */
 struct node *world_node(struct world *w, uint32_t index);
+/* gossip_members of a node. What that allocates belongs to the node, and is given back when its memory runs out. */
+size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max);
 /* Runs code of a node's process. False: the node is down, or its process ended inside that code, for example because memory ran out.
  * Then world_node returns NULL, but pointers into the node stay valid until the next world_clear_up. */
 bool world_enter(struct world *w, uint32_t index, void (*code)(void *arg), void *arg);
