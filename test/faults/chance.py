@@ -1,7 +1,7 @@
 """Plants random mistakes in the shipped code, one at a time, and lists those that no test notices: make faults.
 
 First each test runs once in a build that notes which lines it executes. For a mistake, only the tests that execute its line run, quickest first.
-The quickest of them also run with a sanitizer, since only that notices a leak or a missing lock. Mistakes in harmless.txt are not counted."""
+Some of them also run with a sanitizer, since only that notices a leak or a missing lock. Mistakes in harmless.txt are not counted."""
 import argparse
 import concurrent.futures
 import functools
@@ -22,7 +22,8 @@ import suite
 FOLDER = plant.ROOT / "build/chance"
 SURVIVORS = FOLDER / "survivors.txt"
 STRICT = "-Werror=incompatible-pointer-types -Werror=int-conversion"  # the compiler of a normal build notices these
-SANITIZED_TESTS, SLOWER = 2, 3  # so many tests run again with a sanitizer, and take so many times as long
+SANITIZED_TESTS, QUICK_S = 2, 3  # so many of the quickest tests run with a sanitizer, and of the quick ones that execute most of the file
+SLOWER = 3  # so many times as long they take then
 HARMLESS = "harmless"
 
 
@@ -62,7 +63,9 @@ class Trial:
     def runs_for(self, mistake):
         """(seconds, test, sanitizer), quickest first. Building with a sanitizer takes some seconds, too."""
         tests = suite.tests_for(mistake, self.known)
-        runs = sorted([(k.seconds, k.test, "") for k in tests] + [(3 + SLOWER * k.seconds, k.test, sanitizer_for(mistake)) for k in tests[:SANITIZED_TESTS]])
+        thorough = sorted((k for k in tests[SANITIZED_TESTS:] if k.seconds < QUICK_S), key=lambda k: -sum(path == mistake.path for path, _ in k.lines))
+        sanitized = tests[:SANITIZED_TESTS] + thorough[:SANITIZED_TESTS]
+        runs = sorted([(k.seconds, k.test, "") for k in tests] + [(3 + SLOWER * k.seconds, k.test, sanitizer_for(mistake)) for k in sanitized])
         return [run for run, spent in zip(runs, itertools.accumulate((run[0] for run in runs), initial=0)) if spent < self.effort]
 
     def noticed_by(self, mistake, trees):

@@ -79,7 +79,7 @@ def get_to_know(test, tree):
 
 
 def tests_for(mistake, known):
-    """The compiler may count a line as part of its neighbour."""
+    """The compiler may count a line as part of its neighbour, and does not count declarations."""
     known = [k for k in known if mistake.path.startswith(k.test.folder)]
     near = lambda reach: [k for k in known if any((mistake.path, mistake.line + by) in k.lines for by in range(-reach, reach + 1))]
-    return near(0) or near(2)
+    return near(0) or near(2) or near(8)

@@ -114,6 +114,7 @@ def test_writes_to_evicted_keys_work_as_to_others(pair):
     large, small = pair
     keys = [f"key:{i}" for i in range(300)]
     for i in range(0, 300, 6):
+        assert small.execute_command("SET", f"key:{1000 + i}", "new", "GET", get=True) == f"{1000 + i}:{VALUE}".encode()
         assert small.append(keys[i], "!") == len(f"{i}:{VALUE}!")
         assert small.set(keys[i + 1], "new") and small.delete(keys[i + 2]) == 1
         assert small.exists(keys[i + 3]) == 1 and small.ttl(keys[i + 3]) == -1 and not small.setnx(keys[i + 3], "x")

@@ -1,10 +1,12 @@
 """anneal-inspect: what is stored, whether it is whole, and what it costs where it is not."""
 import base64
+import datetime
 import json
 import os
 import random
 import re
 import shutil
+import struct
 import subprocess
 import time
 
@@ -231,6 +233,25 @@ def test_a_healthy_store(store):
     assert summary["keys"] == len(store.state)
     assert state_of(lines(store.url, "dump")) == store.state
     assert tree(store.dir) == before and os.listdir(store.dir) == names
+
+
+def test_writers_and_times_are_those_in_the_names(store):
+    for part in [o for o in lines(store.url, "list", "--json") if o["what"] == "checkpoint"]:
+        _, writer, began_ms, _ = part["key"].split("/")
+        assert part["writer"] == writer and round(datetime.datetime.fromisoformat(part["time"]).timestamp() * 1000) == int(began_ms)
+
+
+def test_a_damaged_segment_does_not_matter_for_one_manifest(store):
+    key = in_the_middle(store)[0]["key"]
+    flip(store.path(key))
+    assert only(verdict(store, "--manifest", 2)[0], key)[1] == "segments are not read with --manifest"
+
+
+def test_only_manifests_are_left(store):
+    parts = store.keys("checkpoint")
+    for folder in set(os.listdir(store.dir)) - {"manifest"}:
+        shutil.rmtree(store.path(folder))
+    assert set(parts) <= set(verdict(store)[0])
 
 
 def test_text_for_people(store):
@@ -670,12 +691,45 @@ def test_a_missing_checkpoint(kept):
     assert "missing" in problems[kept.dir][0] and summary["lost_own_mutations"] > 0
 
 
+def crc32c(data):
+    crc = 0xffffffff
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82f63b78 * (crc & 1)
+    return crc ^ 0xffffffff
+
+
+def add_log(kept, later, cluster="anneal"):
+    """A log, so much later than the checkpoint, in which the node starts over. persist/disk/journal.h has the format."""
+    name = "anneal-log.%020d" % (int(kept.path("checkpoint")[-20:]) + later)
+    with open(os.path.join(kept.dir, name), "wb") as f:
+        for kind, payload in (1, f"anneal 1, cluster {cluster}, {SHARDS} shards\n".encode()), (4, b""):
+            head = struct.pack("<IH", len(payload), kind)
+            head += struct.pack("<H", crc32c(head) & 0xffff)
+            f.write(b"ANRL" + head + struct.pack("<I", crc32c(head + payload)) + payload)
+    return name
+
+
+def test_a_node_that_started_over_has_only_what_came_afterwards(kept):
+    add_log(kept, -1)
+    assert state_of(lines(kept.dir, "dump")) == kept.state
+    add_log(kept, 1)
+    assert lines(kept.dir, "dump") == []
+
+
+def test_a_log_of_another_cluster(kept):
+    name = add_log(kept, 1, "other")
+    assert only(verdict(kept)[0], name)[1].startswith("the node does not start")
+
+
 def test_headers(kept):
     flip(kept.path("log"), 20)
     assert "damaged: at 0" in only(verdict(kept)[0], os.path.basename(kept.path("log")))[0]
     flip(kept.path("checkpoint"), 20)
     problems, summary = verdict(kept)
     assert len(problems) == 2 and summary["keys"] is None
+    assert all("set --shards" in cost for _, cost in problems.values())
     assert inspect(kept.dir, "dump").returncode == 2
     assert state_of(lines(kept.dir, "dump", "--shards", SHARDS, code=1)) == kept.state
 

@@ -279,6 +279,8 @@ def test_a_body_that_ends_too_early_is_never_taken_for_whole(client, proxy, kind
 
 def test_a_range_that_was_ignored_is_no_answer(client, proxy):
     proxy.fault("GET ", "status", status=200, body_text="x" * 100)
+    assert client.ask("get", "x", 10, 0).result == "MALFORMED"  # from there to the end
+    proxy.fault("GET ", "status", status=200, body_text="x" * 100)
     assert client.ask("get", "x", 10, 20).result == "MALFORMED"
     proxy.fault("GET ", "status", status=206, body_text="x" * 20, headers={"Content-Range": "bytes 0-19/100"})
     assert client.ask("get", "x", 10, 20).result == "MALFORMED"
@@ -348,6 +350,14 @@ def test_an_upload_in_parts_survives_harm_to_each_exchange(s3, parts, proxy, pat
     got = parts.ask("get", key)
     assert got.size == SIZE and got.hash == put.hash, got
     assert parts.ask("delete", key).result == "DONE"
+
+
+def test_an_older_object_is_not_taken_for_an_upload_that_was_lost(parts, proxy):
+    assert parts.ask("put", "older", 10, 1).result == "DONE"
+    proxy.fault("POST .*uploadId", "status", status=500, code="InternalError")
+    proxy.fault("POST .*uploadId", "status", status=404, code="NoSuchUpload")
+    put = parts.ask("put", "older", SIZE, 7)
+    assert put.result == "TRANSIENT" and "not the one that was uploaded" in put.why, put
 
 
 def test_an_error_after_200_is_one(parts, proxy):

@@ -33,6 +33,7 @@ struct world {
     struct site *sites[NODES + 2];
     struct vclock flushed[SHARDS]; /* by shard: writes that were flushed, with the replica indexes of `all` */
     struct replicas *all;
+    bool clock_stands; /* the wall clock */
     bool blind; /* HEAD finds no object, which no correct store does */
 };
 
@@ -52,7 +53,7 @@ struct site {
 
 /* ------------------------------------------------------------------- world */
 
-static inline struct now now_of(const struct world *w) { return (struct now){1700000000000 + w->now_us / 1000, w->now_us}; }
+static inline struct now now_of(const struct world *w) { return (struct now){1700000000000 + (w->clock_stands ? 0 : w->now_us / 1000), w->now_us}; }
 static inline struct now clock_now(void *self) { return now_of(self); }
 static inline uint64_t clock_entropy(void *self) { return rng_next(&((struct world *)self)->rng); }
 static inline void on_closed(void *arg, struct replica_id self) {

@@ -78,7 +78,11 @@ static void broadcast(void *self, struct bytes frame) {
         if (((struct side *)self)->up[link] && ((struct side *)self)->broadcasts[link]) assert_int_equal(send_frame(self, link, frame), STATUS_OK);
 }
 
-static void on_note(void *self, const char *text) { ((struct side *)self)->complaints += strstr(text, "does not answer") != NULL; }
+static void on_note(void *self, const char *text) {
+    int members;
+    ((struct side *)self)->complaints += strstr(text, "does not answer") != NULL;
+    if (sscanf(text, "this cluster has %d members", &members) == 1) assert_int_equal(members, MEMBERS_AT_ONCE);
+}
 static size_t on_report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) {
     (void)self;
     numbers[0] = 42;

@@ -104,11 +104,23 @@ static void bad_key_files_say_where(void **state) {
     }
 }
 
+static void an_unused_place_of_the_keyring_is_no_key(void **state) {
+    (void)state;
+    struct keyring ring = ring_of(KEY_A, "c"), zeros = ring;
+    struct buf frame = {0}, opened = {0};
+    memset(zeros.key, 0, sizeof zeros.key);
+    frame_seal(&zeros, &(struct sealer){0}, bytes_str("forged"), &frame);
+    assert_int_equal(frame_open(&ring, buf_bytes(&frame), &opened), STATUS_ERR_KEY);
+    buf_fini(&frame);
+    buf_fini(&opened);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_sealed_frame_opens),   cmocka_unit_test(any_changed_byte_is_refused),
         cmocka_unit_test(clusters_keys_and_versions_are_told_apart), cmocka_unit_test(keys_rotate),
         cmocka_unit_test(bad_key_files_say_where),
+        cmocka_unit_test(an_unused_place_of_the_keyring_is_no_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

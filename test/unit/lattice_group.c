@@ -106,12 +106,21 @@ static void malformed_values_say_nothing(void **state) {
     assert_false(group_read_name(bytes_of(bytes, 20), &name));
 }
 
+static void the_node_that_has_read_furthest_tells_how_many_were_read(void **state) {
+    struct group_position far = {.read = 3, .base = {9, 0}}, as_far = {.read = 4, .base = {9, 0}}, behind = {.read = 7, .base = {5, 0}}, all = {0};
+    (void)state;
+    join_all(&all, (struct group_position *[]){&far, &as_far, &behind}, 3);
+    assert_int_equal(all.read, 4);
+    group_position_fini(&all);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_join_is_the_union),
         cmocka_unit_test(an_older_epoch_counts_no_more),
         cmocka_unit_test(a_position_does_not_grow_for_ever),
         cmocka_unit_test(malformed_values_say_nothing),
+        cmocka_unit_test(the_node_that_has_read_furthest_tells_how_many_were_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -236,6 +236,29 @@ static void its_time_to_live_and_its_end_are_known(void **state) {
     says(n, "EXISTS later", ":0\r\n");
 }
 
+static void commands_that_lack_something_say_what(void **state) {
+    (void)state;
+    struct node *node = fresh_node();
+    says(node, "CLIENT ID", "-ERR this command needs a connection\r\n");
+    says(node, "GEOSEARCH k FROMLONLAT 1 1 ASC WITHDIST", "-ERR exactly one of BYRADIUS and BYBOX can be specified for GEOSEARCH\r\n");
+    node_free(node);
+}
+
+static void randomkey_finds_every_key(void **state) {
+    (void)state;
+    struct node *node = fresh_node();
+    unsigned drawn[20] = {0};
+    says(node, "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1 i 1 j 1 k 1 l 1 m 1 n 1 o 1 p 1 q 1 r 1 s 1 t 1", OK);
+    for (int i = 0; i < 2000; i++) {
+        struct buf out = {0};
+        ask(node, "RANDOMKEY", &out);
+        drawn[out.data[4] - 'a']++;
+        buf_fini(&out);
+    }
+    for (int i = 0; i < 20; i++) assert_in_range(drawn[i], 50, 150);
+    node_free(node);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(strings_are_set_and_read),
@@ -250,6 +273,8 @@ int main(void) {
         ON_A_NODE(writes_after_starting_over_are_sent),
         ON_A_NODE(a_key_of_a_type_that_is_not_known_is_kept),
         ON_A_NODE(its_time_to_live_and_its_end_are_known),
+        ON_A_NODE(commands_that_lack_something_say_what),
+        ON_A_NODE(randomkey_finds_every_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

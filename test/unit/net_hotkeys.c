@@ -128,6 +128,22 @@ static void keys_of_all_threads_are_added_up(void **state) {
     stop();
 }
 
+/* Each new key takes the place, and the count, of another one. */
+static void keys_that_two_threads_saw_once_are_not_hot(void **state) {
+    struct worker other;
+    size_t count;
+    (void)state;
+    start();
+    worker_init(&other, &p->host);
+    struct hotkeys *both[] = {&p->worker.hotkeys, &other.hotkeys};
+    for (int i = 0; i < 2; i++) both[i]->keys[0] = (struct hot_key){.hash = 7, .reads = 101, .inherited = 100};
+    struct hot_key *top = hotkeys_top(&p->host, 1, &count);
+    assert_true(count == 1 && top->reads < 2.5);
+    hotkeys_free(top, count);
+    worker_fini(&other);
+    stop();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(few_commands_are_all_counted),
@@ -137,6 +153,7 @@ int main(void) {
         cmocka_unit_test(keys_that_are_all_used_alike_are_not_hot),
         cmocka_unit_test(keys_that_nobody_uses_cool_down),
         cmocka_unit_test(keys_of_all_threads_are_added_up),
+        cmocka_unit_test(keys_that_two_threads_saw_once_are_not_hot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "core/daemon_posix.h"
 #include "core/os_posix.h"
 #include "traced.h"
 
@@ -188,6 +189,17 @@ static void the_monotonic_clock_does_not_go_back(void **state) {
     assert_true(clock.entropy(clock.self) != clock.entropy(clock.self));
 }
 
+static void errors_say_what_could_not_be_done_with_which_path(void **state) {
+    (void)state;
+    struct buf place = {0}, error = {0};
+    assert_int_equal(os_place("/no/such", &place, &error), STATUS_ERR_IO);
+    assert_true(bytes_equal(buf_bytes(&error), bytes_str("cannot look at the directory /no/such: No such file or directory")));
+    error.len = 0;
+    assert_int_equal(daemon_write_pid("/no/such", &error), STATUS_ERR_IO);
+    assert_true(bytes_equal(buf_bytes(&error), bytes_str("cannot write pidfile /no/such: No such file or directory")));
+    buf_fini(&error);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_file_is_replaced_whole_and_keeps_its_mode, make_directory, remove_directory),
@@ -198,6 +210,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(the_node_id_is_the_one_that_was_given_last, make_directory, remove_directory),
         cmocka_unit_test_setup_teardown(a_malformed_node_id_is_refused, make_directory, remove_directory),
         cmocka_unit_test(the_monotonic_clock_does_not_go_back),
+        cmocka_unit_test(errors_say_what_could_not_be_done_with_which_path),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

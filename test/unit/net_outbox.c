@@ -181,6 +181,19 @@ static void many_threads_send_and_each_is_heard_in_order(void **state) {
     outboxes_fini(&thread);
 }
 
+static void a_client_that_is_gone_is_not_told_that_its_outbox_was_full(void **state) {
+    (void)state;
+    struct outboxes thread = {0};
+    struct reader a = {0};
+    struct outbox *o = outbox_new(&thread, &a, 1);
+    assert_false(send_text(o, "too long"));
+    outbox_close(o);
+    outboxes_deliver(&thread, &receiver);
+    assert_int_equal(a.full, 0);
+    outbox_drop(o);
+    outboxes_fini(&thread);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_message_reaches_many_in_order),
@@ -188,6 +201,7 @@ int main(void) {
         cmocka_unit_test(room_comes_back_with_what_is_delivered),
         cmocka_unit_test(an_outbox_outlives_its_client),
         cmocka_unit_test(many_threads_send_and_each_is_heard_in_order),
+        cmocka_unit_test(a_client_that_is_gone_is_not_told_that_its_outbox_was_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -824,6 +824,24 @@ static void a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other(v
     peers_close(b);
 }
 
+static bool take_all(void *arg, struct bytes frame) { return (void)arg, (void)frame, true; }
+
+static void no_frame_overtakes_the_one_that_the_consumer_handles(void **state) {
+    (void)state;
+    struct peers *a = open_with(small()), *b = open_with(small());
+    struct peer_event e;
+    dial(a, 0, b);
+    send_text(a, 0, "first");
+    expect_text(b, "first");
+    peers_take(b, take_all, NULL, NULL);
+    send_text(a, 0, "second");
+    while (stats_of(b).frames_received < 2) nap_ms(1);
+    expect_text(b, "second");
+    assert_true(await(a, PEER_SENT, &e));
+    peers_close(a);
+    peers_close(b);
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     if (getenv("ONLY")) cmocka_set_test_filter(getenv("ONLY"));
@@ -852,6 +870,7 @@ int main(void) {
         cmocka_unit_test(the_queue_of_received_frames_is_bounded),
         cmocka_unit_test(broadcasts_go_to_a_port_of_their_own),
         cmocka_unit_test(a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other),
+        cmocka_unit_test(no_frame_overtakes_the_one_that_the_consumer_handles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

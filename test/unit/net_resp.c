@@ -144,10 +144,20 @@ static void globs_match_as_a_naive_matcher(void **state) {
     assert_false(glob_match(bytes_str("h[^a-e]l"), bytes_str("hel"), false));
 }
 
+static void the_keys_of_a_pipeline_are_seen_ahead(void **state) {
+    (void)state;
+    struct bytes in = bytes_str("*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$1\r\nb"), key;
+    size_t at = 0;
+    assert_true(resp_peek(in, &at, &key));
+    assert_true(bytes_equal(key, bytes_str("a")));
+    assert_false(resp_peek(in, &at, &key));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_read_the_same_at_every_split), cmocka_unit_test(a_look_ahead_sees_whole_commands_alone),
         cmocka_unit_test(a_line_without_end_is_refused),
+        cmocka_unit_test(the_keys_of_a_pipeline_are_seen_ahead),
         cmocka_unit_test(random_bytes_are_survived), cmocka_unit_test(globs_match_as_a_naive_matcher)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

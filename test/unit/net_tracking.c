@@ -1,5 +1,6 @@
 /* CLIENT TRACKING of sessions without a socket: who is told of which change, and when no more. */
 #include "net/clients/tracking.h"
+#include "net/commands/command.h"
 #include "net/server/protocol.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
@@ -172,6 +173,20 @@ static void few_keys_are_remembered_if_the_table_is_small(void **state) {
     close_place(p);
 }
 
+static void noloop_hides_only_the_clients_own_writes(void **state) {
+    (void)state;
+    struct place_to_be *p = open_place("");
+    struct client c = connect(p);
+    struct buf out = {0};
+    speak_resp3(&c);
+    says(&c, "CLIENT TRACKING ON NOLOOP\r\nGET a\r\n", OK "_\r\n");
+    command_run(p->node, (struct bytes[]){bytes_str("INCR"), bytes_str("a")}, 2, &out); /* by the same thread, as expiries are */
+    is_told(p, &c, CHANGED(1, "a"));
+    buf_fini(&out);
+    hang_up(&c);
+    close_place(p);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_client_is_told_once_of_what_it_has_read),
@@ -181,6 +196,7 @@ int main(void) {
         cmocka_unit_test(messages_may_go_to_another_client),
         cmocka_unit_test(a_client_that_speaks_resp2_gets_no_messages),
         cmocka_unit_test(few_keys_are_remembered_if_the_table_is_small),
+        cmocka_unit_test(noloop_hides_only_the_clients_own_writes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

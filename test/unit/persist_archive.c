@@ -705,6 +705,51 @@ static void a_type_that_is_not_known_is_stored(void **state) {
     close_world(&w);
 }
 
+static struct archive_status status_now(struct site *s) {
+    struct archive_status status;
+    archive_status(s->archive, s->world->now_us, &status);
+    return status;
+}
+
+static void checkpoints_get_new_names_though_the_clock_stands(void **state) {
+    (void)state;
+    struct world w;
+    struct site *a, *b;
+    open_world(&w, 1);
+    w.clock_stands = true;
+    start_two(&w, &a, &b);
+    for (uint64_t i = 1; i <= 3; i++) {
+        write_key(a, i, "new");
+        archive_save(a->archive);
+        run(&w, 10 * SECOND);
+        assert_int_equal(status_now(a).checkpoints, i);
+    }
+    assert_int_equal(status_now(a).checkpoints_lost, 0);
+    close_world(&w);
+}
+
+static void a_node_whose_manifest_came_second_ends_its_checkpoint(void **state) {
+    (void)state;
+    struct world w;
+    struct site *both[2];
+    open_world(&w, 1);
+    start_two(&w, &both[0], &both[1]);
+    for (int round = 0; !status_now(both[0]).manifests_taken && !status_now(both[1]).manifests_taken; round++) {
+        assert_true(round < 200);
+        for (int i = 0; i < 2; i++) write_key(both[i], 1, "new"), archive_save(both[i]->archive), both[i]->due_us = 0;
+        run(&w, 10 * SECOND);
+        assert_false(status_now(both[0]).checkpointing || status_now(both[1]).checkpointing);
+    }
+    close_world(&w);
+}
+
+static void a_piece_without_the_ones_before_it_is_counted(void **state) {
+    (void)state;
+    struct replay_counts counts = {0};
+    replay_read_piece(&(struct replay_sink){.counts = &counts}, &(struct replay_pieces){0}, bytes_str("the end of an image"), true);
+    assert_int_equal(counts.gaps, 1);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_type_that_is_not_known_is_stored),
@@ -718,6 +763,9 @@ int main(void) {
         cmocka_unit_test(an_emptied_store_is_filled_again), cmocka_unit_test(writes_that_only_the_disk_has_are_stored),
         cmocka_unit_test(writes_reported_as_stored_are_stored),
         cmocka_unit_test(behind_us_is_0_only_when_everything_is_stored), cmocka_unit_test(objects_with_known_writes_are_not_read), cmocka_unit_test(peers_store_the_last_writes_of_the_dead),
+        cmocka_unit_test(checkpoints_get_new_names_though_the_clock_stands),
+        cmocka_unit_test(a_node_whose_manifest_came_second_ends_its_checkpoint),
+        cmocka_unit_test(a_piece_without_the_ones_before_it_is_counted),
         cmocka_unit_test(images_with_writes_of_others_are_read_and_kept), cmocka_unit_test(the_table_of_members_comes_back)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

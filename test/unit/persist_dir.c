@@ -176,6 +176,27 @@ static void an_invalid_url_is_reported(void **state) {
     }
 }
 
+static void short_pages_have_the_first_keys_of_many_folders(void **state) {
+    (void)state;
+    struct waiter w;
+    char key[16], after[16] = "";
+    open_here(&w);
+    for (int i = 0; i < 30; i++) {
+        snprintf(key, sizeof key, "f%02d/k", i * 7 % 30);
+        assert_int_equal(ask_for(&w, STORE_PUT, key, bytes_str("v")), STORE_DONE);
+    }
+    for (int i = 0; i < 30; i++) {
+        struct store_request r = {.op = STORE_LIST, .key = bytes_str("f"), .after = bytes_str(after)};
+        assert_int_equal(store_submit(&w.store, &r), STATUS_ERR_INVALID); /* a page of no keys */
+        r.limit = 1;
+        assert_int_equal(ask(&w, &r), STORE_DONE);
+        snprintf(after, sizeof after, "f%02d/k", i);
+        assert_true(r.count == 1 && bytes_equal(r.entries[0].key, bytes_str(after)));
+        store_request_fini(&r);
+    }
+    store_close(&w.store);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_full_disk_leaves_no_part_of_an_object, make_folder, remove_folder),
@@ -184,6 +205,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(leftovers_of_a_dead_process_are_deleted_after_a_day, make_folder, remove_folder),
         cmocka_unit_test_setup_teardown(foreign_files_are_ignored, make_folder, remove_folder),
         cmocka_unit_test(an_invalid_url_is_reported),
+        cmocka_unit_test(short_pages_have_the_first_keys_of_many_folders),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <time.h>
 
 #include "core/mem.h"
@@ -829,7 +830,9 @@ struct dirent *readdir(DIR *directory) {
     if (entries_left > 0) entries_left--;
     struct dirent *(*original)(DIR *);
     *(void **)&original = dlsym(RTLD_NEXT, "readdir");
-    return original(directory);
+    struct dirent *entry = original(directory);
+    if (entry && strcmp(entry->d_name, "vanishes") == 0) unlinkat(dirfd(directory), entry->d_name, 0);
+    return entry;
 }
 
 /* Files that are not listed would not be read, but the next checkpoint would delete them. */
@@ -961,6 +964,45 @@ static void a_write_is_logged_with_the_value_that_it_replaced(void **state) {
     overwrite_value_of_peer(keeper_arriving); /* the process is killed before it logs the message of the peer */
 }
 
+static void a_file_that_is_removed_while_the_directory_is_listed_is_left_out(void **state) {
+    (void)state;
+    char dir[] = "/tmp/anneal-keeper-XXXXXX";
+    struct disk *disk = disk_open(mkdtemp(dir), &(struct buf){0});
+    struct disk_port port = disk_port(disk);
+    int file;
+    assert_int_equal(port.open(port.self, "vanishes", &file), STATUS_OK);
+    port.close(port.self, file);
+    assert_int_equal(port.list(port.self, NULL, NULL), STATUS_OK);
+    disk_close(disk);
+    assert_int_equal(rmdir(dir), 0);
+}
+
+static struct disk_port whole_disk;
+static int empty_reads;
+
+/* The damaged bytes are gone when they are read for the copy. */
+static enum status shrinking_read(void *self, int file, uint64_t at, size_t len, struct buf *out) {
+    if (len != strlen("damage")) return whole_disk.read(self, file, at, len, out);
+    assert_int_equal(++empty_reads, 1);
+    return STATUS_OK;
+}
+
+static void a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_start(void **state) {
+    (void)state;
+    struct world w;
+    int file;
+    open_world(&w, 5, SYNC_ALWAYS);
+    assert_int_equal(w.disk.open(w.disk.self, "anneal-log.00000000000000000001", &file), STATUS_OK);
+    assert_int_equal(w.disk.append(w.disk.self, file, bytes_str("damage")), STATUS_OK);
+    w.disk.close(w.disk.self, file);
+    keeper_members(w.keeper, bytes_str("a record behind it"));
+    whole_disk = w.disk;
+    w.disk.read = shrinking_read;
+    restart(&w);
+    assert_int_equal(empty_reads, 1);
+    close_world(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(committed_writes_come_back),
@@ -991,6 +1033,8 @@ int main(void) {
         cmocka_unit_test(an_incomplete_list_of_the_directory_ends_the_start),
         cmocka_unit_test(writes_during_a_start_over_come_back),
         cmocka_unit_test(a_type_that_is_not_known_comes_back),
+        cmocka_unit_test(a_file_that_is_removed_while_the_directory_is_listed_is_left_out),
+        cmocka_unit_test(a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_start),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

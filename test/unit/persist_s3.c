@@ -449,6 +449,15 @@ static void the_probe_trusts_only_the_stored_object(void **state) {
     assert_int_equal(store_probe_start(&p, &store, "../1"), STATUS_ERR_INVALID);
 }
 
+static void names_may_have_capitals_and_secrets_any_printable_character(void **state) {
+    (void)state;
+    struct credentials found;
+    assert_int_equal(credentials_parse(bytes_str("aws_access_key_id = id\naws_secret_access_key = !a~\n"), &found), STATUS_OK);
+    assert_string_equal(found.secret_access_key, "!a~");
+    struct s3_request get = {.kind = S3_GET, .key = bytes_str("k"), .body_hash = "0"};
+    expect_url("http://Store", "r", STORE_ADDRESSING_PATH, "AZaz09", "", &get, "http://Store/AZaz09/k", "Store");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(xml_is_read_as_far_as_it_is_right), cmocka_unit_test(entities_are_five_and_numbers),
@@ -460,6 +469,7 @@ int main(void) {
         cmocka_unit_test(credentials_are_those_of_the_default_section),
         cmocka_unit_test(the_first_source_of_credentials_is_used), cmocka_unit_test(the_probe_trusts_only_the_stored_object),
         cmocka_unit_test(a_request_can_be_used_again),
+        cmocka_unit_test(names_may_have_capitals_and_secrets_any_printable_character),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
