@@ -93,6 +93,8 @@ static int help(struct app *a) {
     return 0;
 }
 
+static void put_version(struct buf *out) { buf_printf(out, "anneal-server %s\n", VERSION); }
+
 static int print_list(struct app *a, void (*write_list)(struct buf *out)) {
     struct buf text = {0};
     write_list(&text);
@@ -504,7 +506,7 @@ int main(int argc, char **argv) {
     if (argc == 2 && (!strcmp(argv[1], "--help") || !strcmp(argv[1], "-h"))) return help(&a);
     if (argc == 2 && !strcmp(argv[1], "--commands")) return print_list(&a, command_list_markdown);
     if (argc == 2 && !strcmp(argv[1], "--metrics")) return print_list(&a, metrics_list_markdown);
-    if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return printf("anneal-server %s\n", VERSION) < 0;
+    if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return print_list(&a, put_version);
     if (!load_options(&a, argc, argv)) return complain(&a);
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
     if (!open_log(&a)) return complain(&a);

@@ -136,7 +136,7 @@ def main():
         last = SURVIVORS.read_text()
         chosen = [mistake for mistake in chosen if f"line {mistake.line}, {mistake.kind}:\n{described(mistake)}" in last]
         args.count = len(chosen)
-    counting = plant.Tree(FOLDER / "counting", sources, "-O1 --coverage")
+    counting = plant.Tree(FOLDER / "counting", sources, "-O1 --coverage -D_exit=exit")  # a server that refuses to start must write its counts, too
     counting.build({target for test in tests for target in test.targets}, os.cpu_count())
     with concurrent.futures.ThreadPoolExecutor(args.jobs) as pool:
         trial = Trial(sources, sorted(pool.map(suite.get_to_know, tests, itertools.repeat(counting))), args.jobs, args.effort)

@@ -26,7 +26,7 @@ def refusal(*options):
     return done.stderr
 
 
-def test_version():
+def test_the_version_is_printed():
     assert subprocess.check_output([SERVER, "--version"], timeout=60).startswith(b"anneal-server ")
 
 

@@ -248,6 +248,23 @@ static void each_shard_waits_only_for_its_own_large_value(void **state) {
     assert_false(b_has(0, "small"));
 }
 
+static void as_many_addresses_to_join_as_fit_are_dialled(void **state) {
+    struct buf join = {0};
+    int dialled = 0;
+    (void)state;
+    for (int i = 0; i < JOINS_MAX; i++) buf_printf(&join, "address%d,", i);
+    buf_put_byte(&join, 0);
+    stop(&a);
+    start(&a, &b, 1, "a", (char *)join.data);
+    step(&a);
+    for (int link = 0; link < GOSSIP_LINKS; link++) dialled += a.dialled[link];
+    assert_int_equal(dialled, JOINS_MAX);
+    write_to(&a, 0, "k");
+    run(&a, &b, 5000);
+    assert_true(b_has(0, "k"));
+    buf_fini(&join);
+}
+
 int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, meet, part)
     const struct CMUnitTest tests[] = {
@@ -268,6 +285,7 @@ int main(void) {
         TEST(a_small_write_overtakes_a_long_answer),
         TEST(a_peer_whose_long_answer_comes_slowly_is_not_suspected),
         TEST(each_shard_waits_only_for_its_own_large_value),
+        TEST(as_many_addresses_to_join_as_fit_are_dialled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -294,6 +294,21 @@ static void a_stream_that_begins_anew_is_read(void **state) {
     node_free(other);
 }
 
+static void entriesread_counts_on_for_entries_of_one_other_node(void **state) {
+    (void)state;
+    struct node *writer = node_beside(2);
+    struct buf info = {0};
+    add(writer, "1-1");
+    add(writer, "2-1");
+    tell(writer, n);
+    says(n, "XGROUP CREATE k g 1-1 ENTRIESREAD 0", OK);
+    says(n, "XREADGROUP GROUP g a STREAMS k >", READ(1, ENTRY("2-1")));
+    ask(n, "XINFO GROUPS k", &info);
+    assert_non_null(strstr((char *)info.data, "entries-read\r\n:1\r\n"));
+    buf_fini(&info);
+    node_free(writer);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(each_entry_is_delivered_once),
@@ -310,6 +325,7 @@ int main(void) {
         ON_A_NODE(an_entry_on_its_way_stays_pending),
         ON_A_NODE(a_lost_entry_is_dropped_in_the_end),
         ON_A_NODE(a_stream_that_begins_anew_is_read),
+        ON_A_NODE(entriesread_counts_on_for_entries_of_one_other_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

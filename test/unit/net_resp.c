@@ -144,12 +144,15 @@ static void globs_match_as_a_naive_matcher(void **state) {
     assert_false(glob_match(bytes_str("h[^a-e]l"), bytes_str("hel"), false));
 }
 
+#define TWENTY "01234567890123456789"
+#define HUNDRED TWENTY TWENTY TWENTY TWENTY TWENTY
+
 static void the_keys_of_a_pipeline_are_seen_ahead(void **state) {
     (void)state;
-    struct bytes in = bytes_str("*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$1\r\nb"), key;
+    struct bytes in = bytes_str("*2\r\n$3\r\nGET\r\n$100\r\n" HUNDRED "\r\n*2\r\n$3\r\nGET\r\n$1\r\nb"), key;
     size_t at = 0;
     assert_true(resp_peek(in, &at, &key));
-    assert_true(bytes_equal(key, bytes_str("a")));
+    assert_true(bytes_equal(key, bytes_str(HUNDRED)));
     assert_false(resp_peek(in, &at, &key));
 }
 

@@ -750,6 +750,29 @@ static void a_piece_without_the_ones_before_it_is_counted(void **state) {
     assert_int_equal(counts.gaps, 1);
 }
 
+/* The head of a segment with an image names every process that ever wrote to that shard. */
+static void segments_with_long_heads_are_deleted_when_a_checkpoint_has_them(void **state) {
+    (void)state;
+    struct world w;
+    struct site *a, *b;
+    uint64_t bytes;
+    open_world(&w, 1);
+    start_two(&w, &a, &b);
+    for (int i = 0; i < 500; i++) {
+        on_closed(b, b->id);
+        write_key(b, 0, "of a short life");
+        merge_shard(a, b, 0);
+    }
+    stop(b);
+    for (uint64_t i = 0; i < 100; i++) write_key(a, i * SHARDS, "too many for the log");
+    assert_true(flushes(&w, a, 10 * SECOND));
+    assert_int_not_equal(status_now(a).segment_images, 0);
+    nine_hours_of_checkpoints(&w, a);
+    count_of(&w, "segment/", &bytes);
+    assert_in_range(bytes, 0, 8192);
+    close_world(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_type_that_is_not_known_is_stored),
@@ -766,6 +789,7 @@ int main(void) {
         cmocka_unit_test(checkpoints_get_new_names_though_the_clock_stands),
         cmocka_unit_test(a_node_whose_manifest_came_second_ends_its_checkpoint),
         cmocka_unit_test(a_piece_without_the_ones_before_it_is_counted),
+        cmocka_unit_test(segments_with_long_heads_are_deleted_when_a_checkpoint_has_them),
         cmocka_unit_test(images_with_writes_of_others_are_read_and_kept), cmocka_unit_test(the_table_of_members_comes_back)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
