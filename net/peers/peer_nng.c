@@ -485,6 +485,17 @@ static void push_close(struct link *l) {
     ring_fini(&l->queue);
 }
 
+/* Gossip hangs up and dials again if a link does not come up. The time for which the broadcast port was missed counts on. `lock` is held. */
+static int64_t missed_before(struct peers *p, const char *pub_url) {
+    int64_t since_ms = 0;
+    for (struct link *l = p->links; l < p->links + PEER_LINKS && !since_ms; l++) {
+        if (l->open || strcmp(l->pub_url, pub_url) != 0) continue;
+        since_ms = l->direct_only_since_ms;
+        l->direct_only_since_ms = 0;
+    }
+    return since_ms;
+}
+
 /* Sets `open` last, since other threads may call peers_send from then on. */
 enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) {
     assert(link >= 0 && link < PEER_LINKS);
@@ -494,7 +505,8 @@ enum status peers_dial(struct peers *p, int link, const char *host, struct peer_
 
     pthread_mutex_lock(&p->control);
     pthread_mutex_lock(&p->lock);
-    *l = (struct link){.peers = p, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
+    int64_t missed_ms = missed_before(p, pub_url);
+    *l = (struct link){.peers = p, .direct_only_since_ms = missed_ms, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
     memcpy(l->url, url, sizeof url);
     memcpy(l->pub_url, pub_url, sizeof pub_url);
     ring_init(&l->queue, p->config.send_frames_max);

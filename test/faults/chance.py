@@ -92,7 +92,7 @@ class Trial:
                     test = HARMLESS if described(mistake) in self.harmless else self.noticed_by(mistake, trees)
                 except plant.DoesNotCompile:
                     continue
-                print(f"{mistake.path}:{mistake.line}: {mistake.kind}: {test or 'SURVIVES'}, {time.monotonic() - began:.0f} s", flush=True)
+                print(f"{mistake.path}:{mistake.line}: {mistake.kind}: {test or 'SURVIVES'}, {time.monotonic() - began:.0f} s\n", end="", flush=True)
                 if not test:
                     with SURVIVORS.open("a") as file:
                         file.write(f"\nline {mistake.line}, {mistake.kind}:\n{described(mistake)}")

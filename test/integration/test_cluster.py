@@ -381,3 +381,12 @@ def test_nodes_tell_each_other_their_broadcast_ports():
         for c in cs:
             c.incr("n")
         until(lambda: [c.get("n") for c in cs] == [b"3"] * 3)
+
+
+def test_a_node_whose_broadcast_port_cannot_be_reached_still_gets_writes():
+    with Cluster(2) as cluster:
+        cluster.nodes[1].stop()
+        cluster.start(1, "--gossip-advertise", f"127.0.0.1:{cluster.gossip[1]}@1")
+        until(lambda: "gossip-broadcast-port tcp://127.0.0.1:1 cannot" in cluster.nodes[0].output())
+        a, b = clients(cluster)
+        until(lambda: a.incr("n") and b.info("gossip")["gossip_deltas_received"] and b.get("n"))
