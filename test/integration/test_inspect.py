@@ -237,7 +237,8 @@ def test_a_healthy_store(store):
 
 def test_writers_and_times_are_those_in_the_names(store):
     for part in [o for o in lines(store.url, "list", "--json") if o["what"] == "checkpoint"]:
-        _, writer, began_ms, _ = part["key"].split("/")
+        _, writer, began_ms, first = part["key"].split("/")
+        assert part["first_shard"] == int(first)
         assert part["writer"] == writer and round(datetime.datetime.fromisoformat(part["time"]).timestamp() * 1000) == int(began_ms)
 
 
@@ -712,6 +713,7 @@ def add_log(kept, later, cluster="anneal"):
 
 
 def test_a_node_that_started_over_has_only_what_came_afterwards(kept):
+    assert f"the state is {len(kept.state)} keys in {SHARDS} shards" in inspect(kept.dir, "verify").stdout
     add_log(kept, -1)
     assert state_of(lines(kept.dir, "dump")) == kept.state
     add_log(kept, 1)

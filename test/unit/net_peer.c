@@ -186,7 +186,7 @@ static void five_peers_talk_each_to_each(void **state) {
     for (int i = 0; i < 5; i++)
         for (int j = 0; j < 5; j++)
             if (i != j) dial(p[i], j, p[j]);
-    char text[16];
+    char text[40];
     for (int i = 0; i < 5; i++)
         for (int j = 0; j < 5; j++)
             for (int n = 0; i != j && n < 10; n++) {
