@@ -90,7 +90,7 @@
     X("gossip-port", GOSSIP_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                              \
       "TCP port for messages of other nodes to this one alone: joins, pulls and their answers; 0: port + 10000")                                     \
     X("gossip-broadcast-port", GOSSIP_BROADCAST_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                          \
-      "TCP port for what other nodes send to all: writes, digests and members; may be equal to gossip-port; 0: gossip-port + 1000")                  \
+      "TCP port for what other nodes send to all: writes, digests and heartbeats; may be equal to gossip-port; 0: gossip-port + 1000")               \
     X("gossip-bind", GOSSIP_BIND, CONFIG_STRING, 0, "127.0.0.1", 0, 0, "", "address on which other nodes connect; 0.0.0.0 for all")                  \
     X("gossip-advertise", GOSSIP_ADVERTISE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "host:port under which other nodes reach gossip-port, or host:port@port for gossip-broadcast-port as well; empty: gossip-bind and these ports")\
