@@ -16,8 +16,6 @@
  *
  * The relay to a region is the first node, by id, that hears a node there. Every node says in its digests which regions it does not hear. So all
  * agree on the relay soon, and another node takes over if it stops, or if only its own way to that region is cut. */
-#include <assert.h>
-
 #include "core/compress.h"
 #include "gossip/state.h"
 

@@ -110,7 +110,7 @@ void world_free(struct world *w);
 
 /* NULL while the node is down, or still reads the object store. */
 struct node *world_node(struct world *w, uint32_t index);
-/* gossip_members of a node. What that allocates belongs to the node, and is given back when its memory runs out. */
+/* Calls gossip_members for a node. Memory that the call allocates belongs to that node, so it is freed if the node runs out of memory. */
 size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max);
 /* Runs code of a node's process. False: the node is down, or its process ended inside that code, for example because memory ran out.
  * Then world_node returns NULL, but pointers into the node stay valid until the next world_clear_up. */

@@ -124,6 +124,16 @@ def contents(client):
     return seen
 
 
+def comes_back_from_the_store(cluster, client):
+    """Loses the first node with its disk, once all is stored. True if a new node shows the same."""
+    flushed(client)
+    seen = contents(client)
+    cluster.nodes[0].kill()
+    wipe(cluster, 0)
+    cluster.start(0)
+    return contents(connect(cluster, 0)) == seen
+
+
 class Refused:
     """A server that ends by itself: its exit code and what it said."""
 

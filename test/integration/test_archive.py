@@ -14,7 +14,7 @@ import pytest
 import redis
 
 from servers import SERVER, Cluster, Server, agree, connected, digest, free_port
-from stores import (SLOW_S, Refused, checkpointed, client_of, connect, contents, fill, flushed, objects, on_directory, store_info, until,
+from stores import (SLOW_S, Refused, checkpointed, client_of, comes_back_from_the_store, connect, contents, fill, flushed, objects, on_directory, store_info, until,
                     wipe)
 
 
@@ -603,12 +603,7 @@ def test_a_full_store_is_waited_for(tmp_path):
                 assert "No space left" in info["last_error"] and info["behind_ms"] > 0 and info["state"] == "streaming", info
                 a.incr("n")  # writes go on
                 os.remove(ballast)
-                flushed(a)
-                before = contents(a)
-                cluster.nodes[0].kill()
-                wipe(cluster, 0)
-                cluster.start(0)
-                assert contents(connect(cluster, 0)) == before
+                assert comes_back_from_the_store(cluster, a)
         finally:
             subprocess.run(["umount", mount], check=True)
 

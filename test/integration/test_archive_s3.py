@@ -7,7 +7,7 @@ import redis
 
 from proxy import Proxy
 from servers import Cluster, agree, connected, digest
-from stores import (Refused, checkpointed, client_of, connect, contents, fill, flushed, on_s3, start_gateway, store_info,
+from stores import (Refused, checkpointed, client_of, comes_back_from_the_store, connect, contents, fill, flushed, on_s3, start_gateway, store_info,
                     until, wipe)
 
 pytestmark = pytest.mark.s3
@@ -319,12 +319,7 @@ def test_each_request_survives_each_harm(s3, proxy, prefix, pattern):
             until("the harm is done", lambda: not any(f.times for f in proxy.faults))
         proxy.clear()
         a.set("end", 1)
-        flushed(a)
-        before = contents(a)
-        cluster.nodes[0].kill()
-        wipe(cluster, 0)
-        cluster.start(0)
-        assert contents(connect(cluster, 0)) == before
+        assert comes_back_from_the_store(cluster, a)
 
 
 # ------------------------------------------------------------------------------------------ no conditions
@@ -350,15 +345,6 @@ def test_a_store_without_conditions_is_refused_unless_the_operator_says_so(s3, p
 
 
 # ------------------------------------------------------------------------------------------ a store that refuses
-
-
-def comes_back_from_the_store(cluster, client):
-    flushed(client)
-    seen = contents(client)
-    cluster.nodes[0].kill()
-    wipe(cluster, 0)
-    cluster.start(0)
-    return contents(connect(cluster, 0)) == seen
 
 
 def is_refused(client, code):

@@ -326,13 +326,6 @@ static void a_shard_larger_than_a_message_comes_in_pieces(void **state) {
     stop(&b);
 }
 
-static bool has(struct side *s, uint32_t shard, const char *key) {
-    shard_lock(s->shards[shard]);
-    bool found = shard_find(s->shards[shard], shard_ref(s->shards[shard], bytes_str(key)), now(NULL).wall_ms);
-    shard_unlock(s->shards[shard]);
-    return found;
-}
-
 /* B and C each begin to send A a message of 12 frames. A has memory for only one of them. */
 static void start_large(struct side *a, struct side *b, struct side *c) {
     struct buf value = {0};
@@ -1256,13 +1249,6 @@ static void subscribers_of_all_nodes_are_counted(void **state) {
     stop(&b);
 }
 
-static bool has_key(struct side *s, uint32_t shard, const char *key) {
-    shard_lock(s->shards[shard]);
-    bool has = shard_find(s->shards[shard], shard_ref(s->shards[shard], bytes_str(key)), now(NULL).wall_ms);
-    shard_unlock(s->shards[shard]);
-    return has;
-}
-
 static struct gossip_token token_of(struct side *s) {
     struct gossip_token token;
     assert_int_equal(gossip_token(s->gossip, now(NULL).mono_us, &token), STATUS_OK);
@@ -1291,7 +1277,7 @@ static void a_token_is_reached_when_its_writes_are_here(void **state) {
         assert_true(gossip_reaches(a.gossip, &token, 0));
         assert_false(gossip_reaches(b.gossip, &token, 0));
         assert_true(run_until_reached(&a, &b, &token) < 200);
-        assert_true(has_key(&b, (uint32_t)i % SHARDS, key));
+        assert_true(has(&b, (uint32_t)i % SHARDS, key));
         assert_true(gossip_reaches(b.gossip, &token, 0));
     }
     stop(&a);
@@ -1312,10 +1298,10 @@ static void a_token_covers_writes_that_are_held_back(void **state) {
     put(&a, 0, "new", bytes_str("v"));
     struct gossip_token token = token_of(&a);
     run(&a, &b, 20);
-    assert_false(has_key(&b, 0, "new"));
+    assert_false(has(&b, 0, "new"));
     assert_false(gossip_reaches(b.gossip, &token, 0));
     assert_true(run_until_reached(&a, &b, &token) < 1000);
-    assert_true(has_key(&b, 0, "new"));
+    assert_true(has(&b, 0, "new"));
     buf_fini(&large);
     stop(&a);
     stop(&b);
@@ -1334,7 +1320,7 @@ static void lost_questions_about_tokens_are_asked_again(void **state) {
     cut = false;
     run(&a, &b, 300); /* it has not been called again */
     assert_true(gossip_reaches(b.gossip, &token, 0));
-    assert_true(has_key(&b, 0, "k"));
+    assert_true(has(&b, 0, "k"));
     stop(&a);
     stop(&b);
 }
@@ -1350,14 +1336,14 @@ static void a_node_that_starts_over_has_reached_nothing(void **state) {
     assert_true(gossip_reaches(b.gossip, &token, 0));
     cut = true;
     gossip_declared_gone(b.gossip, gossip_self(b.gossip));
-    assert_false(has_key(&b, 0, "k"));
+    assert_false(has(&b, 0, "k"));
     assert_false(gossip_reaches(b.gossip, &token, 0));
     assert_int_equal(gossip_token(b.gossip, since_us, &own), STATUS_ERR_STALE);
     now_ms++;
     assert_int_equal(gossip_token(b.gossip, now(NULL).mono_us, &own), STATUS_OK);
     cut = false;
     assert_true(run_until_reached(&a, &b, &token) < 10000);
-    assert_true(has_key(&b, 0, "k"));
+    assert_true(has(&b, 0, "k"));
     stop(&a);
     stop(&b);
 }

@@ -215,6 +215,13 @@ static inline void delete_from(struct side *s, uint32_t shard, const char *key) 
     gossip_dirty(s->gossip, shard);
 }
 
+static inline bool has(struct side *s, uint32_t shard, const char *key) {
+    shard_lock(s->shards[shard]);
+    bool found = shard_find(s->shards[shard], shard_ref(s->shards[shard], bytes_str(key)), now(NULL).wall_ms);
+    shard_unlock(s->shards[shard]);
+    return found;
+}
+
 static inline void start_both(struct side *a, struct side *b) {
     now_ms = 1000;
     latency_ms = jitter_ms = 0;

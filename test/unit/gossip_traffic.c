@@ -1,4 +1,4 @@
-/* What two nodes send to each other, and when: confirmations, long messages, questions, audits, and the numbers that operators see. */
+/* Messages between two nodes, and when they are sent: confirmations, long messages, questions, audits, and the numbers that operators see. */
 #include "gossip/state.h"
 #include "test/unit/gossip_pair.h"
 
@@ -31,7 +31,6 @@ static struct member_info peer_of(struct side *s) {
 }
 
 static uint64_t hash_of(const char *key) { return shard_ref(a.shards[0], bytes_str(key)).hash; }
-static bool b_has(uint32_t shard, const char *key) { return shard_find(b.shards[shard], shard_ref(b.shards[shard], bytes_str(key)), 0); }
 
 static void put_large(uint32_t shard, size_t len) {
     void *zeros = mem_zero(len, 1);
@@ -122,7 +121,7 @@ static void a_new_node_has_not_joined_before_it_has_the_data(void **state) {
     latency_ms = 10;
     start(&b, &a, 2, "b", "a");
     while (!gossip_has_joined(b.gossip)) run(&a, &b, 1);
-    assert_true(b_has(0, "k"));
+    assert_true(has(&b, 0, "k"));
 }
 
 /* While a slow script has one of its shards, a node's digests have no point (tokens.c). */
@@ -152,7 +151,7 @@ static void a_write_is_applied_by_the_thread_that_reads_it(void **state) {
     write_to(&a, 0, "k");
     gossip_flush(a.gossip);
     assert_true(takes_at_once(&b));
-    assert_true(b_has(0, "k"));
+    assert_true(has(&b, 0, "k"));
 }
 
 static void a_malformed_delta_is_counted(void **state) {
@@ -221,7 +220,7 @@ static void a_small_write_overtakes_a_long_answer(void **state) {
     assert_int_equal(a.wakes, 1); /* the thread of gossip sends the rest */
     write_to(&a, 1, "small");
     run(&a, &b, 1);
-    assert_true(b_has(1, "small"));
+    assert_true(has(&b, 1, "small"));
     assert_int_equal(stats_of(&b).fetches_answered, 0);
     run(&a, &b, 1);
     assert_int_equal(stats_of(&b).fetches_answered, 1);
@@ -244,8 +243,8 @@ static void each_shard_waits_only_for_its_own_large_value(void **state) {
     write_to(&a, 0, "small");
     write_to(&a, 1, "small");
     run(&a, &b, 20);
-    assert_true(b_has(1, "small"));
-    assert_false(b_has(0, "small"));
+    assert_true(has(&b, 1, "small"));
+    assert_false(has(&b, 0, "small"));
 }
 
 static void as_many_addresses_to_join_as_fit_are_dialled(void **state) {
@@ -261,7 +260,7 @@ static void as_many_addresses_to_join_as_fit_are_dialled(void **state) {
     assert_int_equal(dialled, JOINS_MAX);
     write_to(&a, 0, "k");
     run(&a, &b, 5000);
-    assert_true(b_has(0, "k"));
+    assert_true(has(&b, 0, "k"));
     buf_fini(&join);
 }
 
