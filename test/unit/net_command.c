@@ -238,25 +238,21 @@ static void its_time_to_live_and_its_end_are_known(void **state) {
 
 static void commands_that_lack_something_say_what(void **state) {
     (void)state;
-    struct node *node = fresh_node();
-    says(node, "CLIENT ID", "-ERR this command needs a connection\r\n");
-    says(node, "GEOSEARCH k FROMLONLAT 1 1 ASC WITHDIST", "-ERR exactly one of BYRADIUS and BYBOX can be specified for GEOSEARCH\r\n");
-    node_free(node);
+    says(n, "CLIENT ID", "-ERR this command needs a connection\r\n");
+    says(n, "GEOSEARCH k FROMLONLAT 1 1 ASC WITHDIST", "-ERR exactly one of BYRADIUS and BYBOX can be specified for GEOSEARCH\r\n");
 }
 
 static void randomkey_finds_every_key(void **state) {
     (void)state;
-    struct node *node = fresh_node();
     unsigned drawn[20] = {0};
-    says(node, "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1 i 1 j 1 k 1 l 1 m 1 n 1 o 1 p 1 q 1 r 1 s 1 t 1", OK);
+    says(n, "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1 i 1 j 1 k 1 l 1 m 1 n 1 o 1 p 1 q 1 r 1 s 1 t 1", OK);
     for (int i = 0; i < 2000; i++) {
         struct buf out = {0};
-        ask(node, "RANDOMKEY", &out);
+        ask(n, "RANDOMKEY", &out);
         drawn[out.data[4] - 'a']++;
         buf_fini(&out);
     }
     for (int i = 0; i < 20; i++) assert_in_range(drawn[i], 50, 150);
-    node_free(node);
 }
 
 int main(void) {
