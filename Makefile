@@ -85,7 +85,7 @@ WRONG_CLOCK := $(BUILD)/test/integration/clock.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants faults commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants faults sieve commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -134,6 +134,9 @@ mutants: deps ## plant the faults of test/faults/planted.txt, one after the othe
 faults: deps ## plant random mistakes, and list those that no test notices; N=100 SEED=... ONLY=lattice,net/room.c TIME=seconds EFFORT=seconds AGAIN=1
 	@$(PYTHON) -B test/faults/chance.py $(if $(N),--count $(N)) $(if $(SEED),--seed $(SEED)) $(if $(TIME),--seconds $(TIME)) $(if $(EFFORT),--effort $(EFFORT)) \
 	    $(if $(AGAIN),--again) $(subst $(comma), ,$(ONLY))
+
+sieve: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/due.c WITH=test,... EFFORT=seconds
+	@$(PYTHON) -B test/faults/sieve.py $(if $(WITH),--tests $(WITH)) $(if $(EFFORT),--effort $(EFFORT)) $(subst $(comma), ,$(ONLY))
 
 maelstrom: deps ## Maelstrom's workloads under partitions, judged by us, some minutes; MAELSTROM_ARGS="--only g-set --nodes 5"
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-maelstrom
@@ -245,18 +248,20 @@ $(BUILD)/obj/%.o: %.c
 	$(call run,$(CC) $<)$(CC) $(CFLAGS) $(PKG_CFLAGS) $(NNG_CFLAGS) -c $< -o $@
 
 .SECONDARY:
+CMOCKA_LIBS := -lcmocka -Wl,--wrap=_cmocka_run_group_tests
+$(TESTS): $(call obj,test/cases.c)
 $(CORE_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(CORE))
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ -lcmocka $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
 $(LATTICE_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ -lcmocka $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
 $(GOSSIP_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(GOSSIP))
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ -lcmocka $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
 $(PERSIST_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST) sim/disk.c sim/memory.c sim/store.c)
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ -lcmocka $(CURL_LIBS) $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(CURL_LIBS) $(LDLIBS)
 $(STORE_CLIENT): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CURL_LIBS) $(LDLIBS)
@@ -265,10 +270,10 @@ $(WRONG_CLOCK): test/integration/clock.c
 	$(call run,link $@)$(CC) -std=gnu17 -O2 $(WARN) -shared -fPIC $< -o $@
 $(NET_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(NODE))
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ -lcmocka $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(LDLIBS)
 $(SIM_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(filter-out sim/main.c,$(SIM)))
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ -lcmocka $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
 
 $(addprefix $(BUILD)/test/bench/,memory ranked repair hits): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
 	@mkdir -p $(@D)

@@ -1,16 +1,13 @@
 """Plants random mistakes in the shipped code, one at a time, and lists those that no test notices: make faults.
 
-First each test runs once in a build that notes which lines it executes. For a mistake, only the tests that execute its line run, quickest first.
+First each case of each test runs once, to learn which mistakes it reaches (switches.py). For a mistake, only the cases that reach it run, quickest first.
 Some of them also run with a sanitizer, since only that notices a leak or a missing lock. Mistakes in harmless.txt are not counted."""
 import argparse
-import concurrent.futures
-import functools
-import itertools
+import hashlib
 import os
 import queue
 import random
 import re
-import subprocess
 import sys
 import threading
 import time
@@ -18,69 +15,72 @@ import time
 import mistakes
 import plant
 import suite
+import switches
+from mistakes import described
 
-FOLDER = plant.ROOT / "build/chance"
+FOLDER = switches.FOLDER
 SURVIVORS = FOLDER / "survivors.txt"
-STRICT = "-Werror=incompatible-pointer-types -Werror=int-conversion"  # the compiler of a normal build notices these
-SANITIZED_TESTS, QUICK_S = 2, 3  # so many of the quickest tests run with a sanitizer, and of the quick ones that execute most of the file
-SLOWER = 3  # so many times as long they take then
+SLOWER = 4  # so many times as long a test takes with a sanitizer
+FIRST_S = 3  # sanitizers have their turn when the tests have passed for so long without them
 HARMLESS = "harmless"
 
 
-def described(mistake):
-    return f"{mistake.path}\n  - {mistake.old.strip()}\n  + {mistake.new.strip()}\n"
-
-
 def sanitizer_for(mistake):
-    return "thread" if re.search(r"_(un)?lock\(|pthread_", mistake.old) else "address,undefined"
+    return "thread" if re.search(r"(\b|_)(un)?lock\w*\(|pthread_", mistake.old) else "address,undefined"
 
 
 class Trial:
     """Tries mistakes, each in a set of trees: a plain one, and one for each sanitizer."""
 
-    def __init__(self, sources, known, jobs, effort):
-        self.known, self.effort, self.free, self.building = known, effort, queue.SimpleQueue(), threading.Lock()
+    def __init__(self, sources, switched, cases, jobs, effort):
+        self.switched, self.cases, self.effort, self.free, self.building = switched, cases, effort, queue.SimpleQueue(), threading.Lock()
         self.harmless = plant.LIST.with_name("harmless.txt").read_text()
         self.clean = {}
         for name in "", "address,undefined", "thread":
-            options = "-O1" + f" -fsanitize={name} -fno-sanitize-recover=all" * bool(name)
-            self.clean[name] = plant.Tree(FOLDER / "clean" / (name or "plain"), sources, options, STRICT, name)
-            self.clean[name].build(suite.SERVERS + ["anneal-sim"] if name else {target for k in known for target in k.test.targets}, os.cpu_count())
+            options = f"-Og -fsanitize={name} -fno-sanitize-recover=all" if name else "-O1"
+            self.clean[name] = plant.Tree(FOLDER / "clean" / (name or "plain"), sources, options, switches.STRICT, name)
+            self.clean[name].build(suite.SERVERS + ("anneal-sim",) if name else {target for case in cases for target in case.test.targets}, os.cpu_count())
         for number in range(jobs):
             self.free.put({name: tree.copy(FOLDER / str(number) / tree.path.name) for name, tree in self.clean.items()})
 
-    @functools.cache
-    def is_sound(self, name, sanitizer):
-        """True if the test passes with this sanitizer and without a mistake."""
-        seconds, test, _ = next(k for k in self.known if k.test.name == name)
-        with self.building:
-            self.clean[sanitizer].build(test.targets)
-        sound = suite.passes(test, self.clean[sanitizer], 10 + 4 * SLOWER * seconds)
-        if not sound:
-            print(f"{name}: FAILS with SAN={sanitizer} and without a fault, and is left out", flush=True)
-        return sound
+    def cases_for(self, mistake):
+        """A mistake without a switch is in a declaration, so it may concern every case that runs code of its file."""
+        keys = {m.key for m in self.switched if m.path == mistake.path}
+        reaching = suite.by_mistake(self.cases, keys)
+        return reaching[mistake.key] if mistake.key in keys else list({id(case): case for cases in reaching.values() for case in cases}.values())
 
     def runs_for(self, mistake):
-        """(seconds, test, sanitizer), quickest first. Building with a sanitizer takes some seconds, too."""
-        tests = suite.tests_for(mistake, self.known)
-        thorough = sorted((k for k in tests[SANITIZED_TESTS:] if k.seconds < QUICK_S), key=lambda k: -sum(path == mistake.path for path, _ in k.lines))
-        sanitized = tests[:SANITIZED_TESTS] + thorough[:SANITIZED_TESTS]
-        runs = sorted([(k.seconds, k.test, "") for k in tests] + [(3 + SLOWER * k.seconds, k.test, sanitizer_for(mistake)) for k in sanitized])
-        return [run for run, spent in zip(runs, itertools.accumulate((run[0] for run in runs), initial=0)) if spent < self.effort]
+        """(test, command, seconds, sanitizer)"""
+        cases, timed = self.cases_for(mistake), []
+        for sanitizer, at_s, slower in ("", 0, 1), (sanitizer_for(mistake), FIRST_S, SLOWER):
+            for test, command, seconds in suite.runs(cases, self.effort / slower):
+                timed.append((at_s, (test, command, seconds * slower, sanitizer)))
+                at_s += seconds * slower + bool(sanitizer)  # building with a sanitizer takes time, too
+        spent_s = 0
+        for _, run in sorted(timed, key=lambda pair: pair[0]):
+            if spent_s < self.effort:
+                spent_s += run[2]
+                yield run
 
     def noticed_by(self, mistake, trees):
-        """The name of the first test that fails, or None. A test that fails runs again, so that a busy machine catches nothing."""
+        """The name of the first test that fails twice, and passes without the mistake. So a busy machine catches nothing."""
         files = mistakes.planted(trees[""].sources, mistake)
         trees[""].write(files)
         trees[""].build(["obj/" + mistake.path[:-1] + "o"])
-        for seconds, test, sanitizer in self.runs_for(mistake):
-            tree = trees[sanitizer]
-            tree.write(files)
-            tree.build(test.targets)
-            if suite.passes(test, tree, 5 + 2 * seconds) or suite.passes(test, tree, 10 + 4 * seconds):
+        built = set()
+        for test, command, seconds, sanitizer in self.runs_for(mistake):
+            tree, name = trees[sanitizer], test.name + f" with SAN={sanitizer}" * bool(sanitizer)
+            if (sanitizer, test.targets) not in built:
+                built.add((sanitizer, test.targets))
+                tree.write(files)
+                tree.build(test.targets)
+            if suite.passes(command, tree, 2 + 3 * seconds) or suite.passes(command, tree, 5 + 6 * seconds):
                 continue
-            if not sanitizer or self.is_sound(test.name, sanitizer):
-                return test.name + f" with SAN={sanitizer}" * bool(sanitizer)
+            with self.building:
+                self.clean[sanitizer].build(test.targets)
+            if suite.passes(command, self.clean[sanitizer], 2 + 3 * seconds):
+                return name
+            print(f"{name} FAILS without a mistake, too: {command[:300]}", flush=True)
         return None
 
     def try_next(self, chosen):
@@ -125,21 +125,23 @@ def parse():
 
 def main():
     args, began = parse(), time.monotonic()
-    if subprocess.run(suite.ALONE + ["true"]).returncode:
-        sys.exit("tests cannot get namespaces of their own: run this as root, or allow user namespaces")
+    pool = suite.workers(args.jobs)
     if args.again and not SURVIVORS.exists():
         sys.exit("there was no last run: leave AGAIN out")
-    print(f"seed {args.seed}; building four times, and finding out which lines each test executes", flush=True)
+    print(f"seed {args.seed}; building four times, and finding out which mistakes each test reaches", flush=True)
     sources, tests = plant.read_sources(), list(suite.all_tests())
     chosen = mistakes.choose(sources, args.seed, args.paths)
     if args.again:
         last = SURVIVORS.read_text()
         chosen = [mistake for mistake in chosen if f"line {mistake.line}, {mistake.kind}:\n{described(mistake)}" in last]
         args.count = len(chosen)
-    counting = plant.Tree(FOLDER / "counting", sources, "-O1 --coverage -D_exit=exit")  # a server that refuses to start must write its counts, too
-    counting.build({target for test in tests for target in test.targets}, os.cpu_count())
-    with concurrent.futures.ThreadPoolExecutor(args.jobs) as pool:
-        trial = Trial(sources, sorted(pool.map(suite.get_to_know, tests, itertools.repeat(counting))), args.jobs, args.effort)
+    with pool:
+        texts, numbered = switches.put_into(sources, pool)
+        tree = plant.Tree(FOLDER / "switched", texts, "-O1")
+        tree.build({target for test in tests for target in test.targets}, os.cpu_count())
+        version = hashlib.sha1("".join(sources[path] for path in mistakes.shipped(sources)).encode()).hexdigest()
+        cases = sum(pool.map(lambda test: suite.cases_of(test, tree, numbered, version), tests), [])
+        trial = Trial(sources, numbered.values(), cases, args.jobs, args.effort)
         SURVIVORS.write_text("")
         results = list(filter(None, pool.map(lambda rest: time.monotonic() < began + args.seconds and trial.try_next(rest), [iter(chosen)] * args.count)))
     report(results)

@@ -1,85 +1,184 @@
-"""The tests that chance.py can run, and the lines that each of them executes.
+"""The tests that can be run against a mistake, their cases, and the mistakes that each case reaches (switches.py).
 
-Each test gets a network and processes of its own (unshare), since a faulty server may never end."""
+A case is one function of a unit test or of pytest, or one seed of the simulator."""
+import array
 import collections
+import concurrent.futures
+import ctypes
 import hashlib
 import json
 import os
 import pathlib
 import pickle
+import re
+import select
+import shlex
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
 
-import mistakes
 import plant
+import reached
+import switches
 
-SERVERS = ["anneal-server", "anneal-inspect", "test/integration/store", "test/integration/clock.so"]
-ALONE = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"] + ["--map-root-user"] * (os.getuid() != 0)
-PYTEST = f"{sys.executable} -B -m pytest -xq -p no:cacheprovider"
+SERVERS = ("anneal-server", "anneal-inspect", "test/integration/store", "test/integration/clock.so")
+PYTEST = f"{sys.executable} -m pytest -q -p no:cacheprovider --assert=plain --tb=no"
 SETTINGS = {"CMOCKA_TEST_ABORT": "1", "LSAN_OPTIONS": f"suppressions={plant.ROOT}/test/unit/nng-leaks.supp",
-            "TSAN_OPTIONS": f"detect_deadlocks=0:suppressions={plant.ROOT}/test/unit/nng-races.supp"}
+            "TSAN_OPTIONS": f"detect_deadlocks=0:suppressions={plant.ROOT}/test/unit/nng-races.supp",
+            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPYCACHEPREFIX": str(switches.FOLDER / "python"), "PYTHONPATH": str(plant.LIST.parent)}
+SEEDS = 300
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
-Test = collections.namedtuple("Test", "name file targets command folder", defaults=[""])  # folder: it runs only for mistakes in there
-Known = collections.namedtuple("Known", "seconds test lines")  # lines: the set of (path, number) that it executes
+Case = collections.namedtuple("Case", "test name seconds reached")  # reached: the keys of mistakes
+
+
+class Program:
+    """A test that is started once for each case. The name of a case is its arguments."""
+    start_s = 0
+
+    def __init__(self, name, file, targets, program="", arguments=()):
+        self.name, self.file, self.targets, self.program, self.arguments = name, plant.ROOT / file, targets, program, arguments
+
+    def names(self, tree):
+        return self.arguments
+
+    def command(self, names):
+        return " && ".join(f"{self.program} {name}" for name in names)
+
+    def run_each(self, tree, notes):
+        """For each case: its name, whether it passes, its seconds, and the switches that it asks."""
+        for name in self.names(tree):
+            began = time.monotonic()
+            yield name, passes(self.command([name]), tree, 300, REACHED=notes), time.monotonic() - began, reached.take(notes)
+
+
+class Unit(Program):
+    start_s = 0.01
+
+    def names(self, tree):
+        return dict.fromkeys(subprocess.check_output(tree.path / "build" / self.targets[0], env={"CASES": "list"}, text=True).splitlines())
+
+    def command(self, names):
+        return f"CASES={shlex.quote(' '.join(name.replace(' ', '?') for name in names))} $BUILD/{self.targets[0]}"
+
+    def run_each(self, tree, notes):
+        cases = list(super().run_each(tree, notes))
+        start_s = min([0.03] + [case[2] for case in cases])
+        return [(name, good, seconds - start_s + 0.001, numbers) for name, good, seconds, numbers in cases]
+
+
+class Pytest(Program):
+    start_s, marks = 0.5, "not s3"
+
+    def command(self, names):
+        return f"{PYTEST} -x " + shlex.join(f"{self.file}::{name}" for name in names)
+
+    def run_each(self, tree, notes):
+        results = pathlib.Path(notes + ".cases")
+        results.touch()
+        passes(f"{PYTEST} -p reached -m '{self.marks}' {self.file}", tree, 900, REACHED=notes)
+        return map(json.loads, results.read_text().splitlines())
+
+
+class PytestWithS3(Pytest):
+    start_s, marks = 15, "s3"
 
 
 def all_tests():
     for path in sorted(plant.ROOT.glob("test/integration/test_*.py")):
-        if path.stem == "test_store" and shutil.which("radosgw"):
-            yield Test(path.stem, path, SERVERS + ["test/unit/persist_store"], f"{PYTEST} {path}", "persist/store/")
-        elif path.stem not in ("test_made_up_type", "test_archive_s3", "test_store"):  # these need a build of their own, or an S3 server
-            yield Test(path.stem, path, SERVERS, f"{PYTEST} -m 'not s3' {path}")
+        if "mark.s3" in path.read_text() and shutil.which("radosgw"):
+            yield PytestWithS3(path.stem + "+S3", path, SERVERS + ("test/unit/persist_store",))
+        if path.stem != "test_made_up_type":  # it builds a server of its own
+            yield Pytest(path.stem, path, SERVERS)
+    yield Program("differential", "test/integration/grammar.py", SERVERS, f"{sys.executable} test/integration/differential.py", ["10000 1", "200000 1"])
+    yield Program("simulator", "sim/swarm.c", ("anneal-sim",), "$BUILD/anneal-sim --ops 1000 --seed", [str(seed + 1) for seed in range(SEEDS)])
+    younger = re.search('younger="(.*)"', (plant.ROOT / "sim/run-kept.sh").read_text())[1]
+    yield Program("kept_seeds", "sim/seeds", ("anneal-sim",), f"$BUILD/anneal-sim {younger}", re.findall("(?m)^-.*", (plant.ROOT / "sim/seeds").read_text()))
     for path in sorted(plant.ROOT.glob("test/unit/*.c")):
-        yield Test(path.stem, path, ["test/unit/" + path.stem], "$BUILD/test/unit/" + path.stem)
-    for first, count in (1, 20), (21, 130):
-        yield Test(f"simulator from seed {first}", "sim/swarm.c", ["anneal-sim"], f"$BUILD/anneal-sim --seed {first} --seeds {count} --ops 400 --stop")
-    yield Test("differential", "test/integration/grammar.py", SERVERS, f"{sys.executable} -B test/integration/differential.py 100000 1")
+        yield Unit(path.stem, path, ("test/unit/" + path.stem,))
 
 
-def passes(test, tree, seconds, **environment):
-    memory = [] if tree.sanitizer else [f"--data={10 << 30}"]  # sanitizers reserve terabytes
-    with tempfile.TemporaryDirectory(prefix="anneal-fault-") as scratch:
+def confine():
+    """Gives this thread a network of its own, and makes the root file system read-only for it: a faulty server may remove the wrong files."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNS | CLONE_NEWNET):
+        raise OSError("tests cannot get namespaces of their own: run this as root, or allow user namespaces")
+    script = 'mount --make-rprivate / && mount --rbind /tmp /tmp && mount --bind "$0" "$0" && mount -o remount,bind,ro / && ip link set lo up'
+    subprocess.run(["sh", "-c", script, switches.FOLDER], check=True)
+
+
+def workers(count):
+    """The threads in which tests run."""
+    if os.getuid():
+        os.execvp("unshare", ["unshare", "--map-root-user", *sys.orig_argv])
+    switches.FOLDER.mkdir(parents=True, exist_ok=True)
+    return concurrent.futures.ThreadPoolExecutor(count, initializer=confine)
+
+
+def passes(command, tree, seconds, **environment):
+    """All processes of the command end with it, since a faulty server may never end by itself."""
+    limits = "ulimit -c 0" + f"; ulimit -d {6 << 20}" * (not tree.sanitizer)  # sanitizers reserve terabytes
+    with tempfile.TemporaryDirectory(prefix="anneal-fault-", ignore_cleanup_errors=True) as scratch:
         env = {**os.environ, **SETTINGS, "BUILD": str(tree.path / "build"), "SAN": tree.sanitizer, "TMPDIR": scratch, **environment}
-        command = ALONE + ["prlimit", "--core=0", *memory, "sh", "-c", f"ip link set lo up && {test.command}; exit $?"]
-        with subprocess.Popen(command, cwd=plant.ROOT, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-            try:
-                return process.wait(seconds) == 0
-            except subprocess.TimeoutExpired:
-                return False
-            finally:
-                process.kill()
+        with subprocess.Popen(["unshare", "--pid", "--kill-child", "--mount-proc", "sh", "-c", f"{limits}; {command}; exit $?"], cwd=plant.ROOT, env=env,
+                              stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+            with open(os.pidfd_open(process.pid)) as end:
+                select.select([end], [], [], seconds)
+            process.kill()
+        return process.returncode == 0
 
 
-def executed(counts):
-    """The lines that the files of gcov below this folder have counted."""
-    files = list(pathlib.Path(counts).rglob("*.gcda"))
-    for file in files:
-        file.with_suffix(".gcno").symlink_to("/" / file.relative_to(counts).with_suffix(".gcno"))
-    reports = subprocess.run(["gcov", "--json-format", "--stdout", *files], capture_output=True, text=True).stdout.splitlines()
-    return {(file["file"], line["line_number"]) for report in reports for file in json.loads(report)["files"] for line in file["lines"] if line["count"]}
+def kept_for(test):
+    file = switches.FOLDER / "cases" / test.name
+    return file, *(pickle.loads(file.read_bytes()) if file.exists() else ("", []))
 
 
-def get_to_know(test, tree):
-    """Runs the test in a tree that counts lines. The result is kept there, until the test or the shipped code changes."""
-    shipped = [text for path, text in sorted(tree.sources.items()) if path.startswith(mistakes.FOLDERS)]
-    kept = tree.path / (hashlib.sha1("".join([test.command, (plant.ROOT / test.file).read_text(), *shipped]).encode()).hexdigest() + ".known")
-    if kept.exists():
-        return pickle.loads(kept.read_bytes())
-    with tempfile.TemporaryDirectory(prefix="anneal-lines-") as counts:
-        began = time.monotonic()
-        good = passes(test, tree, 600, GCOV_PREFIX=counts)
-        known = Known(time.monotonic() - began, test, executed(counts) if good else set())
-    print(f"{test.name}: " + (f"{len(known.lines)} lines in {known.seconds:.1f} s" if good else "FAILS without a fault, and is left out"), flush=True)
-    if good:
-        kept.write_bytes(pickle.dumps(known))
-    return known
+def last_cases_of(test):
+    return [Case(test, name, seconds, keys) for name, good, seconds, keys in kept_for(test)[2] if good]
 
 
-def tests_for(mistake, known):
-    """The compiler may count a line as part of its neighbour, and does not count declarations."""
-    known = [k for k in known if mistake.path.startswith(k.test.folder)]
-    near = lambda reach: [k for k in known if any((mistake.path, mistake.line + by) in k.lines for by in range(-reach, reach + 1))]
-    return near(0) or near(2) or near(8)
+def cases_of(test, tree, numbered, version=""):
+    """Runs each case in a tree with switches. The result is kept until the file of the test changes, or another version of the code is asked for."""
+    file, stamp, found = kept_for(test)
+    wanted = hashlib.sha1(test.file.read_bytes()).hexdigest() + version
+    if not stamp.startswith(wanted):
+        with tempfile.TemporaryDirectory(prefix="anneal-reached-") as folder:
+            pathlib.Path(folder, "notes").write_bytes(bytes(reached.SIZE))
+            found = [(*case, array.array("I", [numbered[n].key for n in numbers])) for *case, numbers in test.run_each(tree, folder + "/notes")]
+        print(f"{test.name}: {len(found)} cases in {sum(case[2] for case in found):.1f} s\n", end="", flush=True)
+        switches.keep(file, (wanted, found))
+    for name in (name for name, good, *_ in found if not good):
+        print(f"{test.name}: {name[:100]} FAILS without a mistake, and is left out", flush=True)
+    return last_cases_of(test)
+
+
+def by_mistake(cases, keys):
+    """For each mistake of a file: the cases that reach it. A case comes early if it is quick and reaches much of this file."""
+    shares = [(case, keys.intersection(case.reached)) for case in cases]
+    found = collections.defaultdict(list)
+    for case, share in sorted((pair for pair in shares if pair[1]), key=lambda pair: (pair[0].test.start_s + pair[0].seconds) / len(pair[1]) ** 2):
+        for key in share:
+            found[key].append(case)
+    return found
+
+
+def runs(cases, effort):
+    """(test, command, seconds) for as many cases as fit into the effort. They come in rounds, each four times as long as the one before.
+    In a round, each test runs the cases that it has time for. So a test with many cases does not keep the others waiting."""
+    waiting, round_s = collections.defaultdict(list), 0.05
+    for case in cases:
+        waiting[case.test].append(case)
+    while any(test.start_s + case.seconds <= effort for test in waiting for case in waiting[test]):
+        for test in waiting:
+            names, later, seconds = [], [], test.start_s
+            for case in waiting[test]:
+                if seconds + case.seconds <= min(round_s, effort):
+                    names.append(case.name)
+                    seconds += case.seconds
+                else:
+                    later.append(case)
+            if names:
+                waiting[test], effort = later, effort - seconds
+                yield test, test.command(names), seconds
+        round_s *= 4

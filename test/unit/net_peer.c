@@ -844,7 +844,6 @@ static void no_frame_overtakes_the_one_that_the_consumer_handles(void **state) {
 
 int main(void) {
     alarm(300); /* a hang is a failure */
-    if (getenv("ONLY")) cmocka_set_test_filter(getenv("ONLY"));
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(frames_arrive_in_order_with_their_bytes),
         cmocka_unit_test(a_broadcast_reaches_all_in_order),
