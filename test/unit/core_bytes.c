@@ -47,11 +47,30 @@ static void a_buffer_keeps_what_was_put(void **state) {
     assert_null(buf.data);
 }
 
+static void a_number_just_above_64_bits_does_not_wrap_round(void **state) {
+    (void)state;
+    int64_t value;
+    assert_false(bytes_to_i64(bytes_str("18446744073709551617"), &value));
+}
+
+static void printing_leaves_room_for_its_zero_byte(void **state) {
+    (void)state;
+    for (int len = 1; len < 200; len++) {
+        struct buf buf = {0};
+        buf_printf(&buf, "%*s", len, "");
+        assert_true(buf.len == (size_t)len && buf.cap > buf.len);
+        assert_int_equal(bytes_compare(buf_bytes(&buf), buf_bytes(&buf)), 0);
+        buf_fini(&buf);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(integers_are_read_strictly),
         cmocka_unit_test(integers_survive_a_round_trip),
         cmocka_unit_test(a_buffer_keeps_what_was_put),
+        cmocka_unit_test(a_number_just_above_64_bits_does_not_wrap_round),
+        cmocka_unit_test(printing_leaves_room_for_its_zero_byte),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,6 +82,7 @@ static void values_are_read(void **state) {
         {"name 'a\\'b\\n'", NAME, "a'b\\n"}, {"name \"\\x41\\n\\\"\"", NAME, "A\n\""}, {"name \"\"", NAME, ""},
         {"level warning", LEVEL, "warning"}, {"name \"\\x4\"", NAME, "x4"}, {"name \"\\x4g\"", NAME, "x4g"},
         {"size 1099511627776", SIZE, "1099511627776"}, {"bind  a\t'b' ", BIND, "a b"}, {"bind 'a b'", BIND, "a b"},
+        {"when 60 0", WHEN, "60 0"}, {"name \"\\x4F\\x6f\\x4A\"", NAME, "OoJ"},
         {"final s: 5 cart: 60", FINAL, "s: 5 cart: 60"}, {"final s: 5\nfinal \"\"", FINAL, ""},
         {"limit 2kb", LIMIT, "normal 2048 0 0 slave 0 0 0 pubsub 2048 0 0"},
         {"limit 2kb\nlimit normal 1mb 0 0\nlimit 'replica 0 0 60'", LIMIT, "normal 1048576 0 0 slave 0 0 60 pubsub 2048 0 0"},
@@ -110,6 +111,7 @@ static void an_error_names_the_line_of_a_bad_option(void **state) {
         {"name \"abc", "unbalanced quotes"}, {"name \"a\"b", "unbalanced quotes"}, {"name \"\\x00\"", "zero byte"},
         {"limit normal 1mb 0", "Wrong number of arguments"}, {"limit x", "Wrong number of arguments"}, {"limit all 1mb 0 0", "Invalid client class"},
         {"limit normal x 0 0", "Error in hard"}, {"limit normal 1mb 0 -1", "Error in hard"}, {"limit normal 999 0 0", "between 1000 and"},
+        {"final s", "must be a prefix and a number"}, {"when 5", "Invalid save parameters"}, {"name \"a\\", "unbalanced quotes"},
         {"limit normal 1mb 0 0 pubsub 999 0 0", "between 1000 and"},
         {"port 1x\nport 2\n\ncolour red\nname 'x", "f:1: 'port': argument couldn't be parsed into an integer\nf:4: unknown option 'colour'; --help lists all options\nf:5: unbalanced quotes"},
     };
@@ -343,6 +345,49 @@ static void a_rewrite_adds_what_was_changed_alone(void **state) {
     }
 }
 
+static void a_line_is_not_read_beyond_its_end(void **state) {
+    (void)state;
+    const char *line = "name  \"a\\x41\\n\" ";
+    struct config *c = config_new(table, COUNT);
+    struct buf error = {0};
+    for (size_t len = 1; len <= strlen(line); len++) {
+        void *exact = memcpy(mem_alloc(len), line, len);
+        assert_int_equal(config_load_text(c, "f", bytes_of(exact, len), &error), len < strlen(line) - 1 ? STATUS_ERR_INVALID : STATUS_OK);
+        mem_free(exact);
+    }
+    buf_fini(&error);
+    config_free(c);
+}
+
+static void bad_arguments_and_event_letters_are_explained(void **state) {
+    (void)state;
+    struct config *c = config_new(&(struct config_option){"events", CONFIG_EVENTS, 0, "KA", 0, 0, "", ""}, 1);
+    struct buf error = {0};
+    assert_int_equal(config_load_args(c, 2, (char *[]){"--events", "Kq"}, &error), STATUS_ERR_INVALID);
+    assert_true(bytes_is(buf_bytes(&error), "'events': Invalid event class character. Use 'Ag$lshzxeKEtmdn'."));
+    error.len = 0;
+    assert_int_equal(config_load_args(c, 2, (char *[]){"events", "K"}, &error), STATUS_ERR_INVALID);
+    assert_true(bytes_is(buf_bytes(&error), "'events' is not an option: write --name value"));
+    expect_text(c, 0, "AK");
+    buf_fini(&error);
+    config_free(c);
+}
+
+static void help_is_wrapped_at_115_columns(void **state) {
+    (void)state;
+#define FULL "This line of the help has eighty letters, which is exactly what there is room in"
+#define NEARLY "The second line has one letter less, so that not even a short word fits behind:"
+    struct config *c = config_new(&(struct config_option){"flag", CONFIG_BOOL, 0, "no", 0, 0, "", FULL " " NEARLY " a"}, 1);
+    struct buf help = {0}, want = {0};
+    config_help(c, 0, 5, &help);
+    buf_printf(&want, "%-35s" FULL "\n%35s" NEARLY "\n%35sa [no]\n", "  --flag", "", "");
+    assert_true(strlen(FULL) == 80 && strlen(NEARLY) == 79);
+    assert_true(bytes_equal(buf_bytes(&help), buf_bytes(&want)));
+    buf_fini(&help);
+    buf_fini(&want);
+    config_free(c);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(values_are_read),
@@ -353,6 +398,9 @@ int main(void) {
         cmocka_unit_test(many_options_are_set_together_or_not_at_all),
         cmocka_unit_test(setters_take_turns), cmocka_unit_test(help_names_every_option),
         cmocka_unit_test(a_rewrite_keeps_comments_and_reads_back), cmocka_unit_test(a_rewrite_adds_what_was_changed_alone),
+        cmocka_unit_test(a_line_is_not_read_beyond_its_end),
+        cmocka_unit_test(bad_arguments_and_event_letters_are_explained),
+        cmocka_unit_test(help_is_wrapped_at_115_columns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

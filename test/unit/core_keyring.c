@@ -84,10 +84,19 @@ static void an_error_names_the_line_of_a_bad_key(void **state) {
     }
 }
 
+/* Stored data and older peers have it. printf 'anneal cluster of 64 shards\0shop' | b2sum -l 128 */
+static void the_tag_of_a_cluster_never_changes(void **state) {
+    (void)state;
+    struct keyring ring;
+    keyring_cluster(&ring, bytes_str("shop"), 64);
+    assert_int_equal(ring.tag, UINT64_C(0xde515cca80aaae93));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(as_many_keys_are_read_as_there_is_room_for), cmocka_unit_test(a_secret_serves_each_purpose_with_another_key),
         cmocka_unit_test(clusters_are_told_apart_by_name_and_shards), cmocka_unit_test(an_error_names_the_line_of_a_bad_key),
+        cmocka_unit_test(the_tag_of_a_cluster_never_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

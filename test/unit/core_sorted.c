@@ -77,10 +77,32 @@ static void a_record_takes_little_more_than_its_size(void **state) {
     assert_int_equal(account.bytes, 0);
 }
 
+static void pages_stay_short_and_memory_follows_the_records(void **state) {
+    (void)state;
+    struct sorted s = {.width = sizeof(struct record)};
+    struct mem_account account = {0};
+    struct rng rng;
+    rng_seed(&rng, 5);
+    while (count < 1000) {
+        all[count] = (struct record){rng_next(&rng), count};
+        sorted_add(&s, &all[count++], &account);
+        assert_true(count <= 16u << s.bits);
+    }
+    assert_int_equal(s.bits, 6);
+    while (count) {
+        remove_any(&s, &rng, &account);
+        assert_true(!s.bits || count >= 2u << s.bits);
+        assert_true(count < 128 || s.bits == 6);
+        for (size_t i = 0; count && i < 1u << s.bits; i++) assert_true(s.pages[i].cap <= 2 * s.pages[i].count);
+    }
+    assert_int_equal(account.bytes, 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_are_found_as_in_an_array),
         cmocka_unit_test(a_record_takes_little_more_than_its_size),
+        cmocka_unit_test(pages_stay_short_and_memory_follows_the_records),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -192,6 +192,48 @@ static void removal_in_the_order_of_hashes_leaves_room(void **state) {
     test_free(items);
 }
 
+static void notes_stay_with_their_items_while_the_table_grows_and_shrinks(void **state) {
+    (void)state;
+    static struct item items[ITEMS];
+    struct table t = {.fresh = 7777};
+    struct mem_account account = {0};
+    struct rng rng;
+    rng_seed(&rng, 3);
+    seed_items(items, &rng, false);
+    for (uint16_t i = 0; i < ITEMS; i++) {
+        toggle(&t, &items[i], &account);
+        table_set_notes(&t, true, &account);
+        assert_int_equal(*table_note(&t, items[i].hash, &items[i]), 7777);
+        *table_note(&t, items[i].hash, &items[i]) = i;
+    }
+    for (uint16_t i = 0; i < ITEMS; i++) {
+        uint32_t cap = t.cap;
+        assert_int_equal(*table_note(&t, items[i].hash, &items[i]), i);
+        toggle(&t, &items[i], &account);
+        assert_true(t.cap <= 8 * t.count + 16);
+        if (t.cap != cap) assert_true(t.count < cap / 4 && __builtin_popcountll(t.count) <= 1 && t.cap >= 2 * t.count);
+    }
+    table_fini(&t, &account);
+    assert_int_equal(account.bytes, 0);
+}
+
+static void a_table_with_reserved_room_does_not_grow(void **state) {
+    (void)state;
+    static struct item items[ITEMS];
+    struct mem_account account = {0};
+    struct rng rng;
+    rng_seed(&rng, 3);
+    for (size_t count = 1; count < 50; count++) {
+        struct table t = {0};
+        seed_items(items, &rng, false);
+        table_reserve(&t, count, &account);
+        uint32_t cap = t.cap;
+        for (size_t i = 0; i < count; i++) toggle(&t, &items[i], &account);
+        assert_int_equal(t.cap, cap);
+        table_fini(&t, &account);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(table_equals_a_list),
@@ -200,6 +242,8 @@ int main(void) {
         cmocka_unit_test(equal_tags_at_the_end_take_little_memory),
         cmocka_unit_test(a_scan_misses_nothing_that_stays),
         cmocka_unit_test(a_shard_of_items_takes_little_more_than_its_slots),
+        cmocka_unit_test(notes_stay_with_their_items_while_the_table_grows_and_shrinks),
+        cmocka_unit_test(a_table_with_reserved_room_does_not_grow),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
