@@ -102,7 +102,8 @@ bool member_make_present(struct gossip *g, struct member *m) {
     m->latest = mem_zero(g->config.shard_count, sizeof *m->latest);
     m->accepted = mem_zero(g->config.shard_count, sizeof *m->accepted);
     m->stored = mem_zero(g->config.shard_count, sizeof *m->stored);
-    m->requests = mem_alloc(REQUESTS_MAX * sizeof *m->requests);
+    uint32_t requests = g->config.shard_count < REQUESTS_MAX ? g->config.shard_count : REQUESTS_MAX; /* at most one waits for each shard */
+    m->requests = mem_alloc(requests * sizeof *m->requests);
     g->members[g->member_count++] = m;
     return true;
 }
