@@ -295,6 +295,8 @@ def test_config_file_and_rewrite(tmp_path):
     (["--replicaof", "10.0.0.1", "6379"], "'replicaof': nodes are no replicas here"),
     (["--pidfile", "a", "b"], "'pidfile' has more than one value"),
     (["--join", "127.0.0.1:7,other"], "join: 'other' is not host:port"),
+    (["--join", "127.0.0.1:7, " * 51], "join: more than 50 addresses"),
+    (["--join", "127.0.0.1:7, " * 49 + "fiftieth"], "join: 'fiftieth' is not host:port"),
     (["--join", "other:99999"], "join: 'other:99999' is not host:port"),
     (["--gossip-advertise", "127.0.0.1:7@65537"], "is not host:port"),
     (["--gossip-advertise", "127.0.0.1"], "gossip-advertise: '127.0.0.1' is not host:port"),
