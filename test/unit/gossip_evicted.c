@@ -83,9 +83,19 @@ static void a_value_that_eight_members_lack_is_not_asked_for_again_for_a_second(
     assert_false(want(key));
     expect("");
     run_until(1001);
-    assert_true(want(key));
+    for (int client = 0; client < 2; client++) assert_true(gossip_fetch(g, 1, key, stage.now_us));
+    tick();
     expect(asked(11));
-    assert_int_equal(g->fetches.keys.count, 1);
+}
+
+static void a_value_that_comes_before_the_question_has_left_is_not_asked_for(void **state) {
+    (void)state;
+    start_evicted(1);
+    assert_true(gossip_fetch(g, 1, key, stage.now_us));
+    answer(1, true);
+    tick();
+    expect("fetched");
+    assert_false(g->fetches.any_wanted);
 }
 
 static void silent_members_are_asked_in_rounds_that_take_twice_as_long_each(void **state) {
@@ -329,6 +339,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(the_nearest_member_is_asked_first_and_the_next_one_if_it_has_nothing),
         puppet_test(a_value_that_eight_members_lack_is_not_asked_for_again_for_a_second),
+        puppet_test(a_value_that_comes_before_the_question_has_left_is_not_asked_for),
         puppet_test(silent_members_are_asked_in_rounds_that_take_twice_as_long_each),
         puppet_test(a_distant_member_gets_four_round_trips_but_2_s_at_most),
         puppet_test(a_late_refusal_does_not_cut_short_the_wait_for_the_next_member),

@@ -400,6 +400,7 @@ static void an_address_that_leads_to_this_node_is_tried_again_later(void **state
     say(SELF, MESSAGE_MEMBERS, "1 1 0 1 @5 'n5 1 1 0");
     run(15000);
     expect("0 hang up name; 10000 dial name");
+    assert_int_equal(link_to("name"), 0); /* the link was free again */
     assert_int_equal(g->stats.frames_own, 1);
 }
 
@@ -458,9 +459,9 @@ static void a_node_that_is_declared_gone_starts_over(void **state) {
     uint64_t empty = gossip_digest(g, -1);
     gossip_recovered(g, (struct bytes){0});
     own_write(1, 1);
-    digest_from(1, .has = {"@1:1"});
+    digest_from(1, .has = {"@1:1", "@1:1"});
     run(200);
-    assert_int_equal(g->pulls_running, 1);
+    assert_int_equal(g->pulls_running, 2);
     watch(LOG | SAVES | RECORDS | SENT(DIGEST) | SENT(PULL) | SENT(DELTAS));
     tell_of(1, SELF, 1, 1, GONE);
     expect("the cluster has declared this node gone: it starts over, empty, and copies the data of the others; resetting; reset; "
