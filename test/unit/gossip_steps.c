@@ -1,0 +1,489 @@
+/* When a node sends its writes and wakes its thread, and what it tells of the cluster (gossip/gossip.c, publish.c, views.c). */
+#include <sodium.h>
+
+#include "lattice/shard_state.h" /* to mark a write as one that removes tags */
+#include "test/unit/gossip_played.h"
+
+static void on_arriving(void *self, uint32_t shard) { (void)self, show_next(), show("arriving %u", shard); }
+static void on_deltas(void *self, struct bytes message) { (void)self, show_next(), show("logged"), show_message(0, message); }
+static void on_members(void *self, struct bytes table) { (void)self, (void)table, show_next(), show("saved"); }
+static void before_send(void *self, uint32_t shard) { (void)self, show_next(), show("sending %u", shard); }
+static void on_acked(void *arg) { (void)arg, show_next(), show("acked"); }
+static bool is_closed(void *self, struct replica_id id, bool close, bool for_good) { return (void)self, (void)id, (void)close, (void)for_good, true; }
+
+/* ------------------------------------------------------------------ deltas */
+
+STORY(the_next_batch_waits_the_longer_the_more_writes_the_last_one_had) {
+    static const struct {
+        int writes;
+        const char *sent;
+    } cases[] = {{1, "all: deltas 1"}, {2, "0.1 all: deltas 1"}, {4, "0.3 all: deltas 1"}, {10, "0.4 all: deltas 1"}, {20, "0.5 all: deltas 1"},
+                 {100, "2 all: deltas 1"}};
+    begin("a", KIND(DELTAS));
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        for (int k = 0; k < cases[i].writes; k++) writes('m', 0, 1);
+        tick();
+        assert_sent("all: deltas 0");
+        publishes(1, 1);
+        pass(10);
+        assert_sent(cases[i].sent);
+    }
+}
+
+STORY(a_node_without_peers_keeps_no_log_and_looks_seldom) {
+    begin("", ~0u);
+    publishes(0, 1);
+    assert_false(shard_remembers(shard_of('m', 0)));
+    publishes(0, 1);
+    assert_int_equal(t.planned_us - t.now_us, 20 * MS);
+    pass(2000);
+    assert_int_equal(gossip_post(node, &(struct post){.channel = bytes_str("c")}), STATUS_OK);
+    assert_true(gossip_may_sleep(node));
+    gossip_awake(node);
+    assert_sent("");
+    meet("a", "");
+    publishes(0, 1);
+    assert_sent("all: deltas 0");
+    happens(GOSSIP_DOWN, 'a');
+    publishes(1, 1);
+    assert_sent("");
+    assert_true(shard_remembers(shard_of('m', 1)));
+}
+
+STORY(a_node_with_a_store_keeps_its_log_before_its_first_step) {
+    t.config.stream_closed = is_closed;
+    create(0);
+    writes('m', 0, 1);
+    gossip_flush(node);
+    assert_true(shard_remembers(shard_of('m', 0)));
+}
+
+STORY(deltas_share_messages_of_about_64_kilobytes) {
+    t.config.shard_count = 70;
+    begin("a", KIND(DELTAS));
+    for (uint32_t s = 61; s < 66; s++) writes('m', s, 40000);
+    tick();
+    assert_sent("all: deltas 61 62; all: deltas 63 64; all: deltas 65");
+    pass(1);
+    writes('m', 0, 4 << 20); /* peers pull this one */
+    publishes(69, 1);
+    assert_sent("all: deltas 69");
+    assert_counted("deltas_sent 6");
+}
+
+STORY(a_shard_without_new_writes_is_in_no_message) {
+    t.config.before_send = before_send, t.config.shard_count = 64;
+    begin("a", KIND(DELTAS) | KIND(DIGEST));
+    publishes(63, 1);
+    assert_sent("sending 63; all: deltas 63");
+    pass(1000);
+    skip_all();
+    gossip_dirty(node, 63);
+    tells('a', .flags = ASKS);
+    assert_sent("a: digest 1-1 answers");
+    gossip_shard_changed(node, 63);
+    tells('a', .flags = ASKS);
+    assert_sent("a: digest 1-1 answers 63[m1]");
+}
+
+STORY(after_a_large_value_its_shard_waits_as_for_ten_megabytes_a_second) {
+    t.config.shard_count = 3;
+    begin("a", KIND(DELTAS));
+    publishes(0, 200000), publishes(1, 100000), publishes(2, 300000);
+    skip_all();
+    for (uint32_t s = 0; s < 3; s++) publishes(s, 1);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(pass(i ? 9 : 10), 0);
+        assert_sent("");
+        assert_int_equal(pass(1), 1);
+        assert_non_null(strstr(take_text(), (const char *[]){"deltas 1", "deltas 0", "deltas 2"}[i]));
+    }
+    pass(1000);
+    assert_int_not_equal(t.point, 0); /* nothing is held back any more */
+}
+
+STORY(writes_behind_a_slow_script_are_tried_every_ten_milliseconds) {
+    begin("a", KIND(DELTAS));
+    writes('m', 0, 1);
+    script_begins(0);
+    publishes(1, 1);
+    assert_int_equal(pass(25), 2);
+    script_ends(0);
+    pass(100);
+    assert_sent("all: deltas 1; 5 all: deltas 0");
+}
+
+STORY(only_deltas_that_were_applied_are_logged) {
+    t.config.applied.arriving = on_arriving, t.config.applied.deltas = on_deltas;
+    begin("a", KIND(PULL));
+    answers_after('a', 30);
+    script_begins(0);
+    writes('a', 0, 1);
+    sends('a', a_write_of('a', 1));
+    assert_sent("arriving 1; logged deltas 0 1");
+    assert_counted("deltas_received 2");
+    says('a', DELTAS, "1 'x' 0");
+    script_ends(0);
+    says('a', DELTAS, "1 'x' 0");
+    assert_counted("messages_malformed 2 deltas_received 2");
+    sends('a', a_write_of('a', 0));
+    pass(100);
+    assert_sent("30 a: pull 0[]");
+    assert_counted("deltas_received 1 deltas_gap 1 pulls_sent 1");
+}
+
+STORY(a_delta_that_removes_tags_is_sent_apart_with_its_vector) {
+    begin("a", KIND(DELTAS) | KIND(AFTER));
+    sends('a', a_write_of('a', 1));
+    writes('m', 0, 1);
+    shard_of('m', 1)->sweep.untagged = true;
+    publishes(1, 1);
+    assert_sent("all: after 1[m1a1] deltas 1; all: deltas 0");
+}
+
+static void sends_after(int who, const char *vector) {
+    struct bytes deltas = a_write_of(who, 1);
+    struct wire_writer *w = begun(MESSAGE_AFTER, "1 %s", vector);
+    wire_bytes(w, deltas);
+    sends(who, finished(w));
+}
+
+STORY(a_delta_that_removes_tags_needs_all_that_its_sender_had) {
+    begin("ab", KIND(PULL));
+    sends('b', a_write_of('b', 1));
+    sends_after('a', "[a1b1]");
+    assert_counted("deltas_received 2");
+    sends_after('a', "[a2b2]");
+    assert_counted("deltas_gap 1 pulls_sent 1");
+    assert_sent("a: pull 1[a1b1]");
+}
+
+/* ------------------------------------------------------- the gossip thread */
+
+STORY(a_writer_wakes_the_thread_only_for_writes_that_must_wait) {
+    t.config.flushed_by_writers = true;
+    begin("a", KIND(DELTAS));
+    assert_true(gossip_may_sleep(node));
+    writes('m', 0, 1), writes('m', 0, 1);
+    gossip_flush(node);
+    assert_sent("all: deltas 0");
+    writes('m', 1, 1);
+    gossip_flush(node);
+    assert_sent("woken");
+    tick();
+    assert_false(gossip_may_sleep(node));
+    gossip_flush(node); /* the thread knows already */
+    assert_sent("");
+    t.now_us += 100;
+    gossip_flush(node);
+    assert_sent("all: deltas 1");
+    pthread_mutex_lock(&node->lock);
+    gossip_flush(node);
+    assert_sent("");
+    writes('m', 0, 1);
+    gossip_flush(node);
+    assert_false(gossip_urgent(node, buf_bytes(&t.frame), now(NULL)));
+    pthread_mutex_unlock(&node->lock);
+    assert_sent("woken");
+}
+
+STORY(questions_of_clients_go_out_with_a_flush_or_a_step) {
+    begin("a", KIND(FETCH) | KIND(ASK));
+    answers_after('a', 1);
+    for (int flushes = 0; flushes < 2; flushes++) {
+        struct question *question = gossip_ask(node, 0, 7, 100 * MS);
+        assert_true(gossip_fetch(node, 0, 7u + (unsigned)flushes, t.now_us));
+        if (flushes) gossip_flush(node);
+        else tick();
+        assert_sent("a: fetch; a: ask");
+        gossip_ask_end(node, question);
+    }
+    pass(12);
+    assert_sent("10 a: fetch");
+}
+
+STORY(frames_for_which_clients_wait_are_taken_by_any_thread) {
+    begin("a", KIND(PULL));
+    pass(50);
+    assert_true(gossip_may_sleep(node));
+    t.urgent = true;
+    for (enum message_kind kind = 0; kind < MESSAGE_KINDS; kind++) {
+        sends('a', finished(begun(kind, "0")));
+        assert_int_equal(t.taken, (KIND(DELTAS) | KIND(POSTS) | KIND(FETCH) | KIND(FETCHED)) >> kind & 1);
+    }
+    assert_int_equal(info_of('a').silent_ms, 0);
+    says('s', DELTAS, "0");
+    assert_false(t.taken);
+    sends_part('a', (struct header){.count = 2}, a_write_of('a', 0));
+    assert_false(t.taken);
+    sends('a', bytes_str("\1"));
+    assert_false(t.taken);
+    pthread_mutex_lock(&node->lock);
+    says('a', DELTAS, "0");
+    pthread_mutex_unlock(&node->lock);
+    assert_false(t.taken);
+    pass(800); /* the thread plans to wake for the next digest */
+    sends('a', a_write_of('a', 1));
+    assert_sent("");
+    sends('a', a_write_of('a', 0));
+    tick();
+    assert_sent("woken; a: pull 0[]");
+}
+
+STORY(a_client_with_a_token_is_served_as_soon_as_possible) {
+    t.config.acked = on_acked;
+    begin("a", KIND(DIGEST));
+    assert_false(gossip_reaches(node, &(struct gossip_token){{'a', 1}, 3}, t.now_us + 100 * MS));
+    tick();
+    pass(6);
+    assert_sent("a: digest 0-0 asks 0[] 1[]; 5 a: digest 0-0 asks 0[] 1[]");
+    tells('a', .shards = "1 0 0 [a1]", .point = 4, .flags = ANSWERS);
+    assert_sent("acked");
+    t.urgent = true;
+    sends('a', a_write_of('a', 0));
+    assert_sent("acked");
+}
+
+STORY(a_pause_drops_waiting_messages_and_ends_with_whole_digests) {
+    begin("ab", ~0u);
+    gossip_pause(node, false);
+    tick();
+    t.peers['a'].busy = true;
+    says('a', VIEWS, "0");
+    gossip_pause(node, true);
+    has_room_again('a');
+    publishes(0, 1);
+    gossip_flush(node);
+    gossip_leave(node, now(NULL));
+    assert_false(gossip_has_left(node));
+    assert_int_equal(pass(300), 3);
+    assert_false(gossip_may_sleep(node));
+    assert_sent("");
+    gossip_pause(node, false);
+    tick();
+    assert_sent("woken; all: deltas 0; a: digest 0-0 answers 0[m1] 1[] points[]; b: digest 0-0 answers 0[m1] 1[] points[]");
+}
+
+STORY(a_node_that_leaves_sends_its_writes_and_saves_its_table_before_it_says_so) {
+    t.config.applied.members = on_members;
+    begin("abc", KIND(DELTAS) | KIND(MEMBERS));
+    happens(GOSSIP_DOWN, 'b');
+    publishes(1, 100000);
+    publishes(1, 1);
+    skip_all();
+    gossip_leave(node, now(NULL));
+    assert_sent("all: deltas 1; saved; a: members; c: members");
+    assert_true(gossip_has_left(node));
+}
+
+STORY(the_table_is_saved_as_soon_as_it_changes) {
+    t.config.applied.members = on_members, t.config.down_ms = t.config.gone_ms = 4000;
+    begin("a", KIND(DELTAS));
+    writes('m', 0, 1);
+    introduce('b', "", 0);
+    assert_sent("saved; all: deltas 0");
+    pass(3000);
+    speaks('a');
+    pass(1500);
+    assert_sent("1000 saved"); /* b is gone */
+    gossip_declared_gone(node, gossip_self(node));
+    assert_sent("saved");
+}
+
+STORY(members_from_a_table_count_from_when_it_was_read) {
+    struct buf table = {0};
+    begin("a", 0);
+    gossip_write_members(node, &table);
+    for (int recovers = 0; recovers < 2; recovers++) {
+        gossip_free(node);
+        t.seen = (struct gossip_stats){0};
+        create(0);
+        t.now_us += 5000 * MS;
+        (recovers ? gossip_recovered : gossip_add_members)(node, buf_bytes(&table));
+        assert_false(gossip_removes_expired(node));
+        assert_int_equal(info_of('a').silent_ms, 0);
+        assert_int_equal(gossip_previous_process(node).node, recovers ? 'm' : 0);
+    }
+    buf_fini(&table);
+}
+
+STORY(the_wait_for_other_nodes_begins_with_the_first_step) {
+    t.config.join = "j";
+    create(0);
+    assert_false(gossip_has_joined(node));
+    t.now_us += 10000 * MS;
+    pass(2999);
+    assert_false(gossip_has_joined(node));
+    pass(1);
+    assert_true(gossip_has_joined(node));
+}
+
+STORY(each_process_has_its_own_nonces_and_a_later_epoch) {
+    create(0);
+    struct sealer sealer = node->sealer;
+    struct rng rng = node->rng;
+    uint64_t epoch = node->epoch;
+    gossip_free(node);
+    t.now_us += MS;
+    create(0);
+    assert_memory_not_equal(sealer.prefix, node->sealer.prefix, sizeof sealer.prefix);
+    assert_memory_not_equal(&rng, &node->rng, sizeof rng);
+    assert_true(node->epoch > epoch);
+    for (uint64_t i = 0; i < 2; i++) {
+        t.frame.len = 0;
+        frame_seal(&t.config.keys, &sealer, bytes_str("x"), &t.frame);
+        assert_memory_equal(t.frame.data + 13, sealer.prefix, 16);
+        assert_int_equal(take_big_endian(t.frame.data + 29, 8), i);
+    }
+}
+
+/* Nodes of all versions must put a key into the same shard. */
+static void the_seed_of_a_cluster_is_the_hash_of_its_name(void **state) {
+    (void)state;
+    static const uint8_t text[] = "anneal placement\0name";
+    for (size_t len = 0; len <= 4; len += 4) {
+        struct hash_seed seed = cluster_seed(bytes_of("name", len)), expected;
+        crypto_generichash(expected.bytes, sizeof expected.bytes, text, 17 + len, NULL, 0);
+        assert_memory_equal(seed.bytes, expected.bytes, sizeof seed.bytes);
+    }
+}
+
+/* ------------------------------------------------------------- information */
+
+static const char *described(int who) {
+    struct member_info i = info_of(who);
+    show("%s/%s %s%s%s%s%s silent %d digest %d unacked %llu missing %llu behind %llu", i.address, i.region, member_status_text(i.status),
+         i.heard ? " heard" : "", i.same ? " same" : "", i.too_small ? " small" : "", i.clock_known ? " clock" : "", (int)i.silent_ms, (int)i.digest_age_ms,
+         ull(i.unacked), ull(i.missing), ull(i.behind));
+    return take_text();
+}
+
+STORY(a_member_is_described_by_its_last_digest) {
+    t.config.shard_count = 10, t.config.region = "home";
+    begin("ab", 0);
+    assert_string_equal(described('a'), "a/home up heard silent 0 digest -1 unacked 0 missing 0 behind 0");
+    tells('a', .same_content = true);
+    says('a', ROOM, "1000 0 1");
+    pass(7);
+    assert_string_equal(described('a'), "a/home up heard same small clock silent 7 digest 7 unacked 0 missing 0 behind 0");
+    for (uint32_t s = 0; s < 10; s++) publishes(s, 1), publishes(s, 1);
+    sends('b', a_write_of('b', 9));
+    tells('a', .shards = "3 0 0 [m1] 1 0 [m2] 2 0 [m2b5]", .same_content = true);
+    for (uint32_t s = 0; s < 10; s++) publishes(s, 1);
+    t.now_us += 3500 * MS;
+    assert_string_equal(described('a'), "a/home suspect clock silent 3500 digest 3500 unacked 25 missing 5 behind 26");
+    gossip_too_small(node, true);
+    assert_string_equal(described('m'), "m/home self heard same small clock silent 0 digest 0 unacked 0 missing 0 behind 0");
+}
+
+STORY(members_are_listed_as_far_as_there_is_room) {
+    begin("dc", 0);
+    introduce('a', "", ABSENT);
+    introduce('e', "", ABSENT);
+    for (size_t max = 0; max < 7; max++) {
+        struct member_info list[7];
+        for (size_t i = 0; i < 7; i++) list[i] = (struct member_info){.id.node = 'c', .address = "-"};
+        assert_int_equal(gossip_members(node, list, max), 5);
+        for (size_t i = 0; i < 7; i++) assert_int_equal(list[i].address[0], i < max ? "mdcae--"[i] : '-');
+    }
+}
+
+STORY(the_hash_of_all_shards_is_the_sum_of_their_hashes) {
+    begin("", 0);
+    uint64_t first = gossip_digest(node, 0), second = gossip_digest(node, 1);
+    writes('m', 1, 1);
+    assert_int_equal(gossip_digest(node, 0), first);
+    assert_int_not_equal(gossip_digest(node, 1), second);
+    assert_int_equal(gossip_digest(node, -1), first + gossip_digest(node, 1));
+}
+
+STORY(peers_are_asked_for_their_views_for_five_seconds_after_a_look) {
+    begin("abc", KIND(VIEWS));
+    happens(GOSSIP_DOWN, 'a');
+    introduce('b', "", GONE);
+    pass(1050);
+    for (int i = 0; i < 2; i++) {
+        assert_true(gossip_may_sleep(node));
+        gossip_look(node);
+        assert_sent(i ? "" : "woken");
+    }
+    tick();
+    pass(7000);
+    assert_sent("c: views 0; 1000 c: views 0; 2000 c: views 0; 3000 c: views 0; 4000 c: views 0");
+}
+
+STORY(a_node_asks_for_fifty_views_a_second) {
+    t.config.heartbeat_ms = 15;
+    begin("ab", KIND(VIEWS));
+    gossip_look(node);
+    tick();
+    pass(50);
+    assert_sent("a: views 0; b: views 0; 40 a: views 0; 40 b: views 0");
+}
+
+static size_t report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) { return (void)self, numbers[0] = 11, numbers[1] = 22, 2; }
+
+STORY(a_view_has_the_report_and_the_members_that_are_not_heard) {
+    t.config.report = report;
+    begin("abcd", KIND(VIEWS));
+    introduce('c', "", GONE);
+    pass(3499);
+    says('a', VIEWS, "0");
+    pass(1);
+    says('a', VIEWS, "0");
+    assert_sent("a: views 1 2 11 22 0; a: views 1 2 11 22 2 98 100");
+}
+
+static void show_view(void *arg, const struct gossip_view *view) {
+    (void)arg;
+    show_next();
+    show("%c, %d ms ago:", (int)view->node, (int)view->age_ms);
+    for (size_t i = 0; i < view->report_count; i++) show(" %d", (int)view->report[i]);
+    for (size_t i = 0; i < view->unheard_count; i++) show(" no %c", (int)view->unheard[i]);
+}
+
+STORY(the_last_whole_view_of_each_peer_is_kept) {
+    begin("abc", KIND(VIEWS));
+    says('a', VIEWS, "1 1 5 0");
+    says('c', VIEWS, "1 16 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 0");
+    pass(10);
+    says('a', VIEWS, "1 2 6 7 2 98 99");
+    pass(5);
+    says('a', VIEWS, "1 1 8 2 98");
+    gossip_views(node, show_view, NULL);
+    assert_sent("a, 5 ms ago: 6 7 no b no c; c, 15 ms ago: 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16");
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_next_batch_waits_the_longer_the_more_writes_the_last_one_had),
+        cmocka_unit_test(a_node_without_peers_keeps_no_log_and_looks_seldom),
+        cmocka_unit_test(a_node_with_a_store_keeps_its_log_before_its_first_step),
+        cmocka_unit_test(deltas_share_messages_of_about_64_kilobytes),
+        cmocka_unit_test(a_shard_without_new_writes_is_in_no_message),
+        cmocka_unit_test(after_a_large_value_its_shard_waits_as_for_ten_megabytes_a_second),
+        cmocka_unit_test(writes_behind_a_slow_script_are_tried_every_ten_milliseconds),
+        cmocka_unit_test(only_deltas_that_were_applied_are_logged),
+        cmocka_unit_test(a_delta_that_removes_tags_is_sent_apart_with_its_vector),
+        cmocka_unit_test(a_delta_that_removes_tags_needs_all_that_its_sender_had),
+        cmocka_unit_test(a_writer_wakes_the_thread_only_for_writes_that_must_wait),
+        cmocka_unit_test(questions_of_clients_go_out_with_a_flush_or_a_step),
+        cmocka_unit_test(frames_for_which_clients_wait_are_taken_by_any_thread),
+        cmocka_unit_test(a_client_with_a_token_is_served_as_soon_as_possible),
+        cmocka_unit_test(a_pause_drops_waiting_messages_and_ends_with_whole_digests),
+        cmocka_unit_test(a_node_that_leaves_sends_its_writes_and_saves_its_table_before_it_says_so),
+        cmocka_unit_test(the_table_is_saved_as_soon_as_it_changes),
+        cmocka_unit_test(members_from_a_table_count_from_when_it_was_read),
+        cmocka_unit_test(the_wait_for_other_nodes_begins_with_the_first_step),
+        cmocka_unit_test(each_process_has_its_own_nonces_and_a_later_epoch),
+        cmocka_unit_test(the_seed_of_a_cluster_is_the_hash_of_its_name),
+        cmocka_unit_test(a_member_is_described_by_its_last_digest),
+        cmocka_unit_test(members_are_listed_as_far_as_there_is_room),
+        cmocka_unit_test(the_hash_of_all_shards_is_the_sum_of_their_hashes),
+        cmocka_unit_test(peers_are_asked_for_their_views_for_five_seconds_after_a_look),
+        cmocka_unit_test(a_node_asks_for_fifty_views_a_second),
+        cmocka_unit_test(a_view_has_the_report_and_the_members_that_are_not_heard),
+        cmocka_unit_test(the_last_whole_view_of_each_peer_is_kept),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
