@@ -314,16 +314,17 @@ static bool vclock_equal(const struct vclock *a, const struct vclock *b) {
     return a->count == b->count && (!a->count || memcmp(a->counter, b->counter, a->count * sizeof *a->counter) == 0);
 }
 
-/* Goes by the views of the shards as look_at_shards has left them. */
+/* Goes by the views of the shards as look_at_shards has left them. A view lacks own writes that wait to be sent, which a peer may have pulled. */
 static void fill_counts(struct gossip *g, const struct member *m, struct member_info *out) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         const struct vclock *ours = &g->shards[s].applied, *theirs = &m->latest[s];
         if (vclock_equal(ours, theirs)) continue;
-        out->unacked += vclock_get(ours, g->config.self_index) - vclock_get(theirs, g->config.self_index);
         for (uint32_t k = 1; k < theirs->count || k < ours->count; k++) {
             uint64_t have = vclock_get(ours, (uint16_t)k), has = vclock_get(theirs, (uint16_t)k);
-            if (has > have) out->missing += has - have;
-            else out->behind += have - has;
+            uint64_t lacks = have > has ? have - has : 0;
+            out->behind += lacks;
+            if (k == g->config.self_index) out->unacked += lacks;
+            else if (has > have) out->missing += has - have;
         }
     }
     out->same = m->digest_us && m->root_sum == g->root_sum;

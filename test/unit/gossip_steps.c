@@ -376,6 +376,17 @@ STORY(a_member_is_described_by_its_last_digest) {
     assert_string_equal(described('m'), "m/home self heard same small clock silent 0 digest 0 unacked 0 missing 0 behind 0");
 }
 
+STORY(a_peer_that_has_pulled_writes_before_their_delta_owes_no_acknowledgement) {
+    begin("a", KIND(ANSWER));
+    publishes(0, 100000);
+    tells('a', .flags = ASKS);
+    publishes(0, 1); /* is held back */
+    says('a', PULL, "1 5 [] 0 '' 0");
+    assert_sent("a: answer 0#5[m2]");
+    tells('a', .shards = "1 0 0 [m2]");
+    assert_string_equal(described('a'), "a/ up heard clock silent 0 digest 0 unacked 0 missing 0 behind 0");
+}
+
 STORY(members_are_listed_as_far_as_there_is_room) {
     begin("dc", 0);
     introduce('a', "", ABSENT);
@@ -478,6 +489,7 @@ int main(void) {
         cmocka_unit_test(each_process_has_its_own_nonces_and_a_later_epoch),
         cmocka_unit_test(the_seed_of_a_cluster_is_the_hash_of_its_name),
         cmocka_unit_test(a_member_is_described_by_its_last_digest),
+        cmocka_unit_test(a_peer_that_has_pulled_writes_before_their_delta_owes_no_acknowledgement),
         cmocka_unit_test(members_are_listed_as_far_as_there_is_room),
         cmocka_unit_test(the_hash_of_all_shards_is_the_sum_of_their_hashes),
         cmocka_unit_test(peers_are_asked_for_their_views_for_five_seconds_after_a_look),
