@@ -42,11 +42,12 @@ STORY(malformed_messages_are_counted_and_not_answered) {
     } cases[] = {
         {MESSAGE_KINDS, ""}, {MESSAGE_TAKEN, ""}, {MESSAGE_DELTAS, ""}, {MESSAGE_DELTAS, "3 0"},
         {MESSAGE_DIGEST, "1 129 0 0 0 0 0 1100000 0"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 3 0 0 [] 1 0 [] 1 0 [] 1100000 0"},
-        {MESSAGE_DIGEST, "1 1 0 0 0 0 1 2 0 [a1] 1100000 0"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 1 0 0 2 a1"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 0 1100000 0 'far'"},
+        {MESSAGE_DIGEST, "1 1 0 0 0 0 1 2 0 [a1] 1100000 0"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 1 0 0 2 a1"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 0 1100000 0 'far' 0"},
         {MESSAGE_AUDIT, "3 0 0 0"}, {MESSAGE_AUDIT, "1 0"},
         {MESSAGE_PULL, "3 1 [] 0 '' 0"}, {MESSAGE_PULL, "1 1 [a1] 9 '' 0"}, {MESSAGE_PULL, "1 1 [a1] 0"},
         {MESSAGE_ANSWER, "3 1 0 0"}, {MESSAGE_ANSWER, "1 1 4 0"}, {MESSAGE_ANSWER, "1 1 2 0"}, {MESSAGE_ANSWER, "1 1"},
-        {MESSAGE_AFTER, "2 [a1] '.\1.'"}, {MESSAGE_AFTER, "0 [a1] ''"}, {MESSAGE_AFTER, "0 [] '.\2.'"}, {MESSAGE_AFTER, "0 [] '.\1'"}, {MESSAGE_AFTER, "0 [a1]"},
+        {MESSAGE_AFTER, "2 [a1] '.\1.'"}, {MESSAGE_AFTER, "0 [a1] ''"}, {MESSAGE_AFTER, "0 [] '.\2.'"}, {MESSAGE_AFTER, "0 [] '.\1'"},
+        {MESSAGE_AFTER, "0 [a1]"},
         {MESSAGE_VIEWS, ""}, {MESSAGE_VIEWS, "2 0 0"}, {MESSAGE_VIEWS, "1 2 5"}, {MESSAGE_VIEWS, "1 17 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 0"},
         {MESSAGE_BUNDLE, "5"}, {MESSAGE_BUNDLE, "5 'hello'"}, {MESSAGE_BUNDLE, "16777217 'hello'"},
     };
@@ -443,6 +444,39 @@ STORY(a_bundle_holds_only_whole_broadcast_parts) {
     }
 }
 
+STORY(a_region_whose_nodes_are_gone_gets_no_bundles) {
+    begin("", KIND(BUNDLE));
+    meet("x", "east");
+    meet("z", "west");
+    introduce('z', "west", GONE);
+    pass(1000);
+    assert_sent("1000 x: bundle m");
+}
+
+STORY(a_relay_serves_sixty_four_regions) {
+    begin("", 0);
+    for (int i = 0; i < 65; i++) {
+        char who[2] = {(char)('0' + i + ('0' + i >= 'm'))};
+        struct wire_writer *w = begun(MESSAGE_MEMBERS, "0 0 0 1");
+        wire_dot(w, dot_make(replica_of(*who), 0));
+        wire_bytes(w, bytes_of((char[]){*who, '/', *who}, 3));
+        put_fields(w, (char[]){"1 0 0"});
+        sends(*who, finished(w));
+        speaks(*who);
+        happens(GOSSIP_UP, *who);
+    }
+    publishes(0, 1);
+    assert_counted("bundles_sent 64 deltas_sent 1");
+}
+
+STORY(a_long_batch_goes_in_several_bundles) {
+    begin("", KIND(BUNDLE));
+    meet("x", "east");
+    writes('m', 0, 200000);
+    publishes(1, 200000);
+    assert_sent("x: bundle m; x: bundle m");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(refused_frames_are_counted_by_their_reason),
@@ -468,6 +502,9 @@ int main(void) {
         cmocka_unit_test(a_bundle_from_another_region_is_applied_and_passed_on_to_the_neighbours),
         cmocka_unit_test(a_node_that_is_only_heard_through_a_relay_gets_no_bundles),
         cmocka_unit_test(a_bundle_holds_only_whole_broadcast_parts),
+        cmocka_unit_test(a_region_whose_nodes_are_gone_gets_no_bundles),
+        cmocka_unit_test(a_relay_serves_sixty_four_regions),
+        cmocka_unit_test(a_long_batch_goes_in_several_bundles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -126,6 +126,40 @@ STORY(a_peer_is_asked_for_all_only_if_one_of_its_digests_stays_missing) {
     }
 }
 
+STORY(checksums_do_not_depend_on_how_the_writes_came) {
+    begin("a", 0);
+    for (int i = 0; i < 3; i++) publishes(1, 1), tells('a', .flags = ASKS);
+    uint64_t vector_sum = t.vector_sum, root_sum = t.root_sum;
+    gossip_free(node);
+    t.seen = (struct gossip_stats){0}, t.peers[0].frames = 0;
+    begin("a", 0);
+    assert_int_equal(t.vector_sum, vector_sum);
+    assert_int_equal(t.root_sum, root_sum);
+}
+
+STORY(a_node_that_got_only_the_ghost_of_a_value_says_so) {
+    struct rng rng;
+    rng_seed(&rng, 1);
+    begin("a", KIND(DIGEST));
+    writes('a', 1, 1000);
+    struct shard *theirs = shard_of('a', 1);
+    shard_stable(theirs, shard_applied(theirs));
+    shard_set_elsewhere(theirs, shard_applied(theirs));
+    assert_int_equal(shard_evict(theirs, &(struct eviction){.all_sizes = true}, &rng, 1000, now(NULL).wall_ms), 1);
+    tells('a', .shards = "1 1 0 [a1]");
+    pass(150);
+    sends('a', answer_of('a', 1));
+    tells('a', .flags = ASKS);
+    assert_sent("a: digest 0-0 answers lacks 0[] 1[a1]");
+}
+
+STORY(a_digest_behind_its_delta_starts_no_timer) {
+    begin("a", 0);
+    sends('a', a_write_of('a', 1));
+    tells('a', .shards = "1 1 0 [a1]");
+    assert_int_equal(pass(199), 0);
+}
+
 STORY(a_peer_that_misses_members_gets_the_table) {
     begin("a", KIND(MEMBERS));
     pass(11000);
@@ -144,7 +178,8 @@ STORY(of_digests_with_the_same_heartbeat_the_worse_one_counts) {
     static const struct {
         int heartbeat;
         bool says, counts;
-    } steps[] = {{2, false, false}, {1, true, false}, {2, true, true}, {2, false, true}, {1, false, true}, {3, false, false}, {2, true, false}, {4, true, true}};
+    } steps[] = {{2, false, false}, {1, true, false}, {2, true, true}, {2, false, true}, {1, false, true}, {3, false, false}, {2, true, false},
+                 {4, true, true}};
     begin("a", 0);
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         tells('a', .heartbeat = steps[i].heartbeat, .flags = steps[i].says ? UNSURE | LACKS : 0);
@@ -582,6 +617,9 @@ int main(void) {
         cmocka_unit_test(a_digest_has_no_point_while_a_script_hides_writes),
         cmocka_unit_test(the_round_trip_is_measured_every_thirty_heartbeats),
         cmocka_unit_test(a_peer_is_asked_for_all_only_if_one_of_its_digests_stays_missing),
+        cmocka_unit_test(checksums_do_not_depend_on_how_the_writes_came),
+        cmocka_unit_test(a_node_that_got_only_the_ghost_of_a_value_says_so),
+        cmocka_unit_test(a_digest_behind_its_delta_starts_no_timer),
         cmocka_unit_test(a_peer_that_misses_members_gets_the_table),
         cmocka_unit_test(of_digests_with_the_same_heartbeat_the_worse_one_counts),
         cmocka_unit_test(writes_are_acknowledged_by_vectors_or_by_equal_checksums),

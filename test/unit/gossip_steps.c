@@ -244,6 +244,26 @@ STORY(a_client_with_a_token_is_served_as_soon_as_possible) {
     assert_sent("acked");
 }
 
+STORY(a_flush_sends_by_the_time_of_the_call) {
+    t.config.flushed_by_writers = true;
+    begin("a", KIND(DELTAS));
+    publishes(0, 100000);
+    t.now_us += 11 * MS;
+    writes('m', 0, 1);
+    gossip_flush(node);
+    assert_sent("all: deltas 0; all: deltas 0");
+}
+
+STORY(a_node_that_ends_frees_what_still_waits) {
+    begin("a", 0);
+    sends('a', a_write_of('q', 0)); /* of a node that is no member */
+    tells('a', .point = 1);
+    pass(200);
+    gossip_await(node, 7, true, t.now_us);
+    assert_int_equal(gossip_post(node, &(struct post){.channel = bytes_str("c")}), STATUS_OK);
+    assert_true(gossip_fetch(node, 0, 7, t.now_us));
+}
+
 STORY(a_pause_drops_waiting_messages_and_ends_with_whole_digests) {
     begin("ab", ~0u);
     gossip_pause(node, false);
@@ -481,6 +501,8 @@ int main(void) {
         cmocka_unit_test(questions_of_clients_go_out_with_a_flush_or_a_step),
         cmocka_unit_test(frames_for_which_clients_wait_are_taken_by_any_thread),
         cmocka_unit_test(a_client_with_a_token_is_served_as_soon_as_possible),
+        cmocka_unit_test(a_flush_sends_by_the_time_of_the_call),
+        cmocka_unit_test(a_node_that_ends_frees_what_still_waits),
         cmocka_unit_test(a_pause_drops_waiting_messages_and_ends_with_whole_digests),
         cmocka_unit_test(a_node_that_leaves_sends_its_writes_and_saves_its_table_before_it_says_so),
         cmocka_unit_test(the_table_is_saved_as_soon_as_it_changes),
