@@ -313,6 +313,10 @@ STORY(a_relay_that_loses_all_regions_drops_what_it_has_collected) {
     pass(100);
     broadcasts('n', 1, harmless(3));
     assert_sent("x: bundle m; x: bundle n");
+    publishes(0, 1);
+    happens(GOSSIP_UP, 'x'); /* it stays a relay, and keeps the write */
+    pass(100);
+    assert_sent("10 x: bundle m");
 }
 
 STORY(a_node_relays_only_to_regions_that_no_earlier_neighbour_reaches) {

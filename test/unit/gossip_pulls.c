@@ -153,11 +153,16 @@ STORY(a_node_that_got_only_the_ghost_of_a_value_says_so) {
     assert_sent("a: digest 0-0 answers lacks 0[] 1[a1]");
 }
 
-STORY(a_digest_behind_its_delta_starts_no_timer) {
+STORY(no_timer_runs_for_writes_that_have_arrived) {
     begin("a", 0);
     sends('a', a_write_of('a', 1));
     tells('a', .shards = "1 1 0 [a1]");
     assert_int_equal(pass(199), 0);
+    tells('a', .shards = "1 1 0 [a2]");
+    pass(10);
+    sends('a', a_write_of('a', 1));
+    happens(GOSSIP_DOWN, 'a');
+    assert_int_equal(pass(190), 1);
 }
 
 STORY(a_peer_that_misses_members_gets_the_table) {
@@ -197,10 +202,11 @@ STORY(writes_are_acknowledged_by_vectors_or_by_equal_checksums) {
     publishes(1, 1);
     assert_true(gossip_may_sleep(node));
     gossip_request_acks(node);
+    assert_sent("woken");
     gossip_request_acks(node);
     assert_false(gossip_may_sleep(node));
     tick();
-    assert_sent("woken; all: digest 0-1 asks 0[m1] 1[m1]");
+    assert_sent("all: digest 0-1 asks 0[m1] 1[m1]");
     tells('a', .shards = "1 0 0 [m1]");
     tells('x', .same_writes = true, .same_content = true);
     assert_int_equal(gossip_count_acked(node, marks, 1, false), 2);
@@ -560,6 +566,7 @@ STORY(other_content_after_the_same_writes_is_audited_once_a_heartbeat_and_repair
     assert_counted("pulls_sent 1 answers_received 1 audit_mismatches 1");
     publishes(1, 1);
     says('a', AUDIT, "2 %llu 77 0", ull(t.hashes[1]));
+    tells('a', .flags = ASKS);
     publishes(0, 1);
     tells('a', .same_writes = true);
     assert_sent(""); /* the node has written since */
@@ -608,6 +615,10 @@ STORY(a_digest_counts_for_stability_although_a_later_one_does_not_yet) {
     }
     pass(200); /* the last digest counts now that its write is here */
     assert_false(remembers(1));
+    publishes(1, 1);
+    tells('a', .shards = "1 1 0 [m4a4]");
+    pass(200);
+    assert_true(remembers(1));
 }
 
 int main(void) {
@@ -619,7 +630,7 @@ int main(void) {
         cmocka_unit_test(a_peer_is_asked_for_all_only_if_one_of_its_digests_stays_missing),
         cmocka_unit_test(checksums_do_not_depend_on_how_the_writes_came),
         cmocka_unit_test(a_node_that_got_only_the_ghost_of_a_value_says_so),
-        cmocka_unit_test(a_digest_behind_its_delta_starts_no_timer),
+        cmocka_unit_test(no_timer_runs_for_writes_that_have_arrived),
         cmocka_unit_test(a_peer_that_misses_members_gets_the_table),
         cmocka_unit_test(of_digests_with_the_same_heartbeat_the_worse_one_counts),
         cmocka_unit_test(writes_are_acknowledged_by_vectors_or_by_equal_checksums),

@@ -113,6 +113,14 @@ STORY(writes_behind_a_slow_script_are_tried_every_ten_milliseconds) {
     assert_sent("all: deltas 1; 5 all: deltas 0");
 }
 
+STORY(held_writes_are_sent_although_their_time_is_long_past) {
+    begin("a", KIND(DELTAS));
+    publishes(0, 100000), publishes(0, 1);
+    t.now_us += 50 * MS; /* the thread wakes late */
+    tick();
+    assert_sent("all: deltas 0; all: deltas 0");
+}
+
 STORY(only_deltas_that_were_applied_are_logged) {
     t.config.applied.arriving = on_arriving, t.config.applied.deltas = on_deltas;
     begin("a", KIND(PULL));
@@ -494,6 +502,7 @@ int main(void) {
         cmocka_unit_test(a_shard_without_new_writes_is_in_no_message),
         cmocka_unit_test(after_a_large_value_its_shard_waits_as_for_ten_megabytes_a_second),
         cmocka_unit_test(writes_behind_a_slow_script_are_tried_every_ten_milliseconds),
+        cmocka_unit_test(held_writes_are_sent_although_their_time_is_long_past),
         cmocka_unit_test(only_deltas_that_were_applied_are_logged),
         cmocka_unit_test(a_delta_that_removes_tags_is_sent_apart_with_its_vector),
         cmocka_unit_test(a_delta_that_removes_tags_needs_all_that_its_sender_had),
