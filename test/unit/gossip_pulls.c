@@ -297,6 +297,7 @@ STORY(a_pull_lasts_while_parts_of_a_long_message_arrive) {
         pass(600);
         sends_part('a', (struct header){.number = 50, .index = i < 3 ? i : 2, .count = 9}, bytes_str("x"));
     }
+    assert_sent("");
     t.peers['a'].number = 50;
     speaks('a');
     pass(600);
