@@ -178,7 +178,7 @@ static void an_invalid_url_is_reported(void **state) {
 
 static void short_pages_have_the_first_keys_of_many_folders(void **state) {
     (void)state;
-    struct waiter w;
+    struct waiter w = {0};
     char key[16], after[16] = "";
     open_here(&w);
     for (int i = 0; i < 30; i++) {
@@ -205,7 +205,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(leftovers_of_a_dead_process_are_deleted_after_a_day, make_folder, remove_folder),
         cmocka_unit_test_setup_teardown(foreign_files_are_ignored, make_folder, remove_folder),
         cmocka_unit_test(an_invalid_url_is_reported),
-        cmocka_unit_test(short_pages_have_the_first_keys_of_many_folders),
+        cmocka_unit_test_setup_teardown(short_pages_have_the_first_keys_of_many_folders, make_folder, remove_folder),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
