@@ -6,10 +6,10 @@ import os
 import random
 import re
 import shutil
-import struct
 import subprocess
 import time
 
+import formats
 import pytest
 import redis
 from servers import ROOT, SERVER, Cluster, Server, free_port
@@ -692,23 +692,11 @@ def test_a_missing_checkpoint(kept):
     assert "missing" in problems[kept.dir][0] and summary["lost_own_mutations"] > 0
 
 
-def crc32c(data):
-    crc = 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82f63b78 * (crc & 1)
-    return crc ^ 0xffffffff
-
-
 def add_log(kept, later, cluster="anneal"):
-    """A log, so much later than the checkpoint, in which the node starts over. persist/disk/journal.h has the format."""
+    """A log, so much later than the checkpoint, in which the node starts over."""
     name = "anneal-log.%020d" % (int(kept.path("checkpoint")[-20:]) + later)
     with open(os.path.join(kept.dir, name), "wb") as f:
-        for kind, payload in (1, f"anneal 1, cluster {cluster}, {SHARDS} shards\n".encode()), (4, b""):
-            head = struct.pack("<IH", len(payload), kind)
-            head += struct.pack("<H", crc32c(head) & 0xffff)
-            f.write(b"ANRL" + head + struct.pack("<I", crc32c(head + payload)) + payload)
+        f.write(formats.header(cluster, SHARDS) + formats.record(formats.RESET))
     return name
 
 
