@@ -256,7 +256,8 @@ static bool walk_folder(struct walk *w, int fd, size_t len);
 static bool visit(struct walk *w, int folder, const char *name, size_t len) {
     struct stat s;
     struct bytes key = bytes_of(w->path, len);
-    if (!store_key_valid(key) || fstatat(folder, name, &s, AT_SYMLINK_NOFOLLOW) < 0) return true;
+    if (!store_key_valid(key)) return true;
+    if (fstatat(folder, name, &s, AT_SYMLINK_NOFOLLOW) < 0) return errno == ENOENT;
     if (S_ISREG(s.st_mode)) {
         if (file_wanted(w, key)) add(w, len, (uint64_t)s.st_size);
         return true;
