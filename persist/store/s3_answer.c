@@ -154,14 +154,14 @@ static bool decode_url(struct buf *text) {
 static bool end_entry(struct page *p) {
     if (p->urls && !decode_url(&p->key)) return false;
     struct bytes key = buf_bytes(&p->key);
-    if (key.len <= p->prefix.len || !bytes_equal(bytes_of(key.data, p->prefix.len), p->prefix)) return false;
+    if (key.len < p->prefix.len || !bytes_equal(bytes_of(key.data, p->prefix.len), p->prefix)) return false;
     if (bytes_compare(key, buf_bytes(p->last)) <= 0) return false;
     p->last->len = 0;
     buf_put_bytes(p->last, key);
     key = bytes_of(key.data + p->prefix.len, key.len - p->prefix.len);
     struct bytes asked = p->request->key;
     if (key.len < asked.len || !bytes_equal(bytes_of(key.data, asked.len), asked)) return false;
-    if (bytes_compare(key, p->request->after) <= 0) return false;
+    if (p->request->after.len && bytes_compare(key, p->request->after) <= 0) return false;
     if (!store_key_valid(key)) return true;
     if (p->request->count == p->request->limit) return false;
     store_page_add(p->request, key, p->size);
