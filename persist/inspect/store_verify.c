@@ -26,13 +26,11 @@ struct reading {
     struct state state;
     struct manifest *manifests; /* all manifests, in order; number 0: it cannot be read */
     struct buf *texts;
-    struct item **manifest_items;
     size_t manifest_count;
     const struct manifest *used; /* the newest manifest that could be read; NULL: none */
     struct vclock *covered;      /* by shard: the writes that this manifest contains */
     uint64_t segments;           /* number of segments that were applied */
     bool blind;                  /* manifests or bodies are encrypted, and there is no key */
-    bool vanished;
 };
 
 /* ----------------------------------------------------------------- reading */
@@ -41,13 +39,11 @@ static void read_manifests(struct reading *r) {
     struct catalog *c = r->c;
     r->manifests = mem_zero(c->count, sizeof *r->manifests);
     r->texts = mem_zero(c->count, sizeof *r->texts);
-    r->manifest_items = mem_zero(c->count, sizeof *r->manifest_items);
     for (size_t n = 0; n < c->count; n++) {
         struct store_request request;
         struct object object;
         size_t at = r->manifest_count;
         if (c->items[n].kind != OBJECT_MANIFEST) continue;
-        r->manifest_items[at] = &c->items[n];
         bool good = catalog_read(c, &c->items[n], &request, &object, &r->texts[at]) &&
                     catalog_manifest(c, &c->items[n], buf_bytes(&r->texts[at]), &r->manifests[at]);
         if (!good) r->manifests[at].number = 0;
@@ -184,7 +180,6 @@ static void read_segment(struct reading *r, struct item *item) {
     }
     if (has_head) segment_head_fini(&head);
     r->blind = r->blind || item->state == ITEM_SEALED;
-    r->vanished = r->vanished || item->state == ITEM_MISSING;
     store_request_fini(&request);
     buf_fini(&plain);
 }
@@ -209,7 +204,6 @@ static void reading_fini(struct reading *r) {
     mem_free(r->covered);
     mem_free(r->manifests);
     mem_free(r->texts);
-    mem_free(r->manifest_items);
     if (r->state.shards) state_fini(&r->state);
 }
 
@@ -285,7 +279,7 @@ static void describe_cost_of_segment(struct reading *r, size_t at, struct buf *o
     struct segment_head head, before;
     bool exact = head_of(r, &r->c->items[at], &head), known = exact || nearest_head(r, at, true, &head);
     if (!known) {
-        buf_put_str(out, "it is the last of its stream: its writes are lost, unless a node or a checkpoint has them");
+        buf_put_str(out, "it is the last of its stream, or the later ones cannot be read either: its writes are lost, unless a node or a checkpoint has them");
         return;
     }
     if (exact && head.made_ms > r->inspect->until_ms) {
@@ -511,7 +505,7 @@ static enum inspect_exit conclude(struct reading *r) {
 
 /* True if objects were deleted while they were read. A newer manifest has their data. */
 static bool has_vanished(const struct reading *r) {
-    bool vanished = r->vanished;
+    bool vanished = false;
     for (size_t n = 0; n < r->c->count; n++) vanished = vanished || r->c->items[n].state == ITEM_MISSING;
     return vanished;
 }

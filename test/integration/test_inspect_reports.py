@@ -267,7 +267,7 @@ def a_store_with_each_kind_of_object():
     store([1, 3, 4], [2])
     put_segment(0, B, members=bytes(9000))
     put_segment(1, B, shards={2: {C: 2}})
-    put(claim(1), b"boot ~\x7f\x1f")
+    put(claim(1), b"boot ~\x7f\x1f\xff")
     put(claim(1, "verdict"), b"")
     write("notes", b"not ours")
     write("segment/other", b"nor this")
@@ -295,10 +295,11 @@ def the_past_is_chosen_to_the_millisecond():
     store(range(4), [1, 2])
     yield from (f"URL verify --until 2020-01-01T00:00:{seconds}" for seconds in ("01Z", "02.0899Z", "02.09", "02.499Z", "02.5Z"))
     yield from ("URL dump --manifest 1", "URL verify --manifest 3")
-    for at in BODY, None:
-        store([0, 1, 2] if at else [0, 2])
-        damage(at, *[segment(2)] * bool(at))
-        yield from (f"URL verify --until {BEGAN_MS + ms}" for ms in (2089, 2090))
+    store([0, 1, 2])
+    damage(BODY, segment(2))
+    yield from (f"URL verify --until {BEGAN_MS + ms}" for ms in (2089, 2090))
+    store([0, 2])
+    yield from (f"URL verify --until {BEGAN_MS + ms}" for ms in (2089, 2090))
     store([3, 4], [1])
     damage(BODY, segment(4))
     yield "URL verify --manifest 1"
@@ -318,13 +319,23 @@ def a_damaged_segment_costs_its_writes_and_those_that_follow():
     yield from ("URL verify", "URL verify --json", f"URL dump {segment(3)}")
     damage(BODY, segment(4))
     yield "URL verify"
-    damage(HEAD, segment(3), segment(5), segment(0, B))
+    put_segment(4)
+    damage(HEAD, segment(3), segment(5))
     yield from ("URL verify", f"URL dump {segment(3)}")
     store([0, 1, 2])
     damage(HEAD, segment(0))
     yield from ("URL verify", "URL", "URL --json")
     damage(BODY, segment(1))
     yield from ("URL verify", "URL dump")
+
+
+@story
+def damage_at_both_ends_of_a_long_stream():
+    for number in range(64):
+        put_segment(number, upto=after(0))
+    damage(BODY, segment(0))
+    damage(HEAD, segment(63))
+    yield "URL verify"
 
 
 @story
@@ -430,7 +441,7 @@ def encrypted_objects_need_a_key():
 @story
 def more_objects_than_fit_on_a_page():
     put(claim(0), b"")
-    for number in range(1, 1002):
+    for number in range(1, 1024):
         os.link(claim(0), claim(number))
     yield "URL verify"
 
@@ -460,7 +471,7 @@ def bucket():
 
 @story
 def reading_begins_again_five_times_if_objects_vanish():
-    store([2], [1])
+    store(range(3), [1])
     write(claim(1))
     write(manifest(2))
     with bucket() as (server, url):
@@ -477,7 +488,7 @@ def reading_begins_again_five_times_if_objects_vanish():
 
 def report(line):
     """The command line, standard output, standard error behind "! ", and the exit status. Dumped keys are sorted."""
-    env = {**os.environ, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "no_proxy": "*"}
+    env = {**os.environ, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "no_proxy": "*", "MALLOC_CONF": "junk:true"}
     words = [word.replace("URL", "file://" + os.getcwd()) for word in line.split()]
     done = subprocess.run([INSPECT, *words], capture_output=True, text=True, timeout=60, env=env)
     out = "".join(sorted(done.stdout.splitlines(True))) if done.stdout.startswith('{"key"') else done.stdout
