@@ -151,6 +151,17 @@ static void the_store_works_in_a_process_without_standard_input(void **state) {
     close(input);
 }
 
+static void a_short_key_gets_nothing_of_the_long_one_before(void **state) {
+    (void)state;
+    touch("long/folder/k"), touch("a/k");
+    open_store();
+    expect(STORE_DELETE, "long/folder/k", STORE_DONE, "");
+    expect(STORE_DELETE, "a/k", STORE_DONE, "");
+    expect(STORE_PUT, "a/long/folder/k", STORE_DONE, "");
+    expect(STORE_PUT, "b/k", STORE_DONE, "");
+    assert_string_equal(traced.text, "fstat .\nopen TMP\nsync TMP\nmkdir b\nrename TMP b/k\nopen b\nsync b\nopen .\nsync .\nremove TMP\n");
+}
+
 static void a_store_that_is_only_read_is_not_made_again(void **state) {
     (void)state;
     settings.read_only = true;
@@ -211,6 +222,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(a_failed_system_call_is_reported_with_its_error, begin, end),
         cmocka_unit_test_setup_teardown(a_store_that_cannot_be_opened_says_why, begin, end),
         cmocka_unit_test_setup_teardown(the_store_works_in_a_process_without_standard_input, begin, end),
+        cmocka_unit_test_setup_teardown(a_short_key_gets_nothing_of_the_long_one_before, begin, end),
         cmocka_unit_test_setup_teardown(a_store_that_is_only_read_is_not_made_again, begin, end),
         cmocka_unit_test_setup_teardown(a_list_opens_only_folders_that_may_have_its_keys, begin, end),
         cmocka_unit_test_setup_teardown(short_pages_have_the_first_keys_in_whatever_order_they_are_found, begin, end),

@@ -24,7 +24,7 @@ static struct store store; /* only for the tests of the driver's thread */
 static struct buf story;
 static _Atomic int64_t mono_us;
 static int listener, connection;
-static char endpoint[64], received[8192];
+static char endpoint[64], received[1 << 19];
 static bool with_times;
 
 static struct now clock_now(void *self) {
@@ -86,6 +86,7 @@ static int begin(void **state) {
     (void)state;
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof address;
+    alarm(120); /* the server would wait for ever for a request that does not come */
     tidy_begin();
     setenv("no_proxy", "*", 1);
     log_to(log_to_story, LOG_DEBUG);
@@ -249,6 +250,10 @@ static void most_requests_take_one_exchange(void **state) {
     expect(ASK(PUT), ANSWERS("200"), "PUT /b/p/k\nDONE 1\n");
     expect(PUT("v"), ANSWERS("413"), PUTS "TOO_LARGE 1: PUT k: 413 \n");
     expect(CREATE("value"), ANSWERS("200"), CREATES "DONE 1\n");
+    struct buf large = {0}; /* libcurl takes it in several pieces */
+    buf_printf(&large, "%0300000d", 1);
+    expect(ASK(CREATE, .body = buf_bytes(&large)), ANSWERS("200"), "PUT /b/p/k if-none-match: \\* 0*1\nDONE 1\n");
+    buf_fini(&large);
     expect(CREATE("value"), ANSWERS("412"), CREATES "EXISTS 1: PUT k: 412 \n");
     expect(CREATE("value"), ANSWERS("501"), CREATES "UNCONDITIONAL 1: PUT k: 501 \n");
     expect(ASK(HEAD), ANSWERS("200\nContent-Length: 7"), HEADS "DONE 1 size 7\n");
@@ -508,6 +513,7 @@ static void the_thread_sleeps_until_a_request_comes_or_a_pause_ends(void **state
     struct store_request *r = GET();
     settings.session_token = token;
     settings.ca_file = ca_file;
+    settings.credentials_file = "unused";
     settings.concurrency = 2;
     open_store("s3://b/p//");
     token[0] = ca_file[0] = 0; /* the store has copies */

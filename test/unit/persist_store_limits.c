@@ -139,6 +139,19 @@ static void a_bucket_in_the_host_name_is_listed_at_the_root(void **state) {
     s3_location_fini(&location);
 }
 
+static void sixteen_parameters_and_headers_can_be_signed(void **state) {
+    (void)state;
+    struct sign_pair pairs[SIGN_PAIRS_MAX];
+    struct sign_request request = {"GET", bytes_str("/"), bytes_str(""), pairs, SIGN_PAIRS_MAX, "x", "20200101T000000Z"};
+    struct buf text = {0};
+    for (int i = 0; i < SIGN_PAIRS_MAX; i++) pairs[i] = (struct sign_pair){bytes_of(&"ponmlkjihgfedcba"[i], 1), bytes_str("")};
+    sign_query(pairs, SIGN_PAIRS_MAX, &text);
+    expect_text(&text, "a=&b=&c=&d=&e=&f=&g=&h=&i=&j=&k=&l=&m=&n=&o=&p=");
+    sign_authorization(&(struct sign_key){"id", TIDY_SECRET, "r", "s3"}, &request, &text);
+    text.len -= SIGN_HASH_TEXT - 1;
+    expect_text(&text, "AWS4-HMAC-SHA256 Credential=id/20200101/r/s3/aws4_request, SignedHeaders=a;b;c;d;e;f;g;h;i;j;k;l;m;n;o;p, Signature=");
+}
+
 /* The file is filled with empty lines up to `size`. */
 static void expect_credentials(const char *text, size_t size, enum status status, const char *why) {
     char path[] = "/tmp/anneal-credentials-XXXXXX", want[256];
@@ -239,6 +252,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(the_folder_of_the_prefix_itself_is_skipped_in_a_list, begin, end),
         cmocka_unit_test_setup_teardown(a_bucket_has_up_to_255_letters_and_a_region_63, begin, end),
         cmocka_unit_test_setup_teardown(a_bucket_in_the_host_name_is_listed_at_the_root, begin, end),
+        cmocka_unit_test_setup_teardown(sixteen_parameters_and_headers_can_be_signed, begin, end),
         cmocka_unit_test_setup_teardown(a_credentials_file_has_a_key_and_less_than_64_kib, begin, end),
         cmocka_unit_test_setup_teardown(each_option_becomes_a_setting, begin, end),
         cmocka_unit_test_setup_teardown(a_probe_that_fails_says_why, begin, end),
