@@ -42,7 +42,8 @@ struct fetch {
     int64_t wanted_us; /* when gossip_fetch was last called for it */
     uint32_t rounds;   /* how often all members were asked in vain, since messages may be lost */
     uint64_t asked[TRIES]; /* nodes */
-    uint32_t tries, refusals; /* how many were asked, and how many did not have all of it */
+    uint32_t tries;        /* how many were asked in this round */
+    uint32_t silent;       /* a bit for each of them that has not answered. Answers may come twice, so they are not counted */
 };
 
 static bool has_hash(void *item, const void *hash) { return ((struct fetch *)item)->key_hash == *(const uint64_t *)hash; }
@@ -108,7 +109,7 @@ static struct member *next_member(const struct gossip *g, const struct fetch *fe
 #define ROUNDS_MOST 7u /* each one takes twice as long as the one before, up to this one */
 
 static struct member *next_round(const struct gossip *g, struct fetch *fetch) {
-    fetch->tries = fetch->refusals = 0;
+    fetch->tries = fetch->silent = 0;
     fetch->rounds += fetch->rounds < ROUNDS_MOST;
     return next_member(g, fetch);
 }
@@ -134,6 +135,7 @@ static void ask(struct gossip *g, struct asking *a, struct member *m, struct fet
     }
     wire_u64(&a->w, fetch->shard + 1);
     wire_u64(&a->w, fetch->key_hash);
+    fetch->silent |= 1u << fetch->tries;
     fetch->asked[fetch->tries++] = m->id.node;
     int64_t patience_us = (PATIENCE_MS * MS + 4 * round_trip_us(m)) << fetch->rounds;
     fetch->patience_us = patience_us < GIVE_UP_MS * MS ? patience_us : GIVE_UP_MS * MS;
@@ -153,8 +155,8 @@ static bool look_at_all(struct gossip *g, bool all) {
         if (fetch->state == FETCH_VAIN && age_us > REMEMBER_MS * MS && old_count < 64) old[old_count++] = fetch;
         if (fetch->state == FETCH_VAIN || (fetch->state == FETCH_ASKED && (!all || age_us < fetch->patience_us))) continue;
         struct member *m = next_member(g, fetch);
-        if (!m && fetch->state == FETCH_ASKED && fetch->refusals < fetch->tries) m = next_round(g, fetch);
-        bool over = !m && (fetch->refusals >= fetch->tries || g->now.mono_us - fetch->wanted_us > GIVE_UP_MS * MS);
+        if (!m && fetch->state == FETCH_ASKED && fetch->silent) m = next_round(g, fetch);
+        bool over = !m && (!fetch->silent || g->now.mono_us - fetch->wanted_us > GIVE_UP_MS * MS);
         if (m) ask(g, &asking, m, fetch);
         else set_state(f, fetch, over ? FETCH_VAIN : FETCH_ASKED, g->now.mono_us);
         failed = failed || over;
@@ -216,7 +218,8 @@ static void note_answer(struct gossip *g, uint64_t key_hash, const struct member
     struct fetches *f = &g->fetches;
     pthread_mutex_lock(&f->lock);
     struct fetch *fetch = find(f, key_hash);
-    if (fetch) fetch->refusals += !complete;
+    for (uint32_t i = 0; fetch && i < fetch->tries; i++)
+        if (fetch->asked[i] == from->id.node) fetch->silent &= ~(1u << i);
     if (fetch && complete) drop(f, fetch);
     else if (fetch && fetch->state == FETCH_ASKED && fetch->asked[fetch->tries - 1] == from->id.node) set_state(f, fetch, FETCH_WANTED, g->now.mono_us);
     pthread_mutex_unlock(&f->lock);

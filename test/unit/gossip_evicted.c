@@ -134,6 +134,33 @@ static void a_late_refusal_does_not_cut_short_the_wait_for_the_next_member(void 
     expect(text("%s; %s", asked(3), asked(1)));
 }
 
+static void a_repeated_refusal_does_not_stand_for_a_silent_member(void **state) {
+    (void)state;
+    start_evicted(2);
+    assert_true(want(key));
+    answer(1, false);
+    answer(1, false);
+    run(5);
+    expect(text("%s; %s; %s", asked(1), asked(2), asked(1)));
+    assert_true(want(key));
+    answer(2, true);
+    expect("fetched");
+}
+
+static void a_refusal_of_an_earlier_round_does_not_stand_for_a_silent_member(void **state) {
+    (void)state;
+    start_evicted(2);
+    assert_true(want(key));
+    run(10);
+    expect(text("%s; %s; %s", asked(1), asked(2), asked(1)));
+    answer(2, false);
+    run(10);
+    answer(2, false);
+    run(20);
+    expect(text("%s; %s", asked(2), asked(1)));
+    assert_true(want(key));
+}
+
 static void the_last_refusal_may_be_late(void **state) {
     (void)state;
     start_evicted(2);
@@ -343,6 +370,8 @@ int main(void) {
         puppet_test(silent_members_are_asked_in_rounds_that_take_twice_as_long_each),
         puppet_test(a_distant_member_gets_four_round_trips_but_2_s_at_most),
         puppet_test(a_late_refusal_does_not_cut_short_the_wait_for_the_next_member),
+        puppet_test(a_repeated_refusal_does_not_stand_for_a_silent_member),
+        puppet_test(a_refusal_of_an_earlier_round_does_not_stand_for_a_silent_member),
         puppet_test(the_last_refusal_may_be_late),
         puppet_test(a_silent_member_is_given_up_2_s_after_the_last_client_asked),
         puppet_test(keys_for_one_member_share_a_message),
