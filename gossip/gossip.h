@@ -27,6 +27,7 @@
 #include "lattice/shard.h"
 
 #define GOSSIP_LINKS 256       /* connections that this node makes, to peers and to addresses of `join` */
+#define GOSSIP_JOINS_MAX 50    /* addresses of `join`; any further ones are ignored */
 #define GOSSIP_ADDRESS_MAX 270 /* "host:port", with its terminating 0 */
 #define GOSSIP_FRAME_BYTES_MAX (256u << 10)
 #define GOSSIP_REGION_MAX 33   /* the name of a region, with its terminating 0 */

@@ -742,7 +742,7 @@ void members_start(struct gossip *g) {
     const char *at = g->config.join;
     while (*at) {
         size_t len = strcspn(at, ", ");
-        if (len && len < GOSSIP_ADDRESS_MAX && g->join_count < JOINS_MAX) {
+        if (len && len < GOSSIP_ADDRESS_MAX && g->join_count < GOSSIP_JOINS_MAX) {
             struct join *j = &g->joins[g->join_count++];
             *j = (struct join){.link = -1};
             memcpy(j->address, at, len);

@@ -15,9 +15,8 @@
 
 #define MEMBERS_MAX 200 /* present members */
 #define KNOWN_MAX 2000u /* present and absent members */
-#define JOINS_MAX 50
 #define PROBES_MAX 6u   /* absent members that are dialled at the same time */
-_Static_assert(MEMBERS_MAX + JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a link for each");
+_Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a link for each");
 
 enum message_kind { MESSAGE_MEMBERS, MESSAGE_DELTAS, MESSAGE_DIGEST, MESSAGE_PULL, MESSAGE_ANSWER, MESSAGE_AUDIT, MESSAGE_TAKEN, MESSAGE_BUNDLE,
                     MESSAGE_AWAITED, MESSAGE_POSTS, MESSAGE_VIEWS, MESSAGE_FETCH, MESSAGE_FETCHED, MESSAGE_ROOM, MESSAGE_COUNT, MESSAGE_COUNTED,
@@ -157,7 +156,7 @@ struct member {
     struct heard_broadcasts heard;
     struct heard_posts posts;
     struct buf unreached; /* names of regions that it cannot reach, each with its terminating 0 */
-    struct pull_request *requests; /* REQUESTS_MAX */
+    struct pull_request *requests; /* its pulls that wait; room for one for each shard, but REQUESTS_MAX at most */
     uint32_t request_count;
 
     /* The writes that it has applied, for each shard: by its last digest, and by the last digest that counts for stability (agree.c). */
@@ -299,7 +298,7 @@ struct gossip {
     uint32_t member_count;
     int64_t refused_us; /* when a member last said that the cluster has no place for this node; 0: never */
     bool refused;       /* and no member has accepted it since */
-    struct join joins[JOINS_MAX];
+    struct join joins[GOSSIP_JOINS_MAX];
     uint32_t join_count;
     struct member *link_member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */
     struct join *link_join[GOSSIP_LINKS];

@@ -168,15 +168,13 @@ static bool gossip_ports(struct app *a, struct peer_ports *out) {
     return port <= UINT16_MAX;
 }
 
-#define ADDRESSES_MAX 50u /* gossip has links for so many addresses of `join` (JOINS_MAX in gossip/state.h) */
-
 /* Checks a list of addresses, separated by commas or spaces. */
 static bool are_addresses(struct app *a, const char *option, const char *list) {
     for (size_t len, count = 0; *list; list += len + (list[len] != 0)) {
         char address[GOSSIP_ADDRESS_MAX];
         len = strcspn(list, ", ");
-        if (len && ++count > ADDRESSES_MAX) {
-            buf_printf(&a->error, "%s: more than %u addresses; one that can be reached is enough", option, ADDRESSES_MAX);
+        if (len && ++count > GOSSIP_JOINS_MAX) {
+            buf_printf(&a->error, "%s: more than %d addresses; one that can be reached is enough", option, GOSSIP_JOINS_MAX);
             return false;
         }
         snprintf(address, sizeof address, "%.*s", (int)len, list);

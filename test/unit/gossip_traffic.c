@@ -251,13 +251,13 @@ static void as_many_addresses_to_join_as_fit_are_dialled(void **state) {
     struct buf join = {0};
     int dialled = 0;
     (void)state;
-    for (int i = 0; i < JOINS_MAX; i++) buf_printf(&join, "address%d,", i);
+    for (int i = 0; i < GOSSIP_JOINS_MAX; i++) buf_printf(&join, "address%d,", i);
     buf_put_byte(&join, 0);
     stop(&a);
     start(&a, &b, 1, "a", (char *)join.data);
     step(&a);
     for (int link = 0; link < GOSSIP_LINKS; link++) dialled += a.dialled[link];
-    assert_int_equal(dialled, JOINS_MAX);
+    assert_int_equal(dialled, GOSSIP_JOINS_MAX);
     write_to(&a, 0, "k");
     run(&a, &b, 5000);
     assert_true(has(&b, 0, "k"));
