@@ -78,7 +78,7 @@ static void a_question_ends_with_the_first_member_that_has_the_key_or_the_last_t
 static void each_question_is_answered_with_the_key_or_with_nothing(void **state) {
     (void)state;
     start_with(1);
-    uint64_t key = set_key(stage.shards[1], "key", 3);
+    uint64_t key = set_key(puppets.shards[1], "key", 3);
     watch(SENT(TOLD));
     say(1, MESSAGE_ASK, "7 1 %" PRIu64 " 8 2 99 0", key);
     expect("n1: told 7 1 0; n1: told 8 1 0");
@@ -228,12 +228,12 @@ static void only_batches_that_are_newer_than_all_before_reach_subscribers(void *
     say_malformed(1, MESSAGE_POSTS, "'x");
     say_malformed(1, MESSAGE_POSTS, "4 3 'a 'x 0");
     say_malformed(1, MESSAGE_POSTS, "5 1 'a");
-    stage.restarts[1] = 1; /* an old table of another process is repeated, and the living one outbids it */
+    puppets.restarts[1] = 1; /* an old table of another process is repeated, and the living one outbids it */
     tell_of(1, 1, 2, 1, 0);
-    stage.restarts[1] = 0;
+    puppets.restarts[1] = 0;
     tell_of(1, 1, 3, 1, 0);
     say(1, MESSAGE_POSTS, "3 1 'a 'again 0");
-    stage.restarts[1] = 2;
+    puppets.restarts[1] = 2;
     tell_of(1, 1, 4, 1, 0);
     say(1, MESSAGE_POSTS, "1 1 'a 'new 0");
     expect("a=x; shard b=y; a=new");
@@ -254,7 +254,7 @@ static const char *numbers(int first, int last) {
 static void awaited_keys_are_told_when_they_change_and_every_5_s(void **state) {
     (void)state;
     start_with(1);
-    stage.talks[1] = true;
+    puppets.talks[1] = true;
     watch(SENT(AWAITED) | TIMES);
     await(20, true);
     gossip_flush(g);

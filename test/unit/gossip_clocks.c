@@ -88,14 +88,14 @@ static void the_clock_of_a_member_that_is_down_only_counts_for_the_extremes(void
     start_with(2);
     run(100);
     digest_from(1, .ahead_ms = -5000);
-    stage.talks[2] = true;
+    puppets.talks[2] = true;
     run(10000);
     watch(SENT(MEMBERS) | CLOCKS);
     digest_from(2, .ahead_ms = -4900);
     expect_times("undecided -5000 -4900 0 1000");
     say(2, MESSAGE_MEMBERS, "1 0 0 0");
     expect("n2: table n2-4900");
-    stage.talks[2] = false;
+    puppets.talks[2] = false;
     run(11000);
     expect_times("own -5000 0 0 1000 hides");
 }
@@ -112,10 +112,10 @@ static void the_fastest_message_of_two_windows_tells_a_clock(void **state) {
         assert_int_equal(ahead_of(1), rows[i].taken_ms);
     }
     run(1);
-    stage.messages--; /* a repeated frame */
+    puppets.messages--; /* a repeated frame */
     digest_from(1, .ahead_ms = 9000);
     assert_int_equal(ahead_of(1), 50);
-    stage.restarts[1]++; /* its machine keeps the clock */
+    puppets.restarts[1]++; /* its machine keeps the clock */
     tell_of(1, 1, 2, 1, 0);
     assert_int_equal(ahead_of(1), 50);
 }
@@ -123,7 +123,7 @@ static void the_fastest_message_of_two_windows_tells_a_clock(void **state) {
 static void others_tell_the_clock_of_a_member_that_has_not_told_it_for_20_s(void **state) {
     (void)state;
     start_with(2);
-    stage.talks[1] = stage.talks[2] = true;
+    puppets.talks[1] = puppets.talks[2] = true;
     tell_clock(1, 9, 100);
     tell_clock(1, 2, 5000);
     expect_times("undecided 0 0 5000 6000");
@@ -184,7 +184,7 @@ static void a_wrong_clock_is_logged_when_it_has_changed_enough(void **state) {
 static void the_log_tells_how_the_time_is_found_and_when_it_jumps(void **state) {
     (void)state;
     start_with(2);
-    stage.talks[1] = stage.talks[2] = true;
+    puppets.talks[1] = puppets.talks[2] = true;
     watch(LOG);
     run(2000);
     expect("the clocks of 1 of 3 members are known: until it is a majority, what expires is hidden and not removed");

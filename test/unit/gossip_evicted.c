@@ -17,10 +17,10 @@ static void start_evicted(int members) {
     key = write_arrives(9, 1, "k");
     rng_seed(&rng, 1);
     vclock_raise(&held, index_of(9), 1);
-    shard_lock(stage.shards[1]);
-    shard_set_elsewhere(stage.shards[1], &held);
-    assert_int_equal(shard_evict(stage.shards[1], &(struct eviction){.how = EVICT_VALUES, .all_sizes = true}, &rng, 1000, true_ms()), 1);
-    shard_unlock(stage.shards[1]);
+    shard_lock(puppets.shards[1]);
+    shard_set_elsewhere(puppets.shards[1], &held);
+    assert_int_equal(shard_evict(puppets.shards[1], &(struct eviction){.how = EVICT_VALUES, .all_sizes = true}, &rng, 1000, true_ms()), 1);
+    shard_unlock(puppets.shards[1]);
     vclock_fini(&held);
     watch(SENT(FETCH) | CALLS);
 }
@@ -35,9 +35,9 @@ static const char *asked(int node) { return text("n%d: fetch 2 %" PRIu64 " 0", n
 
 static void answer(int node, bool has) {
     struct wire_writer w = message_of(MESSAGE_FETCHED, text("2 %" PRIu64, key));
-    shard_lock(stage.theirs[9][1]);
-    shard_write_key(stage.theirs[9][1], &w, has ? key : 0);
-    shard_unlock(stage.theirs[9][1]);
+    shard_lock(puppets.theirs[9][1]);
+    shard_write_key(puppets.theirs[9][1], &w, has ? key : 0);
+    shard_unlock(puppets.theirs[9][1]);
     wire_u64(&w, 0);
     deliver(node, w, 1, true);
 }
@@ -220,7 +220,7 @@ static void at_most_4096_values_are_wanted_and_old_failures_are_forgotten(void *
 static void answers_are_cut_into_messages_of_about_64_kb(void **state) {
     (void)state;
     start_evicted(1);
-    uint64_t large = set_key(stage.shards[0], "large", 40000);
+    uint64_t large = set_key(puppets.shards[0], "large", 40000);
     watch(SENT(FETCHED));
     say(1, MESSAGE_FETCH, "0");
     say(1, MESSAGE_FETCH, "1 7 2 8 0");
@@ -298,7 +298,7 @@ static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
     assert_false(info_of(1).too_small);
 }
 
-static uint64_t elsewhere(uint32_t shard, int node) { return vclock_get(&stage.shards[shard]->elsewhere, index_of(node)); }
+static uint64_t elsewhere(uint32_t shard, int node) { return vclock_get(&puppets.shards[shard]->elsewhere, index_of(node)); }
 
 static void a_node_relies_on_those_with_more_room_and_the_first_one_on_all(void **state) {
     (void)state;

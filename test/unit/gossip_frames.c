@@ -1,7 +1,7 @@
 /* How messages travel (gossip/transfer.c, window.c, relay.c): parts, outboxes, confirmed broadcasts, bundles between regions, and what is refused. */
 #include "test/unit/gossip_played.h"
 
-static void send_filler(int to, size_t len) { transfer_send(node, member_of_node(node, (uint64_t)to), filler(len)); }
+static void send_filler(int to, size_t len) { transfer_send(g, member_of_node(g, (uint64_t)to), filler(len)); }
 
 /* ---------------------------------------------------------------- refusals */
 
@@ -13,15 +13,15 @@ STORY(refused_frames_are_counted_by_their_reason) {
     begin("ag", 0);
     for (size_t i = 0; i < 4; i++) {
         speaks('a');
-        assert_true(gossip_can_open(node, buf_bytes(&t.frame)));
+        assert_true(gossip_can_open(g, buf_bytes(&t.frame)));
         t.frame.data[changes[i].at] ^= 1;
-        assert_false(gossip_can_open(node, buf_bytes(&t.frame)));
+        assert_false(gossip_can_open(g, buf_bytes(&t.frame)));
         frame_arrives();
         assert_counted(changes[i].counted);
     }
     speaks('a');
     t.frame.len = 0;
-    frame_seal(&t.config.keys, &t.sealer, bytes_of((uint8_t[HEADER]){[30] = 1}, HEADER - 1), &t.frame);
+    frame_seal(&config.keys, &t.sealer, bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
     frame_arrives();
     sends_part('a', (struct header){.count = 0}, harmless(3));
     sends_part('a', (struct header){.index = 2, .count = 2}, harmless(3));
@@ -61,7 +61,7 @@ STORY(malformed_messages_are_counted_and_not_answered) {
     tells('a', .unreached = regions);
     pass(900);
     assert_counted("messages_malformed 1");
-    assert_sent("");
+    expect("");
     tells('a', .unreached = regions + 1, .flags = 127);
     says('a', DIGEST, "1 0 0 0 0 0 0 1100900 0"); /* of an earlier version */
     says('a', AFTER, "1 [a1] '.\1.'");
@@ -77,64 +77,64 @@ static void part(int who, uint64_t number, uint64_t index, uint64_t count) {
 }
 
 STORY(repeated_parts_and_those_of_older_messages_are_dropped) {
-    begin("a", KIND(VIEWS));
+    begin("a", SENT(VIEWS));
     part('a', 10, 0, 4), part('a', 10, 1, 4), part('a', 10, 3, 4);
     assert_counted("");
     part('a', 10, 1, 4), part('a', 10, 3, 4), part('a', 9, 2, 4), part('a', 10, 2, 5);
     assert_counted("parts_dropped 4");
-    assert_sent("");
+    expect("");
     part('a', 10, 2, 4);
-    assert_sent("a: views 1 0 0");
+    expect("a: views 1 0 0");
     part('a', 10, 0, 4);
     assert_counted("parts_dropped 1");
     part('a', 11, 0, 4), part('a', 11, 1, 4);
     assert_counted("");
     part('a', 12, 1, 2), part('a', 12, 0, 2);
     assert_counted("parts_dropped 2");
-    assert_sent("a: views 1 0 0");
-    assert_int_equal(node->inbox_bytes, 0);
+    expect("a: views 1 0 0");
+    assert_int_equal(g->inbox_bytes, 0);
 }
 
 STORY(sixteen_parts_may_come_too_early) {
-    begin("a", KIND(VIEWS));
+    begin("a", SENT(VIEWS));
     for (uint64_t i = 0; i < 34; i++) part('a', 10, i < 17 ? 16 - i : 50 - i, 34);
-    assert_sent("a: views 1 0 0");
+    expect("a: views 1 0 0");
     assert_counted("");
     for (uint64_t i = 0; i < 18; i++) part('a', 11, 17 - i, 18);
-    assert_sent("");
-    assert_int_equal(node->inbox_bytes, 0);
+    expect("");
+    assert_int_equal(g->inbox_bytes, 0);
 }
 
 STORY(incomplete_messages_share_their_memory_and_give_it_back) {
-    t.config.message_bytes_max = 300, t.config.down_ms = 10000;
-    begin("ab", KIND(VIEWS));
+    config.message_bytes_max = 300, config.down_ms = 10000;
+    begin("ab", SENT(VIEWS));
     for (uint64_t i = 0; i < 28; i++) part('a', 10, i, 30);
     part('b', 10, 0, 2), part('b', 10, 1, 2);
-    assert_sent("b: views 1 0 0");
+    expect("b: views 1 0 0");
     for (uint64_t i = 0; i < 3; i++) part('b', 11, i, 3);
     assert_counted("parts_dropped 3");
-    assert_int_equal(node->inbox_bytes, 280);
+    assert_int_equal(g->inbox_bytes, 280);
     pass(9000);
     t.peers['a'].number = 20;
     speaks('a');
     pass(1000);
     assert_counted("parts_dropped 28");
-    assert_int_equal(node->inbox_bytes, 0);
+    assert_int_equal(g->inbox_bytes, 0);
     part('a', 30, 0, 2);
     happens(GOSSIP_DOWN, 'a');
-    assert_int_equal(node->inbox_bytes, 0);
+    assert_int_equal(g->inbox_bytes, 0);
 }
 
 STORY(a_message_that_peers_would_refuse_is_not_sent) {
-    t.config.message_bytes_max = 300;
-    begin("a", KIND(POSTS) | KIND(DELTAS));
+    config.message_bytes_max = 300;
+    begin("a", SENT(POSTS) | SENT(DELTAS));
     for (size_t len = 300; len <= 301; len++) {
         send_filler('a', len);
-        transfer_broadcast(node, filler(len));
-        transfer_send_link(node, t.peers['a'].link, filler(len));
+        transfer_broadcast(g, filler(len));
+        transfer_send_link(g, t.peers['a'].link, filler(len));
     }
     publishes(0, 400);
-    assert_sent("a: posts; all: posts; a: posts");
+    expect("a: posts; all: posts; a: posts");
     assert_string_equal(t.note, "a message of 301 bytes is larger than peers accept");
     assert_counted("");
 }
@@ -157,36 +157,36 @@ STORY(an_outbox_takes_sixty_four_messages_or_eight_megabytes) {
 }
 
 STORY(a_long_message_is_sent_some_parts_at_a_time) {
-    t.config.flushed_by_writers = true;
-    begin("ba", KIND(POSTS));
+    config.flushed_by_writers = true;
+    begin("ba", SENT(POSTS));
     t.peers['a'].frames = 0;
     send_filler('a', 16 * PART);
     assert_int_equal(t.peers['a'].frames, 7);
-    assert_true(gossip_may_sleep(node));
+    assert_true(gossip_may_sleep(g));
     writes('m', 0, 1);
-    gossip_flush(node);
-    assert_sent("woken");
-    assert_true(gossip_may_sleep(node));
-    assert_false(gossip_urgent(node, bytes_str(""), now(NULL)));
-    assert_sent("woken");
+    gossip_flush(g);
+    expect("woken");
+    assert_true(gossip_may_sleep(g));
+    assert_false(gossip_urgent(g, bytes_str(""), now(NULL)));
+    expect("woken");
     tick();
     assert_int_equal(t.peers['a'].frames, 15);
     assert_int_equal(pass(100), 1);
-    assert_sent("0 a: posts");
+    expect("0 a: posts");
     assert_int_equal(t.peers['a'].arriving.len, 16 * PART);
 }
 
 STORY(the_bytes_of_each_peer_are_counted_while_it_is_connected) {
     begin("b", 0);
-    transfer_broadcast(node, filler(1000));
+    transfer_broadcast(g, filler(1000));
     meet("a", "");
     meet("x", "far");
     uint64_t before = info_of('a').bytes_received - t.peers['a'].bytes_from;
-    transfer_broadcast(node, filler(200));
+    transfer_broadcast(g, filler(200));
     happens(GOSSIP_DOWN, 'a');
-    transfer_broadcast(node, filler(30));
+    transfer_broadcast(g, filler(30));
     happens(GOSSIP_UP, 'a');
-    transfer_broadcast(node, filler(4));
+    transfer_broadcast(g, filler(4));
     broadcasts('a', 1, harmless(50));
     speaks('a');
     assert_int_equal(info_of('a').bytes_sent, t.peers['a'].bytes_to + 204);
@@ -197,40 +197,40 @@ STORY(the_bytes_of_each_peer_are_counted_while_it_is_connected) {
 /* -------------------------------------------------------------- the window */
 
 static void send_frames(int count) {
-    while (count--) transfer_broadcast(node, filler(3));
+    while (count--) transfer_broadcast(g, filler(3));
 }
 static void confirms_all_but(int who, int count) { says(who, TAKEN, "%d", (int)t.peers[0].frames - count); }
 
 STORY(writes_wait_from_a_full_window_until_half_of_it_is_confirmed) {
-    begin("a", KIND(DELTAS));
+    begin("a", SENT(DELTAS));
     send_frames(223);
     publishes(0, 1);
     publishes(1, 1);
-    assert_sent("all: deltas 0");
+    expect("all: deltas 0");
     pass(5);
     confirms_all_but('a', -1);
     confirms_all_but('a', 113);
-    assert_sent("");
+    expect("");
     tells('a', .taken = 112);
-    assert_sent("all: deltas 1");
+    expect("all: deltas 1");
     says('a', TAKEN, "1"); /* comes late */
     publishes(0, 1);
-    assert_sent("all: deltas 0");
+    expect("all: deltas 0");
     send_frames(110);
     publishes(0, 1);
     pass(100);
-    assert_sent("20 all: deltas 0");
+    expect("20 all: deltas 0");
 }
 
 STORY(a_peer_that_confirms_nothing_is_left_out_until_it_confirms_or_connects_again) {
-    begin("a", KIND(DELTAS));
+    begin("a", SENT(DELTAS));
     for (int round = 0; round < 3; round++) {
         publishes(1, 1);
         send_frames(255);
         publishes(0, 1);
         pass(100);
         publishes(1, 1);
-        assert_sent("all: deltas 1; 20 all: deltas 0; all: deltas 1");
+        expect("all: deltas 1; 20 all: deltas 0; all: deltas 1");
         assert_counted("peers_left_out 1 deltas_sent 3");
         if (round) happens(GOSSIP_UP, 'a');
         else confirms_all_but('a', 0);
@@ -238,34 +238,34 @@ STORY(a_peer_that_confirms_nothing_is_left_out_until_it_confirms_or_connects_aga
 }
 
 STORY(the_slowest_peer_is_awaited_for_three_round_trips_or_a_second) {
-    begin("abc", KIND(DELTAS));
+    begin("abc", SENT(DELTAS));
     answers_after('a', 30), answers_after('b', 400);
     send_frames(224);
     confirms_all_but('b', 0);
     publishes(0, 1);
     pass(100);
-    assert_sent("90 all: deltas 0");
+    expect("90 all: deltas 0");
     send_frames(224);
     publishes(0, 1);
     pass(1500);
-    assert_sent("1000 all: deltas 0");
+    expect("1000 all: deltas 0");
 }
 
 STORY(eight_megabytes_fill_the_window) {
-    begin("a", KIND(DELTAS));
-    for (int i = 0; i < 64; i++) transfer_broadcast(node, filler((128 << 10) - 2));
+    begin("a", SENT(DELTAS));
+    for (int i = 0; i < 64; i++) transfer_broadcast(g, filler((128 << 10) - 2));
     publishes(0, 200);
     publishes(1, 1);
     pass(100);
-    assert_sent("all: deltas 0; 20 all: deltas 1");
+    expect("all: deltas 0; 20 all: deltas 1");
 }
 
 STORY(broadcasts_are_confirmed_after_128_frames_or_four_megabytes) {
-    begin("a", KIND(TAKEN));
+    begin("a", SENT(TAKEN));
     for (uint64_t number = 1001; number <= 1256; number++) broadcasts('a', number, harmless(3));
-    assert_sent("a: taken 1128; a: taken 1256");
+    expect("a: taken 1128; a: taken 1256");
     for (uint64_t number = 1257; number <= 1290; number++) broadcasts('a', number, harmless(128 << 10));
-    assert_sent("a: taken 1288");
+    expect("a: taken 1288");
     assert_counted("");
     for (uint64_t i = 0; i < 3; i++) broadcasts('a', 1294 - i / 2, harmless(3));
     assert_counted("broadcasts_lost 3 broadcasts_repeated 2");
@@ -273,17 +273,17 @@ STORY(broadcasts_are_confirmed_after_128_frames_or_four_megabytes) {
     broadcasts('a', 1500, harmless(3));
     happens(GOSSIP_UP, 'a');
     broadcasts('a', 1501, harmless(3));
-    assert_sent("a: taken 1501");
+    expect("a: taken 1501");
 }
 
 /* ----------------------------------------------------------------- regions */
 
 STORY(a_relay_sends_what_its_region_broadcasts_to_the_first_node_of_each_other) {
-    begin("n", KIND(BUNDLE));
+    begin("n", SENT(BUNDLE));
     meet("yx", "east");
     meet("z", "west");
     publishes(0, 1);
-    assert_sent("x: bundle m; z: bundle m");
+    expect("x: bundle m; z: bundle m");
     pass(3);
     broadcasts('n', 1, harmless(300));
     broadcasts('n', 1, harmless(3));
@@ -293,17 +293,17 @@ STORY(a_relay_sends_what_its_region_broadcasts_to_the_first_node_of_each_other) 
     pass(3);
     publishes(0, 1);
     pass(5);
-    assert_sent("4 x: bundle nm; 4 z: bundle nm");
+    expect("4 x: bundle nm; 4 z: bundle nm");
     assert_counted("broadcasts_repeated 1 bundles_sent 4 deltas_sent 2");
     happens(GOSSIP_DOWN, 'x');
-    broadcasts('n', 3, harmless((192 << 10) - 4 - HEADER));
-    assert_sent("y: bundle n; z: bundle n");
+    broadcasts('n', 3, harmless((192 << 10) - 4 - PART_HEADER));
+    expect("y: bundle n; z: bundle n");
     pass(100);
-    assert_sent("");
+    expect("");
 }
 
 STORY(a_relay_that_loses_all_regions_drops_what_it_has_collected) {
-    begin("n", KIND(BUNDLE));
+    begin("n", SENT(BUNDLE));
     meet("x", "east");
     publishes(0, 1);
     publishes(0, 1);
@@ -312,11 +312,11 @@ STORY(a_relay_that_loses_all_regions_drops_what_it_has_collected) {
     happens(GOSSIP_UP, 'x');
     pass(100);
     broadcasts('n', 1, harmless(3));
-    assert_sent("x: bundle m; x: bundle n");
+    expect("x: bundle m; x: bundle n");
     publishes(0, 1);
     happens(GOSSIP_UP, 'x'); /* it stays a relay, and keeps the write */
     pass(100);
-    assert_sent("10 x: bundle m");
+    expect("10 x: bundle m");
 }
 
 STORY(a_node_relays_only_to_regions_that_no_earlier_neighbour_reaches) {
@@ -324,19 +324,19 @@ STORY(a_node_relays_only_to_regions_that_no_earlier_neighbour_reaches) {
         const char *unreached, *sent; /* NULL: the neighbour is silent */
     } beats[] = {{"", ""}, {"north.west.", "1000 z: bundle m"}, {"east.", "1000 x: bundle m"}, {"northeast.", ""}, {NULL, ""},
                  {NULL, "1000 x: bundle m; 1000 z: bundle m"}, {"", ""}};
-    begin("na", KIND(BUNDLE));
+    begin("na", SENT(BUNDLE));
     meet("x", "east");
     meet("z", "west");
     for (size_t i = 0; i < sizeof beats / sizeof *beats; i++) {
         speaks('n'), speaks('x'), speaks('z');
         if (beats[i].unreached) tells('a', .unreached = beats[i].unreached);
         pass(1000);
-        assert_sent(beats[i].sent);
+        expect(beats[i].sent);
     }
 }
 
 STORY(nodes_of_other_regions_are_asked_up_to_the_first_that_answers) {
-    begin("", KIND(DIGEST));
+    begin("", SENT(DIGEST));
     meet("uv", "east");
     meet("xyz", "west");
     pass(500);
@@ -345,18 +345,18 @@ STORY(nodes_of_other_regions_are_asked_up_to_the_first_that_answers) {
     skip_all();
     speaks('y');
     pass(1000);
-    assert_sent("1000 all: digest 1-2 misses; 1000 u: digest 2-2 asks misses; 1000 x: digest 2-2 asks misses");
+    expect("1000 all: digest 1-2 misses; 1000 u: digest 2-2 asks misses; 1000 x: digest 2-2 asks misses");
     pass(1000);
-    assert_sent("1000 all: digest 2-3 misses no east; 1000 u: digest 3-3 asks misses no east; 1000 v: digest 3-3 asks misses no east; "
+    expect("1000 all: digest 2-3 misses no east; 1000 u: digest 3-3 asks misses no east; 1000 v: digest 3-3 asks misses no east; "
                 "1000 x: digest 3-3 asks misses no east; 1000 y: digest 3-3 asks misses no east");
     for (const char *who = "xyz"; *who; who++) introduce(*who, "west", LEFT);
     speaks('u');
     pass(1000);
-    assert_sent("1000 all: digest 3-4 misses; 1000 u: digest 4-4 asks misses");
+    expect("1000 all: digest 3-4 misses; 1000 u: digest 4-4 asks misses");
 }
 
 STORY(a_slow_region_misses_bundles) {
-    t.config.region_batch_us = 0;
+    config.region_batch_us = 0;
     begin("", 0);
     meet("x", "east");
     t.peers['x'].busy = true;
@@ -373,7 +373,7 @@ STORY(a_bundle_has_at_most_sixteen_megabytes) {
     begin("", 0);
     meet("x", "east");
     struct bytes bytes = harmless((1 << 20) - 4);
-    for (int i = 0; i < 17; i++) relay_take(node, bytes);
+    for (int i = 0; i < 17; i++) relay_take(g, bytes);
     assert_counted("bundles_dropped 1");
 }
 
@@ -381,7 +381,7 @@ static struct buf parts;
 
 static void collect(int who, struct header h, struct bytes message) {
     uint8_t length[4];
-    put_big_endian(length, HEADER + message.len, 4);
+    put_big_endian(length, PART_HEADER + message.len, 4);
     buf_put(&parts, length, 4);
     put_part(&parts, who, h, message);
 }
@@ -398,31 +398,31 @@ static struct bytes bundled(void) {
 static const struct header to_all = {.broadcast = 1, .count = 1};
 
 STORY(a_bundle_from_another_region_is_applied_and_passed_on_to_the_neighbours) {
-    begin("n", KIND(BUNDLE));
+    begin("n", SENT(BUNDLE));
     meet("xy", "east");
     uint64_t received = info_of('y').bytes_received;
     collect('x', to_all, a_write_of('x', 0));
     collect('y', to_all, a_write_of('y', 1));
     sends('x', bundled());
-    assert_sent("near: bundle xy");
+    expect("near: bundle xy");
     collect('y', to_all, a_write_of('y', 1));
     sends('n', bundled());
     pass(100);
-    assert_sent("");
+    expect("");
     assert_counted("bundles_received 2 deltas_received 3");
     send_frames(224); /* the neighbour is slow */
     tick();
     skip_all();
     collect('y', to_all, a_write_of('y', 1));
     sends('x', bundled());
-    assert_sent("");
+    expect("");
     assert_counted("bundles_received 1 bundles_dropped 1 deltas_received 1");
     assert_int_equal(applied('y', 1), 3);
     assert_int_equal(info_of('y').bytes_received, received);
 }
 
 STORY(a_node_that_is_only_heard_through_a_relay_gets_no_bundles) {
-    begin("", KIND(BUNDLE));
+    begin("", SENT(BUNDLE));
     meet("xy", "east");
     pass(4000);
     assert_false(info_of('x').heard);
@@ -431,7 +431,7 @@ STORY(a_node_that_is_only_heard_through_a_relay_gets_no_bundles) {
     skip_all();
     pass(1000);
     assert_true(info_of('x').heard);
-    assert_sent("1000 y: bundle m");
+    expect("1000 y: bundle m");
 }
 
 STORY(a_bundle_holds_only_whole_broadcast_parts) {
@@ -449,12 +449,12 @@ STORY(a_bundle_holds_only_whole_broadcast_parts) {
 }
 
 STORY(a_region_whose_nodes_are_gone_gets_no_bundles) {
-    begin("", KIND(BUNDLE));
+    begin("", SENT(BUNDLE));
     meet("x", "east");
     meet("z", "west");
     introduce('z', "west", GONE);
     pass(1000);
-    assert_sent("1000 x: bundle m");
+    expect("1000 x: bundle m");
 }
 
 STORY(a_relay_serves_sixty_four_regions) {
@@ -474,11 +474,11 @@ STORY(a_relay_serves_sixty_four_regions) {
 }
 
 STORY(a_long_batch_goes_in_several_bundles) {
-    begin("", KIND(BUNDLE));
+    begin("", SENT(BUNDLE));
     meet("x", "east");
     writes('m', 0, 200000);
     publishes(1, 200000);
-    assert_sent("x: bundle m; x: bundle m");
+    expect("x: bundle m; x: bundle m");
 }
 
 int main(void) {

@@ -6,27 +6,12 @@
 #ifndef ANNEAL_TEST_GOSSIP_PLAYED_H
 #define ANNEAL_TEST_GOSSIP_PLAYED_H
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-
-#include <cmocka.h>
-
-#include "core/big_endian.h"
 #include "core/compress.h"
-#include "gossip/state.h"
 #include "lattice/feed.h"
+#include "test/unit/gossip_stage.h"
 
-#define SHARDS_MOST 70u
-#define HEADER 32u /* of a part */
-#define PART (GOSSIP_FRAME_BYTES_MAX - SEAL_OVERHEAD_BYTES - HEADER)
+#define PART (GOSSIP_FRAME_BYTES_MAX - SEAL_OVERHEAD_BYTES - PART_HEADER)
 #define STAYS 0x8000u
-#define KIND(name) (1u << MESSAGE_##name)
-enum { ASKS = 1, ASKS_ALL = 2, ANSWERS = 4, UNSURE = 8, STORED = 16, MISSES = 32, LACKS = 64 }; /* flags of digests */
-enum { LEFT = 1, GONE = 2, ABSENT = 8 };                                                       /* flags of members */
 
 struct peer {
     int link;
@@ -38,55 +23,42 @@ struct peer {
 };
 
 static struct played {
-    struct gossip_config config;
     struct peer peers[128]; /* by letter; 0 gets the broadcasts */
     int at_link[GOSSIP_LINKS];
-    int64_t now_us, planned_us, passing_since_us;
+    int64_t passing_since_us;
     uint32_t shown; /* the kinds of messages that are written down */
-    struct buf text, frame, message;
+    struct buf frame, message;
     struct gossip_stats counted, seen;
     struct pull_request pulled[SHARDS_MOST]; /* the node's last pull of each shard, */
     int pulled_from;
-    uint64_t vector_sum, root_sum, point;    /* its last digest, */
     uint64_t hashes[SHARDS_MOST], roots[SHARDS_MOST]; /* and its last audit */
     struct sealer sealer;
-    uint64_t dice;
-    int64_t allocations;
     bool urgent, taken; /* frames go to gossip_urgent; its last result */
     char note[400];
 } t;
-static struct gossip *node;
 
-static inline struct now now(void *self) { return (void)self, (struct now){1000000 + t.now_us / MS, t.now_us}; }
-static inline uint64_t entropy(void *self) { return (void)self, ++t.dice + 1; }
-
-static inline uint16_t replica_of(int who) {
-    uint16_t index;
-    assert_int_equal(replicas_intern(t.config.replicas, (struct replica_id){(uint64_t)who, 1}, &index), STATUS_OK);
-    return index;
-}
+static inline struct replica_id id_of(int who) { return (struct replica_id){(uint64_t)who, 1}; }
+static inline uint16_t replica_of(int who) { return intern(id_of(who)); }
 
 static inline struct shard *shard_of(int who, uint64_t s) {
-    assert_true(s < t.config.shard_count);
+    assert_true(s < config.shard_count);
     struct shard **shard = &t.peers[who].shards[s];
-    if (!*shard) *shard = shard_new((uint32_t)s, &(struct shard_config){.replicas = t.config.replicas, .self = replica_of(who), .log_bytes_max = 1 << 20});
+    if (!*shard) *shard = new_shard(replica_of(who), (uint32_t)s);
     return *shard;
 }
 
 /* ------------------------------------------------------ what the node sends */
 
-#define show(...) buf_printf(&t.text, __VA_ARGS__)
-
 static inline void show_next(void) {
-    if (t.text.len) show("; ");
-    if (t.passing_since_us) show("%.10g ", (double)(t.now_us - t.passing_since_us) / MS);
+    if (stage.events.len) append("; ");
+    if (t.passing_since_us) append("%.10g ", (double)(stage.now_us - t.passing_since_us) / MS);
 }
 
 static inline void show_vector(const struct vclock *v) {
-    show("[");
+    append("[");
     for (uint16_t i = 1; i < v->count; i++)
-        if (v->counter[i]) show("%c%d", (int)replicas_id(t.config.replicas, i).node, (int)v->counter[i]);
-    show("]");
+        if (v->counter[i]) append("%c%d", (int)replicas_id(config.replicas, i).node, (int)v->counter[i]);
+    append("]");
 }
 
 static inline void show_next_vector(struct wire_reader *r) {
@@ -98,29 +70,25 @@ static inline void show_next_vector(struct wire_reader *r) {
 
 static inline void show_digest(struct wire_reader *r) {
     static const char *const names[] = {"asks", "all", "answers", "unsure", "unstored", "misses", "lacks"};
-    wire_read_u64(r);
-    uint64_t flags = wire_read_u64(r) ^ STORED, since = wire_read_u64(r);
-    show(" %d-%d", (int)since, (int)wire_read_u64(r));
+    const struct sent_digest *d = &stage.digest;
+    uint64_t count = read_digest_head(r);
+    append(" %d-%d", (int)d->since, (int)d->number);
     for (int i = 0; i < 7; i++)
-        if (flags >> i & 1) show(" %s", names[i]);
-    t.vector_sum = wire_read_u64(r);
-    t.root_sum = wire_read_u64(r);
-    for (uint64_t count = wire_read_u64(r); count && !r->bad; count--) {
-        show(" %d", (int)wire_read_u64(r));
-        uint64_t waits = wire_read_u64(r);
-        show_next_vector(r);
-        if (waits) show("-%d", (int)waits);
+        if ((d->flags ^ IS_STORED) >> i & 1) append(" %s", names[i]);
+    for (; count && !r->bad; count--) {
+        struct digest_shard s = read_digest_shard(r);
+        append(" %d", (int)s.index);
+        show_vector(&s.applied);
+        if (s.waits) append("-%d", (int)s.waits);
+        vclock_fini(&s.applied);
     }
-    assert_int_equal(wire_read_u64(r), now(NULL).wall_ms);
-    uint64_t taken = wire_read_u64(r);
-    if (taken) show(" taken %d", (int)taken);
-    struct bytes regions = wire_read_bytes(r);
+    struct bytes regions = read_digest_tail(r);
+    assert_int_equal(d->wall_ms, now(NULL).wall_ms);
+    if (d->taken) append(" taken %d", (int)d->taken);
     assert_true(!regions.len || !regions.data[regions.len - 1]);
-    for (size_t at = 0; at < regions.len; at += strlen((const char *)regions.data + at) + 1) show(" no %s", regions.data + at);
-    t.point = wire_read_u64(r);
-    wire_read_u64(r);
+    for (size_t at = 0; at < regions.len; at += strlen((const char *)regions.data + at) + 1) append(" no %s", regions.data + at);
     if (r->at == r->end) return;
-    show(" points");
+    append(" points");
     show_next_vector(r);
 }
 
@@ -132,7 +100,7 @@ static inline void show_pull(struct wire_reader *r, int to, uint64_t s) {
     assert_true(shard_read_summary(r, &p->summary));
     buf_put_bytes(&p->rest, wire_read_bytes(r));
     show_vector(&p->summary.context.applied);
-    show("%s%s", p->summary.refinement.bits ? " finer" : p->summary.has_cells ? " cells" : "", p->rest.len ? " rest" : "");
+    append("%s%s", p->summary.refinement.bits ? " finer" : p->summary.has_cells ? " cells" : "", p->rest.len ? " rest" : "");
 }
 
 /* The peer applies the answer. */
@@ -140,9 +108,9 @@ static inline void show_answer(struct wire_reader *r, int to, uint64_t s) {
     struct peer *p = &t.peers[to];
     struct shard *shard = shard_of(to, s);
     struct shard_refinement finer;
-    show("#%d", (int)wire_read_u64(r));
+    append("#%d", (int)wire_read_u64(r));
     uint64_t form = wire_read_u64(r);
-    show("%s", form == 0 ? " cells" : form == 2 ? " finer" : form == 3 ? " piece" : "");
+    append("%s", form == 0 ? " cells" : form == 2 ? " finer" : form == 3 ? " piece" : "");
     if (form == 2) assert_true(shard_read_refinement(r, &finer));
     p->rest.len = 0;
     if (form == 3) {
@@ -157,8 +125,8 @@ static inline void show_answer(struct wire_reader *r, int to, uint64_t s) {
 }
 
 static inline void show_shards(struct wire_reader *r, int to, uint64_t kind) {
-    for (uint64_t s; (s = wire_read_u64(r) - 1) < t.config.shard_count;) {
-        show(" %d", (int)s);
+    for (uint64_t s; (s = wire_read_u64(r) - 1) < config.shard_count;) {
+        append(" %d", (int)s);
         if (kind == MESSAGE_DELTAS) assert_int_equal(shard_skip_delta(shard_of('m', s), r), STATUS_OK);
         if (kind == MESSAGE_PULL) show_pull(r, to, s);
         if (kind == MESSAGE_ANSWER) show_answer(r, to, s);
@@ -171,29 +139,26 @@ static inline void show_bundle(struct wire_reader *r) {
     struct buf parts = {0};
     size_t size = wire_read_u64(r), at = 0;
     assert_true(compress_undo(wire_read_bytes(r), size, &parts));
-    show(" ");
-    for (; at + 4 + HEADER <= size; at += 4 + take_big_endian(parts.data + at, 4)) show("%c", (int)take_big_endian(parts.data + at + 4, 8));
+    append(" ");
+    for (; at + 4 + PART_HEADER <= size; at += 4 + take_big_endian(parts.data + at, 4)) append("%c", (int)take_big_endian(parts.data + at + 4, 8));
     assert_int_equal(at, size);
     buf_fini(&parts);
 }
 
 static inline uint64_t show_message(int to, struct bytes message) {
-    static const char *const names[] = {"members", "deltas", "digest", "pull", "answer", "audit", "taken", "bundle", "awaited", "posts", "views", "fetch",
-                                        "fetched", "room", "count", "counted", "ask", "told", "after"};
     struct wire_reader r;
-    assert_int_equal(wire_open(&r, message, t.config.replicas), STATUS_OK);
+    assert_int_equal(wire_open(&r, message, config.replicas), STATUS_OK);
     uint64_t kind = wire_read_u64(&r);
-    assert_true(kind < sizeof names / sizeof *names);
-    show(" %s", names[kind]);
+    append(" %s", kind_name(kind));
     switch (kind) {
     case MESSAGE_DIGEST: show_digest(&r); break;
     case MESSAGE_BUNDLE: show_bundle(&r); break;
     case MESSAGE_DELTAS: case MESSAGE_PULL: case MESSAGE_ANSWER: case MESSAGE_AUDIT: show_shards(&r, to, kind); break;
     case MESSAGE_TAKEN: case MESSAGE_VIEWS:
-        while (r.at < r.end && !r.bad) show(" %d", (int)wire_read_u64(&r));
+        while (r.at < r.end && !r.bad) append(" %d", (int)wire_read_u64(&r));
         break;
     case MESSAGE_AFTER:
-        show(" %d", (int)wire_read_u64(&r));
+        append(" %d", (int)wire_read_u64(&r));
         show_next_vector(&r);
         show_message(to, wire_read_bytes(&r));
         break;
@@ -207,26 +172,23 @@ static inline uint64_t show_message(int to, struct bytes message) {
 static inline void take_frame(int to, struct bytes frame) {
     struct peer *p = &t.peers[to];
     struct buf part = {0};
-    assert_true(frame.len <= GOSSIP_FRAME_BYTES_MAX);
-    assert_int_equal(frame_open(&t.config.keys, frame, &part), STATUS_OK);
+    struct header h = open_part(frame, &part);
     t.seen.frames_sent++;
     t.seen.bytes_sent += frame.len;
     p->frames++;
-    p->bytes_to += to ? frame.len : part.len - HEADER;
-    uint64_t index = take_big_endian(part.data + 28, 2), count = take_big_endian(part.data + 30, 2);
-    assert_int_equal(take_big_endian(part.data, 8), 'm');
-    assert_int_equal(take_big_endian(part.data + 22, 6), to ? 0 : p->frames);
-    assert_false(to && count & STAYS);
-    if (!index) p->arriving.len = 0;
-    assert_int_equal(p->arriving.len, index * PART);
-    buf_put(&p->arriving, part.data + HEADER, part.len - HEADER);
+    p->bytes_to += to ? frame.len : part.len - PART_HEADER;
+    assert_int_equal(h.broadcast, to ? 0 : p->frames);
+    assert_false(to && h.count & STAYS);
+    if (!h.index) p->arriving.len = 0;
+    assert_int_equal(p->arriving.len, h.index * PART);
+    buf_put(&p->arriving, part.data + PART_HEADER, part.len - PART_HEADER);
     buf_fini(&part);
-    if (index + 1 < (count & ~STAYS)) return;
-    size_t before = t.text.len;
+    if (h.index + 1 < (h.count & ~STAYS)) return;
+    size_t before = stage.events.len;
     show_next();
-    if (to) show("%c:", to);
-    else show("%s:", count & STAYS ? "near" : "all");
-    if (!(t.shown >> show_message(to, buf_bytes(&p->arriving)) & 1)) t.text.len = before;
+    if (to) append("%c:", to);
+    else append("%s:", h.count & STAYS ? "near" : "all");
+    if (!(t.shown >> show_message(to, buf_bytes(&p->arriving)) & 1)) stage.events.len = before;
 }
 
 static inline enum status dial(void *self, int link, const char *address, bool broadcasts) {
@@ -242,14 +204,8 @@ static inline enum status send_frame(void *self, int link, struct bytes frame) {
     take_frame(t.at_link[link], frame);
     return STATUS_OK;
 }
-static inline void on_wake(void *arg) { (void)arg, show_next(), show("woken"); }
+static inline void on_wake(void *arg) { (void)arg, show_next(), append("woken"); }
 static inline void on_note(void *arg, const char *text) { (void)arg, snprintf(t.note, sizeof t.note, "%s", text); }
-
-static inline const char *take_text(void) {
-    buf_put_byte(&t.text, 0);
-    t.text.len = 0;
-    return (const char *)t.text.data;
-}
 
 /* The counters that have grown since the last call, without those that grow all the time. */
 static inline const char *take_counts(void) {
@@ -257,7 +213,7 @@ static inline const char *take_counts(void) {
     struct gossip_stats s;
     char *at = text;
     text[1] = 0;
-    gossip_stats(node, &s);
+    gossip_stats(g, &s);
     s.frames_sent = s.bytes_sent = s.frames_received = s.bytes_received = s.broadcasts_sent = s.digests_sent = s.digests_received = 0;
 #define X(name, ...) if (s.name != t.counted.name) at += sprintf(at, " " #name " %d", (int)(s.name - t.counted.name));
     GOSSIP_STATS(X)
@@ -266,27 +222,23 @@ static inline const char *take_counts(void) {
     return text + 1;
 }
 
-#define assert_sent(text) assert_string_equal(take_text(), text)
 #define assert_counted(text) assert_string_equal(take_counts(), text)
-static inline void skip_all(void) { take_text(), take_counts(); }
+static inline void skip_all(void) { take_events(), take_counts(); }
 
 /* ---------------------------------------------------------- events and time */
 
-static inline void happens(enum gossip_event_kind kind, int who) {
-    t.planned_us = gossip_step(node, &(struct gossip_event){kind, t.peers[who].link, buf_bytes(&t.frame)}, now(NULL));
-}
-static inline void tick(void) { happens(GOSSIP_TICK, 0); }
+static inline void happens(enum gossip_event_kind kind, int who) { step((struct gossip_event){kind, t.peers[who].link, buf_bytes(&t.frame)}); }
 
 /* Returns how often the node was called. */
 static inline int pass(int64_t ms) {
-    int64_t end_us = t.now_us + ms * MS;
+    int64_t end_us = stage.now_us + ms * MS;
     int calls = 0;
-    for (t.passing_since_us = t.now_us; t.planned_us <= end_us; tick()) {
+    for (t.passing_since_us = stage.now_us; stage.due_us <= end_us; tick()) {
         assert_true(++calls < 20 + ms);
-        if (t.planned_us > t.now_us) t.now_us = t.planned_us;
+        if (stage.due_us > stage.now_us) stage.now_us = stage.due_us;
     }
     t.passing_since_us = 0;
-    t.now_us = end_us;
+    stage.now_us = end_us;
     return calls;
 }
 
@@ -297,26 +249,17 @@ static inline void has_room_again(int who) {
 
 /* ------------------------------------------------------ what the peers send */
 
-struct header {
-    uint64_t number, broadcast, index, count; /* number 0: the next one */
-};
-
+/* Number 0 stands for the next one. */
 static inline void put_part(struct buf *out, int who, struct header h, struct bytes bytes) {
-    uint8_t head[HEADER];
-    put_big_endian(head, (uint64_t)who, 8);
-    put_big_endian(head + 8, 1, 8);
-    put_big_endian(head + 16, h.number ? h.number : ++t.peers[who].number, 6);
-    put_big_endian(head + 22, h.broadcast, 6);
-    put_big_endian(head + 28, h.index, 2);
-    put_big_endian(head + 30, h.count, 2);
-    buf_put(out, head, sizeof head);
+    if (!h.number) h.number = ++t.peers[who].number;
+    put_header(out, id_of(who), h);
     buf_put_bytes(out, bytes);
 }
 
 static inline void frame_arrives(void) {
-    if (t.urgent) t.taken = gossip_urgent(node, buf_bytes(&t.frame), now(NULL));
+    if (t.urgent) t.taken = gossip_urgent(g, buf_bytes(&t.frame), now(NULL));
     else happens(GOSSIP_FRAME, 0);
-    if (gossip_paused(node) || (t.urgent && !t.taken)) return;
+    if (gossip_paused(g) || (t.urgent && !t.taken)) return;
     t.seen.frames_received++;
     t.seen.bytes_received += t.frame.len;
 }
@@ -325,7 +268,7 @@ static inline void sends_part(int who, struct header h, struct bytes bytes) {
     struct buf part = {0};
     put_part(&part, who, h, bytes);
     t.frame.len = 0;
-    frame_seal(&t.config.keys, &t.sealer, buf_bytes(&part), &t.frame);
+    frame_seal(&config.keys, &t.sealer, buf_bytes(&part), &t.frame);
     buf_fini(&part);
     t.peers[who].bytes_from += t.frame.len;
     frame_arrives();
@@ -354,16 +297,12 @@ static inline void put_fields(struct wire_writer *w, char *at) {
     }
 }
 
-static inline __attribute__((format(printf, 2, 3))) struct wire_writer *begun(enum message_kind kind, const char *fields, ...) {
+#define begun(kind, ...) begun_with(kind, text(__VA_ARGS__))
+static inline struct wire_writer *begun_with(enum message_kind kind, char *fields) {
     static struct wire_writer w;
-    char text[4000];
-    va_list args;
-    va_start(args, fields);
-    vsnprintf(text, sizeof text, fields, args);
-    va_end(args);
-    wire_init(&w, t.config.replicas);
+    wire_init(&w, config.replicas);
     wire_u64(&w, kind);
-    put_fields(&w, text);
+    put_fields(&w, fields);
     return &w;
 }
 
@@ -399,8 +338,8 @@ struct digest {
     const char *unreached;
 };
 static inline void send_digest(int who, struct digest d) {
-    says(who, DIGEST, "%d %d %d %d %llu %llu %s %llu %d '%s' %d", d.heartbeat, d.flags, d.since, d.number, ull(t.vector_sum + !d.same_writes),
-         ull(t.root_sum + !d.same_content), d.shards ? d.shards : "0", ull(now(NULL).wall_ms), d.taken, d.unreached ? d.unreached : "", d.point);
+    says(who, DIGEST, "%d %d %d %d %llu %llu %s %llu %d '%s' %d", d.heartbeat, d.flags, d.since, d.number, ull(stage.digest.vector_sum + !d.same_writes),
+         ull(stage.digest.root_sum + !d.same_content), d.shards ? d.shards : "0", ull(true_ms()), d.taken, d.unreached ? d.unreached : "", d.point);
 }
 #define tells(who, ...) send_digest(who, (struct digest){__VA_ARGS__})
 
@@ -418,10 +357,10 @@ static inline void meet(const char *letters, const char *region) {
 
 /* The node learns that a round trip to the peer takes so long. */
 static inline void answers_after(int who, int64_t ms) {
-    tells(who, .flags = ANSWERS);
-    digest_ask(node, member_of_node(node, (uint64_t)who));
+    tells(who, .flags = IS_ANSWER);
+    digest_ask(g, member(who));
     pass(ms);
-    tells(who, .flags = ANSWERS);
+    tells(who, .flags = IS_ANSWER);
     skip_all();
 }
 
@@ -430,18 +369,16 @@ static inline void writes(int who, uint32_t s, size_t len) {
     struct shard *shard = shard_of(who, s);
     char key[30], *value = calloc(1, len);
     sprintf(key, "%c%d", who, (int)shard_own(shard));
-    shard_lock(shard);
-    shard_set(shard, shard_ref(shard, bytes_str(key)), bytes_of(value, len), false, now(NULL).wall_ms);
-    shard_unlock(shard);
+    set_value(shard, key, bytes_of(value, len));
     free(value);
-    if (who == 'm') gossip_dirty(node, s);
+    if (who == 'm') gossip_dirty(g, s);
 }
 static inline void publishes(uint32_t s, size_t len) { writes('m', s, len), tick(); }
 
 /* The peer's new writes. */
 static inline struct bytes deltas_of(int who) {
     struct wire_writer *w = begun(MESSAGE_DELTAS, " ");
-    for (uint32_t s = 0; s < t.config.shard_count; s++)
+    for (uint32_t s = 0; s < config.shard_count; s++)
         assert_int_not_equal(feed_read(shard_of(who, s), FEED_PEERS, &t.peers[who].published[s], w), STATUS_ERR_GAP);
     wire_u64(w, 0);
     return finished(w);
@@ -450,66 +387,46 @@ static inline struct bytes a_write_of(int who, uint32_t s) { return writes(who, 
 
 static inline uint64_t applied(int who, uint32_t s) { return vclock_get(shard_applied(shard_of('m', s)), replica_of(who)); }
 
-static inline void script_begins(uint32_t s) { shard_lock(shard_of('m', s)), shard_set_slow(shard_of('m', s), true); }
-static inline void script_ends(uint32_t s) { shard_set_slow(shard_of('m', s), false), shard_unlock(shard_of('m', s)); }
-
-static inline struct member_info info_of(int who) {
-    struct member_info all[8];
-    size_t count = gossip_members(node, all, 8), at = 0;
-    while (all[at].id.node != (uint64_t)who) assert_true(++at < count);
-    return all[at];
-}
-
 /* -------------------------------------------------------------------- cases */
-
-static inline void *counted_resize(void *old, size_t size) { return t.allocations += !old, realloc(old, size); }
-static inline void counted_free(void *old) { t.allocations -= old != NULL, free(old); }
 
 static inline void create(uint32_t shown) {
     t.shown = shown;
-    for (uint32_t s = 0; s < t.config.shard_count; s++) shard_of('m', s);
-    keyring_well_known(&t.config.keys, KEYRING_GOSSIP);
-    keyring_cluster(&t.config.keys, bytes_str("c"), t.config.shard_count);
-    node = gossip_new(&t.config);
+    for (uint32_t s = 0; s < config.shard_count; s++) shard_of('m', s);
+    make_keys();
+    g = gossip_new(&config);
 }
 
-/* Starts the node with t.config, and connects it to these peers of its region. Its heartbeats come at whole seconds from now. */
+/* Starts the node with `config`, and connects it to these peers of its region. Its heartbeats come at whole seconds from now. */
 static inline void begin(const char *letters, uint32_t shown) {
     create(shown);
     tick();
-    meet(letters, t.config.region);
+    meet(letters, config.region);
 }
 
 static inline void play(void (*story)(void)) {
-    static const struct mem_port counting = {counted_resize, counted_free};
     struct gossip_stats stats;
     memset(&t, 0, sizeof t);
-    mem_use(&counting);
-    t.now_us = 100000 * MS;
-    t.config = (struct gossip_config){.clock = {.now = now, .entropy = entropy}, .transport = {dial, hangup, send_frame, broadcast, NULL},
-                                      .replicas = replicas_new(), .shards = t.peers['m'].shards, .shard_count = 2, .self = {'m', 1},
-                                      .wake = on_wake, .note = on_note, GOSSIP_CONFIG_DEFAULT};
-    t.config.address = "m";
-    t.config.down_ms = 1000000; /* peers need no heartbeats */
-    t.config.self_index = replica_of('m');
+    stage_begin(id_of('m'), "m", t.peers['m'].shards, 2);
+    stage.dice = 1;
+    config.transport = (struct transport_port){dial, hangup, send_frame, broadcast, NULL};
+    config.wake = on_wake, config.note = on_note;
+    config.down_ms = 1000000; /* peers need no heartbeats */
     story();
-    gossip_stats(node, &stats);
+    gossip_stats(g, &stats);
     assert_int_equal(stats.frames_sent, t.seen.frames_sent);
     assert_int_equal(stats.bytes_sent, t.seen.bytes_sent);
     assert_int_equal(stats.frames_received, t.seen.frames_received);
     assert_int_equal(stats.bytes_received, t.seen.bytes_received);
     assert_int_equal(stats.broadcasts_sent, t.peers[0].frames);
-    gossip_free(node);
+    gossip_free(g);
     for (struct peer *p = t.peers; p < t.peers + 128; p++) {
-        for (uint32_t s = 0; s < SHARDS_MOST; s++)
-            if (p->shards[s]) shard_free(p->shards[s]);
+        free_shards(p->shards, SHARDS_MOST);
         if (p->gathered) shard_free(p->gathered);
         buf_fini(&p->arriving), buf_fini(&p->rest);
     }
     for (uint32_t s = 0; s < SHARDS_MOST; s++) pull_request_fini(&t.pulled[s]);
-    buf_fini(&t.text), buf_fini(&t.frame), buf_fini(&t.message);
-    replicas_free(t.config.replicas);
-    assert_int_equal(t.allocations, 0);
+    buf_fini(&t.frame), buf_fini(&t.message);
+    stage_end();
 }
 
 #define STORY(name)                                                   \

@@ -79,7 +79,7 @@ static void a_silent_member_is_suspect_then_down_then_gone(void **state) {
     config.suspect_ms = 3000;
     config.gone_ms = 12000;
     start_with(2);
-    stage.talks[2] = true;
+    puppets.talks[2] = true;
     digest_from(1);
     digest_from(2);
     watch(LOG | LINKS | SAVES | TIMES);
@@ -99,7 +99,7 @@ static void only_a_majority_declares_a_member_gone_and_only_one_that_is_down(voi
         config.gone_ms = 1000;
         start_with(members);
         tell_of(1, 9, 1, 1, LEFT);
-        for (int node = 1; node <= members / 2; node++) stage.talks[node] = true;
+        for (int node = 1; node <= members / 2; node++) puppets.talks[node] = true;
         run_until(9999);
         assert_int_equal(status_of(members), MEMBER_SUSPECT);
         run_until(10000);
@@ -120,7 +120,7 @@ static void a_member_lives_while_others_see_its_heartbeat_grow(void **state) {
     assert_int_equal(info_of(2).silent_ms, 100);
     run_until(10100);
     assert_int_equal(info_of(2).status, MEMBER_DOWN);
-    stage.talks[1] = true;
+    puppets.talks[1] = true;
     run_until(11000);
     watch(LINKS);
     tell_of(1, 2, 1, 9, 0);
@@ -172,10 +172,10 @@ static void the_later_process_of_a_node_replaces_the_earlier_one(void **state) {
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         if (i) begin_anew();
         start();
-        stage.restarts[2] = 1;
+        puppets.restarts[2] = 1;
         tell_of(STRANGER, 2, 10, 1, rows[i].old_flags);
         run(1000);
-        stage.restarts[2] = (uint64_t)rows[i].restarts;
+        puppets.restarts[2] = (uint64_t)rows[i].restarts;
         tell_of(rows[i].sender, 2, rows[i].epoch, 1, rows[i].flags);
         assert_int_equal(member(2)->epoch, rows[i].epoch_after);
         assert_int_equal(member(2)->id.incarnation, rows[i].restarts_after + 1);
@@ -190,7 +190,7 @@ static void a_node_outbids_its_former_processes_and_reports_a_twin(void **state)
     tell_of(1, SELF, 2000000, 1, 0);
     tell_of(1, SELF, 7, 1, 0);
     assert_int_equal(g->epoch, 2000000);
-    stage.restarts[SELF]++;
+    puppets.restarts[SELF]++;
     tell_of(1, SELF, 7, 1, GONE);
     assert_int_equal(g->epoch, 2000000);
     tell_of(1, SELF, 3000000, 1, 0);
@@ -228,7 +228,7 @@ static void a_member_that_talks_but_has_no_connection_is_dialled_anew(void **sta
     start();
     tell_of(1, 1, 1, 1, 0);
     tell_of(2, 2, 1, 1, 0);
-    stage.talks[1] = true;
+    puppets.talks[1] = true;
     watch(LINKS | TIMES);
     run(5000);
     expect("2000 hang up n1; 2000 dial n1 for all; 4000 hang up n1; 4000 dial n1 for all");
@@ -238,7 +238,7 @@ static void a_link_that_ends_drops_its_queue_and_keeps_its_count_of_bytes(void *
     (void)state;
     start_with(2);
     run(1000); /* both were asked for a digest */
-    stage.busy = true;
+    puppets.busy = true;
     for (int node = 1; node <= 2; node++) {
         ask_for_table(node);
         struct member_info before = info_of(node);
@@ -270,7 +270,7 @@ static void writes_go_to_another_region_as_soon_as_its_link_is_up(void **state) 
 static void half_a_message_is_dropped_after_10_s(void **state) {
     (void)state;
     start_with(1);
-    stage.talks[1] = true;
+    puppets.talks[1] = true;
     deliver(1, message_of(MESSAGE_POSTS, "1"), 2, false);
     run_until(9999);
     assert_int_equal(g->stats.parts_dropped, 0);
@@ -319,7 +319,7 @@ static void tables_go_to_all_while_there_are_news_and_seldom_afterwards(void **s
     start();
     for (int node = 11; node <= 18; node++) {
         meet(node);
-        stage.talks[node] = true;
+        puppets.talks[node] = true;
     }
     watch(SENT(MEMBERS));
     for (int second = 1; second <= 20; second++) {
@@ -348,7 +348,7 @@ static void absent_members_are_listed_sixteen_at_a_time(void **state) {
     start();
     tell_of_many(10, 47, ABSENT | LEFT);
     meet(60);
-    stage.talks[60] = true;
+    puppets.talks[60] = true;
     run(8000);
     watch(SENT(MEMBERS) | RECORDS);
     run(1000);
@@ -432,7 +432,7 @@ static void recover(const char *records) {
 static void a_saved_table_names_its_process_and_the_members_to_dial(void **state) {
     (void)state;
     g = gossip_new(&config);
-    stage.restarts[SELF] = 6;
+    puppets.restarts[SELF] = 6;
     watch(LINKS | SAVES | RECORDS);
     recover("3 @5 'n5 1 1 0 @2 'n2 3 4 8 @1 'n1 1 1 1 @9 'beyond 1 1 0");
     tick();
@@ -522,8 +522,8 @@ static void resets_are_kept_for_an_unknown_writer_until_its_stream_is_closed(voi
     run(1000);
     expect("look at 2.1 for good; look at 3.1 for good; " UNKNOWN_IS(2, "gone"));
     gossip_declared_gone(g, id_of(SELF)); /* the streams are read again */
-    shard_free(stage.theirs[3][0]);
-    stage.theirs[3][0] = NULL;
+    shard_free(puppets.theirs[3][0]);
+    puppets.theirs[3][0] = NULL;
     write_arrives(3, 0, "k");
     watch(CALLS);
     run(1000);
@@ -537,7 +537,7 @@ static void the_stream_of_a_former_process_is_closed_10_s_after_its_node_is_gone
     (void)state;
     start_with_store(0);
     write_arrives(2, 0, "k");
-    stage.restarts[2]++;
+    puppets.restarts[2]++;
     meet(2);
     run_until(14800);
     watch(CALLS);
@@ -558,7 +558,7 @@ static void the_stream_of_a_former_process_is_closed_10_s_after_its_node_is_gone
 static void a_node_closes_the_streams_of_its_own_former_processes(void **state) {
     (void)state;
     start_with_store(0);
-    stage.restarts[SELF] = 6;
+    puppets.restarts[SELF] = 6;
     write_arrives(SELF, 0, "k");
     assert_true(members_need_resets(g));
     expect("close 5.7");
@@ -578,7 +578,7 @@ static void an_unknown_writer_is_not_gone_while_it_may_be_at_an_address_to_join(
     config.gone_ms = 10000;
     config.join = "n5,n3";
     start_with_store(1);
-    stage.talks[1] = true;
+    puppets.talks[1] = true;
     write_arrives(2, 0, "k");
     run(15000);
     assert_int_equal(status_of(2), MEMBER_DOWN);
@@ -597,9 +597,9 @@ static void the_log_is_kept_from_the_moment_when_a_member_is_absent(void **state
         else tell_of(STRANGER, 1, 1, 1, ABSENT);
         own_write(0, 1);
         tick();
-        shard_lock(stage.shards[0]);
-        assert_true(shard_remembers(stage.shards[0]));
-        shard_unlock(stage.shards[0]);
+        shard_lock(puppets.shards[0]);
+        assert_true(shard_remembers(puppets.shards[0]));
+        shard_unlock(puppets.shards[0]);
     }
 }
 
@@ -656,7 +656,7 @@ static void six_absent_members_are_called_at_a_time_for_10_s_if_they_connect(voi
     (void)state;
     start();
     tell_of_many(11, 8, ABSENT);
-    stage.busy = true;
+    puppets.busy = true;
     for (int node = 11; node <= 16; node++) {
         run(1000);
         set_link(text("n%d", node), true);
@@ -797,7 +797,7 @@ static void a_node_is_refused_for_10_s_unless_it_gets_digests(void **state) {
     config.refused = on_refused;
     config.acked = NULL;
     start_with(2);
-    stage.talks[1] = stage.talks[2] = true;
+    puppets.talks[1] = puppets.talks[2] = true;
     watch(CALLS | LOG);
     say(1, MESSAGE_MEMBERS, "2 0 0 0");
     expect("the cluster refuses this node, because it already has its maximum of 201 members. Clients get the error LOADING until another node is "

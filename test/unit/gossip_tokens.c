@@ -219,7 +219,7 @@ static void a_node_that_lacks_writes_waits_as_long_as_its_patience(void **state)
     digest_from(2, .point = 1, .has = {"@1:1", "@2:1"});
     digest_from(3, .point = 1);
     assert_int_equal(gossip_joining_left(g), 2);
-    stage.talks[1] = true;
+    puppets.talks[1] = true;
     joins_at(20000);
 }
 
