@@ -1,12 +1,6 @@
 /* Four replicas A, B, C and D, and what happens between them step by step: cases that random tests seldom reach. */
 #include <math.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
-
-#include <cmocka.h>
 
 #include "lattice/feed.h"
 #include "lattice/note.h"
@@ -15,63 +9,7 @@
 #include "lattice/unread.h"
 #include "test/unit/exchange.h"
 #include "test/unit/later_type.h"
-
-enum { A, B, C, D, ALL };
-
-struct cast {
-    struct replicas *replicas[ALL];
-    struct shard *shard[ALL];
-};
-
-static void cast_init(struct cast *c, uint64_t log_bytes) {
-    for (int i = 0; i < ALL; i++) {
-        struct shard_config config = {.log_bytes_max = log_bytes, .replicas = replicas_new()};
-        c->replicas[i] = config.replicas;
-        assert_int_equal(replicas_intern(config.replicas, (struct replica_id){(uint64_t)i + 1, 7}, &config.self), STATUS_OK);
-        c->shard[i] = shard_new(0, &config);
-    }
-}
-
-static void cast_fini(struct cast *c) {
-    for (int i = 0; i < ALL; i++) {
-        struct shard_facts facts = {0};
-        assert_null(shard_recount(c->shard[i], &facts));
-        shard_free(c->shard[i]);
-        replicas_free(c->replicas[i]);
-    }
-}
-
-static struct key_ref ref(const struct cast *c, int at, const char *name) { return shard_ref(c->shard[at], bytes_str(name)); }
-
-static uint64_t applied(struct cast *c, int at, int of) {
-    uint16_t index;
-    assert_int_equal(replicas_intern(c->replicas[at], (struct replica_id){(uint64_t)of + 1, 7}, &index), STATUS_OK);
-    return vclock_get(shard_applied(c->shard[at]), index);
-}
-
-/* Sends `to` the writes of `from` that it lacks, as a delta. */
-static void delta(struct cast *c, int from, int to, struct buf *out) {
-    struct wire_writer w;
-    uint64_t upto;
-    wire_init(&w, c->replicas[from]);
-    assert_int_equal(shard_write_delta(c->shard[from], &w, applied(c, to, from), &upto), STATUS_OK);
-    wire_finish(&w, out);
-    wire_fini(&w);
-}
-
-static void deliver(struct cast *c, int to, struct buf *message, int64_t now) {
-    struct wire_reader r;
-    assert_int_equal(wire_open(&r, buf_bytes(message), c->replicas[to]), STATUS_OK);
-    assert_int_equal(shard_read_delta(c->shard[to], &r, now), STATUS_OK);
-    wire_close(&r);
-    buf_fini(message);
-}
-
-static void tell(struct cast *c, int from, int to, int64_t now) {
-    struct buf message = {0};
-    delta(c, from, to, &message);
-    deliver(c, to, &message, now);
-}
+#include "test/unit/lattice_cast.h"
 
 /* B's answer to what A had when it asked. */
 static void answer(struct cast *c, int from, const struct shard_summary *asked, struct buf *out) {
@@ -94,38 +32,6 @@ static void ask_by_cells(struct cast *c, int from, const struct shard_summary *a
     assert_int_equal(shard_paths(c->shard[A])->answers_cells, 1);
     wire_close(&r);
     buf_fini(&message);
-}
-
-/* As one who has nothing asks, and as an image is read: judged as if the reader had nothing. */
-static void take_all(struct cast *c, int from, int to) {
-    static const struct shard_summary nothing;
-    struct buf message = {0};
-    struct wire_writer w;
-    struct wire_reader r;
-    wire_init(&w, c->replicas[from]);
-    assert_int_equal(shard_write_answer(c->shard[from], &w, &nothing), STATUS_OK);
-    wire_finish(&w, &message);
-    wire_fini(&w);
-    assert_int_equal(wire_open(&r, buf_bytes(&message), c->replicas[to]), STATUS_OK);
-    assert_int_equal(shard_read_answer(c->shard[to], &r, &nothing, 1000), STATUS_OK);
-    wire_close(&r);
-    buf_fini(&message);
-}
-
-static void forget_dead(struct cast *c, int at) {
-    for (int round = 0; round < 4; round++) shard_stable(c->shard[at], shard_applied(c->shard[at]));
-}
-
-static enum key_type type_at(struct cast *c, int at, const char *name) {
-    struct key *key = shard_find(c->shard[at], ref(c, at, name), 0);
-    return key ? key_type(c->shard[at], key) : KEY_NONE;
-}
-
-static void has_text(struct cast *c, int at, const char *name, const char *text) {
-    struct scratch scratch;
-    struct key *key = shard_find(c->shard[at], ref(c, at, name), 0);
-    assert_non_null(key);
-    assert_true(bytes_equal(key_string(c->shard[at], key, &scratch), bytes_str(text)));
 }
 
 /* Returns the key as `from` has it, less the parts that `at` has removed. */
