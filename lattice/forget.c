@@ -29,8 +29,9 @@ void forget_later(struct shard *shard, const struct handle *handle) {
     if (!any) return;
     struct element_names *g = &shard->dead_recent;
     /* Removing repeats first keeps the list about as short as the number of such elements, however long a member is down. */
-    if (g->count == g->cap) sort_names(g);
-    if (g->count * 2 >= g->cap) {
+    bool full = g->count == g->cap;
+    if (full) sort_names(g);
+    if (full && g->count * 2 >= g->cap) {
         g->cap = g->cap ? g->cap * 2 : 8;
         g->names = mem_realloc(g->names, g->cap * sizeof *g->names);
     }

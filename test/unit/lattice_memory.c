@@ -1,0 +1,532 @@
+/* The memory of a shard: in which form keys are stored, what they are said to take, and which ones are evicted first. */
+#include "test/unit/lattice_nodes.h"
+
+/* ------------------------------------------------------------------- forms */
+
+static bool is_packed(const void *item) { return form_of(item) & FORM_PACKED; }
+
+static void a_collection_is_small_up_to_its_limits(void **state) {
+    (void)state;
+    static const struct {
+        int count, name, value;
+        bool small;
+    } rows[] = {{32, 2, 1, true},   {33, 2, 1, false},   {1, 126, 1, true}, {1, 127, 1, false},
+                {1, 4, 220, true}, {1, 4, 221, false}, {7, 2, 137, true}, {7, 2, 138, false}}; /* 7 * 143 bytes, and 23 for a long stamp */
+    for (size_t i = 0; i < COUNT(rows); i++, start_again()) {
+        shard_write_at(node[A], CLOCK(now));
+        for (int k = 0; k < 2 * rows[i].count; k++) hset(A, "h", text_of("%.*d", rows[i].name, k % rows[i].count), zeros(rows[i].value));
+        assert_string_equal(key_encoding(stored(A, "h"), KEY_HASH), rows[i].small ? "listpack" : "hashtable");
+        assert_int_equal(key_field_count(stored(A, "h"), KEY_HASH), rows[i].count);
+    }
+}
+
+static void a_collection_becomes_small_again_well_below_its_limits(void **state) {
+    (void)state;
+    static const struct {
+        enum key_type type;
+        int count, name, value; /* a field takes 13 bytes more, or 14 with a long value; an item is taken for 15 */
+        bool small;
+    } rows[] = {{KEY_HASH, 16, 2, 1, true},  {KEY_HASH, 17, 2, 1, false},  {KEY_HASH, 1, 126, 1, true}, {KEY_HASH, 1, 127, 1, false},
+                {KEY_HASH, 1, 2, 208, true}, {KEY_HASH, 1, 2, 209, false}, {KEY_HASH, 8, 2, 49, true},  {KEY_HASH, 8, 2, 50, false},
+                {KEY_LIST, 16, 2, 15, true}, {KEY_LIST, 16, 2, 16, false}, {KEY_LIST, 17, 2, 1, false}, {KEY_ZSET, 16, 2, 1, true}};
+    for (size_t i = 0; i < COUNT(rows); i++, start_again()) {
+        put(A, "k", rows[i].type, "xx", zeros(250));
+        for (int k = 0; k < rows[i].count; k++) put(A, "k", rows[i].type, text_of("%.*d", rows[i].name, k), zeros(rows[i].value));
+        expire(A, "k", 5000);
+        push(A, B);
+        assert_true(shard_remove_field(node[A], named("k"), rows[i].type, bytes_str("xx"), now));
+        take_all(&cast, A, B);
+        for (int at = A; at <= B; at++) {
+            assert_int_equal(is_small(stored(at, "k")), rows[i].small);
+            assert_true(rows[i].small || !stored(at, "k")->lighter);
+        }
+    }
+}
+
+static void a_counter_of_up_to_eight_replicas_is_one_allocation(void **state) {
+    (void)state;
+    for (uint64_t replicas = 1; replicas <= 9; replicas++) {
+        uint16_t self;
+        assert_int_equal(replicas_intern(cast.replicas[B], (struct replica_id){99, replicas}, &self), STATUS_OK);
+        shard_reset(node[B], self);
+        incr(B, "n");
+        push(B, A);
+        assert_int_equal(is_packed(stored(A, "n")), replicas <= 8);
+        set(A, "n", "0");
+        set(C, "n", "0");
+        push(C, A);
+        set(A, "n", "0");
+        assert_int_equal(is_packed(stored(A, "n")), replicas <= 8);
+    }
+    forget_dead(&cast, A);
+    assert_true(is_packed(stored(A, "n")));
+    assert_int_equal(shard_paths(node[A])->resets_forgotten, 1);
+}
+
+static void writes_of_the_same_size_allocate_nothing(void **state) {
+    (void)state;
+    uint64_t before = 0;
+    shard_write_at(node[A], CLOCK(now));
+    for (int round = 0; round < 2; round++) {
+        before = allocations;
+        set(A, "k", "value");
+        expire(A, "k", 5000);
+        if (round) before = allocations;
+        expire(A, "k", 5001);
+        shard_patch(node[A], named("k"), 3, bytes_str("id"), now);
+        incr(A, "n");
+        hset(A, "h", "f", "v");
+        hincr(A, "c", "f");
+    }
+    assert_int_equal(allocations, before);
+    has_text(&cast, A, "k", "valid");
+    shard_patch(node[A], named("k"), 7, bytes_str("x"), now);
+    assert_true(bytes_equal(key_string(node[A], stored(A, "k"), &(struct scratch){0}), bytes_of("valid\0\0x", 8)));
+}
+
+static void a_hash_that_one_command_writes_anew_is_as_short_as_before(void **state) {
+    (void)state;
+    static const char *const orders[] = {"abc", "cba", "acb", "bca", "abc"};
+    size_t size = 0;
+    for (size_t i = 0; i < COUNT(orders); i++, now += 1000) {
+        shard_write_at(node[A], CLOCK(now));
+        for (int k = 0; k < 3; k++) hset(A, "h", text_of("%c", orders[i][k]), "v");
+        if (!i) size = small_size(stored(A, "h"));
+        assert_int_equal(small_size(stored(A, "h")), size);
+    }
+}
+
+/* How many items each allocation of the list has. */
+static const char *runs_of(int at, const char *key, enum key_type type) {
+    const struct ranked *order = key_order(stored(at, key), type);
+    const char *text = "";
+    for (uint64_t rank = 0; rank < order->count; rank += ranked_run_at(order, rank).weight)
+        text = text_of("%s%s%u", text, rank ? " " : "", (unsigned)ranked_run_at(order, rank).weight);
+    return text;
+}
+
+static const struct run *first_run(const char *key, enum key_type type) { return ranked_end(key_order(stored(A, key), type), false).item; }
+
+static void items_that_are_pushed_at_either_end_share_allocations(void **state) {
+    (void)state;
+    for (int left = 0; left < 2; left++, start_again()) {
+        for (int i = 0; i < 45; i++) insert(A, "l", left ? 0 : i, zeros(100));
+        push(A, B);
+        for (int at = A; at <= B; at++) assert_string_equal(runs_of(at, "l", KEY_LIST), left ? "7 19 19" : "19 19 7");
+        const struct run *full = ranked_run_at(key_order(stored(A, "l"), KEY_LIST), 20).item;
+        assert_int_equal(full->bytes, sizeof *full + 19 * 102 + 4); /* one stamp, at the 17th item */
+        assert_false(full->timed);
+    }
+}
+
+static void an_item_between_others_joins_their_run_unless_that_is_nearly_full(void **state) {
+    (void)state;
+    static const struct {
+        int count, len;
+        const char *name, *runs;
+    } rows[] = {{12, 100, "15", "13"}, {18, 100, "15", "4 15"}, {12, 300, "15", "3 1 9"}, {12, 100, "155", "3 1 9"}, {12, 100, "00", "1 12"}};
+    for (size_t i = 0; i < COUNT(rows); i++, start_again()) {
+        for (int k = 0; k < rows[i].count; k++) put(A, "l", KEY_LIST, text_of("%d", 10 + 2 * k), zeros(100));
+        put(A, "l", KEY_LIST, rows[i].name, zeros(rows[i].len));
+        assert_string_equal(runs_of(A, "l", KEY_LIST), rows[i].runs);
+        if (strlen(rows[i].name) == 3) assert_in_range(first_run("l", KEY_LIST)->bytes, 300, 420);
+    }
+}
+
+static void only_the_last_long_string_waits_for_its_hash(void **state) {
+    (void)state;
+    set(A, "short", zeros(1023));
+    hset(A, "h", "f", zeros(1024));
+    assert_int_equal(node[A]->put_off.field_hash, 0);
+    set(A, "first", zeros(1024));
+    set(A, "last", zeros(1024));
+    assert_int_equal(node[A]->put_off.key_hash, named("last").hash);
+}
+
+static void the_age_of_each_type_at_a_key_is_remembered(void **state) {
+    (void)state;
+    static const enum key_type types[] = {KEY_SET, KEY_HASH, KEY_ZSET, KEY_LIST, KEY_STREAM};
+    const struct type_age *ages = node[A]->type_ages->ages;
+    for (size_t i = 0; i < 2 * COUNT(types); i++, now++) {
+        put(A, "k", types[i % COUNT(types)], nth((int)i), "v");
+        assert_int_equal(type_at(&cast, A, "k"), types[i % COUNT(types)]);
+    }
+    hdel(A, "k", "k1");
+    put(A, "k", KEY_SET, "k5", "");
+    for (size_t i = 0; i < TYPE_AGES_MAX; i++) assert_true(ages[i].known && ages[i].kind == type_kind(types[i]));
+    shard_remove_field(node[A], named("k"), KEY_SET, bytes_str("k5"), now);
+    assert_int_equal(type_at(&cast, A, "k"), KEY_STREAM);
+    assert_true(ages[0].known);
+    shard_reset(node[A], 1);
+}
+
+/* ---------------------------------------------------------------- accounts */
+
+/* What A's only key takes, by the shard's account. It has one slot of the table. */
+static uint64_t held_by_key(void) { return node[A]->account.held - mem_held(table_end(&node[A]->keys) * sizeof(uint64_t)) + sizeof(uint64_t); }
+
+static void usage_is_exact(void) { assert_int_equal(key_mem_bytes(stored(A, "k"), 0), held_by_key()); }
+
+static void the_memory_usage_of_a_key_is_what_it_has_allocated(void **state) {
+    (void)state;
+    set_until(A, "k", 5000);
+    usage_is_exact();
+    del(A, "k");
+    hset(A, "k", "f", "v");
+    usage_is_exact();
+    hset(A, "k", "long", zeros(300));
+    usage_is_exact();
+    hincr(A, "k", "dead");
+    hdel(A, "k", "dead");
+    hset(B, "k", "f", zeros(50));
+    hincr(B, "k", "f");
+    set_until(C, "k", 5000);
+    push(B, A);
+    push(C, A);
+    assert_in_range(key_mem_bytes(stored(A, "k"), 0), held_by_key() - 1, held_by_key()); /* an average is rounded */
+}
+
+static void the_memory_usage_of_a_long_key_is_estimated_from_samples(void **state) {
+    (void)state;
+    for (int i = 0; i < 64; i++) put(A, "k", KEY_ZSET, nth(i), "1");
+    assert_in_range(key_mem_bytes(stored(A, "k"), 1), held_by_key() * 9 / 10, held_by_key() * 11 / 10);
+    del(A, "k");
+    insert(A, "k", 0, zeros(4000));
+    for (int i = 1; i < 9; i++) insert(A, "k", i, zeros(100));
+    uint64_t all = key_mem_bytes(stored(A, "k"), 0);
+    assert_in_range(all, held_by_key() - 32, held_by_key());
+    assert_in_range(key_mem_bytes(stored(A, "k"), 1), 9 * 4096, 10 * 4096); /* the long item is the sample */
+}
+
+static void the_node_hears_of_memory_in_steps(void **state) {
+    (void)state;
+    set_until(A, "k", 5000);
+    end_command(A);
+    uint64_t told = node[A]->account.held + shard_log_bytes(node[A]) + 4 * sizeof(struct due);
+    assert_int_equal(totals[A].bytes, told);
+    assert_int_equal(shard_mem_about(node[A]), told);
+    totals[A].step = 18; /* two records */
+    for (int i = 1; i <= 4; i++) {
+        shard_edit(node[A], named("k"), bytes_str(zeros(100)), now);
+        end_command(A);
+        assert_int_equal(totals[A].bytes, told + (unsigned)i / 2 * 18);
+    }
+}
+
+static void the_log_is_cut_at_its_limit_or_at_a_part_of_the_data(void **state) {
+    (void)state;
+    node[A]->config.log_bytes_max = 45;
+    node[B]->config.log_bytes_max = 1;
+    for (int i = 0; i < 20; i++) {
+        set(A, "k", "v");
+        set(B, "k", zeros(27 * 128 - 30));
+    }
+    assert_int_equal(shard_log_bytes(node[A]), 45);
+    assert_int_equal(shard_paths(node[A])->records_cut, 15);
+    assert_int_equal(shard_log_bytes(node[B]), 27);
+}
+
+static void the_log_keeps_what_a_member_or_the_disk_lacks(void **state) {
+    (void)state;
+    set(B, "k", "v");
+    push(B, A);
+    for (int i = 0; i < 5; i++) set(A, "k", "v");
+    feed_hold(node[A], FEED_DISK, 0);
+    forget_dead(&cast, A);
+    assert_int_equal(node[A]->log.count, 5);
+    feed_hold(node[A], FEED_DISK, 3);
+    shard_stable(node[A], &(struct vclock){(uint64_t[]){0, 2}, 2});
+    assert_int_equal(node[A]->log.count, 3);
+    forget_dead(&cast, A);
+    assert_int_equal(node[A]->log.count, 2);
+    feed_hold(node[A], FEED_DISK, 5);
+    forget_dead(&cast, A);
+    assert_int_equal(shard_log_bytes(node[A]), 0);
+}
+
+static void counters_that_are_reset_again_and_again_are_listed_once(void **state) {
+    (void)state;
+    for (int i = 0; i < 300; i++) {
+        hincr(A, nth(i % 2), nth(i % 3));
+        del(A, nth(i % 2));
+    }
+    assert_int_equal(node[A]->dead_recent.cap, 16);
+    shard_stable(node[A], shard_applied(node[A]));
+    assert_int_equal(node[A]->dead_waiting.count, 6);
+    forget_dead(&cast, A);
+    assert_int_equal(node[A]->account.bytes, 0);
+    assert_int_equal(shard_paths(node[A])->resets_forgotten, 6);
+    assert_false(shard_remembers(node[A]));
+}
+
+/* ---------------------------------------------------------------- eviction */
+
+static size_t evict_one(struct eviction how) { return shard_evict(node[A], &how, &rng, 1, now); }
+static int uses_of(const char *key) { return shard_key_uses(node[A], stored(A, key)); }
+
+static void use(const char *key, int times) {
+    while (times--) assert_non_null(shard_find(node[A], named(key), now));
+}
+
+static void fill(int count) {
+    for (int i = 0; i < count; i++) set(A, nth(i), zeros(1000));
+    share_all(A);
+}
+
+static void a_value_stays_until_a_peer_and_the_disk_have_it(void **state) {
+    (void)state;
+    fill(3);
+    shard_set_elsewhere(node[A], &(struct vclock){(uint64_t[]){0, 1}, 2});
+    assert_int_equal(evict_all_by(A, (struct eviction){0}), 1);
+    feed_hold(node[A], FEED_DISK, 2);
+    assert_int_equal(evict_all(A), 1);
+    assert_true(exists(A, "k2"));
+    for (int i = 0; i < 3; i++) set(B, "of b", "v");
+    push(B, A);
+    assert_int_equal(evict_all(A), 1);
+    assert_int_equal(totals[A].ghosts, 3);
+    assert_true(totals[A].evicts);
+}
+
+static void a_key_stays_if_its_ghosts_would_not_be_smaller(void **state) {
+    (void)state;
+    set(A, "a", "v"); /* 24 bytes; the ghost would take 27 */
+    set(A, "b", zeros(10));
+    hset(A, "c", "f", zeros(15));
+    hset(A, "c", "g", zeros(15));
+    assert_int_equal(key_mem_bytes(stored(A, "c"), 0), 2 * 36);
+    set(A, "d", zeros(25));
+    expire(A, "d", 5000);
+    assert_int_equal(key_mem_bytes(stored(A, "d"), 0), 72);
+    set_until(A, "absurd", INT64_C(1) << 61);
+    share_all(A);
+    assert_int_equal(evict_all_by(A, (struct eviction){0}), 2);
+    assert_true(has_ghosts(A, "b") && has_ghosts(A, "d"));
+}
+
+static void keys_that_expire_first_go_first(void **state) {
+    (void)state;
+    for (int i = 0; i < 10; i++) {
+        set(A, nth(i), zeros(1000));
+        expire(A, nth(i), i < 9 ? 5000 + i : EXPIRY_NEVER);
+    }
+    set(A, "for ever", zeros(1000));
+    share_all(A);
+    for (int i = 0; i < 10; i++) {
+        assert_int_equal(evict_one((struct eviction){.by = EVICT_TTL, .expiring = true}), i < 9);
+        assert_int_equal(has_ghosts(A, nth(i)), i < 9);
+    }
+    evict_all(A);
+    for (int tries = 0; tries < 50; tries++) evict_one((struct eviction){.by = EVICT_TTL, .how = EVICT_GHOSTS, .expiring = true});
+    assert_int_equal(shard_evicted_count(node[A]), 3);
+    evict_all_by(A, (struct eviction){.how = EVICT_GHOSTS});
+    assert_int_equal(shard_evicted_count(node[A]), 0);
+}
+
+static void note_first(void *first, uint64_t key_hash) {
+    if (!*(uint64_t *)first) *(uint64_t *)first = key_hash;
+}
+
+static void of_some_ghosts_the_one_that_expires_first_is_deleted(void **state) {
+    (void)state;
+    for (uint64_t seed = 0; seed < 5; seed++, start_again()) {
+        uint64_t first = 0, hashes[32];
+        int last = 0; /* every sample has the key with the greatest hash */
+        for (int i = 0; i < 8; i++) last = named(nth(i)).hash > named(nth(last)).hash ? i : last;
+        for (int i = 0; i < 8; i++) set_until(A, nth(i), i == last ? 4000 : 5000);
+        evict_all(A);
+        assert_int_equal(shard_evicted_keys(node[A], 0, hashes, 3), 3);
+        assert_int_equal(shard_evicted_keys(node[A], named(nth(last)).hash, hashes, 32), 1);
+        shard_listen(node[A], &(struct shard_listener){.gone = note_first, .arg = &first});
+        rng_seed(&rng, seed);
+        evict_one((struct eviction){.by = EVICT_TTL, .how = EVICT_GHOSTS, .expiring = true});
+        assert_int_equal(first, named(nth(last)).hash);
+    }
+}
+
+static void keys_that_are_used_least_go_first_and_of_these_the_youngest(void **state) {
+    (void)state;
+    static const struct {
+        unsigned age, count;
+    } order[] = {{2, 0}, {900, 0}, {2, 1}, {5, 1}, {3, 30}, {1, 9}, {0, 0}}; /* the last two were used a moment ago */
+    shard_watch_use(node[A], true);
+    fill(COUNT(order));
+    for (int i = 0; i < (int)COUNT(order); i++)
+        *table_note(&node[A]->keys, named(nth(i)).hash, stored(A, nth(i))) = heat_note(&node[A]->heat, order[i].age, order[i].count);
+    for (int i = 0; i < (int)COUNT(order); i++) {
+        assert_int_equal(evict_one((struct eviction){.how = EVICT_KEYS}), 1);
+        assert_false(exists(A, nth(i)));
+    }
+}
+
+static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state) {
+    (void)state;
+    fill(200);
+    set(A, in_database(1, "k"), "v");
+    assert_int_equal(uses_of("k0"), -1);
+    shard_watch_use(node[A], true);
+    use(in_database(1, "k"), 1);
+    assert_int_not_equal(uses_of(in_database(1, "k")), -1);
+    set(A, "new", "v");
+    assert_int_equal(uses_of("new"), 1);
+    use("new", 3);
+    assert_int_equal(uses_of("new"), 4);
+    set_until(A, "back", 5000);
+    set_until(A, "filled", 5000);
+    push(A, B);
+    share_all(A);
+    assert_int_equal(evict_all_by(A, (struct eviction){.expiring = true}), 2);
+    set(A, "back", "v");
+    assert_int_equal(uses_of("back"), 2);
+    set(A, "back", "v");
+    assert_int_equal(uses_of("back"), 3);
+    give_back(B, A, "filled");
+    assert_int_equal(uses_of("filled"), 2);
+    assert_int_equal(totals[A].filled, 2); /* the value and the expiry */
+    shard_watch_use(node[A], false);
+    assert_int_equal(uses_of("k0"), -1);
+    assert_null(node[A]->heat.gone);
+}
+
+static void counts_of_uses_are_halved_in_turn(void **state) {
+    (void)state;
+    uint16_t notes[3];
+    struct table keys = {.cap = 3, .count = 640, .notes = notes};
+    struct heat heat = {0};
+    for (unsigned i = 0; i < 3; i++) notes[i] = heat_note(&heat, i * 700, 20);
+    for (int i = 0; i < 4; i++) heat_tick(&heat, &keys);
+    assert_int_equal(notes[0], heat_note(&heat, 4, 5));
+    assert_int_equal(notes[1], heat_note(&heat, 704, 10));
+    assert_int_equal(notes[2], heat_note(&heat, HEAT_TICK_MAX / 2 + 1, 10));
+    assert_int_equal(heat.uses_left, 10);
+    assert_int_equal(keys.fresh, heat_note(&heat, 16, 0));
+}
+
+static void the_memory_for_evicted_keys_follows_the_number_of_keys(void **state) {
+    (void)state;
+    static const unsigned steps[][2] = {{0, 64}, {64, 64}, {65, 128}, {1024, 1024}, {256, 1024}, {128, 128}};
+    struct heat heat = {0};
+    struct mem_account account = {0};
+    for (size_t i = 0; i < COUNT(steps); i++) {
+        heat_fit(&heat, steps[i][0], &account);
+        assert_int_equal(account.bytes, steps[i][1]);
+        assert_int_equal(heat_comes_back(&heat, 0xa5), i && steps[i][1] == steps[i - 1][1]);
+        heat_evicted(&heat, 0xa5);
+    }
+    heat_fini(&heat, &account);
+}
+
+static void no_more_is_evicted_than_was_asked_and_at_most_a_small_part(void **state) {
+    (void)state;
+    const struct eviction how = {.by = EVICT_RANDOM, .how = EVICT_KEYS};
+    fill(300);
+    assert_int_equal(shard_evict(node[A], &how, &rng, 0, now), 0);
+    assert_int_equal(shard_evict(node[A], &how, &rng, 3 * (1024 - 9), now), 3); /* each deletion adds a record */
+    assert_int_equal(shard_evict(node[A], &how, &rng, UINT64_MAX, now), 10);
+}
+
+static void keys_of_all_databases_are_deleted_alike_but_no_settings(void **state) {
+    (void)state;
+    set(A, in_database(DATABASE_SETTINGS, "k"), "v");
+    for (int i = 0; i < 300; i++) set(A, in_database(i % 3, nth(i)), zeros(100));
+    for (int i = 0; i < 120; i++) assert_int_equal(evict_one((struct eviction){.how = EVICT_KEYS}), 1);
+    for (unsigned database = 0; database < 3; database++) assert_in_range(shard_database_counts(node[A], database).keys, 48, 72);
+    uint64_t first = shard_database_counts(node[A], 0).keys;
+    assert_int_equal(evict_all(A), first);
+    for (int i = 0; i < 30; i++) evict_all_by(A, (struct eviction){.how = EVICT_KEYS});
+    assert_int_equal(shard_key_count(node[A]), 1);
+}
+
+static void only_keys_with_own_writes_that_no_peer_has_are_unshared(void **state) {
+    (void)state;
+    for (int counter = 0; counter < 2; counter++, start_again()) {
+        for (int i = 0; i < 2; i++) {
+            share_all(A);
+            if (counter) incr(A, nth(i));
+            else set(A, nth(i), "v");
+            set(B, "of b", "v");
+        }
+        push(B, A);
+        assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_UNSHARED}), 1);
+        assert_true(exists(A, "k0") && exists(A, "of b"));
+    }
+}
+
+static void a_full_node_ends_its_own_leases_first(void **state) {
+    (void)state;
+    lease(A, "own", 5000);
+    lease(B, "other", 5000);
+    push(B, A);
+    assert_int_equal(evict_all_by(A, (struct eviction){0}), 1);
+    assert_null(stored(A, "own"));
+    assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_KEYS}), 1);
+    assert_null(stored(A, "other"));
+}
+
+static void a_flush_removes_ghosts_with_database_0(void **state) {
+    (void)state;
+    for (unsigned database = 0; database < 3; database++, start_again()) {
+        fill(6);
+        evict_all(A);
+        set(A, in_database(1, "k"), "v");
+        shard_flush_database(node[A], database, now);
+        assert_int_equal(shard_evicted_count(node[A]), database ? 6 : 0);
+        assert_int_equal(shard_key_count(node[A]), database != 1);
+        shard_flush(node[A], now);
+        assert_int_equal(shard_evicted_count(node[A]), 0);
+    }
+}
+
+static void an_evicted_expiry_or_note_is_no_key(void **state) {
+    (void)state;
+    int64_t expiry;
+    set(B, "k", "v");
+    push(B, C);
+    expire(C, "k", 5000);
+    lease(C, "k", 5000);
+    push(C, A);
+    assert_int_equal(evict_all(A), 1);
+    assert_false(shard_is_evicted(node[A], named("k"), now, &expiry));
+    push(B, A);
+    assert_true(shard_is_evicted(node[A], named("k"), now, &expiry));
+    give_back(B, A, "k");
+    assert_false(exists(A, "k"));
+    give_back(C, A, "k");
+    assert_true(exists(A, "k"));
+    assert_int_equal(node[A]->ghosts.partial.count, 0);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        CASE(a_collection_is_small_up_to_its_limits),
+        CASE(a_collection_becomes_small_again_well_below_its_limits),
+        CASE(a_counter_of_up_to_eight_replicas_is_one_allocation),
+        CASE(writes_of_the_same_size_allocate_nothing),
+        CASE(a_hash_that_one_command_writes_anew_is_as_short_as_before),
+        CASE(items_that_are_pushed_at_either_end_share_allocations),
+        CASE(an_item_between_others_joins_their_run_unless_that_is_nearly_full),
+        CASE(only_the_last_long_string_waits_for_its_hash),
+        CASE(the_age_of_each_type_at_a_key_is_remembered),
+        CASE(the_memory_usage_of_a_key_is_what_it_has_allocated),
+        CASE(the_memory_usage_of_a_long_key_is_estimated_from_samples),
+        CASE(the_node_hears_of_memory_in_steps),
+        CASE(the_log_is_cut_at_its_limit_or_at_a_part_of_the_data),
+        CASE(the_log_keeps_what_a_member_or_the_disk_lacks),
+        CASE(counters_that_are_reset_again_and_again_are_listed_once),
+        CASE(a_value_stays_until_a_peer_and_the_disk_have_it),
+        CASE(a_key_stays_if_its_ghosts_would_not_be_smaller),
+        CASE(keys_that_expire_first_go_first),
+        CASE(of_some_ghosts_the_one_that_expires_first_is_deleted),
+        CASE(keys_that_are_used_least_go_first_and_of_these_the_youngest),
+        CASE(uses_are_counted_and_a_key_that_comes_back_counts_twice),
+        CASE(counts_of_uses_are_halved_in_turn),
+        CASE(the_memory_for_evicted_keys_follows_the_number_of_keys),
+        CASE(no_more_is_evicted_than_was_asked_and_at_most_a_small_part),
+        CASE(keys_of_all_databases_are_deleted_alike_but_no_settings),
+        CASE(only_keys_with_own_writes_that_no_peer_has_are_unshared),
+        CASE(a_full_node_ends_its_own_leases_first),
+        CASE(a_flush_removes_ghosts_with_database_0),
+        CASE(an_evicted_expiry_or_note_is_no_key),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
