@@ -64,7 +64,8 @@ static bool read_answer_record(const struct shard *shard, struct wire_reader *r,
     *record = (struct record){.dot = wire_read_dot(r)};
     record->key_hash = wire_read_u64(r);
     record->field_hash = wire_read_u64(r);
-    return !r->bad && kind_of(record->field_hash) != KIND_FLUSH && element_of(record->field_hash) == record->field_hash &&
+    enum kind kind = kind_of(record->field_hash);
+    return !r->bad && kind != KIND_FLUSH && !kind_adds(kind) && (kind_has_field(kind) || record->field_hash == kind) &&
            dot_counter(record->dot) <= vclock_get(&a->context.applied, dot_replica(record->dot)) && !dot_is_our_future(shard, record->dot);
 }
 
