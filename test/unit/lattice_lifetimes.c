@@ -61,7 +61,9 @@ static void many_keys_expire_on_time_with_few_hints(void **state) {
         assert_true(node[A]->due.is_cut);
         for (int i = 0; i < 320; i++) {
             bool renews = !due_covers(&node[A]->due, 2000 + 10 * i);
+            size_t hints = node[A]->due.count;
             assert_int_equal(removed_at(A, 2000 + 10 * i), 1);
+            if (!renews) assert_int_equal(node[A]->due.count, hints - 1);
             if (renews) assert_int_equal(node[A]->due.count, i < 240 ? 64 + (321 - i) / 16 : 319 - i);
             if (i < 319) assert_int_equal(next_ms, node[A]->due.count ? now + 10 : now + 1);
         }
@@ -108,6 +110,29 @@ static void an_evicted_key_that_was_made_persistent_stays(void **state) {
     assert_int_equal(expiry, EXPIRY_NEVER);
 }
 
+static void an_evicted_expiry_without_a_value_stays_until_its_time_unless_it_is_a_persist(void **state) {
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        key_write_expiry(node[A], named(nth(i)), 2000, now);
+        key_write_expiry(node[A], named(nth(i)), i ? 5000 : EXPIRY_NEVER, now);
+    }
+    evict_all(A);
+    assert_int_equal(removed_at(A, 2000), 1);
+    is_removed_at(A, 5000);
+}
+
+static void an_edit_replaces_an_expired_value_and_keeps_the_expiry_of_another(void **state) {
+    (void)state;
+    set_until(A, "k", 2000);
+    set(B, "k", "v");
+    push(B, A);
+    shard_edit(node[A], named("k"), bytes_str("a"), 1999);
+    assert_int_equal(shard_own(node[A]), 3);
+    assert_int_equal(key_expiry(stored(A, "k")), 2000);
+    shard_edit(node[A], named("k"), bytes_str("b"), 2000);
+    assert_int_equal(key_expiry(stored(A, "k")), EXPIRY_NEVER);
+}
+
 static void a_ghost_that_a_peer_sent_expires(void **state) {
     (void)state;
     set_until(B, "k", 2000);
@@ -115,6 +140,7 @@ static void a_ghost_that_a_peer_sent_expires(void **state) {
     assert_false(shard_lacks_values(node[B]));
     take_all(&cast, B, A);
     assert_true(shard_lacks_values(node[A]));
+    assert_int_equal(node[A]->due.items->at_ms, 2000);
     is_removed_at(A, 2000 + GRACE);
     assert_false(shard_lacks_values(node[A]));
 }
@@ -218,7 +244,7 @@ static void a_revocation_ends_after_three_rounds_of_all_members(void **state) {
         assert_int_equal(removed_at(A, now + LOOK_AGAIN), 0);
         assert_int_equal(next_ms, now + LOOK_AGAIN);
         all_have_applied(A);
-        shard_stable(node[A], &(struct vclock){0}); /* a member is behind */
+        for (int i = 0; i < 2; i++) shard_stable(node[A], &(struct vclock){0}); /* a member is behind */
     }
     assert_int_equal(removed_at(A, now + LOOK_AGAIN), 1);
     assert_int_equal(revoked_until(A, "k"), INT64_MIN);
@@ -305,6 +331,19 @@ static void after_a_revocation_the_clock_of_a_write_decides(void **state) {
         assert_int_equal(stored(A, "k") != NULL, rows[i].stays);
         assert_int_equal(exists(A, "n"), rows[i].stays);
     }
+}
+
+static void only_the_void_members_of_a_small_set_are_removed(void **state) {
+    (void)state;
+    for (int i = 0; i < 8; i++) {
+        revoke_until(A, nth(i), 5000);
+        sadd(B, nth(i), "void");
+        shard_add_member(node[C], named(nth(i)), bytes_str("valid"), 6000);
+    }
+    push(B, A);
+    push(C, A);
+    shard_remove_void(node[A], 6000, true);
+    for (int i = 0; i < 8; i++) assert_int_equal(key_field_count(stored(A, nth(i)), KEY_SET), 1);
 }
 
 static void only_the_void_fields_of_a_hash_are_removed(void **state) {
@@ -532,6 +571,29 @@ static void a_note_does_not_count_for_a_concurrent_value(void **state) {
     assert_false(shard_read_note(node[A], stored(A, "k"), &note));
 }
 
+static void a_note_only_replaces_one_with_the_same_tags(void **state) {
+    (void)state;
+    struct note note;
+    struct view view;
+    set_tagged(A, "k", "t");
+    tag(A, "k", "u");
+    tag(A, "k", "t");
+    assert_true(shard_read_note(node[A], stored(A, "k"), &note));
+    assert_int_equal(note.tag_count, 2);
+    struct part_walk notes = {.part = key_part(stored(A, "k"), KIND_NOTE)};
+    assert_int_equal(notes.part->live, 2);
+    assert_int_equal(field_element(part_next(&notes), &view)->siblings->clock, CLOCK(now)); /* that of the value */
+}
+
+static void an_increment_changes_the_version_even_if_its_clock_is_earlier(void **state) {
+    (void)state;
+    shard_set(node[A], named("k"), bytes_str("1"), false, 5000);
+    uint64_t version = shard_version(node[A], stored(A, "k"), NULL);
+    incr(B, "k");
+    push(B, A);
+    assert_int_equal(shard_version(node[A], stored(A, "k"), NULL), version + 1);
+}
+
 static void each_soft_purge_changes_the_version(void **state) {
     (void)state;
     struct note note;
@@ -745,6 +807,8 @@ int main(void) {
         CASE(an_expiry_that_is_refreshed_leaves_few_hints),
         CASE(a_persist_that_outlives_its_key_is_removed),
         CASE(an_evicted_key_that_was_made_persistent_stays),
+        CASE(an_evicted_expiry_without_a_value_stays_until_its_time_unless_it_is_a_persist),
+        CASE(an_edit_replaces_an_expired_value_and_keeps_the_expiry_of_another),
         CASE(a_ghost_that_a_peer_sent_expires),
         CASE(keepttl_keeps_an_evicted_expiry_unless_it_has_passed),
         CASE(the_only_key_that_has_not_expired_is_found_at_random),
@@ -756,6 +820,7 @@ int main(void) {
         CASE(a_shard_takes_only_so_many_revocations),
         CASE(each_void_key_is_removed_by_one_write),
         CASE(after_a_revocation_the_clock_of_a_write_decides),
+        CASE(only_the_void_members_of_a_small_set_are_removed),
         CASE(only_the_void_fields_of_a_hash_are_removed),
         CASE(a_purge_is_later_than_all_tags_and_purges_that_its_node_knows),
         CASE(a_sweep_goes_through_all_databases_once),
@@ -766,6 +831,8 @@ int main(void) {
         CASE(of_too_many_concurrent_tags_the_least_count),
         CASE(a_note_is_read_as_far_as_its_fields_are_whole),
         CASE(a_note_does_not_count_for_a_concurrent_value),
+        CASE(a_note_only_replaces_one_with_the_same_tags),
+        CASE(an_increment_changes_the_version_even_if_its_clock_is_earlier),
         CASE(each_soft_purge_changes_the_version),
         CASE(a_lease_ends_with_its_time_or_with_its_value),
         CASE(leases_without_a_value_are_removed_when_the_last_one_ends),

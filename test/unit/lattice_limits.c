@@ -39,7 +39,6 @@ static void numbers_and_bytes_take_the_shortest_form_of_msgpack(void **state) {
         assert_true(wire_read_fixed(&r) == INT64_MIN);
         assert_true(wire_read_fixed(&r) == -(__int128)INT64_MIN && !r.bad);
         wire_fini(&w);
-        wire_fini(&w);
     }
 }
 
@@ -57,6 +56,15 @@ static void a_reader_takes_only_the_type_that_it_expects(void **state) {
         assert_int_equal(bytes.bad, !is_bytes);
         assert_int_equal(total.bad, !is_number && !is_bytes);
         assert_int_equal(number.at == number.end, number.bad);
+    }
+}
+
+static void bytes_that_are_cut_short_spoil_the_reader(void **state) {
+    (void)state;
+    for (size_t len = 0; len <= 4; len++) {
+        struct wire_reader r = reader_of(bytes_of("\xc4\2xy", len));
+        wire_read_bytes(&r);
+        assert_int_equal(r.bad, len < 4);
     }
 }
 
@@ -80,6 +88,7 @@ static void a_part_fits_into_messages_whose_dictionary_begins_alike(void **state
     size_t begun = wire_part_begin(&from);
     wire_dot(&from, dot_make(1, 5));
     wire_dot(&from, dot_make(9, 5));
+    wire_dot(&from, dot_make(1, 6));
     wire_part_end(&from, 0, &part);
     wire_part_end(&from, begun, &part);
     for (uint16_t second = 0; second < 10; second++) {
@@ -89,11 +98,12 @@ static void a_part_fits_into_messages_whose_dictionary_begins_alike(void **state
         bool fits = second < 2 || second == 9;
         assert_int_equal(wire_put_part(&to, &part), fits);
         assert_int_equal(to.id_count, 2);
-        assert_int_equal(to.body.len, fits ? 8 : 4);
+        assert_int_equal(to.body.len, fits ? 10 : 4);
         wire_fini(&to);
     }
     wire_part_empty(&part, 0);
     wire_fini(&from);
+    assert_null(from.ids);
 }
 
 static void a_context_lists_exactly_the_dots_beyond_its_vectors(void **state) {
@@ -193,12 +203,12 @@ static void a_record_that_leaves_the_log_points_into_it_no_more(void **state) {
     struct records log = {0};
     struct flush flush = {0};
     struct record out, item = {.dot = dot_make(1, 2), .field_hash = KIND_ITEM, .name = BYTES("p"), .removed = &(struct dot){7}, .removed_count = 1};
-    assert_false(records_pop(&log, &out) || records_drop_all(&log));
+    assert_false(records_pop(&log, &out) || records_drop_all(&log) || records_peek(&log, &out.dot));
     records_add(&log, &(struct record){.dot = dot_make(1, 1), .flush = &flush}, 1);
     records_add(&log, &item, 1);
     records_add(&log, &item, 1);
     assert_false(records_drop_all(&log));
-    assert_true(records_pop(&log, &out) && records_pop(&log, &out));
+    assert_true(records_pop(&log, &out) && !log.flushes && records_pop(&log, &out));
     assert_false(out.removed || out.removed_count || out.name.len);
     assert_true(records_drop_all(&log));
 }
@@ -259,8 +269,11 @@ static void concurrent_states_of_a_stream_are_read_as_the_greatest_parts(void **
     uint8_t text[STREAM_STATE_BYTES];
     memset(text, 0xff, sizeof text);
     memset(&scratch, 0xff, sizeof scratch);
+    put(C, "s", KEY_STREAM, "", "no state");
+    now++;
     for (int at = A; at <= B; at++) shard_write_field(node[at], named("s"), KEY_STREAM, bytes_str(""), stream_write_state(&states[at], text), now);
     push(B, A);
+    push(C, A);
     struct stream_state read = stream_read_state(field_value(node[A], KEY_STREAM, key_field(node[A], stored(A, "s"), KEY_STREAM, bytes_str("")), &scratch));
     assert_memory_equal(&read, &both, sizeof read);
 }
@@ -315,8 +328,10 @@ static void a_conflict_of_many_values_keeps_the_newest(void **state) {
             set(B, in_database(3, nth(round)), nth((int)i));
             push(B, A);
         }
+    struct conflict kept[CONFLICTS_KEPT];
+    assert_int_equal(conflicts_last(conflicts, kept, CONFLICTS_KEPT), CONFLICTS_KEPT);
+    for (unsigned i = 0; i < CONFLICTS_KEPT; i++) assert_int_equal(kept[i].number, 42 - i);
     assert_int_equal(conflicts_last(conflicts, &last, 1), 1);
-    assert_int_equal(last.number, 42);
     assert_int_equal(last.value_count, 7);
     assert_int_equal(last.database, 3);
     for (int i = 0; i < 4; i++) assert_true(bytes_is(conflict_text_bytes(&last.values[i].text), nth((int[]){5, 3, 1, 6}[i])));
@@ -349,10 +364,230 @@ static void sixteen_conflicts_are_kept_in_sixteen_milliseconds(void **state) {
     conflicts_free(conflicts);
 }
 
+static void numbers_may_have_more_digits_than_count(void **state) {
+    (void)state;
+    __int128 value = 0;
+    int64_t whole = 0;
+    assert_int_equal(fixed_parse(bytes_str(text_of("7%se-50", zeros(50))), &value), STATUS_OK);
+    assert_true(value == fixed_from_i64(7));
+    assert_true(fixed_to_i64(fixed_from_i64(INT64_MAX), &whole) && whole == INT64_MAX);
+    assert_false(fixed_to_i64(fixed_from_i64(INT64_MIN) - FIXED_ONE, &whole));
+}
+
+static void an_increment_misses_a_reset_only_if_no_side_knows_its_beginning(void **state) {
+    (void)state;
+    static const struct {
+        uint64_t here_n, here_floor, from_floor;
+        bool misses;
+    } rows[] = {{4, 4, 4, true}, {5, 4, 4, false}, {6, 4, 4, false}, {4, 5, 4, false}, {4, 4, 5, false}};
+    struct increment out;
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct increment here = {.n = rows[i].here_n, .floor_n = rows[i].here_floor}, from = {.gen = 5, .n = 9, .floor_n = rows[i].from_floor};
+        assert_int_equal(increment_misses_reset(&here, &from, 6), rows[i].misses);
+    }
+    for (uint64_t floor = 5; floor < 8; floor++) assert_int_equal(increment_heard(NULL, &(struct increment){.n = 5, .floor_n = floor}, 6, &out), floor > 6);
+}
+
+static void a_reset_of_a_loose_counter_leaves_later_increments(void **state) {
+    (void)state;
+    struct element e = {0};
+    struct mem_account account = {0};
+    for (uint16_t replica = 1; replica < 3; replica++)
+        element_put_increment(&e, &(struct increment){.replica = replica, .gen = 1, .n = 1, .total = 5}, &account);
+    assert_true(element_reset_increments(&e));
+    assert_false(element_reset_increments(&e));
+    increment_increase(&e.increments[1], 3, 0, 2);
+    element_drop_increments_if(&e, increment_over, &(struct vclock){(uint64_t[]){0, 9, 9}, 3}, &account);
+    assert_true(e.increment_count == 1 && element_sum(&e) == 2);
+    element_fini(&e, &account);
+    assert_int_equal(e.increment_count, 0);
+}
+
+static void a_run_grows_only_when_it_is_full(void **state) {
+    (void)state;
+    struct mem_account account = {0};
+    struct run_write w = {bytes_str("a"), bytes_str(zeros(126 - (int)sizeof(struct run))), dot_make(1, 1), 0};
+    struct run *run = run_new(false, &w, &account);
+    uint64_t before = allocations;
+    assert_int_equal(run->bytes, 128);
+    for (uint8_t i = 1; i <= 16; i++) { /* each takes 128 bytes */
+        w = (struct run_write){bytes_str(text_of("%c", 'a' + i)), bytes_str(zeros(126)), dot_make(1, 1u + i), i};
+        assert_int_equal(run_append(&run, &w, &account), i < 16);
+    }
+    run_close(&run, &account);
+    assert_int_equal(allocations - before, 7); /* 256, 384, 512, 768, 1024, 1536, 2048 */
+    run_free(run, &account);
+}
+
+static void a_packed_key_tells_its_dot(void **state) {
+    (void)state;
+    set(A, "k", "value");
+    incr(A, "n");
+    key_write_expiry(node[A], named("e"), 5000, now);
+    assert_int_equal(packed_dot(stored(A, "k")).v, dot_make(1, 1).v);
+    assert_int_equal(packed_dot(stored(A, "n")).v, dot_make(1, 2).v);
+    assert_int_equal(packed_dot(stored(A, "e")).v, 0);
+}
+
+#define HIGHEST "\xff\x7f\xff\xff\xff\xff\xff\xff\xff"
+#define LOWEST "\0\x80\0\0\0\0\0\0\0"
+
+/* The writer is mmmmm, and its number is 5: 0x85, or 0x7b if it is negative. */
+static void positions_are_found_beside_extreme_and_malformed_ones(void **state) {
+    (void)state;
+    static const struct bytes rows[][3] = {
+        {BYTES("\x7f" "aaaaa\x81"), BYTES(""), BYTES("\x80" "mmmmm\x85")},
+        {BYTES("\x80" "mmmmm\x85"), BYTES(""), BYTES("\x81" "mmmmm\x85")},
+        {BYTES(""), BYTES("\x81" "mmmmm\x7b"), BYTES("\x80" "mmmmm\x7b")},
+        {BYTES(HIGHEST "aaaaa\x81"), BYTES(""), BYTES(HIGHEST "mmmmm\x85")},
+        {BYTES(HIGHEST "mmmmm\x85"), BYTES(""), BYTES(HIGHEST "mmmmm\x85\x80" "mmmmm\x85")},
+        {BYTES(""), BYTES(LOWEST "zzzzz\x81"), BYTES(LOWEST "mmmmm\x7b")},
+        {BYTES("\x80" "mmmmm\x84"), BYTES("\x80" "mmmmm\x85"), BYTES("\x80" "mmmmm\x84\x80" "mmmmm\x85")},
+        {BYTES("\x80" "aaaaa"), BYTES(""), BYTES("\x80" "aaaaa\x80" "mmmmm\x85")},
+        {BYTES("\x80" "aaaaa\xc0"), BYTES(""), BYTES("\x80" "aaaaa\xc0\x80" "mmmmm\x85")},
+        {BYTES("\x80" "aaaaa\xff\x80\0\0\0\0\0\0\0"), BYTES(""), BYTES("\x80" "aaaaa\xff\x80\0\0\0\0\0\0\0\x80" "mmmmm\x85")},
+    };
+    struct buf out = {0};
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        position_between(tight(rows[i][0].data, rows[i][0].len), rows[i][1], (struct position_writer){0x6d6d6d6d6d, 5}, &out);
+        if (!bytes_equal(buf_bytes(&out), rows[i][2])) fail_msg("row %zu", i);
+    }
+    buf_fini(&out);
+}
+
+/* --------------------------------------------------------- consumer groups */
+
+static void the_parts_of_a_group_may_have_empty_names(void **state) {
+    (void)state;
+    struct buf text = {0};
+    struct group_name name;
+    group_put_pending(&text, &(struct group_pending){.time_ms = 1, .deliveries = 2, .writer = 3, .counter = 4});
+    struct group_pending pending = group_read_pending(buf_bytes(&text));
+    assert_true(pending.time_ms == 1 && pending.deliveries == 2 && pending.writer == 3 && pending.counter == 4);
+    assert_true(group_read_name(group_write_name(&(struct group_name){.group = 7, .part = GROUP_PENDING}, &text), &name));
+    assert_true(name.group == 7 && name.part == GROUP_PENDING && !name.rest.len);
+    assert_int_equal(group_read_seen(group_write_seen(9, text.data)), 9);
+    text.len = 0;
+    group_put_position(&text, &(struct group_position){.epoch = 3}, bytes_str("g"));
+    for (size_t len = 0; len <= text.len; len++) {
+        struct group_position read = {0};
+        group_join_position(&read, tight(text.data, len));
+        assert_int_equal(read.epoch, len + 1 >= text.len ? 3 : 0);
+        assert_int_equal(group_position_name(tight(text.data, len)).len, len == text.len);
+    }
+    buf_fini(&text);
+}
+
+static void a_group_has_the_count_of_the_node_that_has_read_furthest(void **state) {
+    (void)state;
+    static const int64_t rows[][3] = {{5, 7, 7}, {4, 9, 7}, {5, 6, 7}, {5, 8, 8}, {6, 2, 2}}; /* the last id, the node's count, the group's */
+    struct group_position all = {0}, copy = {0};
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf text = {0};
+        struct group_position one = {.epoch = 1, .read = rows[i][1], .writers = &(struct group_entry){1, {(uint64_t)rows[i][0], 0}, 1 + i}, .count = 1};
+        assert_false(group_covers(&all, &one));
+        group_put_position(&text, &one, bytes_str("g"));
+        group_join_position(&all, buf_bytes(&text));
+        group_position_copy(&copy, &all);
+        assert_int_equal(copy.read, rows[i][2]);
+        assert_true(group_covers(&copy, &one));
+        buf_fini(&text);
+    }
+    group_position_fini(&all);
+    group_position_fini(&copy);
+    assert_int_equal(all.count, 0);
+}
+
+static void of_too_many_writers_a_group_forgets_the_one_with_the_lowest_id(void **state) {
+    (void)state;
+    struct group_position position = {0};
+    for (uint64_t i = 0; i <= GROUP_WRITERS_MAX; i++) group_deliver(&position, &(struct group_entry){i, {i == 100 ? 3 : 10 + i, 0}, 1});
+    assert_int_equal(position.base.ms, 3);
+    group_position_fini(&position);
+}
+
+/* ------------------------------------------------------------ HyperLogLogs */
+
+#define SPARSE "HYLL\1\0\0\0\0\0\0\0\0\0\0\x80"
+
+static bool raise_register(struct buf *text, unsigned index, unsigned rank) {
+    struct hll_place place;
+    return hll_find(tight(text->data, text->len), index, &place) && hll_raise(text, &place, rank);
+}
+
+static void a_hyperloglog_is_sparse_up_to_rank_32(void **state) {
+    (void)state;
+    static const struct bytes empty = BYTES(SPARSE "\x7f\xff"), expected = BYTES(SPARSE "\x3f\xff\xfc\x7f\xb8\x81");
+    static const unsigned indexes[] = {64, 65, 66, 67, 68, 16383, 16382};
+    struct hll_registers registers = {0};
+    struct buf text = {0};
+    uint8_t written[HLL_DENSE_BYTES];
+    buf_put_bytes(&text, empty);
+    text.data[15] = 0; /* its count is valid */
+    for (size_t i = 0; i < COUNT(indexes); i++) assert_true(raise_register(&text, indexes[i], i < 5 ? 32 : 1));
+    assert_true(bytes_equal(buf_bytes(&text), expected));
+    assert_true(hll_join(&registers, tight(text.data, text.len)));
+    assert_true(bytes_equal(hll_write(&registers, false, written), expected));
+    assert_true(raise_register(&text, 0, 33));
+    assert_true(text.len == HLL_DENSE_BYTES && text.cap >= text.len);
+    assert_true(hll_join(&registers, tight(text.data, text.len)));
+    assert_int_equal(hll_write(&registers, false, written).len, HLL_DENSE_BYTES);
+    buf_fini(&text);
+}
+
+static void a_hyperloglog_is_sparse_up_to_3000_bytes(void **state) {
+    (void)state;
+    static const struct {
+        unsigned filled, index; /* the first registers take a byte each; one more is raised */
+        size_t len;             /* 0: dense */
+    } rows[] = {{2981, 2981, 3000},  {2982, 2982, 0},  {2980, 2980 + 64, 3000},  {2980, 2980 + 65, 0},
+                {2981, 16383, 3000}, {2982, 16383, 0}, {2980, 16383 - 64, 3000}, {2980, 16383 - 65, 0}};
+    uint8_t written[HLL_DENSE_BYTES];
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct hll_registers registers = {0};
+        struct buf text = {0};
+        for (unsigned k = 0; k < rows[i].filled; k++) registers.rank[k] = (uint8_t)(1 + k % 2);
+        buf_put_bytes(&text, hll_write(&registers, false, written));
+        assert_true(raise_register(&text, rows[i].index, 9));
+        registers.rank[rows[i].index] = 9;
+        assert_int_equal(text.len, rows[i].len ? rows[i].len : HLL_DENSE_BYTES);
+        assert_true(bytes_equal(hll_write(&registers, false, written), buf_bytes(&text)));
+        buf_fini(&text);
+    }
+}
+
+static void a_hyperloglog_with_too_few_or_too_many_registers_is_corrupted(void **state) {
+    (void)state;
+    static const struct bytes rows[] = {BYTES(SPARSE), BYTES(SPARSE "\x7f"), BYTES(SPARSE "\x7f\xfe"), BYTES(SPARSE "\x7f\xff\0")};
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf text = {0};
+        buf_put_bytes(&text, rows[i]);
+        assert_true(hll_is(rows[i]));
+        assert_false(hll_join(&(struct hll_registers){0}, tight(text.data, text.len)));
+        assert_false(raise_register(&text, 0, 33));
+        buf_fini(&text);
+    }
+}
+
+static void concurrent_hyperloglogs_are_dense_if_one_of_them_is(void **state) {
+    (void)state;
+    struct hll_registers all = {0};
+    struct scratch scratch;
+    uint8_t written[HLL_DENSE_BYTES];
+    for (int at = A; at < ALL; at++) {
+        struct hll_registers one = {0};
+        one.rank[at] = all.rank[at] = 3;
+        shard_set(node[at], named("k"), hll_write(&one, at == C, written), false, now);
+        if (at != A) push(at, A);
+        assert_true(bytes_equal(key_string(node[A], stored(A, "k"), &scratch), hll_write(&all, at >= C, written)));
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(numbers_and_bytes_take_the_shortest_form_of_msgpack),
         CASE(a_reader_takes_only_the_type_that_it_expects),
+        CASE(bytes_that_are_cut_short_spoil_the_reader),
         CASE(a_dictionary_has_ids_of_16_bytes),
         CASE(a_part_fits_into_messages_whose_dictionary_begins_alike),
         CASE(a_context_lists_exactly_the_dots_beyond_its_vectors),
@@ -369,6 +604,19 @@ int main(void) {
         CASE(a_conflict_of_many_values_keeps_the_newest),
         CASE(numbers_are_read_up_to_their_last_byte_only),
         CASE(sixteen_conflicts_are_kept_in_sixteen_milliseconds),
+        CASE(numbers_may_have_more_digits_than_count),
+        CASE(an_increment_misses_a_reset_only_if_no_side_knows_its_beginning),
+        CASE(a_reset_of_a_loose_counter_leaves_later_increments),
+        CASE(a_run_grows_only_when_it_is_full),
+        CASE(a_packed_key_tells_its_dot),
+        CASE(positions_are_found_beside_extreme_and_malformed_ones),
+        CASE(the_parts_of_a_group_may_have_empty_names),
+        CASE(a_group_has_the_count_of_the_node_that_has_read_furthest),
+        CASE(of_too_many_writers_a_group_forgets_the_one_with_the_lowest_id),
+        CASE(a_hyperloglog_is_sparse_up_to_rank_32),
+        CASE(a_hyperloglog_is_sparse_up_to_3000_bytes),
+        CASE(a_hyperloglog_with_too_few_or_too_many_registers_is_corrupted),
+        CASE(concurrent_hyperloglogs_are_dense_if_one_of_them_is),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

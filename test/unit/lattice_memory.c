@@ -1,4 +1,5 @@
 /* The memory of a shard: in which form keys are stored, what they are said to take, and which ones are evicted first. */
+#include "lattice/position.h"
 #include "test/unit/lattice_nodes.h"
 
 /* ------------------------------------------------------------------- forms */
@@ -63,6 +64,75 @@ static void a_counter_of_up_to_eight_replicas_is_one_allocation(void **state) {
     assert_int_equal(shard_paths(node[A])->resets_forgotten, 1);
 }
 
+static void a_field_is_packed_again_when_its_concurrent_writes_are_settled(void **state) {
+    (void)state;
+    hset(A, "h", "f", "a");
+    hset(B, "h", "f", "b");
+    push(B, A);
+    assert_false(is_small(stored(A, "h")));
+    hset(A, "h", "f", "c");
+    assert_true(is_small(stored(A, "h")));
+}
+
+static void a_second_replica_in_a_counter_costs_one_allocation(void **state) {
+    (void)state;
+    incr(B, "n");
+    push(B, A);
+    uint64_t before = allocations;
+    incr(A, "n");
+    assert_int_equal(allocations, before + 1);
+}
+
+static void a_hash_is_not_copied_while_only_a_part_of_it_is_written_anew(void **state) {
+    (void)state;
+    static const char *const commands[] = {"abcde", "bcde", "a", "e", "ad"};
+    for (size_t i = 0; i < COUNT(commands); i++, now++) {
+        shard_write_at(node[A], CLOCK(now));
+        assert_int_equal(node[A]->clock, CLOCK(now));
+        for (const char *field = commands[i]; *field; field++) hset(A, "h", text_of("%c", *field), "v");
+        struct small_walk all = small_walk(stored(A, "h"));
+        assert_int_equal(all.end - all.at, 5 * 6 + 3 * (i == 0 ? 0 : i == 1 ? 4 : 5)); /* a stamp that differs from the first command's takes 3 bytes more */
+    }
+}
+
+static void a_field_keeps_its_dot_however_many_writes_of_the_command_came_before(void **state) {
+    (void)state;
+    shard_write_at(node[A], CLOCK(now));
+    hset(A, "h", "", "v");
+    for (uint64_t n = 2; n < 70; n++) {
+        hset(A, "h", "f", "v");
+        assert_int_equal(dot_counter(key_field_dot(node[A], stored(A, "h"), key_field(node[A], stored(A, "h"), KEY_HASH, bytes_str("f")))), n);
+    }
+}
+
+static void a_long_name_is_not_found_in_a_value_of_a_small_hash(void **state) {
+    (void)state;
+    hset(A, "h", "0", zeros(200));
+    assert_null(key_field(node[A], stored(A, "h"), KEY_HASH, bytes_str(zeros(129))));
+}
+
+static void the_last_item_of_a_run_takes_the_expiry_along(void **state) {
+    (void)state;
+    for (int i = 0; i < 40; i++) insert(A, "l", i, "v");
+    expire(A, "l", 5000);
+    shard_remove_items(node[A], named("l"), KEY_LIST, 0, 40, now);
+    assert_null(stored(A, "l"));
+}
+
+static void an_item_is_added_even_if_no_position_fits_between_its_neighbours(void **state) {
+    (void)state;
+    put(A, "l", KEY_LIST, "\xff", zeros(250));
+    put(A, "l", KEY_LIST, "\xff\1", "v");
+    put(A, "l", KEY_LIST, "\xff\2", "v");
+    struct buf next = {0};
+    position_between(bytes_str("\xff"), bytes_str("\xff\1"), (struct position_writer){position_writer_id((struct replica_id){1, 7}), 5}, &next);
+    shard_write_field(node[A], named("l"), KEY_LIST, buf_bytes(&next), bytes_str("has the same position"), now);
+    insert(A, "l", 1, "new");
+    assert_int_equal(key_field_count(stored(A, "l"), KEY_LIST), 4);
+    assert_true(bytes_is(field_value(node[A], KEY_LIST, key_field(node[A], stored(A, "l"), KEY_LIST, buf_bytes(&next)), NULL), "new"));
+    buf_fini(&next);
+}
+
 static void writes_of_the_same_size_allocate_nothing(void **state) {
     (void)state;
     uint64_t before = 0;
@@ -116,6 +186,7 @@ static void items_that_are_pushed_at_either_end_share_allocations(void **state) 
         const struct run *full = ranked_run_at(key_order(stored(A, "l"), KEY_LIST), 20).item;
         assert_int_equal(full->bytes, sizeof *full + 19 * 102 + 4); /* one stamp, at the 17th item */
         assert_false(full->timed);
+        assert_int_equal(((struct run *)ranked_end(key_order(stored(A, "l"), KEY_LIST), !left).item)->bytes, 1024); /* it has room for more */
     }
 }
 
@@ -151,12 +222,19 @@ static void the_age_of_each_type_at_a_key_is_remembered(void **state) {
         put(A, "k", types[i % COUNT(types)], nth((int)i), "v");
         assert_int_equal(type_at(&cast, A, "k"), types[i % COUNT(types)]);
     }
+    sadd(A, "other", "m");
     hdel(A, "k", "k1");
     put(A, "k", KEY_SET, "k5", "");
     for (size_t i = 0; i < TYPE_AGES_MAX; i++) assert_true(ages[i].known && ages[i].kind == type_kind(types[i]));
+    take_all(&cast, A, A);
+    assert_true(ages[0].known);
+    sadd(A, "other", "n");
     shard_remove_field(node[A], named("k"), KEY_SET, bytes_str("k5"), now);
     assert_int_equal(type_at(&cast, A, "k"), KEY_STREAM);
     assert_true(ages[0].known);
+    hincr(A, "one type", "f");
+    assert_int_equal(type_at(&cast, A, "one type"), KEY_HASH);
+    assert_int_equal(node[A]->type_ages->key_hash, named("k").hash);
     shard_reset(node[A], 1);
 }
 
@@ -237,11 +315,68 @@ static void the_log_keeps_what_a_member_or_the_disk_lacks(void **state) {
     feed_hold(node[A], FEED_DISK, 3);
     shard_stable(node[A], &(struct vclock){(uint64_t[]){0, 2}, 2});
     assert_int_equal(node[A]->log.count, 3);
+    assert_int_equal(vclock_get(&node[A]->forgotten, 1), 2);
     forget_dead(&cast, A);
     assert_int_equal(node[A]->log.count, 2);
     feed_hold(node[A], FEED_DISK, 5);
+    shard_stable(node[A], &(struct vclock){0});
+    assert_int_equal(node[A]->log.count, 2);
     forget_dead(&cast, A);
     assert_int_equal(shard_log_bytes(node[A]), 0);
+}
+
+static void a_reset_is_forgotten_once_its_increment_has_come(void **state) {
+    (void)state;
+    incr(C, "n");
+    push(C, B);
+    del(B, "n");
+    push(B, A);
+    forget_dead(&cast, A);
+    assert_true(shard_remembers(node[A]));
+    push(C, D);
+    push(B, D);
+    forget_dead(&cast, B);
+    take_all(&cast, B, A);
+    forget_dead(&cast, A);
+    assert_null(stored(A, "n"));
+    take_all(&cast, B, D);
+    assert_null(stored(D, "n")); /* its sender has forgotten it */
+}
+
+static void a_reset_does_not_wait_for_a_reader_that_needs_an_image_anyway(void **state) {
+    (void)state;
+    feed_hold(node[A], FEED_DISK, 0);
+    incr(A, "n");
+    del(A, "n");
+    forget_dead(&cast, A);
+    assert_non_null(stored(A, "n"));
+    shard_log_drop(node[A]);
+    forget_dead(&cast, A);
+    assert_null(stored(A, "n"));
+}
+
+static void a_shard_that_starts_over_keeps_nothing_for_its_readers_but_waits_for_them(void **state) {
+    (void)state;
+    struct wire_writer w;
+    uint64_t peers = 0, disk = 0;
+    wire_init(&w, cast.replicas[A]);
+    feed_hold(node[A], FEED_DISK, 0);
+    set(A, "k", "v");
+    assert_int_equal(feed_read(node[A], FEED_PEERS, &peers, &w), STATUS_OK);
+    size_t len = w.body.len;
+    node[A]->config.log_bytes_max = 4 * len;
+    assert_int_equal(feed_read(node[A], FEED_DISK, &disk, &w), STATUS_OK);
+    set(A, "k", "v");
+    assert_int_equal(feed_read(node[A], FEED_DISK, &disk, &w), STATUS_OK);
+    assert_int_equal(shard_log_bytes(node[A]), node[A]->log.bytes + len);
+    wire_fini(&w);
+    shard_reset(node[A], 1);
+    assert_int_equal(shard_log_bytes(node[A]), 0);
+    set(A, "k", "v");
+    assert_int_equal(evict_all(A), 0);
+    feed_hold(node[A], FEED_DISK, 1);
+    assert_int_equal(evict_all(A), 1);
+    assert_true(has_ghosts(A, "k"));
 }
 
 static void counters_that_are_reset_again_and_again_are_listed_once(void **state) {
@@ -383,6 +518,7 @@ static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state
     give_back(B, A, "filled");
     assert_int_equal(uses_of("filled"), 2);
     assert_int_equal(totals[A].filled, 2); /* the value and the expiry */
+    assert_null(shard_recount(node[A], &(struct shard_facts){0}));
     shard_watch_use(node[A], false);
     assert_int_equal(uses_of("k0"), -1);
     assert_null(node[A]->heat.gone);
@@ -423,6 +559,34 @@ static void no_more_is_evicted_than_was_asked_and_at_most_a_small_part(void **st
     assert_int_equal(shard_evict(node[A], &how, &rng, 0, now), 0);
     assert_int_equal(shard_evict(node[A], &how, &rng, 3 * (1024 - 9), now), 3); /* each deletion adds a record */
     assert_int_equal(shard_evict(node[A], &how, &rng, UINT64_MAX, now), 10);
+}
+
+static void a_key_that_is_chosen_twice_is_evicted_once(void **state) {
+    (void)state;
+    for (int i = 0; i < 20; i++) set_until(A, nth(i), 5000 + i);
+    for (int i = 0; i < 5000; i++) incr(A, "a long log");
+    size_t count = shard_evict(node[A], &(struct eviction){.by = EVICT_TTL, .how = EVICT_KEYS}, &rng, 600, 2000);
+    assert_int_equal(count, 6); /* each frees 128 bytes, and adds a record of 9 */
+    assert_int_equal(node[A]->clock >> 16, 2000);
+    for (int i = 0; i < 20; i++) assert_int_equal(exists(A, nth(i)), i >= (int)count);
+}
+
+static void a_key_of_which_only_a_part_comes_back_stays_hidden(void **state) {
+    (void)state;
+    hset(A, "h", "f", "v");
+    push(A, B);
+    hset(A, "h", "g", "v");
+    evict_all(A);
+    give_back(B, A, "h");
+    assert_non_null(stored(A, "h"));
+    assert_false(exists(A, "h"));
+}
+
+static void the_only_key_of_another_database_is_found_for_eviction(void **state) {
+    (void)state;
+    set(A, in_database(1, "k"), "v");
+    for (int tries = 0; tries < 20; tries++) evict_one((struct eviction){.how = EVICT_KEYS});
+    assert_int_equal(shard_key_count(node[A]), 0);
 }
 
 static void keys_of_all_databases_are_deleted_alike_but_no_settings(void **state) {
@@ -501,6 +665,13 @@ int main(void) {
         CASE(a_collection_is_small_up_to_its_limits),
         CASE(a_collection_becomes_small_again_well_below_its_limits),
         CASE(a_counter_of_up_to_eight_replicas_is_one_allocation),
+        CASE(a_field_is_packed_again_when_its_concurrent_writes_are_settled),
+        CASE(a_second_replica_in_a_counter_costs_one_allocation),
+        CASE(a_hash_is_not_copied_while_only_a_part_of_it_is_written_anew),
+        CASE(a_field_keeps_its_dot_however_many_writes_of_the_command_came_before),
+        CASE(a_long_name_is_not_found_in_a_value_of_a_small_hash),
+        CASE(the_last_item_of_a_run_takes_the_expiry_along),
+        CASE(an_item_is_added_even_if_no_position_fits_between_its_neighbours),
         CASE(writes_of_the_same_size_allocate_nothing),
         CASE(a_hash_that_one_command_writes_anew_is_as_short_as_before),
         CASE(items_that_are_pushed_at_either_end_share_allocations),
@@ -512,6 +683,9 @@ int main(void) {
         CASE(the_node_hears_of_memory_in_steps),
         CASE(the_log_is_cut_at_its_limit_or_at_a_part_of_the_data),
         CASE(the_log_keeps_what_a_member_or_the_disk_lacks),
+        CASE(a_reset_is_forgotten_once_its_increment_has_come),
+        CASE(a_reset_does_not_wait_for_a_reader_that_needs_an_image_anyway),
+        CASE(a_shard_that_starts_over_keeps_nothing_for_its_readers_but_waits_for_them),
         CASE(counters_that_are_reset_again_and_again_are_listed_once),
         CASE(a_value_stays_until_a_peer_and_the_disk_have_it),
         CASE(a_key_stays_if_its_ghosts_would_not_be_smaller),
@@ -522,6 +696,9 @@ int main(void) {
         CASE(counts_of_uses_are_halved_in_turn),
         CASE(the_memory_for_evicted_keys_follows_the_number_of_keys),
         CASE(no_more_is_evicted_than_was_asked_and_at_most_a_small_part),
+        CASE(a_key_that_is_chosen_twice_is_evicted_once),
+        CASE(a_key_of_which_only_a_part_comes_back_stays_hidden),
+        CASE(the_only_key_of_another_database_is_found_for_eviction),
         CASE(keys_of_all_databases_are_deleted_alike_but_no_settings),
         CASE(only_keys_with_own_writes_that_no_peer_has_are_unshared),
         CASE(a_full_node_ends_its_own_leases_first),

@@ -133,7 +133,7 @@ static void malformed_deltas_are_refused(void **state) {
 static void malformed_answers_are_refused(void **state) {
     (void)state;
     static const struct refusal rows[] = {
-        {ANSWER, "%s 1 B:1 0 0 @0 0 0", "WHOLE", {"3"}},
+        {ANSWER, "%s @0 0 0", "WHOLE 1 B:1 0 0", {"3 1 B:1 0 0", "3"}},
         {ANSWER, "CELLS 1 B:1 0 0 @0 %s 0 0", "x32", {"x31", "x33"}},
         {ANSWER, "BY_LOG 1 B:1 0 0 @0 1 %s 0", "B:1 #k STRING", {"B:2 #k STRING", "B:1 #k FLUSH", "B:1 #k INCR", "B:1 #k 0x102", "B:1 #k 0x104"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s 'k 1 B:1 @0 'v 0 0", "STRING NAMED", {"INCR NAMED", "1026 NAMED", "KEY NAMED", "STRING 17", "EXPIRY NAMED"}},
@@ -141,7 +141,7 @@ static void malformed_answers_are_refused(void **state) {
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s B:1 77 0", "FIELD EVICTED #h .f", {"KEY EVICTED #h", "FIELD EVICTED #h MEMBER"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED #e %s 77 0", "B:1", {"B:0", "A:2", "B:0x800000000001"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 EXPIRY EVICTED #e B:1 77 %s 0", "0", {"0xfffffffffffffff", "0xffffffffffffffff"}},
-        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s 0", "", {"KEY 0 #k", "STRING 0 #k"}},
+        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s 0", "", {"KEY 0 #k", "STRING 0 #k", "STRING 0"}},
         {PIECE, "%s 0", "KEY 0 #k STRING 0 #k STRING 17 'k 0 0", {"STRING EVICTED #e B:1 77", "KEY NAMED 'k 0 0", "STRING NAMED+LIVE 'k 0 0"}},
         {VALUE, "%s 0", "STRING NAMED 'k 1 B:1 @0 'v 0", {"STRING 0 #k"}},
         {SHOWN, "%s 0", "STRING NAMED 'k 1 B:1 @0 'v 0", {"STRING 0 #k"}},
@@ -396,6 +396,75 @@ static void an_answer_from_the_log_names_each_element_once(void **state) {
     assert_int_equal(node[A]->forgotten.count, 0);
 }
 
+static void an_answer_has_the_ghosts_that_the_asker_lacks_only(void **state) {
+    (void)state;
+    struct ghost ghost;
+    hset(B, "h", "known", "v");
+    push(B, A);
+    hset(B, "h", "f", "v");
+    evict_all(B);
+    for (struct ghost_walk walk = ghosts_all(); ghosts_next(node[B], &walk, &ghost) && dot_counter(ghost.dot) != 2;) {}
+    message_is(answer_of(B, A), text_of("BY_LOG 1 B:2 0 0 @1   1 B:2 #h .f   FIELD EVICTED #h .f B:2 %llu   0", (unsigned long long)ghost.hash));
+}
+
+static void a_value_that_comes_with_its_own_ghost_is_not_evicted(void **state) {
+    (void)state;
+    struct buf both = message_of("WHOLE 1 B:1 0 0 @0 0   FIELD NAMED 'h 'f 1 B:1 @0 'v 0   FIELD EVICTED #h .f B:1 77   0");
+    assert_true(is_taken(ANSWER, both.data, both.len));
+    assert_true(exists(A, "h"));
+    buf_fini(&both);
+}
+
+static void dots_and_increments_may_come_in_any_order(void **state) {
+    (void)state;
+    struct buf message = message_of("B:2 0 @0   1 FLUSH 0 0 0 9 D:9 D:8 D:7 D:6 D:5 D:4 D:3 D:2 D:1   2 KEY REMOVED #s 3 C:3 C:2 C:1"
+                                    "   2 FIELD NAMED+COUNTS 'h 'f 3 D:0 0 0 0 1 0 B:2 2 @0 ONE 0 ONE C:0 0 0 0 1 0   0");
+    for (int i = 0; i < 3; i++) sadd(C, "s", nth(i));
+    assert_int_equal(applied(&cast, A, B), 0);
+    push(C, A);
+    deliver(&cast, A, &message, now);
+    assert_false(exists(A, "s"));
+    assert_non_null(key_field(node[A], stored(A, "h"), KEY_HASH, bytes_str("f")));
+
+    struct parsed parsed = {0};
+    message = message_of("4 C:1 1 0 0 0 0 D:1 1 0 0 0 0 A:0 0 0 0 0 0 B:1 1 0 0 0 0");
+    struct wire_reader r = opened(A, &message);
+    assert_true(unit_read_increments(node[A], &r, &parsed, &(struct unit){.field_hash = KIND_STRING}));
+    for (int i = 0; i < 4; i++) assert_int_equal(parsed.increments[i].replica, i + 1);
+    parsed_fini(&parsed);
+    wire_close(&r);
+    buf_fini(&message);
+}
+
+static void a_node_that_passes_a_write_on_names_the_last_one(void **state) {
+    (void)state;
+    struct buf message = message_of("C:2 0 @0   2 KEY 0 #k   1 KEY 0 #k   0");
+    set(B, "known", "v");
+    push(B, A);
+    deliver(&cast, B, &message, now);
+    message_is(answer_of(B, A), "BY_LOG 2 B:1 C:2 0 0 @0   1 C:2 #k KEY   0");
+}
+
+static void the_names_of_many_items_are_found_at_once(void **state) {
+    (void)state;
+    struct record records[90];
+    struct unit units[COUNT(records)];
+    for (int i = 0; i < 90; i++) {
+        const char *key = i % 9 ? "long" : "small", *name = text_of("%.16d", i);
+        if (i % 7) put(A, key, KEY_STREAM, name, "v");
+        records[i] = (struct record){.key_hash = named(key).hash, .field_hash = shard_field_hash(node[A], KIND_ENTRY, bytes_str(name))};
+        units[i] = (struct unit){.key_hash = records[i].key_hash, .field_hash = records[i].field_hash};
+    }
+    void *names = records_find_names(node[A], records, 64), *more = units_find_names(node[A], &(struct parsed){.units = units, .unit_count = 90});
+    for (int i = 0; i < 90; i++) {
+        assert_true(units[i].field.data && bytes_is(units[i].field, i % 7 ? text_of("%.16d", i) : ""));
+        assert_true(i < 64 ? bytes_equal(records[i].name, units[i].field) : !records[i].name.data);
+    }
+    assert_null(key_field(node[A], stored(A, "long"), KEY_STREAM, bytes_str("behind the last")));
+    mem_free(names);
+    mem_free(more);
+}
+
 static void an_answer_tells_of_writes_that_were_removed_before_they_came(void **state) {
     (void)state;
     set(D, "k", "v");
@@ -461,15 +530,14 @@ static void what_is_removed_between_two_pieces_is_told_once(void **state) {
     (void)state;
     for (int i = 0; i < 3; i++) {
         set(B, nth(i), MARK);
-        hset(B, "h", nth(i), MARK);
+        put(B, "l", KEY_LIST, nth(i), MARK);
     }
     ask();
     for (int i = 0; i < 6; i++) assert_true(next_piece(1));
     del(B, "k0");
     del(B, "k1");
     set(B, "k1", MARK);
-    hdel(B, "h", "k0");
-    hdel(B, "h", "k1");
+    shard_remove_items(node[B], named("l"), KEY_LIST, 0, 2, now);
     for (int i = 0; i < 5; i++) assert_true(next_piece(1));
     del(B, "k2");
     assert_int_equal(end_pull(1, STATUS_OK), 7);
@@ -531,6 +599,7 @@ static void counters_stay_if_an_answer_has_them(void **state) {
     (void)state;
     for (int in_pieces = 0; in_pieces < 2; in_pieces++, start_again()) {
         for (int i = 0; i < 30; i++) hincr(B + i % 3, nth(i % 2), nth(i % 5));
+        for (int i = 0; i < 9; i++) shard_add_to_field(node[B], named("k0"), KEY_ZSET, bytes_str(nth(i)), FIXED_ONE, now);
         push(C, B);
         push(D, B);
         ask();
@@ -542,11 +611,11 @@ static void counters_stay_if_an_answer_has_them(void **state) {
 static void pieces_that_lack_a_forgotten_reset_are_refused(void **state) {
     (void)state;
     for (int forgotten = 0; forgotten < 2; forgotten++, start_again()) {
-        incr(B, "n");
+        hincr(B, "n", "f");
         push(B, A);
         if (forgotten) del(A, "n");
         forget_dead(&cast, A);
-        incr(B, "n");
+        hincr(B, "n", "f");
         set(B, "k", "v");
         ask();
         end_pull(1, forgotten ? STATUS_ERR_STALE : STATUS_OK);
@@ -602,6 +671,7 @@ static void a_cell_is_sent_whole_if_it_differs_and_none_of_its_parts_does(void *
     assert_memory_equal(mask.bits, expected, sizeof expected);
     mem_free(mask.bits);
     shard_summary_fini(&asked);
+    assert_null(asked.fine);
 }
 
 static void tables_grow_at_once_for_the_keys_of_an_answer(void **state) {
@@ -687,6 +757,42 @@ static void a_walk_begins_and_stops_at_any_element(void **state) {
     }
 }
 
+static void keys_whose_hashes_begin_alike_are_told_apart(void **state) {
+    (void)state;
+    static uint16_t with_tag[TABLE_TAGS];
+    int pair[2] = {0, 1};
+    for (uint32_t tag; !(pair[0] = with_tag[tag = table_tag(named(nth(pair[1])).hash)]); pair[1]++) with_tag[tag] = (uint16_t)pair[1];
+    for (int first = 0; first < 2; first++, start_again()) {
+        set(B, nth(pair[first]), MARK);
+        set(B, nth(pair[!first]), MARK);
+        ask();
+        assert_int_equal(end_pull(1, STATUS_OK), 2);
+        push(B, C);
+        assert_int_equal(shard_digest(node[C]), shard_digest(node[B]));
+    }
+    for (int other = 0, pairs = 0; pairs < 6; other++) {
+        int twin = with_tag[table_tag(named(in_database(1, nth(other))).hash)];
+        if (!twin) continue;
+        set(B, nth(twin), MARK);
+        set(B, in_database(1, nth(other)), MARK);
+        pairs++;
+    }
+    ask();
+    assert_int_equal(end_pull(1, STATUS_OK), 12);
+}
+
+static void a_cell_has_at_most_4096_parts(void **state) {
+    (void)state;
+    struct shard_refinement finer;
+    prepare(SCOPE_CELLS);
+    ask();
+    node[B]->elements += 1 << 24;
+    assert_true(shard_wants_finer(node[B], &pull.seen, &finer));
+    assert_int_equal(finer.bits, 12);
+    node[B]->elements -= 1 << 24;
+    end_pull(1, STATUS_OK);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(malformed_deltas_are_refused),
@@ -702,6 +808,11 @@ int main(void) {
         CASE(many_removals_may_come_before_their_writes),
         CASE(a_write_that_arrives_twice_counts_once),
         CASE(an_answer_from_the_log_names_each_element_once),
+        CASE(an_answer_has_the_ghosts_that_the_asker_lacks_only),
+        CASE(a_value_that_comes_with_its_own_ghost_is_not_evicted),
+        CASE(dots_and_increments_may_come_in_any_order),
+        CASE(a_node_that_passes_a_write_on_names_the_last_one),
+        CASE(the_names_of_many_items_are_found_at_once),
         CASE(an_answer_tells_of_writes_that_were_removed_before_they_came),
         CASE(each_value_is_sent_once_however_small_the_pieces_are),
         CASE(later_passes_have_what_changed_in_larger_pieces),
@@ -717,6 +828,8 @@ int main(void) {
         CASE(no_table_stays_for_keys_that_were_removed_before_their_pieces_came),
         CASE(pieces_and_shown_keys_do_not_count_as_data_of_the_node),
         CASE(a_walk_begins_and_stops_at_any_element),
+        CASE(keys_whose_hashes_begin_alike_are_told_apart),
+        CASE(a_cell_has_at_most_4096_parts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
