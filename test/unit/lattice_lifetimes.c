@@ -404,6 +404,29 @@ static void a_purge_is_later_than_all_tags_and_purges_that_its_node_knows(void *
     assert_int_equal(node[A]->clock >> 16, 9000);
 }
 
+static void only_the_tags_of_a_note_count_for_its_purges(void **state) {
+    (void)state;
+    struct note note = {.tag_count = 2, .tags = {shard_tag(node[A], bytes_str("t"), now), shard_tag(node[A], bytes_str("u"), now)}};
+    purge(A, "u", PURGE_HARD);
+    assert_int_equal(note_purges(node[A], &note).clock[PURGE_HARD], CLOCK(now));
+    note.tag_count = 1;
+    assert_int_equal(note_purges(node[A], &note).clock[PURGE_HARD], 0);
+}
+
+static void of_concurrent_purges_of_a_tag_the_later_one_goes_into_the_floor(void **state) {
+    (void)state;
+    purges_limit(&purges[A], 1);
+    for (int i = 0; i < 64; i++) {
+        now = 1000 + i;
+        purge(A, nth(i), PURGE_HARD);
+        now = 2000 + i;
+        purge(B, nth(i), PURGE_HARD);
+    }
+    push(B, A);
+    sweep(A);
+    assert_int_equal(purge_of(A, "any").clock[PURGE_HARD], CLOCK(2007));
+}
+
 static void a_sweep_goes_through_all_databases_once(void **state) {
     (void)state;
     for (int i = 0; i < 60; i++) set_tagged(A, in_database(i % 3, nth(i)), i % 2 ? "odd" : "even");
@@ -823,6 +846,8 @@ int main(void) {
         CASE(only_the_void_members_of_a_small_set_are_removed),
         CASE(only_the_void_fields_of_a_hash_are_removed),
         CASE(a_purge_is_later_than_all_tags_and_purges_that_its_node_knows),
+        CASE(only_the_tags_of_a_note_count_for_its_purges),
+        CASE(of_concurrent_purges_of_a_tag_the_later_one_goes_into_the_floor),
         CASE(a_sweep_goes_through_all_databases_once),
         CASE(the_oldest_purges_become_one_of_all_tags),
         CASE(purges_that_are_malformed_or_known_do_not_count),

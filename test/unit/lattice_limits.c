@@ -150,6 +150,50 @@ static void a_context_lists_exactly_the_dots_beyond_its_vectors(void **state) {
     }
 }
 
+static void a_dot_that_is_applied_twice_leaves_the_list_once(void **state) {
+    (void)state;
+    struct context c = {0}, copy;
+    memset(&copy, 0xff, sizeof copy);
+    context_copy(&copy, &c);
+    assert_int_equal(copy.extra_count, 0);
+    context_add(&c, dot_make(1, 5));
+    context_add(&c, dot_make(2, 5));
+    for (int i = 0; i < 2; i++) context_apply(&c, 2, 5);
+    assert_int_equal(c.extra_count, 1);
+    context_fini(&c);
+}
+
+static void many_dots_are_added_with_one_allocation(void **state) {
+    (void)state;
+    struct context c = {0};
+    struct dot dots[100];
+    uint64_t before = allocations;
+    for (size_t i = 0; i < COUNT(dots); i++) dots[i] = dot_make(1, 2 + i);
+    context_add_all(&c, dots, COUNT(dots));
+    assert_int_equal(allocations, before + 1);
+    context_fini(&c);
+}
+
+static void replicas_keep_their_indexes_while_their_table_grows(void **state) {
+    (void)state;
+    for (uint64_t i = 0; i < 600; i++) {
+        uint16_t index = 0;
+        assert_int_equal(replicas_intern(cast.replicas[A], (struct replica_id){9, i % 300}, &index), STATUS_OK);
+        assert_int_equal(index, 2 + i % 300);
+    }
+}
+
+static void a_wait_for_a_locked_shard_ends_at_its_time(void **state) {
+    (void)state;
+    assert_false(shard_lock_until(node[A], 0));
+    shard_unlock(node[A]);
+    assert_true(shard_lock_until(node[A], 0));
+    for (int slow = 1; slow >= 0; slow--) {
+        shard_set_slow(node[A], slow);
+        assert_int_equal(shard_is_slow(node[A]), slow);
+    }
+}
+
 static void a_heap_is_cut_between_two_times(void **state) {
     (void)state;
     static const struct due all[] = {{50, 1}, {20, 2}, {40, 2}, {10, 1}, {40, 1}, {30, 1}, {30, 1}, {60, 1}};
@@ -591,6 +635,10 @@ int main(void) {
         CASE(a_dictionary_has_ids_of_16_bytes),
         CASE(a_part_fits_into_messages_whose_dictionary_begins_alike),
         CASE(a_context_lists_exactly_the_dots_beyond_its_vectors),
+        CASE(a_dot_that_is_applied_twice_leaves_the_list_once),
+        CASE(many_dots_are_added_with_one_allocation),
+        CASE(replicas_keep_their_indexes_while_their_table_grows),
+        CASE(a_wait_for_a_locked_shard_ends_at_its_time),
         CASE(a_heap_is_cut_between_two_times),
         CASE(a_reader_of_the_log_begins_at_its_mark_or_at_its_chunk),
         CASE(a_record_that_leaves_the_log_points_into_it_no_more),

@@ -609,8 +609,10 @@ static void only_keys_with_own_writes_that_no_peer_has_are_unshared(void **state
             if (counter) incr(A, nth(i));
             else set(A, nth(i), "v");
             set(B, "of b", "v");
+            set(C, "of b", "v");
         }
         push(B, A);
+        push(C, A);
         assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_UNSHARED}), 1);
         assert_true(exists(A, "k0") && exists(A, "of b"));
     }

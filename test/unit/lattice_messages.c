@@ -226,6 +226,8 @@ static void items_that_are_named_by_hashes_are_found_in_every_run(void **state) 
     for (int i = 0; i < 80; i++) insert(A, zeros(65), i, zeros(i % 20 == 9 ? 300 : 200));
     push(A, B);
     for (uint64_t left = 80; left; left--) {
+        insert(A, zeros(65), 0, "never seen by B");
+        shard_remove_item(node[A], named(zeros(65)), 0, now);
         shard_remove_item(node[A], named(zeros(65)), rng_below(&rng, left), now);
         push(A, B);
         assert_int_equal(shard_digest(node[A]), shard_digest(node[B]));
@@ -418,7 +420,7 @@ static void a_value_that_comes_with_its_own_ghost_is_not_evicted(void **state) {
 static void dots_and_increments_may_come_in_any_order(void **state) {
     (void)state;
     struct buf message = message_of("B:2 0 @0   1 FLUSH 0 0 0 9 D:9 D:8 D:7 D:6 D:5 D:4 D:3 D:2 D:1   2 KEY REMOVED #s 3 C:3 C:2 C:1"
-                                    "   2 FIELD NAMED+COUNTS 'h 'f 3 D:0 0 0 0 1 0 B:2 2 @0 ONE 0 ONE C:0 0 0 0 1 0   0");
+                                    "   2 FIELD NAMED+COUNTS 'h 'f 3 D:0 0 0 0 1 0 B:2 2 @0 ONE 0 0 C:0 0 0 0 1 0   0");
     for (int i = 0; i < 3; i++) sadd(C, "s", nth(i));
     assert_int_equal(applied(&cast, A, B), 0);
     push(C, A);

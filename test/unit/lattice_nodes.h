@@ -106,7 +106,10 @@ static inline void expire(int at, const char *key, int64_t at_ms) { shard_expire
 static inline void sadd(int at, const char *key, const char *member) { shard_add_member(node[at], named(key), bytes_str(member), now); }
 static inline void hincr(int at, const char *key, const char *field) { shard_increase_field(node[at], named(key), bytes_str(field), FIXED_ONE, now); }
 static inline void hdel(int at, const char *key, const char *field) { shard_remove_field(node[at], named(key), KEY_HASH, bytes_str(field), now); }
-static inline void insert(int at, const char *key, int rank, const char *item) { shard_insert_item(node[at], named(key), (uint64_t)rank, bytes_str(item), now); }
+
+static inline void insert(int at, const char *key, int rank, const char *item) {
+    shard_insert_item(node[at], named(key), (uint64_t)rank, bytes_str(item), now);
+}
 
 static inline void put(int at, const char *key, enum key_type type, const char *field, const char *value) {
     shard_write_field(node[at], named(key), type, bytes_str(field), bytes_str(value), now);
