@@ -229,7 +229,7 @@ static const char *read_flags(lua_State *L, struct vm_registration *r) {
     return NULL;
 }
 
-/* Takes the value on top of the stack, whose name is below it. Its texts stay in the table, so they are valid until the end of the call. */
+/* Takes the value on top of the stack, whose name is below it. Texts are kept in the stack, since the text of a number is in no table. */
 static const char *read_named(lua_State *L, struct vm_registration *r, int *callback) {
     if (!lua_isstring(L, -2)) return "named argument key given to redis.register_function is not a string";
     struct bytes name = lua_type(L, -2) == LUA_TSTRING ? text_at(L, -2) : (struct bytes){0}; /* a number must stay one for lua_next */
@@ -237,10 +237,12 @@ static const char *read_named(lua_State *L, struct vm_registration *r, int *call
     if (bytes_is(name, "function_name")) {
         if (!text) return "function_name argument given to redis.register_function must be a string";
         r->name = text_at(L, -1);
+        lua_replace(L, 3);
     } else if (bytes_is(name, "description")) {
         if (!text) return "description argument given to redis.register_function must be a string";
         r->description = text_at(L, -1);
         r->has_description = true;
+        lua_replace(L, 4);
     } else if (bytes_is(name, "callback")) {
         if (!lua_isfunction(L, -1)) return "callback argument given to redis.register_function must be a function";
         lua_pushvalue(L, -1);
@@ -258,8 +260,8 @@ static const char *read_table(lua_State *L, struct vm_registration *r) {
     int callback = 0;
     const char *wrong = NULL;
     if (!lua_istable(L, 1)) return "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).";
-    lua_pushnil(L); /* place 2 is for the function */
-    for (lua_pushnil(L); !wrong && lua_next(L, 1); lua_settop(L, 3)) wrong = read_named(L, r, &callback);
+    lua_settop(L, 4); /* places 2 to 4 are for the function, its name and its description */
+    for (lua_pushnil(L); !wrong && lua_next(L, 1); lua_settop(L, 5)) wrong = read_named(L, r, &callback);
     if (wrong) return wrong;
     if (!r->name.data) return "redis.register_function must get a function name argument";
     return callback ? NULL : "redis.register_function must get a callback argument";

@@ -235,6 +235,7 @@ static int table_insert(lua_State *L) {
     int count = lua_gettop(L);
     if (count != 2 && count != 3) return luaL_error(L, "wrong number of arguments to 'insert'");
     if (count == 3) at = luaL_checkint(L, 2);
+    if (look_behind(L, 1)) return refuse_raw(L);
     for (int64_t i = at > end ? at : end; i > at; i--) {
         lua_rawgeti(L, 1, (int)(i - 1));
         lua_rawseti(L, 1, (int)i);

@@ -218,6 +218,37 @@ static void strange_errors_are_described(void **state) {
     says(*state, "return setmetatable({}, {__index = function() error('x') end})", "*0\r\n");
 }
 
+static void nothing_is_inserted_into_a_library(void **state) {
+    says(*state, "table.insert(string, 'secret')", "-ERR Attempt to modify a readonly table " SHOWN "\r\n");
+    says(*state, "table.insert(_G, 1, 'secret')", "-ERR Attempt to modify a readonly table " SHOWN "\r\n");
+    says(*state, "return #string + #_G", ":0\r\n");
+}
+
+static const char *register_numbered(void *arg, const struct vm_registration *r) {
+    int64_t *count = arg, name, description;
+    assert_true(bytes_to_i64(r->name, &name) && name == ++*count);
+    assert_true(bytes_to_i64(r->description, &description) && description < 0);
+    return NULL;
+}
+
+/* The text of a number is in no table. The word "description" has many spellings here, so garbage is collected while they are read. */
+static void a_number_may_name_a_function(void **state) {
+    const char *code = "local words, t = {''}, {callback = redis.log} "
+                       "for c in ('descript'):gmatch('.') do "
+                       "  local count = #words for i = 1, count do words[i], words[count + i] = words[i] .. c, words[i] .. c:upper() end "
+                       "end "
+                       "for name = 1, 60 do "
+                       "  for i = 1, #words do t[words[i] .. 'ion'] = -1000 * name - i end "
+                       "  t.function_name = name redis.register_function(t) "
+                       "end";
+    struct vm *vm = vm_new(VM_FUNCTIONS, &user, MEMORY, 1);
+    struct buf error = {0};
+    int64_t count = 0;
+    assert_true(vm_load(vm, bytes_str(code), register_numbered, &count, *state, &error));
+    assert_int_equal(count, 60);
+    vm_free(vm);
+}
+
 #define IN_A_WORLD(test) cmocka_unit_test_setup_teardown(test, open_world, close_world)
 
 int main(void) {
@@ -231,6 +262,8 @@ int main(void) {
         IN_A_WORLD(a_stopped_script_calls_nothing_more),
         IN_A_WORLD(commands_get_texts),
         IN_A_WORLD(strange_errors_are_described),
+        IN_A_WORLD(nothing_is_inserted_into_a_library),
+        IN_A_WORLD(a_number_may_name_a_function),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
