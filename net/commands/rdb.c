@@ -262,10 +262,7 @@ static void listpack_entry(struct rdb_source *s) {
     else if (code == 0xf0) add(s, rdb_take(s, take_little_endian(s, 4)));
     else if (code <= 0xf4) add_number(s, take_signed(s, sizes[code - 0xf1]));
     else rdb_fail(s);
-    size_t len = (size_t)(s->at - begin);
-    unsigned backwards = 1;
-    for (size_t most = 127; len > most && backwards < 5; most = most << 7 | 127) backwards++;
-    rdb_take(s, backwards);
+    rdb_take(s, rdb_back_length_bytes((size_t)(s->at - begin)));
 }
 
 /* ziplist := bytes (4) | last entry (4) | count (2) | entry* | 0xff       entry := length of the entry before | code | number or text */

@@ -20,8 +20,7 @@ enum { ENTRY_REMOVED = 1, ENTRY_COMMON = 2 };
 /* Each part of a listpack is followed by its length, in groups of seven bits, to be read backwards. */
 static void put_back_length(struct buf *out, size_t begin) {
     size_t len = out->len - begin;
-    unsigned groups = 1;
-    while (groups < 5 && len >> (7 * groups)) groups++;
+    unsigned groups = rdb_back_length_bytes(len);
     for (unsigned i = groups; i > 0; i--) buf_put_byte(out, (uint8_t)((len >> (7 * (i - 1)) & 127) | (i < groups ? 128 : 0)));
 }
 
