@@ -309,6 +309,167 @@ static void entriesread_counts_on_for_entries_of_one_other_node(void **state) {
     node_free(writer);
 }
 
+static void shows(struct node *node, const char *line, const char *part) {
+    struct buf out = {0};
+    ask(node, line, &out);
+    if (!strstr((char *)out.data, part)) fail_msg("%s: %s", line, (char *)out.data);
+    buf_fini(&out);
+}
+
+static void the_lag_is_known_again_when_all_entries_are_read(void **state) {
+    (void)state;
+    start_two();
+    add(n, "2-1");
+    add(n, "4-1");
+    add(other, "3-1");
+    add(other, "3-2");
+    says(n, "XGROUP SETID k g $", OK);
+    both_tell();
+    says(n, "XREADGROUP GROUP g a COUNT 1 STREAMS k >", READ(1, ENTRY("3-1")));
+    shows(n, "XINFO GROUPS k", B(12, "entries-read") NIL);
+    says(n, "XREADGROUP GROUP g a STREAMS k >", READ(1, ENTRY("3-2")));
+    shows(n, "XINFO GROUPS k", B(12, "entries-read") ":4\r\n" B(3, "lag") ":0\r\n");
+    node_free(other);
+}
+
+/* A copy has only one last id. So 3-1 is delivered twice, and 2-1 is not lost. */
+static void a_copy_goes_on_before_an_entry_that_arrived_late(void **state) {
+    (void)state;
+    start_two();
+    add(n, "1-1");
+    add(n, "3-1");
+    add(other, "2-1");
+    says(n, "XREADGROUP GROUP g a STREAMS k >", READ(2, ENTRY("1-1") ENTRY("3-1")));
+    both_tell();
+    says(n, "COPY k l", ":1\r\n");
+    says(n, "RENAME l k", OK);
+    says(n, "XREADGROUP GROUP g a STREAMS k >", READ(2, ENTRY("2-1") ENTRY("3-1")));
+    node_free(other);
+}
+
+static void a_group_at_the_end_gets_late_entries_among_the_last_hundred(void **state) {
+    (void)state;
+    other = node_beside(2);
+    for (int i = 1; i <= 102; i++) {
+        char id[16];
+        snprintf(id, sizeof id, "%d-1", i);
+        add(n, id);
+    }
+    add(other, "1-2");
+    add(other, "2-2");
+    says(n, "XGROUP CREATE k g $", OK);
+    both_tell();
+    says(n, "XREADGROUP GROUP g a STREAMS k >", READ(1, ENTRY("2-2")));
+    node_free(other);
+}
+
+static void a_group_at_the_end_gets_no_entries_that_had_arrived(void **state) {
+    (void)state;
+    other = node_beside(2);
+    add(other, "1-1");
+    add(other, "2-1");
+    both_tell();
+    says(n, "XGROUP CREATE k g $", OK);
+    says(n, "XREADGROUP GROUP g a STREAMS k >", NOTHING);
+    node_free(other);
+}
+
+/* DEL has removed all but the group, which another node was using. */
+static void a_stream_stays_when_its_last_group_goes(void **state) {
+    (void)state;
+    start_two();
+    says(n, "DEL k", ":1\r\n");
+    says(other, "XGROUP CREATECONSUMER k g a", ":1\r\n");
+    both_tell();
+    says(n, "XGROUP DESTROY k g", ":1\r\n");
+    says(n, "XINFO GROUPS k", NONE);
+    node_free(other);
+}
+
+static void a_new_group_has_nothing_of_a_destroyed_one(void **state) {
+    (void)state;
+    start_two();
+    says(other, "XGROUP DESTROY k g", ":1\r\n");
+    says(n, "XGROUP CREATECONSUMER k g a", ":1\r\n");
+    both_tell();
+    says(n, "XINFO GROUPS k", NONE);
+    says(n, "XGROUP CREATE k g 0", OK);
+    says(n, "XINFO CONSUMERS k g", NONE);
+    node_free(other);
+}
+
+static void a_claimed_entry_on_its_way_stays_pending(void **state) {
+    (void)state;
+    start_two();
+    struct node *third = node_beside(3);
+    add(n, "1-1");
+    add(n, "2-1");
+    tell(n, other);
+    says(other, "XCLAIM k g a 0 1-1 2-1 FORCE", "*2\r\n" ENTRY("1-1") ENTRY("2-1"));
+    assert_int_equal(shard_own(other->shards[node_shard_of(other, bytes_str("k"))]), 4); /* its position, the consumer, two entries */
+    tell(other, third);
+    says(third, "XAUTOCLAIM k g b 0 0", "*3\r\n" B(3, "0-0") NONE NONE);
+    says(n, "XDEL k 1-1", ":1\r\n");
+    tell(n, third);
+    says(third, "XAUTOCLAIM k g b 0 0", "*3\r\n" B(3, "0-0") "*1\r\n" ENTRY("2-1") "*1\r\n" B(3, "1-1"));
+    node_free(third);
+    node_free(other);
+}
+
+static void a_consumer_is_seen_every_ten_milliseconds_at_most(void **state) {
+    (void)state;
+    says(n, "XGROUP CREATE k g 0 MKSTREAM", OK);
+    says(n, "XGROUP CREATECONSUMER k g a", ":1\r\n");
+    wall_ms += 9;
+    says(n, "XREADGROUP GROUP g a STREAMS k 0", READ(0, ""));
+    shows(n, "XINFO CONSUMERS k g", B(4, "idle") ":9\r\n");
+    wall_ms++;
+    says(n, "XREADGROUP GROUP g a STREAMS k 0", READ(0, ""));
+    shows(n, "XINFO CONSUMERS k g", B(4, "idle") ":0\r\n");
+    shows(n, "XINFO STREAM k FULL", B(9, "seen-time") ":1000010\r\n");
+}
+
+static void an_entry_of_a_clock_that_is_ahead_is_not_idle(void **state) {
+    (void)state;
+    start_two();
+    add(other, "1-1");
+    add(other, "2-1");
+    wall_ms += 50;
+    says(other, "XREADGROUP GROUP g a STREAMS k >", READ(2, ENTRY("1-1") ENTRY("2-1")));
+    wall_ms -= 50;
+    tell(other, n);
+    shows(n, "XINFO CONSUMERS k g", B(4, "idle") ":0\r\n");
+    says(n, "XPENDING k g - + 1", "*1\r\n" PENDING("1-1", "a", 0, 1));
+    says(n, "XCLAIM k g b 0 1-1 TIME 2000000", "*1\r\n" ENTRY("1-1"));
+    says(n, "XAUTOCLAIM k g b 0 2-1", "*3\r\n" B(3, "0-0") "*1\r\n" ENTRY("2-1") NONE);
+    wall_ms += 5;
+    says(n, "XPENDING k g IDLE 5 - + 9", "*2\r\n" PENDING("1-1", "b", 5, 2) PENDING("2-1", "b", 5, 2));
+    node_free(other);
+}
+
+/* The group has no consumers, so its elements are its positions. */
+static uint64_t positions(void) {
+    struct shard *shard = n->shards[node_shard_of(n, bytes_str("k"))];
+    shard_lock(shard);
+    uint64_t count = key_order(shard_find(shard, shard_ref(shard, bytes_str("k")), wall_ms), KEY_GROUP)->count;
+    shard_unlock(shard);
+    return count;
+}
+
+static void positions_of_nodes_that_are_gone_do_not_pile_up(void **state) {
+    (void)state;
+    for (uint64_t id = 2; id <= 251; id++) {
+        other = node_beside(id);
+        says(other, "XGROUP CREATE k g 1-1 MKSTREAM", OK);
+        tell(other, n);
+        node_free(other);
+    }
+    assert_int_equal(positions(), 250);
+    says(n, "XGROUP SETID k g 2-1", OK);
+    assert_int_equal(positions(), 1);
+    shows(n, "XINFO GROUPS k", B(17, "last-delivered-id") B(3, "2-1"));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(each_entry_is_delivered_once),
@@ -326,6 +487,16 @@ int main(void) {
         ON_A_NODE(a_lost_entry_is_dropped_in_the_end),
         ON_A_NODE(a_stream_that_begins_anew_is_read),
         ON_A_NODE(entriesread_counts_on_for_entries_of_one_other_node),
+        ON_A_NODE(the_lag_is_known_again_when_all_entries_are_read),
+        ON_A_NODE(a_copy_goes_on_before_an_entry_that_arrived_late),
+        ON_A_NODE(a_group_at_the_end_gets_late_entries_among_the_last_hundred),
+        ON_A_NODE(a_group_at_the_end_gets_no_entries_that_had_arrived),
+        ON_A_NODE(a_stream_stays_when_its_last_group_goes),
+        ON_A_NODE(a_new_group_has_nothing_of_a_destroyed_one),
+        ON_A_NODE(a_claimed_entry_on_its_way_stays_pending),
+        ON_A_NODE(a_consumer_is_seen_every_ten_milliseconds_at_most),
+        ON_A_NODE(an_entry_of_a_clock_that_is_ahead_is_not_idle),
+        ON_A_NODE(positions_of_nodes_that_are_gone_do_not_pile_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

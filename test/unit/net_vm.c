@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "core/log.h"
 #include "core/mem.h"
 #include "net/reply.h"
 #include "net/script/vm.h"
@@ -21,12 +22,13 @@ struct world {
     struct buf calls;
 };
 
-/* Every command replies with its first argument. */
+/* Every command replies with its first argument. That of "raw" is the whole reply. */
 static const char *call(void *arg, const struct bytes *argv, size_t argc, bool resp3, struct buf *reply) {
     struct world *w = arg;
     for (size_t i = 0; i < argc; i++) buf_printf(&w->calls, "%.*s%s", (int)argv[i].len, (const char *)argv[i].data, i + 1 < argc ? " " : resp3 ? "!;" : ";");
     if (bytes_is(argv[0], "stop")) return "Stopped.";
     if (bytes_is(argv[0], "fail")) resp_error(reply, "ERR it failed");
+    else if (bytes_is(argv[0], "raw")) buf_put_bytes(reply, argv[1]);
     else if (argc > 1) resp_bulk(reply, argv[1]);
     else resp_null(reply);
     return NULL;
@@ -36,8 +38,8 @@ static const char *stops(void *arg) {
     return ++w->asked > w->patience ? "Killed." : NULL;
 }
 static int may_call(void *arg, const struct bytes *argv, size_t argc) {
-    (void)arg, (void)argv, (void)argc;
-    return 1;
+    (void)arg, (void)argc;
+    return !bytes_is(argv[0], "forbidden");
 }
 static const struct vm_user user = {call, stops, may_call};
 
@@ -249,6 +251,84 @@ static void a_number_may_name_a_function(void **state) {
     vm_free(vm);
 }
 
+/* ------------------------------------------- what cannot be compared with Redis */
+
+static void holds(struct world *w, const char *script) { says(w, script, ":1\r\n"); }
+
+static void rare_replies_become_values(void **state) {
+    holds(*state, "local v = redis.call('raw', '=6\\r\\ntxt:ab\\r\\n').verbatim_string return v.format == 'txt' and v.string == 'ab'");
+    holds(*state, "local t = redis.call('raw', '*3\\r\\n#t\\r\\n#f\\r\\n(12\\r\\n') return t[1] == true and t[2] == false and t[3].big_number == '12'");
+    holds(*state, "return #cjson.encode(redis.call('raw', ('*1\\r\\n'):rep(500) .. ':1\\r\\n')) == 1001");
+    holds(*state, "return redis.acl_check_cmd('forbidden') == false");
+    holds(*state, "return table.concat{cmsgpack.unpack('\\196\\1a\\197\\0\\1b\\198\\0\\0\\0\\1c')} == 'abc'");
+    says(*state, "redis.set_repl(redis.REPL_NONE)",
+         "-ERR redis.set_repl: every write goes to all nodes here, so only redis.REPL_ALL is possible. " SHOWN "\r\n");
+    says(*state, "pcall()", "-ERR user_script:1: bad argument #1 to 'pcall' (value expected) " SHOWN "\r\n");
+}
+
+static struct buf logged;
+static void note_line(enum log_level level, const char *line) { buf_printf(&logged, "%d %s;", level, line); }
+
+static void a_script_logs_its_words(void **state) {
+    log_to(note_line, LOG_DEBUG);
+    holds(*state, "redis.log(redis.LOG_DEBUG, 'one', {}, 2, 'three') redis.log(redis.LOG_WARNING, 'four') return 1");
+    log_to(NULL, LOG_DEBUG);
+    buf_put_byte(&logged, 0);
+    assert_string_equal((char *)logged.data, "0 script: one 2 three;3 script: four;");
+    buf_fini(&logged);
+}
+
+/* Each script has few instructions, and one call of more than 16,384 steps. */
+static void a_long_call_of_a_library_is_stopped(void **state) {
+    static const char *const scripts[] = {
+        "local s = ('x'):rep(20000)",
+        "cjson.decode('[' .. ('1,'):rep(200):rep(100) .. '1]')",
+        "cmsgpack.unpack('\\220\\78\\32' .. ('\\1'):rep(200):rep(100))",
+        "load(math.random)",
+    };
+    struct world *w = *state;
+    w->patience = 0;
+    for (size_t i = 0; i < sizeof scripts / sizeof *scripts; i++) says(w, scripts[i], KILLED);
+    for (int i = 0; i < 2; i++) holds(w, "return #('x'):rep(10000) == 10000"); /* steps of earlier scripts do not count */
+}
+
+static void limits_are_exact(void **state) {
+    struct buf out = {0};
+    holds(*state, "return ('a'):rep(199):find(('a?'):rep(199))");
+    says(*state, "return ('a'):rep(200):find(('a?'):rep(200))", "-ERR user_script:1: pattern too complex " SHOWN "\r\n");
+    run(*state, "return {('x'):rep(99986), 1}", &out); /* the limit is reached, but not exceeded, before the last value */
+    assert_memory_equal(out.data + 100000, ":1\r\n", 4);
+    buf_fini(&out);
+    says(*state, "return {('x'):rep(99987), 1}", "-ERR the reply would exceed client-output-buffer-limit\r\n");
+    holds(*state, "return 1");
+}
+
+static const char *refuse(void *arg, const struct vm_registration *r) {
+    (void)arg, (void)r;
+    return "No.";
+}
+
+/* Each library is refused. The function of the first one holds a string of a megabyte, and the last one wants more memory than there is. */
+static void a_library_that_fails_leaves_nothing_behind(void **state) {
+    static const char *const cases[][2] = {
+        {"local s = ('x'):rep(1000):rep(1000) redis.register_function('f', function() return s end)", "Error registering functions: ERR No."},
+        {"+", "Error compiling function: user_function:1: unexpected symbol near '+'"},
+        {"local s = 'x' while true do s = s .. s end", "Error registering functions: ERR not enough memory"},
+    };
+    struct world *w = *state;
+    vm_free(w->vm);
+    w->vm = vm_new(VM_FUNCTIONS, &user, MEMORY / 2, 1);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct buf error = {0};
+        assert_false(vm_load(w->vm, bytes_str(cases[i][0]), refuse, NULL, w, &error));
+        buf_put_byte(&error, 0);
+        assert_string_equal((char *)error.data, cases[i][1]);
+        buf_fini(&error);
+        holds(w, "for i = 1, 10 do collectgarbage() end return collectgarbage('count') < 500");
+        says(w, "error('x', 0)", "-ERR x " SHOWN "\r\n");
+    }
+}
+
 #define IN_A_WORLD(test) cmocka_unit_test_setup_teardown(test, open_world, close_world)
 
 int main(void) {
@@ -264,6 +344,11 @@ int main(void) {
         IN_A_WORLD(strange_errors_are_described),
         IN_A_WORLD(nothing_is_inserted_into_a_library),
         IN_A_WORLD(a_number_may_name_a_function),
+        IN_A_WORLD(rare_replies_become_values),
+        IN_A_WORLD(a_script_logs_its_words),
+        IN_A_WORLD(a_long_call_of_a_library_is_stopped),
+        IN_A_WORLD(limits_are_exact),
+        IN_A_WORLD(a_library_that_fails_leaves_nothing_behind),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
