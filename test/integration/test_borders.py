@@ -44,6 +44,8 @@ def commands_of(line):
         return [[b"EVAL", DESCRIBE, b"0", b"return " * (kind == "=") + code]]
     if kind == "<":
         return [[b"HELLO", b"3"], [b"EVAL", code, b"0"], [b"HELLO", b"2"], [b"EVAL", code, b"0"]]
+    if kind == "~":
+        return [code.split()[:count] for count in range(len(code.split()), 0, -1)]
     word = lambda text: text[1:-1].decode("unicode_escape").encode("latin1") if text[:1] == b'"' else text
     return [[word(text) for text in re.findall(rb'"[^"]*"|\S+', command)] for command in line.encode().split(b" ; ")]
 

@@ -470,6 +470,29 @@ static void positions_of_nodes_that_are_gone_do_not_pile_up(void **state) {
     shows(n, "XINFO GROUPS k", B(17, "last-delivered-id") B(3, "2-1"));
 }
 
+static void a_consumer_with_pending_entries_is_shown_although_it_was_removed(void **state) {
+    (void)state;
+    start_two();
+    add(n, "1-1");
+    says(n, "XGROUP CREATECONSUMER k g a", ":1\r\n");
+    says(n, "XGROUP CREATECONSUMER k g b", ":1\r\n");
+    both_tell();
+    says(other, "XGROUP DELCONSUMER k g a", ":0\r\n");
+    says(n, "XREADGROUP GROUP g a STREAMS k >", READ(1, ENTRY("1-1")));
+    both_tell();
+    says(n, "XINFO CONSUMERS k g", "*2\r\n*6\r\n" B(4, "name") B(1, "a") B(7, "pending") ":1\r\n" B(4, "idle") ":0\r\n"
+                                   "*6\r\n" B(4, "name") B(1, "b") B(7, "pending") ":0\r\n" B(4, "idle") ":0\r\n");
+    node_free(other);
+}
+
+static void a_group_at_the_end_is_behind_removed_entries_too(void **state) {
+    (void)state;
+    add(n, "1-1");
+    says(n, "XDEL k 1-1", ":1\r\n");
+    says(n, "XGROUP CREATE k g $", OK);
+    shows(n, "XINFO GROUPS k", B(17, "last-delivered-id") B(3, "1-1"));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(each_entry_is_delivered_once),
@@ -497,6 +520,8 @@ int main(void) {
         ON_A_NODE(a_consumer_is_seen_every_ten_milliseconds_at_most),
         ON_A_NODE(an_entry_of_a_clock_that_is_ahead_is_not_idle),
         ON_A_NODE(positions_of_nodes_that_are_gone_do_not_pile_up),
+        ON_A_NODE(a_consumer_with_pending_entries_is_shown_although_it_was_removed),
+        ON_A_NODE(a_group_at_the_end_is_behind_removed_entries_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

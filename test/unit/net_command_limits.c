@@ -108,6 +108,7 @@ static void commands_write_only_what_they_change(void **state) {
     } story[] = {
         {"SET k v", 1}, {"GETEX k", 0}, {"GETEX k PERSIST", 0}, {"PERSIST k", 0}, {"SETRANGE k 0 \"\"", 0}, {"SWAPDB 1 1", 0},
         {"RESTORE r 0 " DUMP_OF_123, 1}, {"GETDEL none", 0}, {"SPOP none 5", 0}, {"SORT none STORE to", 0}, {"SUNIONSTORE to none", 0},
+        {"BITFIELD k SET u8 0 118", 0}, {"BITFIELD k SET u8 0 1", 1},
         {"PFADD h a", 1}, {"PFADD h a", 0}, {"PFMERGE h h", 0}, {"PFCOUNT h", 0},
         {"RPUSH l a b", 2}, {"LTRIM l 0 -1", 0}, {"LREM l 0 c", 0}, {"LPOP l 0", 0},
         {"XADD x 1 f v", 1}, {"XADD x 2 f v", 1}, {"XADD x MAXLEN 3 3 f v", 1}, {"XTRIM x MAXLEN 3", 0}, {"XDEL x 9", 0},
@@ -122,6 +123,51 @@ static void commands_write_only_what_they_change(void **state) {
     }
 }
 
+static void a_scan_returns_as_many_keys_as_it_is_asked_for(void **state) {
+    (void)state;
+    char line[64];
+    for (int i = 0; i < 40; i++) {
+        snprintf(line, sizeof line, "SET %d v", i);
+        does(line);
+    }
+    for (int count = 1, found; count <= 40; count++) {
+        snprintf(line, sizeof line, "SCAN 0 COUNT %d\r\n", count);
+        assert_true(send(&c, line));
+        buf_put_byte(&c.out, 0);
+        assert_int_equal(sscanf((char *)c.out.data, "*2 $%*d %*d *%d", &found), 1);
+        assert_int_equal(found, count);
+        c.out.len = 0;
+    }
+    replies("SCAN -1", "*2\r\n$1\r\n0\r\n*0\r\n"); /* the greatest cursor */
+}
+
+static void a_lease_and_a_tag_need_their_arguments(void **state) {
+    (void)state;
+    replies("SET k v LEASE x", NIL);
+    replies("SET k v LEASE", "-ERR syntax error\r\n");
+    replies("SET k v TAG", "-ERR syntax error\r\n");
+}
+
+static void a_bitfield_that_only_reads_counts_as_a_hit_or_a_miss(void **state) {
+    (void)state;
+    does("BITFIELD k GET u8 0");
+    does("BITFIELD k SET u8 0 1");
+    does("BITFIELD k GET u8 0");
+    does("BITFIELD k GET u8 0");
+    assert_true(send(&c, "INFO stats\r\n"));
+    buf_put_byte(&c.out, 0);
+    assert_non_null(strstr((char *)c.out.data, "keyspace_hits:2\r\nkeyspace_misses:1\r\n"));
+}
+
+static void the_last_ids_of_a_stream_are_made_in_order(void **state) {
+    (void)state;
+    does("XADD x 18446744073709551614-18446744073709551615 f v");
+    does("XADD x * f v");
+    does("XADD x 18446744073709551615-1099511627776 f v"); /* the number of the id before has only the 40 bits of this node */
+    does("XADD x 18446744073709551615-18446744073709551614 f v");
+    replies("XADD x * f v", "-ERR The stream has exhausted the last possible ID, unable to add more items\r\n");
+}
+
 #define WITH_A_CLIENT(test) cmocka_unit_test_setup_teardown(test, open_node, close_node)
 
 int main(void) {
@@ -132,6 +178,10 @@ int main(void) {
         WITH_A_CLIENT(a_reply_beyond_the_output_limit_becomes_an_error),
         WITH_A_CLIENT(a_value_of_a_later_version_is_not_dumped),
         WITH_A_CLIENT(commands_write_only_what_they_change),
+        WITH_A_CLIENT(a_scan_returns_as_many_keys_as_it_is_asked_for),
+        WITH_A_CLIENT(a_lease_and_a_tag_need_their_arguments),
+        WITH_A_CLIENT(a_bitfield_that_only_reads_counts_as_a_hit_or_a_miss),
+        WITH_A_CLIENT(the_last_ids_of_a_stream_are_made_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

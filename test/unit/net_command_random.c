@@ -165,6 +165,25 @@ static void a_random_key_is_one_that_is_there(void **state) {
     for (int i = 0; i < 20; i++) says(n, "RANDOMKEY", "$1\r\nb\r\n");
 }
 
+/* Shards have different numbers of these keys. */
+static void every_key_has_the_same_chance(void **state) {
+    (void)state;
+    unsigned sum[20] = {0}, key;
+    struct buf text = {0};
+    for (key = 0; key < 20; key++) {
+        char line[32];
+        snprintf(line, sizeof line, "SET %u v", key);
+        says(n, line, OK);
+    }
+    for (int round = 0; round < 6000; round++, text.len = 0) {
+        ask(n, "RANDOMKEY", &text);
+        assert_true(sscanf((char *)text.data, "$%*d %u", &key) == 1 && key < 20);
+        sum[key]++;
+    }
+    for (key = 0; key < 20; key++) assert_in_range(sum[key], 230, 370);
+    buf_fini(&text);
+}
+
 /* ------------------------------------------------------------------- scans */
 
 /* Runs one call, and returns the next cursor. */
@@ -240,6 +259,7 @@ int main(void) {
         ON_A_NODE(a_random_key_is_one_that_is_there),
         ON_A_NODE(a_scan_sees_what_stays_while_tables_grow_and_shrink),
         ON_A_NODE(scans_filter_and_judge_their_options),
+        ON_A_NODE(every_key_has_the_same_chance),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -176,6 +176,18 @@ static void wrong_arity(void **state) {
     }
 }
 
+static void concurrent_increments_of_a_score_add_up(void **state) {
+    (void)state;
+    struct node *other = node_beside(2);
+    says(n, "ZINCRBY z 1.5 a", "$3\r\n1.5\r\n");
+    says(other, "ZINCRBY z 2 a", "$1\r\n2\r\n");
+    says(n, "ZINCRBY z 0 a", "$3\r\n1.5\r\n");
+    says(other, "ZINCRBY z 0 a", "$1\r\n2\r\n");
+    tell(other, n);
+    says(n, "ZSCORE z a", "$3\r\n3.5\r\n");
+    node_free(other);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(members_come_and_go),
@@ -188,6 +200,7 @@ int main(void) {
         ON_A_NODE(the_empty_name_is_a_member_like_others),
         ON_A_NODE(intersections_are_counted_up_to_a_limit),
         ON_A_NODE(wrong_arity),
+        ON_A_NODE(concurrent_increments_of_a_score_add_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

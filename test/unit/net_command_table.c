@@ -148,6 +148,8 @@ static void a_syntax_becomes_a_tree_of_arguments(void **state) {
     arguments_are("key field value [field value ...]", "key key, field block multiple (field string, value string)");
     arguments_are("[NX | XX] [EX seconds | KEEPTTL]",
                   "nx oneof optional (nx pure-token NX, xx pure-token XX), seconds oneof optional (seconds integer EX, keepttl pure-token KEEPTTL)");
+    arguments_are("x [x ...] [= | ~] score", "x string multiple, = oneof optional (= pure-token =, ~ pure-token ~), score double");
+    arguments_are("a [b ...]", "a string, b string optional multiple");
     arguments_are("(ON | OFF)", "on oneof (on pure-token ON, off pure-token OFF)");
     arguments_are("[(GET offset | SET value) ...]", "offset oneof optional multiple (offset integer GET, value string SET)");
     arguments_are("[LIMIT offset count] [GET pattern [GET pattern ...]]",

@@ -1,10 +1,12 @@
 /* The interpreter that runs scripts: its limits, and that a script leaves nothing behind. test/integration/test_scripts.py compares what its
  * libraries do with Redis. */
+#include <malloc.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include <cmocka.h>
 
@@ -296,6 +298,7 @@ static void limits_are_exact(void **state) {
     struct buf out = {0};
     holds(*state, "return ('a'):rep(199):find(('a?'):rep(199))");
     says(*state, "return ('a'):rep(200):find(('a?'):rep(200))", "-ERR user_script:1: pattern too complex " SHOWN "\r\n");
+    says(*state, "struct.size('c2147483639c9')", "-ERR user_script:1: bad argument #1 to 'size' (integral size overflow) " SHOWN "\r\n");
     run(*state, "return {('x'):rep(99986), 1}", &out); /* the limit is reached, but not exceeded, before the last value */
     assert_memory_equal(out.data + 100000, ":1\r\n", 4);
     buf_fini(&out);
@@ -329,6 +332,76 @@ static void a_library_that_fails_leaves_nothing_behind(void **state) {
     }
 }
 
+static int64_t allocated;
+static void counted_free(void *old) {
+    allocated -= (int64_t)malloc_usable_size(old);
+    free(old);
+}
+static void *counted_resize(void *old, size_t size) {
+    allocated -= (int64_t)malloc_usable_size(old);
+    void *got = realloc(old, size);
+    allocated += (int64_t)malloc_usable_size(got);
+    return got;
+}
+
+static void large_buffers_are_not_kept(void **state) {
+    static const struct mem_port counted = {counted_resize, counted_free};
+    struct world *w = *state;
+    int64_t lua_before = (int64_t)vm_memory(w->vm);
+    mem_use(&counted);
+    holds(w, "local s = ('x'):rep(500):rep(200) cjson.encode(s) redis.call('echo', s) redis.call(s:byte(1, 7000)) return 1");
+    holds(w, "for i = 1, 10 do collectgarbage() end return 1");
+    buf_fini(&w->calls);
+    mem_use(NULL);
+    assert_true(allocated - ((int64_t)vm_memory(w->vm) - lua_before) < 50000);
+}
+
+/* The limit is for running scripts. Lua would end the process if it had no memory for a source or for an argument. */
+static void a_source_may_be_larger_than_the_memory_limit(void **state) {
+    struct world *w = *state;
+    struct buf source = {0}, error = {0};
+    vm_free(w->vm);
+    w->vm = vm_new(VM_FUNCTIONS, &user, 200000, 1);
+    buf_printf(&source, "return '%300000s'", "");
+    holds(w, "return 1");
+    assert_int_not_equal(vm_compile(w->vm, buf_bytes(&source), &error), VM_NO_FUNCTION);
+    vm_load(w->vm, bytes_str(""), refuse, NULL, w, &error);
+    assert_int_not_equal(vm_compile(w->vm, buf_bytes(&source), &error), VM_NO_FUNCTION);
+    buf_fini(&source);
+    buf_fini(&error);
+}
+
+/* Scripts are kept, so a run may follow any failure without a compilation in between. */
+static void a_script_runs_again_after_others_have_failed(void **state) {
+    struct world *w = *state;
+    struct buf out = {0}, error = {0};
+    vm_free(w->vm);
+    w->vm = vm_new(VM_FUNCTIONS, &user, MEMORY, 1);
+    struct vm_run how = {.name = "name", .function = vm_compile(w->vm, bytes_str("error('x', 0)"), &error), .arg = w};
+    assert_int_equal(vm_compile(w->vm, bytes_str("+"), &error), VM_NO_FUNCTION);
+    vm_run(w->vm, &how, &out);
+    assert_false(vm_load(w->vm, bytes_str("+"), refuse, NULL, w, &error));
+    vm_run(w->vm, &how, &out);
+    assert_false(vm_load(w->vm, bytes_str("x()"), refuse, NULL, w, &error));
+    vm_run(w->vm, &how, &out);
+    how.function = vm_compile(w->vm, bytes_str("return 1"), &error);
+    vm_run(w->vm, &how, &out); /* earlier replies do not count towards its limit */
+    buf_put_byte(&out, 0);
+    assert_string_equal((char *)out.data, "-ERR x " SHOWN "\r\n-ERR x " SHOWN "\r\n-ERR x " SHOWN "\r\n:1\r\n");
+    buf_fini(&out);
+    buf_fini(&error);
+}
+
+static void random_numbers_follow_from_the_seed(void **state) {
+    holds(*state, "return math.random() == math.floor((0x5DEECE66D * 1 + 11) / 2^17) / (2^31 - 1)"); /* one step of lrand48 from 1 */
+}
+
+/* A coroutine begins with a small stack. */
+static void libraries_make_room_in_the_stack(void **state) {
+    holds(*state, "return select('#', coroutine.wrap(function() return ('a'):find(('()'):rep(32), 1, nil, ('x'):rep(15):byte(1, 15)) end)()) == 34");
+    holds(*state, "local t = 0 for i = 1, 16 do t = {[t] = 1} end return #coroutine.wrap(function() return cmsgpack.pack(t) end)() == 33");
+}
+
 #define IN_A_WORLD(test) cmocka_unit_test_setup_teardown(test, open_world, close_world)
 
 int main(void) {
@@ -349,6 +422,11 @@ int main(void) {
         IN_A_WORLD(a_long_call_of_a_library_is_stopped),
         IN_A_WORLD(limits_are_exact),
         IN_A_WORLD(a_library_that_fails_leaves_nothing_behind),
+        IN_A_WORLD(large_buffers_are_not_kept),
+        IN_A_WORLD(a_source_may_be_larger_than_the_memory_limit),
+        IN_A_WORLD(a_script_runs_again_after_others_have_failed),
+        IN_A_WORLD(random_numbers_follow_from_the_seed),
+        IN_A_WORLD(libraries_make_room_in_the_stack),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
