@@ -35,6 +35,7 @@ def connections():
 def servers(connections):
     for server in connections:
         server.ask(b"FLUSHALL")
+        server.ask(b"SCAN", b"0")  # resets errno in Redis, whose SORT would fail after a number that was too large
     return connections
 
 
@@ -112,7 +113,8 @@ VALUES = {
     "small sorted set": ([[b"ZADD", b"k", b"1.5", b"a", b"-inf", b"b", *NUMBERS]], b"ZRANGE k 0 -1 WITHSCORES"),
     **{f"set of {count}": ([[b"SADD", b"k", *WORDS[:count]]], b"SMEMBERS k") for count in (12, 20, 28, 40)},
     "stream": ([[b"XADD", b"k", b"%d" % (i + 1), b"f%d" % (i % 2), word] for i, word in enumerate(WORDS)] + [[b"XDEL", b"k", b"3"]], b"XREVRANGE k + -"),
-    "long stream": ([[b"XADD", b"k", b"%d-%d" % (2**32 + 2 * i, 300 - i), b"f", b"v"] for i in range(210)], b"XINFO STREAM k FULL COUNT 0"),
+    "long stream": ([[b"XADD", b"k", b"%d-%d" % (2**32 + 2 * i, 300 - i), b"f", b"v"] for i in range(210)] + [[b"XTRIM", b"k", b"MAXLEN", b"205"]],
+                    b"XINFO STREAM k FULL COUNT 0"),
 }
 
 

@@ -493,6 +493,15 @@ static void a_group_at_the_end_is_behind_removed_entries_too(void **state) {
     shows(n, "XINFO GROUPS k", B(17, "last-delivered-id") B(3, "1-1"));
 }
 
+static void each_node_keeps_its_own_position(void **state) {
+    (void)state;
+    start_two();
+    says(other, "XGROUP SETID k g 1-1", OK);
+    both_tell();
+    assert_int_equal(positions(), 2);
+    node_free(other);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(each_entry_is_delivered_once),
@@ -522,6 +531,7 @@ int main(void) {
         ON_A_NODE(positions_of_nodes_that_are_gone_do_not_pile_up),
         ON_A_NODE(a_consumer_with_pending_entries_is_shown_although_it_was_removed),
         ON_A_NODE(a_group_at_the_end_is_behind_removed_entries_too),
+        ON_A_NODE(each_node_keeps_its_own_position),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

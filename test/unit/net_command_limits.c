@@ -159,8 +159,12 @@ static void a_bitfield_that_only_reads_counts_as_a_hit_or_a_miss(void **state) {
     assert_non_null(strstr((char *)c.out.data, "keyspace_hits:2\r\nkeyspace_misses:1\r\n"));
 }
 
-static void the_last_ids_of_a_stream_are_made_in_order(void **state) {
+static void ids_of_a_stream_follow_the_clock_and_grow_to_the_last_one(void **state) {
     (void)state;
+    assert_true(send(&c, "XADD x * f v\r\n"));
+    buf_put_byte(&c.out, 0);
+    assert_non_null(strstr((char *)c.out.data, "\r\n1000-"));
+    c.out.len = 0;
     does("XADD x 18446744073709551614-18446744073709551615 f v");
     does("XADD x * f v");
     does("XADD x 18446744073709551615-1099511627776 f v"); /* the number of the id before has only the 40 bits of this node */
@@ -181,7 +185,7 @@ int main(void) {
         WITH_A_CLIENT(a_scan_returns_as_many_keys_as_it_is_asked_for),
         WITH_A_CLIENT(a_lease_and_a_tag_need_their_arguments),
         WITH_A_CLIENT(a_bitfield_that_only_reads_counts_as_a_hit_or_a_miss),
-        WITH_A_CLIENT(the_last_ids_of_a_stream_are_made_in_order),
+        WITH_A_CLIENT(ids_of_a_stream_follow_the_clock_and_grow_to_the_last_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

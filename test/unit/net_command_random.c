@@ -39,7 +39,7 @@ static void fill(const char *command, const char *key, const char *value, int fr
 
 static void picks_without_repeats(void **state) {
     (void)state;
-    static const int counts[] = {0, 1, 5, 66, 67, 100, 199, 200, 1000};
+    static const int counts[] = {0, 1, 5, 60, 65, 66, 67, 100, 199, 200, 1000};
     struct tally t;
     char line[64];
     fill("SADD", "s", "", 0, MEMBERS);

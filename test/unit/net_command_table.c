@@ -88,6 +88,9 @@ static void commands_are_described(void **state) {
 /* redis-cli 7 asks for all of this and crashes where a field is missing. */
 static void commands_are_documented(void **state) {
     (void)state;
+    struct buf earlier = {0}; /* keys are numbered from 0 in each command */
+    ask(n, "COMMAND DOCS get", &earlier);
+    buf_fini(&earlier);
     says(n, "COMMAND DOCS no set|no ttl",
          "*2\r\n" B(3, "ttl") "*10\r\n" B(7, "summary") B(35, "Get the seconds until a key expires") B(5, "since") B(5, "1.0.0") B(5, "group") B(7, "generic")
          B(10, "complexity") B(4, "O(1)") B(9, "arguments") "*1\r\n*6\r\n" B(4, "name") B(3, "key") B(4, "type") B(3, "key") B(14, "key_spec_index") ":0\r\n");

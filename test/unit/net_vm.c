@@ -292,6 +292,8 @@ static void a_long_call_of_a_library_is_stopped(void **state) {
     w->patience = 0;
     for (size_t i = 0; i < sizeof scripts / sizeof *scripts; i++) says(w, scripts[i], KILLED);
     for (int i = 0; i < 2; i++) holds(w, "return #('x'):rep(10000) == 10000"); /* steps of earlier scripts do not count */
+    w->patience = 100;
+    holds(w, "for i = 1, 20000 do end return 1");
 }
 
 static void limits_are_exact(void **state) {
@@ -378,11 +380,11 @@ static void a_script_runs_again_after_others_have_failed(void **state) {
     vm_free(w->vm);
     w->vm = vm_new(VM_FUNCTIONS, &user, MEMORY, 1);
     struct vm_run how = {.name = "name", .function = vm_compile(w->vm, bytes_str("error('x', 0)"), &error), .arg = w};
+    assert_false(vm_load(w->vm, bytes_str("x()"), refuse, NULL, w, &error));
+    vm_run(w->vm, &how, &out);
     assert_int_equal(vm_compile(w->vm, bytes_str("+"), &error), VM_NO_FUNCTION);
     vm_run(w->vm, &how, &out);
     assert_false(vm_load(w->vm, bytes_str("+"), refuse, NULL, w, &error));
-    vm_run(w->vm, &how, &out);
-    assert_false(vm_load(w->vm, bytes_str("x()"), refuse, NULL, w, &error));
     vm_run(w->vm, &how, &out);
     how.function = vm_compile(w->vm, bytes_str("return 1"), &error);
     vm_run(w->vm, &how, &out); /* earlier replies do not count towards its limit */
