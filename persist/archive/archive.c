@@ -343,7 +343,7 @@ static void probe(struct archive *a) {
             enter(a, ARCHIVE_CLAIMING);
         } else if (a->probe.result == STORE_UNCONDITIONAL) {
             archive_stop(a, "the object store has no conditional writes (If-None-Match): two nodes could overwrite each "
-                            "other's manifests. If only one node will ever use it, report object-store-unconditional yes");
+                            "other's manifests. If only one node will ever use it, set object-store-unconditional yes");
         } else {
             archive_count(a, failures, 1);
             archive_log_failure(a, "the object store cannot be used yet: %s, %s", store_result_text(a->probe.result), a->probe.why);
