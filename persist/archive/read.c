@@ -135,8 +135,9 @@ void read_segment(struct archive *a, const struct listed *item, struct fetch *f,
         if (!archive_read_head(a, item->key, &object, &head)) {
             damaged(a, item->key, "its head is invalid");
         } else {
-            if (head.made_ms <= a->config.source.until_ms && read_body(a, item->key, buf_bytes(&plain))) saw(a, &head);
-            if (head.made_ms <= a->config.source.until_ms) pass_on_members(a, head.members);
+            bool wanted = f->store != a->source || head.made_ms <= a->config.source.until_ms; /* the limit is only for the store to restore from */
+            if (wanted && read_body(a, item->key, buf_bytes(&plain))) saw(a, &head);
+            if (wanted) pass_on_members(a, head.members);
             segment_head_fini(&head);
         }
     }
