@@ -440,8 +440,8 @@ bool read_step(struct archive *a) {
         break;
     case READ_PARTS:
         if (!sweep_over(a, &r->sweep, a->source, STORE_GET, visit_part)) break;
+        if (a->config.source.manifest) return end(a);
         if (r->parts_damaged && !r->vanished) next_manifest(a);
-        else if (a->config.source.manifest) return end(a);
         else read_segments(a);
         break;
     case READ_SEARCHING:
