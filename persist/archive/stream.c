@@ -126,6 +126,8 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     if (ours) feed_hold(a->config.shards[shard], FEED_STORE, shard_own(a->config.shards[shard]));
     shard_unlock(a->config.shards[shard]);
     archive_end_image(a, body, begun, shard, &one->applied);
+    uint64_t own = vclock_get(&one->applied, a->self_index); /* 0 if the image was too large */
+    if (ours && own) head->upto[shard] = own;
     return ours;
 }
 
