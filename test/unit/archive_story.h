@@ -442,19 +442,4 @@ static inline void close_story(void) {
     end_story();
 }
 
-static inline void next_story(void) {
-    close_story();
-    open_story();
-}
-
-#define STORY(name)                   \
-    static void name##_told(void);    \
-    static void name(void **state) {  \
-        (void)state;                  \
-        open_story();                 \
-        name##_told();                \
-        close_story();                \
-    }                                 \
-    static void name##_told(void)
-
 #endif

@@ -81,4 +81,23 @@ static inline void end_story(void) {
     assert_int_equal(allocations, 0);
 }
 
+/* The file of tests defines these two. They run around each STORY. */
+static void open_story(void);
+static void close_story(void);
+
+static inline void next_story(void) {
+    close_story();
+    open_story();
+}
+
+#define STORY(name)                   \
+    static void name##_told(void);    \
+    static void name(void **state) {  \
+        (void)state;                  \
+        open_story();                 \
+        name##_told();                \
+        close_story();                \
+    }                                 \
+    static void name##_told(void)
+
 #endif
