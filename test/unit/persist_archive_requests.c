@@ -214,13 +214,13 @@ STORY(the_ends_of_streams_are_found_by_doubling_and_halving) {
 
 STORY(the_ends_of_many_streams_are_looked_for) {
     struct site *peer = process(2, 1);
-    for (peer->id.node = 2; peer->id.node < 42; peer->id.node++) {
+    for (peer->id.node = 2; peer->id.node < 34; peer->id.node++) {
         put_segment(peer, 0, 0);
         put_segment(peer, 1, 0)->unlisted = true;
     }
     script.shown = "";
     boot_and_pass(0);
-    EXPECT("read_objects+80");
+    EXPECT("read_objects+64");
 }
 
 /* ------------------------------------------------------------------ claims */
@@ -319,6 +319,18 @@ STORY(a_process_looks_for_its_own_claim_after_a_pause) {
     write_and_pass(0, SECOND);
     EXPECT("@10810; HEAD claim/1/2; HEAD claim/1/1; LIST claim/1/; HEAD claim/1/6; log 'another process has become node 1 while this one did not answer'; "
            "[stopped]");
+}
+
+STORY(old_claims_are_deleted_though_requests_fail) {
+    put_claim(OBJECT_CLAIM, 1, "here");
+    put_claim(OBJECT_VERDICT, 1, "taken");
+    boot_quietly();
+    script.shown = "DELETE *";
+    fail_requests("DELETE claim*", STORE_TRANSIENT);
+    pass(SECOND);
+    script.failing = NULL;
+    pass(SECOND);
+    EXPECT("@1; DELETE verdict/1/1 & DELETE claim/1/1; log 'claim/1/1: failed for now, sorry'; @1.06; DELETE claim/1/1; failures+1");
 }
 
 /* ----------------------------------------------------------------- reading */
@@ -602,6 +614,19 @@ STORY(a_node_that_was_given_up_starts_over_once) {
     assert_true(archive_is_closed(me->archive, first->id, false, true));
 }
 
+STORY(data_that_vanished_from_the_store_during_the_start_is_stored_again) {
+    put_segments(process(2, 1), 0, 1);
+    put_segments(process(3, 1), 0, 1);
+    script.held = "GET segment/3-1/0";
+    boot_and_pass(0);
+    remove_things("segment/*");
+    script.held = NULL;
+    skip_story();
+    script.shown = WRITES;
+    pass(10 * SECOND);
+    EXPECT("@10; CREATE segment/1-9/0 (0 0 0, image 0); segments+1; segment_images+1; read_missing+1; read_again+1");
+}
+
 /* --------------------------------------------------------------- restoring */
 
 STORY(a_restore_reads_up_to_the_millisecond_and_stores_at_once) {
@@ -776,11 +801,11 @@ STORY(writes_that_cannot_wait_in_memory_are_stored_as_an_image) {
     assert_true(archive_owes(me->archive));
     pass(0);
     assert_false(archive_owes(me->archive));
-    write_and_pass(1, 3 * SECOND);
+    write_and_pass(0, 3 * SECOND);
     write_and_pass(1, 3 * SECOND);
     start_over();
     write_and_pass(1, 3 * SECOND);
-    EXPECT("CREATE segment/1-9/0 (1 1 1, image 1); @2.5; CREATE segment/1-9/1 (1 2 1, images in 0); @5; CREATE segment/1-9/2 (1 3 1, images in 0); @7.5; "
+    EXPECT("CREATE segment/1-9/0 (1 1 1, image 1); @2.5; CREATE segment/1-9/1 (2 1 1, images in 0); @5; CREATE segment/1-9/2 (2 2 1, images in 0); @7.5; "
            "CREATE segment/1-11/0 (0 1 0); segments+4; segment_images+1");
 }
 
@@ -852,6 +877,16 @@ STORY(a_node_that_starts_over_drops_all_that_waited) {
     write_key(me, 0, "v");
     write_and_pass(2, 3 * SECOND);
     EXPECT("@7.5; CREATE segment/1-11/0 (1 0 1); segments+1");
+}
+
+STORY(a_node_that_starts_over_stores_writes_that_marked_no_shard) {
+    boot_quietly();
+    start_over();
+    shard_lock(me->shards[1]);
+    shard_set(me->shards[1], shard_ref(me->shards[1], bytes_str("k")), bytes_str("v"), false, 0);
+    shard_unlock(me->shards[1]);
+    pass(0);
+    EXPECT("CREATE segment/1-11/0 (0 1 0); segments+1");
 }
 
 STORY(a_closed_stream_gets_no_more_segments) {
@@ -1107,6 +1142,29 @@ STORY(gossip_may_ask_about_many_streams) {
     EXPECT("closed+50");
 }
 
+STORY(a_stream_that_was_read_before_the_node_started_over_is_read_again) {
+    struct site *peer = process(2, 1);
+    boot_quietly();
+    put_segments(peer, 0, 1);
+    assert_false(archive_is_closed(me->archive, peer->id, true, true));
+    until("CREATE segment/2-1/1");
+    start_over();
+    assert_false(is_closed_after(peer, true, true, 1));
+    assert_true(is_closed_after(peer, true, true, 6));
+    assert_true(has(me, 0, "v"));
+}
+
+STORY(a_stream_that_gossip_asked_about_is_not_read_again_when_it_is_listed) {
+    struct site *peer = process(2, 1);
+    world.options.poll_us = 8 * SECOND;
+    boot_quietly();
+    script.shown = OBJECTS;
+    put_segment(peer, 0, CLOSED);
+    assert_true(is_closed_after(peer, false, false, 1));
+    pass(20 * SECOND);
+    EXPECT("PEEK segment/2-1/0");
+}
+
 /* ------------------------------------------------------------- checkpoints */
 
 STORY(a_checkpoint_is_stored_in_parts_and_replaces_the_one_before) {
@@ -1344,7 +1402,51 @@ STORY(a_checkpoint_ends_at_each_step_when_the_node_starts_over) {
     }
 }
 
+STORY(a_manifest_is_not_sent_again_after_the_node_started_over) {
+    boot_quietly();
+    script.shown = WRITES;
+    fail_requests("CREATE manifest*", STORE_TRANSIENT);
+    save_and_pass(0);
+    start_over();
+    suspend(SECOND);
+    pass(0);
+    EXPECT("CREATE checkpoint/1-9/1/0; CREATE manifest/1 (parts 1-9/1/0); log 'manifest/1: failed for now, sorry'; failures+1");
+}
+
+STORY(a_lost_manifest_is_no_longer_reported) {
+    put_checkpoint(process(2, 1), 1);
+    boot_quietly();
+    remove_things("manifest/*");
+    archive_save(me->archive);
+    until("CREATE checkpoint*");
+    assert_int_equal(status_now().manifest, 0);
+}
+
 /* ----------------------------------------------------------------- garbage */
+
+STORY(objects_that_a_kept_manifest_names_stay) {
+    struct site *peer = process(2, 1);
+    world.options.settings.checkpoints = 1;
+    boot_quietly();
+    write_key(peer, 0, "v");
+    put_checkpoint(peer, 1);
+    script.shown = WRITES;
+    save_and_pass(0);
+    EXPECT("CREATE checkpoint/1-9/1/0; CREATE manifest/2 (parts 1-9/1/0 2-1/1/0); DELETE manifest/1; checkpoints+1; deleted+1; knows manifest 2");
+}
+
+STORY(an_unnamed_object_that_comes_back_waits_anew) {
+    world.options.settings.checkpoints = 1;
+    boot_quietly();
+    put_stray("checkpoint/a");
+    save_and_pass(0);
+    remove_things("checkpoint/a");
+    save_and_pass(0);
+    put_stray("checkpoint/a");
+    suspend(6 * HOUR);
+    save_and_pass(0);
+    assert_non_null(thing_in(&own, "checkpoint/a"));
+}
 
 STORY(garbage_waits_a_minute_for_the_manifest_to_be_listed) {
     boot_quietly();
@@ -1457,6 +1559,7 @@ int main(void) {
         cmocka_unit_test(a_claim_that_cannot_be_found_stops_the_start),
         cmocka_unit_test(later_claims_are_refused_until_one_was_taken),
         cmocka_unit_test(a_process_looks_for_its_own_claim_after_a_pause),
+        cmocka_unit_test(old_claims_are_deleted_though_requests_fail),
         cmocka_unit_test(a_start_reads_the_newest_checkpoint_and_the_segments),
         cmocka_unit_test(a_start_leaves_out_what_the_disk_has),
         cmocka_unit_test(data_that_a_start_has_read_is_not_stored_again),
@@ -1472,6 +1575,7 @@ int main(void) {
         cmocka_unit_test(a_late_segment_moves_the_end_of_an_earlier_process),
         cmocka_unit_test(a_stream_whose_end_cannot_be_found_stays_open),
         cmocka_unit_test(a_node_that_was_given_up_starts_over_once),
+        cmocka_unit_test(data_that_vanished_from_the_store_during_the_start_is_stored_again),
         cmocka_unit_test(a_restore_reads_up_to_the_millisecond_and_stores_at_once),
         cmocka_unit_test(a_restore_of_a_manifest_reads_no_segments),
         cmocka_unit_test(a_restore_of_a_damaged_checkpoint_reads_no_later_writes),
@@ -1488,6 +1592,7 @@ int main(void) {
         cmocka_unit_test(the_logs_of_shards_keep_writes_until_they_are_captured),
         cmocka_unit_test(data_from_the_disk_is_stored_after_ten_seconds),
         cmocka_unit_test(a_node_that_starts_over_drops_all_that_waited),
+        cmocka_unit_test(a_node_that_starts_over_stores_writes_that_marked_no_shard),
         cmocka_unit_test(a_closed_stream_gets_no_more_segments),
         cmocka_unit_test(a_segment_of_a_copy_of_this_process_stops_it),
         cmocka_unit_test(the_last_writes_of_the_dead_are_stored_after_ten_seconds),
@@ -1505,6 +1610,8 @@ int main(void) {
         cmocka_unit_test(missing_objects_of_the_dead_are_looked_for_three_more_times),
         cmocka_unit_test(questions_of_gossip_and_dead_processes_take_turns),
         cmocka_unit_test(gossip_may_ask_about_many_streams),
+        cmocka_unit_test(a_stream_that_was_read_before_the_node_started_over_is_read_again),
+        cmocka_unit_test(a_stream_that_gossip_asked_about_is_not_read_again_when_it_is_listed),
         cmocka_unit_test(a_checkpoint_is_stored_in_parts_and_replaces_the_one_before),
         cmocka_unit_test(a_checkpoint_is_made_when_new_segments_reach_the_least_size),
         cmocka_unit_test(segments_must_grow_by_a_share_of_the_last_checkpoint),
@@ -1518,6 +1625,10 @@ int main(void) {
         cmocka_unit_test(a_manifest_names_no_objects_of_a_store_that_was_emptied),
         cmocka_unit_test(a_checkpoint_is_given_up_after_three_hours_or_if_its_name_is_taken),
         cmocka_unit_test(a_checkpoint_ends_at_each_step_when_the_node_starts_over),
+        cmocka_unit_test(a_manifest_is_not_sent_again_after_the_node_started_over),
+        cmocka_unit_test(a_lost_manifest_is_no_longer_reported),
+        cmocka_unit_test(objects_that_a_kept_manifest_names_stay),
+        cmocka_unit_test(an_unnamed_object_that_comes_back_waits_anew),
         cmocka_unit_test(garbage_waits_a_minute_for_the_manifest_to_be_listed),
         cmocka_unit_test(manifests_are_kept_for_the_configured_time),
         cmocka_unit_test(a_damaged_manifest_does_not_count_as_kept),

@@ -532,7 +532,27 @@ STORY(a_checkpoint_is_made_when_the_log_reaches_both_limits) {
     EXPECT("saves+1, ok");
 }
 
+STORY(a_log_below_the_least_size_gets_no_checkpoint) {
+    w.config.rewrite_percent = 1;
+    w.config.rewrite_bytes_min = 1000;
+    start_quietly();
+    after_ms(0);
+    EXPECT("");
+}
+
 /* --------------------------------------------------------------- the start */
+
+STORY(threads_read_all_images_of_a_checkpoint) {
+    w.config.shard_count = 20;
+    w.config.threads = 2;
+    w.shown = NULL;
+    start();
+    for (uint32_t s = 0; s < 20; s++) set(s, "k", 1000);
+    save();
+    start();
+    EXPECT("checkpoints+1; logs+1; images+20");
+    for (uint32_t s = 0; s < 20; s++) assert_true(has(s, "k"));
+}
 
 STORY(files_are_read_in_the_order_of_their_numbers) {
     static const uint64_t numbers[] = {2, 3, 1};
@@ -767,6 +787,14 @@ static void on_file(void *arg, const char *name, uint64_t size) {
     tell("%s has %d bytes", name, (int)size);
 }
 
+static void remove_both(void *disk, const char *name, uint64_t size) {
+    (void)name;
+    (void)size;
+    tell("one of two files");
+    assert_int_equal(disk_port(disk).remove(disk, "a"), STATUS_OK);
+    assert_int_equal(disk_port(disk).remove(disk, "b"), STATUS_OK);
+}
+
 static int open_files(void) {
     int count = 0;
     for (int fd = 0; fd < 256; fd++) count += fcntl(fd, F_GETFD) >= 0;
@@ -796,14 +824,16 @@ STORY(a_directory_reports_errors_and_closes_its_files) {
     enum status listed = port.list(disk, on_file, NULL);
     setrlimit(RLIMIT_NOFILE, &limit);
     assert_int_equal(listed, STATUS_ERR_IO);
-    assert_int_equal(port.remove(disk, "a"), STATUS_OK);
+    assert_int_equal(port.open(disk, "b", &file), STATUS_OK);
+    port.close(disk, file);
+    assert_int_equal(port.list(disk, remove_both, disk), STATUS_OK);
     disk_close(disk);
     rmdir(path);
     log_to(NULL, LOG_DEBUG);
     buf_fini(&error);
     assert_int_equal(open_files(), before);
     EXPECT("a has 3 bytes; cannot cut the log: Bad file descriptor; cannot rename b: No such file or directory; "
-           "cannot list the directory: Too many open files");
+           "cannot list the directory: Too many open files; one of two files");
 }
 
 int main(void) {
@@ -821,6 +851,8 @@ int main(void) {
         cmocka_unit_test(a_checkpoint_is_synced_every_four_mebibytes),
         cmocka_unit_test(a_checkpoint_that_fails_deletes_no_log),
         cmocka_unit_test(a_checkpoint_is_made_when_the_log_reaches_both_limits),
+        cmocka_unit_test(a_log_below_the_least_size_gets_no_checkpoint),
+        cmocka_unit_test(threads_read_all_images_of_a_checkpoint),
         cmocka_unit_test(files_are_read_in_the_order_of_their_numbers),
         cmocka_unit_test(a_reset_counts_unless_a_later_checkpoint_has_its_effect),
         cmocka_unit_test(deltas_after_a_lost_log_are_counted),

@@ -6,6 +6,7 @@
 #include "persist/archive/layout.h"
 #include "persist/archive/object.h"
 #include "persist/crc32c.h"
+#include "persist/disk/journal.h"
 #include "persist/replay.h"
 #include "test/unit/persist_story.h"
 
@@ -236,6 +237,7 @@ STORY(data_of_unknown_shards_and_garbage_are_counted) {
     set("a");
     replay_write_image(&source, 1, &text, NULL);
     replay_deltas_begin(&deltas, &source);
+    assert_in_range(deltas.wire.body_bytes_max, 1, JOURNAL_PAYLOAD_BYTES_MAX);
     assert_true(replay_deltas_add(&deltas, &source, 1, FEED_DISK, &position) && replay_deltas_end(&deltas, &plain));
     sink.to.shard_count = 1;
     replay_read_image(&sink, buf_bytes(&text));
