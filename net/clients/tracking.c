@@ -303,7 +303,7 @@ void tracking_off(struct session *s) {
     atomic_fetch_sub(&t->broadcasts, one->choice.bcast);
     for (size_t i = 0; i < one->prefix_count; i++) mem_free((void *)(uintptr_t)one->prefixes[i].data);
     one->prefix_count = 0;
-    one->except = false;
+    one->except = one->broken = false;
     atomic_store(&s->redirect, -1);
     pthread_mutex_unlock(&t->lock);
     if (atomic_fetch_sub(&t->clients, 1) == 1) listen(t, false);
