@@ -80,7 +80,7 @@ static const char *const without_number[] = {
 static bool replies_number(const struct call *call) {
     for (size_t i = 0; i < sizeof without_number / sizeof *without_number; i++)
         if (strcmp(call->command->name, without_number[i]) == 0) return false;
-    for (size_t i = 2; strcmp(call->command->name, "zadd") == 0 && i < call->argc; i++)
+    for (size_t i = 2; strcmp(call->command->name, "zadd") == 0 && i < call->argc && !call_double(call->argv[i], &(double){0}); i++)
         if (bytes_is(call->argv[i], "incr")) return false;
     return true;
 }
