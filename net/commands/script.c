@@ -423,10 +423,19 @@ static void run_compiled(struct call *call, struct compiled *c) {
                                            .declares = c->declares, .read_only = read_only, .writes = &c->writes, .hash = c->script->hash});
 }
 
+/* SCRIPT FLUSH may have been called in another thread. */
+static void forget_flushed(const struct call *call) {
+    struct interpreter *i = call_interpreter(call);
+    uint64_t flushes = atomic_load(&call->session->host->scripts->flushes);
+    if (i->flushes != flushes) interpreter_clear(i);
+    i->flushes = flushes;
+}
+
 /* EVAL script numkeys key ... arg ... */
 static void cmd_eval(struct call *call) {
     if (call_collects(call)) return;
     if (!call_script_keys(call)) return;
+    forget_flushed(call);
     struct compiled *c = interpreter_find_body(call_interpreter(call), call->argv[1]);
     if (!c) c = compile(call, call->argv[1]);
     if (c) run_compiled(call, c);
@@ -435,7 +444,6 @@ static void cmd_eval(struct call *call) {
 /* SCRIPT FLUSH may have been called on another node. */
 static void hear_flushes(struct call *call) {
     struct scripts *s = call->session->host->scripts;
-    struct interpreter *i = call_interpreter(call);
     uint64_t changes = atomic_load(&call->node->code.changes) + 1;
     if (atomic_load(&s->looked) != changes) {
         struct buf count = {0};
@@ -444,9 +452,7 @@ static void hear_flushes(struct call *call) {
         atomic_store(&s->looked, changes);
         buf_fini(&count);
     }
-    uint64_t flushes = atomic_load(&s->flushes);
-    if (i->flushes != flushes) interpreter_clear(i);
-    i->flushes = flushes;
+    forget_flushed(call);
 }
 
 /* Appends the text of a script that clients of this node have sent, or that all nodes know. */
