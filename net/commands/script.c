@@ -337,6 +337,7 @@ void call_script(struct call *call, const struct script_run *run) {
     while (!run_once(&e, &described, heavy)) {
         call->out->len = before;
         heavy = true;
+        end_slow(&e); /* its next run must say anew that it is slow */
         if (e.held != HELD_SLOW && !e.moves) continue;
         if (e.moves) begin_job(call);
         else command_set_aside(call);
