@@ -54,6 +54,7 @@ static inline void set(struct place_to_be *p, const char *name, const char *valu
 
 static uint64_t place_number = 1; /* of the next node */
 static const char *joins = ""; /* addresses of other nodes; nobody answers there */
+static void (*before_place_opens)(struct node_config *node, struct config *options); /* may be NULL */
 
 static inline struct place_to_be *open_place(const char *password) {
     struct place_to_be *p = mem_zero(1, sizeof *p);
@@ -63,6 +64,7 @@ static inline struct place_to_be *open_place(const char *password) {
     config.gossip.join = joins;
     mono_us = 1000000;
     p->config = config_new(option_table, OPTION_COUNT);
+    if (before_place_opens) before_place_opens(&config, p->config);
     p->node = node_new(&config);
     set(p, "requirepass", password);
     host_init(&p->host, p->node, p->config, &ports);

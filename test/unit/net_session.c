@@ -1,6 +1,7 @@
 /* Sessions without a socket and with a clock of our own: what a client may do before and after
  * AUTH, how it is answered, and how its commands wait. */
 #include "persist/disk/keeper.h"
+#include "test/unit/net_null_disk.h"
 #include "test/unit/net_place.h"
 
 #define NOAUTH "-NOAUTH Authentication required.\r\n"
@@ -539,46 +540,12 @@ static void a_key_that_comes_later_is_found_in_a_pipeline_too(void **state) {
     close_place(p);
 }
 
-/* A disk that accepts all writes and stores nothing. */
-static enum status take_open(void *self, const char *name, int *file) {
-    (void)self, (void)name;
-    *file = 0;
-    return STATUS_OK;
-}
-static void take_close(void *self, int file) { (void)self, (void)file; }
-static bool disk_fails;
-static enum status take_append(void *self, int file, struct bytes bytes) {
-    (void)self, (void)file, (void)bytes;
-    return disk_fails ? STATUS_ERR_IO : STATUS_OK;
-}
-static enum status take_sync(void *self, int file) {
-    (void)file;
-    ++*(int *)self;
-    return STATUS_OK;
-}
-static enum status take_cut(void *self, int file, uint64_t size) {
-    (void)self, (void)file, (void)size;
-    return STATUS_OK;
-}
-static enum status take_list(void *self, void (*visit)(void *arg, const char *name, uint64_t size), void *arg) {
-    (void)self, (void)visit, (void)arg;
-    return STATUS_OK;
-}
-
 static void appendfsync_holds_from_its_reply_on(void **state) {
     (void)state;
     struct place_to_be *p = open_place("");
     struct client c = connect(p);
     int syncs = 0;
-    struct keeper_recovery recovery;
-    struct buf error = {0};
-    struct keeper_config config = {
-        .disk = {.open = take_open, .close = take_close, .append = take_append, .sync = take_sync, .cut = take_cut, .list = take_list, .self = &syncs},
-        .shards = p->node->shards, .shard_count = p->node->shard_count, .replicas = p->node->replicas, .cluster = "c", .logs = true, .sync = SYNC_NO};
-    struct keeper *keeper = keeper_new(&config);
-    assert_int_equal(keeper_recover(keeper, 0, &recovery, &error), STATUS_OK);
-    node_keep(p->node, keeper, false);
-    syncs = 0;
+    struct keeper *keeper = keep_nothing(p->node, &syncs);
     says(&c, "SET a 1\r\n", "+OK\r\n");
     assert_int_equal(worker_commit(&p->worker), STATUS_OK);
     assert_int_equal(syncs, 0);

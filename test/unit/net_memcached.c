@@ -1,0 +1,201 @@
+/* A memcached client without a socket: exact limits and times, requests that arrive in pieces, stats, and what differs from memcached. */
+#include "core/log.h"
+#include "net/memcached/client.h"
+#include "test/unit/net_talk.h"
+
+#define BAD_FORMAT "CLIENT_ERROR bad command line format;"
+#define TOO_LARGE "SERVER_ERROR object too large for cache;"
+
+static void *client; /* it uses the session of c */
+static size_t piece_bytes;
+
+static void reconnect(bool local) {
+    memcached_protocol.close(client);
+    go(&c);
+    come(&c, &p->worker, 3);
+    c.session->local = local;
+    client = memcached_protocol.open(c.session);
+}
+
+static int begin(void **state) {
+    begin_talk(state);
+    client = memcached_protocol.open(c.session);
+    piece_bytes = SIZE_MAX;
+    return 0;
+}
+
+static int end(void **state) {
+    memcached_protocol.close(client);
+    return end_talk(state);
+}
+
+#define WITH_CLIENT(test) cmocka_unit_test_setup_teardown(test, begin, end)
+
+/* The protocol gets a copy without room around it, so that the address sanitizer sees each byte that is read too much. */
+static void arrive(const uint8_t *piece, size_t len) {
+    buf_put(&c.query, piece, len);
+    void *copy = memcpy(mem_alloc(c.query.len), c.query.data, c.query.len);
+    struct bytes left = bytes_of(copy, c.query.len);
+    if (!memcached_protocol.data(client, &left, &c.out)) buf_put_str(&c.out, "(closed)");
+    buf_drop_front(&c.query, c.query.len - left.len);
+    mem_free(copy);
+}
+
+/* A semicolon stands for a line end. */
+static const char *asks(const char *lines, const char *want) {
+    struct buf sent = {0};
+    for (const char *at = lines; *at; at++) buf_put_bytes(&sent, *at == ';' ? bytes_str("\r\n") : bytes_of(at, 1));
+    for (size_t at = 0; at < sent.len; at += piece_bytes) arrive(sent.data + at, sent.len - at < piece_bytes ? sent.len - at : piece_bytes);
+    buf_fini(&sent);
+    buf_put_byte(&c.out, 0);
+    for (char *at = (char *)c.out.data; (at = strstr(at, "\r\n")); *at = ';') memmove(at, at + 1, strlen(at));
+    c.out.len = 0;
+    expect(lines, (char *)c.out.data, want);
+    return (char *)c.out.data;
+}
+
+static unsigned long long version_of(const char *key) { return strtoull(asks(text("mg %s c;", key), "HD c...") + 4, NULL, 10); }
+
+static void requests_may_arrive_in_pieces(void **state) {
+    (void)state;
+    set(p, "memcached-max-item-size", "1024");
+    for (piece_bytes = 1; piece_bytes < 3000; piece_bytes *= 7) {
+        asks("set k 7 0 1;b;append k 0 0 1 noreply;c;prepend k 0 0 1;a;get x k  k\n\n", "STORED;STORED;VALUE k 7 3;abc;VALUE k 7 3;abc;END;ERROR;");
+        asks(text("add k 0 0 965;%s;mg k s;ms k 965;%s;mg k s;", zeros(965), zeros(965)), TOO_LARGE "HD s3;" TOO_LARGE "EN;");
+        asks("set k 0 0 1;x..ms k 1 !;x;mn;", "CLIENT_ERROR bad data chunk;CLIENT_ERROR invalid flag;MN;");
+    }
+    assert_int_equal(p->host.total_error_replies, 5 * 5);
+    asks(text("set k 0 0 964;%s;append k 0 0 1;x;set k 1 0 961;%s;", zeros(964), zeros(961)), "STORED;NOT_STORED;" TOO_LARGE);
+    asks(text("ms k 961 F1;%s;ms k 961;%s;ms k 960 F1;%s;", zeros(961), zeros(961), zeros(960)), TOO_LARGE "HD;HD;");
+    struct buf keys = {0}, lines = {0};
+    for (int i = 0; i < 700; i++) buf_printf(&keys, " %d", i), buf_printf(&lines, "mg key:%d q;", i);
+    asks(text("gats 0%.*s k;%.*smn;quit;mn;", (int)keys.len, keys.data, (int)lines.len, lines.data), "VALUE k 1 960 ...0;END;MN;(closed)");
+    buf_fini(&keys);
+    buf_fini(&lines);
+}
+
+static void lines_and_numbers_have_exact_limits(void **state) {
+    (void)state;
+    asks(text("get %s;get %s;mg %s;mg %s;", zeros(250), zeros(251), zeros(250), zeros(251)), "END;" BAD_FORMAT "EN;" BAD_FORMAT);
+    asks(text("mg k O%s;mg k O%s;", zeros(31), zeros(32)), "EN O0...0;CLIENT_ERROR opaque token too long;");
+    asks("ms k 0 F4294967295 T4294967295;;mg k f;mg k F4294967296;mg k T4294967296;",
+         "HD;HD f4294967295;" BAD_FORMAT "CLIENT_ERROR bad token in command line format;");
+    asks("mg x v c f t k s u R1 C1 F1 J1 D1 MS I O P L;mg x v c f t k s u R1 C1 F1 J1 D1 MS I O P L q;", "EN kx O;CLIENT_ERROR options flags are too long;");
+    asks("mg x 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9;", "CLIENT_ERROR options flags are too long;");
+    asks("mg k h;mg k MSS;md k v v;",
+         "CLIENT_ERROR flags h and l are not...;CLIENT_ERROR incorrect length for M token;CLIENT_ERROR invalid or duplicate flag;");
+    asks("ms k 0 MX;;ma k MX;mg ! b;", "CLIENT_ERROR invalid mode for ms M token;CLIENT_ERROR invalid mode for ma M token;CLIENT_ERROR error decoding key;");
+    asks("delete noreply;delete k 0 noreply;delete k 0;delete k 1;ms k;get;", "NOT_FOUND;NOT_FOUND;CLIENT_ERROR bad ... [noreply];" BAD_FORMAT "ERROR;");
+    asks("ms n 6;  +19 ;incr n 1;decr n 21;incr n 18446744073709551616;", "HD;20;0;CLIENT_ERROR invalid numeric delta argument;");
+    asks("incr n 9223372036854775807;incr n 1;mg n v;", "9223372036854775807;9223372036854775808;VA 19;9223372036854775808;");
+    asks("ms n 2;1x;incr n 1;incr x 1;", "HD;CLIENT_ERROR cannot increment or decrement non-numeric value;NOT_FOUND;");
+    asks("set k 0 0 2147483646;set k 0 0 2147483645;", BAD_FORMAT TOO_LARGE);
+    reconnect(true);
+    asks(text("%s\n%s\nmn;", zeros(2048), zeros(2049)), "ERROR;CLIENT_ERROR line is too long;(closed)");
+    reconnect(true);
+    asks("GET / HTTP/1.1;mn;", "ERROR HTTP is not spoken here;(closed)");
+    for (size_t len = 1; len <= 2; len++) {
+        reconnect(true);
+        arrive((const uint8_t *)"\x80\x0b", len);
+        assert_memory_equal(c.out.data, ((uint8_t[24]){0x81, len == 2 ? 0x0b : 0, [7] = 0x83, [11] = (uint8_t)(c.out.len - 24 - strlen("(closed)"))}), 24);
+    }
+    assert_int_equal(p->host.protocol_errors, 4);
+}
+
+static void clients_on_other_machines_need_a_password(void **state) {
+    (void)state;
+    reconnect(false);
+    asks("get k;set k 0 0 3;me ;", "CLIENT_ERROR unauthenticated;CLIENT_ERROR authentication failure;");
+    set(p, "requirepass", "pw");
+    asks(text("set k 0 0 16384;%s;", zeros(16384)), "CLIENT_ERROR bad authentication token format;");
+    asks(text("set k 0 0 16385;%s;set k 0 0 5;me pw;get k;", zeros(16385)), "CLIENT_ERROR unauthenticated;STORED;END;");
+    assert_int_equal(p->host.acl_access_denied_auth, 1);
+    reconnect(true);
+    asks("mn;", "CLIENT_ERROR unauthenticated;");
+    set(p, "requirepass", "");
+    asks("mn;", "MN;");
+    p->host.loading = true;
+    asks("get a b;mn;", "SERVER_ERROR LOADING anneal is loading the dataset in memory;MN;");
+    p->host.loading = false;
+    asks("get a b;", "END;");
+}
+
+static void times_are_exact(void **state) {
+    (void)state;
+    mono_us = INT64_C(3000000) * 1000000;
+    asks("ms k 0 T2592000;;mg k t;ms k 0 T3000005;;mg k t T7;mg k T9 t;mg k T3000000 t;mg k;", "HD;HD t2592000;HD;HD t5;HD t9;HD t0;EN;");
+    asks("ms l 0 T3000000;;", "HD;");
+    talk(&a, "DBSIZE", ":0");
+    asks("ms k 1;v;mg k t;touch k 2;gat 3 k;me x;", "HD;HD t-1;TOUCHED;VALUE k 0 1;v;END;EN;");
+    mono_us += 2999000;
+    asks("me aw== b;", text("ME aw== exp=1 cas=%llu size=%s;", version_of("k"), answer(&a, "MEMORY USAGE k") + 1));
+    for (int i = 0; i < 60; i++) asks(text("ms %d 0 q;;", i), "");
+    asks("touch k 0;flush_all 1;flush_all 2 noreply;", "TOUCHED;OK;");
+    for (int ms = 1999; ms <= 2000; ms++) {
+        mono_us += ms == 1999 ? 1999000 : 1000;
+        worker_expire(&p->worker);
+        talk(&a, "DBSIZE", ms == 1999 ? ":61" : ":0");
+    }
+    mono_us += 1000;
+    asks("ms k 0;;flush_all 3000005;mg k;ms k 0;;flush_all 0;mg k;flush_all x;", "HD;OK;EN;HD;OK;EN;CLIENT_ERROR invalid exptime argument;");
+}
+
+static void leases_and_stale_values(void **state) {
+    (void)state;
+    asks("mg k N9 t;mg k T20;mg k t;get k;add k 0 0 0;;md k I;mg k;md k I;", "HD t9 W;HD Z;HD t20 Z;VALUE k 0 0;;END;NOT_STORED;HD;EN;NF;");
+    asks("ms k 1 T100;a;md k I T50;mg k t;mg k;", "HD;HD;HD t50 X W;HD Z X;");
+    asks("ms k 1 C1 I F5;b;mg k v f t;", "HD;VA 1 f5 t50 Z X;b;");
+    mono_us += 30001000;
+    asks("mg k;append k 0 0 1;c;mg k u v f;", "HD X W;STORED;VA 2 f5;bc;");
+    asks("ms k 1 C1 I;d;mg k;", "HD;HD X W;");
+    asks(text("ms k 1 C%llu I c;e;md k C1;md x C1;cas k 0 0 1 %llu;f;", version_of("k") + 1, version_of("k")), "EX c0;EX;NF;STORED;");
+    unsigned long long told = strtoull(asks("ms k 0 c;;", "HD c...") + 4, NULL, 10);
+    asks("gets k;md k q;md k k;", text("VALUE k 0 0 %llu;;END;NF kk;", told));
+    asks("ma n;ma n N-1;ma n N9 J5 v t q;ma n MD D2 T7 q;ma n C1;ma n v t;", "NF;NS;VA 1 t9;5;EX;VA 1 t7;4;");
+    talk(&a, "SADD s m; DECR minus; CONFIG SET final-deletes 'f 9'", ":1 :-1 +OK");
+    asks("mg s N9;md s I;add s 0 0 0;;replace s 0 0 0;;md s;incr minus 2;", "EN;NF;NOT_STORED;NOT_STORED;HD;2;");
+    asks("delete f;ms f 0;;ms f 0 C1;;mg f N9;", "NOT_FOUND;NS;NF;EN;");
+}
+
+/* Requests that write wait for a pause, and those that read the old value wait for an evicted one. */
+static void the_flags_decide_what_kind_of_command_it_is(void **state) {
+    (void)state;
+    static const char *const rows[][2] = {{"mg k;", "mg"}, {"mg k T1;", "mg_write"}, {"ms k 0 MS;;", "ms"}, {"ms k 0 MA;;", "ms_read"},
+                                          {"ms k 0 C1;;", "ms_read"}, {"md k;", "md"}, {"md k I;", "md_read"}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        asks(rows[i][0], "...");
+        talk(&a, "CLIENT LIST ID 3", text("... cmd=memcached|%s ...", rows[i][1]));
+    }
+}
+
+static int lines_logged;
+static void count_line(enum log_level level, const char *line) { lines_logged += level == LOG_DEBUG && *line; }
+
+static void stats_count_since_their_reset(void **state) {
+    (void)state;
+    asks("get k;stats reset;flush_all;ms k 0;;add l 0 0 0;;cas l 0 0 0 1;;touch k 0;gats 0 x;mg k;mg x u;",
+         "END;RESET;OK;HD;STORED;EXISTS;TOUCHED;END;HD;EN;");
+    asks("stats;", "...;STAT version 1.6...;STAT time 1;STAT curr_items 2;STAT cmd_get 3;STAT cmd_set 3;STAT cmd_touch 2;STAT cmd_flush 1;END;");
+    asks("stats;", "STAT ...;STAT curr_connections 3;...STAT get_hits 1;STAT get_misses 2;...");
+    asks("stats settings;", "STAT maxbytes 0;STAT maxconns ...;STAT item_size_max 1048576;STAT idle_timeout 0;END;");
+    asks("stats items;stats slabs;stats x;verbosity 1;", "END;END;ERROR;OK;");
+    talk(&a, "CONFIG GET loglevel", "[loglevel verbose]");
+    log_to(count_line, LOG_WARNING);
+    asks("verbosity 2;", "OK;");
+    log_line(LOG_DEBUG, "a line");
+    log_to(NULL, LOG_WARNING);
+    assert_int_equal(lines_logged, 1);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        WITH_CLIENT(requests_may_arrive_in_pieces),
+        WITH_CLIENT(lines_and_numbers_have_exact_limits),
+        WITH_CLIENT(clients_on_other_machines_need_a_password),
+        WITH_CLIENT(times_are_exact),
+        WITH_CLIENT(leases_and_stale_values),
+        WITH_CLIENT(the_flags_decide_what_kind_of_command_it_is),
+        WITH_CLIENT(stats_count_since_their_reset),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
