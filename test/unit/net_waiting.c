@@ -148,7 +148,7 @@ static void reads_of_one_key_ask_the_other_node(void **state) {
     struct gossip_token seen[2];
     for (int i = 0; i < 2; i++) {
         pass_ms(3000);
-        write_unheard(text("MSET k%d v other v", i));
+        write_unheard(text("SET k%d v", i));
         talk(&a, text("GET other; MGET k8 k9; %s k%d", i ? "MGET" : "STRLEN", i), "nil [nil nil]");
         pass_ms(0);
         talk(&a, "", i ? "[v]" : ":1");
