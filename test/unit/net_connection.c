@@ -327,6 +327,91 @@ static void keys_that_move_keep_all_that_they_have(void **state) {
     talk(&b, "", "[pmessage * __keyevent@0__:keymiss q]");
 }
 
+static void shards_tell_of_changes_only_while_someone_listens(void **state) {
+    (void)state;
+    talk(&b, "PSUBSCRIBE *", "[psubscribe * :1]");
+    talk(&a, "XGROUP CREATE s g 0 MKSTREAM; XGROUP SETID s g 1; WATCH k; UNWATCH", "+OK +OK +OK +OK");
+    talk(&b, "", "[...:xgroup-create s] [pmessage * __keyevent@0__:xgroup-setid s]");
+    talk(&c, "BLPOP k 0", "");
+    go(&a), go(&b), go(&c);
+    worker_fini(&p->worker);
+    host_fini(&p->host);
+    struct buf out = {0};
+    resp_speak(true);
+    command_run(p->node, (struct bytes[]){bytes_str("RPUSH"), bytes_str("k"), bytes_str("v")}, 3, &out);
+    command_run(p->node, (struct bytes[]){bytes_str("MOVE"), bytes_str("k"), bytes_str("1")}, 3, &out);
+    command_run(p->node, (struct bytes[]){bytes_str("GET"), bytes_str("k")}, 2, &out);
+    command_run(p->node, (struct bytes[]){bytes_str("MULTI")}, 1, &out);
+    buf_put_byte(&out, 0);
+    expect("without a host", (char *)out.data, ":1\r\n:1\r\n$-1\r\n-ERR this command needs a connection\r\n");
+    buf_fini(&out);
+    assert_true(!p->node->posts.hear);
+    host_init(&p->host, p->node, p->config, NULL);
+    worker_init(&p->worker, &p->host);
+}
+
+static int secrets_freed;
+static void free_and_look(void *old) {
+    secrets_freed += malloc_usable_size(old) >= 16 && memcmp(old, "0000000000000001", 16) == 0;
+    counted_free(old);
+}
+
+static void copies_of_passwords_are_wiped(void **state) {
+    (void)state;
+    static const struct mem_port looks = {counted_resize, free_and_look};
+    talk(&a, "CONFIG SET requirepass 0000000000000001", "+OK");
+    mem_use(&looks);
+    assert_false(host_is_password(&p->host, bytes_str("x")));
+    talk(&a, "ACL LIST; ACL GENPASS 64", "[...] 0000000000000001");
+    assert_int_equal(secrets_freed, 0);
+}
+
+/* A command that was held has a copy of its arguments without room behind it, where the address sanitizer notices a read. */
+static void commands_that_were_held_have_the_same_replies(void **state) {
+    (void)state;
+    static const char *const commands[] = {"COMMAND DOCS get", "LATENCY HISTOGRAM set", "XREAD COUNT 1 BLOCK 1", "ZADD gone NX CH", "SUNIONSTORE t u v",
+                                           "COMMAND GETKEYSANDFLAGS GEORADIUS a 1 2 3 km STOREDIST b", "SORT l BY {t}* GET {u}*", "PURGE soft"};
+    talk(&a, "REVOKE gone EX 9; RPUSH l 1; SET k v TAG soft", ":0 :1 +OK");
+    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+        const char *reply = text("%s", answer(&a, commands[i]));
+        talk(&b, "CLIENT PAUSE 1", "+OK");
+        takes(&a, commands[i], 1000, reply);
+    }
+    talk(&a, "GET k; CLIENT PAUSE 1", "nil +OK");
+    takes(&a, text("MSET k v l %s; GET k", zeros(9000)), 1000, "+OK v");
+    talk(&a, text("ZADD z %sx m", zeros(9000)), "-ERR value is not a valid float");
+}
+
+static void sort_locks_only_the_shards_of_tagged_patterns(void **state) {
+    (void)state;
+    static const char *const patterns[] = {"{t}*", "*{t}", "{t*}", "*", "none"};
+    static const size_t shards[] = {2, 16, 16, 16, 1};
+    for (int i = 0; i < 5; i++) {
+        const struct bytes argv[] = {bytes_str("sort"), bytes_str("k"), bytes_str("BY"), bytes_str(patterns[i])};
+        struct command_locks locks;
+        command_choose(&(struct call){.node = p->node, .command = command_named(*argv), .argv = argv, .argc = 4}, false, &locks);
+        assert_int_equal(locks.count, shards[i]);
+        command_chosen(&locks);
+    }
+}
+
+static void other_databases_have_their_own_keys_and_waiters(void **state) {
+    (void)state;
+    talk(&a, "SELECT 1; BLPOP l 0", "+OK");
+    talk(&b, "SELECT 1; BLPOP l 0", "+OK");
+    talk(&a, "", "");
+    talk(&c, "SELECT 1; RPUSH l x; SADD s 1; SADD t 2; RENAME s t; SMEMBERS t; COPY t t DB 2; COPY t t DB 2; MOVE t 2", "+OK :1 :1 :1 +OK [1] :1 :0 :0");
+    talk(&a, "", "[l x]");
+    long before = blocks;
+    p->worker.hotkeys.until = 1000; /* samples of hot keys would take memory */
+    for (int i = 0; i < 50; i++) talk(&c, text("WATCH {t}%d; UNWATCH", i), "+OK +OK");
+    assert_true(blocks < before + 10);
+    outbox_limit(c.session->outbox, 10);
+    talk(&c, "SUBSCRIBE s", "[subscribe s :1]");
+    talk(&a, "PUBLISH s x", ":1");
+    assert_true(c.session->closing);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         TALK(a_node_stands_alone_and_has_one_user),
@@ -346,6 +431,11 @@ int main(void) {
         TALK(commands_that_redis_lacks_are_described_too),
         TALK(the_keys_of_a_command_are_found),
         TALK_WITH(keys_that_move_keep_all_that_they_have, "notify-keyspace-events EAn"),
+        TALK_WITH(shards_tell_of_changes_only_while_someone_listens, "notify-keyspace-events EA"),
+        TALK(copies_of_passwords_are_wiped),
+        TALK(commands_that_were_held_have_the_same_replies),
+        TALK(sort_locks_only_the_shards_of_tagged_patterns),
+        TALK(other_databases_have_their_own_keys_and_waiters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -90,6 +90,7 @@ static void errors_are_counted_by_a_limited_number_of_codes(void **state) {
     count_error_code(&p->host.counts, bytes_of("-CD", 2));
     each_error_code(&p->host, put_code, &a.out);
     talk(&a, "", text("+%s=1 +A=1 +B=2 +C=2", zeros(32)));
+    talk(&a, "CONFIG RESETSTAT; MULTI; SELECT x; PING; PING; INFO errorstats; EXEC", "... +PONG # Errorstats\r\nerrorstat_ERR:count=1\r\n]");
 }
 
 static uint64_t units;
@@ -126,6 +127,8 @@ static void monitors_and_the_slow_log_show_arguments_safely(void **state) {
     talk(&a, "HELLO 2 AUTH default x SETNAME me", "[...]");
     talk(&c, "", "+...x7f\" +1.000000 [0 there:1] \"HELLO\" \"2\" \"AUTH\" \"(redacted)\" \"(redacted)\" \"SETNAME\" \"me\"");
     go(&c);
+    set(p, "slowlog-log-slower-than", "-1");
+    assert_false(command_times_all(&p->host));
     assert_false(monitors_watch(&p->host.monitors));
     set(p, "slowlog-log-slower-than", "1000");
     assert_false(command_times_all(&p->host));
@@ -133,6 +136,7 @@ static void monitors_and_the_slow_log_show_arguments_safely(void **state) {
     talk(&a, "CONFIG SET x y requirepass z timeout 1; AUTH default x", "-ERR... +OK");
     talk(&a, "SLOWLOG GET -1", "[[:1 :1 :0 [AUTH (redacted) (redacted)] there:1 me] [:0 :1 :0 [CONFIG SET x y requirepass (redacted) timeout 1] there:1 me]]");
     talk(&a, "SLOWLOG GET 0; SLOWLOG LEN; SLOWLOG RESET; GET k; SLOWLOG LEN", "[] :4 +OK nil :2");
+    talk(&a, "DEL auth k; SLOWLOG GET 1", ":0 [[... [DEL auth k] there:1 me]]");
     talk(&a, "DEL 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32; SLOWLOG GET 1", ":0 [[... 31 32] there:1 me]]");
     talk(&a, text("GET %s; SLOWLOG GET 1", zeros(128)), "nil [[...00] there:1 me]]");
 }
@@ -181,6 +185,7 @@ static void a_key_that_takes_the_place_of_another_shows_only_its_own_uses(void *
     talk(&a, "ANNEAL HOTKEYS", "[" HOT(big, 885, 0) " " HOT(new, 25, 25) "]");
     hotkeys_cool(&p->worker.hotkeys, 100000000);
     talk(&a, "SELECT 3; EXISTS k k k k k k k k k k k k k k k l; ANNEAL HOTKEYS", "+OK :0 [" HOT(k, 15, 0) " " HOT(l, 1, 0) "]");
+    talk(&a, "MSET k 1 l 1; ANNEAL HOTKEYS", "+OK [" HOT(k, 15, 1) " " HOT(l, 1, 1) "]");
 }
 
 static uint32_t after_samples(struct hotkeys *h, int samples, int coolings) {

@@ -88,6 +88,7 @@ static void lines_and_numbers_have_exact_limits(void **state) {
     asks("delete noreply;delete k 0 noreply;delete k 0;delete k 1;ms k;get;", "NOT_FOUND;NOT_FOUND;CLIENT_ERROR bad ... [noreply];" BAD_FORMAT "ERROR;");
     asks("ms n 6;  +19 ;incr n 1;decr n 21;incr n 18446744073709551616;", "HD;20;0;CLIENT_ERROR invalid numeric delta argument;");
     asks("incr n 9223372036854775807;incr n 1;mg n v;", "9223372036854775807;9223372036854775808;VA 19;9223372036854775808;");
+    asks("set k 4294967295 0 0;;ms YWJjZGVm 0 b k;;", "STORED;HD kYWJjZGVm b;");
     asks("ms n 2;1x;incr n 1;incr x 1;", "HD;CLIENT_ERROR cannot increment or decrement non-numeric value;NOT_FOUND;");
     asks("set k 0 0 2147483646;set k 0 0 2147483645;", BAD_FORMAT TOO_LARGE);
     reconnect(true);
@@ -137,12 +138,22 @@ static void times_are_exact(void **state) {
         talk(&a, "DBSIZE", ms == 1999 ? ":61" : ":0");
     }
     mono_us += 1000;
+    asks("ms k 0 T5;;ms k 0;;", "HD;HD;");
+    worker_expire(&p->worker);
+    asks("mg k t;gats 4 k;mg aw== b k t;gets k;mg k t;", "HD t-1;VALUE ...END;HD kaw== b t4;VALUE ...END;HD t4;");
     asks("ms k 0;;flush_all 3000005;mg k;ms k 0;;flush_all 0;mg k;flush_all x;", "HD;OK;EN;HD;OK;EN;CLIENT_ERROR invalid exptime argument;");
 }
 
 static void leases_and_stale_values(void **state) {
     (void)state;
     asks("mg k N9 t;mg k T20;mg k t;get k;add k 0 0 0;;md k I;mg k;md k I;", "HD t9 W;HD Z;HD t20 Z;VALUE k 0 0;;END;NOT_STORED;HD;EN;NF;");
+    asks("mg l N9;", "HD W;");
+    asks(text("ms l 0 C%llu;;", version_of("l")), "HD;");
+    for (int i = 0; i < 4; i++) { /* each invalidation gives a greater version */
+        unsigned long long before = version_of("l");
+        asks("md l I;", "HD;");
+        assert_true(version_of("l") > before);
+    }
     asks("ms k 1 T100;a;md k I T50;mg k t;mg k;", "HD;HD;HD t50 X W;HD Z X;");
     asks("ms k 1 C1 I F5;b;mg k v f t;", "HD;VA 1 f5 t50 Z X;b;");
     mono_us += 30001000;
@@ -177,6 +188,7 @@ static void stats_count_since_their_reset(void **state) {
          "END;RESET;OK;HD;STORED;EXISTS;TOUCHED;END;HD;EN;");
     asks("stats;", "...;STAT version 1.6...;STAT time 1;STAT curr_items 2;STAT cmd_get 3;STAT cmd_set 3;STAT cmd_touch 2;STAT cmd_flush 1;END;");
     asks("stats;", "STAT ...;STAT curr_connections 3;...STAT get_hits 1;STAT get_misses 2;...");
+    assert_int_equal(p->host.total_commands_processed, 12);
     asks("stats settings;", "STAT maxbytes 0;STAT maxconns ...;STAT item_size_max 1048576;STAT idle_timeout 0;END;");
     asks("stats items;stats slabs;stats x;verbosity 1;", "END;END;ERROR;OK;");
     talk(&a, "CONFIG GET loglevel", "[loglevel verbose]");
@@ -185,6 +197,22 @@ static void stats_count_since_their_reset(void **state) {
     log_line(LOG_DEBUG, "a line");
     log_to(NULL, LOG_WARNING);
     assert_int_equal(lines_logged, 1);
+}
+
+static void a_read_with_the_flag_u_is_no_use(void **state) {
+    (void)state;
+    talk(&a, "SET k v; CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lfu", "+OK +OK");
+    worker_expire(&p->worker);
+    talk(&a, "SET l v; OBJECT FREQ l", "+OK :...");
+    struct key_ref ref;
+    struct shard *shard = p->node->shards[node_locate(p->node, bytes_str("k"), &ref)];
+    for (int used = 0; used < 2; used++) {
+        asks(used ? "mg k;mg k;mg k;" : "mg k u;mg k u;me k;", "HD;HD;...");
+        shard_lock(shard);
+        int uses = shard_key_uses(shard, shard_peek(shard, ref, 1000));
+        shard_unlock(shard);
+        assert_int_equal(uses > 0, used);
+    }
 }
 
 int main(void) {
@@ -196,6 +224,7 @@ int main(void) {
         WITH_CLIENT(leases_and_stale_values),
         WITH_CLIENT(the_flags_decide_what_kind_of_command_it_is),
         WITH_CLIENT(stats_count_since_their_reset),
+        WITH_CLIENT(a_read_with_the_flag_u_is_no_use),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

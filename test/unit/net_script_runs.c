@@ -36,6 +36,8 @@ static void libraries_are_listed_and_counted(void **state) {
     talk(&a, "FUNCTION LOAD \"#!lua name=n\\nlocal n = 0 redis.register_function('n', function() n = n + 1 return n end)\"; FCALL n 0", "n :1");
     talk(&a, "SCRIPT FLUSH; FCALL n 0; FUNCTION FLUSH x; FUNCTION FLUSH SYNC; FUNCTION LIST",
          "+OK :2 -ERR FUNCTION FLUSH only supports SYNC|ASYNC option +OK []");
+    look_us = 1000;
+    talk(&a, "FUNCTION LOAD \"#!lua name=a\\n" SPIN "\"", "-ERR No functions registered");
     look_us = 100000;
     talk(&a, "FUNCTION LOAD \"#!lua name=a\\n" SPIN "\"", "-ERR ...FUNCTION LOAD timeout...");
 }
@@ -109,7 +111,12 @@ static void threads_share_texts_until_a_flush(void **state) {
     assert_int_equal(scripts_count(p->host.scripts), 0);
     talk(&b, "EVALSHA " SHA_OF_1 " 0; EVALSHA x 0; SCRIPT LOAD 'return 1'", "-NOSCRIPT... -NOSCRIPT... " SHA_OF_1);
     scripts_heard(p->host.scripts, 7); /* the text is left only where other nodes have it, too */
-    talk(&a, "EVALSHA E0E1F9FABFC9D4800C877A703B823AC0578FF8DB 0", ":1");
+    talk(&a, "EVALSHA E0E1F9FABFC9D4800C877A703B823AC0578FF8DB 0; SCRIPT EXISTS " SHA_OF_1 "0; SCRIPT FLUSH; SCRIPT EXISTS " SHA_OF_1, ":1 [:0] +OK [:0]");
+    talk(&a, "EVAL 'return 1' 0; EVAL \"redis.call('DEL', 'k')\" 0; EVAL '' 0", ":1 nil nil");
+    assert_int_equal(p->worker.interpreter->by_sha.count, 3);
+    assert_true(interpreter_find_body(p->worker.interpreter, bytes_str("redis.call('DEL', 'k')"))->writes);
+    code_count_flush(&(struct call){.node = p->node, .now_ms = 1000}); /* as if it came from another node */
+    talk(&a, "SCRIPT EXISTS " SHA_OF_1, "[:0]");
     end_parting();
 }
 
@@ -172,6 +179,7 @@ static void a_script_runs_in_a_job_until_it_was_quick(void **state) {
     talk(&b, "EVAL 'return 1' 0", "");
     assert_int_equal(b.session->deadline_us, mono_us + 10000);
     mono_us += 7000;
+    resp_speak(false);
     do_job();
     assert_true(request_retry(a.session, &a.out));
     hears(&a, "*2\r\n_\r\n:1057\r\n");
@@ -237,7 +245,7 @@ static void others_wait_and_kill_the_function(void) {
     talk(&b, "GET free; FUNCTION KILL", "nil -NOTBUSY...");
     takes(&b, "GET k", busy_us - mono_us, "-" SCRIPTS_BUSY_FUNCTION);
     talk(&b, "FUNCTION STATS", "[running_script [name f command [FCALL f 1 k] duration_ms :5000] engines ...]");
-    talk(&b, "KEYS *; EVAL '' 1 k; EVAL \"redis.call('GET', 'k')\" 0; MGET 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9 k",
+    talk(&b, "KEYS *; EVAL 'return 1' 1 k; EVAL \"redis.call('GET', 'k')\" 0; MGET 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9 k",
          "-BUSY... -BUSY... -BUSY... -BUSY...NOSAVE.");
     talk(&b, "MULTI; GET k; INFO; EXEC; EXEC",
          "+OK +QUEUED +QUEUED -EXECABORT Transaction discarded because of: " SCRIPTS_BUSY_FUNCTION " -ERR EXEC without MULTI");
@@ -319,7 +327,7 @@ static void a_script_waits_for_shards_only_when_that_is_safe(void **state) {
     static struct holding h;
     const struct bytes argv[] = {bytes_str("eval"), bytes_str(""), bytes_str("1"), bytes_str("free")};
     struct call call = {.node = p->node, .command = command_named(*argv), .argv = argv, .argc = 4, .session = a.session, .now_ms = 1000};
-    memset(&h, 1, sizeof h);
+    memset(&h, 0xff, sizeof h);
     hold_slowly("k", true);
     assert_int_equal(holding_begin(&h, &call, false, false), HELD);
     assert_int_equal(add(&h, "get", "k"), HELD_NOT);
@@ -329,8 +337,9 @@ static void a_script_waits_for_shards_only_when_that_is_safe(void **state) {
     holding_slow(&h);
     assert_false(p->node->slow_growing);
     assert_int_equal(add(&h, "incr", "free"), HELD);
-    assert_true(p->node->slow_growing);
+    assert_true(p->node->slow_growing && h.clock < UINT64_MAX);
     holding_end(&h);
+    assert_false(p->node->slow_growing);
     assert_int_equal(holding_begin(&h, &call, true, false), HELD);
     assert_int_equal(add(&h, "get", "k"), HELD_SLOW);
     assert_int_equal(add(&h, "incr", "free"), HELD);
@@ -362,6 +371,22 @@ static void a_client_with_a_worker_of_its_own_keeps_its_messages_and_writes(void
     keeper_free(keeper);
 }
 
+static void a_job_goes_by_the_time_at_which_it_runs(void **state) {
+    (void)state;
+    p->host.ports.run = take_job;
+    talk(&a, "SET k v PX 50; EVAL \"redis.call('MGET', unpack(KEYS)) return redis.call('PTTL', 'k')\" 18 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9", "+OK");
+    mono_us += 7000;
+    do_job();
+    talk(&a, "EVAL \"#!lua\\nerror('x')\" 0", ":43");
+    do_job();
+    talk(&a, "", "-ERR user_script:2: x...");
+}
+
+static void flushed_scripts_leave_no_memory_behind(void **state) {
+    (void)state;
+    for (int i = 0; i < 100; i++) talk(&a, text("EVAL \"return #'%016000d'\" 0; SCRIPT FLUSH", i), ":16000 +OK");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         TALK(libraries_are_listed_and_counted),
@@ -377,6 +402,8 @@ int main(void) {
         TALK(the_oldest_of_several_slow_scripts_is_shown),
         TALK(a_script_waits_for_shards_only_when_that_is_safe),
         TALK(a_client_with_a_worker_of_its_own_keeps_its_messages_and_writes),
+        TALK(a_job_goes_by_the_time_at_which_it_runs),
+        TALK_WITH(flushed_scripts_leave_no_memory_behind, "script-memory-max 1mb"),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

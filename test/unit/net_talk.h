@@ -6,6 +6,7 @@
 #ifndef ANNEAL_TEST_NET_TALK_H
 #define ANNEAL_TEST_NET_TALK_H
 
+#include <malloc.h>
 #include <stdlib.h>
 
 #include "net/commands/command.h"
@@ -122,12 +123,18 @@ static inline void go(struct client *who) {
     who->session = NULL;
 }
 
+/* Memory is filled with nonsense when it is allocated, and when it is freed. */
 static inline void *counted_resize(void *old, size_t size) {
     blocks += !old;
-    return old ? realloc(old, size) : memset(malloc(size), 0xa5, size);
+    size_t had = malloc_usable_size(old);
+    char *fresh = realloc(old, size);
+    if (size > had) memset(fresh + had, 0xa5, size - had);
+    return fresh;
 }
 static inline void counted_free(void *old) {
     blocks -= old != NULL;
+    static void *(*volatile fill)(void *, int, size_t) = memset; /* the compiler would leave out a plain call */
+    if (old) fill(old, 0xa5, malloc_usable_size(old));
     free(old);
 }
 

@@ -146,6 +146,12 @@ static void a_token_is_awaited(void **state) {
 static void reads_of_one_key_ask_the_other_node(void **state) {
     (void)state;
     struct gossip_token seen[2];
+    write_unheard("SET k3 v");
+    talk(&a, "GET k3; ANNEAL TOKEN", "");
+    pass_ms(0);
+    talk(&a, "", "v");
+    pass_ms(3000);
+    talk(&a, "", "0000000000000001-...");
     for (int i = 0; i < 2; i++) {
         pass_ms(3000);
         write_unheard(text("SET k%d v", i));
@@ -175,7 +181,8 @@ static void evict_all(void) {
 static void commands_wait_for_evicted_values(void **state) {
     (void)state;
     static const char *const rows[][3] = {{"STRLEN k", "", ":100"}, {"SET k v GET", "", "0...0"}, {"SET k v NX", "nil", ""}, {"EXISTS k", ":1", ""},
-                                          {"MULTI; APPEND k x; EXEC", "+OK +QUEUED", "[:101]"}, {"EVAL \"return redis.call('STRLEN', 'k')\" 1 k", "", ":100"},
+                                          {"MULTI; APPEND k x; ECHO x; EXEC", "+OK +QUEUED +QUEUED", "[:101 x]"},
+                                          {"EVAL \"return redis.call('STRLEN', 'k')\" 1 k", "", ":100"},
                                           {"MGET 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9 k", "", "[nil ... 0...0]"},
                                           {"PURGE t; SET k v NX", "+OK", "+OK"}, {"PURGE t; SET k v EX 9", "+OK +OK", ""}, {"PURGE t; EXISTS k", "+OK", ":0"}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
@@ -213,6 +220,11 @@ static void an_item_is_left_to_clients_of_its_own_node_for_a_moment(void **state
         talk(&a, "", rows[i][2]);
         talk(&d, "", rows[i][2]);
     }
+    talk(&a, "DEL l; BLPOP l 0", ":...");
+    for (int i = 0; i < 5; i++) pass_ms(3000); /* the other node has no client that waits any more */
+    answer(&writer, "RPUSH l y");
+    pass_ms(0);
+    talk(&a, "", "[l y]");
     go(&writer);
 }
 
@@ -220,8 +232,9 @@ static void an_item_is_left_to_clients_of_its_own_node_for_a_moment(void **state
 static void one_of_two_concurrent_commands_wins_all_keys(void **state) {
     (void)state;
     static const char *const writes[] = {"MSET k1 p k2 p", "EVAL \"redis.call('MSET', 'k1', 'p', 'k2', 'p')\" 0",
-                                         "EVAL \"redis.call('SET', ARGV[1], 'p') redis.call('MSET', 'k1', 'p', 'k2', 'p')\" 0 k1"};
-    for (int i = 0; i < 6; i++) {
+                                         "EVAL \"redis.call('SET', ARGV[1], 'p') redis.call('MSET', 'k1', 'p', 'k2', 'p')\" 0 k1",
+                                         "EVAL \"redis.call('DEL', 'x') redis.call('GET', 'k1') redis.call('MSET', 'k1', 'p', 'k2', 'p')\" 0"};
+    for (int i = 0; i < 8; i++) {
         for (int n = 0; n < 9; n++) talk(&a, i % 2 ? "SET k1 0" : "SET k2 0", "+OK");
         for (int n = 0; n < 5; n++) talk(&d, "MSET k1 q k2 q", "+OK");
         answer(&a, writes[i / 2]);
