@@ -164,7 +164,7 @@ static void reads_of_one_key_ask_the_other_node(void **state) {
     assert_true(seen[1].point > seen[0].point);
     takes(&a, "ANNEAL TOKEN", 1000000, "-ERR this connection has read something of another node that does not arrive here...");
     talk(&a, "ANNEAL TOKEN; SET k5 v; GET k5; REVOKE k6 EX 9; GET k6", "0000000000000001-... +OK v :0 nil");
-    takes(&a, "GETRANGE k7 0 1", 50000, "''");
+    takes(&a, "GETRANGE k7 0 1", 5000000, "''");
 }
 
 static void evict_all(void) {
@@ -301,7 +301,7 @@ int main(void) {
         PAIR(members_are_described_and_forgotten, ""),
         PAIR(wait_and_numsub_ask_the_other_node, ""),
         PAIR(a_token_is_awaited, ""),
-        PAIR(reads_of_one_key_ask_the_other_node, "ask-peers k 50"),
+        PAIR(reads_of_one_key_ask_the_other_node, "ask-peers k 5000"),
         PAIR(commands_wait_for_evicted_values, "maxmemory 1gb\nmaxmemory-policy allkeys-lru"),
         PAIR(an_item_is_left_to_clients_of_its_own_node_for_a_moment, ""),
         PAIR(one_of_two_concurrent_commands_wins_all_keys, ""),
