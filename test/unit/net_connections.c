@@ -456,7 +456,8 @@ TEST(a_message_beyond_the_limit_ends_the_connection_at_once) {
     start(0);
     call_and_read_nothing("hard 2;");
     struct caller b = call(), c = call();
-    say(b, "tell 0;tell 0;");
+    say(b, "tell 0;tell 0;tell 2;");
+    hear(c, "!");
     assert_ends("ooo");
     put(b, "tell 0;cut 2;"), put(c, "echo 1;");
     settle();
@@ -733,6 +734,8 @@ TEST(a_client_too_many_is_told_so_in_its_protocol) {
     client_says("PING\n", "+PONG\r\n");
     hear(seen[opened++].caller = call_at("127.0.0.1", home->host.port), resp_protocol.too_many);
     hear(seen[opened++].caller = call_at("127.0.0.1", second), memcached_protocol.too_many);
+    assert_false(is_open(accepted_fd));
+    assert_int_equal(clients_rejected(clients), 2);
     struct clients *others;
     struct server_options taken = completed((struct server_options){.port = second});
     assert_int_equal(clients_open(&home->host, &resp_protocol, NULL, &taken, &others), STATUS_ERR_IO);
@@ -753,6 +756,46 @@ TEST(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute) {
         assert_string_equal(logged(), "");
     }
     assert_int_equal(home->host.expired_keys, 1);
+    end();
+}
+
+TEST(few_replies_wait_for_a_client_without_the_password) {
+    char lines[8001] = "";
+    for (size_t i = 0; i < sizeof lines - 1; i++) lines[i] = "x\n"[i % 2];
+    serve("requirepass secret", 0);
+    struct caller a = client_says("", "");
+    stop_reading(a);
+    say(a, lines);
+    assert_in_range(home->host.sessions->bytes.replies, 65537, 65600);
+    end();
+}
+
+TEST(a_new_soft_limit_applies_to_clients_that_are_connected) {
+    serve("", .out_bytes_max = 1 << 30);
+    struct caller a = client_says("SETRANGE k 1100000 x\nCONFIG SET client-output-buffer-limit 'normal 0 1mb 1'\n", ":1100001\r\n+OK\r\n");
+    stop_reading(a);
+    say(a, "GET k\n");
+    pass_ms(1100);
+    assert_false(is_open(a.far));
+    end();
+}
+
+TEST(a_slow_script_does_not_hold_up_the_clients_of_its_thread) {
+    serve("", 0);
+    struct caller a = client_says("", ""), b = client_says("", "");
+    for (int paused = 0; paused < 2; paused++) {
+        if (paused) say(b, "CLIENT PAUSE 100000\n"), hear(b, "+OK\r\n");
+        put(b, "PING\n");
+        put(a, "EVAL \"local t = redis.call('INCR', 'k'); while redis.call('PUBSUB', 'NUMPAT') < t do end return t\" 0\nPING\n");
+        if (paused) settle(), host_unpause(&home->host), clients_wake(clients);
+        home->look_us = 100;
+        settle();
+        home->look_us = 0;
+        hear(b, "+PONG\r\n"), hear(a, "");
+        say(client_says("", ""), paused ? "PSUBSCRIBE a\n" : "PSUBSCRIBE b\n");
+        UNTIL((settle(), unread(a.fd) == 11));
+        hear(a, paused ? ":2\r\n+PONG\r\n" : ":1\r\n+PONG\r\n");
+    }
     end();
 }
 
@@ -792,6 +835,9 @@ int main(void) {
         cmocka_unit_test(subscribers_have_limits_of_their_own),
         cmocka_unit_test(a_client_too_many_is_told_so_in_its_protocol),
         cmocka_unit_test(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute),
+        cmocka_unit_test(few_replies_wait_for_a_client_without_the_password),
+        cmocka_unit_test(a_new_soft_limit_applies_to_clients_that_are_connected),
+        cmocka_unit_test(a_slow_script_does_not_hold_up_the_clients_of_its_thread),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,6 +21,7 @@ static struct home {
     struct buf out;
     atomic_int wakes, shutdowns;
     int64_t ahead_ms;
+    _Atomic int64_t look_us; /* each look at the clock takes so long */
     bool cut_off;
     char address[8];
     struct home_link {
@@ -33,7 +34,11 @@ static struct host_traffic traffic; /* what the server would report */
 static struct process_usage usage = {.os = "none"};
 static _Atomic uint64_t entropy_given;
 
-static inline struct now home_now(void *h) { return (struct now){WALL_MS + clock_us / 1000 + ((struct home *)h)->ahead_ms, clock_us}; }
+static inline struct now home_now(void *self) {
+    struct home *h = self;
+    int64_t us = clock_us += h->look_us;
+    return (struct now){WALL_MS + us / 1000 + h->ahead_ms, us};
+}
 static inline uint64_t home_entropy(void *h) { return (void)h, ++entropy_given; }
 static inline void home_wake(void *h) { ((struct home *)h)->wakes++; }
 static inline void home_shutdown(void *h) { ((struct home *)h)->shutdowns++; }
