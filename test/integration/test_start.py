@@ -159,7 +159,7 @@ def test_nodes_know_region_and_page_of_each_other_and_get_the_last_writes(tmp_pa
     gossip, pages, region = free_port(), [free_port(), free_port()], "r" * 32
     with running(tmp_path / "a", "--gossip-port", gossip, "--http-port", pages[0], "--region", region) as a:
         with running(tmp_path / "b", "--join", f",127.0.0.1:{gossip}", "--http-port", pages[1], "--region", region, "--appendonly", "yes",
-                     "--gossip-batch-us", 300000) as b:
+                     "--gossip-batch-us", 100000) as b:
             connected([a.c, b.c])
             assert a.c.info()["peer0"]["region"] == region
             until(lambda: [view["http_port"] for view in state(pages[0])["views"]] == pages[1:])

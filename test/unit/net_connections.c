@@ -452,6 +452,15 @@ TEST(more_than_the_soft_limit_may_wait_for_a_while) {
     stop();
 }
 
+TEST(the_soft_limit_is_watched_while_other_clients_come_and_go) {
+    start(0);
+    call_and_read_nothing("soft 10;big 11;");
+    say(call(), "close 1;");
+    pass_ms(1100);
+    assert_ends("uc");
+    stop();
+}
+
 TEST(a_message_beyond_the_limit_ends_the_connection_at_once) {
     start(0);
     call_and_read_nothing("hard 2;");
@@ -736,6 +745,11 @@ TEST(a_client_too_many_is_told_so_in_its_protocol) {
     hear(seen[opened++].caller = call_at("127.0.0.1", second), memcached_protocol.too_many);
     assert_false(is_open(accepted_fd));
     assert_int_equal(clients_rejected(clients), 2);
+    shut(seen[0].caller);
+    settle();
+    struct caller m = seen[opened++].caller = call_at("127.0.0.1", second);
+    say(m, "get k\r\n");
+    hear(m, "END\r\n");
     struct clients *others;
     struct server_options taken = completed((struct server_options){.port = second});
     assert_int_equal(clients_open(&home->host, &resp_protocol, NULL, &taken, &others), STATUS_ERR_IO);
@@ -819,6 +833,7 @@ int main(void) {
         cmocka_unit_test(requests_that_wait_make_a_connection_full),
         cmocka_unit_test(the_last_replies_wait_for_five_seconds_from_the_end_of_the_requests),
         cmocka_unit_test(more_than_the_soft_limit_may_wait_for_a_while),
+        cmocka_unit_test(the_soft_limit_is_watched_while_other_clients_come_and_go),
         cmocka_unit_test(a_message_beyond_the_limit_ends_the_connection_at_once),
         cmocka_unit_test(the_connections_that_use_most_memory_are_evicted),
         cmocka_unit_test(a_client_that_yields_or_is_paused_goes_on_later),

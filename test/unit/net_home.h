@@ -19,7 +19,7 @@ static struct home {
     struct session *session;
     struct resp_client *client;
     struct buf out;
-    atomic_int wakes, shutdowns;
+    atomic_int wakes, gossip_wakes, shutdowns;
     int64_t ahead_ms;
     _Atomic int64_t look_us; /* each look at the clock takes so long */
     bool cut_off;
@@ -41,6 +41,7 @@ static inline struct now home_now(void *self) {
 }
 static inline uint64_t home_entropy(void *h) { return (void)h, ++entropy_given; }
 static inline void home_wake(void *h) { ((struct home *)h)->wakes++; }
+static inline void home_wake_gossip(void *h) { ((struct home *)h)->gossip_wakes++; }
 static inline void home_shutdown(void *h) { ((struct home *)h)->shutdowns++; }
 static inline void home_traffic(void *h, struct host_traffic *out) {
     (void)h;
@@ -75,6 +76,8 @@ static inline struct home *open_home_in(int number, const char *region, const ch
     config.gossip.region = region;
     config.gossip.join = number > 1 ? "n1" : "";
     config.gossip.transport = (struct transport_port){home_dial, home_hangup, home_send, home_broadcast, h};
+    config.gossip.wake = home_wake_gossip;
+    config.gossip.arg = h;
     h->config = options_new();
     assert_int_equal(config_load_text(h->config, "options", bytes_str(options), &h->out), STATUS_OK);
     h->node = node_new(&config);

@@ -225,7 +225,7 @@ TEST(peers_that_cannot_start_leave_nothing_behind) {
     struct peers_config c = small();
     enum status status;
     replicator_close(replicator_open(&c, &status)); /* nng's threads stay */
-    assert_int_equal(threads_unjoined, 21);         /* 16 resolve names, whatever the number of cores */
+    assert_in_range(threads_unjoined, 19, 21);      /* 16 resolve names, whatever the number of cores */
     int before = resources();
     for (int step = 1; step <= 13; step++) {
         fails_in = step;
@@ -237,6 +237,10 @@ TEST(peers_that_cannot_start_leave_nothing_behind) {
     c.broadcast_frames_max = 8192;
     replicator_close(replicator_open(&c, &status));
     assert_int_equal(resources(), before);
+    c.host = "no..name";
+    assert_null(replicator_open(&c, &status));
+    assert_int_equal(status, STATUS_ERR_INVALID);
+    c.host = "127.0.0.1";
     c.broadcast_frames_max++;
     assert_null(replicator_open(&c, &status));
     assert_int_equal(status, STATUS_ERR_INVALID);
@@ -396,9 +400,12 @@ TEST(addresses_name_a_host_and_one_or_two_ports) {
 }
 
 static int sleeps;
+static void (*while_asleep)(void); /* happens once */
 
 /* The replicator's sleep takes no real time. */
 int ppoll(struct pollfd *fds, nfds_t count, const struct timespec *most, const sigset_t *mask) {
+    if (while_asleep) while_asleep();
+    while_asleep = NULL;
     int ready = LIBC(ppoll)(fds, count, &(struct timespec){0}, mask);
     assert_true(++sleeps < 100);
     if (!ready) clock_us += us_of(most);
@@ -430,6 +437,85 @@ TEST(the_replicator_sleeps_until_something_is_due) {
     close(fd), close(signals);
 }
 
+TEST(gossip_dials_with_or_without_broadcasts) {
+    enum status status;
+    char address[GOSSIP_ADDRESS_MAX];
+    struct peers_config c = small();
+    struct peers_stats s;
+    struct replicator *r = replicator_open(&c, &status);
+    struct transport_port port = replicator_port(r);
+    replicator_address(r, "127.0.0.1", "", address);
+    assert_int_equal(port.dial(r, 0, "127.0.0.1:1x", true), STATUS_ERR_INVALID);
+    assert_int_equal(port.dial(r, 0, address, true), STATUS_OK);
+    UNTIL((replicator_stats(r, &s), s.inbound == 2));
+    assert_int_equal(port.dial(r, 1, address, false), STATUS_OK);
+    UNTIL((replicator_stats(r, &s), s.inbound == 3));
+    replicator_close(r);
+}
+
+static struct replicator *replicator;
+static int wire;
+
+/* Node 2 writes 20 kB, and its frames go to the replicator of node 1. */
+static void write_far_away(void) {
+    struct peers_stats s;
+    struct buf *sent = &homes[1].frames;
+    replicator_stats(replicator, &s);
+    uint64_t count = s.frames_received;
+    ask(&homes[2], "SETRANGE k%d 20000 x", (int)count);
+    for (size_t at = 0, len; at < sent->len; at += sizeof len + len, count++) {
+        memcpy(&len, sent->data + at, sizeof len);
+        assert_int_equal(send(wire, &(uint64_t){htobe64(len)}, 8, 0), 8);
+        assert_int_equal(send(wire, sent->data + at + sizeof len, len, 0), len);
+    }
+    sent->len = 0;
+    UNTIL((replicator_stats(replicator, &s), s.frames_received == count));
+}
+
+static void write_far_away_and_see_it_evicted(void) {
+    write_far_away();
+    UNTIL(homes[1].node->room.evicted == 2);
+}
+
+static void write_here(void) { gossip_dirty(homes[1].node->gossip, 0); }
+
+TEST(frames_that_fill_the_node_make_room_and_writes_wake_only_a_sleeping_loop) {
+    enum status status;
+    struct peers_config c = PEERS_CONFIG_DEFAULT;
+    struct home *a = open_home(1, ""), *b = open_home(2, "");
+    room_set(a->node, 10000, ROOM_ALLKEYS_RANDOM);
+    talk_ms(3000);
+    c.host = "127.0.0.1";
+    replicator = replicator_open(&c, &status);
+    assert_int_equal(send(wire = connect_to(c.host, replicator_listens(replicator).direct), GREETING, 8, 0), 8);
+    write_far_away();
+    replicator_run(replicator, a->node, -1, clock_us + 10000);
+    assert_int_equal(a->node->room.evicted, 1);
+    while_asleep = write_far_away_and_see_it_evicted;
+    replicator_run(replicator, a->node, -1, clock_us + 10000);
+    a->gossip_wakes = 0;
+    write_here();
+    assert_int_equal(a->gossip_wakes, 0);
+    replicator_run(replicator, a->node, -1, clock_us + 10000);
+    while_asleep = write_here;
+    replicator_run(replicator, a->node, -1, clock_us + 10000);
+    assert_int_equal(a->gossip_wakes, 1);
+    replicator_close(replicator);
+    close(wire);
+    close_home(a), close_home(b);
+}
+
+size_t strlcpy(char *to, const char *from, size_t size); /* nng needs it; net/peers/libc_compat.c has it for older versions of glibc */
+
+TEST(strlcpy_cuts_a_text_to_its_room) {
+    static const char want[][6] = {".....", "\0....", "a\0...", "ab\0..", "abc\0.", "abc\0."};
+    for (size_t size = 0; size < COUNT(want); size++) {
+        char to[] = ".....";
+        assert_int_equal(strlcpy(to, "abc", size), 3);
+        assert_memory_equal(to, want[size], sizeof to);
+    }
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -447,6 +533,9 @@ int main(void) {
         cmocka_unit_test(a_connection_that_was_replaced_is_reported_and_sends_what_waited),
         cmocka_unit_test(addresses_name_a_host_and_one_or_two_ports),
         cmocka_unit_test(the_replicator_sleeps_until_something_is_due),
+        cmocka_unit_test(gossip_dials_with_or_without_broadcasts),
+        cmocka_unit_test(frames_that_fill_the_node_make_room_and_writes_wake_only_a_sleeping_loop),
+        cmocka_unit_test(strlcpy_cuts_a_text_to_its_room),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,6 +4,7 @@
 #include <glob.h>
 #include <sys/stat.h>
 
+#include "net/archiver_posix.h"
 #include "net/durable_posix.h"
 #include "net/http/site.h"
 #include "net/jobs_posix.h"
@@ -200,6 +201,8 @@ TEST(writes_reach_the_store_after_the_interval_or_at_the_end) {
     while (!archive_now().manifest) sleep_ms(100);
     assert_int_equal(info(a, "object_store_manifest"), 1);
     assert_like(page("/state.json"), "~,'store':'streaming','store_behind_ms':0,'store_error':''}");
+    ask(a, "CONFIG SET segment-interval-ms 100000");
+    sleep_ms(100);
     ask(a, "INCR k");
     assert_true(halt());
     assert_int_equal(a->shutdowns, 0);
@@ -234,6 +237,62 @@ TEST(a_store_that_fails_is_waited_for_a_while) {
     assert_like(logged(), "~error\nobject store: probing the store, 0 objects (0.0 MB) in 2.# s, 0 to go\n"
                 "object store: probing the store, 0 objects (0.0 MB) in 4.# s, 0 to go\n# the object store does not answer; starting with what the disk has: ~");
     hurried = true;
+    halt();
+    leave_folder();
+}
+
+static void lose_disk(void) {
+    halt();
+    remove_all("dir");
+}
+
+/* Time passes for gossip and for the store. */
+static void live_ms(int ms) {
+    talk_ms(ms);
+    sleep_ms(0);
+}
+
+TEST(the_store_has_the_members_but_a_restored_cluster_has_only_the_data_of_its_time) {
+    static const char *const targets[][2] = {{"", "$1\r\n2\r\n"}, {"restore-to 2023-11-14T22:30:02.900Z", "$1\r\n1\r\n"},
+                                             {"restore-to 2023-11-14T22:30:03.900Z", "$1\r\n2\r\n"}};
+    char options[300];
+    clock_us = 1000000000; /* 22:30:00 */
+    enter_folder();
+    boot(STORE "segment-interval-ms 10");
+    open_home(2, "");
+    live_ms(2200);
+    for (int i = 0; i < 2; i++) {
+        ask(a, "INCR k");
+        live_ms(100), live_ms(100);
+        UNTIL(!archive_now().behind_us);
+        live_ms(800);
+    }
+    close_home(b);
+    halt();
+    boot(STORE);
+    assert_int_equal(info(a, "peers"), 1);
+    lose_disk();
+    for (size_t i = 0; i < COUNT(targets); i++) {
+        snprintf(options, sizeof options, "object-store file:///proc/self/cwd/new%zu\nrestore-from file:///proc/self/cwd/bucket\n%s", i, targets[i][0]);
+        boot(options);
+        assert_string_equal(ask(a, "GET k"), targets[i][1]);
+        assert_int_equal(info(a, "peers"), 0);
+        lose_disk();
+    }
+    assert_null(archiver_open(&open_home(1, "object-store x:\nrestore-from file:///proc/self/cwd/bucket")->host, ".", "c", home_wake, a, &error));
+    buf_fini(&error);
+    close_home(a);
+    leave_folder();
+}
+
+TEST(the_writes_of_a_peer_are_stored_when_it_has_died) {
+    enter_folder();
+    boot(STORE);
+    ask(open_home(2, ""), "SET k v");
+    for (int i = 0; i < 30; i++) live_ms(1000);
+    assert_int_equal(archive_now().tails, 0);
+    close_home(b);
+    while (!archive_now().tails) live_ms(1000);
     halt();
     leave_folder();
 }
@@ -333,6 +392,17 @@ TEST(unlocking_tells_whether_there_was_a_write_since_locking) {
     close_home(a);
 }
 
+TEST(the_place_of_a_key_depends_on_its_tag_and_on_the_name_of_the_cluster) {
+    struct hash_seed seed = cluster_seed(bytes_str("c"));
+    struct key_ref ref;
+    open_home(1, "");
+    for (char key[] = "{tag}a"; key[5] < 'z'; key[5]++) {
+        assert_int_equal(node_locate(a->node, bytes_str(key), &ref), node_shard_of(a->node, bytes_str("tag")));
+        assert_int_equal(ref.hash, hash_key(&seed, bytes_str(key)));
+    }
+    close_home(a);
+}
+
 TEST(expired_keys_go_in_portions) {
     ask(open_home(1, ""), "EVAL \"for i = 1, 8300 do redis.call('SET', '{a}' .. i, 1, 'PX', 5) end\" 0");
     clock_us += 10000;
@@ -407,13 +477,31 @@ TEST(each_policy_evicts_its_keys_and_no_more_than_needed) {
     }
 }
 
+TEST(shards_with_more_keys_lose_more) {
+    open_home(1, "");
+    for (char prefix[] = "{a}"; prefix[1] < 'z'; prefix[1]++) {
+        uint32_t shard = node_shard_of(a->node, bytes_str(prefix));
+        if (!shard_key_count(a->node->shards[shard])) fill(a, prefix, shard ? 100 : 300, 2000, false);
+    }
+    limit(a, 1 << 30, ROOM_ALLKEYS_RANDOM);
+    while (a->node->room.evicted < 200) {
+        room_set(a->node, node_mem_about(a->node) - 1, ROOM_ALLKEYS_RANDOM);
+        assert_true(room_make(a->node));
+    }
+    assert_in_range(300 - shard_key_count(a->node->shards[0]), 65, 110); /* it is one of two in 7 of 16 cases */
+    close_home(a);
+}
+
 TEST(a_small_limit_makes_the_sum_of_memory_more_exact) {
     static const uint64_t steps[][2] = {{1, 1}, {25600, 100}, {1 << 30, MEM_STEP}, {0, MEM_STEP}};
     open_home(1, "");
     for (size_t i = 0; i < COUNT(steps); i++) {
         room_set(a->node, steps[i][0], ROOM_NOEVICTION);
         assert_int_equal(a->node->memory.step, steps[i][1]);
+        assert_int_equal(a->node->purges.most, PURGES_MOST);
     }
+    room_set(a->node, 25600, ROOM_ALLKEYS_RANDOM);
+    assert_true(a->node->purges.most < PURGES_MOST); /* purges must fit into the room, too */
     fill(a, "p", 10, 1000, false);
     for (uint64_t over = 0; over < 2; over++) {
         room_set(a->node, node_mem_about(a->node) - over, ROOM_NOEVICTION);
@@ -526,12 +614,16 @@ int main(void) {
         cmocka_unit_test(damage_is_reported_at_the_start),
         cmocka_unit_test(writes_reach_the_store_after_the_interval_or_at_the_end),
         cmocka_unit_test(a_store_that_fails_is_waited_for_a_while),
+        cmocka_unit_test(the_store_has_the_members_but_a_restored_cluster_has_only_the_data_of_its_time),
+        cmocka_unit_test(the_writes_of_a_peer_are_stored_when_it_has_died),
         cmocka_unit_test(the_disk_gets_what_peers_send_and_who_they_are),
         cmocka_unit_test(several_shards_are_locked_all_or_none),
         cmocka_unit_test(unlocking_tells_whether_there_was_a_write_since_locking),
+        cmocka_unit_test(the_place_of_a_key_depends_on_its_tag_and_on_the_name_of_the_cluster),
         cmocka_unit_test(expired_keys_go_in_portions),
         cmocka_unit_test(only_16_jobs_run_at_a_time),
         cmocka_unit_test(each_policy_evicts_its_keys_and_no_more_than_needed),
+        cmocka_unit_test(shards_with_more_keys_lose_more),
         cmocka_unit_test(a_small_limit_makes_the_sum_of_memory_more_exact),
         cmocka_unit_test(a_node_where_nothing_can_go_tries_less_and_less_often),
         cmocka_unit_test(only_the_largest_node_deletes_keys_that_others_have),

@@ -65,7 +65,7 @@ TEST(info_describes_the_process) {
     assert_like(fields(a, "clients"), "~ tracking_clients:1 watching_clients:1 total_watched_keys:2 ");
     gossip_pause(a->node->gossip, true);
     assert_like(fields(a, "gossip"), "gossip_paused:1 gossip_strangers:6 gossip_strangers_ended:7 ~");
-    a->host.loading = a->host.joining = a->node->refused = true;
+    a->host.loading = a->host.joining = true;
     assert_like(fields(a, "persistence"), "loading:1 joining:1 joining_shards_left:0 rdb_bgsave_in_progress:0 rdb_last_save_time:1700001000 "
                 "rdb_last_bgsave_status:ok rdb_saves:0 aof_enabled:0 aof_rewrite_in_progress:0 aof_last_bgrewrite_status:ok aof_last_write_status:ok "
                 "~ object_store_enabled:0 ");
@@ -235,13 +235,14 @@ TEST(the_history_has_the_latencies_of_each_second) {
     run_for_us(20, "WAIT 0 0");
     int64_t due_us = site_tick(site);
     assert_int_equal(due_us, clock_us + 1000000);
-    run_for_us(4, "PING");
+    run_for_us(2, "PING");
+    run_for_us(4, "PING\nPING");
     assert_int_equal(site_tick(site), due_us);
     clock_us = due_us;
     clock_us = site_tick(site);
     site_tick(site);
     assert_like(page("/history.json"), "{'fields':['at_ms','commands','hits','misses','received','sent','written','memory','p50_us','p99_us'],"
-                "'samples':[[1000000,5,1,2,8,9,1,#,3,8],[1001000,6,1,2,8,9,1,#,5,5],[1002000,6,1,2,8,9,1,#,0,0]]}");
+                "'samples':[[1000000,5,1,2,8,9,1,#,3,8],[1001000,8,1,2,8,9,1,#,5,5],[1002000,8,1,2,8,9,1,#,0,0]]}");
     assert_like(page_for((struct site_request){.method = "GET", .path = "/history.json", .since = "1002000", .local = true}), "~'samples':[]}");
     stop();
 }
