@@ -23,7 +23,7 @@ static struct home {
     int64_t ahead_ms;
     _Atomic int64_t look_us; /* each look at the clock takes so long */
     bool cut_off;
-    char address[8];
+    char address[16];
     struct home_link {
         struct home *to;
         bool broadcasts, up;

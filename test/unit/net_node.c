@@ -62,7 +62,7 @@ static bool is_interrupted(void *arg) {
     return arg;
 }
 
-#define STORE "object-store-connections 1\nobject-store file:///proc/self/cwd/bucket\n"
+#define STORE "object-store-connections 1\nobject-store-timeout-ms 3600000\nobject-store file:///proc/self/cwd/bucket\n"
 
 static void boot(const char *options) {
     mkdir("dir", 0700);
@@ -188,6 +188,11 @@ TEST(damage_is_reported_at_the_start) {
     leave_folder();
 }
 
+static void await_stored(void) {
+    do sleep_ms(10);
+    while (archive_now().behind_us);
+}
+
 TEST(writes_reach_the_store_after_the_interval_or_at_the_end) {
     enter_folder();
     boot(STORE);
@@ -195,8 +200,7 @@ TEST(writes_reach_the_store_after_the_interval_or_at_the_end) {
     ask(a, "CONFIG SET segment-interval-ms 30");
     sleep_ms(100);
     ask(a, "INCR k");
-    for (int i = 0; i < 3; i++) sleep_ms(30);
-    UNTIL(!archive_now().behind_us);
+    await_stored();
     archive_save(a->node->archive);
     while (!archive_now().manifest) sleep_ms(100);
     assert_int_equal(info(a, "object_store_manifest"), 1);
@@ -235,7 +239,8 @@ TEST(a_store_that_fails_is_waited_for_a_while) {
     boot(STORE "object-store-patience-ms 5000");
     assert_in_range(clock_us - began_us, 5000000, 5100000);
     assert_like(logged(), "~error\nobject store: probing the store, 0 objects (0.0 MB) in 2.# s, 0 to go\n"
-                "object store: probing the store, 0 objects (0.0 MB) in 4.# s, 0 to go\n# the object store does not answer; starting with what the disk has: ~");
+                "object store: probing the store, 0 objects (0.0 MB) in 4.# s, 0 to go\n"
+                "# the object store does not answer; starting with what the disk has: ~");
     hurried = true;
     halt();
     leave_folder();
@@ -253,18 +258,17 @@ static void live_ms(int ms) {
 }
 
 TEST(the_store_has_the_members_but_a_restored_cluster_has_only_the_data_of_its_time) {
-    static const char *const targets[][2] = {{"", "$1\r\n2\r\n"}, {"restore-to 2023-11-14T22:30:02.900Z", "$1\r\n1\r\n"},
-                                             {"restore-to 2023-11-14T22:30:03.900Z", "$1\r\n2\r\n"}};
-    char options[300];
-    clock_us = 1000000000; /* 22:30:00 */
+    char options[500], targets[3][80] = {"", "", ""}; /* after the first write, after the second, and the latest */
     enter_folder();
     boot(STORE "segment-interval-ms 10");
     open_home(2, "");
     live_ms(2200);
     for (int i = 0; i < 2; i++) {
         ask(a, "INCR k");
-        live_ms(100), live_ms(100);
-        UNTIL(!archive_now().behind_us);
+        await_stored();
+        int64_t ms = node_now(a->node).wall_ms + 1;
+        size_t len = strftime(targets[i], 40, "restore-to %FT%T", gmtime(&(time_t){ms / 1000}));
+        sprintf(targets[i] + len, ".%03dZ", (int)(ms % 1000));
         live_ms(800);
     }
     close_home(b);
@@ -273,9 +277,9 @@ TEST(the_store_has_the_members_but_a_restored_cluster_has_only_the_data_of_its_t
     assert_int_equal(info(a, "peers"), 1);
     lose_disk();
     for (size_t i = 0; i < COUNT(targets); i++) {
-        snprintf(options, sizeof options, "object-store file:///proc/self/cwd/new%zu\nrestore-from file:///proc/self/cwd/bucket\n%s", i, targets[i][0]);
+        snprintf(options, sizeof options, "object-store file:///proc/self/cwd/new%zu\nrestore-from file:///proc/self/cwd/bucket\n%s", i, targets[i]);
         boot(options);
-        assert_string_equal(ask(a, "GET k"), targets[i][1]);
+        assert_string_equal(ask(a, "GET k"), i ? "$1\r\n2\r\n" : "$1\r\n1\r\n");
         assert_int_equal(info(a, "peers"), 0);
         lose_disk();
     }

@@ -48,7 +48,11 @@ static atomic_bool hurried;          /* time passes while the test's own thread 
 
 int clock_gettime(clockid_t which, struct timespec *out) {
     if (which != CLOCK_MONOTONIC) return (int)syscall(SYS_clock_gettime, which, out);
+    static _Thread_local int64_t last_us, looks;
     int64_t us = clock_us;
+    looks = us == last_us ? looks + 1 : 0;
+    last_us = us;
+    if (looks % 20000 == 19999) us += 1000; /* nng spins through the last millisecond of a timer, with a lock */
     *out = (struct timespec){us / 1000000, us % 1000000 * 1000};
     return 0;
 }

@@ -266,7 +266,8 @@ TEST(each_answer_has_its_type_and_says_what_is_wrong) {
 }
 
 TEST(json_keeps_exactly_the_printable_characters_of_utf8) {
-    static const char *const kept[] = {" ", "~", "\xc2\xa0", "\xdf\xbf", "\xe0\xa0\x80", "\xed\x9f\xbf", "\xee\x80\x80", "\xf0\x90\x80\x80", "\xf4\x8f\xbf\xbf"};
+    static const char *const kept[] = {" ", "~", "\xc2\xa0", "\xdf\xbf", "\xe0\xa0\x80", "\xed\x9f\xbf", "\xee\x80\x80", "\xf0\x90\x80\x80",
+                                       "\xf4\x8f\xbf\xbf"};
     static const char *const escaped[] = {"\x1f", "\x80", "\xc2\x80", "\xc2\x9f", "\xe0\x9f\xbf", "\xed\xbf\xbf", "\xf4\x90\x80\x80", "\xf8\x90\x80\x80",
                                           "\xa1\x80\x80\x80"};
     for (size_t i = 0; i < COUNT(kept); i++) {
