@@ -248,7 +248,10 @@ $(BUILD)/obj/%.o: %.c
 	$(call run,$(CC) $<)$(CC) $(CFLAGS) $(PKG_CFLAGS) $(NNG_CFLAGS) -c $< -o $@
 
 .SECONDARY:
-CMOCKA_LIBS := -lcmocka -Wl,--wrap=_cmocka_run_group_tests
+# Most unit tests take longer to build than to run. They compile 8 times as fast without optimising, and gold links them 3 times as fast.
+LONG_TESTS := $(patsubst %,test/unit/%.c,core_ranked lattice_hll lattice_run lattice_shard)
+$(call obj,$(filter-out $(LONG_TESTS),$(wildcard test/unit/*.c))): CFLAGS += -O0
+CMOCKA_LIBS := -lcmocka -Wl,--wrap=_cmocka_run_group_tests $(if $(shell command -v ld.gold),-fuse-ld=gold)
 $(TESTS): $(call obj,test/cases.c)
 $(CORE_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(CORE))
 	@mkdir -p $(@D)

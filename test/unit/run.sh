@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs cmocka binaries, one on each core, and closes with one line: N passed, N failed.
+# Runs cmocka binaries, two on each core since some mostly wait, and closes with one line: N passed, N failed.
 LSAN_OPTIONS=suppressions=$(dirname "$0")/nng-leaks.supp:print_suppressions=0
 export LSAN_OPTIONS
 
@@ -16,7 +16,7 @@ if [ "$1" = --one ]; then
     run "$2"
     exit
 fi
-printf '%s\n' "$@" | xargs -P "$(nproc)" -n 1 sh "$0" --one | awk -v binaries=$# '
+printf '%s\n' "$@" | xargs -P $((2 * $(nproc))) -n 1 sh "$0" --one | awk -v binaries=$# '
     { print; fflush() }
     /^[a-z_0-9]+: [0-9]+ passed, [0-9]+ failed$/ { ended++; passed += $2; failed += $4 }
     END {
