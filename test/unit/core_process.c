@@ -24,16 +24,11 @@
 #include "core/file_posix.h"
 #include "core/mem.h"
 #include "core/os_posix.h"
+#include "test/unit/open_files.h"
 
 static char home[4096], directory[32];
 static struct buf text, error;
 static int open_at_start;
-
-static int open_files(void) {
-    int count = 0;
-    for (int fd = 0; fd < 64; fd++) count += fcntl(fd, F_GETFD) >= 0;
-    return count;
-}
 
 /* Each test runs in an empty directory, and must close what it opens. */
 static int enter(void **state) {

@@ -24,7 +24,7 @@ static const char *outcome(const struct question *q) {
     assert_true(ended && gossip_told_open(g, key, &r));
     uint64_t first = wire_read_u64(&r);
     wire_close(&r);
-    return text("%d from %d at %d", (int)first, (int)by.of.node, (int)by.point);
+    return text_of("%d from %d at %d", (int)first, (int)by.of.node, (int)by.point);
 }
 
 static void a_question_goes_once_to_the_members_that_can_answer_in_time(void **state) {
@@ -103,15 +103,15 @@ static uint64_t begin_census(bool sharded, struct census **census) {
     assert_int_equal(gossip_census(g, sharded, (struct bytes[]){bytes_str("a"), bytes_str("bc")}, 2, census), STATUS_OK);
     const char *events = take_events();
     assert_int_equal(sscanf(events, "n1: count %" SCNu64, &number), 1);
-    const char *message = text("count %" PRIu64 " %d 2 'a 'bc", number, 1 + sharded);
-    assert_string_equal(events, text("n1: %s; n2: %s; n3: %s", message, message, message));
+    const char *message = text_of("count %" PRIu64 " %d 2 'a 'bc", number, 1 + sharded);
+    assert_string_equal(events, text_of("n1: %s; n2: %s; n3: %s", message, message, message));
     return number;
 }
 
 static const char *counted(const struct census *census) {
     uint64_t sums[2] = {99, 99};
     bool ended = gossip_census_ended(g, census, sums);
-    return text("%d %d%s", (int)sums[0], (int)sums[1], ended ? "" : " so far");
+    return text_of("%d %d%s", (int)sums[0], (int)sums[1], ended ? "" : " so far");
 }
 
 static void a_census_adds_up_one_answer_of_each_member(void **state) {
@@ -247,7 +247,7 @@ static void await(uint64_t key, bool waits) { gossip_await(g, key, waits, stage.
 
 static const char *numbers(int first, int last) {
     const char *all = "";
-    for (int i = first; i <= last; i++) all = text("%s %d", all, i);
+    for (int i = first; i <= last; i++) all = text_of("%s %d", all, i);
     return all;
 }
 
@@ -298,11 +298,11 @@ static void of_256_awaited_keys_the_served_ones_make_room(void **state) {
     await(1, false);
     for (uint64_t key = 2; key <= 256; key++) await(key, true);
     tick();
-    expect(text("all: awaited 256%s", numbers(1, 256)));
+    expect(text_of("all: awaited 256%s", numbers(1, 256)));
     await(257, true);
     await(258, true);
     run(200);
-    expect(text("all: awaited 256%s", numbers(2, 257)));
+    expect(text_of("all: awaited 256%s", numbers(2, 257)));
 }
 
 static int64_t turn_us(uint64_t key, uint64_t writer) { return gossip_turn_us(g, key, SELF, writer, stage.now_us); }

@@ -7,9 +7,9 @@
 #define expect_times(wanted) assert_string_equal(times(), wanted)
 
 static const char *times(void) {
-    return text("%s %d %d %d %d%s", time_from_text(gossip_time_from(g)), (int)(gossip_earliest_ms(g, stage.now_us) - true_ms()),
-                (int)(gossip_now(g, now(NULL)).wall_ms - true_ms()), (int)(gossip_later_ms(g, stage.now_us) - true_ms()),
-                (int)(gossip_latest_ms(g, stage.now_us) - true_ms()), gossip_removes_expired(g) ? "" : " hides");
+    return text_of("%s %d %d %d %d%s", time_from_text(gossip_time_from(g)), (int)(gossip_earliest_ms(g, stage.now_us) - true_ms()),
+                   (int)(gossip_now(g, now(NULL)).wall_ms - true_ms()), (int)(gossip_later_ms(g, stage.now_us) - true_ms()),
+                   (int)(gossip_latest_ms(g, stage.now_us) - true_ms()), gossip_removes_expired(g) ? "" : " hides");
 }
 
 static int64_t ahead_of(int node) { return info_of(node).clock_offset_ms + gossip_now(g, now(NULL)).wall_ms - true_ms(); }
@@ -148,8 +148,8 @@ static void absurd_clocks_are_neither_sent_nor_taken(void **state) {
     say_malformed(1, MESSAGE_DIGEST, "0 0 0 0 1 1 0 %" PRId64 " 0", WALL_MS_MAX + 1);
     assert_false(info_of(1).clock_known);
     for (int count = MEMBERS_MAX; count <= MEMBERS_MAX + 1; count++) {
-        struct wire_writer w = message_of(MESSAGE_MEMBERS, text("0 0 0 0 %d", count));
-        for (int i = 0; i < count; i++) put_items(&w, text("@9 %" PRId64, WALL_MS_MAX));
+        struct wire_writer w = message_of(MESSAGE_MEMBERS, text_of("0 0 0 0 %d", count));
+        for (int i = 0; i < count; i++) put_items(&w, text_of("@9 %" PRId64, WALL_MS_MAX));
         assert_int_equal(is_taken(1, w), count == MEMBERS_MAX);
     }
     stage.ahead_ms = -2 * START_MS;

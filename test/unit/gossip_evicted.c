@@ -31,10 +31,10 @@ static bool want(uint64_t hash) {
     return runs;
 }
 
-static const char *asked(int node) { return text("n%d: fetch 2 %" PRIu64 " 0", node, key); }
+static const char *asked(int node) { return text_of("n%d: fetch 2 %" PRIu64 " 0", node, key); }
 
 static void answer(int node, bool has) {
-    struct wire_writer w = message_of(MESSAGE_FETCHED, text("2 %" PRIu64, key));
+    struct wire_writer w = message_of(MESSAGE_FETCHED, text_of("2 %" PRIu64, key));
     shard_lock(puppets.theirs[9][1]);
     shard_write_key(puppets.theirs[9][1], &w, has ? key : 0);
     shard_unlock(puppets.theirs[9][1]);
@@ -104,7 +104,7 @@ static void silent_members_are_asked_in_rounds_that_take_twice_as_long_each(void
     watch(SENT(FETCH) | CALLS | TIMES);
     assert_true(want(7));
     for (int i = 0; i < 20; i++) {
-        expect(text("%" PRId64 " n%d: fetch 2 7 0", elapsed_ms(), 1 + i % 2));
+        expect(text_of("%" PRId64 " n%d: fetch 2 7 0", elapsed_ms(), 1 + i % 2));
         assert_true(want(7));
         run(5 << (i < 14 ? i / 2 : 7));
     }
@@ -128,10 +128,10 @@ static void a_late_refusal_does_not_cut_short_the_wait_for_the_next_member(void 
     assert_true(want(key));
     run(5);
     answer(1, false);
-    expect(text("%s; %s", asked(1), asked(2)));
+    expect(text_of("%s; %s", asked(1), asked(2)));
     answer(2, false);
     run(5); /* the third one is silent, so a new round begins */
-    expect(text("%s; %s", asked(3), asked(1)));
+    expect(text_of("%s; %s", asked(3), asked(1)));
 }
 
 static void a_repeated_refusal_does_not_stand_for_a_silent_member(void **state) {
@@ -141,7 +141,7 @@ static void a_repeated_refusal_does_not_stand_for_a_silent_member(void **state) 
     answer(1, false);
     answer(1, false);
     run(5);
-    expect(text("%s; %s; %s", asked(1), asked(2), asked(1)));
+    expect(text_of("%s; %s; %s", asked(1), asked(2), asked(1)));
     assert_true(want(key));
     answer(2, true);
     expect("fetched");
@@ -152,12 +152,12 @@ static void a_refusal_of_an_earlier_round_does_not_stand_for_a_silent_member(voi
     start_evicted(2);
     assert_true(want(key));
     run(10);
-    expect(text("%s; %s; %s", asked(1), asked(2), asked(1)));
+    expect(text_of("%s; %s; %s", asked(1), asked(2), asked(1)));
     answer(2, false);
     run(10);
     answer(2, false);
     run(20);
-    expect(text("%s; %s", asked(2), asked(1)));
+    expect(text_of("%s; %s", asked(2), asked(1)));
     assert_true(want(key));
 }
 
@@ -227,10 +227,10 @@ static void answers_are_cut_into_messages_of_about_64_kb(void **state) {
     expect("n1: fetched 1 7 0 2 8 0 0");
     say(1, MESSAGE_FETCH, "1 %" PRIu64 " 0", large);
     const char *one = take_events() + strlen("n1: fetched");
-    one = text("%.*s", (int)strlen(one) - 2, one);
+    one = text_of("%.*s", (int)strlen(one) - 2, one);
     assert_non_null(strstr(one, "#4000"));
     say(1, MESSAGE_FETCH, "1 %" PRIu64 " 1 %" PRIu64 " 2 8 0", large, large);
-    expect(text("n1: fetched%s%s 0; n1: fetched 2 8 0 0", one, one));
+    expect(text_of("n1: fetched%s%s 0; n1: fetched 2 8 0 0", one, one));
 }
 
 static void a_shard_that_a_slow_script_has_is_skipped(void **state) {

@@ -297,7 +297,7 @@ static inline void put_fields(struct wire_writer *w, char *at) {
     }
 }
 
-#define begun(kind, ...) begun_with(kind, text(__VA_ARGS__))
+#define begun(kind, ...) begun_with(kind, text_of(__VA_ARGS__))
 static inline struct wire_writer *begun_with(enum message_kind kind, char *fields) {
     static struct wire_writer w;
     wire_init(&w, config.replicas);

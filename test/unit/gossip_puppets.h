@@ -220,8 +220,8 @@ static inline bool is_taken(int node, struct wire_writer message) {
     return g->stats.messages_malformed == before;
 }
 
-#define say(node, kind, ...) assert_true(is_taken(node, message_of(kind, text(__VA_ARGS__))))
-#define say_malformed(node, kind, ...) assert_false(is_taken(node, message_of(kind, text(__VA_ARGS__))))
+#define say(node, kind, ...) assert_true(is_taken(node, message_of(kind, text_of(__VA_ARGS__))))
+#define say_malformed(node, kind, ...) assert_false(is_taken(node, message_of(kind, text_of(__VA_ARGS__))))
 
 static inline void sign_of_life(int node) { say(node, MESSAGE_TAKEN, "0"); }
 
@@ -241,8 +241,8 @@ struct digest {
 
 static inline void say_digest(struct digest d) {
     say(d.from, MESSAGE_DIGEST, "%d %d %d %d 1 1 %d %s %s %" PRId64 " 0 ' %d %d %s", d.heartbeat, d.flags, d.since, d.since, !!d.has[0] + !!d.has[1],
-        d.has[0] ? text("0 0 1 %s", d.has[0]) : "", d.has[1] ? text("1 0 1 %s", d.has[1]) : "", true_ms() + d.ahead_ms, d.point, !d.joining,
-        d.reached ? text("1 %s", d.reached) : "");
+        d.has[0] ? text_of("0 0 1 %s", d.has[0]) : "", d.has[1] ? text_of("1 0 1 %s", d.has[1]) : "", true_ms() + d.ahead_ms, d.point, !d.joining,
+        d.reached ? text_of("1 %s", d.reached) : "");
 }
 
 static inline int link_to(const char *address) {
@@ -256,7 +256,7 @@ static inline void set_link(const char *address, bool up) { step((struct gossip_
 /* The puppet becomes a member with a connection. */
 static inline void meet_in(int node, const char *region) {
     say(node, MESSAGE_MEMBERS, "0 0 0 1 @%d 'n%d%s%s 1 1 0", node, node, *region ? "/" : "", region);
-    set_link(text("n%d", node), true);
+    set_link(text_of("n%d", node), true);
     sign_of_life(node);
 }
 static inline void meet(int node) { meet_in(node, ""); }

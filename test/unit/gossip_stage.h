@@ -17,6 +17,8 @@
 
 #include "core/big_endian.h"
 #include "gossip/state.h"
+#include "test/unit/counted_memory.h"
+#include "test/unit/texts.h"
 
 #define SHARDS_MOST 70u
 #define START_US (100000 * MS)   /* the monotonic clock when a case begins, */
@@ -38,7 +40,6 @@ static struct stage {
         uint64_t flags, since, number, vector_sum, root_sum, wall_ms, taken, point, joined;
         uint64_t own[SHARDS_MOST]; /* writes of the node */
     } digest;                      /* the last one */
-    int64_t allocations;
 } stage;
 
 static inline int64_t elapsed_ms(void) { return (stage.now_us - START_US) / MS; }
@@ -54,18 +55,6 @@ static inline struct member_info info_of(int node) {
     size_t count = gossip_members(g, all, 16), at = 0;
     while (all[at].id.node != (uint64_t)node) assert_true(++at < count && at < 16);
     return all[at];
-}
-
-/* The text stays valid for the next few calls. */
-static inline __attribute__((format(printf, 1, 2))) char *text(const char *format, ...) {
-    static char texts[8][8192];
-    static unsigned next;
-    char *out = texts[next++ % 8];
-    va_list args;
-    va_start(args, format);
-    assert_true(vsnprintf(out, sizeof *texts, format, args) < (int)sizeof *texts);
-    va_end(args);
-    return out;
 }
 
 /* ------------------------------------------------------- what the node does */
@@ -173,20 +162,9 @@ static inline void set_slow(uint32_t index, bool slow) {
 
 /* ------------------------------------------------------------------- a case */
 
-static inline void *counted_resize(void *old, size_t size) {
-    stage.allocations += !old;
-    return old ? realloc(old, size) : memset(malloc(size), 0xa5, size);
-}
-
-static inline void counted_free(void *old) {
-    stage.allocations -= old != NULL;
-    free(old);
-}
-
 static inline void stage_begin(struct replica_id self, const char *address, struct shard **shards, uint32_t shard_count) {
-    static const struct mem_port counted = {counted_resize, counted_free};
     stage = (struct stage){.now_us = START_US, .dice = 100};
-    mem_use(&counted);
+    count_memory();
     config = (struct gossip_config){.clock = {.now = now, .entropy = entropy}, .replicas = replicas_new(), .shards = shards, .shard_count = shard_count,
                                     .self = self, GOSSIP_CONFIG_DEFAULT};
     config.address = address;
@@ -212,7 +190,7 @@ static inline void free_shards(struct shard **shards, uint32_t count) {
 static inline void stage_end(void) {
     replicas_free(config.replicas);
     buf_fini(&stage.events);
-    assert_int_equal(stage.allocations, 0);
+    assert_no_leak();
 }
 
 #endif

@@ -9,8 +9,8 @@ static enum member_status status_of(int node) { return member_status_of(g, membe
 static void ask_for_table(int node) { say(node, MESSAGE_MEMBERS, "1 0 0 0"); }
 
 static struct wire_writer table_of(int first, int count, int flags) {
-    struct wire_writer w = message_of(MESSAGE_MEMBERS, text("0 0 0 %d", count));
-    for (int node = first; node < first + count; node++) put_items(&w, text("@%d 'n%d 1 1 %d", node, node, flags));
+    struct wire_writer w = message_of(MESSAGE_MEMBERS, text_of("0 0 0 %d", count));
+    for (int node = first; node < first + count; node++) put_items(&w, text_of("@%d 'n%d 1 1 %d", node, node, flags));
     return w;
 }
 
@@ -358,7 +358,7 @@ static void absent_members_are_listed_sixteen_at_a_time(void **state) {
         run(1000);
     }
     const char *tables = take_events();
-    for (int node = 10; node < 57; node++) assert_int_equal(count_in(tables, text("(%d ", node)), 1);
+    for (int node = 10; node < 57; node++) assert_int_equal(count_in(tables, text_of("(%d ", node)), 1);
     assert_int_equal(count_in(tables, "(60 "), 3);
     ask_for_table(60);
     assert_int_equal(count_in(take_events(), "absent"), 47);
@@ -368,7 +368,7 @@ static void absent_members_are_listed_sixteen_at_a_time(void **state) {
 
 static void an_address_to_join_has_a_link_until_a_member_answers_there(void **state) {
     (void)state;
-    config.join = text("a, n5,,%0*d b", GOSSIP_ADDRESS_MAX, 0);
+    config.join = text_of("a, n5,,%0*d b", GOSSIP_ADDRESS_MAX, 0);
     watch(LINKS | SENT(MEMBERS) | TIMES);
     start();
     expect("0 dial a; 0 dial b");
@@ -618,13 +618,13 @@ static void the_wait_for_the_next_call_of_an_absent_member_doubles_up_to_a_limit
         watch(LINKS | TIMES);
         for (int call = 0; call < 40; call++, wait_ms = 2 * wait_ms < most_ms ? 2 * wait_ms : most_ms) {
             run(2000);
-            expect(text("%" PRId64 " hang up n1", elapsed_ms()));
+            expect(text_of("%" PRId64 " hang up n1", elapsed_ms()));
             int64_t drawn_us = member(1)->dial_us - stage.now_us;
             assert_in_range(drawn_us, wait_ms * 750, wait_ms * 1250);
             shorter += drawn_us < wait_ms * MS;
             longer += drawn_us > wait_ms * MS;
             run((drawn_us + 999999) / 1000000 * 1000);
-            expect(text("%" PRId64 " dial n1", elapsed_ms()));
+            expect(text_of("%" PRId64 " dial n1", elapsed_ms()));
         }
         assert_true(shorter && longer);
         sign_of_life(1); /* the waits begin anew */
@@ -659,7 +659,7 @@ static void six_absent_members_are_called_at_a_time_for_10_s_if_they_connect(voi
     puppets.busy = true;
     for (int node = 11; node <= 16; node++) {
         run(1000);
-        set_link(text("n%d", node), true);
+        set_link(text_of("n%d", node), true);
     }
     watch(LINKS | TIMES);
     assert_true(info_of(11).outbox_bytes > 0);
@@ -694,7 +694,7 @@ static void a_member_that_becomes_absent_frees_what_it_has_sent(void **state) {
         wire_bytes(&w, bytes_of("us", 3));
         assert_true(is_taken(1, w));
         for (uint32_t i = 0; i < 2 * SHARDS; i++) {
-            w = message_of(MESSAGE_PULL, text("%u 7", i % SHARDS + 1));
+            w = message_of(MESSAGE_PULL, text_of("%u 7", i % SHARDS + 1));
             shard_write_summary(&w, &(struct shard_summary){0});
             put_items(&w, "'rest 0");
             assert_true(is_taken(1, w));
@@ -724,9 +724,9 @@ static void a_full_table_forgets_the_members_that_matter_least(void **state) {
         watch(LOG);
         tell_of_many(30 + i, 1, 0);
         assert_null(member(forgotten[i]));
-        const char *warning = text("there are more than 2000 members, so member %016x, which is down, was forgotten. Use ANNEAL FORGET for nodes that "
-                                   "will not come back; ", forgotten[i]);
-        expect(text("%smember %016x at n%d is up", i < 3 ? "" : warning, 30 + i, 30 + i));
+        const char *warning = text_of("there are more than 2000 members, so member %016x, which is down, was forgotten. Use ANNEAL FORGET for nodes that "
+                                      "will not come back; ", forgotten[i]);
+        expect(text_of("%smember %016x at n%d is up", i < 3 ? "" : warning, 30 + i, 30 + i));
         assert_int_equal(gossip_members(g, NULL, 0), KNOWN_MAX + 1);
     }
     struct buf table = {0};

@@ -167,10 +167,10 @@ static void many_dots_are_added_with_one_allocation(void **state) {
     (void)state;
     struct context c = {0};
     struct dot dots[100];
-    uint64_t before = allocations;
+    uint64_t before = heap.allocations;
     for (size_t i = 0; i < COUNT(dots); i++) dots[i] = dot_make(1, 2 + i);
     context_add_all(&c, dots, COUNT(dots));
-    assert_int_equal(allocations, before + 1);
+    assert_int_equal(heap.allocations, before + 1);
     context_fini(&c);
 }
 
@@ -198,17 +198,17 @@ static void a_heap_is_cut_between_two_times(void **state) {
     (void)state;
     static const struct due all[] = {{50, 1}, {20, 2}, {40, 2}, {10, 1}, {40, 1}, {30, 1}, {30, 1}, {60, 1}};
     static const struct due kept[] = {{10, 1}, {20, 2}, {30, 1}, {40, 1}, {40, 2}};
-    struct due_heap heap = {0};
+    struct due_heap queue = {0};
     struct due due;
-    for (size_t i = 0; i < COUNT(all); i++) due_push(&heap, all[i]);
-    due_cut(&heap, 20, 2);
-    assert_int_equal(heap.kept, COUNT(kept));
+    for (size_t i = 0; i < COUNT(all); i++) due_push(&queue, all[i]);
+    due_cut(&queue, 20, 2);
+    assert_int_equal(queue.kept, COUNT(kept));
     for (size_t i = 0; i < COUNT(kept); i++) {
-        assert_false(due_pop(&heap, kept[i].at_ms - 1, &due));
-        assert_true(due_pop(&heap, kept[i].at_ms, &due));
+        assert_false(due_pop(&queue, kept[i].at_ms - 1, &due));
+        assert_true(due_pop(&queue, kept[i].at_ms, &due));
         assert_memory_equal(&due, &kept[i], sizeof due);
     }
-    assert_true(due_covers(&heap, 40) && !due_covers(&heap, 41));
+    assert_true(due_covers(&queue, 40) && !due_covers(&queue, 41));
 }
 
 static uint64_t first_read_after(const struct records *log, uint64_t after) {
@@ -334,14 +334,14 @@ static void notes_about_groups_that_are_gone_are_dropped_when_there_are_many(voi
     uint8_t name[GROUP_PREFIX_BYTES];
     shard_write_field(node[A], named("s"), KEY_GROUP, group_write_prefix(2, GROUP_POSITION, name), bytes_str("v"), now);
     for (uint64_t group = 1; group <= 3; group++) make_note("s", group);
-    uint64_t before = blocks;
+    int64_t before = heap.blocks;
     for (int i = 3; i < 64; i++) make_note(nth(i), 1);
     make_note("s", 1);
     assert_true(has_note("s", 1) && has_note("s", 3) && has_note("k3", 1));
     make_note("s", 4);
     assert_true(has_note("s", 2) && has_note("s", 4));
     assert_false(has_note("s", 1) || has_note("s", 3) || has_note("k3", 1));
-    assert_true(blocks < before);
+    assert_true(heap.blocks < before);
     shard_reset(node[A], 1);
     assert_false(has_note("s", 2));
 }
@@ -452,14 +452,14 @@ static void a_run_grows_only_when_it_is_full(void **state) {
     struct mem_account account = {0};
     struct run_write w = {bytes_str("a"), bytes_str(zeros(126 - (int)sizeof(struct run))), dot_make(1, 1), 0};
     struct run *run = run_new(false, &w, &account);
-    uint64_t before = allocations;
+    uint64_t before = heap.allocations;
     assert_int_equal(run->bytes, 128);
     for (uint8_t i = 1; i <= 16; i++) { /* each takes 128 bytes */
         w = (struct run_write){bytes_str(text_of("%c", 'a' + i)), bytes_str(zeros(126)), dot_make(1, 1u + i), i};
         assert_int_equal(run_append(&run, &w, &account), i < 16);
     }
     run_close(&run, &account);
-    assert_int_equal(allocations - before, 7); /* 256, 384, 512, 768, 1024, 1536, 2048 */
+    assert_int_equal(heap.allocations - before, 7); /* 256, 384, 512, 768, 1024, 1536, 2048 */
     run_free(run, &account);
 }
 

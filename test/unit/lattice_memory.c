@@ -78,9 +78,9 @@ static void a_second_replica_in_a_counter_costs_one_allocation(void **state) {
     (void)state;
     incr(B, "n");
     push(B, A);
-    uint64_t before = allocations;
+    uint64_t before = heap.allocations;
     incr(A, "n");
-    assert_int_equal(allocations, before + 1);
+    assert_int_equal(heap.allocations, before + 1);
 }
 
 static void a_hash_is_not_copied_while_only_a_part_of_it_is_written_anew(void **state) {
@@ -138,17 +138,17 @@ static void writes_of_the_same_size_allocate_nothing(void **state) {
     uint64_t before = 0;
     shard_write_at(node[A], CLOCK(now));
     for (int round = 0; round < 2; round++) {
-        before = allocations;
+        before = heap.allocations;
         set(A, "k", "value");
         expire(A, "k", 5000);
-        if (round) before = allocations;
+        if (round) before = heap.allocations;
         expire(A, "k", 5001);
         shard_patch(node[A], named("k"), 3, bytes_str("id"), now);
         incr(A, "n");
         hset(A, "h", "f", "v");
         hincr(A, "c", "f");
     }
-    assert_int_equal(allocations, before);
+    assert_int_equal(heap.allocations, before);
     has_text(&cast, A, "k", "valid");
     shard_patch(node[A], named("k"), 7, bytes_str("x"), now);
     assert_true(bytes_equal(key_string(node[A], stored(A, "k"), &(struct scratch){0}), bytes_of("valid\0\0x", 8)));

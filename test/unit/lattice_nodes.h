@@ -9,7 +9,9 @@
 #include "lattice/note.h"
 #include "lattice/score.h"
 #include "lattice/units.h"
+#include "test/unit/counted_memory.h"
 #include "test/unit/lattice_cast.h"
+#include "test/unit/texts.h"
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 #define CLOCK(ms) ((uint64_t)(ms) << 16)
@@ -21,25 +23,10 @@ static struct mem_total totals[ALL];
 static struct purges purges[ALL];
 static struct rng rng;
 static int64_t now;
-static uint64_t blocks, allocations; /* of memory: how many are in use, and how often some was asked for */
-
-/* New memory is not zero, so code that forgets to fill it fails. */
-static inline void *counted_resize(void *old, size_t size) {
-    allocations++;
-    blocks += !old;
-    return old ? realloc(old, size) : memset(malloc(size), 0xa5, size);
-}
-
-static inline void counted_free(void *old) {
-    blocks -= old != NULL;
-    free(old);
-}
 
 static inline int nodes_start(void **state) {
-    static const struct mem_port counted = {counted_resize, counted_free};
     (void)state;
-    mem_use(&counted);
-    blocks = 0;
+    count_memory();
     now = 1000;
     rng_seed(&rng, 1);
     cast_init(&cast, 1 << 20);
@@ -65,7 +52,7 @@ static inline int nodes_stop(void **state) {
         purges_fini(&purges[at]);
         assert_int_equal(totals[at].bytes | totals[at].ghosts | totals[at].revoked, 0);
     }
-    assert_int_equal(blocks, 0);
+    assert_no_leak();
     return 0;
 }
 
@@ -79,20 +66,7 @@ static inline void end_command(int at) {
     assert_true(shard_try_lock(node[at]));
 }
 
-/* The result is valid for the next seven calls. */
-static inline __attribute__((format(printf, 1, 2))) const char *text_of(const char *format, ...) {
-    static char texts[8][4096];
-    static unsigned next;
-    char *text = texts[next++ % COUNT(texts)];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof *texts, format, args);
-    va_end(args);
-    return text;
-}
-
 static inline const char *nth(int number) { return text_of("k%d", number); }
-static inline const char *zeros(int len) { return text_of("%.*d", len, 0); }
 static inline const char *in_database(int database, const char *key) { return database ? text_of(DATABASE_HEAD "%c%s", database, key) : key; }
 static inline struct key_ref named(const char *key) { return ref(&cast, A, key); }
 static inline struct key *stored(int at, const char *key) { return shard_key_by_ref(node[at], named(key)); }

@@ -1,8 +1,8 @@
 /* Commands about connections, users, options and commands, with all their errors. The texts are those of Redis 7.0, where it has the same error. */
-#include "core/log.h"
 #include "net/clients/pubsub.h"
 #include "net/clients/tracking.h"
 #include "net/commands/traits.h"
+#include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"
 
 #define SHA256_OF_ABC "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
@@ -38,8 +38,8 @@ static void errors_quote_only_the_beginning_of_a_long_word(void **state) {
     } rows[] = {{"ACL CAT", "", 64}, {"ACL DRYRUN", "PING", 64}, {"ACL DRYRUN default", "", 64}, {"HELLO 2", "", 64}, {"CLIENT LIST TYPE", "", 64},
                 {"CLIENT KILL USER", "", 64}, {"LATENCY GRAPH", "", 64}, {"CONFIG SET", "1", 64}, {"", "", 128}, {"x", "", 128}, {"CLIENT", "", 128}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
-        talk(&a, text("%s %s %s", rows[i].before, zeros(200), rows[i].behind), text("-ERR ...'%s'...", zeros(rows[i].shown)));
-    talk(&a, text("x %s y", zeros(125)), text("-ERR unknown command 'x', with args beginning with: '%s' ", zeros(125)));
+        talk(&a, text_of("%s %s %s", rows[i].before, zeros(200), rows[i].behind), text_of("-ERR ...'%s'...", zeros(rows[i].shown)));
+    talk(&a, text_of("x %s y", zeros(125)), text_of("-ERR unknown command 'x', with args beginning with: '%s' ", zeros(125)));
     talk(&a, "client|id; CLIENT x", "-ERR unknown command 'client|id', with args beginning with:  -ERR unknown subcommand 'x'. Try CLIENT HELP.");
 }
 
@@ -184,8 +184,6 @@ static void subscriptions_are_listed_and_ended(void **state) {
 }
 
 static enum status rewritten(void *arg, struct buf *error) { return arg == p && !error->len ? STATUS_OK : STATUS_ERR_INVALID; }
-static int lines_logged;
-static void count_line(enum log_level level, const char *line) { lines_logged += level == LOG_DEBUG && *line; }
 
 static void options_hold_from_their_reply_on(void **state) {
     (void)state;
@@ -195,16 +193,16 @@ static void options_hold_from_their_reply_on(void **state) {
     p->host.ports.rewrite = rewritten;
     unsigned limited = p->host.limited;
     assert_false(p->node->asks);
-    log_to(count_line, LOG_WARNING);
+    capture_log(LOG_WARNING);
     talk(&a, "CONFIG REWRITE; CONFIG SET loglevel debug maxmemory 1gb ask-peers 'k 5' client-output-buffer-limit 'normal 3mb 2mb 7'", "+OK +OK");
     log_line(LOG_DEBUG, "a line");
-    log_to(NULL, LOG_WARNING);
-    assert_true(lines_logged == 1 && p->node->asks && p->node->room.most == 1 << 30 && p->host.limited == limited + 1);
+    assert_string_equal(logged(), ". a line\n");
+    assert_true(p->node->asks && p->node->room.most == 1 << 30 && p->host.limited == limited + 1);
     assert_true(p->host.out_bytes_max == 3 << 20 && p->host.out_limits[0].soft == 2 << 20 && p->host.out_limits[0].soft_ms == 7000);
     p->host.out_bytes_max = 900;
     talk(&a, "COMMAND DOCS set set", "-ERR the reply would exceed client-output-buffer-limit");
-    talk(&a, text("MULTI; ECHO %s; EXEC", zeros(892)), "+OK +QUEUED [0...0]");
-    talk(&a, text("MULTI; ECHO %s; WAIT 0 0; EXEC; PING", zeros(893)), "+OK +QUEUED +QUEUED -ERR the transaction was done, but ...-limit");
+    talk(&a, text_of("MULTI; ECHO %s; EXEC", zeros(892)), "+OK +QUEUED [0...0]");
+    talk(&a, text_of("MULTI; ECHO %s; WAIT 0 0; EXEC; PING", zeros(893)), "+OK +QUEUED +QUEUED -ERR the transaction was done, but ...-limit");
     assert_int_equal(p->host.client_output_buffer_limit_disconnections, 1);
     p->node->archive = (struct archive *)(void *)p; /* only its presence matters */
     talk(&b, "CONFIG SET timeout 1 maxmemory-policy allkeys-lru",
@@ -225,13 +223,13 @@ static void options_hold_from_the_start(void **state) {
 static void debug_time_and_shutdown(void **state) {
     (void)state;
     talk(&a, "DEBUG SLEEP 0; DEBUG SLEEP -1; DEBUG SLEEP 3601", "+OK -ERR value is not a valid float -ERR value is not a valid float");
-    talk(&a, text("DEBUG SLEEP %s; DEBUG SLEEP %s", zeros(31), zeros(32)), "+OK -ERR value is not a valid float");
+    talk(&a, text_of("DEBUG SLEEP %s; DEBUG SLEEP %s", zeros(31), zeros(32)), "+OK -ERR value is not a valid float");
     takes(&a, "DEBUG SLEEP 3600", 3600000000, "+OK");
     takes(&a, "DEBUG SLEEP 0.25", 250000, "+OK");
     talk(&a, "TIME; DEBUG GOSSIP x; DEBUG GOSSIP PAUSE; DEBUG OBJECT k", "[3601 250000] " SYNTAX " +OK -ERR no such key");
     assert_true(gossip_paused(p->node->gossip));
     talk(&a, "SET k abc; DEBUG OBJECT k",
-         text("+OK +Value at:... refcount:1 type:string shard:%u serializedlength:3", node_shard_of(p->node, bytes_str("k"))));
+         text_of("+OK +Value at:... refcount:1 type:string shard:%u serializedlength:3", node_shard_of(p->node, bytes_str("k"))));
     talk(&a, "SADD s 1 2; DEBUG OBJECT s", ":2 +Value at:... type:set ... serializedlength:2");
     talk(&a, "SHUTDOWN x; SHUTDOWN SAVE NOSAVE; SHUTDOWN NOW ABORT; SHUTDOWN ABORT", SYNTAX " " SYNTAX " " SYNTAX " -ERR No shutdown in progress.");
     talk(&a, "SHUTDOWN SAVE; SHUTDOWN NOSAVE; PING", "-ERR this node keeps nothing: it has no directory");
@@ -245,13 +243,13 @@ static void numbers_have_exact_limits(void **state) {
     talk(&a, "SELECT 2147483647; SELECT -2147483648; SELECT 16", "-ERR DB index is out of range -ERR DB index is out of range -ERR DB index is out of range");
     talk(&a, "SELECT 2147483648; SELECT x", "-ERR value is out of range, value must between -2147483648 and 2147483647 " NOT_INTEGER);
     talk(&a, "ZADD z 1e-999 m; ZADD z 1e999 m; ZADD z 1e-310 m; ZADD z inf m", "-ERR value is not a valid float -ERR value is not a valid float :1 :0");
-    talk(&a, text("ZADD z %s m", zeros(512)), ":0");
+    talk(&a, text_of("ZADD z %s m", zeros(512)), ":0");
     talk(&a, "INCRBYFLOAT f -inf; INCRBYFLOAT f +Infinity", "-ERR increment would produce NaN or Infinity -ERR increment would produce NaN or Infinity");
     talk(&a, "WAIT 0 2305843009213693; WAIT 0 2305843009213694; WAIT 0 -1", ":0 -ERR timeout is not an integer or out of range -ERR timeout is negative");
     talk(&a, "BLPOP k 9223372036854775.808; BLPOP k ' 1'", "-ERR timeout is negative -ERR timeout is not a float or out of range");
     takes(&a, "BLPOP k 0.0001", 1000, "nil");
     talk(&a, "REVOKE k EX 316224000; REVOKE k EX 316224001", ":0 -ERR invalid expire time in 'revoke' command");
-    talk(&a, text("MSET e x%s r x%s; OBJECT ENCODING e; OBJECT ENCODING r", zeros(43), zeros(44)), "+OK embstr raw");
+    talk(&a, text_of("MSET e x%s r x%s; OBJECT ENCODING e; OBJECT ENCODING r", zeros(43), zeros(44)), "+OK embstr raw");
     talk(&a, "OBJECT REFCOUNT e; OBJECT FREQ x; OBJECT FREQ e; OBJECT IDLETIME e",
          ":1 nil -ERR An LFU maxmemory policy... -ERR this server does not track...");
     talk(&a, "SET v 1 PX 100; GETLEASE v 9 EARLY 100; GETLEASE v 3600000 EARLY 101", "+OK [1 :0 nil] [1 :0 ...]");
@@ -351,16 +349,12 @@ static void shards_tell_of_changes_only_while_someone_listens(void **state) {
 }
 
 static int secrets_freed;
-static void free_and_look(void *old) {
-    secrets_freed += malloc_usable_size(old) >= 16 && memcmp(old, "0000000000000001", 16) == 0;
-    counted_free(old);
-}
+static void look_for_secret(const void *block, size_t size) { secrets_freed += size >= 16 && memcmp(block, "0000000000000001", 16) == 0; }
 
 static void copies_of_passwords_are_wiped(void **state) {
     (void)state;
-    static const struct mem_port looks = {counted_resize, free_and_look};
     talk(&a, "CONFIG SET requirepass 0000000000000001", "+OK");
-    mem_use(&looks);
+    heap.before_free = look_for_secret;
     assert_false(host_is_password(&p->host, bytes_str("x")));
     talk(&a, "ACL LIST; ACL GENPASS 64", "[...] 0000000000000001");
     assert_int_equal(secrets_freed, 0);
@@ -373,13 +367,13 @@ static void commands_that_were_held_have_the_same_replies(void **state) {
                                            "COMMAND GETKEYSANDFLAGS GEORADIUS a 1 2 3 km STOREDIST b", "SORT l BY {t}* GET {u}*", "PURGE soft"};
     talk(&a, "REVOKE gone EX 9; RPUSH l 1; SET k v TAG soft", ":0 :1 +OK");
     for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
-        const char *reply = text("%s", answer(&a, commands[i]));
+        const char *reply = text_of("%s", answer(&a, commands[i]));
         talk(&b, "CLIENT PAUSE 1", "+OK");
         takes(&a, commands[i], 1000, reply);
     }
     talk(&a, "GET k; CLIENT PAUSE 1", "nil +OK");
-    takes(&a, text("MSET k v l %s; GET k", zeros(9000)), 1000, "+OK v");
-    talk(&a, text("ZADD z %sx m", zeros(9000)), "-ERR value is not a valid float");
+    takes(&a, text_of("MSET k v l %s; GET k", zeros(9000)), 1000, "+OK v");
+    talk(&a, text_of("ZADD z %sx m", zeros(9000)), "-ERR value is not a valid float");
 }
 
 static void sort_locks_only_the_shards_of_tagged_patterns(void **state) {
@@ -402,10 +396,10 @@ static void other_databases_have_their_own_keys_and_waiters(void **state) {
     talk(&a, "", "");
     talk(&c, "SELECT 1; RPUSH l x; SADD s 1; SADD t 2; RENAME s t; SMEMBERS t; COPY t t DB 2; COPY t t DB 2; MOVE t 2", "+OK :1 :1 :1 +OK [1] :1 :0 :0");
     talk(&a, "", "[l x]");
-    long before = blocks;
+    long before = heap.blocks;
     p->worker.hotkeys.until = 1000; /* samples of hot keys would take memory */
-    for (int i = 0; i < 50; i++) talk(&c, text("WATCH {t}%d; UNWATCH", i), "+OK +OK");
-    assert_true(blocks < before + 10);
+    for (int i = 0; i < 50; i++) talk(&c, text_of("WATCH {t}%d; UNWATCH", i), "+OK +OK");
+    assert_true(heap.blocks < before + 10);
     outbox_limit(c.session->outbox, 10);
     talk(&c, "SUBSCRIBE s", "[subscribe s :1]");
     talk(&a, "PUBLISH s x", ":1");

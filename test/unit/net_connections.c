@@ -760,7 +760,7 @@ TEST(a_client_too_many_is_told_so_in_its_protocol) {
 
 TEST(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute) {
     serve("", 0);
-    log_to(note_line, LOG_NOTICE);
+    capture_log(LOG_NOTICE);
     client_says("SET a 1 PX 5\nSETRANGE b 9999 x\nCONFIG SET maxmemory 1\n", "+OK\r\n:10000\r\n+OK\r\n");
     for (int i = 0; i < 2; i++) {
         pass_ms(100);

@@ -82,14 +82,14 @@ static void put_code(void *out, const char *code, uint64_t count) { buf_printf(o
 
 static void errors_are_counted_by_a_limited_number_of_codes(void **state) {
     (void)state;
-    for (int i = 0; i < 130; i++) count_error_code(&p->host.counts, bytes_str(text("-E%03d", i)));
+    for (int i = 0; i < 130; i++) count_error_code(&p->host.counts, bytes_str(text_of("-E%03d", i)));
     each_error_code(&p->host, put_code, &a.out);
     talk(&a, "CONFIG RESETSTAT", "+E000=1 ... +E127=1 +OK");
-    const char *errors[] = {"-B x", "-C\r\n", "-A y", "-B", text("-%s", zeros(40))};
+    const char *errors[] = {"-B x", "-C\r\n", "-A y", "-B", text_of("-%s", zeros(40))};
     for (int i = 0; i < 5; i++) count_error_code(&p->host.counts, bytes_str(errors[i]));
     count_error_code(&p->host.counts, bytes_of("-CD", 2));
     each_error_code(&p->host, put_code, &a.out);
-    talk(&a, "", text("+%s=1 +A=1 +B=2 +C=2", zeros(32)));
+    talk(&a, "", text_of("+%s=1 +A=1 +B=2 +C=2", zeros(32)));
     talk(&a, "CONFIG RESETSTAT; MULTI; SELECT x; PING; PING; INFO errorstats; EXEC", "... +PONG # Errorstats\r\nerrorstat_ERR:count=1\r\n]");
 }
 
@@ -138,7 +138,7 @@ static void monitors_and_the_slow_log_show_arguments_safely(void **state) {
     talk(&a, "SLOWLOG GET 0; SLOWLOG LEN; SLOWLOG RESET; GET k; SLOWLOG LEN", "[] :4 +OK nil :2");
     talk(&a, "DEL auth k; SLOWLOG GET 1", ":0 [[... [DEL auth k] there:1 me]]");
     talk(&a, "DEL 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32; SLOWLOG GET 1", ":0 [[... 31 32] there:1 me]]");
-    talk(&a, text("GET %s; SLOWLOG GET 1", zeros(128)), "nil [[...00] there:1 me]]");
+    talk(&a, text_of("GET %s; SLOWLOG GET 1", zeros(128)), "nil [[...00] there:1 me]]");
 }
 
 /* ---------------------------------------------------------------- hot keys */
@@ -157,7 +157,7 @@ static void hot_keys_of_threads_are_merged_and_sorted(void **state) {
     struct worker other;
     worker_init(&other, &p->host);
     for (int key = 1; key <= 4; key++)
-        for (int i = 0; i < 4 * key; i++) sample(i % 2 ? &other : &p->worker, text("k%d", key), 1, i & 2);
+        for (int i = 0; i < 4 * key; i++) sample(i % 2 ? &other : &p->worker, text_of("k%d", key), 1, i & 2);
     for (int i = 0; i < 4; i++) sample(i % 2 ? &other : &p->worker, i < 2 ? "once" : "also", i % 3 ? 128 : 2, false);
     talk(&a, "ANNEAL HOTKEYS", "[" HOT(k4, 8, 8) " " HOT(k3, 6, 6) " " HOT(k2, 4, 4) " " HOT(k1, 2, 2) "]");
     for (int i = 0; i < 2; i++) sample(&p->worker, "once", 128, true);
@@ -171,7 +171,7 @@ static void a_key_that_takes_the_place_of_another_shows_only_its_own_uses(void *
     (void)state;
     struct worker other;
     worker_init(&other, &p->host);
-    for (unsigned i = 0; i < 2 * HOTKEYS_KEPT; i++) sample(i % 2 ? &other : &p->worker, text("cold%u", i), 100, false);
+    for (unsigned i = 0; i < 2 * HOTKEYS_KEPT; i++) sample(i % 2 ? &other : &p->worker, text_of("cold%u", i), 100, false);
     for (int i = 0; i < 200; i++) sample(i % 2 ? &other : &p->worker, "new", 1, true);
     talk(&a, "ANNEAL HOTKEYS", "[" HOT(new, 100, 100) "]");
     worker_fini(&other);
@@ -218,9 +218,9 @@ static void memory_is_explained(void **state) {
     p->node->memory.most = 2 * data;
     process = (struct process_usage){.rss_bytes = 3 * data, .client_buffer_bytes = 4 << 20};
     talk(&a, "MEMORY STATS",
-         text("[peak.allocated :%d total.allocated :%d replication.backlog :%d clients.normal :4194304 keys.count :2 keys.bytes-per-key :%d dataset.bytes :%d "
-              "dataset.percentage 99... peak.percentage 50 fragmentation 3 fragmentation.bytes :%d]",
-              2 * (int)data, (int)data, (int)logs, (int)(data - logs) / 2, (int)(data - logs), 2 * (int)data));
+         text_of("[peak.allocated :%d total.allocated :%d replication.backlog :%d clients.normal :4194304 keys.count :2 keys.bytes-per-key :%d "
+                 "dataset.bytes :%d dataset.percentage 99... peak.percentage 50 fragmentation 3 fragmentation.bytes :%d]",
+                 2 * (int)data, (int)data, (int)logs, (int)(data - logs) / 2, (int)(data - logs), 2 * (int)data));
     talk(&a, "MEMORY DOCTOR",
          "* Peak: ... 2.0 times ...\n* Fragmentation: the process is 3.0 times ...\n* Clients: their requests and replies take 4 MB... whose.\n");
     p->node->memory.most = data + data / 2;

@@ -175,7 +175,7 @@ static struct peers_config small(void) {
 /* Opens `peers`, and `in` as their other side. */
 static void open_with(struct peers_config c) {
     enum status status;
-    log_to(note_line, LOG_NOTICE);
+    capture_log(LOG_NOTICE);
     assert_non_null(peers = peers_open(&c, &status));
     struct inbound_config other = listening(20, 20);
     other.stranger_ms = 1000000;

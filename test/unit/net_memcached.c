@@ -1,6 +1,6 @@
 /* A memcached client without a socket: exact limits and times, requests that arrive in pieces, stats, and what differs from memcached. */
-#include "core/log.h"
 #include "net/memcached/client.h"
+#include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"
 
 #define BAD_FORMAT "CLIENT_ERROR bad command line format;"
@@ -54,30 +54,30 @@ static const char *asks(const char *lines, const char *want) {
     return (char *)c.out.data;
 }
 
-static unsigned long long version_of(const char *key) { return strtoull(asks(text("mg %s c;", key), "HD c...") + 4, NULL, 10); }
+static unsigned long long version_of(const char *key) { return strtoull(asks(text_of("mg %s c;", key), "HD c...") + 4, NULL, 10); }
 
 static void requests_may_arrive_in_pieces(void **state) {
     (void)state;
     set(p, "memcached-max-item-size", "1024");
     for (piece_bytes = 1; piece_bytes < 3000; piece_bytes *= 7) {
         asks("set k 7 0 1;b;append k 0 0 1 noreply;c;prepend k 0 0 1;a;get x k  k\n\n", "STORED;STORED;VALUE k 7 3;abc;VALUE k 7 3;abc;END;ERROR;");
-        asks(text("add k 0 0 965;%s;mg k s;ms k 965;%s;mg k s;", zeros(965), zeros(965)), TOO_LARGE "HD s3;" TOO_LARGE "EN;");
+        asks(text_of("add k 0 0 965;%s;mg k s;ms k 965;%s;mg k s;", zeros(965), zeros(965)), TOO_LARGE "HD s3;" TOO_LARGE "EN;");
         asks("set k 0 0 1;x..ms k 1 !;x;mn;", "CLIENT_ERROR bad data chunk;CLIENT_ERROR invalid flag;MN;");
     }
     assert_int_equal(p->host.total_error_replies, 5 * 5);
-    asks(text("set k 0 0 964;%s;append k 0 0 1;x;set k 1 0 961;%s;", zeros(964), zeros(961)), "STORED;NOT_STORED;" TOO_LARGE);
-    asks(text("ms k 961 F1;%s;ms k 961;%s;ms k 960 F1;%s;", zeros(961), zeros(961), zeros(960)), TOO_LARGE "HD;HD;");
+    asks(text_of("set k 0 0 964;%s;append k 0 0 1;x;set k 1 0 961;%s;", zeros(964), zeros(961)), "STORED;NOT_STORED;" TOO_LARGE);
+    asks(text_of("ms k 961 F1;%s;ms k 961;%s;ms k 960 F1;%s;", zeros(961), zeros(961), zeros(960)), TOO_LARGE "HD;HD;");
     struct buf keys = {0}, lines = {0};
     for (int i = 0; i < 700; i++) buf_printf(&keys, " %d", i), buf_printf(&lines, "mg key:%d q;", i);
-    asks(text("gats 0%.*s k;%.*smn;quit;mn;", (int)keys.len, keys.data, (int)lines.len, lines.data), "VALUE k 1 960 ...0;END;MN;(closed)");
+    asks(text_of("gats 0%.*s k;%.*smn;quit;mn;", (int)keys.len, keys.data, (int)lines.len, lines.data), "VALUE k 1 960 ...0;END;MN;(closed)");
     buf_fini(&keys);
     buf_fini(&lines);
 }
 
 static void lines_and_numbers_have_exact_limits(void **state) {
     (void)state;
-    asks(text("get %s;get %s;mg %s;mg %s;", zeros(250), zeros(251), zeros(250), zeros(251)), "END;" BAD_FORMAT "EN;" BAD_FORMAT);
-    asks(text("mg k O%s;mg k O%s;", zeros(31), zeros(32)), "EN O0...0;CLIENT_ERROR opaque token too long;");
+    asks(text_of("get %s;get %s;mg %s;mg %s;", zeros(250), zeros(251), zeros(250), zeros(251)), "END;" BAD_FORMAT "EN;" BAD_FORMAT);
+    asks(text_of("mg k O%s;mg k O%s;", zeros(31), zeros(32)), "EN O0...0;CLIENT_ERROR opaque token too long;");
     asks("ms k 0 F4294967295 T4294967295;;mg k f;mg k F4294967296;mg k T4294967296;",
          "HD;HD f4294967295;" BAD_FORMAT "CLIENT_ERROR bad token in command line format;");
     asks("mg x v c f t k s u R1 C1 F1 J1 D1 MS I O P L;mg x v c f t k s u R1 C1 F1 J1 D1 MS I O P L q;", "EN kx O;CLIENT_ERROR options flags are too long;");
@@ -92,7 +92,7 @@ static void lines_and_numbers_have_exact_limits(void **state) {
     asks("ms n 2;1x;incr n 1;incr x 1;", "HD;CLIENT_ERROR cannot increment or decrement non-numeric value;NOT_FOUND;");
     asks("set k 0 0 2147483646;set k 0 0 2147483645;", BAD_FORMAT TOO_LARGE);
     reconnect(true);
-    asks(text("%s\n%s\nmn;", zeros(2048), zeros(2049)), "ERROR;CLIENT_ERROR line is too long;(closed)");
+    asks(text_of("%s\n%s\nmn;", zeros(2048), zeros(2049)), "ERROR;CLIENT_ERROR line is too long;(closed)");
     reconnect(true);
     asks("GET / HTTP/1.1;mn;", "ERROR HTTP is not spoken here;(closed)");
     for (size_t len = 1; len <= 2; len++) {
@@ -108,8 +108,8 @@ static void clients_on_other_machines_need_a_password(void **state) {
     reconnect(false);
     asks("get k;set k 0 0 3;me ;", "CLIENT_ERROR unauthenticated;CLIENT_ERROR authentication failure;");
     set(p, "requirepass", "pw");
-    asks(text("set k 0 0 16384;%s;", zeros(16384)), "CLIENT_ERROR bad authentication token format;");
-    asks(text("set k 0 0 16385;%s;set k 0 0 5;me pw;get k;", zeros(16385)), "CLIENT_ERROR unauthenticated;STORED;END;");
+    asks(text_of("set k 0 0 16384;%s;", zeros(16384)), "CLIENT_ERROR bad authentication token format;");
+    asks(text_of("set k 0 0 16385;%s;set k 0 0 5;me pw;get k;", zeros(16385)), "CLIENT_ERROR unauthenticated;STORED;END;");
     assert_int_equal(p->host.acl_access_denied_auth, 1);
     reconnect(true);
     asks("mn;", "CLIENT_ERROR unauthenticated;");
@@ -129,8 +129,8 @@ static void times_are_exact(void **state) {
     talk(&a, "DBSIZE", ":0");
     asks("ms k 1;v;mg k t;touch k 2;gat 3 k;me x;", "HD;HD t-1;TOUCHED;VALUE k 0 1;v;END;EN;");
     mono_us += 2999000;
-    asks("me aw== b;", text("ME aw== exp=1 cas=%llu size=%s;", version_of("k"), answer(&a, "MEMORY USAGE k") + 1));
-    for (int i = 0; i < 60; i++) asks(text("ms %d 0 q;;", i), "");
+    asks("me aw== b;", text_of("ME aw== exp=1 cas=%llu size=%s;", version_of("k"), answer(&a, "MEMORY USAGE k") + 1));
+    for (int i = 0; i < 60; i++) asks(text_of("ms %d 0 q;;", i), "");
     asks("touch k 0;flush_all 1;flush_all 2 noreply;", "TOUCHED;OK;");
     for (int ms = 1999; ms <= 2000; ms++) {
         mono_us += ms == 1999 ? 1999000 : 1000;
@@ -148,7 +148,7 @@ static void leases_and_stale_values(void **state) {
     (void)state;
     asks("mg k N9 t;mg k T20;mg k t;get k;add k 0 0 0;;md k I;mg k;md k I;", "HD t9 W;HD Z;HD t20 Z;VALUE k 0 0;;END;NOT_STORED;HD;EN;NF;");
     asks("mg l N9;", "HD W;");
-    asks(text("ms l 0 C%llu;;", version_of("l")), "HD;");
+    asks(text_of("ms l 0 C%llu;;", version_of("l")), "HD;");
     for (int i = 0; i < 4; i++) { /* each invalidation gives a greater version */
         unsigned long long before = version_of("l");
         asks("md l I;", "HD;");
@@ -159,9 +159,9 @@ static void leases_and_stale_values(void **state) {
     mono_us += 30001000;
     asks("mg k;append k 0 0 1;c;mg k u v f;", "HD X W;STORED;VA 2 f5;bc;");
     asks("ms k 1 C1 I;d;mg k;", "HD;HD X W;");
-    asks(text("ms k 1 C%llu I c;e;md k C1;md x C1;cas k 0 0 1 %llu;f;", version_of("k") + 1, version_of("k")), "EX c0;EX;NF;STORED;");
+    asks(text_of("ms k 1 C%llu I c;e;md k C1;md x C1;cas k 0 0 1 %llu;f;", version_of("k") + 1, version_of("k")), "EX c0;EX;NF;STORED;");
     unsigned long long told = strtoull(asks("ms k 0 c;;", "HD c...") + 4, NULL, 10);
-    asks("gets k;md k q;md k k;", text("VALUE k 0 0 %llu;;END;NF kk;", told));
+    asks("gets k;md k q;md k k;", text_of("VALUE k 0 0 %llu;;END;NF kk;", told));
     asks("ma n;ma n N-1;ma n N9 J5 v t q;ma n MD D2 T7 q;ma n C1;ma n v t;", "NF;NS;VA 1 t9;5;EX;VA 1 t7;4;");
     talk(&a, "SADD s m; DECR minus; CONFIG SET final-deletes 'f 9'", ":1 :-1 +OK");
     asks("mg s N9;md s I;add s 0 0 0;;replace s 0 0 0;;md s;incr minus 2;", "EN;NF;NOT_STORED;NOT_STORED;HD;2;");
@@ -175,12 +175,9 @@ static void the_flags_decide_what_kind_of_command_it_is(void **state) {
                                           {"ms k 0 C1;;", "ms_read"}, {"md k;", "md"}, {"md k I;", "md_read"}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         asks(rows[i][0], "...");
-        talk(&a, "CLIENT LIST ID 3", text("... cmd=memcached|%s ...", rows[i][1]));
+        talk(&a, "CLIENT LIST ID 3", text_of("... cmd=memcached|%s ...", rows[i][1]));
     }
 }
-
-static int lines_logged;
-static void count_line(enum log_level level, const char *line) { lines_logged += level == LOG_DEBUG && *line; }
 
 static void stats_count_since_their_reset(void **state) {
     (void)state;
@@ -192,11 +189,10 @@ static void stats_count_since_their_reset(void **state) {
     asks("stats settings;", "STAT maxbytes 0;STAT maxconns ...;STAT item_size_max 1048576;STAT idle_timeout 0;END;");
     asks("stats items;stats slabs;stats x;verbosity 1;", "END;END;ERROR;OK;");
     talk(&a, "CONFIG GET loglevel", "[loglevel verbose]");
-    log_to(count_line, LOG_WARNING);
+    capture_log(LOG_WARNING);
     asks("verbosity 2;", "OK;");
     log_line(LOG_DEBUG, "a line");
-    log_to(NULL, LOG_WARNING);
-    assert_int_equal(lines_logged, 1);
+    assert_string_equal(logged(), ". a line\n");
 }
 
 static void a_read_with_the_flag_u_is_no_use(void **state) {

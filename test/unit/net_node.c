@@ -1,6 +1,5 @@
 /* How the parts of a node work together, with a clock that stands still: its disk log and object store, its locks, and its room. */
 #define _GNU_SOURCE
-#include <ftw.h>
 #include <glob.h>
 #include <sys/stat.h>
 
@@ -11,6 +10,7 @@
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 #include "test/unit/net_home.h"
+#include "test/unit/remove_tree.h"
 
 static struct home *const a = &homes[1], *const b = &homes[2];
 
@@ -36,17 +36,13 @@ static int resources_before;
 static void enter_folder(void) {
     snprintf(folder, sizeof folder, "%s/anneal-node-XXXXXX", getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
     assert_true(mkdtemp(folder) && !chdir(folder));
-    log_to(note_line, LOG_NOTICE);
-    logged();
+    capture_log(LOG_NOTICE);
     resources_before = resources();
 }
 
-static int remove_one(const char *path, const struct stat *about, int kind, struct FTW *where) { return (void)about, (void)kind, (void)where, remove(path); }
-static void remove_all(const char *path) { assert_int_equal(nftw(path, remove_one, 8, FTW_DEPTH), 0); }
-
 static void leave_folder(void) {
     broken = NULL;
-    remove_all(folder);
+    assert_true(remove_tree(folder));
     assert_int_equal(resources(), resources_before);
 }
 
@@ -248,7 +244,7 @@ TEST(a_store_that_fails_is_waited_for_a_while) {
 
 static void lose_disk(void) {
     halt();
-    remove_all("dir");
+    assert_true(remove_tree("dir"));
 }
 
 /* Time passes for gossip and for the store. */

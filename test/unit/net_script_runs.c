@@ -1,10 +1,10 @@
 /* Where and when scripts run: in jobs, beside slow ones, and anew. Also libraries, and the texts that threads share. One thread plays all parts. */
-#include "core/log.h"
 #include "net/clients/job.h"
 #include "net/clients/libraries.h"
 #include "net/clients/scripts.h"
 #include "net/commands/code.h"
 #include "net/commands/holding.h"
+#include "test/unit/captured_log.h"
 #include "test/unit/net_null_disk.h"
 #include "test/unit/net_talk.h"
 
@@ -45,7 +45,7 @@ static void libraries_are_listed_and_counted(void **state) {
 static void restore(const struct buf *dump, const char *policy, const char *want) {
     buf_put_str(&a.query, "*4\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n");
     buf_put_bytes(&a.query, buf_bytes(dump));
-    talk(&a, text("$%zu;%s", strlen(policy), policy), want);
+    talk(&a, text_of("$%zu;%s", strlen(policy), policy), want);
 }
 
 static void a_dump_is_restored_as_its_policy_says(void **state) {
@@ -67,19 +67,17 @@ static void a_dump_is_restored_as_its_policy_says(void **state) {
     buf_fini(&dump);
 }
 
-static void log_to_b(enum log_level level, const char *line) { buf_printf(&b.out, "%c%s\r\n", level == LOG_WARNING ? '-' : '+', line); }
-
 static void of_concurrent_libraries_with_one_function_the_first_name_wins(void **state) {
     (void)state;
     struct call call = {.node = p->node, .now_ms = 1000};
     for (const char *name = "cab"; *name; name++)
-        code_set(&call, CODE_LIBRARY, bytes_of(name, 1), bytes_str(text("#!lua name=%c\nlocal function f() return '%c' end redis.register_function('%c', f) "
-                                                                        "redis.register_function('f', f)", *name, *name, *name)));
+        code_set(&call, CODE_LIBRARY, bytes_of(name, 1), bytes_str(text_of("#!lua name=%c\nlocal function f() return '%c' end redis.register_function('%c', f) "
+                                                                           "redis.register_function('f', f)", *name, *name, *name)));
     code_set(&call, CODE_LIBRARY, bytes_str("d"), bytes_str("no code"));
-    log_to(log_to_b, LOG_WARNING);
+    capture_log(LOG_WARNING);
     talk(&a, "FCALL f 0; FCALL b 0; FUNCTION STATS", "a -ERR Function not found [... [libraries_count :1 functions_count :2]]]");
-    log_to(NULL, LOG_WARNING);
-    talk(&b, "", "-The library b cannot be used: Function f already exists -The library c ... -The library d cannot be used: Missing library metadata");
+    expect("the log", logged(),
+           "# The library b cannot be used: Function f already exists\n# The library c ...\n# The library d cannot be used: Missing library metadata\n");
     assert_true(code_remove(&call, CODE_LIBRARY, NULL));
     assert_false(code_remove(&call, CODE_LIBRARY, NULL));
 }
@@ -207,7 +205,7 @@ static void a_script_that_turns_out_slow_moves_unless_it_has_written(void **stat
     look_us = 100;
     talk(&a, spins, ":7");
     look_us = 1000;
-    talk(&a, text("%s writes; GET n", spins), ":7 1");
+    talk(&a, text_of("%s writes; GET n", spins), ":7 1");
     assert_int_equal(p->wakes, 2);
 }
 
@@ -384,7 +382,7 @@ static void a_job_goes_by_the_time_at_which_it_runs(void **state) {
 
 static void flushed_scripts_leave_no_memory_behind(void **state) {
     (void)state;
-    for (int i = 0; i < 100; i++) talk(&a, text("EVAL \"return #'%016000d'\" 0; SCRIPT FLUSH", i), ":16000 +OK");
+    for (int i = 0; i < 100; i++) talk(&a, text_of("EVAL \"return #'%016000d'\" 0; SCRIPT FLUSH", i), ":16000 +OK");
 }
 
 int main(void) {

@@ -32,7 +32,8 @@
 #include <cmocka.h>
 
 #include "core/bytes.h"
-#include "core/log.h"
+#include "test/unit/captured_log.h"
+#include "test/unit/open_files.h"
 
 #define LIBC(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 #define TEST(name) static void name(void **state __attribute__((unused)))
@@ -158,14 +159,8 @@ int epoll_ctl(int epoll, int what, int fd, struct epoll_event *e) {
     return LIBC(epoll_ctl)(epoll, what, fd, e);
 }
 
-static inline bool is_open(int fd) { return fcntl(fd, F_GETFD) >= 0; }
-
 /* Open files and threads. The number is the same after everything was closed, and closed only once. */
-static inline int resources(void) {
-    int count = 1000 * threads_unjoined + 100000 * bad_closes;
-    for (int fd = 0; fd < 100; fd++) count += is_open(fd);
-    return count;
-}
+static inline int resources(void) { return open_files() + 1000 * threads_unjoined + 100000 * bad_closes; }
 
 static inline int option_of(int fd, int level, int name) {
     int value = 0;
@@ -337,27 +332,6 @@ static inline size_t read_up_to(struct caller c, size_t bytes) {
     files[c.far].room = bytes;
     settle();
     return bytes - atomic_exchange(&files[c.far].room, 0);
-}
-
-/* --------------------------------------------------------------------- log */
-
-static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER;
-static char log_text[1 << 14];
-
-static inline void note_line(enum log_level level, const char *line) {
-    pthread_mutex_lock(&log_lock);
-    snprintf(log_text + strlen(log_text), sizeof log_text - strlen(log_text), "%s%s\n", level == LOG_WARNING ? "# " : "", line);
-    pthread_mutex_unlock(&log_lock);
-}
-
-/* Returns the lines since the last call, after log_to(note_line, ...). Warnings begin with #. */
-static inline const char *logged(void) {
-    static char lines[sizeof log_text];
-    pthread_mutex_lock(&log_lock);
-    strcpy(lines, log_text);
-    *log_text = 0;
-    pthread_mutex_unlock(&log_lock);
-    return lines;
 }
 
 #endif

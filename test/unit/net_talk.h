@@ -6,12 +6,13 @@
 #ifndef ANNEAL_TEST_NET_TALK_H
 #define ANNEAL_TEST_NET_TALK_H
 
-#include <malloc.h>
 #include <stdlib.h>
 
 #include "net/commands/command.h"
 #include "net/server/protocol.h"
+#include "test/unit/counted_memory.h"
 #include "test/unit/net_place.h"
+#include "test/unit/texts.h"
 
 #define SYNTAX "-ERR syntax error"
 #define NOT_INTEGER "-ERR value is not an integer or out of range"
@@ -20,21 +21,6 @@
 static struct place_to_be *p;
 static struct client a, b, c; /* with the ids 1, 2 and 3 */
 static int wrong_replies;
-static atomic_long blocks; /* that are allocated */
-
-/* The result is valid for the next 15 calls. */
-static inline __attribute__((format(printf, 1, 2))) const char *text(const char *format, ...) {
-    static char texts[16][20000];
-    static unsigned next;
-    char *out = texts[next++ % 16];
-    va_list args;
-    va_start(args, format);
-    assert_true(vsnprintf(out, sizeof *texts, format, args) < (int)sizeof *texts);
-    va_end(args);
-    return out;
-}
-
-static inline const char *zeros(int count) { return text("%0*d", count, 0); }
 
 /* Appends the reply that begins at `at`, and returns its end. */
 static inline const char *put_readable(const char *at, struct buf *out) {
@@ -113,7 +99,7 @@ static inline void takes(struct client *from, const char *command, int64_t us, c
 
 static inline void come(struct client *who, struct worker *to, unsigned id) {
     *who = (struct client){0};
-    who->session = session_new(to, id, text("there:%u", id), "here:1", true, &who->out);
+    who->session = session_new(to, id, text_of("there:%u", id), "here:1", true, &who->out);
     who->session->owner = who;
     who->resp = resp_client_new(who->session);
 }
@@ -121,21 +107,6 @@ static inline void come(struct client *who, struct worker *to, unsigned id) {
 static inline void go(struct client *who) {
     if (who->session) hang_up(who);
     who->session = NULL;
-}
-
-/* Memory is filled with nonsense when it is allocated, and when it is freed. */
-static inline void *counted_resize(void *old, size_t size) {
-    blocks += !old;
-    size_t had = malloc_usable_size(old);
-    char *fresh = realloc(old, size);
-    if (size > had) memset(fresh + had, 0xa5, size - had);
-    return fresh;
-}
-static inline void counted_free(void *old) {
-    blocks -= old != NULL;
-    static void *(*volatile fill)(void *, int, size_t) = memset; /* the compiler would leave out a plain call */
-    if (old) fill(old, 0xa5, malloc_usable_size(old));
-    free(old);
 }
 
 static const char *config_file;
@@ -146,9 +117,8 @@ static inline void read_config_file(struct node_config *node, struct config *opt
 }
 
 static inline int begin_talk(void **state) {
-    static const struct mem_port counted = {counted_resize, counted_free};
-    mem_use(&counted);
-    blocks = look_us = wrong_replies = 0;
+    count_memory();
+    look_us = wrong_replies = 0;
     config_file = *state;
     if (!before_place_opens) before_place_opens = read_config_file;
     p = open_place("");
@@ -166,7 +136,7 @@ static inline int end_talk(void **state) {
     close_place(p);
     buf_fini(&last_answer);
     assert_int_equal(wrong_replies, 0);
-    assert_int_equal(blocks, 0);
+    assert_no_leak();
     return 0;
 }
 

@@ -1,6 +1,5 @@
 /* The interpreter that runs scripts: its limits, and that a script leaves nothing behind. test/integration/test_scripts.py compares what its
  * libraries do with Redis. */
-#include <malloc.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,10 +9,11 @@
 
 #include <cmocka.h>
 
-#include "core/log.h"
 #include "core/mem.h"
 #include "net/reply.h"
 #include "net/script/vm.h"
+#include "test/unit/captured_log.h"
+#include "test/unit/counted_memory.h"
 
 #define MEMORY (16u << 20)
 #define SHOWN "script: name, on @user_script:1."
@@ -268,16 +268,10 @@ static void rare_replies_become_values(void **state) {
     says(*state, "pcall()", "-ERR user_script:1: bad argument #1 to 'pcall' (value expected) " SHOWN "\r\n");
 }
 
-static struct buf logged;
-static void note_line(enum log_level level, const char *line) { buf_printf(&logged, "%d %s;", level, line); }
-
 static void a_script_logs_its_words(void **state) {
-    log_to(note_line, LOG_DEBUG);
+    capture_log(LOG_DEBUG);
     holds(*state, "redis.log(redis.LOG_DEBUG, 'one', {}, 2, 'three') redis.log(redis.LOG_WARNING, 'four') return 1");
-    log_to(NULL, LOG_DEBUG);
-    buf_put_byte(&logged, 0);
-    assert_string_equal((char *)logged.data, "0 script: one 2 three;3 script: four;");
-    buf_fini(&logged);
+    assert_string_equal(logged(), ". script: one 2 three\n# script: four\n");
 }
 
 /* Each script has few instructions, and one call of more than 16,384 steps. */
@@ -334,28 +328,15 @@ static void a_library_that_fails_leaves_nothing_behind(void **state) {
     }
 }
 
-static int64_t allocated;
-static void counted_free(void *old) {
-    allocated -= (int64_t)malloc_usable_size(old);
-    free(old);
-}
-static void *counted_resize(void *old, size_t size) {
-    allocated -= (int64_t)malloc_usable_size(old);
-    void *got = realloc(old, size);
-    allocated += (int64_t)malloc_usable_size(got);
-    return got;
-}
-
 static void large_buffers_are_not_kept(void **state) {
-    static const struct mem_port counted = {counted_resize, counted_free};
     struct world *w = *state;
     int64_t lua_before = (int64_t)vm_memory(w->vm);
-    mem_use(&counted);
+    count_memory();
     holds(w, "local s = ('x'):rep(500):rep(200) cjson.encode(s) redis.call('echo', s) redis.call(s:byte(1, 7000)) return 1");
     holds(w, "for i = 1, 10 do collectgarbage() end return 1");
     buf_fini(&w->calls);
     mem_use(NULL);
-    assert_true(allocated - ((int64_t)vm_memory(w->vm) - lua_before) < 50000);
+    assert_true(heap.bytes - ((int64_t)vm_memory(w->vm) - lua_before) < 50000);
 }
 
 /* The limit is for running scripts. Lua would end the process if it had no memory for a source or for an argument. */

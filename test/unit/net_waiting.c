@@ -92,11 +92,11 @@ static void members_are_described_and_forgotten(void **state) {
     (void)state;
     talk(&a, "SET k 1; ANNEAL LAG", "+OK [[node 00000000000009af address q:1 ack-us :... unacked :... missing :0 digest-age-ms :... outbox-bytes :0]]");
     pass_ms(3000);
-    talk(&a, "ANNEAL NODES", text("[[node 0000000000000001 ...] [node 00000000000009af incarnation %016llx address q:1 region '' state up link up "
-                                  "silent-ms :... clock-offset-ms :0 round-trip-us :... unacked :0 missing :0 memory ok]]",
-                                  (unsigned long long)gossip_self(q->node->gossip).incarnation));
+    talk(&a, "ANNEAL NODES", text_of("[[node 0000000000000001 ...] [node 00000000000009af incarnation %016llx address q:1 region '' state up link up "
+                                     "silent-ms :... clock-offset-ms :0 round-trip-us :... unacked :0 missing :0 memory ok]]",
+                                     (unsigned long long)gossip_self(q->node->gossip).incarnation));
     for (int shard = 0; shard < 16; shard++)
-        talk(&a, text("ANNEAL DIGEST %d", shard), text("%016llx", (unsigned long long)gossip_digest(q->node->gossip, shard)));
+        talk(&a, text_of("ANNEAL DIGEST %d", shard), text_of("%016llx", (unsigned long long)gossip_digest(q->node->gossip, shard)));
     talk(&a, "ANNEAL DIGEST 16; ANNEAL DIGEST -1; ANNEAL DIGEST 1 2", "-ERR no such shard -ERR no such shard " ARITY("anneal|digest"));
     talk(&a, "ANNEAL FORGET 9af; ANNEAL FORGET 9afx; ANNEAL FORGET 000000000000009af", "-ERR that node is not down -ERR no such node -ERR no such node");
     cut = true;
@@ -131,11 +131,11 @@ static void wait_and_numsub_ask_the_other_node(void **state) {
 static void a_token_is_awaited(void **state) {
     (void)state;
     static const char *const wrong[] = {"''", "1", "1-1", "1-1-", "1--1", "1+1-1", "1-1-1-", "1-1-g", "1-1-:", "1-1-00000000000000001"};
-    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) talk(&a, text("ANNEAL AWAIT %s 1", wrong[i]), "-ERR invalid token...");
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) talk(&a, text_of("ANNEAL AWAIT %s 1", wrong[i]), "-ERR invalid token...");
     write_unheard("SET k 1");
-    const char *token = text("%s", answer(&d, "ANNEAL TOKEN"));
-    takes(&a, text("ANNEAL AWAIT %s 5", token), 5000, ":0");
-    talk(&a, text("ANNEAL AWAIT %s -1; ANNEAL AWAIT %s 0; GET k", token, token), "-ERR timeout is negative");
+    const char *token = text_of("%s", answer(&d, "ANNEAL TOKEN"));
+    takes(&a, text_of("ANNEAL AWAIT %s 5", token), 5000, ":0");
+    talk(&a, text_of("ANNEAL AWAIT %s -1; ANNEAL AWAIT %s 0; GET k", token, token), "-ERR timeout is negative");
     pass_ms(3000);
     talk(&a, "", ":1 1");
     gossip_declared_gone(p->node->gossip, gossip_self(p->node->gossip));
@@ -154,8 +154,8 @@ static void reads_of_one_key_ask_the_other_node(void **state) {
     talk(&a, "", "0000000000000001-...");
     for (int i = 0; i < 2; i++) {
         pass_ms(3000);
-        write_unheard(text("SET k%d v", i));
-        talk(&a, text("GET other; MGET k8 k9; %s k%d", i ? "MGET" : "STRLEN", i), "nil [nil nil]");
+        write_unheard(text_of("SET k%d v", i));
+        talk(&a, text_of("GET other; MGET k8 k9; %s k%d", i ? "MGET" : "STRLEN", i), "nil [nil nil]");
         pass_ms(0);
         talk(&a, "", i ? "[v]" : ":1");
         assert_int_equal(a.session->seen.len, sizeof *seen);
@@ -187,13 +187,13 @@ static void commands_wait_for_evicted_values(void **state) {
                                           {"PURGE t; SET k v NX", "+OK", "+OK"}, {"PURGE t; SET k v EX 9", "+OK +OK", ""}, {"PURGE t; EXISTS k", "+OK", ":0"}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         pass_ms(1000);
-        talk(&d, text("SET k %s TAG t", zeros(100)), "+OK");
+        talk(&d, text_of("SET k %s TAG t", zeros(100)), "+OK");
         evict_all();
         talk(&a, rows[i][0], rows[i][1]);
         pass_ms(5);
         talk(&a, "", rows[i][2]);
     }
-    talk(&d, text("SET l %s", zeros(100)), "+OK");
+    talk(&d, text_of("SET l %s", zeros(100)), "+OK");
     evict_all();
     takes(&a, "GET l", 20000, "nil");
     takes(&a, "APPEND l x", 20000, "-TRYAGAIN the old value was evicted here...");

@@ -1,15 +1,15 @@
 /* Tests the directory driver when system calls fail, and at its limits. After each case, all its files are closed and all its memory is freed. */
 #define _GNU_SOURCE /* RTLD_NEXT, nftw */
-#include <ftw.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "persist_tidy.h"
-#include "persist_wait.h"
-#include "traced.h"
+#include "test/unit/persist_tidy.h"
+#include "test/unit/persist_wait.h"
+#include "test/unit/remove_tree.h"
+#include "test/unit/traced.h"
 
 static char folder[32], url[64];
 static struct store_settings settings;
@@ -37,17 +37,10 @@ static int begin(void **state) {
     return 0;
 }
 
-static int remove_one(const char *path, const struct stat *s, int kind, struct FTW *walk) {
-    (void)s, (void)kind, (void)walk;
-    return remove(path);
-}
-
-static void remove_folder(void) { nftw(folder, remove_one, 8, FTW_DEPTH | FTW_PHYS); }
-
 static int end(void **state) {
     (void)state;
     if (waiter.store.self) store_close(&waiter.store);
-    remove_folder();
+    remove_tree(folder);
     tidy_end();
     return 0;
 }
@@ -118,7 +111,7 @@ static void a_store_that_cannot_be_opened_says_why(void **state) {
     expect_text(&error, want);
     snprintf(want, sizeof want, "object store %s: Input/output error", folder);
     for (int i = 0; i < 2; i++) {
-        remove_folder();
+        remove_tree(folder);
         traced.fails = i ? "mkdir .tmp" : "sync";
         assert_int_equal(store_open(url, &settings, &waiter.store, &error), STATUS_ERR_IO);
         expect_text(&error, want);
@@ -138,7 +131,7 @@ static void the_store_works_in_a_process_without_standard_input(void **state) {
     dup2(input, 0);
     open_store();
     close(0);
-    remove_folder();
+    remove_tree(folder);
     expect(STORE_CREATE, "a/b", STORE_DONE, "");
     expect(STORE_GET, "a/b", STORE_DONE, "value");
     assert_string_equal(traced.text, "fstat .\nopen a/b\nfstat a/b\n");

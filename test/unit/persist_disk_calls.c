@@ -2,7 +2,6 @@
  *
  * "append log.1 header members" names the records that were written. Names of files have no "anneal-" and no leading zeros. */
 #define _GNU_SOURCE /* FNM_EXTMATCH */
-#include <fcntl.h>
 #include <pthread.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -14,6 +13,7 @@
 #include "persist/disk/keeper_files.h"
 #include "persist/replay.h"
 #include "sim/disk.h"
+#include "test/unit/open_files.h"
 #include "test/unit/persist_story.h"
 
 enum { SHARDS_MAX = 128, FILES_MAX = 8, MIB = 1 << 20 };
@@ -720,10 +720,10 @@ STORY(a_journal_keeps_only_small_buffers) {
     assert_int_equal(journal_start(w.journal, "a", false), STATUS_OK);
     add_end();
     assert_int_equal(journal_write(w.journal), STATUS_OK);
-    long with_buffer = allocations;
+    long with_buffer = heap.blocks;
     journal_add(w.journal, RECORD_IMAGE, bytes_of(zeros, MIB));
     assert_int_equal(journal_write(w.journal), STATUS_OK);
-    assert_int_equal(allocations, with_buffer - 1);
+    assert_int_equal(heap.blocks, with_buffer - 1);
 }
 
 static pthread_t other;
@@ -793,12 +793,6 @@ static void remove_both(void *disk, const char *name, uint64_t size) {
     tell("one of two files");
     assert_int_equal(disk_port(disk).remove(disk, "a"), STATUS_OK);
     assert_int_equal(disk_port(disk).remove(disk, "b"), STATUS_OK);
-}
-
-static int open_files(void) {
-    int count = 0;
-    for (int fd = 0; fd < 256; fd++) count += fcntl(fd, F_GETFD) >= 0;
-    return count;
 }
 
 STORY(a_directory_reports_errors_and_closes_its_files) {

@@ -11,7 +11,8 @@
 #include "persist/store/options.h"
 #include "persist/store/s3_request.h"
 #include "persist/store/s3_xml.h"
-#include "persist_tidy.h"
+#include "test/unit/persist_tidy.h"
+#include "test/unit/texts.h"
 
 static int begin(void **state) {
     (void)state;
@@ -23,13 +24,6 @@ static int end(void **state) {
     (void)state;
     tidy_end();
     return 0;
-}
-
-/* Valid until the next call. */
-static const char *zeros(int count) {
-    static char text[1024];
-    snprintf(text, sizeof text, "%0*d", count, 0);
-    return text;
 }
 
 static void characters_are_right_at_the_ends_of_each_length_of_utf8(void **state) {

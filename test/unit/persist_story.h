@@ -11,12 +11,11 @@
 
 #include <cmocka.h>
 
-#include "core/mem.h"
 #include "core/metric.h"
+#include "test/unit/counted_memory.h"
 
 static char story[1 << 17];
 static size_t story_len;
-static atomic_long allocations;
 
 /* Appends to the last event. */
 #define tell_more(...) (story_len += (size_t)snprintf(story + story_len, sizeof story - story_len, __VA_ARGS__), assert_true(story_len < sizeof story))
@@ -57,29 +56,12 @@ static inline void tell_note(void *arg, const char *text) {
     tell("log '%s'", shorten(line, bytes_str(text)));
 }
 
-/* New memory is filled with ones, so that a field that is never set does not pass for 0. */
-static inline void *counted_resize(void *old, size_t size) {
-    if (old) return realloc(old, size);
-    allocations++;
-    return memset(malloc(size), 1, size < 4096 ? size : 4096);
-}
-
-static inline void counted_free(void *old) {
-    allocations -= old != NULL;
-    free(old);
-}
-
 static inline void begin_story(void) {
-    static const struct mem_port counted = {counted_resize, counted_free};
-    mem_use(&counted);
-    allocations = 0;
+    count_memory();
     forget_story();
 }
 
-static inline void end_story(void) {
-    mem_use(NULL);
-    assert_int_equal(allocations, 0);
-}
+static inline void end_story(void) { assert_no_leak(); }
 
 /* The file of tests defines these two. They run around each STORY. */
 static void open_story(void);

@@ -1,54 +1,33 @@
 /* Checks that a store leaves nothing behind between tidy_begin and tidy_end: no memory, no open file, and no secret in memory that it has freed.
- * New memory is not zero meanwhile. Define _GNU_SOURCE, and include cmocka.h first. */
+ * Define _GNU_SOURCE, and include cmocka.h first. */
 #ifndef ANNEAL_TEST_PERSIST_TIDY_H
 #define ANNEAL_TEST_PERSIST_TIDY_H
 
-#include <fcntl.h>
-#include <malloc.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/mem.h"
 #include "persist/store/open.h"
+#include "test/unit/counted_memory.h"
+#include "test/unit/open_files.h"
 
 #define TIDY_SECRET "a/secret+key"
 
-static _Atomic int tidy_pieces, tidy_secrets, tidy_files;
+static _Atomic int tidy_secrets, tidy_files;
 
-static void tidy_free(void *old) {
-    if (!old) return;
-    tidy_pieces--;
-    tidy_secrets += memmem(old, malloc_usable_size(old), TIDY_SECRET, strlen(TIDY_SECRET)) != NULL;
-    free(old);
-}
-
-static void *tidy_resize(void *old, size_t size) {
-    size_t was = old ? malloc_usable_size(old) : 0;
-    tidy_pieces += !old;
-    char *piece = realloc(old, size);
-    for (size_t at = was, end = malloc_usable_size(piece); at < end && at < was + 4096; at++) piece[at] = '#';
-    return piece;
-}
-
-static int tidy_open_files(void) {
-    int count = 0;
-    for (int fd = 0; fd < 64; fd++) count += fcntl(fd, F_GETFD) >= 0;
-    return count;
-}
+static void look_for_secret(const void *block, size_t size) { tidy_secrets += memmem(block, size, TIDY_SECRET, strlen(TIDY_SECRET)) != NULL; }
 
 static void tidy_begin(void) {
-    static const struct mem_port port = {tidy_resize, tidy_free};
-    tidy_pieces = tidy_secrets = 0;
-    tidy_files = tidy_open_files();
-    mem_use(&port);
+    tidy_secrets = 0;
+    tidy_files = open_files();
+    count_memory();
+    heap.before_free = look_for_secret;
 }
 
 static void tidy_end(void) {
-    mem_use(NULL);
-    assert_int_equal(tidy_pieces, 0);
+    assert_no_leak();
     assert_int_equal(tidy_secrets, 0);
-    assert_int_equal(tidy_open_files(), tidy_files);
+    assert_int_equal(open_files(), tidy_files);
 }
 
 /* Frees the text. */
