@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from differential import Connection, normal
+from differential import Connection, Error, normal
 from servers import Cluster
 
 # Runs ARGV[1], and describes all its results. Redis keeps the options of cjson from one script to the next, so they are set first.
@@ -125,7 +125,7 @@ def test_dumps_are_exchanged_with_redis(servers, name):
     for server in servers:
         server.send(writes)
         for _ in writes:
-            server.reply()
+            assert not isinstance(server.reply(), Error)
     before, dumps = comparable(read, servers[1].ask(*read)), [server.ask(b"DUMP", b"k") for server in servers]
     for server, dump in itertools.product(servers, dumps):
         assert server.ask(b"RESTORE", b"k", b"0", dump, b"REPLACE") == b"+OK"

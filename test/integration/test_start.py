@@ -42,7 +42,8 @@ def running(folder, *options, loaded=True, **how):
 
 
 def state(port):
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}/state.json", timeout=60) as answer:
+    without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with without_proxy.open(f"http://127.0.0.1:{port}/state.json", timeout=60) as answer:
         return json.load(answer)
 
 
@@ -107,18 +108,31 @@ def test_the_log_tells_where_the_node_is_and_what_did_not_work(tmp_path):
                     "cannot tell systemd that the server is ready: NOTIFY_SOCKET has no path of a socket", *STOPPING]
 
 
+def strangers_kept(client, port, count):
+    """Opens so many connections to the gossip port. Returns how many are open when the node has seen them all."""
+    def open_and_ended():
+        info = client.info()
+        return info["gossip_strangers"], info["gossip_strangers_ended"]
+
+    before = sum(open_and_ended())
+    with contextlib.ExitStack() as sockets:
+        for _ in range(count):
+            sockets.enter_context(socket.create_connection(("127.0.0.1", port)))
+        until(lambda: sum(open_and_ended()) == before + count)
+        return open_and_ended()[0]
+
+
 @pytest.mark.parametrize("files, clients, left", [(160, 80, 80), (160, 81, 80), (2000, 2000, 1248)])
 def test_clients_and_strangers_get_a_share_of_the_files(tmp_path, files, clients, left):
     gossip, strangers = free_port(), min(files // 16, 64)
     if files > resource.getrlimit(resource.RLIMIT_NOFILE)[1]:
         pytest.skip("too few files may be open here")
     with running(tmp_path, "--gossip-port", gossip, "--maxclients", clients,
-                 preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))) as p, contextlib.ExitStack() as sockets:
+                 preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))) as p:
         assert p.c.info()["maxclients"] == left
         assert p.log()[0].startswith(f"maxclients is {left}, not {clients}: {files} files may be open") == (left < clients)
-        for _ in range(strangers + 2):
-            sockets.enter_context(socket.create_connection(("127.0.0.1", gossip)))
-        until(lambda: [p.c.info()["gossip_strangers" + end] for end in ("", "_ended")] == [strangers, 2])
+        # Strangers are also closed after 5 seconds, so a slow machine may need another try.
+        until(lambda: strangers_kept(p.c, gossip, strangers + 2) == strangers)
 
 
 def test_info_has_the_counts_of_the_sockets(tmp_path):

@@ -66,11 +66,13 @@ static void fails(enum status status, const char *why) {
 static int status_of(void (*child)(void)) {
     int status;
     fflush(NULL);
-    if (!fork()) {
+    pid_t pid = fork();
+    assert_true(pid >= 0);
+    if (!pid) {
         child();
         _exit(99);
     }
-    wait(&status);
+    assert_int_equal(waitpid(pid, &status, 0), pid);
     return status;
 }
 

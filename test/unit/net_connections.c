@@ -223,7 +223,7 @@ TEST(there_may_be_16_addresses) {
     for (int i = 1; i <= 16; i++) sprintf(list + strlen(list), "127.0.0.%d ", i);
     assert_true(server_is_host(list, &error));
     assert_int_equal(error.len, 0);
-    start(.host = list);
+    start(.host = list, .port = reserve_port());
     stop();
     const char *const bad[] = {strcat(list, "127.0.0.17"), "127.0.0.1 -x", "127.0.0.1 -127.0.0.1"};
     for (size_t i = 0; i < COUNT(bad); i++) {
@@ -235,15 +235,9 @@ TEST(there_may_be_16_addresses) {
     stop();
 }
 
-static uint16_t free_port(void) {
-    start(0);
-    uint16_t port = server_port(server);
-    stop();
-    return port;
-}
-
 TEST(a_server_that_cannot_start_leaves_nothing_behind) {
-    struct server_options o = completed((struct server_options){.host = "127.0.0.77", .threads = 2, .second_port = free_port()});
+    struct server_options o = completed((struct server_options){.host = "127.0.0.77", .threads = 2, .second_port = reserve_port()});
+    resources_before = resources();
     for (int step = 1; step <= 14; step++) {
         if (step == 11 || step == 12) continue; /* adding a listener to the epoll set is tried again later */
         fails_in = step;
@@ -257,7 +251,7 @@ TEST(a_server_that_cannot_start_leaves_nothing_behind) {
     o.threads++;
     assert_int_equal(server_open(&o, &ops, seen, &server), STATUS_ERR_INVALID);
     fails_in = 9; /* adding the second listener */
-    start(.host = "127.0.0.1 127.0.0.2");
+    start(.host = "127.0.0.1 127.0.0.2", .port = reserve_port());
     call_from("127.0.0.2");
     stop();
 }
@@ -738,7 +732,7 @@ TEST(subscribers_have_limits_of_their_own) {
 }
 
 TEST(a_client_too_many_is_told_so_in_its_protocol) {
-    uint16_t second = free_port();
+    uint16_t second = reserve_port();
     serve("", .clients_max = 1, .second_port = second);
     client_says("PING\n", "+PONG\r\n");
     hear(seen[opened++].caller = call_at("127.0.0.1", home->host.port), resp_protocol.too_many);

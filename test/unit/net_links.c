@@ -178,6 +178,7 @@ static void open_with(struct peers_config c) {
     capture_log(LOG_NOTICE);
     assert_non_null(peers = peers_open(&c, &status));
     struct inbound_config other = listening(20, 20);
+    for (int i = 0; i < 2; i++) other.ports[i] = reserve_port(); /* some cases close `in`, and go on dialling it */
     other.stranger_ms = 1000000;
     listen_with(other);
     sleep_ms(0);
@@ -268,6 +269,7 @@ TEST(links_and_frames_take_turns_with_their_events) {
     static const int links[] = {1, 2, 200};
     open_with(small());
     for (int i = 0; i < 3; i++) dial(links[i], inbound_port(in, 0), i ? 0 : inbound_port(in, 1)), expect(PEER_UP, links[i]);
+    UNTIL(counted().connections >= 4);
     assert_int_equal(counted().connections, 4);
     expect_nothing();
     for (int i = 0; i < 6; i++) send_and_wait(links[i % 3]);

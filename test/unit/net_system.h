@@ -286,6 +286,16 @@ static inline uint16_t port_of(int fd) {
     return ntohs(at.sin6_port);
 }
 
+/* Returns a port that the system gives to no other process. A socket holds it without listening, so a listener with SO_REUSEADDR may use it.
+ * The socket stays open: call this before counting resources. */
+static inline uint16_t reserve_port(void) {
+    struct sockaddr_in any = {.sin_family = AF_INET};
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(bind(fd, &any, sizeof any), 0);
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)), 0);
+    return port_of(fd);
+}
+
 static inline struct caller call_at(const char *address, uint16_t port) {
     accepted_fd = 0;
     int fd = connect_to(address, port);

@@ -52,7 +52,8 @@ CURLcode(curl_easy_setopt)(CURL *easy, CURLoption option, ...) {
     va_end(args);
     if (option < CURLOPTTYPE_OBJECTPOINT) curl_numbers[option] = value;
     if (option == CURLOPT_CAINFO) curl_ca_file = (const char *)value;
-    return original(easy, option, option == CURLOPT_TIMEOUT_MS ? 60000 : value);
+    bool is_timeout = option == CURLOPT_TIMEOUT_MS || option == CURLOPT_CONNECTTIMEOUT_MS || option == CURLOPT_LOW_SPEED_TIME;
+    return original(easy, option, is_timeout ? 600000 : value); /* none ends on a slow machine */
 }
 
 /* The driver's thread sleeps here until the test gives it another turn. */
@@ -89,6 +90,7 @@ static int begin(void **state) {
     alarm(120); /* the server would wait for ever for a request that does not come */
     tidy_begin();
     setenv("no_proxy", "*", 1);
+    unsetenv("AWS_ACCESS_KEY_ID"), unsetenv("AWS_SECRET_ACCESS_KEY"), unsetenv("AWS_SESSION_TOKEN");
     log_to(log_to_story, LOG_DEBUG);
     listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
     if (bind(listener, (struct sockaddr *)&address, len) || listen(listener, 8) || getsockname(listener, (struct sockaddr *)&address, &len)) return -1;
