@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "test/unit/persist_tidy.h"
+#include "test/unit/persist_store_checks.h"
 #include "test/unit/persist_wait.h"
 #include "test/unit/remove_tree.h"
 #include "test/unit/traced.h"

@@ -15,7 +15,7 @@
 
 #include "core/log.h"
 #include "persist/store/call_s3.h"
-#include "test/unit/persist_tidy.h"
+#include "test/unit/persist_store_checks.h"
 
 static struct store_settings settings;
 static struct s3_client client;

@@ -11,7 +11,7 @@
 #include "persist/store/options.h"
 #include "persist/store/s3_request.h"
 #include "persist/store/s3_xml.h"
-#include "test/unit/persist_tidy.h"
+#include "test/unit/persist_store_checks.h"
 #include "test/unit/texts.h"
 
 static int begin(void **state) {

@@ -1,7 +1,7 @@
 /* Checks that a store leaves nothing behind between tidy_begin and tidy_end: no memory, no open file, and no secret in memory that it has freed.
  * Define _GNU_SOURCE, and include cmocka.h first. */
-#ifndef ANNEAL_TEST_PERSIST_TIDY_H
-#define ANNEAL_TEST_PERSIST_TIDY_H
+#ifndef ANNEAL_TEST_PERSIST_STORE_CHECKS_H
+#define ANNEAL_TEST_PERSIST_STORE_CHECKS_H
 
 #include <pthread.h>
 #include <stdlib.h>
