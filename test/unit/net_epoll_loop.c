@@ -767,6 +767,18 @@ TEST(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute) {
     end();
 }
 
+TEST(without_a_password_a_client_from_another_machine_is_sent_away) {
+    char reply[9] = "";
+    serve("", 0);
+    from_afar = true;
+    struct caller a = seen[opened++].caller = call_at("127.0.0.1", home->host.port);
+    from_afar = false;
+    assert_false(is_open(a.far));
+    assert_int_equal(recv(a.fd, reply, 8, MSG_WAITALL), 8);
+    assert_string_equal(reply, "-DENIED ");
+    end();
+}
+
 TEST(few_replies_wait_for_a_client_without_the_password) {
     char lines[8001] = "";
     for (size_t i = 0; i < sizeof lines - 1; i++) lines[i] = "x\n"[i % 2];
@@ -844,6 +856,7 @@ int main(void) {
         cmocka_unit_test(subscribers_have_limits_of_their_own),
         cmocka_unit_test(a_client_too_many_is_told_so_in_its_protocol),
         cmocka_unit_test(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute),
+        cmocka_unit_test(without_a_password_a_client_from_another_machine_is_sent_away),
         cmocka_unit_test(few_replies_wait_for_a_client_without_the_password),
         cmocka_unit_test(a_new_soft_limit_applies_to_clients_that_are_connected),
         cmocka_unit_test(a_slow_script_does_not_hold_up_the_clients_of_its_thread),

@@ -122,6 +122,7 @@ static struct file_notes {
     void *_Atomic watched_as;
 } files[FILES_MAX];
 static atomic_int accepted_fd, accepts, listener_fd, listener_backlog, bad_closes, epoll_changes;
+static atomic_bool from_afar; /* callers seem to come from 192.0.2.1 */
 
 int listen(int fd, int backlog) {
     listener_fd = fd;
@@ -132,6 +133,7 @@ int listen(int fd, int backlog) {
 int accept4(int listener, __SOCKADDR_ARG from, socklen_t *len, int flags) {
     accepts++;
     int fd = fails("accept4") ? -1 : LIBC(accept4)(listener, from, len, flags);
+    if (fd >= 0 && from_afar) inet_pton(AF_INET, "192.0.2.1", &from.__sockaddr_in__->sin_addr);
     if (fd >= 0) accepted_fd = fd;
     return fd;
 }
