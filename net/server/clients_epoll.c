@@ -62,7 +62,11 @@ static void limit_replies(struct client *client) {
     client->limited = now;
 }
 
+/* Subscribers and monitors only listen, so the option `timeout` spares them, as in Redis. */
+static bool listens(const struct session *s) { return (s->subscriber && pubsub_is_subscribed(s)) || atomic_load_explicit(&s->monitors, memory_order_relaxed); }
+
 static void set_limit(struct client *client) {
+    connection_never_idle(client->connection, listens(client->session));
     limit_replies(client);
     connection_limit(client->connection, client->session->authenticated ? SIZE_MAX : STRANGER_BYTES_MAX);
     connection_never_evict(client->connection, atomic_load_explicit(&client->session->no_evict, memory_order_relaxed));

@@ -119,6 +119,8 @@ void connection_limit(struct connection *c, size_t bytes);
 void connection_limit_replies(struct connection *c, size_t hard, size_t soft, int64_t soft_ms);
 /* If `never` is true, this connection is not closed when the buffers of all connections take too much memory. */
 void connection_never_evict(struct connection *c, bool never);
+/* If `never` is true, idle_ms does not close this connection. */
+void connection_never_idle(struct connection *c, bool never);
 int connection_fd(const struct connection *c);
 /* Says how many bytes of requests the session keeps for later. They count as part of the connection's buffers. */
 void connection_keeps(struct connection *c, size_t bytes);

@@ -80,7 +80,7 @@ struct connection {
     int fd;
     uint32_t interest;
     bool dirty, resumed, paused, closing, doomed;
-    bool never_evicted, second;
+    bool never_evicted, never_idle, second;
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
     bool ended; /* the client has closed its side */
@@ -532,7 +532,7 @@ static void close_idle(struct thread *t, int64_t at_ms) {
     int64_t idle_ms = t->server->options.idle_ms;
     while (idle_ms && t->live.first && at_ms - t->live.first->active_ms > idle_ms) {
         struct connection *c = t->live.first;
-        if (!c->paused) doom(c);
+        if (!c->paused && !c->never_idle) doom(c);
         mark_active(c); /* to the end, so that the loop moves on */
     }
 }
@@ -961,6 +961,7 @@ void connection_limit_replies(struct connection *c, size_t hard, size_t soft, in
     c->soft_ms = soft_ms;
 }
 void connection_never_evict(struct connection *c, bool never) { c->never_evicted = never; }
+void connection_never_idle(struct connection *c, bool never) { c->never_idle = never; }
 int connection_fd(const struct connection *c) { return c->fd; }
 void connection_keeps(struct connection *c, size_t bytes) { c->kept = bytes; }
 bool connection_turn_over(const struct connection *c) { return c->out.len > c->turn_end; }

@@ -708,6 +708,17 @@ TEST(a_long_transaction_gets_its_client_evicted_unless_it_is_spared) {
 
 #define SUBSCRIBED "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
 
+TEST(subscribers_and_monitors_are_not_idle) {
+    serve("", .idle_ms = 1000);
+    struct caller a = client_says("SUBSCRIBE c\n", SUBSCRIBED), b = client_says("MONITOR\n", "+OK\r\n");
+    pass_ms(2000);
+    assert_true(is_open(a.far) && is_open(b.far));
+    say(a, "UNSUBSCRIBE\n");
+    pass_ms(2000);
+    assert_false(is_open(a.far));
+    end();
+}
+
 TEST(subscribers_have_limits_of_their_own) {
     serve("client-output-buffer-limit pubsub 1mb 0 0", 0);
     struct caller a = client_says("SUBSCRIBE c\n", SUBSCRIBED);
@@ -853,6 +864,7 @@ int main(void) {
         cmocka_unit_test(waiting_clients_are_served_without_a_tick),
         cmocka_unit_test(client_list_shows_what_waits_for_a_client),
         cmocka_unit_test(a_long_transaction_gets_its_client_evicted_unless_it_is_spared),
+        cmocka_unit_test(subscribers_and_monitors_are_not_idle),
         cmocka_unit_test(subscribers_have_limits_of_their_own),
         cmocka_unit_test(a_client_too_many_is_told_so_in_its_protocol),
         cmocka_unit_test(ticks_remove_expired_keys_and_warn_of_a_full_node_once_a_minute),
