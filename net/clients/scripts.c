@@ -26,12 +26,6 @@ static void write_sha(struct bytes body, char sha[SHA_BYTES]) {
     for (size_t i = 0; i < SHA_BYTES; i++) sha[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
 }
 
-uint64_t script_hash(struct bytes body) {
-    char sha[SHA_BYTES];
-    write_sha(body, sha);
-    return hash_of(bytes_of(sha, sizeof sha));
-}
-
 static struct script *script_new(struct bytes body) {
     struct script *script = mem_alloc(sizeof *script + body.len);
     *script = (struct script){.body = bytes_of(script + 1, body.len)};

@@ -98,7 +98,6 @@ int64_t scripts_slow_since(struct scripts *s, bool *is_function);
  * forgets some when it has many. Any thread. */
 bool scripts_is_quick(const struct scripts *s, uint64_t hash);
 void scripts_set_quick(struct scripts *s, uint64_t hash, bool quick);
-uint64_t script_hash(struct bytes body); /* as script.hash */
 
 struct interpreter *interpreter_new(struct scripts *s);
 void interpreter_free(struct scripts *s, struct interpreter *i);

@@ -86,9 +86,14 @@ static void put_value(const struct metric *m, const void *values, struct buf *ou
     else metric_put_value(m, values, out);
 }
 
+/* A text is a label, and each new label is a new series in Prometheus. So texts of changing numbers are left out. They follow from other metrics. */
+static bool is_derived(const char *name) {
+    return strncmp(name, "instantaneous_", 14) == 0 || ends(name, strlen(name), "_human") || ends(name, strlen(name), "_ratio");
+}
+
 static void put_metric(void *arg, const char *prefix, const struct metric *m, const void *values) {
     struct buf *out = arg;
-    if (m->type == METRIC_TEXT && strncmp(m->name, "instantaneous_", 14) == 0) return; /* Prometheus computes rates from the totals */
+    if (m->type == METRIC_TEXT && is_derived(m->name)) return;
     put_head(prefix, m, out);
     put_name(prefix, m, out);
     if (m->type == METRIC_TEXT) {

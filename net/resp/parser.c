@@ -36,12 +36,6 @@ size_t resp_take(struct resp_parser *p) {
     return taken;
 }
 
-size_t resp_missing(const struct resp_parser *p, size_t in_len) {
-    if (!p->in_bulk) return 0;
-    size_t end = p->pos + p->bulk_len + 2;
-    return end > in_len ? end - in_len : 0;
-}
-
 static enum resp_result fail(struct resp_parser *p, const char *text) {
     snprintf(p->error, sizeof p->error, "Protocol error: %s", text);
     return RESP_ERROR;

@@ -48,7 +48,5 @@ enum resp_result resp_next(struct resp_parser *p, struct bytes in, const struct 
 bool resp_peek(struct bytes in, size_t *at, struct bytes *second);
 /* Returns how many bytes at the front belong to returned commands. The caller must drop these before it calls resp_next again. */
 size_t resp_take(struct resp_parser *p);
-/* Returns how many bytes of the current argument have not arrived yet, or 0 if that is unknown. */
-size_t resp_missing(const struct resp_parser *p, size_t in_len);
 
 #endif

@@ -203,7 +203,8 @@ def test_metrics_are_those_of_info_and_those_that_dashboard_and_alerts_use(tmp_p
         clients[0].get("k")
         types, values = metrics(cluster.http[0])
         for name, kind in listed():
-            if name.startswith("instantaneous_"):
+            if kind == "text" and re.search("^instantaneous_|_human$|_ratio$", name):
+                assert f"anneal_{name}_info" not in types  # each new value would be a new series
                 continue
             stem = re.sub("_(ms|us)$", "", name.removeprefix("total_"))
             end = {"counter": "_total", "gauge": "", "text": "_info"}[kind]

@@ -119,14 +119,13 @@ static void the_parser_knows_how_far_it_is_and_gives_memory_back(void **state) {
     resp_init(&p, &limits);
     for (int i = 0; i < 100; i++) buf_printf(&in, "%0100d ", i);
     assert_int_equal(resp_next(&p, buf_bytes(&in), &argv, &argc), RESP_MORE);
-    assert_true(resp_take(&p) == 0 && p.scan == in.len && resp_missing(&p, in.len) == 0);
+    assert_true(resp_take(&p) == 0 && p.scan == in.len);
     buf_put_str(&in, "\n*1\r\n$10");
     assert_int_equal(resp_next(&p, buf_bytes(&in), &argv, &argc), RESP_COMMAND);
     assert_int_equal(resp_next(&p, buf_bytes(&in), &argv, &argc), RESP_MORE);
     assert_true(p.cap < 100 && p.text.cap < 10000 && p.scan == in.len);
     buf_put_str(&in, "\r\n0123");
     assert_int_equal(resp_next(&p, buf_bytes(&in), &argv, &argc), RESP_MORE);
-    assert_int_equal(resp_missing(&p, in.len), 8);
     buf_put_str(&in, "456789\r\n");
     assert_int_equal(resp_next(&p, buf_bytes(&in), &argv, &argc), RESP_COMMAND);
     buf_fini(&in);

@@ -186,7 +186,9 @@ static void a_script_runs_in_a_job_until_it_was_quick(void **state) {
     talk(&b, "", "");
     go(&b);
     do_job();
-    assert_true(scripts_is_quick(p->host.scripts, script_hash(bytes_str("return 1"))));
+    struct script *script = scripts_add(p->host.scripts, bytes_str("return 1"));
+    assert_true(scripts_is_quick(p->host.scripts, script->hash));
+    script_drop(script);
     assert_null(p->host.scripts->interpreters->next->next); /* both jobs have used the same one */
     assert_int_equal(p->wakes, 0);
 }
