@@ -74,11 +74,12 @@ class Trial:
                 built.add((sanitizer, test.targets))
                 tree.write(files)
                 tree.build(test.targets)
-            if suite.passes(command, tree, 2 + 3 * seconds) or suite.passes(command, tree, 5 + 6 * seconds):
+            limit_s = test.patience_s + 3 * seconds
+            if suite.passes(command, tree, limit_s) or suite.passes(command, tree, 2 * limit_s):
                 continue
             with self.building:
                 self.clean[sanitizer].build(test.targets)
-            if suite.passes(command, self.clean[sanitizer], 2 + 3 * seconds):
+            if suite.passes(command, self.clean[sanitizer], limit_s):
                 return name
             print(f"{name} FAILS without a mistake, too: {command[:300]}", flush=True)
         return None

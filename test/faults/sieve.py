@@ -19,7 +19,7 @@ def noticed_by(number, mistake, cases, trees, effort):
     """The name of the first test that fails. Only the address sanitizer notices a leak, or a byte too many."""
     for tree, share, slower in zip(trees, (effort, effort / 6), (1, 4)):
         for test, command, seconds in suite.runs(cases, share):
-            if not suite.passes(command, tree, 4 + 8 * slower * seconds, MISTAKE=str(number), CPU_MS=str(int(slower * (150 + 3000 * seconds)))):
+            if not suite.passes(command, tree, 2 * test.patience_s + 8 * slower * seconds, MISTAKE=str(number), CPU_MS=str(int(slower * (150 + 3000 * seconds)))):
                 with NOTICED.open("a") as file:
                     print(mistake.key, test.name, file=file)
                 return test.name

@@ -36,7 +36,7 @@ Case = collections.namedtuple("Case", "test name seconds reached")  # reached: t
 
 class Program:
     """A test that is started once for each case. The name of a case is its arguments."""
-    start_s = 0
+    start_s, patience_s = 0, 2  # the time to start; how much longer than expected a run may take
 
     def __init__(self, name, file, targets, program="", arguments=()):
         self.name, self.file, self.targets, self.program, self.arguments = name, plant.ROOT / file, targets, program, arguments
@@ -70,7 +70,7 @@ class Unit(Program):
 
 
 class Pytest(Program):
-    start_s, marks = 0.5, "not s3"
+    start_s, patience_s, marks = 0.5, 20, "not s3"  # a fixture that cases share counts only for the first of them
 
     def command(self, names):
         return f"{PYTEST} -x " + shlex.join(f"{self.file}::{name}" for name in names)
@@ -83,7 +83,7 @@ class Pytest(Program):
 
 
 class PytestWithS3(Pytest):
-    start_s, marks = 15, "s3"
+    start_s, patience_s, marks = 15, 60, "s3"
 
 
 def all_tests():
