@@ -203,6 +203,16 @@ static void the_log_tells_how_the_time_is_found_and_when_it_jumps(void **state) 
     expect("the clocks of most members are set 5.0 s forward, and expiries go by them");
 }
 
+static void a_node_that_leaves_tells_the_clocks_of_that_moment(void **state) {
+    (void)state;
+    start_with(1);
+    digest_from(1, .ahead_ms = 30);
+    watch(SENT(MEMBERS) | CLOCKS);
+    stage.now_us += 500 * MS;
+    gossip_leave(g, now(NULL));
+    expect("n1: table n1+30");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_node_alone_follows_its_clock_in_steps_of_more_than_10_ms),
@@ -214,6 +224,7 @@ int main(void) {
         puppet_test(absurd_clocks_are_neither_sent_nor_taken),
         puppet_test(a_wrong_clock_is_logged_when_it_has_changed_enough),
         puppet_test(the_log_tells_how_the_time_is_found_and_when_it_jumps),
+        puppet_test(a_node_that_leaves_tells_the_clocks_of_that_moment),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

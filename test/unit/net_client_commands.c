@@ -406,6 +406,21 @@ static void other_databases_have_their_own_keys_and_waiters(void **state) {
     assert_true(c.session->closing);
 }
 
+static int64_t blocks_most;
+static void note_peak(const void *block, size_t size) {
+    (void)block, (void)size;
+    if (heap.blocks > blocks_most) blocks_most = heap.blocks;
+}
+
+static void sort_in_another_database_does_not_keep_the_names_that_it_looks_up(void **state) {
+    (void)state;
+    talk(&a, "SELECT 1", "+OK");
+    for (int i = 1; i <= 200; i++) talk(&a, "RPUSH l x", text_of(":%d", i));
+    heap.before_free = note_peak;
+    talk(&a, "SORT l BY weight:* LIMIT 0 1", "[x]");
+    assert_true(blocks_most < heap.blocks + 50);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         TALK(a_node_stands_alone_and_has_one_user),
@@ -430,6 +445,7 @@ int main(void) {
         TALK(commands_that_were_held_have_the_same_replies),
         TALK(sort_locks_only_the_shards_of_tagged_patterns),
         TALK(other_databases_have_their_own_keys_and_waiters),
+        TALK(sort_in_another_database_does_not_keep_the_names_that_it_looks_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -117,12 +117,27 @@ static void a_queue_leaves_nothing_behind(void **state) {
     }
 }
 
+static void emptying_a_list_takes_as_many_writes_as_deleting_it(void **state) {
+    (void)state;
+    static const char *const ways[] = {"DEL l", "LPOP l 3", "LTRIM l 1 0"};
+    struct shard *shard = n->shards[node_shard_of(n, bytes_str("l"))];
+    uint64_t writes[3];
+    for (size_t i = 0; i < 3; i++) {
+        says(n, "RPUSH l a b c", ":3\r\n");
+        uint64_t before = shard_own(shard);
+        runs(ways[i], 0, 0);
+        writes[i] = shard_own(shard) - before;
+        assert_int_equal(writes[i], writes[0]);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         ON_A_NODE(a_list_is_like_an_array),
         ON_A_NODE(a_list_that_gives_its_last_item_to_itself_keeps_its_expiry),
         ON_A_NODE(the_wrong_type_is_refused_and_left_alone),
         ON_A_NODE(a_queue_leaves_nothing_behind),
+        ON_A_NODE(emptying_a_list_takes_as_many_writes_as_deleting_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -387,6 +387,24 @@ static void flushed_scripts_leave_no_memory_behind(void **state) {
     for (int i = 0; i < 100; i++) talk(&a, text_of("EVAL \"return #'%016000d'\" 0; SCRIPT FLUSH", i), ":16000 +OK");
 }
 
+/* In place of libc's: the slow script ends while the job sleeps. */
+int nanosleep(const struct timespec *span, struct timespec *left) {
+    (void)span, (void)left;
+    hold_slowly("k", false);
+    return 0;
+}
+
+static void a_job_sleeps_while_a_slow_script_has_its_key(void **state) {
+    (void)state;
+    static struct holding h;
+    const struct bytes argv[] = {bytes_str("eval"), bytes_str(""), bytes_str("1"), bytes_str("k")};
+    struct call call = {.node = p->node, .command = command_named(*argv), .argv = argv, .argc = 4, .session = a.session};
+    hold_slowly("k", true);
+    assert_int_equal(holding_begin(&h, &call, false, true), HELD);
+    assert_false(node_has_slow(p->node));
+    holding_end(&h);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         TALK(libraries_are_listed_and_counted),
@@ -404,6 +422,7 @@ int main(void) {
         TALK(a_client_with_a_worker_of_its_own_keeps_its_messages_and_writes),
         TALK(a_job_goes_by_the_time_at_which_it_runs),
         TALK_WITH(flushed_scripts_leave_no_memory_behind, "script-memory-max 1mb"),
+        TALK(a_job_sleeps_while_a_slow_script_has_its_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

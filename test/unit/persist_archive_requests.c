@@ -2,6 +2,7 @@
 #define _GNU_SOURCE /* FNM_EXTMATCH */
 #include <endian.h>
 
+#include "persist/archive/state.h"
 #include "persist/crc32c.h"
 #include "test/unit/archive_story.h"
 
@@ -1539,6 +1540,15 @@ static void an_archive_can_be_freed_with_any_answer_unread(void **state) {
         for (unsigned rounds = 1; tell_for(stories[i], rounds);) rounds++;
 }
 
+STORY(the_names_of_deleted_objects_are_not_kept) {
+    world.options.settings.checkpoints = 1;
+    boot_quietly();
+    script.shown = "";
+    for (int i = 0; i < 5; i++) save_and_pass(SECOND);
+    assert_int_equal(me->archive->compactor.to_delete.items.count, 2); /* one manifest and its checkpoint */
+    skip_story();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_first_start_probes_claims_and_reads),
@@ -1634,6 +1644,7 @@ int main(void) {
         cmocka_unit_test(a_damaged_manifest_does_not_count_as_kept),
         cmocka_unit_test(unnamed_objects_and_ends_of_streams_go_after_six_hours),
         cmocka_unit_test(an_archive_can_be_freed_with_any_answer_unread),
+        cmocka_unit_test(the_names_of_deleted_objects_are_not_kept),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -830,6 +830,17 @@ STORY(a_directory_reports_errors_and_closes_its_files) {
            "cannot list the directory: Too many open files; one of two files");
 }
 
+STORY(images_of_more_than_32_mb_are_read_in_several_batches) {
+    w.config.shard_count = 10;
+    w.config.threads = 2;
+    w.shown = NULL;
+    start();
+    for (uint32_t s = 0; s < 10; s++) set(s, "k", 4 * MIB);
+    save();
+    start();
+    for (uint32_t s = 0; s < 10; s++) assert_true(has(s, "k"));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_policy_syncs_when_it_says),
@@ -862,6 +873,7 @@ int main(void) {
         cmocka_unit_test(a_thread_waits_for_the_write_or_sync_of_another),
         cmocka_unit_test(a_reader_holds_little_of_a_file_and_trusts_no_damaged_length),
         cmocka_unit_test(a_directory_reports_errors_and_closes_its_files),
+        cmocka_unit_test(images_of_more_than_32_mb_are_read_in_several_batches),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
