@@ -831,14 +831,14 @@ STORY(a_directory_reports_errors_and_closes_its_files) {
 }
 
 STORY(images_of_more_than_32_mb_are_read_in_several_batches) {
-    w.config.shard_count = 10;
+    w.config.shard_count = 2;
     w.config.threads = 2;
     w.shown = NULL;
     start();
-    for (uint32_t s = 0; s < 10; s++) set(s, "k", 4 * MIB);
+    for (uint32_t i = 0; i < 10; i++) set(i % 2, &"0123456789"[i], 4 * MIB);
     save();
     start();
-    for (uint32_t s = 0; s < 10; s++) assert_true(has(s, "k"));
+    for (uint32_t i = 0; i < 10; i++) assert_true(has(i % 2, &"0123456789"[i]));
 }
 
 int main(void) {
