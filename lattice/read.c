@@ -223,12 +223,14 @@ static void visit_live(void *item, void *arg) {
     if (field_live(field)) v->visit(field, v->arg);
 }
 
-uint32_t key_field_scan(const struct key *key, enum key_type type, uint32_t cursor, size_t want,
+uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum key_type type, uint32_t cursor, size_t want,
                         void (*visit)(struct field *field, void *arg), void *arg) {
     struct field_visit v = {visit, arg};
     if (is_small_of(key, type)) {
         struct small_walk walk = small_walk(key);
-        for (struct field *field; (field = small_next(&walk));) visit(field, arg);
+        /* The key may have become small since the scan began. Elements before the cursor were visited then. */
+        for (struct field *field; (field = small_next(&walk));)
+            if (!cursor || table_tag(field_hash(shard, field, type_kind(type))) >= cursor) visit(field, arg);
         return TABLE_TAGS;
     }
     return table_scan(key_fields(key, type_kind(type)), cursor, want, visit_live, &v);

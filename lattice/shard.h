@@ -152,7 +152,7 @@ struct field *key_field_random(const struct key *key, enum key_type type, struct
  * TABLE_TAGS. A key that exists during the whole scan is visited. */
 uint32_t shard_key_scan(struct shard *shard, unsigned database, uint32_t cursor, size_t want, int64_t now_ms,
                         void (*visit)(struct key *key, void *arg), void *arg);
-uint32_t key_field_scan(const struct key *key, enum key_type type, uint32_t cursor, size_t want,
+uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum key_type type, uint32_t cursor, size_t want,
                         void (*visit)(struct field *field, void *arg), void *arg);
 
 /* ---------------------------------------------------------------- writing Each call is one or more writes, each with a dot

@@ -133,7 +133,7 @@ void call_scan_fields(struct call *call, enum key_type type) {
     uint32_t next = TABLE_TAGS;
     if (place.key) { /* Redis looks at the options of a key that is there only */
         if (!call_scan_options(call, 3, false, &options)) return;
-        next = key_field_scan(place.key, type, (uint32_t)cursor, options.count, visit_field, &found);
+        next = key_field_scan(place.shard, place.key, type, (uint32_t)cursor, options.count, visit_field, &found);
     }
     reply_found(call, &found, next >= TABLE_TAGS ? 0 : next);
 }

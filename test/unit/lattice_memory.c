@@ -662,6 +662,22 @@ static void an_evicted_expiry_or_note_is_no_key(void **state) {
     assert_int_equal(node[A]->ghosts.partial.count, 0);
 }
 
+static void count_visit(struct field *field, void *visits) { ((int *)visits)[field_name(field).data[1] - '0']++; }
+
+static void a_scan_repeats_nothing_when_its_key_becomes_small(void **state) {
+    (void)state;
+    int visits[10] = {0};
+    for (int i = 0; i < 9; i++) hset(A, "h", nth(i), "v");
+    hset(A, "h", "k9", text_of("%0230d", 0));
+    end_command(A);
+    uint32_t cursor = key_field_scan(node[A], stored(A, "h"), KEY_HASH, 0, 4, count_visit, visits);
+    hdel(A, "h", "k9");
+    end_command(A);
+    assert_true(cursor < TABLE_TAGS && is_small(stored(A, "h")));
+    assert_int_equal(key_field_scan(node[A], stored(A, "h"), KEY_HASH, cursor, 4, count_visit, visits), TABLE_TAGS);
+    for (int i = 0; i < 9; i++) assert_int_equal(visits[i], 1);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(a_collection_is_small_up_to_its_limits),
@@ -706,6 +722,7 @@ int main(void) {
         CASE(a_full_node_ends_its_own_leases_first),
         CASE(a_flush_removes_ghosts_with_database_0),
         CASE(an_evicted_expiry_or_note_is_no_key),
+        CASE(a_scan_repeats_nothing_when_its_key_becomes_small),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
