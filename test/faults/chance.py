@@ -39,7 +39,7 @@ class Trial:
         for name in "", "address,undefined", "thread":
             options = f"-Og -fsanitize={name} -fno-sanitize-recover=all" if name else "-O1"
             self.clean[name] = plant.Tree(FOLDER / "clean" / (name or "plain"), sources, options, switches.STRICT, name)
-            self.clean[name].build(suite.SERVERS + ("anneal-sim",) if name else {target for case in cases for target in case.test.targets}, os.cpu_count())
+            self.clean[name].build(suite.SERVERS + ("anneal-sim",) if name else suite.targets_of(case.test for case in cases), os.cpu_count())
         for number in range(jobs):
             self.free.put({name: tree.copy(FOLDER / str(number) / tree.path.name) for name, tree in self.clean.items()})
 
@@ -137,11 +137,8 @@ def main():
         chosen = [mistake for mistake in chosen if f"line {mistake.line}, {mistake.kind}:\n{described(mistake)}" in last]
         args.count = len(chosen)
     with pool:
-        texts, numbered = switches.put_into(sources, pool)
-        tree = plant.Tree(FOLDER / "switched", texts, "-O1")
-        tree.build({target for test in tests for target in test.targets}, os.cpu_count())
         version = hashlib.sha1("".join(sources[path] for path in mistakes.shipped(sources)).encode()).hexdigest()
-        cases = sum(pool.map(lambda test: suite.cases_of(test, tree, numbered, version), tests), [])
+        _, numbered, cases = suite.learn(sources, tests, pool, version)
         trial = Trial(sources, numbered.values(), cases, args.jobs, args.effort)
         SURVIVORS.write_text("")
         results = list(filter(None, pool.map(lambda rest: time.monotonic() < began + args.seconds and trial.try_next(rest), [iter(chosen)] * args.count)))

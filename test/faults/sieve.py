@@ -55,13 +55,11 @@ def parse():
 def main():
     args, sources = parse(), plant.read_sources()
     with suite.workers(args.jobs) as pool:
-        texts, numbered = switches.put_into(sources, pool)
         tests = [test for test in suite.all_tests() if not args.tests or test.name in args.tests.split(",")]
-        trees = [plant.Tree(switches.FOLDER / "switched", texts, "-O1"),
-                 plant.Tree(switches.FOLDER / "switched-address", texts, "-O0 -fsanitize=address", sanitizer="address")][:2 if args.effort else 1]
-        for tree in trees:
-            tree.build({target for test in tests for target in test.targets}, args.jobs)
-        cases = sum(pool.map(lambda test: suite.cases_of(test, trees[0], numbered), tests), [])
+        plain, numbered, cases = suite.learn(sources, tests, pool)
+        sanitized = plant.Tree(switches.FOLDER / "switched-address", plain.sources, "-O0 -fsanitize=address", sanitizer="address")
+        if args.effort:
+            sanitized.build(suite.targets_of(tests), os.cpu_count())
         cases += [case for test in suite.all_tests() if test.name not in {t.name for t in tests} for case in suite.last_cases_of(test)]
         NOTICED.touch()
         noticed = {int(key): test for key, test in map(str.split, NOTICED.read_text().splitlines())}
@@ -73,9 +71,9 @@ def main():
                 m = here[number]
                 record = collections.Counter(noticed.get(other.key) for other in here.values())  # tests that noticed much in this file come first
                 chosen = sorted((case for case in reaching[m.key] if case.test in tests), key=lambda case: -record[case.test.name])
-                noticed[m.key] = noticed.get(m.key) or noticed_by(number, m, chosen, trees, args.effort)
+                noticed[m.key] = noticed_by(number, m, chosen, (plain, sanitized), args.effort)
 
-            list(pool.map(sift, here))
+            list(pool.map(sift, [number for number, m in here.items() if m.key not in noticed]))
             left = [m for m in here.values() if not noticed[m.key]]
             print(f"{path}: {len(here)} mistakes, {len(left)} left, {sum(not reaching[m.key] for m in left)} of them unreached", flush=True)
             show(left, sources[path], reaching)

@@ -153,6 +153,18 @@ def cases_of(test, tree, numbered, version=""):
     return last_cases_of(test)
 
 
+def learn(sources, tests, pool, version=""):
+    """Builds the tests with switches. Returns that tree, the mistakes by the numbers of their switches, and the cases of the tests."""
+    texts, numbered = switches.put_into(sources, pool)
+    tree = plant.Tree(switches.FOLDER / "switched", texts, "-O1")
+    tree.build(targets_of(tests), os.cpu_count())
+    return tree, numbered, sum(pool.map(lambda test: cases_of(test, tree, numbered, version), tests), [])
+
+
+def targets_of(tests):
+    return {target for test in tests for target in test.targets}
+
+
 def by_mistake(cases, keys):
     """For each mistake of a file: the cases that reach it. A case comes early if it is quick and reaches much of this file."""
     shares = [(case, keys.intersection(case.reached)) for case in cases]
