@@ -1,4 +1,4 @@
-/* What the switches of switches.py need. The environment says:
+/* The switches of switches.py are controlled by three environment variables:
  *   MISTAKE   the number of the switch that is on
  *   REACHED   a file with a byte for each switch, which becomes 1 when it is asked. It is mapped, so that kill -9 loses nothing
  *   CPU_MS    after so much CPU time the process ends, since many mistakes make a loop endless */

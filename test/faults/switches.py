@@ -47,7 +47,7 @@ def bracket(code, at, step):
 
 
 def wraps_for(m, number, bound, text, code):
-    """What to put around which characters. bound: the switch for `>=` in place of this `>`, if that is what m turns round."""
+    """Returns the texts to put around the code of mistake m. If m turns a `>` round, `bound` is the switch that makes the same `>` a `>=`."""
     old, switch = text[m.start:m.end], f"SWITCH({number})"
     if m.kind == "comparison turned round":
         start, end = operand_end(code, m.start - 1, -1), operand_end(code, m.end, 1)

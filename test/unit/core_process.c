@@ -1,4 +1,4 @@
-/* What the process gets from the operating system and tells it: its log, its limits, its memory, and that it is ready. */
+/* The process and the operating system: the log file, limits, memory, and how a daemon reports that it is ready. */
 #define _GNU_SOURCE /* strptime, timegm */
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-/* What a node asks and tells its peers for its clients: missing keys, subscribers, published messages, and keys that clients wait for
+/* Messages that a node sends to peers for its clients: missing keys, subscribers, published messages, and keys that clients wait for
  * (gossip/asks.c, census.c, posts.c, awaited.c). */
 #include "gossip_puppets.h"
 

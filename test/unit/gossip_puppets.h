@@ -16,7 +16,7 @@
 #define SHARDS 2u
 #define FEW 64 /* nodes below this one can write, start again, and talk by themselves */
 
-/* What `watch` can record, besides SENT(kind). RECORDS and CLOCKS add details to tables.
+/* Events that `watch` can record, besides SENT(kind). RECORDS and CLOCKS add details to tables.
  * TIMES puts the milliseconds since the start before each event. */
 enum { LINKS = 1 << 20, LOG = 1 << 21, CALLS = 1 << 22, SAVES = 1 << 23, RECORDS = 1 << 24, CLOCKS = 1 << 25, TIMES = 1 << 26, WAKES = 1 << 27 };
 

@@ -240,7 +240,7 @@ static void the_age_of_each_type_at_a_key_is_remembered(void **state) {
 
 /* ---------------------------------------------------------------- accounts */
 
-/* What A's only key takes, by the shard's account. It has one slot of the table. */
+/* The memory of A's only key, by the shard's account. The key has one slot of the table. */
 static uint64_t held_by_key(void) { return node[A]->account.held - mem_held(table_end(&node[A]->keys) * sizeof(uint64_t)) + sizeof(uint64_t); }
 
 static void usage_is_exact(void) { assert_int_equal(key_mem_bytes(stored(A, "k"), 0), held_by_key()); }

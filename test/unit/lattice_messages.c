@@ -1,4 +1,4 @@
-/* What replicas of a shard send each other: all that is needed and no more. Malformed messages are refused, and leave no trace.
+/* Messages between replicas of a shard carry all that is needed and no more. Malformed messages are refused, and leave no trace.
  *
  * Messages are written as words:  7 a number   B:2 a dot   'k bytes   x32 so many bytes 0   @1 the clock after one tick in the first millisecond
  *                                 #k the hash of a key   .f the hash of a field of a hash   STRING a kind   NAMED+LIVE flags   ONE a total of 1 */

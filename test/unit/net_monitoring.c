@@ -1,4 +1,4 @@
-/* What operators see of a node: INFO, /metrics, /state.json and /history.json after known stories, and the limits of the HTTP port. */
+/* The monitoring of a node: INFO, /metrics, /state.json and /history.json after known stories, and the limits of the HTTP port. */
 #define _GNU_SOURCE
 #include "net/http/json.h"
 #include "net/http/site.h"
