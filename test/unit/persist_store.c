@@ -396,8 +396,8 @@ static void requests_beyond_the_limit_are_refused(void **state) {
     for (int i = 0; i < 3; i++) assert_int_equal(wait_next(&own)->result, STORE_MISSING);
     assert_int_equal(store_submit(&own.store, &requests[3]), STATUS_OK);
     assert_int_equal(wait_next(&own)->result, STORE_MISSING);
+    store_close(&own.store); /* an answer can be polled before its thread has called `ready`, so count when the threads have ended */
     assert_true(own.readies >= 2);
-    store_close(&own.store);
 }
 
 static void a_closed_store_gives_every_request_back(void **state) {
