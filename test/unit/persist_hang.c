@@ -1,5 +1,6 @@
 /* Tests the S3 driver with a server that accepts connections and never answers. */
 #include <netinet/in.h>
+#include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,6 +19,7 @@ static int listener;
 static char endpoint[64];
 static struct waiter waiter;
 static struct store_request requests[REQUESTS];
+static char keys[REQUESTS][16];
 
 static int listen_only(void **state) {
     (void)state;
@@ -50,50 +52,59 @@ static void open_store(uint32_t concurrency, uint32_t deadline_ms) {
 }
 
 static void submit(int i, enum store_op op) {
-    requests[i] = (struct store_request){.op = op, .key = bytes_str("key"), .bytes_max = 1};
+    snprintf(keys[i], sizeof keys[i], "%d", i);
+    requests[i] = (struct store_request){.op = op, .key = bytes_str(keys[i]), .bytes_max = 1};
     assert_int_equal(store_submit(&waiter.store, &requests[i]), STATUS_OK);
 }
 
-static int64_t ms_since(int64_t *began_us) {
-    int64_t now = wait_clock_now(&waiter).mono_us, ms = (now - *began_us) / 1000;
-    *began_us = now;
-    return ms;
+/* Waits for the first line on a connection. Returns the request that it belongs to; NULL if the driver has hung up before it sent one. */
+static struct store_request *request_on(int connection) {
+    char line[sizeof "HEAD /bucket/11 "] = "";
+    int i;
+    if (recv(connection, line, sizeof line - 1, MSG_WAITALL) <= 0) return NULL;
+    assert_int_equal(sscanf(line, "%*s /bucket/%d", &i), 1);
+    return &requests[i];
 }
 
-/* Requests that never got a connection are answered in time as well. */
-static void all_are_answered_in_time(void **state) {
+/* Requests that never got a connection are answered as well. A request that gets one just before its deadline may end before it is sent. */
+static void all_are_answered_at_their_deadline(void **state) {
     (void)state;
-    int64_t began = wait_clock_now(&waiter).mono_us;
     open_store(2, 400);
     for (int i = 0; i < REQUESTS; i++) submit(i, i % 2 ? STORE_CREATE : STORE_HEAD);
     for (int i = 0; i < REQUESTS; i++) {
         struct store_request *r = wait_next(&waiter);
         assert_int_equal(r->result, STORE_TRANSIENT);
-        assert_int_equal(r->unsure, r->op == STORE_CREATE && r->tries > 0);
+        assert_true(wait_clock_now(&waiter).mono_us - r->since_us >= 300000);
+        if (r->op == STORE_HEAD || r->tries == 0) assert_false(r->unsure);
     }
-    assert_in_range(ms_since(&began), 300, 2500);
     store_close(&waiter.store);
+    while (poll(&(struct pollfd){listener, POLLIN, 0}, 1, 0) == 1) {
+        int connection = accept(listener, NULL, NULL);
+        struct store_request *arrived = request_on(connection);
+        if (arrived) assert_int_equal(arrived->unsure, arrived->op == STORE_CREATE);
+        close(connection);
+    }
 }
 
+/* A driver that waited would give the two requests under way another reason: that their time is over. */
 static void closing_does_not_wait_for_the_server(void **state) {
     (void)state;
+    int connections[2];
     open_store(2, 60000);
     for (int i = 0; i < REQUESTS; i++) submit(i, STORE_PUT);
-    usleep(100000);
-    int64_t began = wait_clock_now(&waiter).mono_us;
+    for (int i = 0; i < 2; i++) assert_non_null(request_on(connections[i] = accept(listener, NULL, NULL)));
     store_close(&waiter.store);
-    assert_in_range(ms_since(&began), 0, 1000);
-    int sent = 0;
     for (int i = 0; i < REQUESTS; i++) {
         assert_int_equal(requests[i].result, STORE_TRANSIENT);
         assert_string_equal(requests[i].why, "the store was closed");
-        assert_int_equal(requests[i].unsure, requests[i].tries > 0);
-        sent += requests[i].unsure;
+        assert_int_equal(requests[i].unsure, i < 2);
+        assert_int_equal(requests[i].tries, i < 2);
     }
-    assert_int_equal(sent, 2);
+    for (int i = 0; i < 2; i++) close(connections[i]);
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(all_are_answered_in_time), cmocka_unit_test(closing_does_not_wait_for_the_server)};
-    return cmocka_run_group_tests(tests, listen_only, stop_listening);
+    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(all_are_answered_at_their_deadline, listen_only, stop_listening),
+                                       cmocka_unit_test_setup_teardown(closing_does_not_wait_for_the_server, listen_only, stop_listening)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
 }
