@@ -14,17 +14,6 @@ static void put_word(uint8_t *at, uint64_t value) {
     for (int i = 0; i < 8; i++) at[i] = (uint8_t)(value >> (56 - 8 * i));
 }
 
-struct hash_seed cluster_seed(struct bytes name) {
-    static const char purpose[] = "anneal placement";
-    struct hash_seed seed;
-    crypto_generichash_state state;
-    crypto_generichash_init(&state, NULL, 0, sizeof seed.bytes);
-    crypto_generichash_update(&state, (const uint8_t *)purpose, sizeof purpose);
-    if (name.len) crypto_generichash_update(&state, name.data, name.len);
-    crypto_generichash_final(&state, seed.bytes, sizeof seed.bytes);
-    return seed;
-}
-
 /* ----------------------------------------------------------------- frames */
 
 void frame_seal(const struct keyring *ring, struct sealer *sealer, struct bytes plain, struct buf *out) {

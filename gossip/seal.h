@@ -14,13 +14,8 @@
 #include "core/bytes.h"
 #include "core/keyring.h"
 #include "core/status.h"
-#include "lattice/hash.h"
 
 #define SEAL_OVERHEAD_BYTES (4 + 1 + 8 + 24 + 16)
-
-/* Returns the seed by which all nodes of a cluster hash keys to shards. It depends on the cluster's name and not on the encryption
- * keys, which may change. */
-struct hash_seed cluster_seed(struct bytes name);
 
 struct sealer {
     uint8_t prefix[16];

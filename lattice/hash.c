@@ -1,11 +1,23 @@
 #include "lattice/hash.h"
 
 #include <endian.h>
+#include <sodium/crypto_generichash.h>
 #include <sodium/crypto_shorthash.h>
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
 _Static_assert(sizeof(struct hash_seed) == crypto_shorthash_KEYBYTES, "a SipHash key");
+
+struct hash_seed cluster_seed(struct bytes name) {
+    static const char purpose[] = "anneal placement";
+    struct hash_seed seed;
+    crypto_generichash_state state;
+    crypto_generichash_init(&state, NULL, 0, sizeof seed.bytes);
+    crypto_generichash_update(&state, (const uint8_t *)purpose, sizeof purpose);
+    if (name.len) crypto_generichash_update(&state, name.data, name.len);
+    crypto_generichash_final(&state, seed.bytes, sizeof seed.bytes);
+    return seed;
+}
 
 uint64_t hash_key(const struct hash_seed *seed, struct bytes name) {
     uint8_t out[crypto_shorthash_BYTES];

@@ -3,6 +3,7 @@
 #define ANNEAL_NET_OPTIONS_H
 
 #include "core/config.h"
+#include "lattice/hash.h"
 #include "persist/store/options.h"
 
 /* name, symbol, kind, flags, initial, least, most, choices, help. --help prints them in this order, under the headings of
@@ -83,7 +84,7 @@
     X("ask-peers", ASK_PEERS, CONFIG_PREFIXES, CONFIG_WORDS | CONFIG_LIVE, "", 1, 60000, "",                                                          \
       "for how many milliseconds a read that finds no key asks the other nodes for it, by the beginning of the key's name, such as: sess: 20 "      \
       "cart: 5; empty: not at all")                                                                                                                  \
-    X("cluster-name", CLUSTER_NAME, CONFIG_STRING, 0, "anneal", 0, 0, "", "name of the cluster, the same on all its nodes; nodes of other clusters are refused")\
+    X("cluster-name", CLUSTER_NAME, CONFIG_STRING, 0, CLUSTER_NAME_DEFAULT, 0, 0, "", "name of the cluster, the same on all its nodes; nodes of other clusters are refused")\
     X("cluster-key-file", CLUSTER_KEY_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "file with the keys that encrypt what nodes send to each other, the same on all nodes: one key per line, of 64 hex digits; the first "         \
       "encrypts, all of them decrypt; needed unless all nodes are on this machine")                                                                  \

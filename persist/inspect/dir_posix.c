@@ -168,6 +168,13 @@ static uint32_t shards_of(const char *header) {
     return comma ? (uint32_t)strtoul(comma + 1, NULL, 10) : 0;
 }
 
+static struct bytes cluster_of(const char *header) {
+    const char *name = strstr(header, ", cluster "), *end = strrchr(header, ',');
+    if (!name || name == end) return bytes_str("");
+    name += strlen(", cluster ");
+    return bytes_of(name, (size_t)(end - name));
+}
+
 static bool is_journal(const struct file *f) { return f->kind == FILE_CHECKPOINT || f->kind == FILE_LOG; }
 
 static void read_headers(struct directory *d) {
@@ -180,23 +187,17 @@ static void read_headers(struct directory *d) {
     }
 }
 
-/* Finds out the number of shards. False: the files belong to another cluster than --cluster-name. */
+/* Finds out the name of the cluster and its number of shards. False: the files belong to another cluster than --cluster-name. */
 static bool choose_shards(struct directory *d) {
     struct inspect *i = d->inspect;
-    struct buf wanted = {0};
+    struct bytes given = i->cluster.len ? buf_bytes(&i->cluster) : bytes_str(CLUSTER_NAME_DEFAULT), name = d->header ? cluster_of(d->header) : given;
     uint32_t shards = d->header ? shards_of(d->header) : i->shards;
     if (shards > LAYOUT_SHARDS_MAX) shards = 0;
-    if (d->header && i->cluster.len) {
-        char *name = strndup((const char *)i->cluster.data, i->cluster.len);
-        buf_printf(&wanted, KEEPER_HEADER, KEEPER_FORMAT, name, shards);
-        free(name);
-    }
-    bool other = wanted.len && (wanted.len - 1 != strlen(d->header) || memcmp(wanted.data, d->header, wanted.len - 1) != 0);
-    buf_fini(&wanted);
+    bool other = i->cluster.len && !bytes_equal(name, given);
     if (other) buf_printf(&i->error, "%s: the files are of \"%s\"", i->where, d->header);
     d->state.now_ms = os_clock().now(NULL).wall_ms;
     if (!other && shards) {
-        state_init(&d->state, shards, replicas_new());
+        state_init(&d->state, name, shards, replicas_new());
         d->has_image = mem_zero(shards, sizeof *d->has_image);
     }
     return !other;

@@ -68,7 +68,8 @@ struct state {
 struct tally {
     uint64_t images, messages, gaps, malformed;
 };
-void state_init(struct state *s, uint32_t shard_count, struct replicas *replicas);
+/* With a wrong name of the cluster, deleted keys would stay (cluster_seed). */
+void state_init(struct state *s, struct bytes cluster, uint32_t shard_count, struct replicas *replicas);
 void state_fini(struct state *s); /* does not free the replicas */
 void state_reset(struct state *s);
 void state_image(struct state *s, struct bytes payload, struct tally *tally);

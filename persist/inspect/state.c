@@ -9,12 +9,11 @@
 
 #define LOG_BYTES 1 /* the smallest log for a shard, since nobody asks for its deltas */
 
-void state_init(struct state *s, uint32_t shard_count, struct replicas *replicas) {
+void state_init(struct state *s, struct bytes cluster, uint32_t shard_count, struct replicas *replicas) {
     uint16_t self;
-    /* Nothing is written here, so the replica has no owner. Key names are hashed without the cluster's seed, which
-     * only affects the order of keys. */
+    /* Nothing is written here, so the replica has no owner. */
     enum status status = replicas_intern(replicas, (struct replica_id){0, 0}, &self);
-    struct shard_config config = {.replicas = replicas, .self = status == STATUS_OK ? self : 0, .log_bytes_max = LOG_BYTES};
+    struct shard_config config = {.replicas = replicas, .seed = cluster_seed(cluster), .self = status == STATUS_OK ? self : 0, .log_bytes_max = LOG_BYTES};
     *s = (struct state){.replicas = replicas, .shard_count = shard_count, .now_ms = s->now_ms};
     s->shards = mem_zero(shard_count, sizeof *s->shards);
     s->stored = mem_zero(shard_count, sizeof *s->stored);

@@ -198,12 +198,23 @@ bool catalog_manifest(struct catalog *c, struct item *item, struct bytes plain, 
     return false;
 }
 
+/* Any name fits if no object can be read. */
+static bool is_named(const struct catalog *c, struct bytes name) {
+    struct keyring keys;
+    if (!c->has_cluster || !c->shard_count) return true;
+    keyring_cluster(&keys, name, c->shard_count);
+    return keys.tag == c->cluster;
+}
+
+bool catalog_cluster_name(const struct catalog *c, struct bytes *name) {
+    *name = buf_bytes(&c->inspect->cluster);
+    if (!is_named(c, *name)) *name = bytes_str(CLUSTER_NAME_DEFAULT);
+    return is_named(c, *name);
+}
+
 bool catalog_is_cluster(struct catalog *c) {
     struct inspect *i = c->inspect;
-    struct keyring keys;
-    if (!i->cluster.len || !c->has_cluster || !c->shard_count) return true;
-    keyring_cluster(&keys, buf_bytes(&i->cluster), c->shard_count);
-    bool is = keys.tag == c->cluster;
+    bool is = !i->cluster.len || is_named(c, buf_bytes(&i->cluster));
     if (!is)
         buf_printf(&i->error, "%s: the objects do not belong to a cluster named %.*s with %u shards", i->where, (int)i->cluster.len,
                    (const char *)i->cluster.data, c->shard_count);

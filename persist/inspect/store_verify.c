@@ -31,6 +31,7 @@ struct reading {
     struct vclock *covered;      /* by shard: the writes that this manifest contains */
     uint64_t segments;           /* number of segments that were applied */
     bool blind;                  /* manifests or bodies are encrypted, and there is no key */
+    bool named;                  /* the name of the cluster is known. Without it, the state still has keys that were deleted */
 };
 
 /* ----------------------------------------------------------------- reading */
@@ -188,7 +189,9 @@ static void read_state(struct reading *r, struct catalog *c) {
     *r = (struct reading){.c = c, .inspect = c->inspect, .state.now_ms = os_clock().now(NULL).wall_ms};
     read_manifests(r);
     learn_shards(c);
-    if (c->shard_count) state_init(&r->state, c->shard_count, c->replicas);
+    struct bytes cluster;
+    r->named = catalog_cluster_name(c, &cluster);
+    if (c->shard_count) state_init(&r->state, cluster, c->shard_count, c->replicas);
     r->covered = mem_zero(r->state.shard_count, sizeof *r->covered);
     read_images(r);
     for (size_t n = 0; n < c->count && !c->inspect->manifest; n++)
@@ -463,7 +466,9 @@ static void print_summary(struct reading *r) {
         inspect_print(i,
                     "%" PRIu64 " bodies are encrypted and were not read, since --key-file is not set; their checksums are correct\n",
                     sealed);
-    if (replayed && manifest)
+    if (replayed && !r->named)
+        inspect_print(i, "the keys were not counted, since --cluster-name is not set\n");
+    else if (replayed && manifest)
         inspect_print(i, "the state is %" PRIu64 " keys in %u shards, from manifest %" PRIu64 " and %" PRIu64 " segments\n", keys,
                     c->shard_count, manifest, r->segments);
     else if (replayed)
@@ -471,7 +476,7 @@ static void print_summary(struct reading *r) {
     if (!i->json) return;
     json_t *line = json_pack("{s:s, s:I, s:I, s:I, s:I}", "what", "summary", "objects", (json_int_t)c->read_objects, "bytes",
                              (json_int_t)c->read_bytes, "found", (json_int_t)i->found, "unopened", (json_int_t)sealed);
-    json_object_set_new(line, "keys", replayed ? json_integer((json_int_t)keys) : json_null());
+    json_object_set_new(line, "keys", replayed && r->named ? json_integer((json_int_t)keys) : json_null());
     json_object_set_new(line, "lost_mutations", replayed ? json_integer((json_int_t)loss.mutations) : json_null());
     json_object_set_new(line, "manifest", manifest ? json_integer((json_int_t)manifest) : json_null());
     json_object_set_new(line, "segments", json_integer((json_int_t)r->segments));
@@ -493,6 +498,7 @@ static enum inspect_exit conclude(struct reading *r) {
     }
     if (i->action == INSPECT_DUMP && r->blind) return refuse(i, "the objects are encrypted: --key-file is needed");
     if (i->action == INSPECT_DUMP && !r->state.shards) return refuse(i, "no segment and no manifest can be read");
+    if (i->action == INSPECT_DUMP && !r->named) return refuse(i, "the cluster is not named " CLUSTER_NAME_DEFAULT ": --cluster-name is needed");
     if (i->action == INSPECT_VERIFY) read_rest(r);
     report_all(r);
     int64_t then_ms = i->manifest && r->used ? r->used->made_ms : i->until_ms;

@@ -738,6 +738,30 @@ def test_a_name_of_a_cluster_that_is_no_text(kept, tmp_path):
     assert len(problems) == 1 and b"a\xffb" in base64.b64decode(problems[0]["problem"]["base64"])
 
 
+@pytest.mark.parametrize("name", ["anneal", "shop, 2 floors", ""])
+def test_keys_that_were_deleted_later_are_not_dumped(name, tmp_path):
+    """Each removal is stored after the write that it removes, and not in one delta with it."""
+    url = f"file://{tmp_path}/store"
+    with Cluster(1, "--appendonly", "yes", "--object-store", url, "--cluster-name", name, "--shards", str(SHARDS)) as cluster:
+        client = redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=20)
+        fill(client, 0)
+        client.delete("soon")
+        Stored.until(lambda: client.info("persistence")["object_store_behind_ms"] == 0)
+        assert (client.delete("s0.0", "count"), client.srem("members", "m0"), client.hdel("hash", "f0"), client.persist("later")) == (2, 1, 1, True)
+        state = state_in(client)
+        assert cluster.nodes[0].stop() == 0
+        assert state_of(lines(cluster.nodes[0].dir, "dump")) == state
+    assert state_of(lines(url, "dump", "--cluster-name", name)) == state
+    assert lines(url, "verify", "--json", "--cluster-name", name)[-1]["keys"] == len(state)
+    if name.startswith("shop"):
+        refused = inspect(url, "dump")
+        assert (refused.returncode, refused.stdout) == (2, "") and "--cluster-name is needed" in refused.stderr
+        assert lines(url, "verify", "--json")[-1]["keys"] is None
+        assert "the keys were not counted" in inspect(url, "verify").stdout
+    else:
+        assert state_of(lines(url, "dump")) == state
+
+
 def test_nodes_that_hear_each_other():
     """Deltas of peers that were missing when they were logged are no damage."""
     with Cluster(3, "--appendonly", "yes", "--shards", str(SHARDS)) as cluster:
