@@ -36,10 +36,10 @@ MALLOC  := $(if $(SAN),,-ljemalloc)
 # Lua is linked statically, so that scripts do the same with any version of Debian's library.
 LDLIBS  = $(shell pkg-config --libs $(PKGS) 2>/dev/null) -l:liblua5.1.a -ldl -lm $(MALLOC)
 
-# nng >= 1.10, linked statically: from NNG's prefix if test/deps/nng.sh made one, else the system's.
+# nng >= 1.10, linked statically: from NNG's prefix if test/deps/nng.sh made one, else the system's. net/peers/peer_nng.c explains --wrap.
 NNG     := build/nng
 NNG_CFLAGS = $(if $(wildcard $(NNG)/done),-isystem $(NNG)/usr/include)
-NNG_LIBS = $(addprefix -l:,libnng.a libmbedtls.a libmbedx509.a libmbedcrypto.a)
+NNG_LIBS = $(addprefix -l:,libnng.a libmbedtls.a libmbedx509.a libmbedcrypto.a) -Wl,--wrap=nni_task_abort
 NNG_LDFLAGS = $(if $(wildcard $(NNG)/done),$(addprefix -L,$(dir $(wildcard $(NNG)/usr/lib/*/libnng.a))))
 
 obj     = $(patsubst %.c,$(BUILD)/obj/%.o,$(1))
@@ -80,16 +80,18 @@ FUZZ_BINARIES := $(patsubst %,$(FUZZ)/%,$(FUZZ_TARGETS))
 STORE_CLIENT := $(BUILD)/test/integration/store
 # A clock that is wrong, for servers under test.
 WRONG_CLOCK := $(BUILD)/test/integration/clock.so
+# Random pauses for the threads of a program.
+SHAKE := $(BUILD)/test/shake.so
 
 # Applications from Debian; those from npm are in test/applications/package.json.
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all deps test-deps run demo test test-page test-all unit sim sim-same mutants faults sieve commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
-all: $(TESTS) $(STORE_CLIENT) $(WRONG_CLOCK) $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
+all: $(TESTS) $(STORE_CLIENT) $(WRONG_CLOCK) $(SHAKE) $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
 
 deps: ## install what is missing (Debian packages)
 	@sh test/deps/packages.sh $(PACKAGES)
@@ -119,6 +121,9 @@ test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 
 unit: $(TESTS) ## unit tests
 	@sh test/unit/run.sh $(TESTS)
+
+shake: deps ## unit and integration tests while threads pause at random, so that rare races happen: some minutes
+	@BUILD=$(BUILD) $(PYTHON) -B test/run.py --shaken
 
 sim: $(BUILD)/anneal-sim ## whole clusters, simulated, on all cores; SEEDS=1000 OPS=1000, and as many new seeds unless FIRST=1
 	@sh sim/run-seeds.sh $(BUILD)/anneal-sim $(or $(FIRST),1) $(SEEDS) $(OPS) $(if $(FIRST),0,$(SEEDS))
@@ -268,7 +273,7 @@ $(PERSIST_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST) sim/disk.c 
 $(STORE_CLIENT): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CURL_LIBS) $(LDLIBS)
-$(WRONG_CLOCK): test/integration/clock.c
+$(BUILD)/%.so: %.c
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) -std=gnu17 -O2 $(WARN) -shared -fPIC $< -o $@
 $(NET_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(NODE))

@@ -2,7 +2,8 @@
 
     run.py                  the quick parts                                   make test
     run.py --all            the quick parts, then the rest                    make test-all
-    run.py --seconds 2400   the quick parts, then what fits of the rest       .ci/run   (but no applications and no browser)
+    run.py --seconds 2400   the quick parts, then what fits of the rest       .ci/run   (but none of ONLY_IN_ALL)
+    run.py --shaken         tests whose threads pause at random               make shake
 
 The numbers below are the seconds that a part usually takes on 2 cores that do nothing else. With --seconds, a part of the rest
 is left out if the time that is left might not be enough. The rest is in order of what it finds for its time."""
@@ -27,6 +28,7 @@ MAKE = f"make -s --no-print-directory -j{CORES}"
 PYTHON = f"{sys.executable} -B"
 PYTEST = f"{PYTHON} -m pytest -q -rs -p no:cacheprovider"
 SEEDS = f"sh sim/run-seeds.sh {BUILD}/anneal-sim"
+SHAKE = f"LD_PRELOAD={os.path.abspath(BUILD)}/test/shake.so"
 THREADS = "BUILD=build/thread SAN=thread"
 
 QUICK = [
@@ -47,8 +49,12 @@ REST = [
     ("page", 60, f"{MAKE} test-page"),
     ("maelstrom", 45, f"{PYTHON} test/maelstrom/run.py --binary {BUILD}/anneal-maelstrom" + " --no-proof" * bool(SAN)),
 ]
-if not SAN:  # these bring builds of their own
-    REST += [
+SHAKEN = [  # test_costs.py would count the pauses as wake-ups
+    ("unit tests, shaken", 90, f"{SHAKE} {MAKE} unit"),
+    ("integration, shaken", 150, f"{SHAKE} {PYTEST} -n {6 * CORES} -m 'not s3' --ignore test/integration/test_costs.py test/integration"),
+]
+if not SAN:  # these bring builds or libraries of their own
+    REST += SHAKEN + [
         ("fuzz", 150, f"{MAKE} fuzz TIME=brief"),
         ("thread sanitizer, build", 20, f"{MAKE} SAN=thread build/thread/anneal-server"),
         ("thread sanitizer, integration", 80,
@@ -57,7 +63,8 @@ if not SAN:  # these bring builds of their own
         ("same trace", 40, f"{MAKE} sim-same"),
         ("planted faults", 400, f"{PYTHON} test/faults/run.py --seconds $LEFT"),  # as many as there is time for; all take 900
     ]
-ONLY_IN_ALL = ("applications", "page")  # they install hundreds of megabytes, some from npm
+# The first two install hundreds of megabytes, some from npm. The others would leave no time for the planted faults.
+ONLY_IN_ALL = ("applications", "page", *(name for name, _, _ in SHAKEN))
 
 SUMMARY = re.compile(r"(?:[a-z ]+: )?\d+ (?:passed|failed|skipped|seeds)\b")
 
@@ -136,12 +143,13 @@ class Budget:
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--all", action="store_true")
+    parser.add_argument("--shaken", action="store_true")
     parser.add_argument("--seconds", type=float)
     args = parser.parse_args()
     budget, total, left_out, bad = Budget(args.seconds or float("inf")), [0, 0, 0], [], []
-    for part in QUICK + (REST if args.all or args.seconds else []):
+    for part in QUICK[:1] + SHAKEN if args.shaken else QUICK + (REST if args.all or args.seconds else []):
         name, usual, command = part
-        if name in ONLY_IN_ALL and not args.all:
+        if name in ONLY_IN_ALL and args.seconds:
             continue
         if part in REST and not budget.allows(usual):
             left_out.append(name)

@@ -23,6 +23,7 @@
  * - Each of its timers costs up to 1 ms of CPU, so dialling a dead peer often is expensive.
  * - If a peer resets the connection during the handshake, the dialler stops for ever. So the watchdog replaces diallers that have had no
  *   connection for a while.
+ * - Stopping an aio may return before its callback has run, unless we prevent that: see __wrap_nni_task_abort.
  * - To close: stop the aios, then close the sockets, then free the aios. */
 #include "net/peers/peer.h"
 
@@ -50,6 +51,13 @@
 #define HOST_BYTES_MAX 255
 
 _Static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION >= 10, "older versions abort and deadlock on hostile input");
+
+/* The linker calls this in place of nni_task_abort, a function inside nng (--wrap in the Makefile). nng calls it when it stops an aio that cannot be
+ * cancelled, and then does not wait for that aio. But another thread may be just about to run its callback. That callback then uses a dialler or a
+ * socket that was freed, and the node crashes. Without the call, nng waits, since PUSH and PUB over TCP finish each aio that they begin. nng's
+ * own authors call the function a mistake: https://github.com/nanomsg/nng/pull/1978 */
+void __wrap_nni_task_abort(void *task);
+void __wrap_nni_task_abort(void *task) { (void)task; }
 
 /* A queue of messages in a fixed array. */
 struct ring {

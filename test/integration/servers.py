@@ -179,7 +179,7 @@ class Cluster:
             command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be
             sanitizer = "ASAN_OPTIONS=" + os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
-            command = ["env", sanitizer, "LD_PRELOAD=" + CLOCK, "WRONG_CLOCK=" + self.clock_of(i)] + command
+            command = ["env", sanitizer, f"LD_PRELOAD={CLOCK} {os.environ.get('LD_PRELOAD', '')}", "WRONG_CLOCK=" + self.clock_of(i)] + command
         self.nodes[i] = Server(command, self.ports[i], directory)
         if loaded:
             until(self.nodes[i].has_loaded)

@@ -5,6 +5,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <netdb.h>
+#include <nng/nng.h>
 #include <poll.h>
 #include <pthread.h>
 #include <setjmp.h>
@@ -623,6 +624,46 @@ static void a_link_may_be_hung_up_and_dialled_under_traffic(void **state) {
     peers_close(a), peers_close(b);
 }
 
+/* Only `make shake` makes this likely to hit a bad moment. */
+static void a_link_may_be_hung_up_while_it_dials(void **state) {
+    (void)state;
+    struct peers *a = open_with(small()), *b = open_with(small());
+    for (int i = 0; i < 150; i++) {
+        for (int link = 0; link < 3; link++) {
+            assert_int_equal(peers_dial(a, link, "127.0.0.1", link ? peers_ports(b) : one_port(1)), STATUS_OK);
+            send_text(a, link, "hello");
+        }
+        drain(b, i % 5);
+        for (int link = 0; link < 3; link++) peers_hangup(a, link);
+    }
+    await_inbound(b, 0);
+    peers_close(a), peers_close(b);
+}
+
+static void set_flag(void *flag) { *(atomic_bool *)flag = true; }
+
+static void *finish_late(void *aio) {
+    nap_ms(100);
+    nng_aio_finish(aio, 0);
+    return NULL;
+}
+
+/* nng frees a dialler or a connection when it has stopped their aios. A callback that came later would use freed memory. */
+static void nng_waits_for_an_operation_that_cannot_be_cancelled(void **state) {
+    (void)state;
+    atomic_bool called_back = false;
+    nng_aio *aio;
+    pthread_t finisher;
+    assert_int_equal(nng_aio_alloc(&aio, set_flag, &called_back), 0);
+    assert_true(nng_aio_begin(aio));
+    assert_int_equal(pthread_create(&finisher, NULL, finish_late, aio), 0);
+    nng_aio_stop(aio);
+    bool waited = called_back;
+    pthread_join(finisher, NULL);
+    nng_aio_free(aio);
+    assert_true(waited);
+}
+
 static void closing_under_traffic_ends(void **state) {
     (void)state;
     struct peers *b = open_with(small());
@@ -862,6 +903,8 @@ int main(void) {
         cmocka_unit_test(a_dialler_that_was_reset_is_made_anew),
         cmocka_unit_test(threads_that_send_at_once_lose_nothing),
         cmocka_unit_test(a_link_may_be_hung_up_and_dialled_under_traffic),
+        cmocka_unit_test(a_link_may_be_hung_up_while_it_dials),
+        cmocka_unit_test(nng_waits_for_an_operation_that_cannot_be_cancelled),
         cmocka_unit_test(closing_under_traffic_ends),
         cmocka_unit_test(no_frame_overtakes_another),
         cmocka_unit_test(the_taker_is_not_called_after_it_was_removed),
