@@ -119,8 +119,10 @@ test-page: deps ## the page of http-port in Chromium, which is installed for tha
 test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
+# These take longest, so they begin first. Otherwise they would run alone at the end.
+FIRST_TESTS := $(patsubst %,$(BUILD)/test/unit/%,net_server net_peer gossip_members lattice_shard)
 unit: $(TESTS) ## unit tests
-	@sh test/unit/run.sh $(TESTS)
+	@sh test/unit/run.sh $(FIRST_TESTS) $(filter-out $(FIRST_TESTS),$(TESTS))
 
 shake: deps ## unit and integration tests while threads pause at random, so that rare races happen: some minutes
 	@BUILD=$(BUILD) $(PYTHON) -B test/run.py --shaken

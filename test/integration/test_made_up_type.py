@@ -41,7 +41,7 @@ def changed_sources():
 
 @pytest.fixture(scope="module")
 def build():
-    """The folder of a build that knows the type. Only what has changed since the last time is compiled."""
+    """The folder of a build that knows the type. Only what has changed since the last time is compiled, and without optimising, which is quicker."""
     tree = pathlib.Path(ROOT) / "build" / "made-up"
     sources = changed_sources()
     for path in tree.rglob("*.[ch]"):
@@ -53,8 +53,8 @@ def build():
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
     env = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "BUILD", "SAN")}
-    subprocess.run(["make", "-s", f"-j{os.cpu_count()}", "-C", tree, "BUILD=build", "LTO=", f"NNG={ROOT}/build/nng", "build/anneal-server", "build/anneal-sim"],
-                   env=env, check=True)
+    subprocess.run(["make", "-s", f"-j{os.cpu_count()}", "-C", tree, "BUILD=build", "OPT=-O0", "LTO=", f"NNG={ROOT}/build/nng",
+                    "build/anneal-server", "build/anneal-sim"], env=env, check=True)
     return tree / "build"
 
 
