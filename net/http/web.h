@@ -1,7 +1,7 @@
 /* Serves the site (site.h) over HTTP, in a thread of its own. README.md says why libmicrohttpd does it.
  *
- * Nobody can hold the port up. A client must send its whole request, and read the whole answer, within WEB_PATIENCE_S. There are at most
- * WEB_CONNECTIONS_MAX connections. If one more comes, the one that has been waiting for its client for longest is closed. Headers have
+ * No client can hold the port up. A connection carries one request. The client must send it, and read the whole answer, within
+ * WEB_PATIENCE_S. There are at most WEB_CONNECTIONS_MAX connections. If one more comes, the oldest is closed. Headers have
  * at most WEB_HEADER_BYTES_MAX together. */
 #ifndef ANNEAL_NET_HTTP_WEB_H
 #define ANNEAL_NET_HTTP_WEB_H

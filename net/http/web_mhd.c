@@ -61,13 +61,6 @@ static void on_connection(void *arg, struct MHD_Connection *connection, void **c
     }
 }
 
-static void on_answered(void *arg, struct MHD_Connection *connection, void **context, enum MHD_RequestTerminationCode how) {
-    const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
-    struct visitor *v = info ? info->socket_context : NULL;
-    (void)context, (void)how;
-    if (v) v->since_us = now_us(arg);
-}
-
 /* The library notices that the connection is closed, and cleans up. */
 static void end(struct web *web, struct visitor *v) {
     shutdown(v->fd, SHUT_RDWR);
@@ -119,7 +112,7 @@ static enum MHD_Result send_answer(struct MHD_Connection *connection, const stru
     return sent;
 }
 
-/* Called when the headers are there. A body is not waited for: the library closes the connection after the answer if there is one. */
+/* Called when the headers are there. A body is not waited for. After so early an answer, the library always closes the connection. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version,
                                   const char *data, size_t *data_len, void **context) {
     struct web *web = arg;
@@ -184,7 +177,7 @@ static bool start(struct web *web, int fd) {
     web->daemon = MHD_start_daemon(MHD_USE_EPOLL, 0, NULL, NULL, on_request, web, MHD_OPTION_LISTEN_SOCKET, fd,
                                    MHD_OPTION_CONNECTION_LIMIT, WEB_CONNECTIONS_MAX + BURST, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
                                    (size_t)WEB_HEADER_BYTES_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)WEB_PATIENCE_S,
-                                   MHD_OPTION_NOTIFY_CONNECTION, on_connection, web, MHD_OPTION_NOTIFY_COMPLETED, on_answered, web, MHD_OPTION_END);
+                                   MHD_OPTION_NOTIFY_CONNECTION, on_connection, web, MHD_OPTION_END);
     if (!web->daemon) return false;
     const union MHD_DaemonInfo *info = MHD_get_daemon_info(web->daemon, MHD_DAEMON_INFO_EPOLL_FD);
     web->epoll_fd = info ? info->epoll_fd : -1;

@@ -367,6 +367,12 @@ TEST(the_visitors_that_have_waited_longest_are_closed) {
     end();
 }
 
+TEST(a_connection_carries_one_request) {
+    assert_true(serve("127.0.0.1"));
+    assert_like(fetch("127.0.0.1", "HEAD /healthz HTTP/1.1\r\nHost: localhost\r\n\r\nHEAD /"), "HTTP/1.1 200 ~\r\nConnection: close\r\n~");
+    end();
+}
+
 TEST(a_port_that_cannot_be_opened_leaves_nothing_behind) {
     static const char *const cases[][2] = {{"", "http-bind: 'localhost' is not an IP address"},
         {"socket", "cannot serve HTTP on 127.0.0.1 port 0 (http-port): Too many open files"}, {"listen", "cannot serve HTTP on ~"},
@@ -403,6 +409,7 @@ int main(void) {
         cmocka_unit_test(answers_have_their_headers_and_samples_are_taken_without_visitors),
         cmocka_unit_test(this_machine_is_recognised_over_ipv6),
         cmocka_unit_test(the_visitors_that_have_waited_longest_are_closed),
+        cmocka_unit_test(a_connection_carries_one_request),
         cmocka_unit_test(a_port_that_cannot_be_opened_leaves_nothing_behind),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
