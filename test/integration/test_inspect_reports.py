@@ -284,6 +284,12 @@ def compressed_objects_that_a_node_wrote():
 
 
 @story
+def as_many_objects_as_the_first_table_of_the_inspector_holds():
+    store(range(64))
+    yield "URL verify"
+
+
+@story
 def times_before_1970_and_in_years_with_many_digits():
     for ms in 2**64 - 1, 2**63 - 1:
         put(f"checkpoint/{A:016x}-{1:016x}/{ms:020}/00000", b"")

@@ -417,6 +417,24 @@ static void a_value_that_comes_with_its_own_ghost_is_not_evicted(void **state) {
     buf_fini(&both);
 }
 
+static void a_counter_may_have_an_increment_of_each_replica(void **state) {
+    (void)state;
+    for (uint32_t count = REPLICAS_MAX; count <= REPLICAS_MAX + 1; count++) {
+        struct parsed parsed = {0};
+        char words[32];
+        snprintf(words, sizeof words, "%u B:0 0 0 0 0 0", count);
+        struct buf message = message_of(words);
+        size_t one = message.len - 7; /* the seven numbers of an increment take a byte each */
+        buf_reserve(&message, 7 * count);
+        for (uint32_t i = 1; i < count; i++) buf_put(&message, message.data + one, 7);
+        struct wire_reader r = opened(A, &message);
+        assert_int_equal(unit_read_increments(node[A], &r, &parsed, &(struct unit){.field_hash = KIND_STRING}), count == REPLICAS_MAX);
+        parsed_fini(&parsed);
+        wire_close(&r);
+        buf_fini(&message);
+    }
+}
+
 static void dots_and_increments_may_come_in_any_order(void **state) {
     (void)state;
     struct buf message = message_of("B:2 0 @0   1 FLUSH 0 0 0 9 D:9 D:8 D:7 D:6 D:5 D:4 D:3 D:2 D:1   2 KEY REMOVED #s 3 C:3 C:2 C:1"
@@ -812,6 +830,7 @@ int main(void) {
         CASE(an_answer_from_the_log_names_each_element_once),
         CASE(an_answer_has_the_ghosts_that_the_asker_lacks_only),
         CASE(a_value_that_comes_with_its_own_ghost_is_not_evicted),
+        CASE(a_counter_may_have_an_increment_of_each_replica),
         CASE(dots_and_increments_may_come_in_any_order),
         CASE(a_node_that_passes_a_write_on_names_the_last_one),
         CASE(the_names_of_many_items_are_found_at_once),

@@ -421,6 +421,22 @@ static void sort_in_another_database_does_not_keep_the_names_that_it_looks_up(vo
     assert_true(blocks_most < heap.blocks + 50);
 }
 
+static void a_script_in_another_database_does_not_keep_the_names_of_its_commands(void **state) {
+    (void)state;
+    talk(&a, "SELECT 1; EVAL 'return 1' 0", "+OK :1");
+    blocks_most = 0;
+    heap.before_free = note_peak;
+    talk(&a, "EVAL 'for i = 1, 1000 do redis.call([[GET]], KEYS[1]) end' 1 k", "nil");
+    assert_true(blocks_most < heap.blocks + 500);
+}
+
+static void final_deletes_count_towards_the_limit_of_revocations(void **state) {
+    (void)state;
+    for (int i = 0; i < 2048; i++) talk(&a, text_of("DEL {s}:%d", i), ":0");
+    talk(&a, "SET other{s} v; DEL other{s} {s}:new; GETDEL {s}:new; GET other{s}", "+OK -ERR too many keys are revoked... -ERR too many keys are revoked... v");
+    talk(&a, "DEL other{s} unknown{s}", ":1");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         TALK(a_node_stands_alone_and_has_one_user),
@@ -446,6 +462,8 @@ int main(void) {
         TALK(sort_locks_only_the_shards_of_tagged_patterns),
         TALK(other_databases_have_their_own_keys_and_waiters),
         TALK(sort_in_another_database_does_not_keep_the_names_that_it_looks_up),
+        TALK(a_script_in_another_database_does_not_keep_the_names_of_its_commands),
+        TALK_WITH(final_deletes_count_towards_the_limit_of_revocations, "final-deletes {s}: 60"),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

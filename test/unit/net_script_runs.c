@@ -387,6 +387,14 @@ static void flushed_scripts_leave_no_memory_behind(void **state) {
     for (int i = 0; i < 100; i++) talk(&a, text_of("EVAL \"return #'%016000d'\" 0; SCRIPT FLUSH", i), ":16000 +OK");
 }
 
+/* A new coroutine has room for fewer values than there are captures. The zero behind a text is no part of it. */
+static void patterns_stay_within_the_stack_and_the_text(void **state) {
+    (void)state;
+    talk(&a, "EVAL \"local function deep(n) if n > 0 then return (deep(n - 1)) end return table.concat({ARGV[1]:match(('(.)'):rep(32))}) end "
+             "for n = 0, 40 do assert(coroutine.wrap(deep)(n) == ARGV[1]) end return 1\" 0 abcdefghijklmnopqrstuvwxyz012345", ":1");
+    talk(&a, "EVAL \"return ('(ab'):find('%b(' .. string.char(0))\" 0", "nil");
+}
+
 /* In place of libc's: the slow script ends while the job sleeps. */
 int nanosleep(const struct timespec *span, struct timespec *left) {
     (void)span, (void)left;
@@ -422,6 +430,7 @@ int main(void) {
         TALK(a_client_with_a_worker_of_its_own_keeps_its_messages_and_writes),
         TALK(a_job_goes_by_the_time_at_which_it_runs),
         TALK_WITH(flushed_scripts_leave_no_memory_behind, "script-memory-max 1mb"),
+        TALK(patterns_stay_within_the_stack_and_the_text),
         TALK(a_job_sleeps_while_a_slow_script_has_its_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
