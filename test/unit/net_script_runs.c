@@ -387,11 +387,10 @@ static void flushed_scripts_leave_no_memory_behind(void **state) {
     for (int i = 0; i < 100; i++) talk(&a, text_of("EVAL \"return #'%016000d'\" 0; SCRIPT FLUSH", i), ":16000 +OK");
 }
 
-/* A new coroutine has room for fewer values than there are captures. The zero behind a text is no part of it. */
+/* Lua's stack holds 8000 values for a call. The zero behind a text is no part of it. */
 static void patterns_stay_within_the_stack_and_the_text(void **state) {
     (void)state;
-    talk(&a, "EVAL \"local function deep(n) if n > 0 then return (deep(n - 1)) end return table.concat({ARGV[1]:match(('(.)'):rep(32))}) end "
-             "for n = 0, 40 do assert(coroutine.wrap(deep)(n) == ARGV[1]) end return 1\" 0 abcdefghijklmnopqrstuvwxyz012345", ":1");
+    talk(&a, "EVAL \"return ('a'):match(('()'):rep(32), 1, unpack({}, 1, 7980))\" 0", "-ERR ...stack overflow (too many captures)...");
     talk(&a, "EVAL \"return ('(ab'):find('%b(' .. string.char(0))\" 0", "nil");
 }
 
