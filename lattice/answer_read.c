@@ -364,7 +364,7 @@ static void look_for_void(struct shard *gathered, struct handle *handle, void *a
     (void)gathered;
     struct void_search *search = arg;
     for (uint32_t i = 0; i < handle->element->increment_count; i++)
-        if (misses_reset(search->shard, handle->key_hash, handle->field_hash, &handle->element->increments[i])) search->found = true;
+        if (misses_reset(search->shard, increment_misses_reset, handle->key_hash, handle->field_hash, &handle->element->increments[i])) search->found = true;
 }
 
 /* parsed_is_void for an answer that came in pieces. */
@@ -415,7 +415,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
         goto out;
     }
     if (gathered) gathered_add(gathered, &a.parsed);
-    if (asked->context.applied.count && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed))) {
+    if (asked->context.applied.count && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed, increment_misses_reset))) {
         status = STATUS_ERR_STALE;
         goto out;
     }

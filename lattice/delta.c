@@ -259,7 +259,8 @@ enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, in
     bool gap = applied < d.lo;
     if (gap) status = STATUS_ERR_GAP;
     if (gap || applied >= d.hi) goto out;
-    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d.parsed)) { /* it waited so long that its sender no longer counts: pull instead */
+    /* The delta waited so long that its sender no longer counts. A doubt is enough to refuse it, since a pull then brings what members have. */
+    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d.parsed, increment_may_miss_reset)) {
         status = STATUS_ERR_GAP;
         goto out;
     }

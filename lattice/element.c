@@ -76,6 +76,11 @@ bool increment_misses_reset(const struct increment *here, const struct increment
     return from->n > applied && began_here && from->floor_n < from->gen;
 }
 
+bool increment_may_miss_reset(const struct increment *here, const struct increment *from, uint64_t applied) {
+    bool began_here = from->gen <= applied && (!here || (here->n < from->gen && here->floor_n < applied));
+    return from->n > applied && began_here && from->floor_n < applied;
+}
+
 void increment_increase(struct increment *i, uint64_t n, uint64_t clock, __int128 by) {
     assert(n > i->n);
     if (!increment_live(i)) {

@@ -74,6 +74,8 @@ bool increment_heard(const struct increment *here, const struct increment *from,
 /* True if `from` includes increments that were reset here, and its sender does not know of that reset. This shows when its
  * first increment is applied here, but `here` has nothing of it: it was reset and forgotten. */
 bool increment_misses_reset(const struct increment *here, const struct increment *from, uint64_t applied);
+/* Also true if the sender knows of a reset, but a later one may have been forgotten here. Only a floor at `applied` or beyond rules that out. */
+bool increment_may_miss_reset(const struct increment *here, const struct increment *from, uint64_t applied);
 /* Adds the replica's next increment, with counter n. If the entry was dead, a new generation begins. */
 void increment_increase(struct increment *i, uint64_t n, uint64_t clock, __int128 by);
 /* Stores `i` as the entry of its replica. */

@@ -125,11 +125,13 @@ struct mask mask_new(struct shard *shard, const struct shard_summary *asker); /*
 size_t mask_bytes(const struct shard_refinement *r);
 bool mask_has(const struct mask *mask, uint64_t key_hash, uint64_t field_hash);
 
+/* increment_misses_reset, or increment_may_miss_reset */
+typedef bool reset_check(const struct increment *here, const struct increment *from, uint64_t applied);
 /* True if the sender has increments whose reset was forgotten here, because all members had applied it. The sender was no
  * member then, and has them from a node that was declared gone. They would count again, because no node knows any more how
  * much of the total was reset. */
-bool parsed_is_void(struct shard *shard, const struct parsed *p);
+bool parsed_is_void(struct shard *shard, const struct parsed *p, reset_check *misses);
 /* The same for one increment. */
-bool misses_reset(struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct increment *from);
+bool misses_reset(struct shard *shard, reset_check *misses, uint64_t key_hash, uint64_t field_hash, const struct increment *from);
 
 #endif
