@@ -422,13 +422,17 @@ static void an_increment_misses_a_reset_only_if_no_side_knows_its_beginning(void
     (void)state;
     static const struct {
         uint64_t here_n, here_floor, from_floor;
-        bool misses;
-    } rows[] = {{4, 4, 4, true}, {5, 4, 4, false}, {6, 4, 4, false}, {4, 5, 4, false}, {4, 4, 5, false}};
+        bool misses, may_miss;
+    } rows[] = {{4, 4, 4, true, true},  {5, 4, 4, false, false}, {6, 4, 4, false, false}, {4, 5, 4, false, true},
+                {4, 4, 5, false, true}, {4, 6, 4, false, false}, {4, 4, 6, false, false}};
     struct increment out;
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct increment here = {.n = rows[i].here_n, .floor_n = rows[i].here_floor}, from = {.gen = 5, .n = 9, .floor_n = rows[i].from_floor};
         assert_int_equal(increment_misses_reset(&here, &from, 6), rows[i].misses);
+        assert_int_equal(increment_may_miss_reset(&here, &from, 6), rows[i].may_miss);
     }
+    for (uint64_t applied = 4; applied <= 9; applied++)
+        assert_int_equal(increment_may_miss_reset(NULL, &(struct increment){.gen = 5, .n = 9}, applied), applied >= 5 && applied < 9);
     for (uint64_t floor = 5; floor < 8; floor++) assert_int_equal(increment_heard(NULL, &(struct increment){.n = 5, .floor_n = floor}, 6, &out), floor > 6);
 }
 

@@ -124,6 +124,36 @@ static void a_late_delta_brings_no_forgotten_count_back(void **state) {
     cast_fini(&c);
 }
 
+/* A counts 5, 2 and 1. B deletes the counter after the 5 and after the 2, and forgets that. A's late delta with the 1 knows only of the first
+ * deletion. C had got the delta in time, and knows of both. */
+static void a_late_delta_brings_no_count_back_that_a_second_reset_had_removed(void **state) {
+    (void)state;
+    struct cast c;
+    struct buf late = {0};
+    struct wire_reader r;
+    cast_init(&c, 1 << 20);
+    shard_increase(c.shard[A], ref(&c, A, "n"), fixed_from_i64(5), 1000);
+    tell(&c, A, B, 1000);
+    shard_delete(c.shard[B], ref(&c, B, "n"), 1000);
+    shard_increase(c.shard[A], ref(&c, A, "n"), fixed_from_i64(2), 1000);
+    tell(&c, B, A, 1000);
+    tell(&c, A, B, 1000);
+    shard_increase(c.shard[A], ref(&c, A, "n"), fixed_from_i64(1), 1000);
+    delta(&c, A, B, &late);
+    take_all(&c, A, C);
+    shard_delete(c.shard[B], ref(&c, B, "n"), 1000);
+    tell(&c, B, C, 1000);
+    forget_dead(&c, B);
+    assert_int_equal(wire_open(&r, buf_bytes(&late), c.replicas[B]), STATUS_OK);
+    assert_int_equal(shard_read_delta(c.shard[B], &r, 1000), STATUS_ERR_GAP);
+    assert_int_equal(type_at(&c, B, "n"), KEY_NONE);
+    take_all(&c, C, B);
+    has_text(&c, B, "n", "1");
+    wire_close(&r);
+    buf_fini(&late);
+    cast_fini(&c);
+}
+
 static void of_two_types_the_later_one_is_shown(void **state) {
     (void)state;
     struct cast c;
@@ -1660,6 +1690,7 @@ int main(void) {
         cmocka_unit_test(a_key_of_another_node_is_shown_without_what_was_removed_here),
         cmocka_unit_test(of_two_types_the_later_one_is_shown),
         cmocka_unit_test(a_late_delta_brings_no_forgotten_count_back),
+        cmocka_unit_test(a_late_delta_brings_no_count_back_that_a_second_reset_had_removed),
         cmocka_unit_test(emptied_by_members_a_key_shows_the_type_behind),
         cmocka_unit_test(hearing_of_a_later_clock_moves_our_own),
         cmocka_unit_test(a_clock_that_is_far_ahead_does_not_take_ours_along),
