@@ -13,6 +13,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 SERVER = os.environ.get("ANNEAL_SERVER", os.path.join(ROOT, os.environ.get("BUILD", "build"), "anneal-server"))
 # The detector of lock orders gives up beyond 64 locks at once, which one MGET may hold; shards are locked in the order of indexes.
 os.environ.setdefault("TSAN_OPTIONS", "detect_deadlocks=0:suppressions=" + os.path.join(ROOT, "test/unit/nng-races.supp"))
+os.environ.setdefault("LSAN_OPTIONS", "print_suppressions=0:suppressions=" + os.path.join(ROOT, "test/unit/nng-leaks.supp"))
 CLOCK = os.path.join(os.path.dirname(SERVER), "test", "integration", "clock.so")
 LIFETIME_S = "600"  # whatever happens to the test
 
