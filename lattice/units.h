@@ -125,7 +125,7 @@ struct mask mask_new(struct shard *shard, const struct shard_summary *asker); /*
 size_t mask_bytes(const struct shard_refinement *r);
 bool mask_has(const struct mask *mask, uint64_t key_hash, uint64_t field_hash);
 
-/* increment_misses_reset, or increment_may_miss_reset */
+/* Answers are checked by increment_misses_reset, since their sender must start over if they fail. Deltas are checked by increment_may_miss_reset. */
 typedef bool reset_check(const struct increment *here, const struct increment *from, uint64_t applied);
 /* True if the sender has increments whose reset was forgotten here, because all members had applied it. The sender was no
  * member then, and has them from a node that was declared gone. They would count again, because no node knows any more how

@@ -63,7 +63,7 @@ if not SAN:  # these bring builds or libraries of their own
         ("same trace", 40, f"{MAKE} sim-same"),
         ("planted faults", 400, f"{PYTHON} test/faults/run.py --seconds $LEFT"),  # as many as there is time for; all take 900
     ]
-# The first two install hundreds of megabytes, some from npm. The others would leave no time for the planted faults.
+# The first two install hundreds of megabytes, some from npm. The others would take minutes from the planted faults.
 ONLY_IN_ALL = ("applications", "page", *(name for name, _, _ in SHAKEN))
 
 SUMMARY = re.compile(r"(?:[a-z ]+: )?\d+ (?:passed|failed|skipped|seeds)\b")

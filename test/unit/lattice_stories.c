@@ -103,12 +103,19 @@ static void a_key_of_another_node_is_shown_without_what_was_removed_here(void **
     cast_fini(&c);
 }
 
+static void assert_refused(struct cast *c, int at, struct buf *delta) {
+    struct wire_reader r;
+    assert_int_equal(wire_open(&r, buf_bytes(delta), c->replicas[at]), STATUS_OK);
+    assert_int_equal(shard_read_delta(c->shard[at], &r, 1000), STATUS_ERR_GAP);
+    wire_close(&r);
+    buf_fini(delta);
+}
+
 /* B stands still for so long that it takes A for one that has left, and forgets what it had told A. Then A's delta from before is read. */
 static void a_late_delta_brings_no_forgotten_count_back(void **state) {
     (void)state;
     struct cast c;
     struct buf late = {0};
-    struct wire_reader r;
     cast_init(&c, 1 << 20);
     shard_increase(c.shard[A], ref(&c, A, "n"), fixed_from_i64(5), 1000);
     tell(&c, A, B, 1000);
@@ -116,11 +123,8 @@ static void a_late_delta_brings_no_forgotten_count_back(void **state) {
     delta(&c, A, B, &late);
     shard_delete(c.shard[B], ref(&c, B, "n"), 1000);
     forget_dead(&c, B);
-    assert_int_equal(wire_open(&r, buf_bytes(&late), c.replicas[B]), STATUS_OK);
-    assert_int_equal(shard_read_delta(c.shard[B], &r, 1000), STATUS_ERR_GAP);
+    assert_refused(&c, B, &late);
     assert_int_equal(type_at(&c, B, "n"), KEY_NONE);
-    wire_close(&r);
-    buf_fini(&late);
     cast_fini(&c);
 }
 
@@ -130,7 +134,6 @@ static void a_late_delta_brings_no_count_back_that_a_second_reset_had_removed(vo
     (void)state;
     struct cast c;
     struct buf late = {0};
-    struct wire_reader r;
     cast_init(&c, 1 << 20);
     shard_increase(c.shard[A], ref(&c, A, "n"), fixed_from_i64(5), 1000);
     tell(&c, A, B, 1000);
@@ -144,13 +147,10 @@ static void a_late_delta_brings_no_count_back_that_a_second_reset_had_removed(vo
     shard_delete(c.shard[B], ref(&c, B, "n"), 1000);
     tell(&c, B, C, 1000);
     forget_dead(&c, B);
-    assert_int_equal(wire_open(&r, buf_bytes(&late), c.replicas[B]), STATUS_OK);
-    assert_int_equal(shard_read_delta(c.shard[B], &r, 1000), STATUS_ERR_GAP);
+    assert_refused(&c, B, &late);
     assert_int_equal(type_at(&c, B, "n"), KEY_NONE);
     take_all(&c, C, B);
     has_text(&c, B, "n", "1");
-    wire_close(&r);
-    buf_fini(&late);
     cast_fini(&c);
 }
 
