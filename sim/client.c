@@ -288,6 +288,7 @@ static void answered(struct run *r, uint32_t index) {
         assert(c->wait_reply.len);
         c->pops = false;
         r->counts.awaited++;
+        if (r->swarm.jobs) jobs_hear(r, buf_bytes(&c->wait_reply));
         return;
     }
     if (c->travels) {

@@ -53,6 +53,13 @@ static uint32_t receive(struct run *r, uint32_t index, const char *key, struct b
     return count;
 }
 
+void jobs_hear(struct run *r, struct bytes reply) {
+    for (struct got got; next_job(&reply, &got);) {
+        assert(got.number < r->jobs.count);
+        r->jobs.delivered[got.number] = true;
+    }
+}
+
 static void add_job(struct run *r, uint32_t index, const char *key) {
     char number[16];
     if (r->jobs.count == JOBS_MAX) return;

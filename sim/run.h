@@ -311,6 +311,7 @@ void traveller_hears(struct run *r, uint32_t index, struct bytes reply); /* the 
 
 /* jobs.c */
 void jobs_act(struct run *r, uint32_t index); /* adds jobs to a stream, or takes some as a consumer group does */
+void jobs_hear(struct run *r, struct bytes reply); /* a client that waited has got this reply: its jobs are delivered, and stay pending */
 /* All faults are over, and all nodes agree. Takes all jobs that are left, and checks that each has been delivered. False: they are not checked. */
 bool jobs_drain(struct run *r);
 void jobs_check(struct run *r, uint32_t index); /* all nodes agree again: none may be pending */
