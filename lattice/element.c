@@ -71,14 +71,18 @@ bool increment_heard(const struct increment *here, const struct increment *from,
     return true;
 }
 
+/* True if `from` goes on with a generation that was forgotten here, and neither side knows a floor at `needed` or beyond. */
+static bool lacks_floor(const struct increment *here, const struct increment *from, uint64_t applied, uint64_t needed) {
+    bool began_here = from->gen <= applied && (!here || (here->n < from->gen && here->floor_n < needed));
+    return from->n > applied && began_here && from->floor_n < needed;
+}
+
 bool increment_misses_reset(const struct increment *here, const struct increment *from, uint64_t applied) {
-    bool began_here = from->gen <= applied && (!here || (here->n < from->gen && here->floor_n < from->gen));
-    return from->n > applied && began_here && from->floor_n < from->gen;
+    return lacks_floor(here, from, applied, from->gen);
 }
 
 bool increment_may_miss_reset(const struct increment *here, const struct increment *from, uint64_t applied) {
-    bool began_here = from->gen <= applied && (!here || (here->n < from->gen && here->floor_n < applied));
-    return from->n > applied && began_here && from->floor_n < applied;
+    return lacks_floor(here, from, applied, applied);
 }
 
 void increment_increase(struct increment *i, uint64_t n, uint64_t clock, __int128 by) {
