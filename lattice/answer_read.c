@@ -284,6 +284,7 @@ void remove_from_shard(struct shard *shard, struct removal *removal,
         key_settle(shard, keys[count], hash, was_live);
     }
     mem_free(keys);
+    evicted_notes_may_be_removed(shard, ghosts_all(), removal);
     ghosts_drop_all_if(shard, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
 }
 
@@ -336,9 +337,13 @@ static void add_parsed(struct shard *shard, const struct parsed *p) {
 /* Values that the sender does not have either. They can come from another node. */
 static void add_ghosts(struct shard *shard, const struct parsed *p) {
     for (size_t i = 0; i < p->ghost_count; i++) {
-        if (context_has(&shard->context, p->ghosts[i].dot)) continue;
-        ghosts_learn(shard, &p->ghosts[i]);
-        if (shard->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, p->ghosts[i].key_hash);
+        const struct ghost *ghost = &p->ghosts[i];
+        if (context_has(&shard->context, ghost->dot)) {
+            note_may_be_removed(shard, ghost->key_hash, ghost->field_hash, ghost->dot);
+            continue;
+        }
+        ghosts_learn(shard, ghost);
+        if (shard->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, ghost->key_hash);
     }
 }
 
@@ -424,6 +429,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     if (gathered) gathered_move(gathered, shard);
     else add_parsed(shard, &a.parsed);
     add_ghosts(shard, &a.parsed);
+    remove_with_notes(shard);
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
     context_merge(&shard->context, &a.context);

@@ -269,6 +269,7 @@ enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, in
         apply_delta_unit(shard, &d, &d.parsed.units[i]);
         if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
     }
+    remove_with_notes(shard);
     add_removed(shard, &d.parsed);
     context_apply(&shard->context, d.origin, d.hi);
     shard_observe(shard, d.clock, now_ms);

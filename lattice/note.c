@@ -201,7 +201,8 @@ void shard_write_note(struct shard *shard, struct key_ref ref, const struct note
 }
 
 /* The note names no write, not even at a string: it then counts for increments that outlive the string. */
-void note_repeat_tags(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
+void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_key_by_ref(shard, ref);
     struct note note;
     if (shard_read_note(shard, key, &note) && note.tag_count) write_named(shard, ref, key, (struct note_name){.clock = OLDEST_CLOCK}, &note, now_ms);
 }

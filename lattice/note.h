@@ -15,6 +15,12 @@
  * Counters that were never set, and all types but strings, have no such write. Their notes name none, and count until the key is deleted. Each
  * write to such a key repeats its tags. So a write that arrives after the key was purged and removed brings the tags along, and is purged, too.
  *
+ * A note that is removed takes all earlier writes of its writer to that key along. Only a removal of the whole key removes a note, and its node had
+ * seen these writes. Example:
+ *
+ *   a: SADD s x, with tags     b: DEL s                  removes x and the note
+ *   a: SADD s y, tags again    c: DEL s, after both      removes y and the new note. A node that hears only of this removal drops x, too
+ *
  * A note only replaces one with the same tags. Else a node could get the new tags of a hash before it hears that the old fields were removed, and would
  * take these for fresh.
  *

@@ -55,6 +55,7 @@ static void shard_clear(struct shard *shard) {
     while (shard->log.count) shard_log_drop(shard);
     mem_free(shard->removed);
     buf_fini(&shard->position);
+    buf_fini(&shard->doubted_notes);
     mem_free(shard->dead_recent.names);
     mem_free(shard->dead_waiting.names);
     due_fini(&shard->due);

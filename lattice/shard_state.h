@@ -157,6 +157,7 @@ struct shard {
     struct feed feed;
     struct dots *removed; /* used by the current write */
     uint32_t removed_cap;
+    struct buf doubted_notes; /* used by the current merge: see note_may_be_removed */
     struct buf position; /* of the item of a list that is being written */
     uint64_t writer; /* position_writer_id of this node; 0: not computed yet */
 };
@@ -370,8 +371,8 @@ int64_t notes_due(const struct key *key);
 /* For a key with nothing but notes: false if a value that they belong to may still arrive. *origin is the replica that removes them first. */
 bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *origin);
 void note_arrives(struct shard *shard, struct bytes text); /* from another node, a disk or a store */
-/* Writes the tags of a visible key again, before a part of its value is written. The key stays where it is in memory. */
-void note_repeat_tags(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms);
+/* Writes the tags of a visible key again, if it has some. */
+void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms);
 
 /* --------------------------------------------------- watch.c: keys that clients watch */
 

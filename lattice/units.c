@@ -116,10 +116,59 @@ void shard_expect_keys(const struct shard *shard, const struct record *records, 
         for (size_t i = 0; i < count; i++) shard_hint(shard, records[i].key_hash, step);
 }
 
+struct doubted_note {
+    struct element_name name;
+    struct dot dot;
+};
+
+void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
+    if (kind_of(field_hash) != KIND_NOTE) return;
+    struct doubted_note note = {{key_hash, field_hash}, dot};
+    buf_put(&shard->doubted_notes, &note, sizeof note);
+}
+
+void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk ghosts, const struct removal *removal) {
+    for (struct ghost ghost; ghosts_next(shard, &ghosts, &ghost);)
+        if (kind_of(ghost.field_hash) == KIND_NOTE && removal->gone(ghost.dot, removal->arg)) note_may_be_removed(shard, ghost.key_hash, ghost.field_hash, ghost.dot);
+}
+
+static bool is_earlier_write(struct dot dot, const void *of_same_replica) {
+    const struct dot *later = of_same_replica;
+    return dot_replica(dot) == dot_replica(*later) && dot_counter(dot) < dot_counter(*later);
+}
+
+static bool is_or_replaces(struct dot dot, struct dot note) { return dot.v == note.v || is_earlier_write(note, &dot); }
+
+static bool note_stays(struct shard *shard, const struct doubted_note *note) {
+    struct key *key = shard_key_by_hash(shard, note->name.key_hash);
+    struct handle handle;
+    struct ghost ghost;
+    bool found = key && handle_find(shard, key, note->name.key_hash, note->name.field_hash, IN_NO_RUN, &handle);
+    for (uint32_t i = 0; found && i < handle.element->sibling_count; i++)
+        if (is_or_replaces(handle.element->siblings[i].dot, note->dot)) return true;
+    for (struct ghost_walk w = ghosts_of(shard, note->name.key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == note->name.field_hash && is_or_replaces(ghost.dot, note->dot)) return true;
+    return false;
+}
+
+void remove_with_notes(struct shard *shard) {
+    struct doubted_note note;
+    for (size_t at = 0; at < shard->doubted_notes.len; at += sizeof note) { /* the removals may add older notes */
+        memcpy(&note, shard->doubted_notes.data + at, sizeof note);
+        if (note_stays(shard, &note)) continue;
+        remove_from_unit(shard, &(struct unit){.key_hash = note.name.key_hash, .field_hash = KIND_KEY}, &(struct removal){is_earlier_write, &note.dot, NULL});
+    }
+    buf_fini(&shard->doubted_notes);
+}
+
 void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
     const struct removal *removal = arg;
     bool counts = removal->increment_gone && handle->element->increment_count;
     if (!handle->element->sibling_count && !counts) return;
+    for (uint32_t i = 0; kind_of(handle->field_hash) == KIND_NOTE && i < handle->element->sibling_count; i++) {
+        struct dot dot = handle->element->siblings[i].dot;
+        if (removal->gone(dot, removal->arg)) note_may_be_removed(shard, handle->key_hash, handle->field_hash, dot);
+    }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, removal->gone, removal->arg);
     if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});
@@ -127,6 +176,8 @@ void remove_from_element(struct shard *shard, struct handle *handle, void *arg) 
 }
 
 void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal) {
+    if (ghosts_count(&shard->ghosts) && (u->field_hash == KIND_KEY || kind_of(u->field_hash) == KIND_NOTE))
+        evicted_notes_may_be_removed(shard, ghosts_of(shard, u->key_hash), removal);
     ghosts_drop_if(shard, u->key_hash, u->field_hash, removal->gone, removal->arg);
     struct key *key = shard_key_by_hash(shard, u->key_hash);
     if (!key) return;
@@ -180,6 +231,10 @@ void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit
 }
 
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    for (uint32_t i = 0; kind_of(u->field_hash) == KIND_NOTE && i < u->dots_count; i++) {
+        struct dot dot = p->payloads[u->dots_at + i].dot;
+        if (context_has(&shard->context, dot)) note_may_be_removed(shard, u->key_hash, u->field_hash, dot);
+    }
     if (!u->increments_count && !unit_has_new_dot(shard, p, u)) return;
     struct handle handle;
     struct key_ref ref = {u->key, u->key_hash};

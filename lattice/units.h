@@ -88,6 +88,11 @@ struct removal_place {
 void remove_from_element(struct shard *shard, struct handle *handle, void *removal);
 void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal);
 void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_scope)(const struct handle *, const void *), const void *scope);
+/* A removed note takes the earlier writes of its writer to the key along (note.h). During a merge, call note_may_be_removed for each write that is dropped
+ * or left out; it ignores those that are no notes. Call remove_with_notes at the end: only then is it known whether a newer note has replaced one. */
+void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
+void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk ghosts, const struct removal *removal);
+void remove_with_notes(struct shard *shard);
 bool dot_is_seen(struct dot dot, const void *context);
 bool dot_is_any(struct dot dot, const void *arg); /* true */
 /* Find the names of elements in lists and streams that are only known by their hashes: see names_find. */

@@ -153,11 +153,9 @@ static struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_
     return shard_key_by_ref(shard, ref);
 }
 
-/* key_for_write, for a write of a part of the value. */
-static struct key *key_for_part(struct shard *shard, struct key_ref ref, int64_t now_ms) {
-    struct key *key = key_for_write(shard, ref, now_ms);
-    if (shard->sweep.has_tags && key && key_live(key)) note_repeat_tags(shard, ref, key, now_ms);
-    return key;
+/* Call it after each write of a part of a value. The tags are written after the part, because a note takes only earlier writes along (note.h). */
+static inline void part_written(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    if (shard->sweep.has_tags) note_repeat_tags(shard, ref, now_ms);
 }
 
 /* Returns the score of a member as clients see it, 0 if it has none, and NAN if it does not exist. NAN differs from every score. */
@@ -308,7 +306,7 @@ void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct byte
 
 static void increase(struct shard *shard, struct key_ref ref, enum kind kind, struct bytes field, __int128 by,
                      int64_t now_ms) {
-    struct key *key = key_for_part(shard, ref, now_ms);
+    struct key *key = key_for_write(shard, ref, now_ms);
     uint64_t n = next_dot(shard, now_ms), hash = shard_field_hash(shard, kind, field);
     struct handle handle;
     handle_make(shard, ref, key, hash, field, &handle);
@@ -321,6 +319,7 @@ static void increase(struct shard *shard, struct key_ref ref, enum kind kind, st
     log_mutation(shard, n, ref.hash, hash, field);
     if (shard->watched) end_watched(shard, &handle, before);
     handle_settle(shard, &handle, was_live);
+    part_written(shard, ref, now_ms);
 }
 
 void shard_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_t now_ms) {
@@ -332,7 +331,8 @@ void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type t
 }
 
 void shard_write_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, struct bytes value, int64_t now_ms) {
-    write_element(shard, ref, key_for_part(shard, ref, now_ms), shard_field_hash(shard, type_kind(type), name), name, value, now_ms);
+    write_element(shard, ref, key_for_write(shard, ref, now_ms), shard_field_hash(shard, type_kind(type), name), name, value, now_ms);
+    part_written(shard, ref, now_ms);
 }
 
 /* Removes a live field of a visible key. */
@@ -386,7 +386,7 @@ static void add_item(struct shard *shard, struct key_ref ref, struct key *key, u
 
 void shard_insert_item(struct shard *shard, struct key_ref ref, uint64_t rank, struct bytes value, int64_t now_ms) {
     static const struct ranked nothing;
-    struct key *key = key_for_part(shard, ref, now_ms);
+    struct key *key = key_for_write(shard, ref, now_ms);
     const struct ranked *order = key && key_live(key) ? key_order(key, KEY_LIST) : &nothing;
     if (!shard->writer) shard->writer = position_writer_id(replicas_id(shard->config.replicas, self_of(shard)));
     struct position_writer writer = {shard->writer, shard_own(shard) + 1};
@@ -396,6 +396,7 @@ void shard_insert_item(struct shard *shard, struct key_ref ref, uint64_t rank, s
     struct bytes name = buf_bytes(&shard->position);
     if (is_new(name, right)) add_item(shard, ref, key, rank, name, value, now_ms);
     else write_element(shard, ref, key, shard_field_hash(shard, KIND_ITEM, name), name, value, now_ms);
+    part_written(shard, ref, now_ms);
 }
 
 void shard_replace_item(struct shard *shard, struct key_ref ref, uint64_t rank, struct bytes value, int64_t now_ms) {

@@ -366,10 +366,6 @@ static void only_the_void_fields_of_a_hash_are_removed(void **state) {
 
 /* -------------------------------------------------------------------- tags */
 
-static void tag(int at, const char *key, const char *name) {
-    shard_write_note(node[at], named(key), &(struct note){.tag_count = 1, .tags = {shard_tag(node[at], bytes_str(name), now)}}, now);
-}
-
 static void set_tagged(int at, const char *key, const char *name) {
     set(at, key, "1");
     tag(at, key, name);

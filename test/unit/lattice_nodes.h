@@ -96,6 +96,10 @@ static inline void set_until(int at, const char *key, int64_t at_ms) {
     expire(at, key, at_ms);
 }
 
+static inline void tag(int at, const char *key, const char *name) {
+    shard_write_note(node[at], named(key), &(struct note){.tag_count = 1, .tags = {shard_tag(node[at], bytes_str(name), now)}}, now);
+}
+
 static inline void lease(int at, const char *key, int64_t until_ms) {
     shard_write_lease(node[at], named(key), &(struct lease){.until_ms = until_ms, .of_value = exists(at, key)}, now);
 }
