@@ -102,10 +102,10 @@ def test_reads_ask_other_nodes(nodes):
         assert last.zrange("cart:z%d" % i, 0, -1) == [b"b", b"a"]
         here.incrby("cart:n%d" % i, 7)
         assert last.get("cart:n%d" % i) == b"7"
-    began = time.monotonic()
-    for command, (_, want) in READS.items():
-        assert there.execute_command(command, "sess:none") == want  # both say that they have nothing
-    assert time.monotonic() - began < 4
+    set_ask_peers(nodes, "sess: 60000")
+    with redis.Redis(port=there.get_connection_kwargs()["port"], socket_timeout=30) as impatient:
+        for command, (_, want) in READS.items():
+            assert impatient.execute_command(command, "sess:none") == want  # both say that they have nothing, so it does not wait for the minute
     set_ask_peers(nodes, "")
 
 

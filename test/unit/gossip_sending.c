@@ -1,6 +1,4 @@
 /* When a node sends its writes and wakes its thread, and what it tells of the cluster (gossip/gossip.c, publish.c, views.c). */
-#include <sodium.h>
-
 #include "lattice/shard_state.h" /* to mark a write as one that removes tags */
 #include "test/unit/gossip_played.h"
 
@@ -365,17 +363,6 @@ STORY(each_process_has_its_own_nonces_and_a_later_epoch) {
     }
 }
 
-/* Nodes of all versions must put a key into the same shard. */
-static void the_seed_of_a_cluster_is_the_hash_of_its_name(void **state) {
-    (void)state;
-    static const uint8_t text[] = "anneal placement\0name";
-    for (size_t len = 0; len <= 4; len += 4) {
-        struct hash_seed seed = cluster_seed(bytes_of("name", len)), expected;
-        crypto_generichash(expected.bytes, sizeof expected.bytes, text, 17 + len, NULL, 0);
-        assert_memory_equal(seed.bytes, expected.bytes, sizeof seed.bytes);
-    }
-}
-
 /* ------------------------------------------------------------- information */
 
 static const char *described(int who) {
@@ -518,7 +505,6 @@ int main(void) {
         cmocka_unit_test(members_from_a_table_count_from_when_it_was_read),
         cmocka_unit_test(the_wait_for_other_nodes_begins_with_the_first_step),
         cmocka_unit_test(each_process_has_its_own_nonces_and_a_later_epoch),
-        cmocka_unit_test(the_seed_of_a_cluster_is_the_hash_of_its_name),
         cmocka_unit_test(a_member_is_described_by_its_last_digest),
         cmocka_unit_test(a_peer_that_has_pulled_writes_before_their_delta_owes_no_acknowledgement),
         cmocka_unit_test(members_are_listed_as_far_as_there_is_room),

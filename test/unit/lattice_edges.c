@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <sodium.h>
 
 #include "lattice/recount.h"
 #include "lattice/shard_state.h"
@@ -128,6 +129,17 @@ static void a_length_of_ten_bytes_in_an_entry_is_refused(void **state) {
     assert_int_equal(stream_text_count(bytes_of("\x01\x81\x80\x80\x80\x80\x80\x80\x80\x80\x00x", 12)), 0);
 }
 
+/* Nodes of all versions must put a key into the same shard. */
+static void the_seed_of_a_cluster_is_the_hash_of_its_name(void **state) {
+    (void)state;
+    static const uint8_t text[] = "anneal placement\0name";
+    for (size_t len = 0; len <= 4; len += 4) {
+        struct hash_seed seed = cluster_seed(bytes_of("name", len)), expected;
+        crypto_generichash(expected.bytes, sizeof expected.bytes, text, 17 + len, NULL, 0);
+        assert_memory_equal(seed.bytes, expected.bytes, sizeof seed.bytes);
+    }
+}
+
 int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
     const struct CMUnitTest tests[] = {
@@ -138,6 +150,7 @@ int main(void) {
         TEST(a_group_that_went_back_searches_from_the_beginning),
         TEST(the_last_dot_is_read_but_no_replica_beyond_the_last),
         TEST(a_length_of_ten_bytes_in_an_entry_is_refused),
+        TEST(the_seed_of_a_cluster_is_the_hash_of_its_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

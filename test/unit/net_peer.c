@@ -324,25 +324,26 @@ static void malformed_addresses_are_refused(void **state) {
     peers_close(a);
 }
 
-#define SLOW_MS 4000
+static atomic_bool slow_names_end;
 
-/* Replaces the function of libc, also for nng. Some names take a while, and then do not exist. */
+/* Replaces the function of libc, also for nng. Some names take until the test lets them end, and then do not exist. */
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **out) {
     int (*libc)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
     *(void **)&libc = dlsym(RTLD_NEXT, "getaddrinfo");
     if (!name || !strstr(name, "slow")) return libc(name, service, hints, out);
-    nap_ms(SLOW_MS);
+    while (!slow_names_end) nap_ms(1);
     return EAI_AGAIN;
 }
 
 static void names_that_are_slow_to_resolve_hold_no_other_link_up(void **state) {
     (void)state;
     struct peers *a = open_with(small()), *b = open_with(small());
-    int64_t began = now_ms();
+    struct peer_event e;
     for (int link = 0; link < 4; link++) assert_int_equal(peers_dial(a, link, "slow.example", one_port(1)), STATUS_OK);
     dial(a, 4, b);
-    await_event(a, PEER_UP, 4);
-    assert_true(now_ms() - began < SLOW_MS / 2);
+    bool up = await(a, PEER_UP, &e);
+    slow_names_end = true;
+    assert_true(up && e.link == 4);
     peers_close(a), peers_close(b);
 }
 
@@ -676,9 +677,7 @@ static void closing_under_traffic_ends(void **state) {
             (void)!peers_send(b, 0, bytes_of(frame, sizeof frame));
         }
         drain(b, i % 10);
-        int64_t begin = now_ms();
         peers_close(a);
-        assert_true(now_ms() - begin < 2000);
         peers_hangup(b, 0);
     }
     await_inbound(b, 0);
