@@ -206,9 +206,15 @@ static enum status port_append(void *self, int file, struct bytes bytes) {
     before(self);
     return after(self, sim_append(self, file, bytes));
 }
+/* After a failed sync, the process lives for one more operation, in which the keeper leaves its mark. Without the mark no process can know of the
+ * failure: that is a limit in persist/README.md. */
 static enum status port_sync(void *self, int file) {
-    before(self);
-    return after(self, sim_sync(self, file));
+    struct disk_sim *d = self;
+    before(d);
+    enum status status = sim_sync(d, file);
+    if (status == STATUS_OK) return after(d, status);
+    if (d->until_dark == 1) d->until_dark = 0, d->last = true;
+    return status;
 }
 static enum status port_cut(void *self, int file, uint64_t size) {
     before(self);
@@ -232,7 +238,7 @@ struct disk_port disk_sim_port(struct disk_sim *d) {
 
 static void close_all(struct disk_sim *d) {
     d->until_dark = 0;
-    d->dark = false;
+    d->dark = d->last = false;
     for (int i = 0; i < FILES_MAX; i++) {
         struct file *f = &d->files[i];
         f->opened = 0;

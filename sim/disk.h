@@ -37,8 +37,8 @@ void disk_sim_fail(struct disk_sim *disk, uint32_t appends, uint32_t syncs);
 /* When the machine stops, `percent` of the files with unsynced bytes get holes: any of their unsynced sectors may be zeros. */
 void disk_sim_holes(struct disk_sim *disk, unsigned percent);
 /* Ends the process that uses the disk (memory_end) at the operation with this number, counted from now, either just before or just after
- * it is carried out. Operations that only read do not count. 0: does not end it. Afterwards disk_sim_is_dark returns true, until
- * disk_sim_crash or disk_sim_kill is called. */
+ * it is carried out, but never between a failed sync and the next operation. Operations that only read do not count. 0: does not end it. Afterwards
+ * disk_sim_is_dark returns true, until disk_sim_crash or disk_sim_kill is called. */
 void disk_sim_dark(struct disk_sim *disk, uint64_t operations);
 bool disk_sim_is_dark(const struct disk_sim *disk);
 /* The disk is full when all files together have this many bytes. UINT64_MAX: no limit. */

@@ -158,12 +158,22 @@ static bool was_seen(const struct model *m, const struct model_cut *cut, const s
  * and forgotten. Until it learns that it was declared gone, it goes on adding to them. */
 static bool is_brought_back(const struct model_op *a, const struct model_cut *cut) { return KINDS[a->kind].adds_up && a->at.node == cut->node; }
 
+/* Did b's node know of the reset c, from a write that the cut lacks? That is c itself, or a later write to the key, which may repeat the reset. */
+static bool knew_of_reset(const struct model *m, const struct model_cut *cut, const struct model_op *b, const struct numbers *later, size_t place_of_c) {
+    const struct model_op *c = &m->ops[later->at[place_of_c].number];
+    for (size_t k = place_of_c; k < later->count; k++) {
+        const struct model_op *x = &m->ops[later->at[k].number];
+        if (x->shard == b->shard && (x == c || (x->lost && had(x, c))) && !in_cut(x, cut) && had(b, x)) return true;
+    }
+    return false;
+}
+
 /* b removed an increment that had been reset before. Was that earlier reset lost by a node, and is it missing in the cut? */
 static bool lacks_reset(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
     const struct numbers *later = &m->of_key[m->ops[number].key];
     for (size_t k = numbers_after(later, number); k < later->count; k++) {
         const struct model_op *c = &m->ops[later->at[k].number];
-        if (c->lost && c->shard == b->shard && took(c, number) && !in_cut(c, cut) && had(b, c)) return true;
+        if (c->lost && c->shard == b->shard && took(c, number) && !in_cut(c, cut) && knew_of_reset(m, cut, b, later, k)) return true;
     }
     return false;
 }
