@@ -79,13 +79,16 @@ static void remove_in_two_parts(struct buf *first_add, struct buf *second_add) {
 
 static void the_later_removal_takes_the_members_of_the_earlier_one(void **state) {
     (void)state;
-    for (int adds_before = 0; adds_before <= 2; adds_before++, start_again()) {
+    for (int way = 0; way < 4; way++, start_again()) {
+        bool evicted = way == 3;
+        int adds_before = evicted ? 2 : way; /* how many of A's two writes arrive before the removal */
         struct buf adds[2] = {0};
         remove_in_two_parts(&adds[0], &adds[1]);
         for (int i = 0; i < adds_before; i++) deliver(&cast, D, &adds[i], now);
+        if (evicted) assert_int_equal(evict_all(D), 1);
         push(C, D);
         for (int i = adds_before; i < 2; i++) deliver(&cast, D, &adds[i], now);
-        assert_null(stored(D, "s"));
+        assert_false(stored(D, "s") || has_ghosts(D, "s"));
     }
 }
 
