@@ -14,6 +14,7 @@
 struct shard *shard_new(uint32_t index, const struct shard_config *config) {
     struct shard *shard = mem_zero(1, sizeof *shard);
     shard->index = index;
+    shard->level = LEVEL_FIRST;
     shard->config = *config;
     shard->type_ages = mem_zero(1, sizeof *shard->type_ages);
     shard->ghosts = GHOSTS_EMPTY;
@@ -79,6 +80,9 @@ void shard_free(struct shard *shard) {
     mem_free(shard->type_ages);
     mem_free(shard);
 }
+
+unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED); }
+void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELAXED); }
 
 void shard_listen(struct shard *shard, const struct shard_listener *listener) {
     shard_assert_held(shard);

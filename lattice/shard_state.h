@@ -12,6 +12,7 @@
 #include "lattice/feed.h"
 #include "lattice/ghosts.h"
 #include "lattice/heat.h"
+#include "lattice/level.h"
 #include "lattice/packed.h"
 #include "lattice/purges.h"
 #include "lattice/records.h"
@@ -119,6 +120,7 @@ struct shard {
 #endif
     uint32_t index;
     bool slow; /* atomic: see shard_set_slow */
+    unsigned level; /* atomic: see level.h */
     struct shard_config config;
     struct type_ages *type_ages;
     uint64_t told_bytes, told_quick; /* config.total knows that the shard takes so much memory; and what a quicker count gave then */
