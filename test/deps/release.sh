@@ -1,0 +1,27 @@
+#!/bin/sh
+# release.sh COMMIT: builds anneal-server and anneal-inspect of that commit into build/releases/COMMIT/, unless they are there.
+# Tests run these beside today's program. Run it in the project's root, after make deps.
+set -eu
+[ $# -eq 1 ] || { echo "usage: sh test/deps/release.sh COMMIT" >&2; exit 2; }
+commit=$1
+to=build/releases/$commit
+[ -x "$to/anneal-server" ] && [ -x "$to/anneal-inspect" ] && exit 0
+if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
+    echo "release.sh: commit $commit is not in this copy's history. It needs git and a full clone: git fetch --unshallow" >&2
+    exit 1
+fi
+mkdir -p "$to"
+source=$(mktemp -d "$PWD/build/releases/source.XXXXXX")
+trap 'rm -rf "$source"' EXIT
+echo "  building release $commit"
+git archive "$commit" | tar -x -C "$source"
+mkdir -p "$source/build"
+if [ -d build/nng ]; then ln -s "$PWD/build/nng" "$source/build/nng"; fi
+# The settings of a make that calls this script (SAN, BUILD) are not meant for the release. Warnings of a newer compiler must not stop it.
+if ! env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s -C "$source" -j"${JOBS:-$(nproc)}" BUILD=build SAN= LTO= OPT=-O1 WARN= \
+    build/anneal-server build/anneal-inspect >"$source/log" 2>&1; then
+    tail -n 30 "$source/log" >&2
+    echo "release.sh: release $commit could not be built" >&2
+    exit 1
+fi
+mv "$source/build/anneal-inspect" "$source/build/anneal-server" "$to/"
