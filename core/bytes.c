@@ -84,3 +84,12 @@ void buf_fini(struct buf *buf) {
     mem_free(buf->data);
     *buf = (struct buf){0};
 }
+
+struct bytes bytes_take_word(struct bytes *text) {
+    while (text->len && *text->data == ' ') *text = bytes_of(text->data + 1, text->len - 1);
+    if (!text->len) return (struct bytes){0};
+    const uint8_t *space = memchr(text->data, ' ', text->len);
+    struct bytes word = bytes_of(text->data, space ? (size_t)(space - text->data) : text->len);
+    *text = bytes_of(text->data + word.len, text->len - word.len);
+    return word;
+}

@@ -10,6 +10,7 @@
 struct value {
     _Atomic int64_t number;
     struct buf text; /* see has_text; guarded by `lock` */
+    struct matcher *_Atomic matcher; /* for CONFIG_KEYS; replaced under `lock` */
     _Atomic int64_t limits[CONFIG_CLASSES][3]; /* for CONFIG_BUFFER_LIMIT */
     unsigned changed; /* since the start, so config_rewrite writes it; of CONFIG_BUFFER_LIMIT, a bit for each class; guarded by `setting` */
 };
@@ -89,16 +90,6 @@ static bool is_within(const struct config_option *o, int64_t number, struct buf 
     return is;
 }
 
-/* Takes the next word of a text whose words are separated by spaces. It is empty at the end. */
-static struct bytes take_word(struct bytes *text) {
-    while (text->len && *text->data == ' ') *text = bytes_of(text->data + 1, text->len - 1);
-    if (!text->len) return (struct bytes){0};
-    const uint8_t *space = memchr(text->data, ' ', text->len);
-    struct bytes word = bytes_of(text->data, space ? (size_t)(space - text->data) : text->len);
-    *text = bytes_of(text->data + word.len, text->len - word.len);
-    return word;
-}
-
 static const char *const class_names[CONFIG_CLASSES] = {[CONFIG_NORMAL] = "normal", [CONFIG_REPLICA] = "slave", [CONFIG_PUBSUB] = "pubsub"};
 
 static enum config_class class_named(struct bytes name) {
@@ -114,8 +105,8 @@ struct limits {
 
 /* Reads "normal 1gb 0 0 pubsub 32mb 8mb 60". The errors are those of Redis. */
 static bool read_classes(struct bytes text, struct limits *out, struct buf *error) {
-    for (struct bytes name; (name = take_word(&text)).len;) {
-        struct bytes hard = take_word(&text), soft = take_word(&text), seconds = take_word(&text);
+    for (struct bytes name; (name = bytes_take_word(&text)).len;) {
+        struct bytes hard = bytes_take_word(&text), soft = bytes_take_word(&text), seconds = bytes_take_word(&text);
         enum config_class class = class_named(name);
         struct config_limit limit;
         if (!seconds.len)
@@ -136,10 +127,10 @@ static bool read_classes(struct bytes text, struct limits *out, struct buf *erro
 }
 
 static bool read_limits(const struct config_option *o, struct bytes text, struct limits *out, struct buf *error) {
-    struct bytes rest = text, first = take_word(&rest);
+    struct bytes rest = text, first = bytes_take_word(&rest);
     int64_t hard;
     *out = (struct limits){0};
-    if (!take_word(&rest).len && read_size(first, &hard)) {
+    if (!bytes_take_word(&rest).len && read_size(first, &hard)) {
         out->of[CONFIG_NORMAL].hard = out->of[CONFIG_PUBSUB].hard = hard;
         out->given = 1u << CONFIG_NORMAL | 1u << CONFIG_PUBSUB;
     } else if (!read_classes(text, out, error)) {
@@ -168,22 +159,17 @@ static void put_events(int64_t events, struct buf *out) {
         if (events >> i & 1 && !(all && EVENTS_OF_A >> i & 1)) buf_put_byte(out, (uint8_t)CONFIG_EVENT_LETTERS[i]);
 }
 
-/* Counts the prefixes. */
-static bool read_prefixes(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
-    for (struct bytes prefix; (prefix = take_word(&text)).len; ++*out) {
-        struct bytes word = take_word(&text);
-        int64_t number;
-        if (!bytes_to_i64(word, &number)) {
-            buf_put_str(error, "argument must be a prefix and a number, or several of these, such as sess: 86400 cart: 3600");
-            return false;
-        }
-        if (!is_within(o, number, error)) return false;
-    }
+/* Counts the rules. */
+static bool read_keys(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
+    struct matcher *matcher = matcher_new(text, o->least, o->most, error);
+    if (!matcher) return false;
+    *out = (int64_t)matcher_rule_count(matcher);
+    matcher_drop(matcher);
     return true;
 }
 
 static bool take_pair(struct bytes *text, int64_t *seconds, int64_t *changes) {
-    return bytes_to_i64(take_word(text), seconds) && bytes_to_i64(take_word(text), changes) && *seconds > 0 && *changes >= 0;
+    return bytes_to_i64(bytes_take_word(text), seconds) && bytes_to_i64(bytes_take_word(text), changes) && *seconds > 0 && *changes >= 0;
 }
 
 /* Counts the pairs. */
@@ -221,7 +207,7 @@ static bool parse_value(const struct config_option *o, struct bytes text, int64_
         if (read_events(text, out)) return true;
         buf_put_str(error, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
         return false;
-    case CONFIG_PREFIXES: return read_prefixes(o, text, out, error);
+    case CONFIG_KEYS: return read_keys(o, text, out, error);
     case CONFIG_SCHEDULE:
         if (read_schedule(text, out)) return true;
         buf_put_str(error, "Invalid save parameters");
@@ -250,7 +236,17 @@ static unsigned assign_limits(struct config *c, size_t option, struct bytes text
     return limits.given;
 }
 
-static bool has_text(const struct config_option *o) { return o->kind == CONFIG_STRING || o->kind == CONFIG_PREFIXES || o->kind == CONFIG_SCHEDULE; }
+static void assign_matcher(struct config *c, size_t option, struct bytes text) {
+    struct buf error = {0};
+    struct matcher *matcher = matcher_new(text, c->table[option].least, c->table[option].most, &error);
+    assert(matcher); /* parse_value has read it before */
+    pthread_mutex_lock(&c->lock);
+    matcher = atomic_exchange(&c->values[option].matcher, matcher);
+    pthread_mutex_unlock(&c->lock);
+    matcher_drop(matcher);
+}
+
+static bool has_text(const struct config_option *o) { return o->kind == CONFIG_STRING || o->kind == CONFIG_KEYS || o->kind == CONFIG_SCHEDULE; }
 
 /* text and number come from parse_value. */
 static void assign(struct config *c, size_t option, struct bytes text, int64_t number) {
@@ -258,6 +254,7 @@ static void assign(struct config *c, size_t option, struct bytes text, int64_t n
     unsigned changed = 1;
     atomic_store(&v->number, number);
     if (c->table[option].kind == CONFIG_BUFFER_LIMIT) changed = assign_limits(c, option, text);
+    if (c->table[option].kind == CONFIG_KEYS) assign_matcher(c, option, text);
     if (has_text(&c->table[option])) {
         pthread_mutex_lock(&c->lock);
         v->text.len = 0;
@@ -295,6 +292,7 @@ struct config *config_new(const struct config_option *table, size_t count) {
 
 void config_free(struct config *c) {
     for (size_t i = 0; i < c->count; i++) buf_fini(&c->values[i].text);
+    for (size_t i = 0; i < c->count; i++) matcher_drop(c->values[i].matcher);
     buf_fini(&c->ignored);
     pthread_mutex_destroy(&c->lock);
     pthread_mutex_destroy(&c->setting);
@@ -376,7 +374,7 @@ static const struct config_foreign *find_foreign(const struct config *c, struct 
     const struct config_foreign *found = NULL;
     buf_put_bytes(&both, name);
     buf_put_byte(&both, ' ');
-    buf_put_bytes(&both, take_word(&value));
+    buf_put_bytes(&both, bytes_take_word(&value));
     for (size_t i = 0; i < c->foreign_count && !found; i++) {
         const char *known = c->foreign[i].name;
         if (bytes_is(strchr(known, ' ') ? buf_bytes(&both) : name, known)) found = &c->foreign[i];
@@ -586,21 +584,15 @@ void config_string(const struct config *c, int option, struct buf *out) {
     pthread_mutex_unlock(lock);
 }
 
-int64_t config_prefix(const struct config *c, int option, struct bytes name) {
-    assert(c->table[option].kind == CONFIG_PREFIXES);
+const struct matcher *config_matcher(const struct config *c, int option, struct matcher **held) {
+    struct matcher *_Atomic const *current = &c->values[option].matcher;
+    if (*held == atomic_load_explicit(current, memory_order_relaxed)) return *held;
     pthread_mutex_t *lock = (pthread_mutex_t *)&c->lock;
-    int64_t best = 0, number;
-    size_t longest = 0;
+    matcher_drop(*held);
     pthread_mutex_lock(lock);
-    struct bytes text = buf_bytes(&c->values[option].text);
-    for (struct bytes prefix; (prefix = take_word(&text)).len;) {
-        bool is_number = bytes_to_i64(take_word(&text), &number);
-        if (!is_number || prefix.len <= longest || prefix.len > name.len || memcmp(prefix.data, name.data, prefix.len) != 0) continue;
-        longest = prefix.len;
-        best = number;
-    }
+    *held = matcher_keep(atomic_load(current));
     pthread_mutex_unlock(lock);
-    return best;
+    return *held;
 }
 
 int64_t config_changes_due(const struct config *c, int option, int64_t seconds) {
@@ -620,7 +612,7 @@ void config_text(const struct config *c, int option, struct buf *out) {
     switch (o->kind) {
     case CONFIG_STRING:
     case CONFIG_SCHEDULE:
-    case CONFIG_PREFIXES: config_string(c, option, out); break;
+    case CONFIG_KEYS: config_string(c, option, out); break;
     case CONFIG_BOOL: buf_put_str(out, number ? "yes" : "no"); break;
     case CONFIG_CHOICE: buf_put_bytes(out, choice_at(o->choices, number)); break;
     case CONFIG_INTEGER:

@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 #include "core/bytes.h"
+#include "core/matcher.h"
 #include "core/status.h"
 
 enum config_kind {
@@ -28,9 +29,9 @@ enum config_kind {
     /* Letters for classes of events, as notify-keyspace-events has them. config_integer returns a bit for each: 1 for the first of
      * CONFIG_EVENT_LETTERS, 2 for the second, and so on. A stands for all letters up to d. */
     CONFIG_EVENTS,
-    /* A number within [least, most] for names that begin with a prefix: "sess: 86400 cart: 3600". config_integer returns how many prefixes there are.
-     * See config_prefix. */
-    CONFIG_PREFIXES,
+    /* Rules that give keys a number within [least, most]: "sess: 86400 except *_LOCK" (matcher.h). config_integer returns how many rules there
+     * are. See config_matcher. */
+    CONFIG_KEYS,
     /* Pairs of seconds and changes, as `save` has them: "3600 1 300 100". Several lines add up, and an empty one drops those before it.
      * config_integer returns how many pairs there are. See config_changes_due. */
     CONFIG_SCHEDULE,
@@ -100,8 +101,9 @@ bool config_bool(const struct config *config, int option);
 int64_t config_integer(const struct config *config, int option); /* also for BYTES and CHOICE */
 struct config_limit config_buffer_limit(const struct config *config, int option, enum config_class class);
 void config_string(const struct config *config, int option, struct buf *out); /* appends */
-/* The number of the longest prefix with which the name begins; 0 if there is none. */
-int64_t config_prefix(const struct config *config, int option, struct bytes name);
+/* The rules of a CONFIG_KEYS. *held is the caller's own reference, NULL at first, which it drops in the end. It is renewed if the option has
+ * changed, so that no lock is needed otherwise. */
+const struct matcher *config_matcher(const struct config *config, int option, struct matcher **held);
 /* The fewest changes that any pair asks for whose seconds are over; INT64_MAX if there is no such pair. */
 int64_t config_changes_due(const struct config *config, int option, int64_t seconds);
 /* Appends the value of an option of any kind, as CONFIG GET shows it. */

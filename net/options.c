@@ -1,5 +1,7 @@
 #include "net/options.h"
 
+#include "core/log.h"
+
 const struct config_option option_table[OPTION_COUNT] = {
 #define X(name, symbol, kind, flags, initial, least, most, choices, help) \
     {name, kind, flags, initial, least, most, choices, help},
@@ -73,4 +75,16 @@ struct config *options_new(void) {
     struct config *config = config_new(option_table, OPTION_COUNT);
     config_know_foreign(config, redis_options, redis_option_count);
     return config;
+}
+
+void options_warn(const struct config *config, const struct bytes *only) {
+    for (int i = 0; i < OPTION_COUNT; i++) {
+        if (option_table[i].kind != CONFIG_KEYS || (only && !bytes_is(*only, option_table[i].name))) continue;
+        struct matcher *held = NULL;
+        struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, i, &held));
+        if (prefix.len)
+            log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it fits only keys that begin with these very characters; for a pattern write "
+                     "'match PATTERN NUMBER', and for an exception 'except PATTERN'", option_table[i].name, (int)prefix.len, (const char *)prefix.data);
+        matcher_drop(held);
+    }
 }

@@ -42,8 +42,9 @@
       "same), any, or those that expire first; noeviction: writes that need memory are errors")                                                      \
     X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE, "20", 0, 60000, "",                                                         \
       "how long a client waits for a value that this node has evicted and another one sends; 0: not at all")                                         \
-    X("final-deletes", FINAL_DELETES, CONFIG_PREFIXES, CONFIG_WORDS | CONFIG_LIVE, "", 1, 315360000, "",                                             \
-      "for how many seconds no write can bring back a key that was deleted, by the beginning of its name, such as: sess: 86400 cart: 3600; "        \
+    X("final-deletes", FINAL_DELETES, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 315360000, "",                                                 \
+      "for how many seconds no write can bring back a key that a client has deleted, renamed, emptied or given an expiry in the past; rules "        \
+      "are PREFIX SECONDS or match PATTERN SECONDS, each with any number of except PATTERN, such as: sess: 86400 except *_LOCK cart: 3600; "         \
       "empty: writes that have not seen the delete bring it back")                                                                                   \
     X("tracking-table-max-keys", TRACKING_TABLE_MAX_KEYS, CONFIG_INTEGER, 0, "1000000", 0, INT64_MAX, "",                                            \
       "how many keys that clients cache are remembered for CLIENT TRACKING; beyond that, some are reported as changed; 0: no limit")                 \
@@ -81,9 +82,9 @@
       "nodes of the cluster to join, as host:port,host:port, with their gossip ports; one that can be reached is enough, and they may start later")  \
     X("join-patience-ms", JOIN_PATIENCE_MS, CONFIG_INTEGER, 0, "60000", 0, 86400000, "",                                                             \
       "a node that starts answers LOADING until it has what the other nodes had then, but not for longer than this")                                 \
-    X("ask-peers", ASK_PEERS, CONFIG_PREFIXES, CONFIG_WORDS | CONFIG_LIVE, "", 1, 60000, "",                                                          \
-      "for how many milliseconds a read that finds no key asks the other nodes for it, by the beginning of the key's name, such as: sess: 20 "      \
-      "cart: 5; empty: not at all")                                                                                                                  \
+    X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 60000, "",                                                              \
+      "for how many milliseconds a read that finds no key asks the other nodes for it, with rules as in final-deletes, such as: sess: 20 "           \
+      "except *_LOCK match cart:*:items 5; empty: not at all")                                                                                       \
     X("cluster-name", CLUSTER_NAME, CONFIG_STRING, 0, CLUSTER_NAME_DEFAULT, 0, 0, "", "name of the cluster, the same on all its nodes; nodes of other clusters are refused")\
     X("cluster-key-file", CLUSTER_KEY_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "file with the keys that encrypt what nodes send to each other, the same on all nodes: one key per line, of 64 hex digits; the first "         \
@@ -159,5 +160,7 @@ extern const struct config_foreign redis_options[];
 extern const size_t redis_option_count;
 /* Makes a config with both tables. */
 struct config *options_new(void);
+/* Logs a warning for each option that names keys by a prefix which looks like a pattern. `only`: the name of one option, or NULL for all. */
+void options_warn(const struct config *config, const struct bytes *only);
 
 #endif

@@ -1,6 +1,6 @@
 /* Checks that a revoked key stays absent.
  *
- * The keys r0, r1 ... are revoked for some seconds, by REVOKE or by a DEL that is final, and written by nodes that may not know it. Each value says
+ * The keys r0, r1 ... are revoked for some seconds, by REVOKE or by a final delete, and written by nodes that may not know it. Each value says
  * when it was written, in simulated time. A node that has applied a revocation must not show a value that was written before its end, not even long
  * afterwards, and must refuse writes until then. In these runs only one node's clock is wrong.
  *
@@ -38,6 +38,20 @@ static const struct revoked_key *known_end(const struct run *r, const struct nod
     return longest;
 }
 
+/* Ends the key in one of the ways that final-deletes covers. False if the reply does not say that it has ended. */
+static bool end_key(struct run *r, uint32_t index, const char *name) {
+    static const char *const pops[] = {"SPOP", "LPOP"};
+    uint64_t which = rng_below(world_rng(r->world), 6);
+    if (which < 2) {
+        struct bytes reply = client_ask(r, index, 3, (const char *[]){pops[which], name, "1000000"});
+        return reply.data[0] == '*' && reply.data[1] != '0' && reply.data[1] != '-';
+    }
+    if (which == 2) return client_ask(r, index, 3, (const char *[]){"EXPIRE", name, "0"}).data[1] == '1';
+    if (which == 3) return client_ask(r, index, 5, (const char *[]){"SET", name, "0x", "PXAT", "1"}).data[0] == '+';
+    client_ask(r, index, 2, (const char *[]){"DEL", name});
+    return true;
+}
+
 static void revoke(struct run *r, uint32_t index, unsigned key, const char *name) {
     const struct node *node = world_node(r->world, index);
     uint32_t shard = node_shard_of(node, bytes_str(name));
@@ -47,8 +61,8 @@ static void revoke(struct run *r, uint32_t index, unsigned key, const char *name
     char ms[24];
     snprintf(ms, sizeof ms, "%lld", (long long)lasts_ms);
     if (final) lasts_ms = SIM_FINAL_SECONDS * 1000;
-    if (final) client_ask(r, index, 2, (const char *[]){"DEL", name});
-    else client_ask(r, index, 4, (const char *[]){"REVOKE", name, "PX", ms});
+    if (final && !end_key(r, index, name)) return;
+    if (!final) client_ask(r, index, 4, (const char *[]){"REVOKE", name, "PX", ms});
     if (shard_own(node->shards[shard]) == before) return; /* refused, or revoked for longer already */
     r->revoked[r->revoked_next++ % REVOKED_KEYS] = (struct revoked_key){.key = key, .shard = shard, .by = self_of(node), .exact = exact,
                                                                         .counter = shard_own(node->shards[shard]), .end_us = now_us + lasts_ms * 1000};

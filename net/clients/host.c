@@ -47,6 +47,7 @@ void host_init(struct host *h, struct node *node, struct config *config, const s
     h->events = events_new(h);
     host_set_room(h);
     host_set_asks(h);
+    options_warn(config, NULL);
 }
 
 void host_fini(struct host *h) {

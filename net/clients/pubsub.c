@@ -14,7 +14,7 @@
 
 #include "core/table.h"
 #include "net/clients/session.h"
-#include "net/glob.h"
+#include "core/glob.h"
 #include "net/reply.h"
 
 struct topic {

@@ -86,6 +86,8 @@ void session_free(struct session *s) {
     buf_fini(&s->name);
     buf_fini(&s->unsettled);
     buf_fini(&s->seen);
+    matcher_drop(s->final_keys);
+    matcher_drop(s->asked_keys);
     names_forget(&s->names, NULL);
     mem_free(s->wrote);
     mem_free(s);

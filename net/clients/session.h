@@ -99,6 +99,7 @@ struct session {
     size_t mark_count;
     struct question *question; /* for reads that ask other nodes (commands/ask.c), */
     int64_t ask_until_us;      /* and until when they do */
+    struct matcher *final_keys, *asked_keys; /* its references to the rules of final-deletes and ask-peers (config_matcher) */
     struct census *census;     /* for PUBSUB NUMSUB: the question to other nodes */
     struct waiter **waiters; /* for BLPOP and its kin: its places in the queues of keys (waiters.h) */
     size_t waiter_count;

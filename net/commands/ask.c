@@ -49,7 +49,7 @@ bool command_asks(struct call *call) {
     struct place place = call_locate(call, call->argv[1]);
     if (is_here(call, &place) || place_is_revoked(call, &place)) return false;
     if (!s->question) {
-        int64_t patience_us = 1000 * config_prefix(s->host->config, OPTION_ASK_PEERS, call->argv[1]);
+        int64_t patience_us = 1000 * matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), call->argv[1]);
         if (!patience_us) return false;
         uint32_t shard = call_shard_of(call, call->argv[1], &place.ref);
         s->question = gossip_ask(call->node->gossip, shard, place.ref.hash, patience_us);

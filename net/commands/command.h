@@ -45,6 +45,7 @@ struct call {
     bool holds_every_shard; /* command_lock has locked all shards for a group */
     bool in_transaction;    /* EXEC runs it, or a script: it must not wait */
     bool in_script;
+    uint8_t ending;         /* an enum ending of final.h, which its handler may set */
     bool has_stored_names;  /* its keys are stored names already (lattice/database.h) */
     uint8_t database;       /* the stored database of its keys */
     const uint8_t *first_key; /* the text of the first key if it is stored under another name, which first_ref has; or NULL */
@@ -243,12 +244,6 @@ struct place call_place_in(const struct call *call, unsigned database, struct by
 /* Only finds the shard, for writes that need not know the old value: key stays NULL. */
 struct place call_locate(const struct call *call, struct bytes key);
 bool place_is_revoked(const struct call *call, const struct place *place);
-/* For how long the option final-deletes revokes the key if a client deletes it; 0: it does not. */
-int64_t call_final_ms(const struct call *call, struct bytes key);
-/* For DEL and its kin, which may be final (option final-deletes). Ask for all keys before the first one is deleted. False after an error: too many keys
- * are revoked. */
-bool call_may_delete(struct call *call, struct bytes key);
-bool call_delete(const struct call *call, struct bytes key, const struct place *place); /* true if the key existed */
 void call_flush_database(struct call *call); /* FLUSHDB without its reply */
 /* Counts a key that the command wants to read, for commands that are neither reads nor COMMAND_LOOKS. */
 void call_looked(const struct call *call, struct bytes key, bool found);

@@ -6,7 +6,7 @@
 #include "net/commands/command.h"
 #include "net/commands/syntax.h"
 #include "net/commands/traits.h"
-#include "net/glob.h"
+#include "core/glob.h"
 
 static bool is_in(const struct command *family, const struct command *c) {
     size_t len = family ? strlen(family->name) : 0;

@@ -1,5 +1,6 @@
 /* DUMP and RESTORE: values as bytes, to move them to another server and back (rdb.h). */
 #include "lattice/score.h"
+#include "net/commands/final.h"
 #include "net/commands/group.h"
 #include "net/commands/rdb.h"
 
@@ -188,7 +189,8 @@ static void cmd_restore(struct call *call) {
         return;
     }
     if (!read_ttl(call, &ttl) || !read_value(call, &value)) return;
-    if (find_expiry(call, ttl, o.absolute, &at_ms)) restore(call, &place, &value, at_ms);
+    if (find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY)))
+        restore(call, &place, &value, at_ms);
     rdb_value_fini(&value);
 }
 

@@ -8,7 +8,7 @@
 #include "net/commands/code.h"
 #include "net/commands/rdb_source.h"
 #include "net/commands/script.h"
-#include "net/glob.h"
+#include "core/glob.h"
 
 #define RDB_LIBRARY 0xf5u /* in front of a library in the dump */
 

@@ -2,6 +2,7 @@
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/code.h"
+#include "net/commands/final.h"
 
 static void cmd_del(struct call *call) {
     int64_t removed = 0;
@@ -86,7 +87,9 @@ static void expire(struct call *call, bool seconds, bool absolute) {
         return;
     }
     struct place place = call_place(call, call->argv[1]);
-    if (!place.key || !rule_allows(&rule, key_expiry(place.key), at)) {
+    bool allowed = place.key ? rule_allows(&rule, key_expiry(place.key), at) : call->argc == 3;
+    if (allowed && at <= from_ms && !call_may_end(call, ENDS_ANYWAY)) return;
+    if (!place.key || !allowed) {
         resp_integer(call->out, 0);
         return;
     }

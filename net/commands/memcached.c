@@ -130,6 +130,12 @@ static enum item_outcome store_as_stale(const struct call *call, const struct ca
     return ITEM_STORED;
 }
 
+/* add ends no item, and append and prepend keep its expiry. */
+bool item_may_store(struct call *call, const struct item_store *store) {
+    if (store->how != MC_SET && store->how != MC_REPLACE) return true;
+    return item_may_expire(call, store->at_ms, store->how == MC_SET && !store->compares ? ENDS_ANYWAY : ENDS_IF_HERE);
+}
+
 enum item_outcome item_store(const struct call *call, const struct item_store *store) {
     struct place place = call_locate(call, call->argv[1]);
     struct cached item;
@@ -191,6 +197,7 @@ static void reply_value(struct call *call, const struct place *place, uint32_t f
 
 static void retrieve(struct call *call, struct place place, bool with_version) {
     struct cached item;
+    if (call->argc > 2 && !item_may_expire(call, time_at(call, 2), ENDS_ANYWAY)) return;
     item_at(call, place, &item);
     if (!item_exists(&item)) return;
     reply_value(call, &item.place, item.note.flags, with_version ? &item.version : NULL);
@@ -216,7 +223,8 @@ static void store(struct call *call, enum memcached_command how) {
     static const char *const replies[] = {"STORED", "NOT_STORED", "EXISTS", "NOT_FOUND"};
     struct item_store s = {.how = how == MC_CAS ? MC_SET : how, .value = call->argv[2], .flags = (uint32_t)number_at(call, 3), .at_ms = time_at(call, 4),
                            .compares = how == MC_CAS, .version = how == MC_CAS ? number_at(call, 6) : 0};
-    memcached_line(call->out, replies[item_store(call, &s)]);
+    bool too_large = call->argc == 5; /* then the server itself removes the old item, by a set without `bytes` */
+    if (too_large ? call_may_end(call, ENDS_NEVER) : item_may_store(call, &s)) memcached_line(call->out, replies[item_store(call, &s)]);
 }
 static void cmd_set(struct call *call) { store(call, MC_SET); }
 static void cmd_add(struct call *call) { store(call, MC_ADD); }
@@ -241,6 +249,7 @@ static void cmd_decr(struct call *call) { count(call, false); }
 
 static void cmd_touch(struct call *call) {
     struct cached item;
+    if (!item_may_expire(call, time_at(call, 2), ENDS_ANYWAY)) return;
     item_find(call, &item);
     memcached_line(call->out, item_exists(&item) ? "TOUCHED" : "NOT_FOUND");
     if (item_exists(&item)) item_touch(call, &item, time_at(call, 2));

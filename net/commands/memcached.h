@@ -13,6 +13,7 @@
 #define ANNEAL_NET_COMMANDS_MEMCACHED_H
 
 #include "net/commands/cache.h"
+#include "net/commands/final.h"
 
 #define VERSION_AS_MEMCACHED "1.6.18"
 #define MEMCACHED_KEY_BYTES_MAX 250u
@@ -57,6 +58,8 @@ static inline bool item_exists(const struct cached *item) { return item->place.k
 int64_t item_expiry(const struct cached *item);
 /* When an item expires that gets this exptime now. */
 int64_t item_time(const struct call *call, int64_t exptime);
+/* Ask before the item gets this expiry, and before the reply. False after an error: the time has passed, and the item may not end (final.h). */
+static inline bool item_may_expire(struct call *call, int64_t at_ms, enum ending ending) { return at_ms > call->now_ms || call_may_end(call, ending); }
 /* These change the item, and leave *item out of date. */
 void item_touch(const struct call *call, struct cached *item, int64_t at_ms);
 bool item_delete(struct call *call); /* true if it existed. Ask call_may_delete first */
@@ -71,6 +74,7 @@ struct item_store {
     uint64_t version;
 };
 enum item_outcome item_store(const struct call *call, const struct item_store *store);
+bool item_may_store(struct call *call, const struct item_store *store); /* item_may_expire for item_store */
 /* False after an error: the value is no number. */
 bool item_count(struct call *call, const struct cached *item, bool up, uint64_t by, uint64_t *result);
 

@@ -146,6 +146,10 @@ static void peek(const struct call *call, struct cached *item) {
     item_at(call, place.key ? place : call_place(call, call->argv[1]), item); /* call_place counts the miss */
 }
 
+static bool may_touch(const struct request *r, enum ending ending) {
+    return !has(r, 'T') || item_may_expire(r->call, item_time(r->call, r->meta.ttl), ending);
+}
+
 /* True if this client has got the lease. */
 static bool win(const struct request *r, struct cached *item) {
     const struct call *call = r->call;
@@ -158,6 +162,7 @@ static bool win(const struct request *r, struct cached *item) {
 void meta_get(struct call *call) {
     struct request r = request_of(call, 2);
     struct cached item;
+    if (!may_touch(&r, ENDS_ANYWAY)) return;
     if (has(&r, 'u')) peek(call, &item);
     else item_find(call, &item);
     bool wins = win(&r, &item);
@@ -177,6 +182,7 @@ void meta_set(struct call *call) {
     struct item_store store = {.how = MC_SET + (has(&r, 'M') ? (unsigned)(strchr(modes, r.meta.mode) - modes) : 0), .value = call->argv[2],
                                .flags = (uint32_t)r.meta.flags, .at_ms = item_time(call, r.meta.ttl), .compares = has(&r, 'C'),
                                .or_stale = has(&r, 'I'), .version = r.meta.cas};
+    if (!item_may_store(call, &store)) return;
     enum item_outcome outcome = item_store(call, &store);
     struct cached item;
     item.version = 0;
@@ -198,6 +204,7 @@ void meta_delete(struct call *call) {
     if (has(&r, 'C') && (!item_exists(&item) || item.version != r.meta.cas)) {
         outcome = item_exists(&item) ? ITEM_EXISTS : ITEM_NOT_FOUND;
     } else if (has(&r, 'I') && item.place.key) {
+        if (!may_touch(&r, ENDS_IF_HERE)) return;
         invalidate(&r, &item);
     } else if (has(&r, 'I')) { /* there is no value to serve as stale, but leases must end */
         if (item.place.type == KEY_NONE) shard_delete(item.place.shard, item.place.ref, call->now_ms);
@@ -228,6 +235,7 @@ void meta_count(struct call *call) {
     struct cached item;
     uint64_t result;
     enum item_outcome outcome = ITEM_STORED;
+    if (!may_touch(&r, ENDS_IF_HERE)) return;
     item_find(call, &item);
     bool existed = item_exists(&item);
     if (!existed) outcome = has(&r, 'N') ? begin_counter(&r) : ITEM_NOT_FOUND;

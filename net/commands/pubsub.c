@@ -5,7 +5,7 @@
 
 #include "net/clients/session.h"
 #include "net/commands/command.h"
-#include "net/glob.h"
+#include "core/glob.h"
 
 static enum subject subject_of(const struct call *call) {
     const char *name = call->command->name;

@@ -1,14 +1,13 @@
-/* REVOKE, deletes that are final, and writes to revoked keys (lattice/revoked.h).
+/* REVOKE, and writes to revoked keys (lattice/revoked.h).
  *
  * A write to a revoked key is not run. It answers like one whose condition is false, such as SET with NX: 0 if its reply is a number, else nil.
  * Commands that only remove or read find no key. */
-#include "net/clients/session.h"
+#include "net/commands/final.h"
 #include "net/commands/traits.h"
-#include "net/options.h"
 
 #define SECONDS_MOST (INT64_C(10) * 366 * 86400)
 
-static bool may_revoke(struct call *call, const struct place *place) {
+bool place_may_revoke(struct call *call, const struct place *place) {
     enum shard_revocable may = shard_may_revoke(place->shard, place->ref, call->now_ms);
     if (may == REVOKED_TOO_MANY) resp_error(call->out, "ERR too many keys are revoked; nothing was deleted");
     if (may == REVOKED_TOO_MANY_UNKNOWN)
@@ -16,7 +15,7 @@ static bool may_revoke(struct call *call, const struct place *place) {
     return may == REVOCABLE;
 }
 
-static bool revoke(const struct call *call, const struct place *place, int64_t lasts_ms) {
+bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms) {
     return shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, call->now_ms);
 }
 
@@ -38,31 +37,13 @@ static void cmd_revoke(struct call *call) {
     }
     for (size_t i = 1; i < last; i++) {
         struct place place = call_locate(call, call->argv[i]);
-        if (!may_revoke(call, &place)) return;
+        if (!place_may_revoke(call, &place)) return;
     }
     for (size_t i = 1; i < last; i++) {
         struct place place = call_locate(call, call->argv[i]);
-        revoked += revoke(call, &place, lasts * unit_ms);
+        revoked += place_revoke(call, &place, lasts * unit_ms);
     }
     resp_integer(call->out, revoked);
-}
-
-/* ------------------------------------------------------------- final deletes */
-
-int64_t call_final_ms(const struct call *call, struct bytes key) {
-    if (!call->session || !config_integer(call->session->host->config, OPTION_FINAL_DELETES)) return 0;
-    return config_prefix(call->session->host->config, OPTION_FINAL_DELETES, key) * 1000;
-}
-
-bool call_may_delete(struct call *call, struct bytes key) {
-    if (!call_final_ms(call, key)) return true;
-    struct place place = call_locate(call, key);
-    return may_revoke(call, &place);
-}
-
-bool call_delete(const struct call *call, struct bytes key, const struct place *place) {
-    int64_t lasts_ms = call_final_ms(call, key);
-    return lasts_ms ? revoke(call, place, lasts_ms) : shard_delete(place->shard, place->ref, call->now_ms);
 }
 
 /* ---------------------------------------------------- writes to revoked keys */

@@ -6,6 +6,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
+#include "net/commands/final.h"
 #include "net/commands/traits.h"
 
 /* ------------------------------------------------------------------ locking */
@@ -208,7 +209,8 @@ static inline void handle(struct call *call) {
     if (command_may_miss(call->node) && command_misses(call)) return;
     if (command_may_be_refused(call->node) && command_is_refused(call)) return;
     if (purges_heard(&call->node->purges)) command_remove_purged(call);
-    call->command->handler(call);
+    if (final_concerns(call)) final_handle(call);
+    else call->command->handler(call);
     if (events_collected && call->session) command_notify(call);
     if (call->session && call->session->tracking) note_reads(call);
 }

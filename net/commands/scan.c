@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "net/commands/command.h"
-#include "net/glob.h"
+#include "core/glob.h"
 
 #define COUNT_DEFAULT 10
 #define COUNT_MAX (1u << 20) /* a larger COUNT is taken for this */

@@ -6,7 +6,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/command.h"
-#include "net/glob.h"
+#include "core/glob.h"
 #include "net/metrics.h"
 #include "net/options.h"
 #include "persist/disk/keeper.h"
@@ -73,6 +73,7 @@ static void config_set_command(struct call *call) {
         if (call->node->keeper) keeper_set_sync(call->node->keeper, (enum keeper_sync)config_integer(h->config, OPTION_APPENDFSYNC));
         host_set_room(h);
         host_set_asks(h);
+        for (size_t i = 0; i < count; i++) options_warn(h->config, &pairs[i].name);
         resp_status(call->out, "OK");
     } else {
         set_failed(call, pairs[failed].name, status, &why);

@@ -1,5 +1,6 @@
 /* Strings and counters. Conditions (NX, XX, MSETNX) are checked on this node only. If one fails, nothing is written or replicated. */
 #include "net/commands/cache.h"
+#include "net/commands/final.h"
 
 static void reply_text(struct call *call, const struct place *place) {
     struct scratch scratch;
@@ -155,6 +156,7 @@ static void cmd_set(struct call *call) {
     struct set_options o = {0};
     if (!read_options(call, 3, false, &o)) return;
     if (o.unit && !read_expiry(call, &o)) return;
+    if (o.unit && o.at_ms <= call->now_ms && !o.nx && !call_may_end(call, o.xx || o.lease ? ENDS_IF_HERE : ENDS_ANYWAY)) return;
     if (o.lease || o.tags) {
         set_cached(call, &o);
         return;
@@ -194,6 +196,12 @@ static void cmd_getdel(struct call *call) {
     if (place.key || call_final_ms(call, call->argv[1])) call_delete(call, call->argv[1], &place);
 }
 
+/* Appends no error, since GETEX does not check its time if there is no key. */
+static bool names_past(const struct call *call, const struct set_options *o) {
+    int64_t value;
+    return o->unit && o->unit->absolute && bytes_to_i64(o->time, &value) && value > 0 && value <= call->now_ms / (o->unit->seconds ? 1000 : 1);
+}
+
 /* GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] */
 static void cmd_getex(struct call *call) {
     struct set_options o = {.at_ms = EXPIRY_NEVER};
@@ -201,6 +209,7 @@ static void cmd_getex(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;
     if (place.key && o.unit && !read_expiry(call, &o)) return;
+    if (names_past(call, &o) && !call_may_end(call, ENDS_ANYWAY)) return;
     reply_text(call, &place);
     if (!place.key) return;
     if (o.at_ms <= call->now_ms)

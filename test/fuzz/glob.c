@@ -2,7 +2,7 @@
  * many bytes of the text the match can have reached that element.
  *
  * input := nocase, pattern length, pattern, text */
-#include "net/glob.h"
+#include "core/glob.h"
 
 #include <ctype.h>
 

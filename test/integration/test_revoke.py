@@ -68,6 +68,34 @@ def test_every_way_to_delete_is_final(clients, end):
     assert [x.hset(key, "f", "3") for x in clients] == [0] * 3
 
 
+def test_no_way_to_end_a_session_is_undone_by_a_node_that_was_cut_off():
+    endings = {
+        "sess:expire": ("EXPIRE", 0),
+        "sess:pexpireat": ("PEXPIREAT", 1),
+        "sess:set": ("SET", "x", "EXAT", 1),
+        "sess:rename": ("RENAME", "sess:renamed"),
+        "sess:hdel": ("HDEL", "user"),
+        "sess:store": ("SINTERSTORE", "nothing"),
+        "sess:7_LOCK": ("DEL",),
+    }
+    with Cluster(2, "--final-deletes", "sess: 3600 except *_LOCK") as two:
+        a, b = both = [redis.Redis("127.0.0.1", port=port, socket_timeout=10, decode_responses=True) for port in two.ports]
+        connected(both)
+        for key in endings:
+            a.hset(key, "user", 7)
+        agree(both)
+        pause(b, True)
+        for key, (command, *rest) in endings.items():
+            a.execute_command(command, key, *rest)
+            assert b.hset(key, "seen", 1) == 1
+        assert b.set("sess:unheard", "user 8") and not a.expire("sess:unheard", 0)
+        pause(b, False)
+        until(lambda: all(sorted(x.keys()) == ["sess:7_LOCK", "sess:renamed"] for x in both))
+        agree(both)
+        assert [x.hgetall("sess:renamed") for x in both] == [{"user": "7"}] * 2
+        assert [x.hset(key, "user", 7) for x in both for key in endings if key != "sess:7_LOCK"] == [0] * 12
+
+
 def test_it_outlives_restarts_and_flushes_and_then_ends(cluster, clients):
     a, b, c = clients
     assert a.delete("cart:1") == 0 and a.delete("sess:3") == 0

@@ -19,7 +19,7 @@ static const struct config_option table[COUNT] = {
     {"level", CONFIG_CHOICE, CONFIG_LIVE, "notice", 0, 0, "debug|notice|warning", "a level"},
     {"bind", CONFIG_STRING, CONFIG_WORDS, "::1", 0, 0, "", "addresses"},
     {"limit", CONFIG_BUFFER_LIMIT, CONFIG_WORDS | CONFIG_LIVE, "1gb", 1000, INT64_MAX, "", "a limit"},
-    {"final", CONFIG_PREFIXES, CONFIG_WORDS | CONFIG_LIVE, "", 1, 100, "", "numbers by prefix"},
+    {"final", CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 100, "", "numbers by prefix"},
     {"when", CONFIG_SCHEDULE, CONFIG_WORDS | CONFIG_LIVE, "", 0, 0, "", "a schedule"},
 };
 static const struct config_foreign foreign[] = {
@@ -54,16 +54,19 @@ static void the_longest_prefix_counts(void **state) {
     (void)state;
     struct config *c = config_new(table, COUNT);
     struct buf error = {0};
+    struct matcher *held = NULL;
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("s")), 0);
     assert_int_equal(config_load_text(c, "f", bytes_str("final s 5 sess: 7 se 6 x 9"), &error), STATUS_OK);
     assert_int_equal(config_integer(c, FINAL), 4);
-    assert_int_equal(config_prefix(c, FINAL, bytes_str("s")), 5);
-    assert_int_equal(config_prefix(c, FINAL, bytes_str("sess")), 6);
-    assert_int_equal(config_prefix(c, FINAL, bytes_str("sess:1")), 7);
-    assert_int_equal(config_prefix(c, FINAL, bytes_str("")), 0);
-    assert_int_equal(config_prefix(c, FINAL, bytes_str("t")), 0);
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("s")), 5);
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("sess")), 6);
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("sess:1")), 7);
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("")), 0);
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("t")), 0);
     static const char *const bad[] = {"final s", "final s x", "final s 0", "final s 5 t 101", "final s 5 t"};
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) assert_int_equal(config_load_text(c, "f", bytes_str(bad[i]), &error), STATUS_ERR_INVALID);
-    assert_int_equal(config_prefix(c, FINAL, bytes_str("x")), 9);
+    assert_int_equal(matcher_number(config_matcher(c, FINAL, &held), bytes_str("x")), 9);
+    matcher_drop(held);
     buf_fini(&error);
     config_free(c);
 }

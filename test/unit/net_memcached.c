@@ -211,12 +211,33 @@ static void a_read_with_the_flag_u_is_no_use(void **state) {
     }
 }
 
+static void an_exptime_in_the_past_is_a_final_delete(void **state) {
+    (void)state;
+    static const struct {
+        const char *command, *rest;
+        bool if_here, if_unknown; /* whether it is final */
+    } rows[] = {{"delete", "", true, true},        {"md", "", true, true},          {"set", " 0 -1 1;w", true, true},
+                {"ms", " 1 T-1;w", true, true},    {"touch", " -1", true, true},    {"gat -1", "", true, true},
+                {"gats -1", "", true, true},       {"mg", " T-1", true, true},      {"replace", " 0 -1 1;w", true, false},
+                {"md", " I T-1", true, false},     {"ma", " T-1", true, false},     {"add", " 0 -1 1;w", false, false},
+                {"append", " 0 -1 1;w", false, false}, {"touch", " 5", false, false}, {"md", " I", false, false}};
+    talk(&a, "CONFIG SET final-deletes 'f 9' memcached-max-item-size 1kb", "+OK");
+    for (size_t i = 0; i < 2 * sizeof rows / sizeof *rows; i++) {
+        bool here = i % 2, final = here ? rows[i / 2].if_here : rows[i / 2].if_unknown;
+        if (here) asks(text_of("set f%zu 0 0 1;1;", i), "STORED;");
+        assert_null(strstr(asks(text_of("%s f%zu%s;", rows[i / 2].command, i, rows[i / 2].rest), "..."), "ERROR"));
+        asks(text_of("set f%zu 0 0 1;2;", i), final ? "NOT_STORED;" : "STORED;");
+    }
+    asks(text_of("set f 0 0 1;1;set f 0 0 2000;%s;get f;set f 0 0 1;2;", zeros(2000)), "STORED;" TOO_LARGE "END;STORED;");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         WITH_CLIENT(requests_may_arrive_in_pieces),
         WITH_CLIENT(lines_and_numbers_have_exact_limits),
         WITH_CLIENT(clients_on_other_machines_need_a_password),
         WITH_CLIENT(times_are_exact),
+        WITH_CLIENT(an_exptime_in_the_past_is_a_final_delete),
         WITH_CLIENT(leases_and_stale_values),
         WITH_CLIENT(the_flags_decide_what_kind_of_command_it_is),
         WITH_CLIENT(stats_count_since_their_reset),

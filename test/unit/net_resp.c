@@ -8,7 +8,7 @@
 
 #include "core/mem.h"
 #include "core/rng.h"
-#include "net/glob.h"
+#include "core/glob.h"
 #include "net/reply.h"
 #include "net/resp/parser.h"
 

@@ -1,6 +1,6 @@
 /* When a byte does not match, the last star takes one more byte, and matching goes on behind it. Earlier stars need not change, because the
  * last one can take any bytes that they could. So there is no recursion. */
-#include "net/glob.h"
+#include "core/glob.h"
 
 static uint8_t fold(uint8_t c, bool nocase) { return nocase && c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c; }
 

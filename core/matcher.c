@@ -1,0 +1,151 @@
+#include "core/matcher.h"
+
+#include <stdatomic.h>
+
+#include "core/glob.h"
+#include "core/mem.h"
+
+/* The exceptions of a rule are the terms right behind it. */
+struct term {
+    enum term_kind { PREFIX, PATTERN, EXCEPTION } kind;
+    struct bytes text;
+    int64_t number;
+};
+
+struct matcher {
+    atomic_size_t references;
+    struct buf text; /* the terms point into it */
+    struct term *terms;
+    size_t term_count, rule_count;
+};
+
+/* ----------------------------------------------------------------- reading */
+
+#define SHOWN(word) (int)((word).len > 64 ? 64 : (word).len), (const char *)(word).data
+
+static bool has_open_class(struct bytes pattern) {
+    bool open = false;
+    for (size_t i = 0; i < pattern.len; i++) {
+        if (pattern.data[i] == '\\')
+            i++;
+        else if (pattern.data[i] == '[')
+            open = true;
+        else if (pattern.data[i] == ']')
+            open = false;
+    }
+    return open;
+}
+
+static bool check_pattern(struct bytes pattern, struct buf *error) {
+    if (pattern.len > MATCHER_PATTERN_BYTES_MAX) {
+        buf_printf(error, "a pattern may have %d bytes at most", MATCHER_PATTERN_BYTES_MAX);
+        return false;
+    }
+    if (!has_open_class(pattern)) return true;
+    buf_printf(error, "the pattern '%.*s' has a [ without a ]; write \\[ for the character itself", SHOWN(pattern));
+    return false;
+}
+
+static bool say_syntax(struct bytes word, struct buf *error) {
+    buf_printf(error,
+               "argument must be a prefix and a number, 'match PATTERN NUMBER' or 'except PATTERN', or several of these, such as "
+               "sess: 86400 except *_LOCK cart: 3600; something is missing behind '%.*s'",
+               SHOWN(word));
+    return false;
+}
+
+/* Reads the term that begins with the word `first`, and takes its other words from *rest. */
+static bool read_term(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
+    struct bytes second = bytes_take_word(rest);
+    *out = (struct term){.kind = PREFIX, .text = first};
+    if (bytes_to_i64(second, &out->number)) return true;
+    if (!second.len || !(bytes_is(first, "match") || bytes_is(first, "except"))) return say_syntax(first, error);
+    *out = (struct term){.kind = bytes_is(first, "match") ? PATTERN : EXCEPTION, .text = second};
+    if (out->kind == PATTERN && !bytes_to_i64(bytes_take_word(rest), &out->number)) return say_syntax(second, error);
+    return check_pattern(second, error);
+}
+
+static bool read_terms(struct matcher *m, int64_t least, int64_t most, struct buf *error) {
+    struct bytes rest = buf_bytes(&m->text);
+    for (struct bytes word; (word = bytes_take_word(&rest)).len; m->term_count++) {
+        struct term *term = &m->terms[m->term_count];
+        if (!read_term(word, &rest, term, error)) return false;
+        if (term->kind == EXCEPTION && !m->rule_count) {
+            buf_put_str(error, "'except' must follow the rule that it takes keys out of, as in sess: 86400 except *_LOCK");
+            return false;
+        }
+        if (term->kind != EXCEPTION && (term->number < least || term->number > most)) {
+            buf_printf(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
+            return false;
+        }
+        m->rule_count += term->kind != EXCEPTION;
+    }
+    return true;
+}
+
+static size_t count_words(struct bytes text) {
+    size_t count = 0;
+    while (bytes_take_word(&text).len) count++;
+    return count;
+}
+
+struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error) {
+    struct matcher *m = mem_zero(1, sizeof *m);
+    atomic_init(&m->references, 1);
+    buf_put_bytes(&m->text, text);
+    m->terms = mem_zero(count_words(text) / 2 + 1, sizeof *m->terms); /* a whole term has at least two words */
+    if (read_terms(m, least, most, error)) return m;
+    matcher_drop(m);
+    return NULL;
+}
+
+struct matcher *matcher_keep(struct matcher *m) {
+    atomic_fetch_add(&m->references, 1);
+    return m;
+}
+
+void matcher_drop(struct matcher *m) {
+    if (!m || atomic_fetch_sub(&m->references, 1) > 1) return;
+    buf_fini(&m->text);
+    mem_free(m->terms);
+    mem_free(m);
+}
+
+/* ---------------------------------------------------------------- matching */
+
+size_t matcher_rule_count(const struct matcher *m) { return m->rule_count; }
+
+static bool fits(const struct term *term, struct bytes key) {
+    if (term->kind != PREFIX) return glob_match(term->text, key, false);
+    return term->text.len <= key.len && term->text.data[0] == key.data[0] && memcmp(term->text.data, key.data, term->text.len) == 0;
+}
+
+static bool is_excepted(const struct matcher *m, size_t rule, struct bytes key) {
+    for (size_t i = rule + 1; i < m->term_count && m->terms[i].kind == EXCEPTION; i++)
+        if (fits(&m->terms[i], key)) return true;
+    return false;
+}
+
+int64_t matcher_number(const struct matcher *m, struct bytes key) {
+    int64_t number = 0;
+    size_t longest = 0;
+    for (size_t i = 0; i < m->term_count; i++) {
+        const struct term *term = &m->terms[i];
+        if (term->kind == EXCEPTION || term->text.len <= longest || !fits(term, key) || is_excepted(m, i, key)) continue;
+        longest = term->text.len;
+        number = term->number;
+    }
+    return number;
+}
+
+static bool looks_like_pattern(struct bytes prefix) {
+    for (const char *special = "*?["; *special; special++)
+        if (memchr(prefix.data, *special, prefix.len)) return true;
+    return prefix.data[0] == '!';
+}
+
+struct bytes matcher_doubtful_prefix(const struct matcher *m) {
+    for (size_t i = 0; i < m->term_count; i++)
+        if (m->terms[i].kind == PREFIX && looks_like_pattern(m->terms[i].text)) return m->terms[i].text;
+    return (struct bytes){0};
+}

@@ -1,0 +1,35 @@
+/* Rules that give keys a number by their names, for all options that name keys:
+ *
+ *     sess: 86400 except *_LOCK cart: 3600 match app:*:token 60
+ *
+ *   PREFIX NUMBER          keys that begin with these bytes. No byte has a special meaning, not even a star
+ *   match PATTERN NUMBER   keys whose whole name fits the pattern (glob.h)
+ *   except PATTERN         takes keys out of the rule before it, which may have several exceptions
+ *
+ * Of the rules that fit a key, the one with the longest prefix or pattern counts, and of equally long ones the first. A word in front of
+ * a number is always a prefix, so "match 5" is about keys that begin with "match".
+ *
+ * Time: a pattern is short, so matching takes time in proportion to the length of the key, for each pattern.
+ * Threads: a matcher never changes. Any thread that has a reference may use it. */
+#ifndef ANNEAL_CORE_MATCHER_H
+#define ANNEAL_CORE_MATCHER_H
+
+#include "core/bytes.h"
+
+#define MATCHER_PATTERN_BYTES_MAX 128
+
+struct matcher;
+
+/* Returns a matcher with one reference. Numbers must be within [least, most], and `least` above 0. NULL: the text is wrong, and *error
+ * says why. */
+struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error);
+struct matcher *matcher_keep(struct matcher *matcher); /* adds a reference */
+void matcher_drop(struct matcher *matcher);            /* takes one away; NULL is allowed */
+
+size_t matcher_rule_count(const struct matcher *matcher);
+/* The number of the rule that counts for this key; 0 if no rule fits. */
+int64_t matcher_number(const struct matcher *matcher, struct bytes key);
+/* The first prefix that looks as if it was meant as a pattern or an exception, such as sess:*; empty if there is none. */
+struct bytes matcher_doubtful_prefix(const struct matcher *matcher);
+
+#endif
