@@ -9,8 +9,10 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'integration'))
 import servers
 from judge import Error, Start
+from network import Rule
 
 TAINTS = ('audit:', 'Sanitizer', 'runtime error:', 'assert', 'Assert')  # of a log
+FAR_S = {(0, 1): 0.005, (0, 2): 0.02, (1, 2): 0.075}  # one way, between two regions: 10, 40 and 150 ms there and back
 
 
 class Broken(Exception):
@@ -188,9 +190,43 @@ class Cluster:
         for i, policy in enumerate(policies):
             self.nodes.append(Node(self, i, policy))
 
+    def set_rules(self, harm):
+        """Sets what happens to packets between nodes: the distance of their regions, and harm."""
+        rules = dict(harm)
+        for a in self.nodes if self.regions else ():
+            for b in self.nodes:
+                far_s = FAR_S.get(tuple(sorted((a.region(), b.region()))))
+                if far_s:
+                    rule = rules.setdefault((a.i, b.i), Rule())
+                    rule.delay_s += far_s
+        self.network.set_rules(rules)
+
     def starts(self):
         return [life for node in self.nodes for life in node.starts]
 
     def end(self):
         for node in self.nodes:
             node.end()
+
+
+def until(seconds, what, why):
+    """Waits for a true answer, and returns it."""
+    end = time.monotonic() + seconds
+    while True:
+        try:
+            answer = what()
+            if answer:
+                return answer
+        except Broken:
+            pass
+        if time.monotonic() > end:
+            raise RuntimeError(f'after {seconds} s: {why()}')
+        time.sleep(0.05)
+
+
+def digests(cluster):
+    return {node.name: node.ask('ANNEAL', 'DIGEST') for node in cluster.nodes}
+
+
+def info(node):
+    return dict(line.split(':', 1) for line in node.ask('INFO').splitlines() if ':' in line)

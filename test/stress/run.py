@@ -16,12 +16,11 @@ import time
 import judge
 from clients import Client
 from network import Loopback, Rule, make_network
-from nodes import Broken, Cluster
+from nodes import Broken, Cluster, digests, info, until
 
 SLOW = bool(os.environ.get('SAN'))
 HEAL_S = 180 if SLOW else 60
 POLICIES = ('always', None, 'everysec', None, 'no')
-FAR_S = {(0, 1): 0.005, (0, 2): 0.02, (1, 2): 0.075}  # one way, between two regions: 10, 40 and 150 ms there and back
 
 
 class Nemesis:
@@ -35,15 +34,8 @@ class Nemesis:
         self.rules({})
 
     def rules(self, harm):
-        """Sets what happens to packets between nodes: the distance of their regions, and harm."""
-        rules = dict(harm)
-        for a in self.cluster.nodes if self.cluster.regions else ():
-            for b in self.cluster.nodes:
-                far_s = FAR_S.get(tuple(sorted((a.region(), b.region()))))
-                if far_s:
-                    rule = rules.setdefault((a.i, b.i), Rule())
-                    rule.delay_s += far_s
-        self.cluster.network.set_rules(rules)
+        if self.cluster.network.apart:
+            self.cluster.set_rules(harm)
 
     def run(self, until):
         while time.monotonic() < until:
@@ -136,29 +128,6 @@ class Nemesis:
         nodes = self.cluster.nodes
         self.rules({(a.i, b.i): Rule(blocked=True) for a in nodes for b in nodes if (a.region() == alone) != (b.region() == alone)})
         return lambda: self.rules({})
-
-
-def until(seconds, what, why):
-    """Waits for a true answer, and returns it."""
-    end = time.monotonic() + seconds
-    while True:
-        try:
-            answer = what()
-            if answer:
-                return answer
-        except Broken:
-            pass
-        if time.monotonic() > end:
-            raise RuntimeError(f'after {seconds} s: {why()}')
-        time.sleep(0.05)
-
-
-def digests(cluster):
-    return {node.name: node.ask('ANNEAL', 'DIGEST') for node in cluster.nodes}
-
-
-def info(node):
-    return dict(line.split(':', 1) for line in node.ask('INFO').splitlines() if ':' in line)
 
 
 def settle(cluster):
