@@ -38,9 +38,10 @@ QUICK = [
     ("kept seeds", 9, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
     ("simulator", 35, f"{SEEDS} 1 {FEW} 1000 {FEW}"),
     ("differential", 10, f"{PYTHON} test/integration/differential.py {20000 if SAN else 200000} 1"),  # make differential draws a new seed
-    ("integration", 50, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3' test/integration test/stress"),  # most of them wait
+    ("integration", 50, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3' test/integration test/stress test/lives"),  # most wait
 ]
 REST = [
+    ("lives", 90, f"{PYTHON} test/lives/run.py --seeds 6 --jobs {3 if SAN else 6}"),
     ("S3", 90, f"{MAKE} test-deps && {PYTEST} -n 3 --dist loadfile -m s3 test/integration"),
     ("stress", 35, f"{PYTHON} test/stress/run.py --seconds 20"),
     ("stress, three regions", 45, f"{PYTHON} test/stress/run.py --seconds 20 --regions 3 --clients 9"),

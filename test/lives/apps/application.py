@@ -1,0 +1,28 @@
+"""What an application gives a life: work, a way to read its keys, and a judge."""
+import random
+
+
+class Application:
+    prefix = ''  # of its keys, up to the first colon
+    promises = ()  # a life goes on until the judge has tried each of them
+
+    def __init__(self, plan, agenda):
+        self.plan, self.agenda = plan, agenda
+        self.rng = random.Random(f'{plan.seed} {self.prefix}')
+
+    def begin(self):
+        """Puts the first jobs on the agenda."""
+        raise NotImplementedError
+
+    def read(self, client, key):
+        """Reads a key, and changes nothing. In the end each key is read on each node."""
+        return client.read(key)
+
+    def watched(self):
+        """The keys to read on each node after each happening."""
+        return []
+
+    @staticmethod
+    def judge(history, ops, verdict):
+        """Checks the requests for one key. Refused ones are left out."""
+        raise NotImplementedError

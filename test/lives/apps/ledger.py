@@ -1,0 +1,43 @@
+"""A ledger without expiries: each order is counted, and added to a set. No write may be lost, at any format level."""
+from apps.application import Application
+
+ORDER_EVERY_S, BOOKS = 0.2, 3
+
+
+class Ledger(Application):
+    prefix = 'ledger'
+    promises = ('an order is counted', 'an order is listed')
+
+    def begin(self):
+        self.agenda.every(ORDER_EVERY_S, self.order)
+
+    def order(self, client, n):
+        count, orders = f'ledger:count:{n % BOOKS}', f'ledger:orders:{n % BOOKS}'
+        client.ask('count', count, [['INCR', count]])
+        client.ask('list', orders, [['SADD', orders, n]], value=str(n))
+
+    def watched(self):
+        return [f'ledger:{kind}:{book}' for kind in ('count', 'orders') for book in range(BOOKS)]
+
+    def read(self, client, key):
+        return client.read(key, 'GET' if ':count:' in key else 'SMEMBERS')
+
+    @staticmethod
+    def judge(history, ops, verdict):
+        writes = [op for op in ops if op.kind != 'read']
+        for read in ops:
+            if read.kind != 'read' or not read.answered:
+                continue
+            known, asked = [op for op in writes if history.knows(read, op)], [op for op in writes if op.sent <= read.done]
+            if ':count:' in read.key:
+                count = int(read.reply.value) if read.reply else 0
+                least, most = len(known), len(asked)
+                if known:
+                    verdict.check('an order is counted', count >= least, 'write lost', read, 'is less than', least)
+                verdict.check('no order is invented', count <= most, 'write invented', read, 'is more than', most)
+            else:
+                listed = set(read.reply.value if read.reply else ())
+                lost, invented = [op for op in known if op.value not in listed], listed - {op.value for op in asked}
+                if known:
+                    verdict.check('an order is listed', not lost, 'write lost', lost[:3], 'by', read)
+                verdict.check('no order is invented', not invented, 'write invented', sorted(invented), 'by', read)

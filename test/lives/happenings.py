@@ -1,0 +1,126 @@
+"""What happens to a cluster. A happening is a function of a Life and random numbers. It returns when all nodes run and can hear each
+other again, and takes the data of at most one node between two calls of life.sync. To add one, write it and name it in `draw`."""
+import time
+
+from apps.sessions import TTL_S
+from nodes import info, until
+
+LONG_S = TTL_S + 6.5  # an absent node has seen sessions expire, and has had 5 s to act on it
+
+
+def draw(rng, with_upgrade):
+    """Each life has a long absence of a node without users, and a cut with users on the smaller side."""
+    absence, cut = rng.choice((idle_node_frozen, idle_node_cut_off)), rng.choice((users_with_minority, users_on_both_sides))
+    short = (restart, kill, new_machine, freeze, users_with_majority)
+    if with_upgrade:
+        return [rng.choice(short), rng.choice((upgrade, upgrade, upgrade_after_going_back)), rng.choice((absence, cut))]
+    chosen = [absence, cut, *rng.sample(short, 2)]
+    rng.shuffle(chosen)
+    return chosen
+
+
+def restart(life, rng):
+    node = rng.choice(life.nodes)
+    node.stop()
+    life.go_on(rng.uniform(0, 2))
+    node.start()
+
+
+def kill(life, rng):
+    node = rng.choice(life.nodes)
+    life.go_on(rng.uniform(0, 1))
+    node.kill()
+    life.go_on(rng.choice((0, 1, TTL_S + 1)))
+    node.start()
+
+
+def new_machine(life, rng):
+    """A node leaves, or is lost and forgotten. A node with an empty disk gets its address."""
+    node = rng.choice(life.nodes)
+    if rng.random() < 0.5:
+        life.order(node, 'ANNEAL', 'LEAVE')
+        node.stop()
+    else:
+        node_id, other = info(node)['node_id'], rng.choice(life.others([node]))
+        node.kill()
+        until(life.patience_s, lambda: other.ask('ANNEAL', 'FORGET', node_id) == 'OK', lambda: f'{other.name} does not forget {node.name}')
+    node.wipe()
+    life.go_on(rng.uniform(0, 1))
+    node.start()
+
+
+def freeze(life, rng):
+    """Requests that wait for the node run when it goes on."""
+    node = rng.choice(life.nodes)
+    node.pause()
+    life.go_on(rng.uniform(1, TTL_S + 1))
+    node.resume()
+
+
+def idle_node_frozen(life, rng):
+    node = rng.choice(life.nodes)
+    life.send_users_to(life.others([node]))
+    life.go_on(0.3)
+    node.pause()
+    life.go_on(LONG_S)
+    node.resume()
+
+
+def idle_node_cut_off(life, rng):
+    node = rng.choice(life.nodes)
+    life.send_users_to(life.others([node]))
+    life.cut_off([node], LONG_S)
+
+
+def minority(life, rng):
+    """Less than half of the nodes, or one of two. Without networks of their own, nodes can only be cut off singly."""
+    nodes = rng.sample(life.nodes, rng.randint(1, max(1, (len(life.nodes) - 1) // 2)))
+    return nodes if life.cluster.network.apart else nodes[:1]
+
+
+def users_with_minority(life, rng):
+    nodes = minority(life, rng)
+    life.send_users_to(nodes)
+    life.cut_off(nodes, rng.choice((3, TTL_S + 1, LONG_S)))
+
+
+def users_with_majority(life, rng):
+    nodes = minority(life, rng)
+    life.send_users_to(life.others(nodes))
+    life.cut_off(nodes, rng.uniform(1, TTL_S + 1))
+
+
+def users_on_both_sides(life, rng):
+    life.cut_off(minority(life, rng), rng.uniform(2.5, TTL_S + 2))
+
+
+def replace_program(life, nodes, program):
+    for node in nodes:
+        life.note(f'{node.name} gets {program}')
+        node.stop()
+        node.program = program
+        node.start()
+        life.sync()
+
+
+def upgrade(life, rng):
+    replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program)
+    expect_level(life, '1')
+    node = rng.choice(life.nodes)
+    until(life.patience_s, lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
+    expect_level(life, info(node)['format_level_highest'])
+    life.expiry_since = time.monotonic()
+
+
+def upgrade_after_going_back(life, rng):
+    nodes = rng.sample(life.nodes, rng.randint(1, min(3, len(life.nodes))))
+    old = nodes[0].program
+    replace_program(life, nodes, life.program)
+    replace_program(life, nodes, old)
+    upgrade(life, rng)
+
+
+def expect_level(life, level):
+    def levels():
+        return {node.name: info(node).get('format_level') for node in life.nodes}
+    until(life.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')

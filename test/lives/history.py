@@ -1,0 +1,109 @@
+"""What users saw of a cluster's life, and what follows from it for certain. Nothing here talks to a server.
+
+A request ran at some moment between `sent` and `done`. One without a reply may have run until its process ended, and may count or not.
+A process *knows* a write that it has acknowledged itself, and one that a Sync has brought to all nodes. Only known writes are held
+against a read. So a slow machine makes fewer reads count, and no read wrong."""
+import bisect
+import collections
+import math
+
+from shared import Error, sees
+
+FOR_EVER = math.inf
+SLACK_S = 1.0  # clocks that differ by less than a second agree (gossip/README.md)
+
+# A key that was found: its value, and the seconds that it has left. None: the reply does not tell.
+Seen = collections.namedtuple('Seen', 'value left_s')
+# By `done`, each process of `starts` had all that any of them had at `sent`. Only one node loses data between two of these.
+Sync = collections.namedtuple('Sync', 'sent done starts')
+
+
+class Op:
+    """One request to the process `start`. `ttl_s`: the time to live that it asks for, if any. `last`: asked when all was over.
+
+    `lag_s` is how far the cluster's time was behind on that node. Nodes tell their clocks by messages, which are late on a slow machine."""
+
+    def __init__(self, start, kind, key, value=None, ttl_s=None, sent=None, done=None, reply=None, last=False, lag_s=0):
+        self.start, self.kind, self.key, self.value, self.ttl_s = start, kind, key, value, ttl_s
+        self.sent, self.done, self.reply, self.last, self.lag_s = sent, done, reply, last, lag_s
+
+    @property
+    def refused(self):
+        return isinstance(self.reply, Error)
+
+    @property
+    def answered(self):
+        return self.done is not None and not self.refused
+
+    @property
+    def ran_by(self):
+        """The latest moment at which it may have run."""
+        return next(t for t in (self.done, self.start.ended, FOR_EVER) if t is not None)
+
+    def __repr__(self):
+        asked = ' '.join(str(word) for word in (self.kind, self.key, self.value) if word is not None)
+        ttl = '' if self.ttl_s is None else f' for {self.ttl_s} s'
+        end = '?' if self.done is None else f'{self.done:.2f}'
+        return f'[{self.sent:.2f}..{end} {self.start}: {asked}{ttl} -> {self.reply!r}]'
+
+
+class History:
+    """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade."""
+
+    def __init__(self, ops, syncs, expiry_since=-math.inf):
+        self.ops, self.syncs, self.expiry_since = ops, syncs, expiry_since
+        self.syncs_sent = [sync.sent for sync in syncs]
+
+    def spread_by(self, write):
+        """The index of the Sync that brought a write to all nodes. None: it may be lost, with a process that had no log or with a disk."""
+        at = bisect.bisect_left(self.syncs_sent, write.done)
+        return at if at < len(self.syncs) and any(sees(start, write.start) for start in self.syncs[at].starts) else None
+
+    def knows(self, read, write):
+        """Whether the process of a read had a write for certain, or should have had it."""
+        if not write.answered or write.done > read.sent:
+            return False
+        if write.start is read.start:
+            return True
+        at = self.spread_by(write)
+        return at is not None and any(sync.done <= read.sent and read.start in sync.starts for sync in self.syncs[at:])
+
+    def promises_expiry(self, ops):
+        """`ops` are all requests for one key."""
+        return min(op.sent for op in ops) >= self.expiry_since
+
+
+def lives_until(write, writes, sets=()):
+    """The moment until which a write keeps its key for certain.
+
+    `writes` may have given the key an expiry, and each replaces that of an earlier one. `sets` are those of them that store the whole
+    value. Clocks order these, so one of them may also win if it ran a little earlier."""
+    ends = []
+    for other in writes:
+        since = write.sent - (SLACK_S + write.lag_s) * (other in sets and other is not write)
+        if other.ran_by >= since:
+            ends.append(max(other.sent, since) - other.lag_s + other.ttl_s)
+    return min(ends) - SLACK_S
+
+
+def outlives(read, writes):
+    """Whether a key was found after all that was asked for it had run out. One clock counts for the write, another for the read."""
+    now = read.sent - read.lag_s - 2 * SLACK_S
+    return all(op.ran_by + op.ttl_s < now for op in writes if op is not read and op.sent <= read.done)
+
+
+def ends_within(read, ttl_s):
+    """Whether a key that a read has found has at most so long to live."""
+    return read.reply.left_s <= ttl_s + read.lag_s + 2 * SLACK_S
+
+
+class Verdict:
+    """Faults as (kind, why), and how often each promise was put to the test."""
+
+    def __init__(self):
+        self.faults, self.tried = [], collections.Counter()
+
+    def check(self, promise, kept, kind, *evidence):
+        self.tried[promise] += 1
+        if not kept:
+            self.faults.append((kind, ' '.join(str(part) for part in evidence)))

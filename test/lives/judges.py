@@ -1,0 +1,57 @@
+"""Judges a life: each key by its application, then what holds for all requests and all nodes."""
+import collections
+
+import apps
+from history import Verdict
+from shared import by
+
+# What a node says in the end. `data_bytes` is how much used_memory_dataset has grown since the cluster was empty.
+End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evicted mismatches')
+
+KEY_BYTES = 1500  # for each key that was ever used: it may be there, or revoked, and tables do not shrink at once
+SPARE_BYTES = 500_000
+PROCESS_BYTES = 64 << 20  # a process without data, its buffers and its log of deltas
+
+
+def judge_requests(history):
+    verdict = Verdict()
+    applications = {app.prefix: app for app in apps.ALL}
+    for key, ops in by(lambda op: op.key, [op for op in history.ops if not op.refused]):
+        applications[key.split(':')[0]].judge(history, sorted(ops, key=lambda op: op.sent), verdict)
+    for op in history.ops:  # the balancer sends nothing to a node that is loading, so no error is allowed
+        verdict.check('a request is taken', op.answered or (op.done is None and op.start.ended is not None), 'request not taken', op)
+    return verdict
+
+
+def uploaded_bytes(history):
+    return sum(op.value for op in history.ops if op.key.startswith('upload:') and op.kind == 'set' and op.answered)
+
+
+def data_bytes_max(history):
+    return SPARE_BYTES + KEY_BYTES * len({op.key for op in history.ops})
+
+
+def untried(history, verdict):
+    """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
+    missing = [promise for app in apps.ALL for promise in app.promises if not verdict.tried[promise]]
+    return missing + ['memory comes back'] * (uploaded_bytes(history) < 2 * data_bytes_max(history))
+
+
+def judge_nodes(history, ends, verdict):
+    """For nodes that all hear each other, when all short times to live are over."""
+    verdict.check('nodes agree', len({end.digest for end in ends}) == 1, 'nodes differ', {end.name: end.digest for end in ends})
+    data_max, rss_max = data_bytes_max(history), PROCESS_BYTES + 4 * uploaded_bytes(history)
+    for end in ends:
+        found = len({op.key for op in history.ops if op.last and op.reply and op.start.node == end.name})
+        verdict.check('nodes agree', not end.mismatches, 'nodes differ', end.name, 'counts', end.mismatches, 'mismatches')
+        verdict.check('memory comes back', end.keys <= found, 'memory kept', end.name, 'has', end.keys, 'keys, and shows', found)
+        verdict.check('memory comes back', end.data_bytes <= data_max, 'memory kept', end.name, 'has', end.data_bytes, 'of', data_max)
+        verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
+        verdict.check('nothing is evicted', not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
+    return verdict
+
+
+def judge(history, ends):
+    verdict = judge_nodes(history, ends, judge_requests(history))
+    verdict.faults += [('never tried', promise) for promise in untried(history, verdict)]
+    return verdict

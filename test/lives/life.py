@@ -1,0 +1,212 @@
+"""One life of a cluster: starts its nodes and users, lets things happen, and collects what the judges need.
+
+The seed decides on options and happenings, but not when threads and processes run. So a seed finds its fault again often, not always."""
+import math
+import os
+import random
+import time
+
+import apps
+import judges
+from apps.sessions import TTL_S
+from history import SLACK_S, History, Sync
+from users import Agenda, Client, Worker
+from network import Loopback, Rule, make_network
+from nodes import Broken, Cluster, Node, digests, info, servers, until
+
+LIFETIME_S = 1200  # of a node, whatever happens to the test
+
+
+class Machine(Node):
+    """A node as its operator would run it: it answers LOADING until it has caught up."""
+
+    def __init__(self, cluster, i, policy, program, options):
+        super().__init__(cluster, i, policy)
+        self.program, self.options, self.has_users = program, options, True
+        self.memcached_port = 11211 if cluster.network.apart else servers.free_port()
+
+    def command(self):
+        words = super().command()[1:]
+        at = words.index('--join-patience-ms')
+        return [self.program, *words[:at], *words[at + 2:], '--memcached-port', str(self.memcached_port), *self.options]
+
+
+class Life:
+    patience_s = 180 if os.environ.get('SAN') else 60  # for what takes a second or two
+
+    def __init__(self, plan, directory, program, first_program, loopback=False):
+        """Nodes begin with `first_program`. An upgrade gives them `program`."""
+        self.plan, self.program = plan, program
+        network = Loopback(plan.nodes, plan.seed) if loopback else make_network(plan.nodes, plan.seed)[0]
+        self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions)
+        self.nodes = self.cluster.nodes
+        self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory)) for i, log in enumerate(plan.logs)]
+        os.makedirs(os.path.join(directory, 'store'))
+        self.agenda, self.workers = Agenda(), []
+        self.applications = {app.prefix: app(plan, self.agenda) for app in apps.ALL}
+        self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
+        self.expiry_since = math.inf if plan.upgrade else -math.inf
+
+    # ------------------------------------------------------- for happenings
+
+    def note(self, text):
+        self.notes.append((time.monotonic(), text))
+
+    def others(self, nodes):
+        return [node for node in self.nodes if node not in nodes]
+
+    def order(self, node, *words):
+        reply = node.ask(*words, timeout_s=self.patience_s)
+        if reply != 'OK':
+            raise RuntimeError(f'{node.name} answers {" ".join(words)} with {reply}')
+
+    def send_users_to(self, nodes):
+        for node in self.nodes:
+            node.has_users = node in nodes
+
+    def go_on(self, seconds):
+        """Lets time pass. Users must get work done meanwhile, whatever is wrong with other nodes."""
+        before = sum(worker.jobs_done for worker in self.workers)
+        time.sleep(seconds)
+        until(self.patience_s, lambda: self.check() or sum(worker.jobs_done for worker in self.workers) > before, lambda: 'no work is done')
+
+    def cut_off(self, nodes, seconds):
+        self.note('cut off: ' + ', '.join(node.name for node in nodes))
+        if self.cluster.network.apart:
+            self.cluster.set_rules({(a.i, b.i): Rule(blocked=True) for a in self.nodes for b in self.nodes if (a in nodes) != (b in nodes)})
+            self.go_on(seconds)
+            self.cluster.set_rules({})
+        else:
+            self.order(*nodes, 'DEBUG', 'GOSSIP', 'PAUSE')
+            self.go_on(seconds)
+            self.order(*nodes, 'DEBUG', 'GOSSIP', 'RESUME')
+
+    def sync(self):
+        """Waits until all nodes hear each other, and each has what the others have now."""
+        def heard():
+            return {node.name: node.ask('PING') == 'PONG' and int(info(node)['peers_up']) for node in self.nodes}
+
+        def spread():
+            sent, tokens = time.monotonic(), {node: node.ask('ANNEAL', 'TOKEN') for node in self.nodes}
+            for node in self.nodes:
+                if set(node.ask_all([['ANNEAL', 'AWAIT', tokens[other], 10000] for other in self.others([node])])) != {1}:
+                    return None
+            return Sync(sent, time.monotonic(), [node.start_ for node in self.nodes])
+
+        until(self.patience_s, lambda: self.check() or set(heard().values()) == {len(self.nodes) - 1}, lambda: f'peers up: {heard()}')
+        self.syncs.append(until(self.patience_s, spread, lambda: 'writes do not reach all nodes'))
+        self.note('all nodes have all writes')
+
+    # ------------------------------------------------------------- its course
+
+    def check(self):
+        for node in self.nodes:
+            if node.died():
+                raise RuntimeError(f'{node.start_} died by itself: {node.server.output()[-1500:]}')
+        for worker in self.workers:
+            if worker.failure:
+                raise RuntimeError(f'the client of {worker.node.name} failed: {worker.failure}')
+
+    def history(self):
+        return History(list(self.ops), self.syncs, self.expiry_since)
+
+    def read_everywhere(self, keys, last=False):
+        for node in self.nodes:
+            client = Client(node, self.ops, last)
+            try:
+                for key in keys:
+                    self.applications[key.split(':')[0]].read(client, key)
+            finally:
+                client.close()
+
+    def heal(self):
+        self.sync()
+        self.send_users_to(self.nodes)
+        self.read_everywhere([key for app in self.applications.values() for key in app.watched()])
+
+    def begin(self):
+        if self.cluster.network.apart:
+            self.cluster.set_rules({})
+        for node in self.nodes:
+            node.start()
+        self.sync()
+        self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
+        for app in self.applications.values():
+            app.begin()
+        self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
+        self.go_on(2)
+        self.sync()
+
+    def work_until_all_is_tried(self):
+        """A slow machine gives the judges less to go by in the same time."""
+        deadline = time.monotonic() + self.patience_s
+        while judges.untried(history := self.history(), judges.judge_requests(history)) and time.monotonic() < deadline:
+            self.go_on(2)
+            self.heal()
+
+    def stop_users(self):
+        for worker in self.workers:
+            worker.stopping.set()
+        for worker in self.workers:
+            worker.join(self.patience_s)
+            if worker.is_alive():
+                raise RuntimeError(f'{worker.node.name} does not answer')
+        self.check()
+
+    def ends(self):
+        said, digest = {node: info(node) for node in self.nodes}, digests(self.cluster)
+        return [judges.End(node.name, digest[node.name], node.ask('DBSIZE'), int(of['used_memory_dataset']) - self.empty_bytes,
+                           int(of['used_memory_rss']) // (10 if os.environ.get('SAN') else 1), int(of['evicted_keys']),
+                           int(of['gossip_audit_mismatches'])) for node, of in said.items()]
+
+    def come_to_rest(self):
+        """What the nodes say when they have removed what has expired, or when they have had far more than enough time for it."""
+        self.stop_users()
+        over = time.monotonic() + TTL_S + 2 * SLACK_S
+        self.sync()
+        time.sleep(max(0, over - time.monotonic()))
+        self.read_everywhere(sorted({op.key for op in self.ops}), last=True)
+        deadline, history = time.monotonic() + self.patience_s, self.history()
+        while judges.judge_nodes(history, ends := self.ends(), judges.Verdict()).faults and time.monotonic() < deadline:
+            time.sleep(0.5)
+        return ends
+
+    def live(self):
+        self.begin()
+        for number, happening in enumerate(self.plan.happenings):
+            self.note(happening.__name__)
+            happening(self, random.Random(f'{self.plan.seed} {number}'))
+            self.note(happening.__name__ + ' is over')
+            self.heal()
+        self.work_until_all_is_tried()
+        ends = self.come_to_rest()
+        verdict = judges.judge(self.history(), ends)
+        for node in self.nodes:  # sanitizers speak at the end
+            node.stop()
+            self.cluster.complaints += node.taints()
+        verdict.faults += [('log', line) for line in self.cluster.complaints]
+        return verdict
+
+    def run(self):
+        """The Verdict. No process is left afterwards."""
+        try:
+            return self.live()
+        except (RuntimeError, Broken, OSError) as e:
+            verdict = judges.Verdict()
+            verdict.faults.append(('life cut short', f'{type(e).__name__}: {e}'))
+            return verdict
+        finally:
+            for worker in self.workers:
+                worker.stopping.set()
+            self.cluster.end()
+            for worker in self.workers:
+                worker.join(5)
+            self.cluster.network.close()
+
+    def write_history(self, path):
+        """All happenings and requests, in the order of time."""
+        lines = [(when, f'== {when:.2f} {text}') for when, text in self.notes] + [(op.sent, repr(op)) for op in self.ops]
+        for start in self.cluster.starts():
+            lines += [(when, f'== {when:.2f} {start}: {what}') for when, what in ((start.began, 'start'), (start.ended, start.how)) if when]
+        with open(path, 'w') as f:
+            f.writelines(text + '\n' for _, text in sorted(lines))

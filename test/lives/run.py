@@ -1,0 +1,112 @@
+"""Lives of clusters of real nodes, judged as their users would: run.py --help."""
+import argparse
+import multiprocessing
+import multiprocessing.connection
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+from shared import ROOT, by
+from life import Life
+from nodes import servers
+from plan import OLD_RELEASE, Plan
+
+
+def parse():
+    p = argparse.ArgumentParser(description=__doc__)
+    p.add_argument('--seeds', type=int, default=1, help='how many lives (%(default)s)')
+    p.add_argument('--first', type=int, default=random.SystemRandom().randrange(1 << 30), help='the first seed; a new one if not given')
+    p.add_argument('--jobs', type=int, default=3 * os.cpu_count(), help='lives side by side (%(default)s)')
+    other = p.add_mutually_exclusive_group()
+    other.add_argument('--release', metavar='COMMIT', help='build this commit, and run all nodes with it; no upgrades')
+    other.add_argument('--binary', metavar='PATH', help='run all nodes with this program; no upgrades')
+    p.add_argument('--loopback', action='store_true', help='all nodes in one network, even where they could have their own')
+    p.add_argument('--keep', action='store_true', help='keep the folders of lives that pass, and tell what they have tried')
+    args = p.parse_args()
+    if args.seeds < 1 or args.jobs < 1:
+        p.error('--seeds and --jobs must be at least 1')
+    if args.binary and not os.access(args.binary, os.X_OK):
+        p.error(f'{args.binary} is not a program')
+    return args
+
+
+def release(commit):
+    """The server of a commit, which is built once."""
+    if subprocess.run(['sh', 'test/deps/release.sh', commit], cwd=ROOT).returncode:
+        sys.exit(f'lives: {commit} could not be built')
+    return os.path.join(ROOT, 'build', 'releases', commit, 'anneal-server')
+
+
+def again(seed, args):
+    words = [f'make lives SEED={seed}', args.release and f'RELEASE={args.release}', args.binary and f'BINARY={args.binary}',
+             os.environ.get('SAN') and f'SAN={os.environ["SAN"]}', args.loopback and 'LIVES_ARGS=--loopback']
+    return ' '.join(filter(None, words))
+
+
+def one_life(plan, args, program, old, slot):
+    """Runs in a process of its own, and ends it with 0 if the life has passed."""
+    servers.PORTS = servers.PORTS[slot::args.jobs]
+    began, directory = time.monotonic(), tempfile.mkdtemp(prefix=f'anneal-life-{plan.seed}-')
+    life = Life(plan, directory, program, old if plan.upgrade else program, args.loopback)
+    verdict = life.run()
+    lines = [f'seed {plan.seed} {"FAILED" if verdict.faults else "passed"}: {plan}; {len(life.ops)} requests, ' +
+             f'{time.monotonic() - began:.0f} s' + ('' if life.cluster.network.apart else '; on loopback')]
+    for kind, faults in by(lambda fault: fault[0], verdict.faults):
+        lines.append(f'  FAULT {kind} ({len(faults)} times): {faults[0][1][:1500]}')
+    if args.keep:
+        lines.append('  tried: ' + ', '.join(f'{promise} {n}' for promise, n in sorted(verdict.tried.items())))
+    if verdict.faults or args.keep:
+        life.write_history(os.path.join(directory, 'history'))
+        with open(os.path.join(directory, 'faults'), 'w') as f:
+            f.writelines(f'{kind}: {why}\n' for kind, why in verdict.faults)
+        lines.append(f'  history, logs and data: {directory}; again: {again(plan.seed, args)}')
+    else:
+        shutil.rmtree(directory)
+    print('\n'.join(lines), flush=True)
+    sys.exit(bool(verdict.faults))
+
+
+def end_once(*_):
+    """Ends by way of all `finally`, which a second signal must not interrupt."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: None)
+    sys.exit(1)
+
+
+def main():
+    args = parse()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, end_once)
+    other = release(args.release) if args.release else args.binary and os.path.abspath(args.binary)
+    plans = [Plan(seed, may_upgrade=not other) for seed in range(args.first, args.first + args.seeds)]
+    old = release(OLD_RELEASE) if any(plan.upgrade for plan in plans) else None
+    print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)
+    running, failed = {}, []
+    try:
+        while plans or running:
+            for slot in sorted(set(range(args.jobs)) - set(running))[:len(plans)]:
+                plan = plans.pop(0)
+                running[slot] = multiprocessing.get_context('fork').Process(
+                    target=one_life, name=str(plan.seed), args=(plan, args, other or servers.SERVER, old, slot))
+                running[slot].start()
+            multiprocessing.connection.wait([process.sentinel for process in running.values()])
+            for slot, process in list(running.items()):
+                if process.exitcode is not None:
+                    del running[slot]
+                    failed += [process.name] * bool(process.exitcode)
+    finally:
+        for process in running.values():
+            process.terminate()
+    if failed:
+        print('failed seeds: ' + ' '.join(failed))
+    print(f'lives: {args.seeds - len(failed)} passed, {len(failed)} failed')
+    return bool(failed)
+
+
+if __name__ == '__main__':
+    sys.exit(main())

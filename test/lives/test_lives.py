@@ -1,0 +1,273 @@
+"""The judges, judged: histories that are allowed, and histories with one thing wrong, which they must refuse."""
+import math
+import sys
+
+import pytest
+
+sys.dont_write_bytecode = True
+import judges  # noqa: E402
+from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
+from plan import Plan  # noqa: E402
+from shared import Error, Start  # noqa: E402
+
+SESSION, MEMBERS = 'sess:hash:1', ('role', 'user')
+WHOLE, FOUND = Seen(MEMBERS, 4), Seen(None, None)
+
+
+class Tale:
+    """Two nodes: `a` keeps a log, `b` does not. A request takes 10 ms."""
+
+    def __init__(self):
+        self.ops, self.syncs, self.expiry_since = [], [], -math.inf
+        self.running = {name: Start(name, 0, name == 'a', 0) for name in 'ab'}
+
+    def ask(self, at, node, kind, key, reply, value=None, ttl_s=None, last=False):
+        self.ops.append(Op(self.running[node], kind, key, value, ttl_s, at, at + 0.01, reply, last))
+        return self.ops[-1]
+
+    def sync(self, at):
+        self.syncs.append(Sync(at, at + 0.01, list(self.running.values())))
+
+    def kill(self, at, node):
+        old = self.running[node]
+        old.ended, old.how = at, 'kill'
+        self.running[node] = Start(node, old.number + 1, old.log, at)
+
+    def login(self):
+        self.ask(0, 'a', 'login', SESSION, WHOLE, MEMBERS, 4)
+        self.sync(0.5)
+
+    def history(self):
+        return History(self.ops, self.syncs, self.expiry_since)
+
+    def faults(self):
+        return {kind for kind, _ in judges.judge_requests(self.history()).faults}
+
+
+@pytest.fixture
+def tale():
+    return Tale()
+
+
+# ------------------------------------------------------------------ sessions
+
+@pytest.mark.parametrize('kind, ttl_s', [('expire', 600), ('getex', 600), ('touch', 600), ('persist', FOR_EVER)])
+@pytest.mark.parametrize('reply, faults', [(WHOLE, set()), (None, {'session ends early'}), (Seen(['user'], 4), {'session not whole'})])
+def test_a_prolonged_session_must_be_there_and_whole(tale, kind, ttl_s, reply, faults):
+    tale.login()
+    tale.ask(2, 'b', kind, SESSION, FOUND, ttl_s=ttl_s)
+    tale.sync(20)
+    tale.ask(21, 'a', 'read', SESSION, reply)
+    assert tale.faults() == faults
+
+
+def test_what_a_visit_adds_belongs_to_the_session(tale):
+    tale.login()
+    tale.ask(1, 'b', 'add', SESSION, Seen(MEMBERS + ('item',), 4), ('item',), 4)
+    tale.ask(2, 'a', 'read', SESSION, WHOLE)
+    assert not tale.faults()
+    tale.ask(2, 'b', 'read', SESSION, WHOLE)
+    assert tale.faults() == {'session not whole'}
+
+
+def test_only_a_node_that_has_heard_of_a_prolongation_must_keep_the_session(tale):
+    tale.login()
+    tale.ask(2, 'b', 'expire', SESSION, WHOLE, ttl_s=600)
+    tale.ask(10, 'a', 'read', SESSION, None)
+    assert not tale.faults()
+    tale.ask(10, 'b', 'read', SESSION, None)
+    assert tale.faults() == {'session ends early'}
+
+
+@pytest.mark.parametrize('node, faults', [('a', {'session ends early'}), ('b', set())])
+def test_a_prolongation_survives_a_kill_only_with_a_log(tale, node, faults):
+    tale.login()
+    tale.ask(2, node, 'expire', SESSION, WHOLE, ttl_s=600)
+    tale.kill(3, node)
+    tale.sync(10)
+    tale.ask(11, 'a', 'read', SESSION, None)
+    assert tale.faults() == faults
+
+
+def test_a_slow_reply_may_find_that_the_session_has_ended(tale):
+    tale.login()
+    read = tale.ask(1, 'a', 'read', SESSION, None)
+    assert tale.faults() == {'session ends early'}
+    read.done = 5
+    assert not tale.faults()
+
+
+def test_a_node_whose_time_lags_may_end_a_session_earlier_and_show_it_longer(tale):
+    tale.login()
+    tale.ask(2, 'a', 'read', SESSION, None)
+    read = tale.ask(7, 'b', 'read', SESSION, WHOLE)
+    assert tale.faults() == {'session ends early', 'session outlives its time'}
+    tale.ops[0].lag_s = read.lag_s = 1.5
+    assert not tale.faults()
+
+
+def test_a_request_that_waited_in_a_frozen_node_may_shorten_a_session(tale):
+    tale.login()
+    late = tale.ask(1, 'b', 'expire', SESSION, WHOLE, ttl_s=4)
+    tale.ask(2, 'a', 'expire', SESSION, WHOLE, ttl_s=600)
+    tale.ask(20, 'a', 'read', SESSION, None)
+    assert tale.faults() == {'session ends early'}
+    late.done = 3
+    assert not tale.faults()
+
+
+@pytest.mark.parametrize('kind, ttl_s', [('read', None), ('expire', 4)])
+def test_a_session_must_end(tale, kind, ttl_s):
+    tale.login()
+    tale.ask(7, 'b', kind, SESSION, WHOLE, ttl_s=ttl_s)
+    assert tale.faults() == {'session outlives its time'}
+
+
+def test_a_prolongation_without_a_reply_may_count(tale):
+    tale.login()
+    tale.ask(2, 'b', 'expire', SESSION, None, ttl_s=600).done = None
+    tale.kill(3, 'b')
+    tale.sync(4)
+    tale.ask(20, 'a', 'read', SESSION, WHOLE)
+    tale.ask(21, 'a', 'read', SESSION, None)
+    assert not tale.faults()
+
+
+def test_a_remembered_session_must_not_lose_its_expiry(tale):
+    tale.login()
+    tale.ask(2, 'a', 'expire', SESSION, WHOLE, ttl_s=600)
+    tale.ask(30, 'a', 'read', SESSION, Seen(MEMBERS, FOR_EVER), last=True)
+    assert tale.faults() == {'session outlives its time'}
+
+
+@pytest.mark.parametrize('kind', ['logout', 'expire now'])
+def test_a_logout_must_stay(tale, kind):
+    tale.login()
+    tale.ask(1, 'a', kind, SESSION, 1)
+    tale.ask(2, 'b', 'add', SESSION, WHOLE, ('item',), 4)
+    tale.sync(3)
+    tale.ask(4, 'b', 'read', SESSION, None)
+    assert not tale.faults()
+    tale.ask(4, 'a', 'read', SESSION, Seen(['item'], 2))
+    assert tale.faults() == {'logout undone'}
+
+
+def test_a_session_from_before_the_upgrade_may_end_early_but_not_come_back(tale):
+    tale.expiry_since = 1
+    tale.login()
+    tale.ask(2, 'a', 'read', SESSION, None)
+    assert not tale.faults()
+    tale.ask(3, 'a', 'logout', SESSION, 0)
+    tale.ask(4, 'a', 'read', SESSION, WHOLE)
+    assert tale.faults() == {'logout undone'}
+
+
+# -------------------------------------------------------- other applications
+
+@pytest.mark.parametrize('reply, faults', [(None, set()), (Seen('1', FOR_EVER), {'limiter never ends'})])
+def test_a_limiter_must_end(tale, reply, faults):
+    tale.ask(0, 'a', 'incr', 'rate:1', 1)
+    tale.ask(0.1, 'a', 'expire', 'rate:1', 1, ttl_s=1)
+    tale.ask(0.9, 'b', 'incr', 'rate:1', 2)
+    tale.sync(5)
+    tale.ask(9, 'a', 'read', 'rate:1', reply, last=True)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('kind, faults', [('incr', set()), ('count', {'limiter never ends'})])
+def test_a_crash_before_expire_excuses_only_a_limiter_of_two_requests(tale, kind, faults):
+    tale.ask(0, 'a', kind, 'rate:1', 1)
+    tale.kill(0.1, 'a')
+    tale.sync(5)
+    tale.ask(9, 'a', 'read', 'rate:1', Seen('1', FOR_EVER), last=True)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('at, reply, faults', [
+    (1, Seen('v1', 3), set()), (1, None, {'hot page missed'}), (1, Seen('v2', 3), {'page invented'}),
+    (7, None, set()), (7, Seen('v1', 3), {'page outlives its time'})])
+def test_a_page_hits_as_long_as_asked(tale, at, reply, faults):
+    tale.ask(0, 'a', 'set', 'page:1:0', 'OK', 'v1', 4)
+    tale.ask(at, 'a', 'read', 'page:1:0', reply)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('reply, faults', [(None, set()), (Seen('v2', 3), set()), (Seen('v1', 3), {'purged page shown'})])
+def test_a_purged_page_must_be_gone(tale, reply, faults):
+    tale.ask(0, 'b', 'set', 'page:1:0', 'OK', 'v1', 4)
+    tale.ask(0.5, 'a', 'purge', 'page:1:0', 'OK')
+    tale.ask(1, 'a', 'set', 'page:1:0', 'OK', 'v2', 4)
+    tale.ask(2, 'a', 'read', 'page:1:0', reply)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('gap_s, reply, faults', [
+    (2, Seen('chosen', FOR_EVER), set()), (2, Seen('chosen', 1), {'setting ends'}), (2, None, {'setting ends'}),
+    (0.1, None, set()), (0.1, Seen('default', FOR_EVER), {'default outlives its time'})])
+def test_the_expiry_of_the_winning_set_counts(tale, gap_s, reply, faults):
+    tale.ask(0, 'a', 'set', 'setting:1', 'OK', 'default', 3)
+    tale.ask(gap_s, 'b', 'set', 'setting:1', 'OK', 'chosen', FOR_EVER)
+    tale.sync(5)
+    tale.ask(9, 'a', 'read', 'setting:1', reply)
+    assert tale.faults() == faults
+
+
+def test_an_upload_must_end(tale):
+    tale.ask(0, 'a', 'set', 'upload:1', 'OK', 1000, 1)
+    tale.ask(9, 'b', 'read', 'upload:1', Seen(1000, FOR_EVER), last=True)
+    assert tale.faults() == {'upload outlives its time'}
+
+
+@pytest.mark.parametrize('count, orders, faults', [
+    ('1', ['1'], set()), ('2', ['1', '2'], set()), ('0', ['1'], {'write lost'}), ('1', ['2'], {'write lost'}),
+    ('3', ['1'], {'write invented'}), ('1', ['1', '3'], {'write invented'})])
+def test_no_write_that_survives_is_lost_at_any_level(tale, count, orders, faults):
+    tale.expiry_since = math.inf
+    for n, node in ((1, 'a'), (2, 'b')):
+        tale.ask(n, node, 'count', 'ledger:count:0', 1)
+        tale.ask(n, node, 'list', 'ledger:orders:0', 1, str(n))
+    tale.kill(3, 'a')
+    tale.kill(3, 'b')
+    tale.sync(4)
+    tale.ask(5, 'b', 'read', 'ledger:count:0', Seen(count, FOR_EVER))
+    tale.ask(5, 'b', 'read', 'ledger:orders:0', Seen(orders, FOR_EVER))
+    assert tale.faults() == faults
+
+
+# --------------------------------------------------------- requests and nodes
+
+def test_an_error_is_a_fault(tale):
+    tale.ask(0, 'a', 'count', 'ledger:count:0', Error('OOM'))
+    assert tale.faults() == {'request not taken'}
+
+
+def test_a_request_may_stay_without_a_reply_only_if_its_process_ends(tale):
+    tale.ask(0, 'a', 'count', 'ledger:count:0', None).done = None
+    assert tale.faults() == {'request not taken'}
+    tale.kill(1, 'a')
+    assert not tale.faults()
+
+
+@pytest.mark.parametrize('wrong, faults', [
+    ({}, set()), ({'digest': 'e'}, {'nodes differ'}), ({'mismatches': 1}, {'nodes differ'}), ({'keys': 2}, {'memory kept'}),
+    ({'data_bytes': 2 << 20}, {'memory kept'}), ({'rss_bytes': 1 << 30}, {'memory unbounded'}),
+    ({'evicted': 1}, {'evicted with room to spare'})])
+def test_nodes_in_the_end(tale, wrong, faults):
+    for node in 'ab':
+        tale.ask(9, node, 'read', 'setting:1', Seen('chosen', FOR_EVER), last=True)
+    well = judges.End('a', 'd', 1, 1000, 30 << 20, 0, 0)
+    verdict = judges.judge_nodes(tale.history(), [well, well._replace(name='b', **wrong)], Verdict())
+    assert {kind for kind, _ in verdict.faults} == faults
+
+
+def test_a_life_in_which_little_was_tried_fails(tale):
+    tale.login()
+    faults = judges.judge(tale.history(), [judges.End('a', 'd', 0, 0, 0, 0, 0)]).faults
+    assert {kind for kind, _ in faults} == {'never tried'}
+    assert {'a prolonged session is there', 'a logout stays', 'memory comes back'} <= {promise for _, promise in faults}
+
+
+def test_a_seed_always_draws_the_same_life_and_another_program_gets_no_upgrade():
+    assert [str(Plan(seed)) for seed in range(50)] == [str(Plan(seed)) for seed in range(50)]
+    assert any('upgrade' in str(Plan(seed)) for seed in range(50))
+    assert not any('upgrade' in str(Plan(seed, may_upgrade=False)) for seed in range(50))

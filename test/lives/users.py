@@ -1,0 +1,139 @@
+"""The users of a cluster. Applications put jobs on one agenda, and the client of any node takes those that are due.
+
+So the load is the same however many nodes have clients, and the requests for one key go to all of them, as behind a balancer."""
+import heapq
+import itertools
+import random
+import re
+import threading
+import time
+
+from history import FOR_EVER, Op, Seen
+from shared import Error
+from nodes import Broken, Connection
+
+PAUSE_S = 0.2  # at most, between two looks at the agenda
+LAG_EVERY_S = 0.5
+TIMEOUT_S = 120  # longer than a node is frozen: a request stays without a reply only if its process ends
+
+
+class Agenda:
+    def __init__(self):
+        self.jobs, self.numbers, self.lock = [], itertools.count(), threading.Lock()
+
+    def after(self, seconds, job, *args):
+        """Some client will call job(client, *args)."""
+        with self.lock:
+            heapq.heappush(self.jobs, (time.monotonic() + seconds, next(self.numbers), job, args))
+
+    def every(self, seconds, job):
+        """Some client will call job(client, n), for n = 0, 1, 2 and so on."""
+        def turn(client, n):
+            self.after(seconds, turn, n + 1)
+            job(client, n)
+        self.after(0, turn, 0)
+
+    def take(self):
+        with self.lock:
+            return heapq.heappop(self.jobs)[2:] if self.jobs and self.jobs[0][0] <= time.monotonic() else None
+
+
+def seen(value, pttl):
+    """The replies to a read and to PTTL, as a Seen or None."""
+    return None if pttl == -2 else Seen(value, FOR_EVER if pttl == -1 else pttl / 1000)
+
+
+def first_error(reply):
+    if isinstance(reply, list):
+        return next(filter(None, map(first_error, reply)), None)
+    return reply if isinstance(reply, Error) else None
+
+
+class Client:
+    """Connections to the process that a node runs now. Requests are written down in `ops`. They raise Broken if the process ends."""
+
+    def __init__(self, node, ops, last=False):
+        self.node, self.start, self.ops, self.last = node, node.start_, ops, last
+        self.memcached_connection, self.lag_s, self.lag_asked = None, 0, -FOR_EVER
+        self.connection = self.connect(node.port)
+
+    def connect(self, port):
+        with self.node.cluster.network.inside(self.node.i):
+            connection = Connection(port, TIMEOUT_S)
+        if self.start is None or self.start is not self.node.start_:
+            connection.close()
+            raise Broken('another process')
+        return connection
+
+    def close(self):
+        for connection in filter(None, (self.connection, self.memcached_connection)):
+            connection.close()
+
+    def begin(self, kind, key, value, ttl_s):
+        if time.monotonic() > self.lag_asked + LAG_EVERY_S:
+            self.lag_asked = time.monotonic()
+            self.lag_s = abs(int(re.search(r'^clock_offset_ms:(\S+)', self.connection.ask('INFO', 'replication'), re.M)[1])) / 1000
+        op = Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=self.lag_s)
+        self.ops.append(op)
+        return op
+
+    def ask(self, kind, key, commands, meaning=lambda reply: reply, value=None, ttl_s=None):
+        """Runs one command, or several in a transaction. The reply of the Op is meaning(*replies), or the first error."""
+        several = len(commands) > 1
+        wire = [['MULTI'], *commands, ['EXEC']] if several else commands
+        op = self.begin(kind, key, value, ttl_s)
+        self.connection.send(wire)
+        replies = [self.connection.reply() for _ in wire]
+        op.reply = first_error(replies) or meaning(*(replies[-1] if several else replies))
+        op.done = time.monotonic()
+        return op
+
+    def read(self, key, command='GET', *args):
+        return self.ask('read', key, [[command, key, *args], ['PTTL', key]], seen)
+
+    def memcached(self, kind, key, line, meanings, ttl_s=None):
+        """Sends a line of memcached's protocol. A reply that `meanings` does not have is an error."""
+        self.memcached_connection = connection = self.memcached_connection or self.connect(self.node.memcached_port)
+        op = self.begin(kind, key, None, ttl_s)
+        try:
+            connection.socket.sendall(line.encode() + b'\r\n')
+            reply = connection.file.readline().decode()
+        except OSError as e:
+            raise Broken(str(e))
+        if not reply.endswith('\r\n'):
+            raise Broken('closed')
+        op.reply = meanings.get(reply.strip(), Error(reply.strip().removeprefix('SERVER_ERROR ')))
+        op.done = time.monotonic()
+        return op
+
+
+class Worker(threading.Thread):
+    """Does jobs on one node, while the balancer sends users there."""
+
+    def __init__(self, node, agenda, ops, seed):
+        super().__init__(daemon=True)
+        self.node, self.agenda, self.ops, self.rng = node, agenda, ops, random.Random(f'{seed} {node.name}')
+        self.stopping, self.failure, self.jobs_done = threading.Event(), None, 0
+        self.start()
+
+    def run(self):
+        try:
+            while not self.stopping.wait(0.05):
+                try:
+                    self.work(Client(self.node, self.ops))
+                except Broken:
+                    pass
+        except Exception as e:  # a mistake of the test, or a reply of a wrong form: the life must not pass
+            self.failure = repr(e)
+            raise
+
+    def work(self, client):
+        try:
+            while not self.stopping.wait(self.rng.random() * PAUSE_S) and client.start is self.node.start_:
+                if client.connection.ask('PING') != 'PONG':  # the balancer's health check
+                    continue
+                while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take()):
+                    due[0](client, *due[1])
+                    self.jobs_done += 1
+        finally:
+            client.close()
