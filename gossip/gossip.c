@@ -22,6 +22,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     memcpy(g->sealer.prefix, prefix, sizeof prefix);
     g->now = clock->now(clock->self);
     g->epoch = g->now.wall_ms > 0 ? (uint64_t)g->now.wall_ms : 0;
+    levels_start(g);
     time_start(g);
     g->shards = mem_zero(config->shard_count, sizeof *g->shards);
     g->dirty = mem_zero((config->shard_count + 63) / 64, sizeof *g->dirty);
@@ -116,6 +117,8 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, publish_held(g));
     members_tick(g);
     members_save(g);
+    foreign_tick(g);
+    next = earlier(next, levels_tick(g));
     stable_tick(g);
     next = earlier(next, pulls_tick(g));
     next = earlier(next, digests_tick(g));
@@ -209,7 +212,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
 
 bool gossip_can_open(const struct gossip *g, struct bytes frame) {
     struct buf opened = {0};
-    bool known = frame_open(&g->config.keys, frame, &opened) == STATUS_OK;
+    bool known = frame_open_any(&g->config.keys, frame, &opened) == STATUS_OK;
     buf_fini(&opened);
     return known;
 }
@@ -338,6 +341,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
                                 .bytes_sent = window_bytes(g, m), .bytes_received = m->bytes_received};
     memcpy(out->address, m->address, sizeof out->address);
     memcpy(out->region, m->region, sizeof out->region);
+    out->level_highest = m->levels.highest;
     out->too_small = mono_us < m->too_small_until_us;
     time_info(g, m, out);
     if (m->present) fill_counts(g, m, out);
@@ -347,6 +351,7 @@ static void fill_self(struct gossip *g, struct member_info *out) {
     *out = (struct member_info){.id = g->config.self, .status = g->refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true, .heard = true, .same = true};
     snprintf(out->address, sizeof out->address, "%s", g->config.address);
     snprintf(out->region, sizeof out->region, "%s", g->config.region);
+    out->level_highest = LEVEL_HIGHEST;
     out->too_small = atomic_load(&g->fetches.too_small);
     time_info(g, NULL, out);
 }

@@ -24,6 +24,7 @@
 #include "core/metric.h"
 #include "core/port.h"
 #include "gossip/seal.h"
+#include "lattice/level.h"
 #include "lattice/shard.h"
 
 #define GOSSIP_LINKS 256       /* connections that this node makes, to peers and to addresses of `join` */
@@ -70,6 +71,9 @@ struct gossip_config {
     int64_t batch_us;
     int64_t heartbeat_ms, suspect_ms, down_ms, gone_ms;
     int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes */
+    unsigned level;           /* the format level at which this node starts (levels.c); 0: the first */
+    bool founds;              /* it goes to the highest level by itself when it is sure that the cluster is new */
+    int64_t new_cluster_ms;   /* with nobody to join, it waits so long for members of an older cluster before it is sure */
     uint64_t message_bytes_max; /* memory for messages that arrive in parts, all together */
     uint64_t piece_bytes; /* longer answers to pulls are sent in pieces of about this size */
     /* Wakes the thread that calls gossip_step, because there are writes to send. Called by any thread. May be NULL. */
@@ -90,7 +94,7 @@ struct gossip_config {
     /* Returns true if the object store gets no more writes from a process, and this node has all that are there. Until then, resets are
      * remembered for it. Called again and again. close and for_good: see archive_is_closed in persist/archive/archive.h. */
     bool (*stream_closed)(void *self, struct replica_id id, bool close, bool for_good);
-    /* The cluster has no place for this node, or has one again. */
+    /* The cluster has no place for this node, or the node is stranded (gossip_is_stranded); or that has ended. */
     void (*refused)(void *self, bool refused);
     /* A client of another node has published a message. It must not call gossip. */
     void (*posted)(void *self, const struct post *post);
@@ -108,6 +112,7 @@ struct gossip_config {
         void (*resetting)(void *self);                    /* this node was declared gone, and is about to drop its data */
         void (*reset)(void *self);                        /* it has dropped its data */
         void (*members)(void *self, struct bytes table);  /* the table of members has changed; save it for the next start */
+        void (*level)(void *self, unsigned level);        /* the format level is about to rise; nothing of that level is applied yet */
         void *self;
     } applied;
     void (*acked)(void *arg); /* a peer has acknowledged writes, or a census has ended; the lock of gossip is held */
@@ -118,7 +123,7 @@ struct gossip_config {
 #define GOSSIP_CONFIG_DEFAULT                                                             \
     .address = "", .join = "", .region = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
-    .piece_bytes = 4 << 20
+    .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000
 
 struct gossip;
 struct gossip *gossip_new(const struct gossip_config *config);
@@ -209,6 +214,14 @@ bool gossip_has_left(struct gossip *g);
 bool gossip_has_joined(struct gossip *g);
 /* How many shards lack something until then; 0 if the others have not said yet what they have. */
 uint32_t gossip_joining_left(struct gossip *g);
+/* The format level (levels.c). Any thread, with any locks held. */
+unsigned gossip_level(const struct gossip *g);
+/* The disk or the object store has data of this level. */
+void gossip_level_found(struct gossip *g, unsigned level);
+/* For ANNEAL UPGRADE: raises the cluster to the highest level. ERR_BUSY: some members may not know it, and *why names them. */
+enum status gossip_upgrade(struct gossip *g, struct buf *why) MUST_CHECK;
+/* True while this node cannot speak with nodes that were there before it (foreign.c). *why, if not NULL, names one and both versions. */
+bool gossip_is_stranded(struct gossip *g, struct buf *why);
 /* Stops and resumes sending and receiving, for tests. */
 void gossip_pause(struct gossip *g, bool pause);
 bool gossip_paused(const struct gossip *g);
@@ -281,6 +294,7 @@ struct member_info {
     bool clock_known;
     int64_t clock_offset_ms; /* by how much its clock is ahead of the cluster's time */
     bool too_small; /* see gossip_too_small */
+    unsigned level_highest; /* the highest format level that it knows; 0: it has not told this node */
 };
 /* Stores up to `max` members: this node first, then the present ones, then the absent ones. Returns how many there are in all. */
 size_t gossip_members(struct gossip *g, struct member_info *out, size_t max);
@@ -307,7 +321,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(frames_received, COUNTER, COUNT, "frames received")                                                                 \
     X(bytes_received, COUNTER, BYTES, "bytes of the frames received")                                                     \
     X(frames_malformed, COUNTER, COUNT, "frames dropped because they are not in anneal's format")                         \
-    X(frames_version, COUNTER, COUNT, "frames dropped because they have an unknown version")                              \
+    X(frames_version, COUNTER, COUNT, "frames dropped because this node cannot speak their version")                      \
     X(frames_cluster, COUNTER, COUNT, "frames dropped because their sender has another cluster name or number of shards") \
     X(frames_key, COUNTER, COUNT, "frames dropped because none of this node's keys decrypts them")                        \
     X(frames_stranger, COUNTER, COUNT, "frames dropped because their sender is not a member")                             \

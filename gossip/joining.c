@@ -4,7 +4,9 @@
  * itself. If all of them have just started, another one may have the data. Then it also waits for the nodes that others know of, and for those at the
  * addresses of `join`, but only for ALONE_MS, since they may be down.
  *
- * After join_patience_ms the node takes what it has. */
+ * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
+ *
+ * After join_patience_ms the node takes what it has, unless it is stranded (foreign.c). */
 #include "gossip/state.h"
 
 #define ALONE_MS 3000
@@ -22,7 +24,9 @@ static bool has_what_it_had(struct gossip *g, const struct member *m) {
 static bool has_joined(struct gossip *g) {
     int64_t waited_us = g->now.mono_us - g->joining.since_us;
     bool heard = false, settled = !members_are_joining(g), lacks = false, sure = false;
+    if (g->foreign.stranded) return false;
     if (waited_us >= g->config.join_patience_ms * MS) return true;
+    if (levels_are_awaited(g)) return false;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified || member_status_of(g, m) == MEMBER_DOWN) continue;

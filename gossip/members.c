@@ -24,9 +24,6 @@
 /* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. */
 enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAGS_ALL = 15 };
 
-/* The field `asks` of MEMBERS. ANSWER: the receiver shall send its own table. REFUSES: the receiver has no place in the cluster. */
-enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
-
 void gossip_note(struct gossip *g, const char *format, ...) {
     if (!g->config.note) return;
     char text[400];
@@ -74,7 +71,7 @@ static int free_link(const struct gossip *g) {
     return -1;
 }
 
-static int dial(struct gossip *g, const char *address, bool broadcasts) {
+int members_dial(struct gossip *g, const char *address, bool broadcasts) {
     int link = free_link(g);
     if (link < 0 || !*address) return -1;
     if (g->config.transport.dial(g->config.transport.self, link, address, broadcasts) == STATUS_OK) return link;
@@ -96,11 +93,11 @@ void member_dial(struct gossip *g, struct member *m) {
     if (m->link >= 0 || m->left || m->replaced) return;
     m->dialled_us = g->now.mono_us;
     m->broadcasts = m->near && m->present; /* a member that is refused gets no digests */
-    m->link = dial(g, m->address, m->broadcasts);
+    m->link = members_dial(g, m->address, m->broadcasts);
     if (m->link >= 0) g->link_member[m->link] = m;
 }
 
-static void hangup_join(struct gossip *g, struct join *j) {
+void members_hangup_join(struct gossip *g, struct join *j) {
     if (j->link >= 0) {
         g->config.transport.hangup(g->config.transport.self, j->link);
         g->link_join[j->link] = NULL;
@@ -422,7 +419,7 @@ static void write_records(struct gossip *g, struct wire_writer *w, enum named na
 static void write_members(struct gossip *g, struct wire_writer *w, enum named named, uint64_t asks, uint64_t token, uint64_t answered) {
     wire_init(w, g->config.replicas);
     wire_u64(w, MESSAGE_MEMBERS);
-    wire_u64(w, asks);
+    wire_u64(w, asks | levels_asks(g));
     wire_u64(w, token);
     wire_u64(w, answered);
     write_records(g, w, named);
@@ -469,7 +466,9 @@ static void token_answered(struct gossip *g, uint64_t token, struct replica_id s
     j->unanswered = 0;
     if (id_equal(sender, g->config.self)) {
         j->self_us = g->now.mono_us;
-        hangup_join(g, j);
+        members_hangup_join(g, j);
+    } else {
+        j->answered = true;
     }
 }
 
@@ -489,7 +488,7 @@ static void now_refused(struct gossip *g, bool refused) {
     g->refused = refused;
     gossip_note(g, refused ? "the cluster refuses this node, because it already has its maximum of %d members. Clients get the error LOADING until another "
                              "node is stopped" : "the cluster, which may have %d members, accepts this node again", MEMBERS_MAX + 1);
-    if (g->config.refused) g->config.refused(g->config.applied.self, refused);
+    if (g->config.refused) g->config.refused(g->config.applied.self, refused || g->foreign.stranded);
 }
 
 /* Nodes send digests only to members. So a node that gets digests was accepted, even if one member says otherwise. */
@@ -518,6 +517,10 @@ void members_read(struct gossip *g, struct wire_reader *r, struct replica_id sen
     }
     time_read(g, r);
     if (r->bad) return;
+    if (asks & ASKS_REFUSES && !count && levels_highest_of(asks) > LEVEL_HIGHEST) {
+        foreign_refuses(g, sender, levels_highest_of(asks));
+        return;
+    }
     token_answered(g, answered, sender);
     if (asks & ASKS_REFUSES) {
         g->refused_us = g->now.mono_us;
@@ -525,6 +528,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct replica_id sen
     }
     struct member *m = member_known(g, sender);
     if (!m) return;
+    levels_read(g, m, asks);
     bool speaks = m->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
     if (!m->present && !m->left && speaks) refuse(g, m);
     if (token) m->owed_token = token;
@@ -613,15 +617,29 @@ bool members_are_joining(struct gossip *g) {
 }
 
 #define UNANSWERED_MAX 10u
+#define PROBE_EVERY 4u
+
+/* Release c0ae976 drops this node's frames in silence. It answers a join message in its own version, and so shows what it is (foreign.c). */
+static void probe(struct gossip *g, const struct join *j) {
+    struct wire_writer w;
+    wire_init(&w, g->config.replicas);
+    wire_u64(&w, MESSAGE_MEMBERS);
+    wire_u64(&w, ASKS_ANSWER | levels_asks(g));
+    wire_u64(&w, 0);
+    wire_u64(&w, 0);
+    wire_u64(&w, 1);
+    write_record(&w, g->config.self_index, g->config.address, "", g->epoch, g->heartbeat, g->recovered ? FLAG_RECOVERED : 0u);
+    transfer_send_link_as(g, j->link, &w, seal_version(LEVEL_FIRST) - 1);
+}
 
 static void join_tick(struct gossip *g, struct join *j) {
     if (is_settled(g, j)) {
-        hangup_join(g, j);
+        members_hangup_join(g, j);
         return;
     }
     j->found = (struct replica_id){0};
     if (j->link < 0) {
-        j->link = dial(g, j->address, false);
+        j->link = members_dial(g, j->address, false);
         if (j->link >= 0) g->link_join[j->link] = j;
     }
     if (!j->up || (j->said_us && g->now.mono_us - j->said_us < g->config.heartbeat_ms * MS)) return;
@@ -629,7 +647,8 @@ static void join_tick(struct gossip *g, struct join *j) {
     struct wire_writer w;
     write_members(g, &w, NAMES_NEWS, ASKS_ANSWER, (uint64_t)(j - g->joins) + 1, 0);
     transfer_send_link(g, j->link, &w);
-    if (++j->unanswered == UNANSWERED_MAX)
+    if (j->unanswered % PROBE_EVERY == 1 && g->config.founds && !j->answered) probe(g, j);
+    if (++j->unanswered == UNANSWERED_MAX && !foreign_is_heard(g))
         gossip_note(g, "%s accepts connections but does not answer. Does it have the same cluster-key-file, cluster-name and shards?", j->address);
 }
 
@@ -740,6 +759,7 @@ void members_tick(struct gossip *g) {
 
 void members_start(struct gossip *g) {
     const char *at = g->config.join;
+    g->foreign.knocker.link = -1;
     while (*at) {
         size_t len = strcspn(at, ", ");
         if (len && len < GOSSIP_ADDRESS_MAX && g->join_count < GOSSIP_JOINS_MAX) {
@@ -758,7 +778,8 @@ void members_free(struct gossip *g) {
         member_cut_off(g, g->known[i]);
         mem_free(g->known[i]);
     }
-    for (uint32_t i = 0; i < g->join_count; i++) hangup_join(g, &g->joins[i]);
+    for (uint32_t i = 0; i < g->join_count; i++) members_hangup_join(g, &g->joins[i]);
+    members_hangup_join(g, &g->foreign.knocker);
 }
 
 enum status gossip_forget(struct gossip *g, uint64_t node) {

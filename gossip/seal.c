@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 static const uint8_t MAGIC[4] = {'A', 'N', 'N', 'L'};
-enum { VERSION = 2, TAG_AT = 5, NONCE_AT = 13, BODY_AT = 37 };
+enum { VERSION_AT = 4, TAG_AT = 5, NONCE_AT = 13, BODY_AT = 37 };
 _Static_assert(crypto_aead_xchacha20poly1305_ietf_NPUBBYTES == 24, "the nonce of the frame");
 _Static_assert(BODY_AT + crypto_aead_xchacha20poly1305_ietf_ABYTES == SEAL_OVERHEAD_BYTES, "the frame's parts");
 _Static_assert(crypto_aead_xchacha20poly1305_ietf_KEYBYTES == KEYRING_KEY_BYTES, "the key");
@@ -16,12 +16,12 @@ static void put_word(uint8_t *at, uint64_t value) {
 
 /* ----------------------------------------------------------------- frames */
 
-void frame_seal(const struct keyring *ring, struct sealer *sealer, struct bytes plain, struct buf *out) {
+void frame_seal(const struct keyring *ring, struct sealer *sealer, unsigned version, struct bytes plain, struct buf *out) {
     assert(ring->count > 0);
     buf_reserve(out, SEAL_OVERHEAD_BYTES + plain.len);
     uint8_t *frame = out->data + out->len;
     memcpy(frame, MAGIC, sizeof MAGIC);
-    frame[4] = VERSION;
+    frame[VERSION_AT] = (uint8_t)version;
     put_word(frame + TAG_AT, ring->tag);
     memcpy(frame + NONCE_AT, sealer->prefix, sizeof sealer->prefix);
     put_word(frame + NONCE_AT + 16, sealer->count++);
@@ -30,9 +30,18 @@ void frame_seal(const struct keyring *ring, struct sealer *sealer, struct bytes 
     out->len += SEAL_OVERHEAD_BYTES + plain.len;
 }
 
+static bool is_frame(struct bytes frame) { return frame.len >= SEAL_OVERHEAD_BYTES && memcmp(frame.data, MAGIC, sizeof MAGIC) == 0; }
+
+unsigned frame_version(struct bytes frame) { return frame.data[VERSION_AT]; }
+
 enum status frame_open(const struct keyring *ring, struct bytes frame, struct buf *out) {
-    if (frame.len < SEAL_OVERHEAD_BYTES || memcmp(frame.data, MAGIC, sizeof MAGIC) != 0) return STATUS_ERR_MALFORMED;
-    if (frame.data[4] != VERSION) return STATUS_ERR_VERSION;
+    if (!is_frame(frame)) return STATUS_ERR_MALFORMED;
+    if (frame_version(frame) < seal_version(LEVEL_FIRST) || frame_version(frame) > seal_version(LEVEL_HIGHEST)) return STATUS_ERR_VERSION;
+    return frame_open_any(ring, frame, out);
+}
+
+enum status frame_open_any(const struct keyring *ring, struct bytes frame, struct buf *out) {
+    if (!is_frame(frame)) return STATUS_ERR_MALFORMED;
     uint8_t tag[8];
     put_word(tag, ring->tag);
     if (memcmp(frame.data + TAG_AT, tag, sizeof tag) != 0) return STATUS_ERR_CLUSTER;

@@ -7,6 +7,9 @@
  * unknown key. The header is authenticated, too. A nonce must not repeat under a key, so it is made of 16 random bytes of this process
  * and a counter.
  *
+ * `version` is one more than the sender's format level; c0ae976 sent version 1. All versions have this layout, so a node can tell a member that
+ * it cannot speak with from a stranger.
+ *
  * Threads: a sealer belongs to one thread. */
 #ifndef ANNEAL_GOSSIP_SEAL_H
 #define ANNEAL_GOSSIP_SEAL_H
@@ -14,6 +17,7 @@
 #include "core/bytes.h"
 #include "core/keyring.h"
 #include "core/status.h"
+#include "lattice/level.h"
 
 #define SEAL_OVERHEAD_BYTES (4 + 1 + 8 + 24 + 16)
 
@@ -21,9 +25,14 @@ struct sealer {
     uint8_t prefix[16];
     uint64_t count;
 };
+static inline unsigned seal_version(unsigned level) { return level + 1; }
+static inline unsigned seal_level(unsigned version) { return version - 1; }
 /* Appends the frame. */
-void frame_seal(const struct keyring *ring, struct sealer *sealer, struct bytes plain, struct buf *out);
+void frame_seal(const struct keyring *ring, struct sealer *sealer, unsigned version, struct bytes plain, struct buf *out);
 /* Appends the decrypted bytes. On ERR_MALFORMED, ERR_VERSION, ERR_CLUSTER and ERR_KEY, `out` does not change. */
 enum status frame_open(const struct keyring *ring, struct bytes frame, struct buf *out) MUST_CHECK;
+/* Like frame_open, for frames of any version. */
+enum status frame_open_any(const struct keyring *ring, struct bytes frame, struct buf *out) MUST_CHECK;
+unsigned frame_version(struct bytes frame); /* of a frame that is not malformed */
 
 #endif

@@ -22,6 +22,13 @@ enum message_kind { MESSAGE_MEMBERS, MESSAGE_DELTAS, MESSAGE_DIGEST, MESSAGE_PUL
                     MESSAGE_AWAITED, MESSAGE_POSTS, MESSAGE_VIEWS, MESSAGE_FETCH, MESSAGE_FETCHED, MESSAGE_ROOM, MESSAGE_COUNT, MESSAGE_COUNTED,
                     MESSAGE_ASK, MESSAGE_TOLD, MESSAGE_AFTER, MESSAGE_KINDS };
 
+/* The field `asks` of MEMBERS. ANSWER: the receiver shall send its own table. REFUSES: the receiver has no place in the cluster. Higher bits
+ * belong to levels.c. */
+enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
+
+/* Whether a node takes its cluster for a new one (levels.c). */
+enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
+
 /* A message that waits to be sent. The outboxes of several members share it. */
 struct parcel {
     uint32_t refs;
@@ -138,6 +145,10 @@ struct member {
     bool up;            /* the link has a connection, */
     bool broadcasts;    /* also for broadcasts */
     int64_t dialled_us;
+    struct {
+        unsigned highest; /* the highest format level that it knows; 0: it has not told this node */
+        enum origin origin;
+    } levels;
     int64_t changed_us; /* when it was last found, or last left or was declared gone; others are told for a while */
 
     /* While it is present, it has a place in g->members, and uses the fields after these. */
@@ -189,6 +200,7 @@ struct join {
     char address[GOSSIP_ADDRESS_MAX];
     int link;
     bool up, is_self;
+    bool answered;           /* another node has answered there at some time */
     int64_t self_us;         /* when this node last found itself there; 0: never */
     struct replica_id found; /* who answered; {0}: nobody yet */
     int64_t said_us;         /* when the last join message was sent */
@@ -284,6 +296,35 @@ struct fetches {
     int64_t next_us, elsewhere_us, told_us; /* guarded by the lock of gossip */
 };
 
+/* The format level (levels.c). */
+struct levels {
+    _Atomic unsigned now;
+    enum origin origin;
+    uint64_t started_ms; /* by this node's wall clock, as epochs are */
+    bool met_older;      /* it has heard an older release */
+    bool founded;        /* it has the level because the cluster seemed new, and no operator has confirmed that */
+    bool hinted, noted_silent;
+    int64_t upgradable_us; /* since when all members know a higher level; 0: they do not */
+    int64_t noted_apart_us, ask_us, next_us;
+};
+
+/* Nodes that this one cannot speak with (foreign.c). */
+#define FOREIGNERS_MAX 8u
+struct foreign {
+    struct foreigner {
+        struct replica_id id;
+        char address[GOSSIP_ADDRESS_MAX];
+        unsigned version; /* of its frames */
+        uint64_t epoch;
+        int64_t heard_us, noted_us;
+    } nodes[FOREIGNERS_MAX];
+    bool any, stranded;
+    struct join knocker; /* the link to a node that is told that it is refused, */
+    uint64_t token;      /* the token of its join message, */
+    unsigned level;      /* and the highest level that it knows */
+    int64_t hangup_us;
+};
+
 struct gossip {
     pthread_mutex_t lock;
     struct gossip_config config;
@@ -347,6 +388,8 @@ struct gossip {
         struct buf plain;   /* a bundle that has arrived */
     } relay;
 
+    struct levels levels;
+    struct foreign foreign;
     struct awaited awaited;
     struct posts posts;
     struct fetches fetches;
@@ -390,6 +433,7 @@ void transfer_send(struct gossip *g, struct member *m, struct wire_writer *messa
 /* Sends it to every peer with a connection, at once. The message has at most MESSAGE_FRAMES_MAX frames. */
 void transfer_broadcast(struct gossip *g, struct wire_writer *message);
 void transfer_send_link(struct gossip *g, int link, struct wire_writer *message);
+void transfer_send_link_as(struct gossip *g, int link, struct wire_writer *message, unsigned version); /* in a frame of this version */
 void transfer_flush(struct gossip *g, struct member *m); /* sends what waits, as far as the link has room */
 int64_t transfers_tick(struct gossip *g); /* goes on with long messages; returns when to call it again */
 void transfer_forget(struct gossip *g, struct member *m); /* drops all messages to and from the member */
@@ -472,6 +516,26 @@ void tokens_free(struct gossip *g);
 void joining_begin(struct gossip *g); /* gossip runs */
 bool joining_is_over(struct gossip *g);
 
+/* levels.c: the format level. */
+void levels_start(struct gossip *g);
+int64_t levels_tick(struct gossip *g); /* returns when to call again */
+uint64_t levels_asks(const struct gossip *g); /* this node's bits of the field `asks` */
+bool levels_are_told(uint64_t asks);          /* false for releases before format levels */
+unsigned levels_highest_of(uint64_t asks);
+void levels_read(struct gossip *g, struct member *from, uint64_t asks);
+/* A frame of a higher level has come; `from` is NULL if its sender is no member. False: this node keeps its level, so drop the frame. */
+bool levels_follow(struct gossip *g, const struct member *from, unsigned level) MUST_CHECK;
+bool levels_are_awaited(const struct gossip *g); /* this node has joined a cluster that is about to be founded */
+
+/* foreign.c: nodes that this one cannot speak with. `message` is empty if the frame has only a part of one. */
+void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message); /* its version is not read here */
+/* A frame of a lower level has come. False: its sender may not know this node's level, so drop the frame. */
+bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes message) MUST_CHECK;
+void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level); /* a node of a level that this one does not know */
+bool foreign_strands(const struct gossip *g, struct buf *why); /* see gossip_is_stranded */
+bool foreign_is_heard(const struct gossip *g);
+void foreign_tick(struct gossip *g);
+
 /* views.c: what other nodes see. */
 int64_t views_tick(struct gossip *g); /* returns when to call again */
 void views_read(struct gossip *g, struct wire_reader *r, struct member *from);
@@ -490,6 +554,8 @@ void absent_tick(struct gossip *g); /* called at every heartbeat */
 
 /* members.c */
 struct member *member_find(struct gossip *g, struct replica_id id); /* only if it is present */
+int members_dial(struct gossip *g, const char *address, bool broadcasts); /* returns the link; -1: there is none */
+void members_hangup_join(struct gossip *g, struct join *j);
 void member_dial(struct gossip *g, struct member *m);
 void member_hangup(struct gossip *g, struct member *m);
 void member_cut_off(struct gossip *g, struct member *m); /* hangs up, and drops all messages and pulls */

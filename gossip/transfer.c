@@ -35,7 +35,7 @@ static void put_range(const struct parcel *parcel, size_t at, size_t end, struct
 }
 
 /* Replaces `frame` by a part of the message. */
-static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
+static void seal_part_as(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, unsigned version, struct buf *frame) {
     uint8_t header[PART_HEADER];
     size_t at = (size_t)index * PART_BYTES, len = index + 1 == parcel_parts(parcel) ? parcel_len(parcel) - at : PART_BYTES;
     put_big_endian(header, parcel->sender.node, 8);
@@ -47,8 +47,12 @@ static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t in
     g->plain.len = frame->len = 0;
     buf_put(&g->plain, header, sizeof header);
     put_range(parcel, at, at + len, &g->plain);
-    frame_seal(&g->config.keys, &g->sealer, buf_bytes(&g->plain), frame);
+    frame_seal(&g->config.keys, &g->sealer, version, buf_bytes(&g->plain), frame);
     if (audience == TO_ALL) relay_take(g, buf_bytes(&g->plain));
+}
+
+static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
+    seal_part_as(g, parcel, index, audience, seal_version(gossip_level(g)), frame);
 }
 
 static void parcel_release(struct parcel *parcel) {
@@ -168,10 +172,14 @@ void transfer_spread(struct gossip *g, struct wire_writer *message) { broadcast(
 
 /* Sends a join message, to a node that may not be a member yet. Only its first frame is sent. It is repeated if no answer comes. */
 void transfer_send_link(struct gossip *g, int link, struct wire_writer *message) {
+    transfer_send_link_as(g, link, message, seal_version(gossip_level(g)));
+}
+
+void transfer_send_link_as(struct gossip *g, int link, struct wire_writer *message, unsigned version) {
     struct parcel *parcel = parcel_of(g, message);
     struct buf frame = {0};
     if (!parcel) return;
-    seal_part(g, parcel, 0, TO_ONE, &frame);
+    seal_part_as(g, parcel, 0, TO_ONE, version, &frame);
     (void)send_frame(g, link, buf_bytes(&frame));
     buf_fini(&frame);
     parcel_release(parcel);
@@ -390,15 +398,34 @@ static void count_frame(struct gossip *g, struct bytes frame) {
     g->stats.bytes_received += frame.len;
 }
 
+static struct bytes whole_message(const struct part *part) { return part->count == 1 ? part->bytes : (struct bytes){0}; }
+
+/* False: the frame is of another format level, and must not be read. */
+static bool is_admitted(struct gossip *g, unsigned level, struct replica_id sender, const struct part *part) {
+    if (level > gossip_level(g)) return levels_follow(g, member_known(g, sender), level);
+    return level == gossip_level(g) || foreign_admits(g, sender, whole_message(part));
+}
+
+/* Takes a frame whose version is not read here. False: the cluster's keys do not open it, so anybody may have sent it. */
+static bool take_foreign(struct gossip *g, struct bytes frame) {
+    struct replica_id sender = {0};
+    struct part part;
+    if (frame_open_any(&g->config.keys, frame, &g->opened) != STATUS_OK) return false;
+    bool parsed = parse_part(buf_bytes(&g->opened), &sender, &part) == STATUS_OK;
+    foreign_frame(g, sender, frame_version(frame), parsed ? whole_message(&part) : (struct bytes){0});
+    return true;
+}
+
 void transfer_frame(struct gossip *g, struct bytes frame) {
     struct replica_id sender;
     struct part part;
     count_frame(g, frame);
     enum status status = open_part(g, frame, &sender, &part);
-    if (status == STATUS_OK)
-        take_part(g, sender, &part);
-    else
+    if (status == STATUS_ERR_VERSION && take_foreign(g, frame)) return;
+    if (status != STATUS_OK)
         count_refused(g, status);
+    else if (is_admitted(g, seal_level(frame_version(frame)), sender, &part))
+        take_part(g, sender, &part);
 }
 
 bool transfer_relayed(struct gossip *g, struct bytes plain) {
@@ -418,6 +445,7 @@ bool transfer_urgent(struct gossip *g, struct bytes frame) {
     struct part part;
     struct message m;
     if (open_part(g, frame, &sender, &part) != STATUS_OK || part.count != 1) return false;
+    if (frame_version(frame) != seal_version(gossip_level(g))) return false;
     if (message_open(g, &m, part.bytes, sender) != STATUS_OK) return false;
     bool taken = is_urgent(m.kind) && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */
     if (taken) {

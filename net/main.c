@@ -278,6 +278,9 @@ static bool make_node(struct app *a) {
     config.gossip.batch_us = config_integer(a->config, OPTION_GOSSIP_BATCH_US);
     config.gossip.gone_ms = config_integer(a->config, OPTION_GOSSIP_GONE_MS);
     config.gossip.join_patience_ms = config_integer(a->config, OPTION_JOIN_PATIENCE_MS);
+    config.gossip.level = LEVEL_FIRST;
+    config.gossip.founds = true;
+    config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);
     config.gossip.wake = on_wake;
     config.gossip.flushed_by_writers = true;
     config.gossip.acked = config.gossip.fetched = on_acked;

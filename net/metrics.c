@@ -112,6 +112,9 @@
     X(peers_up, GAUGE, COUNT, "peers that this node is connected to and hears")                              \
     X(conflicts, COUNTER, COUNT, "concurrent writes with different values that have met here; clients read the newest") \
     X(refused, GAUGE, YES, "whether the cluster has no place for this node, which then serves no clients")   \
+    X(format_level, GAUGE, COUNT, "the format level of what this node writes and sends")                     \
+    X(format_level_highest, GAUGE, COUNT, "the highest level that this release knows; ANNEAL UPGRADE raises the cluster to it") \
+    X(stranded, GAUGE, YES, "whether this node cannot speak with nodes that were there before it, and so serves no clients") \
     X(time_from, TEXT, NONE, "whose clocks expiries go by: majority, own (no other is known), or undecided") \
     X(clock_offset_ms, GAUGE, MILLISECONDS, "by how much this node's clock is ahead of the cluster's time")  \
     X(removes_expired, GAUGE, YES, "whether expired keys are removed; if not, too few clocks are known, and they are only hidden")
@@ -288,6 +291,9 @@ static void take_replication(struct host *h, struct snapshot *s) {
     for (size_t i = 1; i < s->member_count; i++) s->peers_up += s->members[i].status == MEMBER_UP && s->members[i].connected;
     s->conflicts = conflicts_count(h->node->conflicts);
     s->refused = s->members[0].status == MEMBER_REFUSED;
+    s->format_level = gossip_level(gossip);
+    s->format_level_highest = LEVEL_HIGHEST;
+    s->stranded = gossip_is_stranded(gossip, NULL);
     set_text(s->time_from, "%s", time_from_text(gossip_time_from(gossip)));
     s->clock_offset_ms = s->members[0].clock_offset_ms;
     s->removes_expired = gossip_removes_expired(gossip);

@@ -94,6 +94,12 @@ static void keep_members(void *self, struct bytes table) {
     if (node->archive) archive_members(node->archive, table);
 }
 
+static void keep_level(void *self, unsigned level) {
+    struct node *node = self;
+    if (node->keeper) keeper_raise(node->keeper, level);
+    if (node->archive) archive_raise(node->archive, level);
+}
+
 void node_hear_posts(struct node *node, void (*hear)(void *arg, const struct post *post),
                      uint64_t (*subscribers)(void *arg, bool sharded, struct bytes channel), void *arg) {
     if (hear) node->posts.arg = arg; /* these are set first, since gossip may call `hear` at once */
@@ -104,6 +110,7 @@ void node_hear_posts(struct node *node, void (*hear)(void *arg, const struct pos
 void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     node->keeper = keeper;
     find_databases(node);
+    if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
     if (recovered) gossip_recovered(node->gossip, keeper_members_found(keeper));
 }
 
@@ -141,6 +148,7 @@ void node_reads_shard(void *self, uint32_t shard) {
 void node_read_shard(void *self, uint32_t shard) { gossip_shard_changed(((struct node *)self)->gossip, shard); }
 
 void node_was_closed(void *self, struct replica_id id) { gossip_declared_gone(((struct node *)self)->gossip, id); }
+void node_found_level(void *self, unsigned level) { gossip_level_found(((struct node *)self)->gossip, level); }
 void node_heard_members(void *self, struct bytes table) { gossip_add_members(((struct node *)self)->gossip, table); }
 
 static struct gossip *start_gossip(struct node *node, const struct node_config *config, struct replica_id self,
@@ -165,6 +173,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.applied.resetting = keep_resetting;
     gossip.applied.reset = keep_reset;
     gossip.applied.members = keep_members;
+    gossip.applied.level = keep_level;
     gossip.applied.self = node;
     gossip.self = self;
     gossip.self_index = index;

@@ -68,7 +68,7 @@ struct node {
         _Atomic uint64_t changes;
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
-    atomic_bool refused; /* the cluster has no place for this node, so clients get an error */
+    atomic_bool refused; /* the cluster has no place for this node, or the node is stranded, so clients get an error */
     struct {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */
         void *arg;
@@ -94,6 +94,7 @@ void node_tell_alive(struct node *node);
 void node_reads_shard(void *node, uint32_t shard);        /* archive_config.changing */
 void node_read_shard(void *node, uint32_t shard);         /* archive_config.changed */
 void node_heard_members(void *node, struct bytes table);  /* archive_config.members_read */
+void node_found_level(void *node, unsigned level);        /* archive_config.level_found */
 void node_was_closed(void *node, struct replica_id self); /* archive_config.stream_closed */
 void node_judged(void *node);                             /* archive_config.disk_data_checked */
 struct now node_now(const struct node *node); /* the cluster's time, and this node's monotonic clock */

@@ -82,6 +82,8 @@
       "nodes of the cluster to join, as host:port,host:port, with their gossip ports; one that can be reached is enough, and they may start later")  \
     X("join-patience-ms", JOIN_PATIENCE_MS, CONFIG_INTEGER, 0, "60000", 0, 86400000, "",                                                             \
       "a node that starts answers LOADING until it has what the other nodes had then, but not for longer than this")                                 \
+    X("new-cluster-ms", NEW_CLUSTER_MS, CONFIG_INTEGER, 0, "6000", 0, 86400000, "",                                                                  \
+      "an empty node with nobody to join waits so long to be dialled by nodes of an older release, before it takes the highest format level")        \
     X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 60000, "",                                                              \
       "for how many milliseconds a read that finds no key asks the other nodes for it, with rules as in final-deletes, such as: sess: 20 "           \
       "except *_LOCK match cart:*:items 5; empty: not at all")                                                                                       \

@@ -149,7 +149,7 @@ static void anneal_nodes(struct call *call) {
         char id[20], incarnation[20];
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
-        resp_map(call->out, 12);
+        resp_map(call->out, 13);
         put_text(call, "node", id);
         put_text(call, "incarnation", incarnation);
         put_text(call, "address", m[i].address);
@@ -164,6 +164,9 @@ static void anneal_nodes(struct call *call) {
         put_number(call, "unacked", (int64_t)m[i].unacked);
         put_number(call, "missing", (int64_t)m[i].missing);
         put_text(call, "memory", m[i].too_small ? "too-small" : "ok");
+        resp_bulk(call->out, bytes_str("format-level-highest"));
+        if (m[i].level_highest) resp_integer(call->out, m[i].level_highest);
+        else resp_null(call->out);
     }
     mem_free(m);
 }
@@ -246,6 +249,20 @@ static void anneal_forget(struct call *call) {
         resp_error(call->out, "ERR no such node");
 }
 
+static void anneal_upgrade(struct call *call) {
+    struct buf error = {0};
+    buf_printf(&error, "ERR every member must be up and know format level %d (ANNEAL FORGET removes one that is lost): ", LEVEL_HIGHEST);
+    bool loading = atomic_load(&call->session->host->loading), raised = !loading && gossip_upgrade(call->node->gossip, &error) == STATUS_OK;
+    buf_put_byte(&error, 0);
+    if (loading)
+        resp_error(call->out, "LOADING this node has just started, and does not know the members yet");
+    else if (raised)
+        resp_status(call->out, "OK");
+    else
+        resp_error(call->out, (const char *)error.data);
+    buf_fini(&error);
+}
+
 #define CLUSTER (COMMAND_READ | COMMAND_ALONE | COMMAND_LOADING)
 
 static const struct command rows[] = {
@@ -268,6 +285,8 @@ static const struct command rows[] = {
      "", "1.0.0", "O(N) for N nodes", "List the members of the cluster, this node first"},
     {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, 0, 0, 0,
      "", "1.0.0", "O(1)", "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node"},
+    {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, 0, 0, 0,
+     "", "1.0.0", "O(N) for N nodes", "Raise the cluster to the highest format level; after that no node can go back to an older release"},
     COMMAND_HELP("anneal"),
 };
 COMMAND_TABLE(cluster_commands, "cluster", rows);

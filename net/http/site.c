@@ -56,6 +56,7 @@ static const char *why_not_ready(struct site *site) {
     struct host *h = site->host;
     struct keeper *keeper = h->node->keeper;
     if (atomic_load(&h->loading) && !atomic_load(&h->joining)) return "loading: the node is reading the data that it had";
+    if (gossip_is_stranded(h->node->gossip, NULL)) return "version: the node cannot speak with nodes that were there before it; its log names the versions";
     if (atomic_load(&h->node->refused)) return "refused: the cluster has no place for this node";
     if (gossip_has_left(h->node->gossip)) return "left: the node has left the cluster, so other nodes do not get its writes";
     if (keeper && keeper_failure(keeper) != STATUS_OK) return "disk: the log cannot be written, so the node refuses writes";

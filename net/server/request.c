@@ -51,6 +51,14 @@ static void count_reply(struct session *s, struct buf *out, size_t before) {
     if (s->reply_mode == REPLY_SKIP_NEXT) s->reply_mode = REPLY_SKIPPING;
 }
 
+/* A stranded node says that instead of the usual reason. */
+static void reply_loading(struct host *h, struct buf *out, const char *usual) {
+    if (atomic_load(&h->node->refused) && gossip_is_stranded(h->node->gossip, NULL))
+        resp_error(out, "LOADING this node cannot speak with nodes that were there before it; its log names the versions");
+    else
+        resp_error(out, usual);
+}
+
 /* Writes are refused after the disk log has failed. Returns that failure, or STATUS_OK. */
 static enum status write_failure(const struct host *h) { return h->node->keeper ? keeper_failure(h->node->keeper) : STATUS_OK; }
 
@@ -95,10 +103,10 @@ static bool may_run(struct session *s, struct call *call) {
     else if (is_only_listening(s, flags))
         reply_only_listening(call);
     else if (atomic_load_explicit(&h->loading, memory_order_relaxed) && !(flags & (COMMAND_ALWAYS | COMMAND_LOADING)))
-        resp_error(out, atomic_load(&h->joining) ? "LOADING this node has just started, and is still getting data from the others"
-                                                 : "LOADING anneal is loading the dataset in memory");
+        reply_loading(h, out, atomic_load(&h->joining) ? "LOADING this node has just started, and is still getting data from the others"
+                                                       : "LOADING anneal is loading the dataset in memory");
     else if (atomic_load_explicit(&h->node->refused, memory_order_relaxed) && !(flags & (COMMAND_ALWAYS | COMMAND_LOADING)))
-        resp_error(out, "LOADING this node was refused by the cluster, which already has its maximum number of members; see INFO replication");
+        reply_loading(h, out, "LOADING this node was refused by the cluster, which already has its maximum number of members; see INFO replication");
     else if (flags & COMMAND_WRITE && (failure = write_failure(h)) != STATUS_OK)
         session_reply_misconf(out, failure);
     else

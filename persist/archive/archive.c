@@ -89,11 +89,19 @@ void archive_free_vectors(struct archive *a, struct vclock *vectors) {
     mem_free(vectors);
 }
 
+static void follow_level(struct archive *a, const struct object *object) {
+    if (object->level > atomic_load(&a->level) && a->config.level_found) a->config.level_found(a->config.arg, object->level);
+}
+
 bool archive_open(struct archive *a, const char *key, enum object_kind kind, struct bytes bytes, struct object *out, struct buf *plain) {
     enum status status = object_read(bytes, &a->config.keys, out, plain);
     if (status == STATUS_OK && out->kind != kind) status = STATUS_ERR_MALFORMED;
+    if (status == STATUS_OK) follow_level(a, out);
     if (status == STATUS_OK) return true;
-    if (archive_phase(a) == ARCHIVE_STREAMING) { /* a node that already works does not stop because of one object */
+    if (status == STATUS_ERR_VERSION && out->level > LEVEL_HIGHEST && (out->cluster == a->config.keys.tag || archive_phase(a) != ARCHIVE_STREAMING)) {
+        archive_stop(a, "%s was written by a newer version of anneal: it has format level %u, and this release reads levels %d to %d", key, out->level,
+                     LEVEL_FIRST, LEVEL_HIGHEST);
+    } else if (archive_phase(a) == ARCHIVE_STREAMING) { /* a node that already works does not stop because of one object */
         archive_log_failure(a, "%s cannot be read: %s", key, status_text(status));
         archive_count(a, read_damaged, 1);
     } else if (status == STATUS_ERR_CLUSTER) {
@@ -112,6 +120,7 @@ bool archive_open(struct archive *a, const char *key, enum object_kind kind, str
 bool archive_read_head(struct archive *a, const char *key, const struct object *object, struct segment_head *out) {
     struct replica_id writer;
     uint64_t number;
+    follow_level(a, object);
     if (object->kind != OBJECT_SEGMENT || segment_head_read(object->head, a->config.replicas, out) != STATUS_OK) return false;
     if (out->shard_count == a->config.shard_count && layout_read_segment_key(bytes_str(key), &writer, &number) &&
         replica_id_compare(writer, out->writer) == 0 && number == out->number)
@@ -141,6 +150,7 @@ struct archive *archive_new(const struct archive_config *config) {
     struct archive *a = mem_zero(1, sizeof *a);
     size_t words = (config->shard_count + 63) / 64;
     a->config = *config;
+    a->level = shard_level(config->shards[0]);
     a->shards = (struct replay){config->shards, config->shard_count, config->replicas};
     a->source = config->source.store.submit ? &a->config.source.store : &a->config.store;
     a->dirty = mem_zero(words, sizeof *a->dirty);
@@ -219,6 +229,12 @@ void archive_members(struct archive *a, struct bytes table) {
     buf_put_bytes(&a->members, table);
     a->members_new = true;
     pthread_mutex_unlock(&a->lock);
+}
+
+void archive_raise(struct archive *a, unsigned level) {
+    if (level <= atomic_load(&a->level)) return;
+    atomic_store(&a->level, level);
+    atomic_store(&a->level_new, true);
 }
 
 void archive_reset(struct archive *a, struct replica_id self) {
@@ -376,6 +392,7 @@ int64_t archive_step(struct archive *a, struct now now) {
     a->now = now;
     a->due_us = now.mono_us + STEP_US;
     adopt_new_identity(a);
+    if (atomic_exchange(&a->level_new, false)) a->stream.force_next = true;
     do {
         a->progress = false;
         poll(a, &a->config.store);

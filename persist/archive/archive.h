@@ -25,6 +25,7 @@
  * good, with the reason in archive_status.why, if
  *   - the store has no conditional writes (unless `unconditional` is set)
  *   - at the start, an object belongs to another cluster or needs a key that this node does not have
+ *   - an object has a format level that this release does not know
  *   - another process acts as this node
  *
  * Threads: archive_step and archive_free from one thread, all other functions from any. archive_dirty may be called
@@ -89,6 +90,8 @@ struct archive_config {
     void (*stream_closed)(void *arg, struct replica_id self);
     /* A table of cluster members was read from the store; gossip understands it. */
     void (*members_read)(void *arg, struct bytes table);
+    /* An object has a higher format level than this node. Nothing of it is applied yet. Call archive_raise. */
+    void (*level_found)(void *arg, unsigned level);
     void (*note)(void *arg, const char *text); /* a line for the log */
     void *arg;
 };
@@ -124,6 +127,8 @@ void archive_dirty(struct archive *a, uint32_t shard);
  * store would get neither x nor, if the peer dies, y. Call with the shard's lock. */
 void archive_capture(struct archive *a, uint32_t shard);
 void archive_members(struct archive *a, struct bytes table);
+/* The format level (lattice/level.h) is about to rise. Objects have it from now on, and a segment is stored at once to say so. */
+void archive_raise(struct archive *a, unsigned level);
 /* The node has dropped its data, and writes as a new replica from now on. */
 void archive_reset(struct archive *a, struct replica_id self);
 /* The processes that are alive, without this one. When a process dies, this node stores the writes that it has from

@@ -94,7 +94,7 @@ void creation_begin(struct archive *a, struct creation *c, const char *key, enum
     for (int i = 0; i < 2; i++) nonce[i] = a->config.clock.entropy(a->config.clock.self);
     memcpy(c->nonce, nonce, sizeof c->nonce);
     buf_empty(&c->object, KEPT_SEGMENTS * a->config.segment_bytes);
-    object_write(kind, c->nonce, head, plain, &a->config.keys, &c->object);
+    object_write(atomic_load(&a->level), kind, c->nonce, head, plain, &a->config.keys, &c->object);
     check_name(a, c);
 }
 

@@ -13,7 +13,7 @@
 #include "persist/crc32c.h"
 
 static const uint8_t MAGIC[4] = {'A', 'N', 'R', 'O'};
-enum { VERSION = 1, KIND_AT = 5, FLAGS_AT = 6, CLUSTER_AT = 8, HEAD_AT = 32, BODY_AT = 36, PLAIN_AT = 44, CRC_AT = 52 };
+enum { LEVEL_AT = 4, KIND_AT = 5, FLAGS_AT = 6, CLUSTER_AT = 8, HEAD_AT = 32, BODY_AT = 36, PLAIN_AT = 44, CRC_AT = 52 };
 enum { FLAG_LZ4 = 1, FLAG_SEALED = 2, FLAG_ZSTD = 4, FLAG_ALL = 7 };
 static const uint8_t FLAG_OF[] = {[CODEC_NONE] = 0, [CODEC_LZ4] = FLAG_LZ4, [CODEC_ZSTD] = FLAG_ZSTD};
 #define CRC_BYTES 4u
@@ -97,7 +97,7 @@ static void seal(struct buf *out, size_t start, size_t body_at, const uint8_t no
     out->len += SEAL_BYTES;
 }
 
-void object_write(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                   const struct keyring *keys, struct buf *out) {
     bool sealed = keys->count > 0;
     uint8_t fixed[OBJECT_FIXED_BYTES] = {0};
@@ -109,7 +109,7 @@ void object_write(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES]
     enum object_codec codec = put_body(kind, plain, out);
     size_t body_bytes = out->len - body_at;
     memcpy(fixed, MAGIC, sizeof MAGIC);
-    fixed[4] = VERSION;
+    fixed[LEVEL_AT] = (uint8_t)level;
     fixed[KIND_AT] = (uint8_t)kind;
     put_le(fixed + FLAGS_AT, FLAG_OF[codec] | (sealed ? FLAG_SEALED : 0u), 2);
     put_le(fixed + CLUSTER_AT, keys->tag, 8);
@@ -134,7 +134,8 @@ enum status object_read_head(struct bytes bytes, const struct keyring *keys, str
     if (head > OBJECT_HEAD_BYTES_MAX) return STATUS_ERR_MALFORMED;
     *need = OBJECT_FIXED_BYTES + head;
     if (bytes.len < *need) return STATUS_ERR_GAP;
-    *out = (struct object){.kind = (enum object_kind)at[KIND_AT],
+    *out = (struct object){.level = at[LEVEL_AT],
+                           .kind = (enum object_kind)at[KIND_AT],
                            .codec = flags & FLAG_ZSTD ? CODEC_ZSTD : flags & FLAG_LZ4 ? CODEC_LZ4 : CODEC_NONE,
                            .sealed = flags & FLAG_SEALED,
                            .cluster = get_le(at + CLUSTER_AT, 8),
@@ -142,7 +143,7 @@ enum status object_read_head(struct bytes bytes, const struct keyring *keys, str
                            .plain_bytes = get_le(at + PLAIN_AT, 8)};
     memcpy(out->nonce, at + OBJECT_NONCE_AT, OBJECT_NONCE_BYTES);
     if (get_le(at + CRC_AT, CRC_BYTES) != crc32c(crc32c(0, bytes_of(at, CRC_AT)), out->head)) return STATUS_ERR_MALFORMED;
-    if (at[4] != VERSION || flags > FLAG_ALL) return STATUS_ERR_VERSION;
+    if (out->level < LEVEL_FIRST || out->level > LEVEL_HIGHEST || flags > FLAG_ALL) return STATUS_ERR_VERSION;
     if (at[KIND_AT] == OBJECT_NONE || at[KIND_AT] >= OBJECT_KIND_COUNT || (flags & FLAG_LZ4 && flags & FLAG_ZSTD)) return STATUS_ERR_MALFORMED;
     return keys && keys->tag != out->cluster ? STATUS_ERR_CLUSTER : STATUS_OK;
 }

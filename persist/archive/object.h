@@ -4,6 +4,7 @@
  *   object := "ANRO" version:1 kind:1 flags:2 cluster:8 nonce:16 head-length:4 body-length:8 plain-length:8 head-crc:4
  *             head body crc:4                                                       little-endian
  *
+ * version     the format level (lattice/level.h) of its writer
  * cluster     a hash of the cluster's name and its number of shards
  * nonce       a random number of this object. If the reply to an upload was lost, the writer compares it to see whose object it is
  * head-crc    CRC-32C of everything before it, and of the head; in every version of the format
@@ -22,6 +23,7 @@
 #include "core/bytes.h"
 #include "core/keyring.h"
 #include "core/status.h"
+#include "lattice/level.h"
 
 #define OBJECT_FIXED_BYTES 56u
 #define OBJECT_NONCE_AT 16u
@@ -48,6 +50,7 @@ enum object_codec {
 const char *object_codec_name(enum object_codec codec);
 
 struct object {
+    unsigned level; /* also after ERR_VERSION */
     enum object_kind kind;
     enum object_codec codec; /* of the body */
     bool sealed;
@@ -58,7 +61,7 @@ struct object {
 };
 
 /* Appends an object to *out. If `keys` has no key, the object is not encrypted, but still has the tag of the cluster. */
-void object_write(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                   const struct keyring *keys, struct buf *out);
 /* Reads the head from the first bytes of an object. ERR_MALFORMED, ERR_VERSION: the bytes are damaged, or from a
  * newer version. ERR_CLUSTER: the object belongs to another cluster than `keys` say; NULL accepts any. ERR_GAP:

@@ -23,6 +23,7 @@
 
 #include "core/mem.h"
 #include "core/order.h"
+#include "lattice/level.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/replay.h"
@@ -41,9 +42,10 @@ struct keeper {
     struct keeper_config config;
     struct replay shards;
     struct journal *log;
-    uint64_t next_number; /* of the next file */
+    _Atomic uint64_t next_number; /* of the next file */
     _Atomic uint64_t found_bytes; /* size of the logs of earlier processes; they count as part of the log until a checkpoint replaces them */
-    struct buf header;
+    _Atomic unsigned level;
+    struct buf cluster; /* its name, with the terminating 0 */
 
     pthread_mutex_t gather;
     _Atomic uint64_t *dirty, *changed, *arriving; /* one bit for each shard */
@@ -58,6 +60,7 @@ struct keeper {
     struct journal *image;
     uint64_t image_number;
     uint32_t image_shard;
+    unsigned image_level; /* of its last header */
     uint64_t image_synced; /* bytes of it that are synced */
     bool healing;
 
@@ -89,7 +92,8 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->shards = (struct replay){config->shards, config->shard_count, config->replicas};
     k->log = journal_new(&config->disk);
     k->next_number = 1;
-    buf_printf(&k->header, KEEPER_HEADER, KEEPER_FORMAT, config->cluster, config->shard_count);
+    k->level = shard_level(config->shards[0]);
+    buf_put(&k->cluster, config->cluster, strlen(config->cluster) + 1);
     pthread_mutex_init(&k->gather, NULL);
     pthread_mutex_init(&k->lock, NULL);
     k->dirty = mem_zero(words, sizeof *k->dirty);
@@ -105,7 +109,7 @@ struct keeper *keeper_new(const struct keeper_config *config) {
 void keeper_free(struct keeper *k) {
     journal_free(k->log);
     if (k->image) journal_free(k->image);
-    buf_fini(&k->header);
+    buf_fini(&k->cluster);
     buf_fini(&k->members);
     mem_free((void *)k->dirty);
     mem_free((void *)k->changed);
@@ -171,6 +175,24 @@ void keeper_changed(struct keeper *k, uint32_t shard) {
     if (k->config.logs) set_bit(k->changed, &k->any_changed, shard);
 }
 
+static void put_header(const struct keeper *k, unsigned level, struct buf *out) {
+    buf_printf(out, KEEPER_HEADER, level, (const char *)k->cluster.data, k->config.shard_count);
+}
+
+/* Returns the level that the header has. */
+static unsigned add_header(struct keeper *k, struct journal *to) {
+    struct buf header = {0};
+    unsigned level = keeper_level(k);
+    put_header(k, level, &header);
+    journal_add(to, RECORD_HEADER, buf_bytes(&header));
+    buf_fini(&header);
+    return level;
+}
+
+static void follow_level(struct keeper *k) {
+    if (k->image_level < keeper_level(k)) k->image_level = add_header(k, k->image);
+}
+
 /* Writes an image of a shard. Clients decide how large a shard gets, so a large image is written in several records,
  * and each is written to the file before the next one is made, to save memory. */
 static enum status write_image(struct keeper *k, struct journal *to, uint32_t index) {
@@ -178,6 +200,7 @@ static enum status write_image(struct keeper *k, struct journal *to, uint32_t in
     struct buf piece = {0};
     enum status status = STATUS_OK;
     shard_lock(k->config.shards[index]);
+    if (to != k->log) follow_level(k);
     do {
         piece.len = 0;
         replay_write_locked_piece(&k->shards, index, &pieces, k->config.image_bytes_max, &piece);
@@ -300,6 +323,31 @@ void keeper_members(struct keeper *k, struct bytes table) {
     if (commit(k, true) != STATUS_OK) {}
 }
 
+unsigned keeper_level(struct keeper *k) { return atomic_load(&k->level); }
+
+/* Without a log, a file with nothing but a header keeps the level until the next checkpoint. An empty directory stays empty. */
+static enum status mark_level(struct keeper *k) {
+    struct keeper_status status;
+    char name[KEEPER_NAME_BYTES];
+    keeper_status(k, &status);
+    if (!status.log_bytes && !status.checkpoint_bytes && !status.saving) return STATUS_OK;
+    struct journal *mark = journal_new(&k->config.disk);
+    keeper_file_name(name, KEEPER_LOG, k->next_number++);
+    enum status result = journal_start(mark, name, false);
+    add_header(k, mark);
+    if (result == STATUS_OK) result = journal_sync(mark);
+    journal_free(mark);
+    return result;
+}
+
+void keeper_raise(struct keeper *k, unsigned level) {
+    if (level <= keeper_level(k)) return;
+    atomic_store(&k->level, level);
+    if (k->config.logs) add_header(k, k->log);
+    enum status status = k->config.logs ? commit(k, true) : mark_level(k);
+    if (status != STATUS_OK) note(k, "format level %u is not on the disk until the next checkpoint: %s", level, status_text(status));
+}
+
 struct bytes keeper_members_found(const struct keeper *k) { return buf_bytes(&k->members); }
 
 /* Logs images of the changed shards. The bit is taken and the image written under one lock, so that gather finds one
@@ -331,7 +379,7 @@ static enum status start_log(struct keeper *k, bool lose) {
     keeper_file_name(name, KEEPER_LOG, k->next_number++);
     enum status status = journal_start(k->log, name, lose);
     if (status == STATUS_OK) {
-        journal_add(k->log, RECORD_HEADER, buf_bytes(&k->header));
+        add_header(k, k->log);
         add_members(k, k->log); /* each log begins with the members, so the last log has the newest table */
         status = journal_sync(k->log);
     }
@@ -409,14 +457,13 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
      * attempt to recover has already begun a log, that one is used. */
     bool begun = k->healing && journal_status(k->log) == STATUS_OK;
     enum status status = k->config.logs && !begun ? start_log(k, k->healing) : STATUS_OK, log = journal_status(k->log);
-    if (!k->config.logs) k->next_number++;
-    k->image_number = k->next_number - 1;
+    k->image_number = k->config.logs ? k->next_number - 1 : k->next_number++;
     if (status == STATUS_OK) atomic_store(&k->found_bytes, 0);
     if (log != STATUS_OK) set_failure(k, log);
     if (status == STATUS_OK) status = disk->remove(disk->self, KEEPER_CHECKPOINT_TMP);
     k->image = journal_new(disk);
     if (status == STATUS_OK) status = journal_start(k->image, KEEPER_CHECKPOINT_TMP, false);
-    journal_add(k->image, RECORD_HEADER, buf_bytes(&k->header));
+    k->image_level = add_header(k, k->image);
     add_members(k, k->image);
     if (status != STATUS_OK) end_checkpoint(k, status, now_ms);
 }
@@ -532,12 +579,32 @@ static void apply_reset(struct keeper *k) {
     }
 }
 
+unsigned keeper_header_level(struct bytes header) {
+    static const char start[] = "anneal ";
+    size_t at = sizeof start - 1;
+    unsigned level = 0;
+    if (header.len < at || memcmp(header.data, start, at) != 0) return 0;
+    for (; at < header.len && level < UINT16_MAX && header.data[at] >= '0' && header.data[at] <= '9'; at++) level = level * 10 + (header.data[at] - '0');
+    return level;
+}
+
 static bool accept_header(struct recovering *r, struct bytes payload) {
-    if (bytes_equal(payload, buf_bytes(&r->k->header))) return true;
-    buf_printf(r->error, "the files here are of \"%.*s\", this is \"%.*s\"", (int)(payload.len ? payload.len - 1 : 0),
-               (const char *)payload.data, (int)r->k->header.len - 1, (const char *)r->k->header.data);
-    r->status = STATUS_ERR_CLUSTER;
-    return false;
+    struct buf own = {0};
+    unsigned level = keeper_header_level(payload);
+    put_header(r->k, level ? level : keeper_level(r->k), &own);
+    if (level > LEVEL_HIGHEST) {
+        buf_printf(r->error, "%s has format level %u, and this release reads levels %d to %d: start a newer release", r->name, level, LEVEL_FIRST,
+                   LEVEL_HIGHEST);
+        r->status = STATUS_ERR_VERSION;
+    } else if (!bytes_equal(payload, buf_bytes(&own))) {
+        buf_printf(r->error, "the files here are of \"%.*s\", this is \"%.*s\"", (int)(payload.len ? payload.len - 1 : 0),
+                   (const char *)payload.data, (int)own.len - 1, (const char *)own.data);
+        r->status = STATUS_ERR_CLUSTER;
+    } else if (level > keeper_level(r->k)) {
+        atomic_store(&r->k->level, level);
+    }
+    buf_fini(&own);
+    return r->status == STATUS_OK;
 }
 
 static void read_waiting(struct recovering *r) {

@@ -73,8 +73,9 @@ extern const struct metric_table keeper_recovery_metrics;
 
 /* Reads all files into the shards, syncs them, and opens a new log. Call before anything else uses the shards.
  *
+ * ERR_VERSION: the files have a format level that this release does not know.
  * ERR_CLUSTER: the files belong to another cluster, or to another number of shards. If a file cannot be read to its
- * end, that is an error too, not damage, since it may be readable later. In both cases no file was changed.
+ * end, that is an error too, not damage, since it may be readable later. In these cases no file was changed.
  *
  * Damaged bytes are no error. They are copied to a file anneal-damage.N. */
 enum status keeper_recover(struct keeper *k, int64_t now_ms, struct keeper_recovery *out, struct buf *error) MUST_CHECK;
@@ -104,6 +105,10 @@ void keeper_changed(struct keeper *k, uint32_t shard);
 void keeper_members(struct keeper *k, struct bytes table);
 /* The table that was read at the start. Valid until the next keeper_members. */
 struct bytes keeper_members_found(const struct keeper *k);
+/* The format level (lattice/level.h) is about to rise. It is on the disk before any data of that level is, so older releases refuse the files. */
+void keeper_raise(struct keeper *k, unsigned level);
+/* The level of the files that were read, or that of the shards if it is higher. */
+unsigned keeper_level(struct keeper *k);
 /* Call before the shards drop their data to start over as a new replica. Until keeper_reset, which the same thread
  * must call, nothing is logged and commits wait. Otherwise a new write could be mistaken for one that is already
  * logged, or be logged before the record that drops all data. */

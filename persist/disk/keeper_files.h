@@ -4,6 +4,8 @@
 
 #include <stdint.h>
 
+#include "core/bytes.h"
+
 #define KEEPER_NAME_BYTES 48
 /* A checkpoint deletes older files by these names, so nothing else may use them. */
 #define KEEPER_LOG "anneal-log"
@@ -23,7 +25,8 @@ uint64_t keeper_file_number(const char *name, const char *what);
 enum keeper_record {
     RECORD_HEADER = 1, RECORD_DELTAS, RECORD_IMAGE, RECORD_RESET, RECORD_END, RECORD_MEMBERS, RECORD_PIECE, RECORD_LAST_PIECE, RECORD_KINDS
 };
-#define KEEPER_FORMAT 1u
-#define KEEPER_HEADER "anneal %u, cluster %s, %u shards\n" /* the version of the format, the name of the cluster, the number of shards */
+/* A file has another header wherever the level has risen: older releases refuse a header that is not their own, at any place. */
+#define KEEPER_HEADER "anneal %u, cluster %s, %u shards\n" /* the format level, the name of the cluster, the number of shards */
+unsigned keeper_header_level(struct bytes header); /* 0: it is no header */
 
 #endif

@@ -175,7 +175,8 @@ class Cluster:
         os.makedirs(directory, exist_ok=True)
         join = ",".join(f"127.0.0.1:{p}" for p in self.gossip)
         command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory, "--join", join,
-                   "--enable-debug-command", "local", "--join-patience-ms", "0"] + self.options + list(options)
+                   "--enable-debug-command", "local", "--join-patience-ms", "0"]
+        command += (["--new-cluster-ms", "0"] if binary == SERVER else []) + self.options + list(options)
         if self.memcached:
             command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be

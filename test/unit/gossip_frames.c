@@ -14,14 +14,14 @@ STORY(refused_frames_are_counted_by_their_reason) {
     for (size_t i = 0; i < 4; i++) {
         speaks('a');
         assert_true(gossip_can_open(g, buf_bytes(&t.frame)));
-        t.frame.data[changes[i].at] ^= 1;
+        t.frame.data[changes[i].at] ^= 8;
         assert_false(gossip_can_open(g, buf_bytes(&t.frame)));
         frame_arrives();
         assert_counted(changes[i].counted);
     }
     speaks('a');
     t.frame.len = 0;
-    frame_seal(&config.keys, &t.sealer, bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
+    frame_seal(&config.keys, &t.sealer, seal_version(LEVEL_HIGHEST), bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
     frame_arrives();
     sends_part('a', (struct header){.count = 0}, harmless(3));
     sends_part('a', (struct header){.index = 2, .count = 2}, harmless(3));

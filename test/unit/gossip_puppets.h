@@ -206,7 +206,7 @@ static inline void deliver(int node, struct wire_writer w, uint32_t parts, bool 
     struct buf part = {0}, frame = {0};
     put_header(&part, id_of(node), (struct header){.number = ++puppets.messages, .count = parts});
     wire_finish(&w, &part);
-    frame_seal(&config.keys, &(struct sealer){.count = puppets.messages}, buf_bytes(&part), &frame);
+    frame_seal(&config.keys, &(struct sealer){.count = puppets.messages}, seal_version(LEVEL_HIGHEST), buf_bytes(&part), &frame);
     if (urgent) assert_true(gossip_urgent(g, buf_bytes(&frame), now(NULL)));
     else step((struct gossip_event){.kind = GOSSIP_FRAME, .frame = buf_bytes(&frame)});
     wire_fini(&w);

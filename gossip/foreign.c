@@ -1,0 +1,219 @@
+/* Nodes of this cluster that this one cannot speak with: their frames have a version that it does not read, or they do not know its format level.
+ *
+ * Only frames that the cluster's key opens count here. The header of a frame and its cipher are the same in all versions, and so is the beginning
+ * of a table of members. The log names each such node and both versions.
+ *
+ * One of the two must stop serving, or a rolling upgrade would go on and replace the last node that has the data. The newcomer does. This node is
+ * **stranded** while it hears a foreign process that started before it, unless it has members that are older still, or knows that its cluster was
+ * upgraded. A stranded node is not ready, and its clients get LOADING. An older release that is the newcomer cannot be taught that. It is told that
+ * the cluster refuses it, which has the same effect. */
+#include <stdio.h>
+
+#include "gossip/state.h"
+
+/* What a table of members says about its sender. */
+struct card {
+    uint64_t asks, token, epoch;
+    char address[GOSSIP_ADDRESS_MAX];
+};
+
+/* False: the message is no table of members. The ids in it are not kept, since its sender may never become a member. */
+static bool read_card(struct bytes message, struct card *out) {
+    struct replicas *replicas = replicas_new();
+    struct wire_reader r;
+    bool read = false;
+    if (message.len && wire_open(&r, message, replicas) == STATUS_OK) {
+        bool is_table = wire_read_u64(&r) == MESSAGE_MEMBERS;
+        *out = (struct card){0};
+        out->asks = wire_read_u64(&r);
+        out->token = wire_read_u64(&r);
+        (void)wire_read_u64(&r);
+        if (is_table && wire_read_u64(&r)) {
+            (void)wire_read_dot(&r);
+            struct bytes place = wire_read_bytes(&r);
+            out->epoch = wire_read_u64(&r);
+            if (!r.bad && place.len)
+                snprintf(out->address, sizeof out->address, "%.*s", (int)(place.len % GOSSIP_FRAME_BYTES_MAX), place.data);
+            out->address[strcspn(out->address, "/")] = 0;
+        }
+        read = is_table && !r.bad;
+        wire_close(&r);
+    }
+    replicas_free(replicas);
+    return read;
+}
+
+static bool is_heard(const struct gossip *g, const struct foreigner *f) {
+    return f->heard_us && g->now.mono_us - f->heard_us < g->config.down_ms * MS;
+}
+
+static void describe(const struct gossip *g, const struct foreigner *f, struct buf *out) {
+    buf_printf(out, "node %016llx%s%s ", (unsigned long long)f->id.node, *f->address ? " at " : "", f->address);
+    if (f->version < seal_version(LEVEL_FIRST))
+        buf_printf(out,
+                   "speaks version %u of the protocol (release c0ae976), and this node speaks versions %u to %u. These releases cannot run "
+                   "together: stop all nodes and start them again from their disks or their object store",
+                   f->version, seal_version(LEVEL_FIRST), seal_version(LEVEL_HIGHEST));
+    else if (f->version > seal_version(LEVEL_HIGHEST))
+        buf_printf(out,
+                   "speaks version %u of the protocol (format level %u), and this node speaks versions %u to %u (up to format level %d). "
+                   "This node needs a newer release",
+                   f->version, seal_level(f->version), seal_version(LEVEL_FIRST), seal_version(LEVEL_HIGHEST), LEVEL_HIGHEST);
+    else
+        buf_printf(out,
+                   "knows only format level %u (version %u of the protocol), and this node is at format level %u (version %u). "
+                   "That node needs a newer release",
+                   seal_level(f->version), f->version, gossip_level(g), seal_version(gossip_level(g)));
+}
+
+/* ----------------------------------------------------------------- stranded */
+
+static bool has_senior_member(const struct gossip *g, const struct foreigner *f) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        bool older_release = m->levels.highest && m->levels.highest < LEVEL_HIGHEST;
+        if (member_counts(m) && member_is_heard(g, m) && (older_release || m->epoch < f->epoch)) return true;
+    }
+    return false;
+}
+
+static bool strands(const struct gossip *g, const struct foreigner *f) {
+    bool upgraded = gossip_level(g) > LEVEL_FIRST && !g->levels.founded;
+    if (!is_heard(g, f) || (upgraded && f->version < seal_version(gossip_level(g)))) return false;
+    return f->epoch < g->levels.started_ms && !has_senior_member(g, f);
+}
+
+bool foreign_strands(const struct gossip *g, struct buf *why) {
+    for (uint32_t i = 0; i < FOREIGNERS_MAX; i++) {
+        if (!strands(g, &g->foreign.nodes[i])) continue;
+        if (why) describe(g, &g->foreign.nodes[i], why);
+        return true;
+    }
+    return false;
+}
+
+bool gossip_is_stranded(struct gossip *g, struct buf *why) {
+    pthread_mutex_lock(&g->lock);
+    bool stranded = foreign_strands(g, why);
+    pthread_mutex_unlock(&g->lock);
+    return stranded;
+}
+
+bool foreign_is_heard(const struct gossip *g) {
+    for (uint32_t i = 0; i < FOREIGNERS_MAX; i++)
+        if (is_heard(g, &g->foreign.nodes[i])) return true;
+    return false;
+}
+
+static void look_whether_stranded(struct gossip *g) {
+    bool stranded = foreign_strands(g, NULL);
+    if (stranded == g->foreign.stranded) return;
+    g->foreign.stranded = stranded;
+    g->levels.met_older = true;
+    gossip_note(
+        g, stranded ? "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it"
+                    : "this node serves clients again: it is not kept from nodes that were there before it");
+    if (g->config.refused) g->config.refused(g->config.applied.self, stranded || g->refused);
+}
+
+/* ------------------------------------------------------------ turning away */
+
+/* One node is dialled at a time, by a link of its own: it must not become a member, for which the others would wait. */
+static void turn_away(struct gossip *g, const struct card *card) {
+    struct join *j = &g->foreign.knocker;
+    if (j->link >= 0 || !*card->address) return;
+    *j = (struct join){.link = members_dial(g, card->address, false)};
+    if (j->link >= 0) g->link_join[j->link] = j;
+    g->foreign.token = card->token;
+    g->foreign.level = levels_highest_of(card->asks);
+    g->foreign.hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+}
+
+static void send_refusal(struct gossip *g, struct join *j) {
+    struct wire_writer w;
+    wire_init(&w, g->config.replicas);
+    wire_u64(&w, MESSAGE_MEMBERS);
+    wire_u64(&w, ASKS_REFUSES | levels_asks(g));
+    wire_u64(&w, 0);
+    wire_u64(&w, g->foreign.token);
+    wire_u64(&w, 0);
+    transfer_send_link_as(g, j->link, &w, seal_version(g->foreign.level));
+    j->said_us = g->now.mono_us;
+}
+
+void foreign_tick(struct gossip *g) {
+    struct join *j = &g->foreign.knocker;
+    if (!g->foreign.any) return;
+    if (j->link >= 0 && j->up && !j->said_us) send_refusal(g, j);
+    if (j->link >= 0 && g->now.mono_us >= g->foreign.hangup_us) members_hangup_join(g, j);
+    look_whether_stranded(g);
+    g->foreign.any = j->link >= 0 || foreign_is_heard(g);
+}
+
+/* ------------------------------------------------------------------ hearing */
+
+/* Returns the entry of the process, or else one that may be used for it; NULL: there is none. */
+static struct foreigner *entry_of(struct gossip *g, struct replica_id id) {
+    struct foreigner *spare = NULL;
+    for (uint32_t i = 0; i < FOREIGNERS_MAX; i++) {
+        struct foreigner *f = &g->foreign.nodes[i];
+        if (f->heard_us && f->id.node == id.node) return f;
+        if (!spare && !is_heard(g, f)) spare = f;
+    }
+    return spare;
+}
+
+#define NOTE_MS 60000
+
+/* A process that has not told when it started was there before this one if it is heard as soon as it can dial. */
+static void hear(struct gossip *g, struct replica_id id, unsigned version, const struct card *card) {
+    struct foreigner *f = entry_of(g, id);
+    struct buf text = {0};
+    g->foreign.any = true;
+    if (!f) return;
+    if (!is_heard(g, f) || replica_id_compare(f->id, id) != 0) {
+        bool at_once = !g->joining.begun || g->now.mono_us - g->joining.since_us < g->config.down_ms * MS;
+        *f = (struct foreigner){.id = id, .epoch = at_once ? g->levels.started_ms - 1 : UINT64_MAX};
+    }
+    f->heard_us = g->now.mono_us;
+    f->version = version;
+    if (card && card->epoch) {
+        if (!*f->address) f->noted_us = 0;
+        f->epoch = card->epoch;
+        memcpy(f->address, card->address, sizeof f->address);
+    }
+    if (f->noted_us && g->now.mono_us - f->noted_us < NOTE_MS * MS) return;
+    f->noted_us = g->now.mono_us;
+    describe(g, f, &text);
+    gossip_note(g, "%.*s", (int)text.len, (const char *)text.data);
+    buf_fini(&text);
+}
+
+void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) {
+    struct card card;
+    bool has_card = read_card(message, &card);
+    if (has_card && version < seal_version(LEVEL_FIRST) && levels_are_told(card.asks))
+        return; /* a node of this release looks for c0ae976 */
+    g->stats.frames_version++;
+    hear(g, sender, version, has_card ? &card : NULL);
+}
+
+bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes message) {
+    const struct member *from = member_known(g, sender);
+    struct card card;
+    if ((from && from->levels.highest >= gossip_level(g)) || replica_id_compare(sender, g->config.self) == 0) return true;
+    bool has_card = read_card(message, &card);
+    if (has_card && levels_highest_of(card.asks) >= gossip_level(g)) return true;
+    if (!has_card) {
+        g->stats.frames_stranger++;
+        return false;
+    }
+    g->stats.frames_version++;
+    hear(g, sender, seal_version(levels_highest_of(card.asks)), &card);
+    if (!foreign_strands(g, NULL)) turn_away(g, &card);
+    return false;
+}
+
+void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level) {
+    hear(g, sender, seal_version(level), &(struct card){.epoch = g->levels.started_ms - 1});
+}

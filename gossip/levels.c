@@ -1,0 +1,248 @@
+/* The cluster's format level (lattice/level.h): how a node finds it, and how it rises.
+ *
+ * The version of a frame says at which level its sender is. A node that gets a frame of a higher level takes that level before it reads the frame.
+ * So the level spreads with any message, and never falls. Each table of members also says the highest level that its sender knows, in bits of
+ * the field `asks` that b70f733 passes over.
+ *
+ * An empty node cannot know whether it is part of an older cluster. So it writes the first level, which all releases read, until it is sure that
+ * the cluster is new. For that it tells the others its origin:
+ *
+ *   UNKNOWN   it has met an older release, has writes of a process that is no member, or an address of `join` has not answered
+ *   WAITING   it has nobody to join, and waits for new_cluster_ms: members of an older cluster may still dial it
+ *   NEW       nothing that it knows is older than its members
+ *
+ * A node that is NEW, and has heard that of all members, founds the cluster at the highest level. */
+#include "gossip/state.h"
+
+#define ORIGIN_SHIFT 2u /* in the field `asks` */
+#define HIGHEST_SHIFT 8u
+#define SELF_FOUND_WAITS 5 /* a name in `join` that led to this node may have other addresses, so it is tried several times */
+#define HINT_MS 10000      /* the log tells of a possible upgrade once that has been so for this long */
+
+uint64_t levels_asks(const struct gossip *g) {
+    return (uint64_t)LEVEL_HIGHEST << HIGHEST_SHIFT | (uint64_t)g->levels.origin << ORIGIN_SHIFT;
+}
+
+unsigned levels_highest_of(uint64_t asks) {
+    unsigned highest = (uint8_t)(asks >> HIGHEST_SHIFT);
+    return highest ? highest : LEVEL_FIRST;
+}
+
+bool levels_are_told(uint64_t asks) { return (uint8_t)(asks >> HIGHEST_SHIFT) != 0; }
+
+unsigned gossip_level(const struct gossip *g) { return atomic_load(&g->levels.now); }
+
+static void tell_all(struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->up) members_send(g, g->members[i], false);
+}
+
+static void set_level(struct gossip *g, unsigned level) {
+    atomic_store(&g->levels.now, level);
+    atomic_thread_fence(memory_order_seq_cst); /* a thread that sees a shard's new level also sees that of the disk log and the store */
+    for (uint32_t s = 0; s < g->config.shard_count; s++) shard_set_level(g->config.shards[s], level);
+}
+
+void levels_start(struct gossip *g) {
+    g->levels.started_ms = g->epoch;
+    set_level(g, g->config.level ? g->config.level : LEVEL_FIRST);
+}
+
+/* The disk and the store come first: an older release must refuse them before they have anything that it would misread. */
+static void raise_level(struct gossip *g, unsigned level, const char *why) {
+    if (level <= gossip_level(g)) return;
+    if (g->config.applied.level) g->config.applied.level(g->config.applied.self, level);
+    set_level(g, level);
+    gossip_note(g, "the format level is %u: %s", level, why);
+    tell_all(g);
+}
+
+void gossip_level_found(struct gossip *g, unsigned level) {
+    pthread_mutex_lock(&g->lock);
+    raise_level(g, level, "stored data has that level");
+    pthread_mutex_unlock(&g->lock);
+}
+
+/* ------------------------------------------------------------ other members */
+
+void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
+    unsigned origin = asks >> ORIGIN_SHIFT & 3;
+    from->levels.highest = levels_highest_of(asks);
+    from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
+    if (from->levels.highest < LEVEL_HIGHEST) g->levels.met_older = true;
+    g->levels.next_us = 0;
+}
+
+/* Returns a member that is heard and does not know the level; NULL: there is none. */
+static const struct member *heard_below(const struct gossip *g, unsigned level) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (member_counts(m) && m->levels.highest && m->levels.highest < level && member_is_heard(g, m)) return m;
+    }
+    return NULL;
+}
+
+/* A process that was never heard at this cluster's level may have founded a cluster of its own while it was cut off. Following it would shut out
+ * the members that run an older release. */
+bool levels_follow(struct gossip *g, const struct member *from, unsigned level) {
+    const struct member *older = heard_below(g, level);
+    if (older && g->joining.over && !(from && from->levels.highest)) {
+        if (!g->levels.noted_apart_us || g->now.mono_us - g->levels.noted_apart_us >= g->config.down_ms * MS) {
+            g->levels.noted_apart_us = g->now.mono_us;
+            gossip_note(g,
+                        "a node at format level %u is kept out, since member %016llx at %s knows only level %u. "
+                        "The two parts merge when all members run this release",
+                        level, (unsigned long long)older->id.node, older->address, older->levels.highest);
+        }
+        return false;
+    }
+    g->levels.founded = g->levels.origin == ORIGIN_NEW && from && from->levels.origin == ORIGIN_NEW;
+    raise_level(g, level, "another node has that level");
+    return true;
+}
+
+/* ----------------------------------------------------------------- founding */
+
+static bool has_writes_of_others(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        shard_view_look(g, s);
+        const struct vclock *applied = &g->shards[s].applied;
+        for (uint32_t r = 1; r < applied->count; r++) {
+            if (!applied->counter[r] || r == g->config.self_index) continue;
+            const struct member *m = member_known(g, replicas_id(g->config.replicas, (uint16_t)r));
+            if (!m || !m->levels.highest) return true;
+        }
+    }
+    return false;
+}
+
+static bool has_answered(const struct join *j) { return j->is_self || j->self_us || j->answered; }
+
+static const struct join *unanswered_join(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->join_count; i++)
+        if (!has_answered(&g->joins[i])) return &g->joins[i];
+    return NULL;
+}
+
+/* Returns how long this node waits to be dialled: not at all if it has joined another node. */
+static int64_t wait_us(const struct gossip *g) {
+    int64_t waits = 1;
+    for (uint32_t i = 0; i < g->join_count; i++) {
+        if (g->joins[i].answered) return 0;
+        if (g->joins[i].self_us) waits = SELF_FOUND_WAITS;
+    }
+    return waits * g->config.new_cluster_ms * MS;
+}
+
+static enum origin own_origin(struct gossip *g) {
+    if (!g->config.founds || g->recovered || g->levels.met_older || unanswered_join(g) || has_writes_of_others(g)) return ORIGIN_UNKNOWN;
+    return g->now.mono_us - g->joining.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+}
+
+static enum origin cluster_origin(const struct gossip *g) {
+    enum origin least = g->levels.origin;
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (g->known[i]->levels.origin < least) least = g->known[i]->levels.origin;
+    return least;
+}
+
+static void look_whether_new(struct gossip *g) {
+    enum origin before = g->levels.origin;
+    g->levels.origin = own_origin(g);
+    if (cluster_origin(g) == ORIGIN_NEW) {
+        g->levels.founded = true;
+        raise_level(g, LEVEL_HIGHEST, "this is a new cluster");
+    } else if (g->levels.origin != before) {
+        tell_all(g);
+    }
+}
+
+bool levels_are_awaited(const struct gossip *g) {
+    return gossip_level(g) < LEVEL_HIGHEST && g->levels.origin == ORIGIN_NEW && cluster_origin(g) == ORIGIN_WAITING &&
+           g->now.mono_us - g->joining.since_us < (g->config.new_cluster_ms + g->config.heartbeat_ms) * MS;
+}
+
+/* ---------------------------------------------------------------- upgrading */
+
+/* Returns why the member stands in the way of an upgrade; NULL: it does not. A member that is down may be going back to an older release. */
+static const char *hindrance(const struct gossip *g, const struct member *m) {
+    if (!member_counts(m)) return NULL;
+    if (m->levels.highest && m->levels.highest < LEVEL_HIGHEST) return "runs an older release";
+    if (member_status_of(g, m) != MEMBER_UP) return "is down";
+    return m->levels.highest ? NULL : "has not told its release yet";
+}
+
+#define NAMED_MAX 20u
+
+/* Appends to *why, unless it is NULL. */
+static bool may_upgrade(const struct gossip *g, struct buf *why) {
+    const struct join *silent = g->known_count ? NULL : unanswered_join(g);
+    uint32_t count = 0;
+    if (silent && why) buf_printf(why, "%s, an address of join, has not answered, so the members are not known", silent->address);
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        const char *reason = hindrance(g, m);
+        if (!reason || ++count > NAMED_MAX || !why) continue;
+        buf_printf(why, "%s%016llx%s%s %s", count > 1 ? ", " : "", (unsigned long long)m->id.node, *m->address ? " at " : "", m->address,
+                   reason);
+    }
+    if (count > NAMED_MAX && why) buf_printf(why, ", and %u more", count - NAMED_MAX);
+    return !silent && !count;
+}
+
+enum status gossip_upgrade(struct gossip *g, struct buf *why) {
+    pthread_mutex_lock(&g->lock);
+    g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
+    bool may = gossip_level(g) == LEVEL_HIGHEST || (may_upgrade(g, why) && !foreign_strands(g, why));
+    if (may) {
+        g->levels.founded = false;
+        raise_level(g, LEVEL_HIGHEST, "ANNEAL UPGRADE was sent to this node");
+    }
+    pthread_mutex_unlock(&g->lock);
+    return may ? STATUS_OK : STATUS_ERR_BUSY;
+}
+
+static void hint(struct gossip *g) {
+    struct levels *l = &g->levels;
+    const struct join *silent = unanswered_join(g);
+    bool may = may_upgrade(g, NULL) && cluster_origin(g) == ORIGIN_UNKNOWN && !foreign_strands(g, NULL);
+    if (!may)
+        l->upgradable_us = l->hinted = 0;
+    else if (!l->upgradable_us)
+        l->upgradable_us = g->now.mono_us;
+    if (may && !l->hinted && g->now.mono_us - l->upgradable_us >= (l->met_older ? 0 : HINT_MS * MS)) {
+        l->hinted = true;
+        gossip_note(
+            g,
+            "all members know format level %d, and the cluster is at level %u. Send ANNEAL UPGRADE to one node when none needs to go "
+            "back to an older release",
+            LEVEL_HIGHEST, gossip_level(g));
+    }
+    if (silent && !l->noted_silent && !l->met_older && !g->recovered && g->now.mono_us - g->joining.since_us >= HINT_MS * MS) {
+        l->noted_silent = true;
+        gossip_note(g, "the format level stays %u until %s answers: a cluster of an older release may be there", gossip_level(g),
+                    silent->address);
+    }
+}
+
+/* Tables may be lost, so a member is asked until it has told what this node waits for. */
+static void ask_members(struct gossip *g) {
+    bool founding = gossip_level(g) < LEVEL_HIGHEST && g->levels.origin == ORIGIN_NEW;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (m->up && member_counts(m) && (!m->levels.highest || (founding && m->levels.origin != ORIGIN_NEW))) members_send(g, m, true);
+    }
+}
+
+int64_t levels_tick(struct gossip *g) {
+    struct levels *l = &g->levels;
+    if (g->now.mono_us < l->next_us) return l->next_us;
+    if (g->now.mono_us >= l->ask_us) {
+        l->ask_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+        ask_members(g);
+    }
+    if (gossip_level(g) < LEVEL_HIGHEST) look_whether_new(g);
+    if (gossip_level(g) < LEVEL_HIGHEST) hint(g);
+    l->next_us = l->ask_us;
+    return l->next_us;
+}
