@@ -440,6 +440,11 @@ void check_settled(struct run *r) {
         for (uint32_t i = 0; i < nodes; i++) tags_check(r, i);
         settle(r);
     }
+    if (r->apps && !r->failed) {
+        apps_settle(r);
+        settle(r);
+        apps_judge(r);
+    }
     bool drained = !r->failed && jobs_drain(r);
     if (drained) settle(r);
     for (uint32_t i = 0; i < nodes && !r->failed; i++) {

@@ -24,6 +24,8 @@ static void set_option(struct config *config, const char *name, const char *valu
     assert(status == STATUS_OK);
 }
 
+void client_sets(struct client *c, const char *name, const char *value) { set_option(c->config, name, value); }
+
 static void limit(struct config *config, int64_t bytes, uint64_t policy) {
     static const char *const policies[] = {"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl"};
     char text[24];
@@ -93,6 +95,7 @@ void client_up(struct run *r, uint32_t index) {
 static void on_message(void *session, struct bytes message) {
     struct client *c = ((struct session *)session)->owner;
     if (session == c->listener) posts_hear(c, message);
+    else if (session == c->noticer) notices_hear(c, message);
     else cache_hears(c, message);
 }
 
@@ -102,6 +105,11 @@ void client_hears(struct client *c) {
 }
 
 static void client_free(struct client *c) {
+    if (c->noticer) {
+        resp_client_free(c->noticer_resp);
+        session_free(c->noticer);
+        buf_fini(&c->noticer_reply);
+    }
     if (c->session) {
         resp_client_free(c->session_resp);
         resp_client_free(c->waiter_resp);

@@ -20,6 +20,7 @@ struct total {
     uint64_t seeds, failed, trace;
     struct world_stats world;
     struct run_counts counts;
+    struct app_counts apps;
     struct shard_facts facts;
     struct shard_paths paths;
     struct gossip_stats gossip;
@@ -73,6 +74,7 @@ static void run_seed(struct run *r) {
     struct world_ports ports = {on_restart, on_kept, on_loads, on_stored, on_stopped, r->watch ? on_step : NULL, r};
     r->world = world_new(r->seed, &r->swarm, &ports);
     r->model = model_new();
+    apps_open(r);
     world_verbose(r->world, r->verbose);
     world_run(r->world, 500000);
     world_faults_begin(r->world);
@@ -92,6 +94,7 @@ static void run_seed(struct run *r) {
 static void run_free(struct run *r) {
     for (int i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&r->watched[i]);
     buf_fini(&r->whole);
+    apps_close(r);
     checks_fini(r);
     promises_fini(r);
     world_free(r->world);
@@ -145,6 +148,7 @@ static bool run_one(const struct command_line *line, uint64_t seed, struct total
     total->trace ^= world_trace_hash(run->world);
     add_all(&total->world, &stats, sizeof stats);
     add_all(&total->counts, &run->counts, sizeof run->counts);
+    add_all(&total->apps, &run->app_counts, sizeof run->app_counts);
     add_all(&total->facts, &run->facts, sizeof run->facts);
     add_all(&total->paths, &run->paths, sizeof run->paths);
     add_all(&total->gossip, &run->gossip, sizeof run->gossip);
@@ -164,6 +168,9 @@ static void print_also(uint64_t count, const char *what) {
 static void print_total(const struct total *t) {
 #define X(name, help) print_taken(t->counts.name, help);
     RUN_COUNTS(X)
+#undef X
+#define X(name, help) print_also(t->apps.name, help);
+    APP_COUNTS(X)
 #undef X
 #define X(name, help) print_taken(t->world.name, help);
     WORLD_STATS(X)

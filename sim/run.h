@@ -5,6 +5,7 @@
 #include "lattice/recount.h"
 #include "net/clients/session.h"
 #include "net/resp/client.h"
+#include "sim/apps.h"
 #include "sim/model.h"
 #include "sim/world.h"
 
@@ -88,6 +89,10 @@ struct client {
     bool listens, misheard;                     /* the listener has subscribed; it got a message that it should not have got */
     uint64_t posts_heard;
     struct heard_post heard[WORLD_NODES_MAX];   /* by the node that published */
+    struct session *noticer; /* see notices.c; NULL: none yet */
+    struct resp_client *noticer_resp;
+    struct buf noticer_reply;
+    struct reader *reader;
     struct replica_id wait_self; /* the node's replica id when the WAIT was sent */
     uint64_t *wait_marks;        /* by shard: the mutation that peers must have applied; NULL: no WAIT */
     uint64_t wait_others[WORLD_NODES_MAX]; /* by node: its incarnation when the WAIT was sent; 0: it was down */
@@ -212,6 +217,8 @@ struct run {
     uint64_t posted; /* messages of channels */
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
     uint64_t revoked_next;
+    struct apps *apps;
+    struct app_counts app_counts;
     struct run_counts counts;
     struct shard_facts facts;
     struct shard_paths paths;
@@ -233,6 +240,7 @@ struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *con
 /* Lets the node remove expired keys. */
 void client_expires(struct run *r, uint32_t index);
 void client_limit(struct run *r, uint32_t index, int64_t bytes); /* sets maxmemory */
+void client_sets(struct client *c, const char *name, const char *value); /* an option; inside world_enter */
 void client_wait(struct run *r, uint32_t index); /* sends a write and a WAIT; the WAIT's reply is checked when it comes */
 void client_pop(struct run *r, uint32_t index);
 bool client_travels(struct run *r, uint32_t index, int argc, const char *const *argv); /* for traveller.c, which gets the reply; false: it cannot */

@@ -251,6 +251,14 @@ static void pick_tags(uint64_t seed, struct swarm *s) {
     if (s->tags && rng_percent(&rng, 50)) s->skew_ms = s->jumps = s->drift = 0;
 }
 
+#define APPS_PERCENT 0 /* of the runs */
+
+static void pick_apps(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0xa995);
+    s->apps = rng_percent(&rng, APPS_PERCENT) ? 20 + upto(&rng, 60) : 0;
+}
+
 /* Values that are evicted on some nodes are lost with the memory of the others. What a node shows of keys whose values it has evicted depends on
  * the moment, so the checks that need a reply at once are left out. A node that knows only dead members takes itself for cut off: it deletes for
  * good what does not fit, and the model does not know. */
@@ -314,6 +322,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     pick_regions(seed, out);
     pick_jobs(seed, out);
     pick_rooms(seed, out);
+    pick_apps(seed, out);
     if (given->nodes != SWARM_UNSET) out->rooms = out->travels = 0; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
@@ -325,6 +334,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
         if (value != SWARM_UNSET) *swarm_at(out, i) = value;
     }
     if (out->rooms) keep_values(out);
+    if (out->apps && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
     if (!out->disks) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
     if (!out->stores) out->store_fails = out->store_outs = out->disks_lost = out->list_lag_ms = 0;
     if (!out->disks && !out->stores) out->crashes_all = 0;

@@ -91,6 +91,7 @@
     X(dead, 0, 1000, "dead members that the first node knows when it starts")                                                       \
     X(pods, 0, 100, "percent of restarts with a new id and address, without disk and store")                                        \
     X(rooms, 0, 1 << 30, "maxmemory of all nodes but the first; they evict values. No node then loses its memory. 0: no limit")            \
+    X(apps, 0, 100, "percent of commands of applications: sessions, rate limiters, settings; then at most one clock is wrong")      \
     X(revokes, 0, 100, "percent of commands that revoke keys, or write or read such keys")                                          \
     X(tags, 0, 100, "percent of commands that purge tags, or write or read keys with tags")
 

@@ -11,6 +11,7 @@
  *   r0, r1 ...   keys that are revoked (revocations.c)
  *   g0, g1 ...   keys with tags (tags.c)
  *   w0, w1 ...   written before a WAIT (client.c)
+ *   sess:1 ...   sessions; also limit:2, conf:3 and note:4 (apps.c)
  *   {x0}s ...    written by transactions (transaction.c) */
 #include <assert.h>
 #include <stdio.h>
@@ -175,7 +176,10 @@ static void flush(struct run *r, uint32_t index, const char *command, uint32_t s
 static void flush_some(struct run *r, uint32_t index) {
     bool one = r->swarm.databases && rng_percent(world_rng(r->world), 50);
     uint32_t shown = one ? shown_keys(r, index) : 0;
-    if (world_node(r->world, index)) flush(r, index, one ? "FLUSHDB" : "FLUSHALL", shown);
+    if (!world_node(r->world, index)) return;
+    apps_flush_begins(r, index);
+    flush(r, index, one ? "FLUSHDB" : "FLUSHALL", shown);
+    apps_flush_ends(r);
 }
 
 void flush_database(struct run *r, uint32_t index, unsigned database) {
@@ -378,6 +382,7 @@ void client_acts(struct run *r) {
     const struct swarm *s = &r->swarm;
     struct rng *rng = world_rng(r->world);
     operator_acts(r);
+    apps_tick(r);
     clients_retry(r);
     uint32_t index = (uint32_t)rng_below(rng, world_node_count(r->world));
     if (!world_node(r->world, index) || world_stands_still(r->world, index)) return;
@@ -387,7 +392,8 @@ void client_acts(struct run *r) {
     /* Likewise, a full node makes room before a write, and removes tags whose values are gone. */
     if (s->rooms && s->tags) client_ask(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"});
     if (rng_percent(rng, 2)) check_state(r, index);
-    if (s->lives && rng_percent(rng, (unsigned)s->lives)) lifetime_acts(r, index);
+    if (s->apps && rng_percent(rng, (unsigned)s->apps)) apps_act(r, index);
+    else if (s->lives && rng_percent(rng, (unsigned)s->lives)) lifetime_acts(r, index);
     else if (s->revokes && rng_percent(rng, (unsigned)s->revokes)) revocations_act(r, index);
     else if (s->tags && rng_percent(rng, (unsigned)s->tags)) tags_act(r, index);
     else if (s->transactions && rng_percent(rng, (unsigned)s->transactions)) transaction_acts(r, index);

@@ -74,7 +74,7 @@ static void hear_of_the_gone(struct world *w, const char *text) {
     size_t len = strlen(text);
     const char *id = strstr(text, "member ") == text ? text + 7 : strstr(text, "node ") == text ? text + 5 : NULL;
     if (!id || len < 8 || (strcmp(text + len - 8, " is gone") != 0 && strcmp(text + len - 8, " is left") != 0)) return;
-    uint64_t node = strtoull(id, NULL, 16);
+    uint64_t node = strtoull(id, NULL, 16) & UINT32_MAX; /* the upper half counts the new ids of a pod */
     if (node >= 1 && node <= w->node_count) world_gives_up(w, (uint32_t)node - 1);
 }
 
@@ -450,7 +450,11 @@ size_t world_members(struct world *w, uint32_t index, struct member_info *out, s
 }
 
 bool world_lost_power(const struct world *w, uint32_t index) { return w->nodes[index].lost_power; }
-void world_gives_up(struct world *w, uint32_t index) { w->nodes[index].given_up = true; }
+void world_gives_up(struct world *w, uint32_t index) {
+    w->nodes[index].given_up = true;
+    w->nodes[index].times_given_up++;
+}
+uint64_t world_times_given_up(const struct world *w, uint32_t index) { return w->nodes[index].times_given_up; }
 bool world_was_ended_alive(const struct world *w, uint32_t index) { return w->nodes[index].ended_alive; }
 bool world_is_void(const struct world *w, uint32_t index) { return w->nodes[index].is_void; }
 bool world_lost_doubted(const struct world *w, uint32_t index) { return w->nodes[index].lost_doubted; }

@@ -1,0 +1,52 @@
+/* Applications that use keys with a time to live, and judges that know only what the README promises to them. See apps.c. */
+#ifndef ANNEAL_SIM_APPS_H
+#define ANNEAL_SIM_APPS_H
+
+#include "core/bytes.h"
+
+#define APP_COUNTS(X)                                                                                                                      \
+    X(taken, "writes of applications that were taken")                                                                                     \
+    X(whole, "sessions and rate limiters that had all their writes")                                                                       \
+    X(prolonged, "sessions that were there after their first expiry")                                                                      \
+    X(outlived, "sessions that were there after a node had missed their prolongation")                                                     \
+    X(sessions_ended, "sessions that had ended")                                                                                           \
+    X(mortal, "rate limiters that had an expiry")                                                                                          \
+    X(met_an_end, "rate limiters that had ended, though a write had met a DEL or a new window")                                            \
+    X(adds_won, "writes under an expiry that were there after a concurrent DEL")                                                           \
+    X(hits, "settings and pages that had the expiry of their SET")                                                                         \
+    X(winners, "winners of concurrent SETs that had their own expiry")                                                                     \
+    X(noticed, "expiries of which a subscriber and a tracking client heard in time")                                                       \
+    X(noticed_apart, "expiries of which they heard while a member was not heard")                                                          \
+    X(swept, "nodes that kept no expired key once all members were heard")                                                                 \
+    X(excused, "keys of applications that may have been lost with a node")
+
+struct app_counts {
+#define X(name, help) uint64_t name;
+    APP_COUNTS(X)
+#undef X
+};
+
+struct run;
+struct client;
+
+/* apps.c. In runs without applications, r->apps is NULL and these do nothing. */
+void apps_open(struct run *r);
+void apps_close(struct run *r);
+void apps_tick(struct run *r);                /* before each command: nodes remove expired keys, as often as the server does */
+void apps_act(struct run *r, uint32_t index); /* a client of an application uses this node */
+/* Before and after the node flushes database 0. */
+void apps_flush_begins(struct run *r, uint32_t index);
+void apps_flush_ends(struct run *r);
+void apps_settle(struct run *r); /* all faults are over: lets the seconds pass in which expired keys must go, and checks that */
+void apps_judge(struct run *r);  /* all nodes agree: judges all keys on all nodes */
+bool hears_all_members(struct run *r, uint32_t index);
+
+/* notices.c */
+struct notices;
+struct notices *notices_new(void); /* free it with mem_free */
+void notices_forget(struct notices *n);
+void notices_act(struct run *r, struct notices *n, uint32_t index, int64_t life_ms);
+void notices_judge(struct run *r, struct notices *n, uint32_t index); /* the node has just looked for expired keys */
+void notices_hear(struct client *c, struct bytes message);
+
+#endif
