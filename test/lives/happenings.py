@@ -105,11 +105,12 @@ def replace_program(life, nodes, program):
 
 def upgrade(life, rng):
     replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program)
-    expect_level(life, '1')
+    life.expect_level('1')
     node = rng.choice(life.nodes)
     until(life.patience_s, lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
-    expect_level(life, info(node)['format_level_highest'])
+    life.expect_level(info(node)['format_level_highest'])
     life.expiry_since = time.monotonic()
+    life.go_on(2)  # so the next happening meets keys that have the new promises
 
 
 def upgrade_after_going_back(life, rng):
@@ -118,9 +119,3 @@ def upgrade_after_going_back(life, rng):
     replace_program(life, nodes, life.program)
     replace_program(life, nodes, old)
     upgrade(life, rng)
-
-
-def expect_level(life, level):
-    def levels():
-        return {node.name: info(node).get('format_level') for node in life.nodes}
-    until(life.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')

@@ -81,6 +81,13 @@ class Life:
             self.go_on(seconds)
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'RESUME')
 
+    def expect_level(self, level):
+        """None: the program has no format levels."""
+        def levels():
+            return {node.name: info(node).get('format_level') for node in self.nodes}
+
+        until(self.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')
+
     def sync(self):
         """Waits until all nodes hear each other, and each has what the others have now."""
         def heard():
@@ -130,6 +137,7 @@ class Life:
         for node in self.nodes:
             node.start()
         self.sync()
+        self.expect_level(info(self.nodes[0]).get('format_level_highest'))
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
         for app in self.applications.values():
             app.begin()

@@ -53,7 +53,11 @@ def one_life(plan, args, program, old, slot):
     servers.PORTS = servers.PORTS[slot::args.jobs]
     began, directory = time.monotonic(), tempfile.mkdtemp(prefix=f'anneal-life-{plan.seed}-')
     life = Life(plan, directory, program, old if plan.upgrade else program, args.loopback)
-    verdict = life.run()
+    try:
+        verdict = life.run()
+    except SystemExit:  # by a signal
+        shutil.rmtree(directory)
+        raise
     lines = [f'seed {plan.seed} {"FAILED" if verdict.faults else "passed"}: {plan}; {len(life.ops)} requests, ' +
              f'{time.monotonic() - began:.0f} s' + ('' if life.cluster.network.apart else '; on loopback')]
     for kind, faults in by(lambda fault: fault[0], verdict.faults):
