@@ -266,6 +266,20 @@ void client_expires(struct run *r, uint32_t index) {
     note_issued(r, node);
 }
 
+static void lock_shards(void *node) {
+    for (uint32_t s = 0; s < ((struct node *)node)->shard_count; s++) {
+        node_lock(node, s);
+        node_unlock(node, s);
+    }
+}
+
+void client_touches(struct run *r, uint32_t index) {
+    struct node *node = world_node(r->world, index);
+    if (!node) return;
+    world_enter(r->world, index, lock_shards, node);
+    note_issued(r, node);
+}
+
 /* -------------------------------------------------------------------- WAIT */
 
 static bool has_marked(const struct client *c, const struct node *node) {

@@ -239,6 +239,8 @@ bool was_lost(struct bytes reply);     /* no reply, because the node died; the c
 struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv);
 /* Lets the node remove expired keys. */
 void client_expires(struct run *r, uint32_t index);
+/* Lets the node make the writes of its own that it makes when a client uses a shard, such as mending an expiry after a merge. */
+void client_touches(struct run *r, uint32_t index);
 void client_limit(struct run *r, uint32_t index, int64_t bytes); /* sets maxmemory */
 void client_sets(struct client *c, const char *name, const char *value); /* an option; inside world_enter */
 void client_wait(struct run *r, uint32_t index); /* sends a write and a WAIT; the WAIT's reply is checked when it comes */

@@ -386,8 +386,9 @@ void client_acts(struct run *r) {
     clients_retry(r);
     uint32_t index = (uint32_t)rng_below(rng, world_node_count(r->world));
     if (!world_node(r->world, index) || world_stands_still(r->world, index)) return;
-    /* A node removes void values when a client uses a shard. Let it do so now, since the checks below look at what a command writes. */
+    /* A node removes void values and mends expiries when a client uses a shard. Let it do so now, since the checks below look at what a command writes. */
     if (s->revokes || rng_percent(rng, 6)) client_expires(r, index);
+    client_touches(r, index);
     if (!world_node(r->world, index)) return;
     /* Likewise, a full node makes room before a write, and removes tags whose values are gone. */
     if (s->rooms && s->tags) client_ask(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"});
