@@ -147,6 +147,7 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     config.replicas = node->replicas;
     config.self = gossip_self(node->gossip);
     config.before = gossip_previous_process(node->gossip);
+    if (strcmp(cluster, CLUSTER_NAME_DEFAULT) != 0) config.cluster = cluster;
     config.place = (char *)r->place.data;
     config.unconditional = config_bool(host->config, OPTION_OBJECT_STORE_UNCONDITIONAL);
     config.threads = (uint32_t)config_integer(host->config, OPTION_THREADS);

@@ -57,6 +57,7 @@ struct archive_config {
     struct replica_id self;
     struct replica_id before; /* the process of this node that wrote the data on the disk; {0}: there is none, or it is unknown */
     struct keyring keys;    /* the tag of the cluster, and keys if objects are to be encrypted */
+    const char *cluster;    /* its name, which claims have for anneal-inspect; NULL: they have none */
     /* Identifies the directory and the boot of this machine. A process that claimed the node from here before is
      * dead. */
     const char *place;

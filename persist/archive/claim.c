@@ -25,10 +25,20 @@
 
 static const char TAKEN[] = "taken", REFUSED[] = "refused";
 
+/* A reader needs the cluster's name to apply removals (cluster_seed). Heads are not encrypted, so the name is the body of an object within the head. */
+static void put_name(struct archive *a, struct buf *head) {
+    uint64_t nonce[2];
+    for (int i = 0; i < 2; i++) nonce[i] = a->config.clock.entropy(a->config.clock.self);
+    object_write(LEVEL_FIRST, OBJECT_CLAIM, (const uint8_t *)nonce, (struct bytes){0}, bytes_str(a->config.cluster), &a->config.keys, head);
+}
+
 static void create(struct archive *a, const char *what, enum object_kind kind, uint64_t number, const char *text) {
     char key[LAYOUT_KEY_BYTES];
+    struct buf head = {0};
+    if (kind == OBJECT_CLAIM && a->config.cluster) put_name(a, &head);
     layout_claim_key(key, what, a->config.self.node, number);
-    creation_begin(a, &a->claim.creation, key, kind, (struct bytes){0}, bytes_str(text));
+    creation_begin(a, &a->claim.creation, key, kind, buf_bytes(&head), bytes_str(text));
+    buf_fini(&head);
 }
 
 static void get(struct archive *a, const char *what, uint64_t number) {

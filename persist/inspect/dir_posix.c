@@ -16,6 +16,7 @@
 #include "core/file_posix.h"
 #include "core/mem.h"
 #include "core/os_posix.h"
+#include "lattice/level.h"
 #include "persist/archive/layout.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
@@ -42,6 +43,7 @@ struct file {
 };
 
 struct directory {
+    unsigned level; /* the highest format level of all headers that were read */
     struct inspect *inspect;
     int fd;
     struct disk_port port;
@@ -175,6 +177,9 @@ static struct bytes cluster_of(const char *header) {
     return bytes_of(name, (size_t)(end - name));
 }
 
+/* The files of one node may have different format levels. */
+static const char *after_level(const char *header) { return header + strcspn(header, ","); }
+
 static bool is_journal(const struct file *f) { return f->kind == FILE_CHECKPOINT || f->kind == FILE_LOG; }
 
 static void read_headers(struct directory *d) {
@@ -183,7 +188,7 @@ static void read_headers(struct directory *d) {
         struct journal_report report = {0};
         if (is_journal(f)) f->status = journal_read(&d->port, f->name, look_at_header, NULL, f, &report);
         if (f->header && !d->header) d->header = f->header;
-        f->foreign = f->header && strcmp(f->header, d->header) != 0;
+        f->foreign = f->header && strcmp(after_level(f->header), after_level(d->header)) != 0;
     }
 }
 
@@ -236,6 +241,7 @@ static bool take_record(void *arg, uint16_t kind, struct bytes payload) {
     struct file *f = d->file;
     f->records[kind < RECORD_KINDS ? kind : 0]++;
     if (d->print) print_record(d, kind, payload);
+    if (kind == RECORD_HEADER && keeper_header_level(payload) > d->level) d->level = keeper_header_level(payload);
     if (f->kind == FILE_CHECKPOINT && kind != RECORD_HEADER && kind != RECORD_MEMBERS) d->covering = f->number;
     if (!d->state.shards || f->foreign || d->list_only) {
     } else if (kind == RECORD_IMAGE || kind == RECORD_PIECE || kind == RECORD_LAST_PIECE)
@@ -488,6 +494,10 @@ static enum inspect_exit look(struct directory *d) {
     if (i->object) return dump_file(d);
     d->list_only = i->action == INSPECT_LIST;
     read_files(d);
+    if (d->level > LEVEL_HIGHEST && !d->list_only) {
+        buf_printf(&i->error, "%s: the files have format level %u, and this release reads levels %d to %d", i->where, d->level, LEVEL_FIRST, LEVEL_HIGHEST);
+        return INSPECT_UNREADABLE;
+    }
     return d->list_only ? list_all(d) : verify(d);
 }
 

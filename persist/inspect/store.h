@@ -46,6 +46,7 @@ struct catalog {
     struct foreign foreign;
     uint64_t cluster; /* the tag of the first object; all others must have the same */
     bool has_cluster;
+    struct buf name; /* of the cluster, as a claim has it */
     uint32_t shard_count;              /* 0: not known yet */
     uint64_t opened, locked;           /* encrypted bodies that could be decrypted, and that could not */
     uint64_t read_objects, read_bytes; /* objects that were read completely since they were listed */
@@ -63,8 +64,8 @@ bool catalog_read_head(struct catalog *c, struct item *item, struct store_reques
 /* Reads the head of a segment. If it is not the head of this item, returns false and marks the item as damaged. */
 bool catalog_segment(struct catalog *c, struct item *item, const struct object *object, struct segment_head *head);
 bool catalog_manifest(struct catalog *c, struct item *item, struct bytes plain, struct manifest *m);
-/* Objects have only a hash of their cluster's name. False: it is neither that of --cluster-name nor that of the default name. */
-bool catalog_cluster_name(const struct catalog *c, struct bytes *name);
+/* Finds the cluster's name by the hash that all objects have: that of --cluster-name, the default name, or the name in a claim. False: none fits. */
+bool catalog_cluster_name(struct catalog *c, struct bytes *name);
 /* False: the objects belong to another cluster than --cluster-name. */
 bool catalog_is_cluster(struct catalog *c);
 void item_damaged(struct item *item, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -82,6 +82,7 @@ bool catalog_open(struct catalog *c, struct inspect *i) {
 }
 
 void catalog_close(struct catalog *c) {
+    buf_fini(&c->name);
     remote_close(&c->remote);
     clear_items(c);
     replicas_free(c->replicas);
@@ -120,7 +121,7 @@ static bool judge(struct catalog *c, struct item *item, const struct object *obj
     if (status == STATUS_ERR_MALFORMED || status == STATUS_ERR_GAP)
         item_damaged(item, "damaged: its checksum is wrong");
     else if (status == STATUS_ERR_VERSION)
-        item_damaged(item, "written by a newer version of anneal");
+        item_damaged(item, "written by a newer version of anneal: format level %u, and this release reads up to %d", object->level, LEVEL_HIGHEST);
     else if (status == STATUS_ERR_KEY && !c->inspect->keys.count)
         item->state = ITEM_SEALED;
     else if (status == STATUS_ERR_KEY)
@@ -206,9 +207,28 @@ static bool is_named(const struct catalog *c, struct bytes name) {
     return keys.tag == c->cluster;
 }
 
-bool catalog_cluster_name(const struct catalog *c, struct bytes *name) {
+/* Reads the name from the head of a claim (archive/claim.c). Claims of b70f733 have none. */
+static bool read_name(struct catalog *c, const struct item *claim) {
+    struct item copy = *claim;
+    struct store_request request = {0};
+    struct object outer, inner;
+    struct keyring keys = c->inspect->keys;
+    copy.why = NULL;
+    keys.tag = c->cluster;
+    c->name.len = 0;
+    bool read = catalog_read_head(c, &copy, &request, &outer) && object_read(outer.head, &keys, &inner, &c->name) == STATUS_OK;
+    store_request_fini(&request);
+    mem_free(copy.why);
+    return read;
+}
+
+bool catalog_cluster_name(struct catalog *c, struct bytes *name) {
     *name = buf_bytes(&c->inspect->cluster);
     if (!is_named(c, *name)) *name = bytes_str(CLUSTER_NAME_DEFAULT);
+    for (size_t n = 0; n < c->count && !is_named(c, *name); n++) {
+        if (c->items[n].kind != OBJECT_CLAIM) continue;
+        *name = read_name(c, &c->items[n]) ? buf_bytes(&c->name) : bytes_str("");
+    }
     return is_named(c, *name);
 }
 

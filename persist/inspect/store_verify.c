@@ -498,7 +498,9 @@ static enum inspect_exit conclude(struct reading *r) {
     }
     if (i->action == INSPECT_DUMP && r->blind) return refuse(i, "the objects are encrypted: --key-file is needed");
     if (i->action == INSPECT_DUMP && !r->state.shards) return refuse(i, "no segment and no manifest can be read");
-    if (i->action == INSPECT_DUMP && !r->named) return refuse(i, "the cluster is not named " CLUSTER_NAME_DEFAULT ": --cluster-name is needed");
+    if (i->action == INSPECT_DUMP && !r->named)
+        fprintf(stderr, "anneal-inspect: no object has the cluster's name, so keys that were deleted after the last checkpoint may be shown: "
+                        "set --cluster-name\n");
     if (i->action == INSPECT_VERIFY) read_rest(r);
     report_all(r);
     int64_t then_ms = i->manifest && r->used ? r->used->made_ms : i->until_ms;

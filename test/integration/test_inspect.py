@@ -753,13 +753,27 @@ def test_keys_that_were_deleted_later_are_not_dumped(name, tmp_path):
         assert state_of(lines(cluster.nodes[0].dir, "dump")) == state
     assert state_of(lines(url, "dump", "--cluster-name", name)) == state
     assert lines(url, "verify", "--json", "--cluster-name", name)[-1]["keys"] == len(state)
+    assert state_of(lines(url, "dump")) == state
+    assert lines(url, "verify", "--json")[-1]["keys"] == len(state)
     if name.startswith("shop"):
-        refused = inspect(url, "dump")
-        assert (refused.returncode, refused.stdout) == (2, "") and "--cluster-name is needed" in refused.stderr
+        shutil.rmtree(tmp_path / "store" / "claim")  # only claims have the name, and those of b70f733 do not
+        warned = inspect(url, "dump")
+        assert warned.returncode == 0 and "set --cluster-name" in warned.stderr and '"members"' in warned.stdout
         assert lines(url, "verify", "--json")[-1]["keys"] is None
         assert "the keys were not counted" in inspect(url, "verify").stdout
-    else:
-        assert state_of(lines(url, "dump")) == state
+
+
+def test_an_encrypted_store_hides_the_name_of_its_cluster(tmp_path):
+    url, key = f"file://{tmp_path}/store", tmp_path / "key"
+    key.write_text("ab" * 32)
+    with Cluster(1, "--object-store", url, "--object-store-key-file", str(key), "--cluster-name", "hidden name", "--shards", str(SHARDS)) as cluster:
+        client = redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=20)
+        client.mset({"stays": 1, "goes": 2})
+        Stored.until(lambda: client.info("persistence")["object_store_behind_ms"] == 0)
+        client.delete("goes")
+        state = state_in(client)
+    assert not any(b"hidden name" in path.read_bytes() for path in (tmp_path / "store").rglob("*") if path.is_file())
+    assert state_of(lines(url, "dump", "--key-file", key)) == state
 
 
 def test_nodes_that_hear_each_other():
