@@ -7,8 +7,8 @@
  * An empty node cannot know whether it is part of an older cluster. So it writes the first level, which all releases read, until it is sure that
  * the cluster is new. For that it tells the others its origin:
  *
- *   UNKNOWN   it has met an older release, has writes of a process that is no member, or an address of `join` has not answered
- *   WAITING   it has nobody to join, and waits for new_cluster_ms: members of an older cluster may still dial it
+ *   UNKNOWN   it has met an older release, or has writes of a process that is no member
+ *   WAITING   an address of `join` has not answered; or it has none, and members of an older cluster may dial it within new_cluster_ms
  *   NEW       nothing that it knows is older than its members
  *
  * A node that is NEW, and has heard that of all members, founds the cluster at the highest level. */
@@ -70,6 +70,8 @@ void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
     from->levels.highest = levels_highest_of(asks);
     from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
     if (from->levels.highest < LEVEL_HIGHEST) g->levels.met_older = true;
+    for (uint32_t i = 0; i < g->join_count; i++) /* the link to that address may wait for seconds before it is tried again */
+        if (!g->joins[i].is_self && strcmp(g->joins[i].address, from->address) == 0) g->joins[i].answered = true;
     g->levels.next_us = 0;
 }
 
@@ -135,8 +137,8 @@ static int64_t wait_us(const struct gossip *g) {
 }
 
 static enum origin own_origin(struct gossip *g) {
-    if (!g->config.founds || g->recovered || g->levels.met_older || unanswered_join(g) || has_writes_of_others(g)) return ORIGIN_UNKNOWN;
-    return g->now.mono_us - g->joining.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+    if (!g->config.founds || g->recovered || g->levels.met_older || has_writes_of_others(g)) return ORIGIN_UNKNOWN;
+    return unanswered_join(g) || g->now.mono_us - g->joining.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
 }
 
 static enum origin cluster_origin(const struct gossip *g) {
@@ -220,8 +222,10 @@ static void hint(struct gossip *g) {
     }
     if (silent && !l->noted_silent && !l->met_older && !g->recovered && g->now.mono_us - g->joining.since_us >= HINT_MS * MS) {
         l->noted_silent = true;
-        gossip_note(g, "the format level stays %u until %s answers: a cluster of an older release may be there", gossip_level(g),
-                    silent->address);
+        gossip_note(g,
+                    "the format level stays %u until %s answers: a cluster of an older release may be there. If no node will be there, "
+                    "send ANNEAL UPGRADE",
+                    gossip_level(g), silent->address);
     }
 }
 

@@ -499,7 +499,7 @@ static enum inspect_exit conclude(struct reading *r) {
     if (i->action == INSPECT_DUMP && r->blind) return refuse(i, "the objects are encrypted: --key-file is needed");
     if (i->action == INSPECT_DUMP && !r->state.shards) return refuse(i, "no segment and no manifest can be read");
     if (i->action == INSPECT_DUMP && !r->named)
-        fprintf(stderr, "anneal-inspect: no object has the cluster's name, so keys that were deleted after the last checkpoint may be shown: "
+        fprintf(stderr, "warning: no object has the cluster's name, so keys that were deleted after the last checkpoint may be shown: "
                         "set --cluster-name\n");
     if (i->action == INSPECT_VERIFY) read_rest(r);
     report_all(r);

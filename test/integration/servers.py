@@ -1,4 +1,5 @@
 """Servers under test: started on loopback on free ports, ended by their process id."""
+import functools
 import os
 import random
 import shutil
@@ -80,6 +81,12 @@ def connected(clients):
 
 def agree(clients, seconds=30):
     until(lambda: len({digest(c) for c in clients}) == 1, seconds)
+
+
+@functools.cache
+def knows_levels(binary):
+    """False for releases before format levels."""
+    return b"new-cluster-ms" in subprocess.run([binary, "--help"], capture_output=True, timeout=60).stdout
 
 
 class Server:
@@ -176,7 +183,7 @@ class Cluster:
         join = ",".join(f"127.0.0.1:{p}" for p in self.gossip)
         command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory, "--join", join,
                    "--enable-debug-command", "local", "--join-patience-ms", "0"]
-        command += (["--new-cluster-ms", "0"] if binary == SERVER else []) + self.options + list(options)
+        command += (["--new-cluster-ms", "0"] if knows_levels(binary) else []) + self.options + list(options)
         if self.memcached:
             command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be

@@ -33,6 +33,8 @@ static struct played {
     int pulled_from;
     uint64_t hashes[SHARDS_MOST], roots[SHARDS_MOST]; /* and its last audit */
     struct sealer sealer;
+    unsigned version;      /* of the frames that peers send; 0: that of the highest level */
+    unsigned sent_version; /* of the node's last frame */
     bool urgent, taken; /* frames go to gossip_urgent; its last result */
     char note[400];
 } t;
@@ -173,6 +175,7 @@ static inline void take_frame(int to, struct bytes frame) {
     struct peer *p = &t.peers[to];
     struct buf part = {0};
     struct header h = open_part(frame, &part);
+    t.sent_version = frame_version(frame);
     t.seen.frames_sent++;
     t.seen.bytes_sent += frame.len;
     p->frames++;
@@ -268,7 +271,7 @@ static inline void sends_part(int who, struct header h, struct bytes bytes) {
     struct buf part = {0};
     put_part(&part, who, h, bytes);
     t.frame.len = 0;
-    frame_seal(&config.keys, &t.sealer, seal_version(LEVEL_HIGHEST), buf_bytes(&part), &t.frame);
+    frame_seal(&config.keys, &t.sealer, t.version ? t.version : seal_version(LEVEL_HIGHEST), buf_bytes(&part), &t.frame);
     buf_fini(&part);
     t.peers[who].bytes_from += t.frame.len;
     frame_arrives();

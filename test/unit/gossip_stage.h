@@ -115,7 +115,7 @@ struct header {
 
 static inline struct header open_part(struct bytes frame, struct buf *part) {
     assert_true(frame.len <= GOSSIP_FRAME_BYTES_MAX);
-    assert_int_equal(frame_open(&config.keys, frame, part), STATUS_OK);
+    assert_int_equal(frame_open_any(&config.keys, frame, part), STATUS_OK);
     const uint8_t *head = part->data;
     assert_int_equal(take_big_endian(head, 8), config.self.node);
     return (struct header){take_big_endian(head + 16, 6), take_big_endian(head + 22, 6), take_big_endian(head + 28, 2), take_big_endian(head + 30, 2)};

@@ -20,6 +20,7 @@
 #include <time.h>
 
 #include "core/mem.h"
+#include "lattice/level.h"
 #include "persist/disk/disk_posix.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper.h"
@@ -511,6 +512,93 @@ static void files_of_another_cluster_are_refused(void **state) {
     assert_int_equal(keeper_recover(other, 0, &w.recovery, &error), STATUS_ERR_CLUSTER);
     assert_non_null(memmem(error.data, error.len, "3 shards", 8));
     keeper_free(other);
+    buf_fini(&error);
+    close_world(&w);
+}
+
+/* Notes the level of a header, or one 'd' for a row of other records. */
+static bool note_kind(void *arg, uint16_t kind, struct bytes payload) {
+    struct buf *kinds = arg;
+    uint8_t letter = kind == RECORD_HEADER ? (uint8_t)('0' + keeper_header_level(payload)) : 'd';
+    if (kind != RECORD_END && (letter != 'd' || kinds->data[kinds->len - 1] != 'd')) buf_put_byte(kinds, letter);
+    return true;
+}
+
+static void assert_records(struct world *w, const char *what, uint64_t number, const char *expected) {
+    char name[KEEPER_NAME_BYTES];
+    struct buf kinds = {0};
+    keeper_file_name(name, what, number);
+    assert_int_equal(journal_read(&w->disk, name, note_kind, NULL, &kinds, &(struct journal_report){0}), STATUS_OK);
+    buf_put_byte(&kinds, 0);
+    assert_string_equal((char *)kinds.data, expected);
+    buf_fini(&kinds);
+}
+
+static void commit_a_change(struct world *w) {
+    for (uint64_t before = digest(w); digest(w) == before;) write_something(w);
+    assert_int_equal(keeper_commit(w->keeper), STATUS_OK);
+}
+
+static void a_higher_level_is_in_the_log_before_its_data_and_survives_the_machine(void **state) {
+    (void)state;
+    struct world w;
+    open_world(&w, 1, SYNC_NO);
+    commit_a_change(&w);
+    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    commit_a_change(&w);
+    assert_records(&w, KEEPER_LOG, 1, "1d2d");
+    restart_machine(&w);
+    assert_int_equal(keeper_level(w.keeper), LEVEL_HIGHEST);
+    assert_records(&w, KEEPER_LOG, 2, "2");
+    close_world(&w);
+}
+
+static void a_checkpoint_in_the_making_follows_the_level(void **state) {
+    (void)state;
+    struct world w;
+    open_world(&w, 1, SYNC_NO);
+    commit_a_change(&w);
+    keeper_save(w.keeper, false);
+    steps(&w, 2);
+    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    steps(&w, 6);
+    assert_records(&w, KEEPER_CHECKPOINT, 2, "1d2d");
+    close_world(&w);
+}
+
+static void without_logs_the_level_is_kept_only_beside_a_checkpoint(void **state) {
+    (void)state;
+    struct world w = {.now = {1000000, 1000000}, .no_logs = true, .sim = disk_sim_new(24)};
+    rng_seed(&w.rng, 24);
+    w.disk = disk_sim_port(w.sim);
+    start(&w);
+    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    restart_machine(&w);
+    assert_int_equal(w.recovery.logs, 0);
+    commit_a_change(&w);
+    keeper_save(w.keeper, false);
+    steps(&w, 8);
+    assert_records(&w, KEEPER_CHECKPOINT, 1, "1d");
+    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    restart_machine(&w);
+    assert_int_equal(keeper_level(w.keeper), LEVEL_HIGHEST);
+    close_world(&w);
+}
+
+static void files_of_an_unknown_level_are_refused(void **state) {
+    (void)state;
+    struct world w;
+    struct buf error = {0};
+    open_world(&w, 1, SYNC_ALWAYS);
+    commit_a_change(&w);
+    keeper_raise(w.keeper, LEVEL_HIGHEST + 1);
+    struct keeper_config config = {.disk = w.disk, .shards = w.shards, .shard_count = SHARDS, .replicas = replicas_new(), .cluster = "c", .logs = true};
+    struct keeper *other = keeper_new(&config);
+    assert_int_equal(keeper_recover(other, 0, &w.recovery, &error), STATUS_ERR_VERSION);
+    buf_put_byte(&error, 0);
+    assert_non_null(strstr((char *)error.data, "has format level 3, and this release reads levels 1 to 2"));
+    keeper_free(other);
+    replicas_free(config.replicas);
     buf_fini(&error);
     close_world(&w);
 }
@@ -1017,6 +1105,10 @@ int main(void) {
         cmocka_unit_test(a_write_is_logged_with_the_value_that_it_replaced),
         cmocka_unit_test(the_same_damage_is_copied_once),
         cmocka_unit_test(files_of_another_cluster_are_refused),
+        cmocka_unit_test(a_higher_level_is_in_the_log_before_its_data_and_survives_the_machine),
+        cmocka_unit_test(a_checkpoint_in_the_making_follows_the_level),
+        cmocka_unit_test(without_logs_the_level_is_kept_only_beside_a_checkpoint),
+        cmocka_unit_test(files_of_an_unknown_level_are_refused),
         cmocka_unit_test(a_checkpoint_leaves_one_file_and_an_empty_log),
         cmocka_unit_test(a_stray_file_with_the_greatest_number_hides_no_log),
         cmocka_unit_test(logs_of_many_processes_are_compacted_like_one_log),
