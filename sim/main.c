@@ -48,6 +48,7 @@ static void collect(struct run *r, uint32_t index) {
 static void on_restart(void *arg, uint32_t node, enum world_change change) {
     struct run *r = arg;
     if (change == WORLD_UP) {
+        levels_restarted(r, node);
         r->standings[node].self = self_of(world_node(r->world, node));
         if (r->swarm.disks) promises_checked(r, node);
         else if (r->swarm.stores) wholes_checked(r, node);
@@ -79,10 +80,12 @@ static void run_seed(struct run *r) {
     world_run(r->world, 500000);
     world_faults_begin(r->world);
     for (int64_t i = 0; i < r->swarm.ops && !r->failed; i++) {
+        levels_act(r, i);
         client_acts(r);
         world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(world_rng(r->world), (uint64_t)r->swarm.pause_us));
     }
     if (!r->failed) check_settled(r);
+    if (!r->failed) levels_agree(r);
     check_ended(r);
     if (!r->failed && r->swarm.stores) check_comes_back(r);
     world_clear_up(r->world);

@@ -28,6 +28,7 @@
     X(awaited, "items or timeouts of clients that waited for an item")                                 \
     X(leaves, "nodes that left")                                                                       \
     X(forgotten, "members that were declared gone by hand")                                            \
+    X(upgrades, "clusters that an operator raised to the highest format level")                        \
     X(rolled_back, "nodes that came back with less than they had before")                              \
     X(wholes, "nodes that came back and had to have all that they had applied a moment before")        \
     X(promises, "shards that came back with all acknowledged writes")                                  \
@@ -217,6 +218,10 @@ struct run {
     uint64_t posted; /* messages of channels */
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
     uint64_t revoked_next;
+    struct {
+        unsigned seen[WORLD_NODES_MAX];
+        bool upgraded;
+    } levels; /* see levels.c */
     struct apps *apps;
     struct app_counts app_counts;
     struct run_counts counts;
@@ -273,6 +278,9 @@ uint64_t applied_of(const struct node *node, uint32_t shard, struct replica_id i
 void note_issued(struct run *r, const struct node *node);
 void check_key(struct run *r, uint32_t index, uint32_t key);
 void check_state(struct run *r, uint32_t index); /* checks each shard's counts and context, and that nothing applied was forgotten */
+void levels_act(struct run *r, int64_t op);      /* levels.c: before each command of a client */
+void levels_restarted(struct run *r, uint32_t index);
+void levels_agree(struct run *r);
 void check_ended(struct run *r);                 /* no stream in the object store was closed while its node was a member */
 void check_settled(struct run *r);               /* ends all faults, waits until all nodes agree, and checks what they show */
 void check_comes_back(struct run *r);            /* loses all machines with their disks; the object store must bring everything back */

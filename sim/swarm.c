@@ -244,6 +244,13 @@ static void pick_revokes(uint64_t seed, struct swarm *s) {
 }
 
 /* In half of these runs all clocks are right, so that more can be checked. */
+static void pick_upgrade(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x1e7e1);
+    s->upgrade = maybe(&rng, 15, 90);
+    s->founds = s->upgrade && rng_percent(&rng, 25);
+}
+
 static void pick_tags(uint64_t seed, struct swarm *s) {
     struct rng rng;
     rng_seed(&rng, seed ^ 0x7a95);
@@ -326,6 +333,8 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (given->nodes != SWARM_UNSET) out->rooms = out->travels = 0; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
+    out->upgrade = out->founds = 0;
+    if (given->nodes == SWARM_UNSET) pick_upgrade(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
     else if (shape < 15) shape_late_deltas(out);
@@ -333,6 +342,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
         int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
         if (value != SWARM_UNSET) *swarm_at(out, i) = value;
     }
+    if (out->apps) out->upgrade = 0; /* the promises of lifetimes hold only for writes of the highest format level */
     if (out->rooms) keep_values(out);
     if (out->apps && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
     if (!out->disks) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;

@@ -92,6 +92,8 @@
     X(pods, 0, 100, "percent of restarts with a new id and address, without disk and store")                                        \
     X(rooms, 0, 1 << 30, "maxmemory of all nodes but the first; they evict values. No node then loses its memory. 0: no limit")            \
     X(apps, 0, 100, "percent of commands of applications: sessions, rate limiters, settings; then at most one clock is wrong")      \
+    X(upgrade, 0, 100, "percent of the commands after which an operator upgrades; 0: nodes start at the highest format level")      \
+    X(founds, 0, 1, "1: nodes that start at the first format level take the highest by themselves if the cluster is new")           \
     X(revokes, 0, 100, "percent of commands that revoke keys, or write or read such keys")                                          \
     X(tags, 0, 100, "percent of commands that purge tags, or write or read keys with tags")
 

@@ -194,6 +194,8 @@ void node_start(struct sim_node *n) {
     config.gossip.suspect_ms = s->heartbeat_ms * 7 / 2;
     config.gossip.down_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 10; /* a node that is cut off for long deletes keys to make room */
     config.gossip.gone_ms = s->gone_ms;
+    if (s->upgrade) config.gossip.level = LEVEL_FIRST;
+    config.gossip.founds = s->founds;
     n->life++;
     n->tick_at_us = INT64_MAX;
     n->stopped_until_us = 0;
