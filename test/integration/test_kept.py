@@ -1,12 +1,16 @@
 """What earlier versions wrote can be read for ever: kept/ has data of some, each named after its commit (see kept/write.py)."""
+import calendar
 import json
 import os
 import shutil
+import time
 
 import pytest
+import redis
 
+import kept_features as features
 from servers import Cluster
-from stores import connect, contents, on_directory
+from stores import checkpointed, connect, contents, on_directory, until
 
 KEPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "kept")
 VERSIONS = sorted(name for name in os.listdir(KEPT) if os.path.isdir(os.path.join(KEPT, name)) and name[0] != "_")
@@ -17,6 +21,8 @@ def as_json(client):
     def text(value):
         if isinstance(value, (tuple, list)):
             return [text(v) for v in value]
+        if isinstance(value, dict):
+            return {text(k): text(v) for k, v in value.items()}
         return value.decode("latin1") if isinstance(value, bytes) else value
     return {text(key): text(value) for key, value in contents(client).items()}
 
@@ -42,3 +48,42 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
         assert client.zscore("new", "member") == 1.5
         client.delete("new")
         assert as_json(client) == seen
+
+
+@pytest.mark.parametrize("place, logs", [("disk", "yes"), ("disk", "no"), ("store", "no")])
+def test_every_feature_of_b70f733_is_read_before_and_after_the_upgrade(place, logs, tmp_path):
+    kept = os.path.join(KEPT, "b70f733")
+    with open(os.path.join(kept, "contents.json")) as f, open(os.path.join(kept, "features.json")) as g:
+        seen, replies = json.load(f), json.load(g)
+    copy = shutil.copytree(os.path.join(kept, place), tmp_path / place)
+    options = on_directory(copy) if place == "store" else ["--dir", str(copy)]
+    then = {0: calendar.timegm((2027, 1, 1, 0, 0, 0)) - time.time()}  # a revocation in the data ends in 2036
+    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, memcached=True, clocks=then) as cluster:
+        def restarted(level):
+            assert cluster.nodes[0].stop() == 0
+            cluster.start(0, loaded=False)
+            client = connect(cluster, 0)
+            assert client.info("replication")["format_level"] == level
+            assert as_json(client) == seen
+            assert features.read(cluster.ports[0], features.memcached_of(cluster, 0)) == replies
+            return client
+
+        connect(cluster, 0)
+        client = restarted(1)
+        with pytest.raises(redis.ResponseError, match="every member must be up"):  # the node that wrote beside this one
+            client.execute_command("ANNEAL", "UPGRADE")
+        for member in client.execute_command("ANNEAL", "NODES")[1:]:
+            until("the member is forgotten", lambda: is_forgotten(client, member[1]))
+        assert client.execute_command("ANNEAL", "UPGRADE") == b"OK"
+        client = restarted(2)
+        checkpointed(client) if place == "store" else client.save()
+        client = restarted(2)
+        client.execute_command("PURGE", "stays")
+        assert client.exists("page:a", "page:b", "tagged:a", "tagged:b", "soft:a") == 1
+
+
+def is_forgotten(client, node):
+    try:
+        return client.execute_command("ANNEAL", "FORGET", node)
+    except redis.ResponseError:
+        return False

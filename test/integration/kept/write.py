@@ -3,13 +3,14 @@
     ANNEAL_SERVER=/path/to/anneal-server /usr/bin/python3 -B test/integration/kept/write.py test/integration/kept/NAME
 
 It has all that a node kept on its disk (disk/) and in an object store (store/), each with a checkpoint and newer writes, and
-what clients saw (contents.json). test_kept.py starts today's server on it. Add a directory before the format changes."""
+what clients saw (contents.json, features.json). test_kept.py starts today's server on it. Add a directory before the format changes."""
 import json
 import os
 import shutil
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import kept_features as features
 from servers import Cluster, agree, connected
 from stores import checkpointed, connect, flushed, on_directory
 from test_kept import as_json
@@ -45,11 +46,12 @@ def change(client, name):
 
 
 def main(target):
-    with Cluster(2, "--shards", "4", "--appendonly", "yes") as cluster:
+    with Cluster(2, "--shards", "4", "--appendonly", "yes", memcached=True) as cluster:
         for i, name in enumerate("ab"):
             cluster.nodes[i].stop()
             cluster.start(i, *ALONE)
             write(connect(cluster, i), name)
+            features.write(connect(cluster, i), name, features.memcached_of(cluster, i))
         for node in cluster.nodes:
             node.stop()
         for i in range(2):
@@ -60,17 +62,20 @@ def main(target):
         flushed(a, b)
         checkpointed(a)
         change(a, "a")
+        features.change(a)
         agree([a, b])
         b.incrby("counter", 100)
         agree([a, b])
         flushed(a, b)
-        seen = as_json(a)
+        seen, replies = as_json(a), features.read(cluster.ports[0], features.memcached_of(cluster, 0))
         for node in cluster.nodes:
             node.kill()
         shutil.copytree(os.path.join(cluster.dir, "store"), os.path.join(target, "store"), ignore=shutil.ignore_patterns(".tmp"))
         shutil.copytree(os.path.join(cluster.dir, "n0"), os.path.join(target, "disk"), ignore=shutil.ignore_patterns("log"))
         with open(os.path.join(target, "contents.json"), "w") as f:
             json.dump(seen, f, indent=1, sort_keys=True)
+        with open(os.path.join(target, "features.json"), "w") as f:
+            json.dump(replies, f, indent=1)
 
 
 if __name__ == "__main__":
