@@ -87,7 +87,7 @@ SHAKE := $(BUILD)/test/shake.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all releases deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -152,6 +152,12 @@ maelstrom: deps ## Maelstrom's workloads under partitions, judged by us, some mi
 stress: deps ## real nodes killed, stopped and cut off under load, and a judge; TIME=60 seconds, SEED=..., SAN=thread, STRESS_ARGS="--nodes 3"
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/stress/run.py --seconds $(or $(TIME),60) $(if $(SEED),--seed $(SEED)) $(STRESS_ARGS)
+
+releases: deps ## earlier releases, built from the git history, beside today's program: upgrades, and the way back
+	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
+	@sh test/deps/packages.sh git
+	@sh test/deps/release.sh b70f733 && sh test/deps/release.sh c0ae976
+	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B -m pytest -q -rs -p no:cacheprovider -n 4 test/releases
 
 lives: deps ## applications on real clusters that are restarted, cut and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=6, RELEASE=commit
 	@$(MAKE) --no-print-directory -j$(shell nproc) $(BUILD)/anneal-server

@@ -41,6 +41,7 @@ QUICK = [
     ("integration", 50, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3' test/integration test/stress test/lives"),  # most wait
 ]
 REST = [
+    ("earlier releases", 110, f"{MAKE} releases"),
     ("lives", 90, f"{PYTHON} test/lives/run.py --seeds 6 --jobs {3 if SAN else 6}"),
     ("S3", 90, f"{MAKE} test-deps && {PYTEST} -n 3 --dist loadfile -m s3 test/integration"),
     ("stress", 35, f"{PYTHON} test/stress/run.py --seconds 20"),
