@@ -491,6 +491,7 @@ static void cmd_evalsha(struct call *call) {
 /* -------------------------------------------------------------------- SCRIPT */
 
 static void script_load(struct call *call) {
+    hear_flushes(call); /* else the first flush that this node hears of would count as older than the script */
     struct compiled *c = interpreter_find_body(call_interpreter(call), call->argv[2]);
     if (!c) c = compile(call, call->argv[2]);
     if (!c) return;
