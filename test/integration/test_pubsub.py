@@ -22,7 +22,8 @@ def listen(client, *channels, patterns=()):
         p.subscribe(*channels)
     if patterns:
         p.psubscribe(*patterns)
-    until(lambda: p.get_message(timeout=0.1) is None)  # all is confirmed
+    for _ in (*channels, *patterns):  # each is confirmed
+        p.handle_message(p.parse_response())
     return p
 
 
