@@ -49,6 +49,7 @@ struct mem_total {
     atomic_bool evicts; /* something was evicted to save memory, and may be missing */
     _Atomic uint64_t ghosts, filled; /* evicted values now; how many came back */
     _Atomic uint64_t revoked; /* keys that may not be written for a time */
+    _Atomic uint64_t held_keys, held_bytes; /* expired keys that wait for their removal */
 };
 #define MEM_STEP 1024u
 void mem_tell(struct mem_total *total, uint64_t was, uint64_t now);

@@ -1,6 +1,6 @@
 /* How nodes find out what they lack, and get it: digests, pulls and audits. Also finds out which writes all members have (stability).
  *
- *   DIGEST := heartbeat flags since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
+ *   DIGEST := heartbeat flags [time] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
  *   PULL   := (shard + 1, token, summary, rest)* 0
  *   ANSWER := (shard + 1, token, form)* 0
  *   form   := 0                                             the log is too short: pull again, and compare cells
@@ -22,8 +22,8 @@
 #include "gossip/state.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
- * never got the values (fetch.c). */
-enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, DIGEST_FLAGS = 127 };
+ * never got the values (fetch.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.h). */
+enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128, DIGEST_FLAGS = 255 };
 
 #define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
@@ -148,10 +148,12 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (!applied_is_durable(g)) flags |= NOT_DURABLE;
     if (members_miss(g)) flags |= MISSES_MEMBERS;
     if (lacks_values(g)) flags |= LACKS_VALUES;
+    if (shard_level(g->config.shards[0]) >= LEVEL_LIFETIMES) flags |= HAS_TIME;
     wire_init(w, g->config.replicas);
     wire_u64(w, MESSAGE_DIGEST);
     wire_u64(w, g->heartbeat);
     wire_u64(w, flags);
+    if (flags & HAS_TIME) wire_u64(w, (uint64_t)g->now.wall_ms);
     wire_u64(w, extent == NEWS ? g->digests.number : 0);
     wire_u64(w, g->digests.number + is_broadcast);
     wire_u64(w, g->vector_sum);
@@ -328,7 +330,7 @@ static void set_lacking(struct member *m, bool lacks, uint64_t heartbeat) {
 }
 
 void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t heartbeat = wire_read_u64(r), flags = wire_read_u64(r);
+    uint64_t heartbeat = wire_read_u64(r), flags = wire_read_u64(r), time = flags & HAS_TIME ? wire_read_u64(r) : 0;
     uint64_t since = wire_read_u64(r), number = wire_read_u64(r);
     uint64_t vector_sum = wire_read_u64(r), root_sum = wire_read_u64(r), count = wire_read_u64(r);
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
@@ -352,10 +354,10 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         accept_vector(g, from, (uint32_t)shard);
         if (is_ahead(g, from, (uint32_t)shard)) shard_view_behind(g, (uint32_t)shard, grace_us(g, from));
     }
-    time_read_own(g, r, from);
+    int64_t about_ms = time_read_own(g, r, from);
     uint64_t taken = wire_read_u64(r);
     relay_read_unreached(r, from);
-    tokens_read(g, r, from, since);
+    tokens_read(g, r, from, since, flags & HAS_TIME ? (int64_t)time : about_ms);
     if (r->bad) return;
     window_confirmed(g, from, taken);
     g->stats.digests_received++;

@@ -41,6 +41,7 @@ void gossip_free(struct gossip *g) {
     posts_free(g);
     fetches_free(g);
     tokens_free(g);
+    expired_forget(g);
     asks_free(g);
     vclock_fini(&g->finished);
     vclock_fini(&g->first_seen);
@@ -139,6 +140,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     g->now = gossip_now(g, now);
     take_event(g, event);
     time_tick(g);
+    expired_tick(g);
     int64_t next = atomic_load(&g->paused) ? now.mono_us + PAUSED_MS * MS : do_what_is_due(g);
     g->planned_us = next;
     atomic_store_explicit(&g->posts.unheard, !g->member_count, memory_order_relaxed);
@@ -152,6 +154,7 @@ void gossip_recovered(struct gossip *g, struct bytes table) {
     g->previous_process = members_owner(g, table);
     g->now = look_at_clock(g);
     members_restore(g, table);
+    expired_look_at_members(g);
     time_settle(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) shard_view_changed(g, s);
     pthread_mutex_unlock(&g->lock);
@@ -174,6 +177,7 @@ void gossip_add_members(struct gossip *g, struct bytes table) {
     pthread_mutex_lock(&g->lock);
     g->now = look_at_clock(g);
     members_restore(g, table);
+    expired_look_at_members(g);
     time_settle(g);
     pthread_mutex_unlock(&g->lock);
 }

@@ -273,6 +273,9 @@ const char *time_from_text(enum time_from from);
 /* False if too few clocks of the other members are known. Expired keys are then hidden. Only the node that gave a key its expiry may
  * remove it, by gossip_earliest_ms. */
 bool gossip_removes_expired(const struct gossip *g);
+/* How long expired keys wait until all members have confirmed that they have not prolonged them (expired.h). */
+enum expired_wait { EXPIRED_WAIT_FOR_NOBODY, EXPIRED_WAIT_BRIEFLY, EXPIRED_WAIT_IN_MAJORITY, EXPIRED_WAIT_IN_MINORITY };
+enum expired_wait gossip_expired_wait(const struct gossip *g);
 
 enum member_status { MEMBER_SELF, MEMBER_UP, MEMBER_SUSPECT, MEMBER_DOWN, MEMBER_LEFT, MEMBER_GONE, MEMBER_REFUSED }; /* REFUSED: this node was refused */
 const char *member_status_text(enum member_status status);

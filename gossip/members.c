@@ -288,6 +288,7 @@ void members_start_over(struct gossip *g) {
     gossip_note(g, "the cluster has declared this node gone: it starts over, empty, and copies the data of the others");
     g->stats.resets++;
     forget_finished(g);
+    expired_forget(g);
     g->config.self = id;
     g->config.self_index = index;
     g->epoch++;

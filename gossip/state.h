@@ -11,6 +11,7 @@
 
 #include "core/mem.h"
 #include "core/rng.h"
+#include "gossip/expired.h"
 #include "gossip/gossip.h"
 
 #define MEMBERS_MAX 200 /* present members */
@@ -99,6 +100,7 @@ enum way { DIRECT, BROADCAST, RELAYED, WAYS };
 /* Points that a member has told (tokens.c), and how much of its data this node had then. */
 struct told {
     uint64_t point; /* the member's field `latest` has all that it had applied at this point; 0: none is known */
+    int64_t point_ms; /* its time then */
     uint64_t goal;  /* its last point that this node has reached, or waits to reach; 0: none */
     struct lack *lacks; /* what is missing until then: room for one of each shard */
     uint32_t lack_count;
@@ -422,6 +424,7 @@ struct gossip {
     int64_t planned_us; /* when gossip_step wants to be called next */
     int64_t next_heartbeat_us, next_stable_us, next_pull_us;
     struct cluster_time time;
+    struct expired expired;
     struct buf opened, plain; /* reused buffers */
     struct gossip_stats stats;
 };
@@ -506,7 +509,8 @@ void census_answer_read(struct gossip *g, struct wire_reader *r, const struct me
 /* tokens.c: which points of other nodes this node has reached. */
 uint64_t tokens_point(struct gossip *g, bool asked); /* a new digest begins; `asked`: a member has asked for it. 0: it will not have all that is here */
 void tokens_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all); /* the last part of a digest */
-void tokens_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since);
+void tokens_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms);
+uint64_t tokens_reached(struct gossip *g, struct member *m); /* this node has all that the member had at this point */
 int64_t tokens_tick(struct gossip *g); /* returns when to call again; also called when writes have arrived */
 void tokens_start_over(struct gossip *g); /* this node has dropped its data */
 void tokens_forget(struct gossip *g, struct member *m); /* the member is about to be absent */
@@ -590,7 +594,8 @@ void time_start(struct gossip *g);
 void time_tick(struct gossip *g);
 void time_settle(struct gossip *g); /* works the time out again, after clocks or members have changed */
 void time_write_own(struct gossip *g, struct wire_writer *w); /* this node's clock, for digests */
-void time_read_own(struct gossip *g, struct wire_reader *r, struct member *from);
+/* Returns about the cluster's time when the digest was sent. */
+int64_t time_read_own(struct gossip *g, struct wire_reader *r, struct member *from);
 void time_write(const struct gossip *g, struct wire_writer *w); /* the clocks of others, for tables of members */
 void time_read(struct gossip *g, struct wire_reader *r);
 void time_info(const struct gossip *g, const struct member *m, struct member_info *out); /* NULL: this node */

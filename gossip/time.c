@@ -69,13 +69,14 @@ static int64_t read_clock(const struct gossip *g, struct wire_reader *r) {
 
 void time_write_own(struct gossip *g, struct wire_writer *w) { write_clock(w, g->config.clock.now(g->config.clock.self).wall_ms); }
 
-void time_read_own(struct gossip *g, struct wire_reader *r, struct member *from) {
-    if (r->bad || r->at == r->end) return; /* an older version of anneal does not send its clock */
+int64_t time_read_own(struct gossip *g, struct wire_reader *r, struct member *from) {
+    if (r->bad || r->at == r->end) return g->now.wall_ms; /* an older version of anneal does not send its clock */
     int64_t offset_ms = read_clock(g, r);
     bool fresh = from->fresh_us == g->now.mono_us;
-    if (r->bad || !fresh) return;
+    if (r->bad || !fresh) return 0;
     hear(&from->clock, offset_ms, false, g->now.mono_us);
     time_settle(g);
+    return g->now.wall_ms - (least_delayed(&from->clock) - offset_ms);
 }
 
 /* True if others are told the clock of this member. Members that are down are left out: a node that has just started takes every member

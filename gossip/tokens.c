@@ -91,6 +91,11 @@ static bool look(struct gossip *g, struct member *m) {
     }
 }
 
+uint64_t tokens_reached(struct gossip *g, struct member *m) {
+    look(g, m);
+    return vclock_get(&g->tokens.reached, m->replica);
+}
+
 static void forget_goal(struct told *t) {
     while (t->lack_count) drop_lack(t, t->lack_count - 1);
     t->goal = 0;
@@ -119,7 +124,7 @@ void tokens_write(const struct gossip *g, struct wire_writer *w, uint64_t point,
     if (all) wire_vclock(w, &g->tokens.reached);
 }
 
-void tokens_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since) {
+void tokens_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms) {
     struct told *t = &from->told;
     struct vclock others = {0};
     uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
@@ -130,6 +135,7 @@ void tokens_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     if (!r->bad && point) t->asked_us = 0;
     if (!r->bad && known && point > t->point) {
         t->point = point;
+        t->point_ms = sent_ms;
         if (all) {
             vclock_fini(&t->others);
             t->others = others;

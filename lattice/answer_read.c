@@ -281,6 +281,7 @@ void remove_from_shard(struct shard *shard, struct removal *removal,
         bool was_live = key_live(keys[count]);
         uint64_t hash = key_hash(shard, keys[count]);
         key_each(shard, keys[count], remove_in_scope, &j);
+        mend_removed(shard, keys[count], hash);
         key_settle(shard, keys[count], hash, was_live);
     }
     mem_free(keys);
@@ -401,6 +402,7 @@ struct shard *shard_shown(struct shard *shard, struct wire_reader *reader) {
         shown = shard_new(shard->index, &config);
         context_copy(&shown->context, &shard->context); /* what is in it, and not here, was removed */
         add_parsed(shown, &p);
+        mend_merge_ends(shown);
     }
     parsed_fini(&p);
     return shown;
@@ -430,6 +432,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     else add_parsed(shard, &a.parsed);
     add_ghosts(shard, &a.parsed);
     remove_with_notes(shard);
+    mend_merge_ends(shard);
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
     context_merge(&shard->context, &a.context);

@@ -84,7 +84,7 @@ static void describe(const struct shard *shard, const struct handle *handle, str
     put_read(&out->shown, type, handle->element, replicas);
     for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
         struct sibling *s = &handle->element->siblings[i];
-        struct conflict_value value = {.writer = replicas_id(replicas, dot_replica(s->dot)), .clock = s->clock};
+        struct conflict_value value = {.writer = replicas_id(replicas, dot_replica(s->dot)), .clock = clock_of(s->clock)};
         put_read(&value.text, type, &(struct element){.siblings = s, .sibling_count = 1}, replicas);
         put_value(out, &value);
     }

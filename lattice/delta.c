@@ -1,7 +1,7 @@
 /* Deltas: own writes of a shard, as they are sent to peers.
  *
  *   delta := origin:hi lo clock units*           of the origin's writes (lo, hi]
- *   unit  := n-lo kind flags name [clock value] [removed dots] [increments]
+ *   unit  := n-lo kind flags name [clock value] [removed dots] [increments] [until]
  *
  * A delta is parsed and checked completely before it changes anything. So a malformed one leaves no trace. README.md ("The
  * log, and deltas") says why each rule is needed. */
@@ -22,6 +22,7 @@ struct delta_writer {
     struct wire_writer *wire;
     uint64_t lo, n;
     uint16_t self;
+    uint64_t timed_key; /* the hash of the key whose expiry the last unit has told */
     bool evicted; /* a value of these writes is not here any more */
     uint64_t *removed_keys; /* hashes of keys that were deleted and still hold something; may repeat */
     size_t removed_key_count, removed_key_cap;
@@ -42,6 +43,14 @@ static void write_reset_unit(struct shard *shard, struct handle *handle, void *a
  * hashes are sent. */
 #define SHORT_NAME 64u
 
+/* A write that began its key has its expiry in the same delta. */
+static bool tells_expiry(struct delta_writer *d, const struct record *record, const struct key *key, uint64_t clock) {
+    if (d->timed_key == record->key_hash || !(clock & MARK_TIMED) || record->field_hash == KIND_EXPIRY) return false;
+    if ((clock & MARK_FIRST && record->field_hash == KIND_STRING) || !key_has_expiry(key) || key_verdict(key) == VERDICT_NEVER) return false;
+    d->timed_key = record->key_hash;
+    return true;
+}
+
 static void write_unit(struct shard *shard, struct delta_writer *d, const struct record *record) {
     enum kind kind = kind_of(record->field_hash);
     struct key *key = kind == KIND_FLUSH ? NULL : shard_key_of(shard, record);
@@ -57,11 +66,13 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     uint32_t removed = record->removed_count;
     if (found && !adds && !live && !removed && has_newer_own(handle.element, d->self, d->n)) return;
     bool resets = found && !adds && handle.element->increment_count > 0;
+    bool until = (live || adds) && tells_expiry(d, record, key, live ? live->clock : mine->clock);
+    if (kind == KIND_KEY) d->timed_key = 0;
 
     wire_u64(d->wire, d->n - d->lo);
     wire_u64(d->wire, kind);
     wire_u64(d->wire, (named ? FLAG_NAMED : 0u) | (live ? FLAG_LIVE : 0u) | (removed ? FLAG_REMOVED : 0u) |
-                          (adds || resets ? FLAG_INCREMENTS : 0u));
+                          (adds || resets ? FLAG_INCREMENTS : 0u) | (until ? FLAG_UNTIL : 0u));
     if (found)
         wire_element_name(d->wire, &handle);
     else if (named)
@@ -81,6 +92,7 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
         wire_increment(d->wire, mine);
     }
     if (resets) wire_floors(d->wire, handle.element, d->self);
+    if (until) wire_u64(d->wire, (uint64_t)key_expiry(key));
     if (kind == KIND_KEY && key && key_may_count(key)) *MORE(d, removed_key) = record->key_hash;
 }
 
@@ -155,7 +167,7 @@ static bool read_unit(const struct shard *shard, struct wire_reader *r, struct d
     *u = (struct unit){.n = d->lo + past};
     uint64_t kind = wire_read_u64(r);
     u->flags = wire_read_u64(r);
-    if (r->bad || !kind_exists(kind) || u->flags & ~(uint64_t)FLAG_ALL || u->n > d->hi) return false;
+    if (r->bad || !kind_exists(kind) || u->flags & ~(uint64_t)(FLAG_ALL | FLAG_UNTIL) || u->n > d->hi) return false;
     u->field_hash = kind;
     if (kind == KIND_FLUSH) {
         u->flush = mem_zero(1, sizeof *u->flush);
@@ -181,6 +193,7 @@ static bool read_unit(const struct shard *shard, struct wire_reader *r, struct d
         if (u->removed_count > 1) qsort(d->parsed.removed_dots + u->removed_at, u->removed_count, sizeof(struct dot), dot_compare);
     }
     if (u->flags & FLAG_INCREMENTS && !unit_read_increments(shard, r, &d->parsed, u)) return false;
+    if (u->flags & FLAG_UNTIL) u->until_ms = (int64_t)wire_read_u64(r);
     return !r->bad;
 }
 
@@ -270,6 +283,7 @@ enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, in
         if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
     }
     remove_with_notes(shard);
+    mend_merge_ends(shard);
     add_removed(shard, &d.parsed);
     context_apply(&shard->context, d.origin, d.hi);
     shard_observe(shard, d.clock, now_ms);

@@ -92,6 +92,7 @@ void increment_increase(struct increment *i, uint64_t n, uint64_t clock, __int12
         i->total = 0;
         i->clock = clock;
     }
+    i->clock = (i->clock & ~MARK_TIMED) | (clock & MARK_TIMED);
     i->total = fixed_add(i->total, by);
     i->n = n;
 }
@@ -202,8 +203,8 @@ const struct sibling *element_newest(const struct element *e, const struct repli
     const struct sibling *best = NULL;
     for (uint32_t i = 0; i < e->sibling_count; i++) {
         const struct sibling *s = &e->siblings[i];
-        if (!best || s->clock > best->clock ||
-            (s->clock == best->clock &&
+        if (!best || clock_of(s->clock) > clock_of(best->clock) ||
+            (clock_of(s->clock) == clock_of(best->clock) &&
              replica_id_compare(replicas_id(replicas, dot_replica(s->dot)),
                                 replicas_id(replicas, dot_replica(best->dot))) > 0))
             best = s;

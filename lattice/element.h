@@ -19,10 +19,11 @@
 #include "core/mem.h"
 #include "lattice/dot.h"
 #include "lattice/fixed.h"
+#include "lattice/marks.h"
 
 struct sibling {
     struct dot dot;
-    uint64_t clock; /* hybrid logical clock; only decides between concurrent writes */
+    uint64_t clock; /* hybrid logical clock, which decides between concurrent writes, and marks (marks.h) */
     uint8_t *data;  /* owned, unless the element is a view (packed.h); NULL if len is 0 */
     uint32_t len;
 };
@@ -31,7 +32,7 @@ struct increment {
     uint16_t replica; /* only this replica changes n, gen and total */
     uint64_t n;       /* counter of its newest increment */
     uint64_t gen;     /* counter of the first increment of this generation */
-    uint64_t clock; /* of the increment `gen` */
+    uint64_t clock; /* of the increment `gen`, and marks */
     __int128 total;   /* of the increments since gen, fixed point */
     uint64_t floor_n; /* increments up to this one were reset ... */
     __int128 floor;   /* ... when the total was this */

@@ -71,9 +71,9 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
 
 /* Returns false if the key has to stay. */
 static bool evict_key(struct shard *shard, struct key *key, bool all_sizes) {
-    struct evicted_key e = {0};
+    struct evicted_key e = {.stays = key_verdict(key)}; /* ghosts have no marks, so their latest expiry would count */
     uint64_t hash = key_hash(shard, key);
-    bool was_live = key_live(key);
+    bool was_live = key_live(key), was_held = held_find(shard, hash);
     key_each(shard, key, look_at_element, &e);
     if (e.stays || !e.count || (!all_sizes && e.bytes >= key_mem_bytes(key, 1))) return false;
     e.ghosts = mem_alloc(e.count * sizeof *e.ghosts);
@@ -82,6 +82,7 @@ static bool evict_key(struct shard *shard, struct key *key, bool all_sizes) {
     key_settle(shard, key, hash, was_live);
     for (size_t i = 0; i < e.count; i++) ghosts_add(shard, &e.ghosts[i]);
     mem_free(e.ghosts);
+    if (was_held) expiry_hint(shard, shard->expired_ms, hash);
     return true;
 }
 
@@ -311,6 +312,7 @@ static void fill(struct shard *shard, const struct unit *u, const struct payload
         handle_begin_change(shard, &handle);
         handle_add(shard, &handle, payload->dot, payload->clock, payload->value);
         handle_end_change(shard, &handle);
+        mend_joined(shard, &handle);
         handle_settle(shard, &handle, was_live);
         struct key *key = shard_key_by_ref(shard, ref);
         if (key) key_used(shard, key, u->key_hash); /* so that it stays until a client has read it */
@@ -327,4 +329,5 @@ void ghosts_fill(struct shard *shard, const struct parsed *p) {
         if (u->dots_count && shard_key_by_hash(shard, u->key_hash)) ghosts_note_partial(shard, u->key_hash);
         unit_arrived(shard, p, u);
     }
+    mend_merge_ends(shard);
 }

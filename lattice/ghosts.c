@@ -186,7 +186,10 @@ void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
     learned.learned = true;
     ghosts_add(shard, &learned);
     if (ghost->field_hash == KIND_EXPIRY) expiry_hint(shard, ghost->at_ms, ghost->key_hash);
-    if (shard_key_by_hash(shard, ghost->key_hash)) ghosts_note_partial(shard, ghost->key_hash);
+    const struct key *key = shard_key_by_hash(shard, ghost->key_hash);
+    if (key) ghosts_note_partial(shard, ghost->key_hash);
+    shard->held.touched = true;
+    held_changed(shard, key, ghost->key_hash);
 }
 
 void ghosts_fini(struct shard *shard) {

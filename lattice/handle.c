@@ -183,6 +183,7 @@ static void stand_alone(struct shard *shard, struct handle *handle) {
         if (handle->field && kind_has_order(kind)) part_leave_order(shard, part, handle->field);
         if (!handle->field) handle->field = find_in_runs(shard, handle->key, handle->field_hash, handle->field_name, &handle->in);
         if (handle->field) part->live -= !handle->was_live; /* it is new, and handle_end_change will count it */
+        if (handle->field) part->timed += (uint32_t)handle->was_timed - element_is_timed(field_element(handle->field, &handle->view));
     }
     if (handle->field && is_in_run(handle->field)) leave_run(shard, handle);
     handle_refresh(handle);
@@ -286,10 +287,10 @@ void handle_join_increment(struct shard *shard, struct handle *handle, const str
     if (increment_heard(element_increment(handle->element, from->replica), from, applied, &joined)) put_increment(shard, handle, &joined);
 }
 
-void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, __int128 by) {
+void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, uint64_t clock, __int128 by) {
     const struct increment *mine = element_increment(handle->element, shard->config.self);
     struct increment next = mine ? *mine : (struct increment){.replica = shard->config.self};
-    increment_increase(&next, n, shard->clock, by);
+    increment_increase(&next, n, clock, by);
     put_increment(shard, handle, &next);
 }
 
@@ -337,6 +338,7 @@ static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle
 
 void handle_begin_change(struct shard *shard, struct handle *handle) {
     handle->was_live = element_live(handle->element);
+    handle->was_timed = handle->field && element_is_timed(handle->element);
     handle->was_expiring = handle->element->sibling_count > 0;
     handle->was_due = handle->field_hash == KIND_EXPIRY ? expiry_latest(handle->element) : EXPIRY_NEVER;
     if (shard->watched) shard_cells(shard);
@@ -361,6 +363,7 @@ void handle_end_change(struct shard *shard, struct handle *handle) {
     uint64_t hash = hash_or_put_off(shard, handle);
     *cell_of(shard, handle) += hash;
     if (shard->watched && hash != handle->was_hash) watched_changed(shard, handle, hash - handle->was_hash);
+    shard->held.touched = true;
     if (handle->field_hash == KIND_EXPIRY) expiry_end_change(shard, handle);
     bool live = element_live(handle->element);
     shard->elements += (uint64_t)live - (uint64_t)handle->was_live;
@@ -370,6 +373,7 @@ void handle_end_change(struct shard *shard, struct handle *handle) {
     if (shard->unread && live && kind_of(handle->field_hash) == KIND_ENTRY) unread_added(shard, handle->key_hash, field_name(handle->field));
     if (in_small(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
+    part->timed += (uint32_t)element_is_timed(handle->element) - handle->was_timed;
     if (live && !handle->was_live) part->live++;
     if (!live && handle->was_live) {
         assert(part->live > 0);

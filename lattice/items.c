@@ -244,6 +244,7 @@ static void unpack_into_runs(struct shard *shard, const void *small, struct part
         const struct field *field = ranked_at(order, back ? order->count - 1 - i : i);
         add_element(shard, part, field_name(field), small_view(small, field, &view));
         part->live++;
+        part->timed += element_is_timed(&view.element);
     }
 }
 
@@ -262,6 +263,7 @@ static void unpack_small(struct shard *shard, struct key *small, struct key *key
         void *item = packed_new(small_name(element), small_view(small, element, &view), NULL, &shard->account);
         table_insert(&part->elements, shard_field_hash(shard, part->kind, small_name(element)), item, &shard->account);
         items[part->live++] = item;
+        part->timed += element_is_timed(&view.element);
     }
     if (kind_has_order(part->kind)) ranked_build(part->order, items, part->live, &(struct ranked_key){rank_key, &by}, &shard->account);
 }
@@ -477,7 +479,7 @@ static void *small_from(struct shard *shard, const struct key *key) {
 /* True if the key fits into a smaller form. */
 static bool key_packs(const struct key *key) {
     if (form_of(key) != FORM_LOOSE) return packed_has_slack(key);
-    return packed_takes(&key->string) && key->expiry.sibling_count <= 1 && (!key->parts || becomes_small(key));
+    return !key->verdict && packed_takes(&key->string) && key->expiry.sibling_count <= 1 && (!key->parts || becomes_small(key));
 }
 
 bool key_live(const struct key *key) {
@@ -509,8 +511,16 @@ static void count_live(struct shard *shard, const struct key *key, uint64_t hash
     if (shard->watched) watched_lives(shard, key, hash, live);
 }
 
+static void renew_verdict(struct shard *shard, struct key *key) {
+    uint16_t before = key->verdict;
+    key->verdict = lifetime_verdict(shard, key);
+    if (key->verdict != before) expiry_note_due(shard, key);
+}
+
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
     count_live(shard, key, hash, was_live, key_live(key));
+    if (form_of(key) == FORM_LOOSE) renew_verdict(shard, key);
+    if (shard->held.keys.count) held_changed(shard, key, hash);
     if (!key_live(key) && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key);
     if (key_empty(key)) {
         struct table *table = shard_table(shard, key_name(key));

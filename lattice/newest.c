@@ -13,7 +13,7 @@ int age_compare(struct age a, struct age b) {
 }
 
 static void age_raise(struct age *age, uint64_t clock, struct replica_id id) {
-    struct age other = {clock, id};
+    struct age other = {clock_of(clock), id};
     if (age_compare(other, *age) > 0) *age = other;
 }
 

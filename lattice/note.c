@@ -149,9 +149,9 @@ static struct note_name name_of(const struct shard *shard, const struct key *key
     struct note_name name = {.clock = OLDEST_CLOCK};
     const struct sibling *newest = key_type(shard, key) == KEY_STRING ? element_newest(key_string_element(key, &view), shard->config.replicas) : NULL;
     if (!newest) return name;
-    name.clock = newest->clock;
+    name.clock = clock_of(newest->clock);
     name.len = NAME_BYTES;
-    put_big_endian(name.text, newest->clock, 8);
+    put_big_endian(name.text, name.clock, 8);
     put_big_endian(name.text + 8, bits_of(replicas_id(shard->config.replicas, dot_replica(newest->dot))), WRITER_BYTES);
     return name;
 }

@@ -152,8 +152,8 @@ const struct element *packed_view_expiry(const void *packed, struct view *view) 
     at += EXPIRY_BYTES;
     uint16_t replica = (uint16_t)varint_take(&at);
     view->one.dot = dot_make(replica, varint_take(&at));
-    view->one.clock = ((uint64_t)expiry_time(view->one.data) - varint_take(&at)) << 16;
-    view->one.clock |= varint_take(&at);
+    uint64_t ms = (uint64_t)expiry_time(view->one.data) - varint_take(&at);
+    view->one.clock = clock_from(ms, varint_take(&at));
     view->element.siblings = &view->one;
     view->element.sibling_count = 1;
     return &view->element;
@@ -176,10 +176,10 @@ bool packed_takes(const struct element *e) {
 }
 
 /* A clock has 48 bits of milliseconds, so the bits above them do not matter. */
-static uint64_t lead_of(const struct sibling *expiry) { return ((uint64_t)expiry_time(expiry->data) - (expiry->clock >> 16)) & (UINT64_MAX >> 16); }
+static uint64_t lead_of(const struct sibling *expiry) { return ((uint64_t)expiry_time(expiry->data) - (uint64_t)clock_ms(expiry->clock)) & (UINT64_MAX >> 16); }
 
 static size_t expiry_size(const struct sibling *s) {
-    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead_of(s)) + varint_len(s->clock & UINT16_MAX);
+    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead_of(s)) + varint_len(clock_rest(s->clock));
 }
 
 size_t packed_head_size(struct bytes name, const struct element *expiry) {
@@ -201,7 +201,7 @@ static uint8_t *put_expiry(uint8_t *at, unsigned *form, const struct element *ex
     *form |= FORM_TIMED | FORM_EXPIRY;
     memcpy(at, s->data, EXPIRY_BYTES);
     at = varint_put(varint_put(at + EXPIRY_BYTES, dot_replica(s->dot)), dot_counter(s->dot));
-    return varint_put(varint_put(at, lead_of(s)), s->clock & UINT16_MAX);
+    return varint_put(varint_put(at, lead_of(s)), clock_rest(s->clock));
 }
 
 uint8_t *packed_put_head(uint8_t *packed, unsigned form, struct bytes name, const struct element *expiry) {

@@ -3,7 +3,7 @@
  * 15 bytes more than name and value.
  *
  *   packed := form | name length | name | expiry | write | counts          the form says which of the last three are there
- *   expiry := time (8) | replica | counter | lead | tick       its clock was `lead` milliseconds before the time; `tick` is the rest of the clock
+ *   expiry := time (8) | replica | counter | lead | tick       its clock was `lead` milliseconds before the time; `tick` is clock_rest
  *   write  := value length | dot | value
  *   counts := length of what follows | count+
  *   count  := dot | gen | total | floor_n | floor                one replica's entry: its n is the dot's counter. No floor if floor_n is 0

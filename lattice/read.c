@@ -10,7 +10,7 @@ int64_t key_expiry(const struct key *key) {
         const uint8_t *at = packed_expiry(key);
         return at ? expiry_time(at) : EXPIRY_NEVER;
     }
-    return expiry_latest(&key->expiry);
+    return key->verdict ? lifetime_end(key, key->verdict) : expiry_latest(&key->expiry);
 }
 
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
@@ -123,16 +123,19 @@ struct field *key_field_next(const struct key *key, enum key_type type, size_t *
     return NULL;
 }
 
-uint64_t shard_key_count(const struct shard *shard) { return __atomic_load_n(&shard->live, __ATOMIC_RELAXED); }
-uint64_t shard_expiring_count(const struct shard *shard) { return __atomic_load_n(&shard->timed, __ATOMIC_RELAXED); }
-
 /* The counts change meanwhile, so for a moment the others may seem to have more than there are. */
 static uint64_t without(uint64_t all, uint64_t others) { return all > others ? all - others : 0; }
+static uint64_t shown(const uint64_t *all, const uint64_t *hidden) {
+    return without(__atomic_load_n(all, __ATOMIC_RELAXED), __atomic_load_n(hidden, __ATOMIC_RELAXED));
+}
+
+uint64_t shard_key_count(const struct shard *shard) { return shown(&shard->live, &shard->hidden.keys); }
+uint64_t shard_expiring_count(const struct shard *shard) { return shown(&shard->timed, &shard->hidden.timed); }
 
 struct database_counts shard_database_counts(const struct shard *shard, unsigned database) {
     struct database_counts others = {0};
     for (const struct base *base = __atomic_load_n(&shard->bases, __ATOMIC_ACQUIRE); base; base = base->next) {
-        struct database_counts counts = {__atomic_load_n(&base->live, __ATOMIC_RELAXED), __atomic_load_n(&base->timed, __ATOMIC_RELAXED)};
+        struct database_counts counts = {shown(&base->live, &base->hidden.keys), shown(&base->timed, &base->hidden.timed)};
         if (base->database == database) return counts;
         others.keys += counts.keys;
         others.expiring += counts.expiring;

@@ -3,6 +3,7 @@
 #include "lattice/shard_state.h"
 
 struct recount {
+    uint64_t hidden;
     struct shard *shard;
     struct shard_facts *facts;
     const char *wrong; /* the first mistake that was found */
@@ -134,10 +135,14 @@ static void check_small(struct recount *r, const struct key *key) {
 }
 
 static uint64_t check_part(struct recount *r, const struct part *part) {
-    uint64_t live = 0;
+    uint64_t live = 0, timed = 0;
     struct view view;
     struct part_walk walk = {.part = part};
-    for (struct field *field; (field = part_next(&walk));) live += element_live(field_element(field, &view));
+    for (struct field *field; (field = part_next(&walk));) {
+        live += element_live(field_element(field, &view));
+        timed += element_is_timed(field_element(field, &view));
+    }
+    must(r, part->timed == timed, "the count of timed elements in a part");
     must(r, part->live == live, "the count of live elements in a part");
     must(r, !part_is_empty(part), "a part is empty and still there");
     add_piece(r, part_size(part->kind));
@@ -151,7 +156,13 @@ static void check_key(struct recount *r, struct key *key) {
     r->parts_live = 0;
     key_each(shard, key, check_element, r);
     r->live += key_live(key);
-    r->timed += key_expiry(key) != EXPIRY_NEVER;
+    r->timed += lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
+    struct type_ages ages = *shard->type_ages; /* they are being checked, so they must not change */
+    must(r, key_verdict(key) == lifetime_verdict(shard, key), "which expiry of a key counts");
+    *shard->type_ages = ages;
+    bool hidden = held_is_hidden(shard, key_hash(shard, key));
+    must(r, !hidden || (key_live(key) && key_expiry(key) <= shard->held.latest_ms), "a key is hidden that has not expired");
+    r->hidden += hidden;
     if (form_of(key) != FORM_LOOSE) {
         bool expiring = form_of(key) & FORM_EXPIRY;
         must(r, !packed_has_slack(key), "a packed key keeps a place for what is gone");
@@ -240,6 +251,7 @@ const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
     count_ghosts(&r);
     must(&r, memcmp(r.cells, shard_cells(shard), sizeof r.cells) == 0, "the sum of a cell");
     must(&r, r.live == shard->live, "the count of keys");
+    must(&r, r.hidden == shard->hidden.keys, "the count of hidden keys");
     must(&r, r.elements == shard->elements, "the count of elements");
     must(&r, r.expiring == shard->expiring, "the count of keys with an expiry");
     must(&r, r.timed == shard->timed, "the count of keys that expire");

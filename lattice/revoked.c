@@ -70,7 +70,7 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
     if (one && (!revokes || ghosts_count(&shard->ghosts) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
 }
 
-bool shard_has_void(const struct shard *shard) { return shard->revoked.arrived_count; }
+bool shard_has_void(const struct shard *shard) { return shard->revoked.arrived_count | shard->doubts.count; }
 
 static void remove_void(struct shard *shard, const struct key_until *at, int64_t now_ms, bool sure) {
     struct key *key = shard_key_by_hash(shard, at->key_hash);
@@ -87,6 +87,7 @@ void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure) {
     mem_free(r->arrived);
     r->arrived = NULL;
     r->arrived_count = r->arrived_cap = 0;
+    mend_lifetimes(shard, now_ms);
 }
 
 /* ---------------------------------------------------------------- for clients */

@@ -36,7 +36,7 @@ static struct bytes write_name(unsigned __int128 number, size_t len, uint8_t out
 static unsigned __int128 expected_name(const struct run *run, struct dot dot, uint64_t clock) {
     const struct run_stamp *first = &run->first;
     if (run->timed) {
-        uint64_t high = (uint64_t)(first->name >> 64) + (clock >> LOGICAL_BITS) - (first->clock >> LOGICAL_BITS);
+        uint64_t high = (uint64_t)(first->name >> 64) + (uint64_t)(clock_ms(clock) - clock_ms(first->clock));
         uint64_t low = (uint64_t)first->name + (((clock & UINT16_MAX) - (first->clock & UINT16_MAX)) << TIMED_BITS);
         return (unsigned __int128)high << 64 | low;
     }
@@ -46,7 +46,8 @@ static unsigned __int128 expected_name(const struct run *run, struct dot dot, ui
 
 /* ------------------------------------------------------------------ stamps */
 
-enum stamp_flags { STAMP_LOGICAL = 1, STAMP_REPLICA = 2, STAMP_NAME = 4 };
+enum stamp_flags { STAMP_LOGICAL = 1, STAMP_REPLICA = 2, STAMP_NAME = 4, STAMP_FLAGS = 7 };
+#define STAMP_MARKS_SHIFT (MARKS_SHIFT - 3) /* the marks of the clock stand above the flags */
 #define STAMP_BYTES_MAX (1 + 8 + 8 + 3 + 3 + 10 + 10)
 
 /* Zigzag: small numbers of either sign become small unsigned ones. */
@@ -59,9 +60,9 @@ static uint64_t turn_back(uint64_t half) { return half >> (64 - TIMED_BITS) | ha
 static size_t put_stamp(const struct run *run, const struct run_stamp *s, uint8_t *to) {
     const struct run_stamp *first = &run->first;
     uint8_t *at = to + 1;
-    *to = 0;
+    *to = (uint8_t)(marks_of(s->clock) >> STAMP_MARKS_SHIFT);
     at = varint_put(at, fold(dot_counter(s->dot) - dot_counter(first->dot)));
-    at = varint_put(at, fold((s->clock >> LOGICAL_BITS) - (first->clock >> LOGICAL_BITS)));
+    at = varint_put(at, fold((uint64_t)(clock_ms(s->clock) - clock_ms(first->clock))));
     if (s->clock & UINT16_MAX) *to |= STAMP_LOGICAL, at = varint_put(at, s->clock & UINT16_MAX);
     if (dot_replica(s->dot) != dot_replica(first->dot)) *to |= STAMP_REPLICA, at = varint_put(at, dot_replica(s->dot));
     if (s->name != expected_name(run, s->dot, s->clock)) {
@@ -78,7 +79,7 @@ static const uint8_t *take_stamp(const struct run *run, const uint8_t *at, struc
     uint8_t flags = *at++;
     uint64_t counter = dot_counter(first->dot) + unfold(varint_take(&at));
     uint64_t ms = (first->clock >> LOGICAL_BITS) + unfold(varint_take(&at));
-    out->clock = ms << LOGICAL_BITS | (flags & STAMP_LOGICAL ? varint_take(&at) : 0);
+    out->clock = clock_of(ms << LOGICAL_BITS) | marks_of((uint64_t)flags << STAMP_MARKS_SHIFT) | (flags & STAMP_LOGICAL ? varint_take(&at) : 0);
     out->dot = dot_make(flags & STAMP_REPLICA ? (uint16_t)varint_take(&at) : dot_replica(first->dot), counter);
     if (flags & STAMP_NAME) {
         uint64_t high = (uint64_t)(first->name >> 64) + unfold(varint_take(&at)), low = varint_take(&at);
@@ -90,7 +91,7 @@ static const uint8_t *take_stamp(const struct run *run, const uint8_t *at, struc
 }
 
 static const uint8_t *skip_stamp(const uint8_t *at) {
-    unsigned flags = *at++, numbers = 2u + (unsigned)__builtin_popcount(flags) + (flags & STAMP_NAME ? 1 : 0);
+    unsigned flags = *at++ & STAMP_FLAGS, numbers = 2u + (unsigned)__builtin_popcount(flags) + (flags & STAMP_NAME ? 1 : 0);
     while (numbers) numbers -= *at++ < 0x80;
     return at;
 }

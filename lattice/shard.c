@@ -18,6 +18,7 @@ struct shard *shard_new(uint32_t index, const struct shard_config *config) {
     shard->config = *config;
     shard->type_ages = mem_zero(1, sizeof *shard->type_ages);
     shard->ghosts = GHOSTS_EMPTY;
+    shard->held = HELD_EMPTY;
     pthread_mutex_init(&shard->lock, NULL);
     return shard;
 }
@@ -46,6 +47,8 @@ static void clear_keys(struct shard *shard) {
 }
 
 static void shard_clear(struct shard *shard) {
+    held_fini(shard);
+    mend_fini(shard);
     clear_keys(shard);
     assert(shard->account.bytes == 0);
     ghosts_fini(shard);
@@ -103,6 +106,7 @@ void shard_reset(struct shard *shard, uint16_t self) {
     shard->clock = clock;
     shard->feed = feed;
     shard->ghosts = GHOSTS_EMPTY;
+    shard->held = HELD_EMPTY;
     shard->config.self = self;
     watched_reset(shard);
 }
@@ -202,7 +206,7 @@ uint64_t shard_log_bytes(const struct shard *shard) { return shard->log.bytes + 
 
 uint64_t shard_mem_bytes(const struct shard *shard) {
     uint64_t hints = shard->expiring || shard->ghosts.timed ? shard->due.cap * sizeof(struct due) : 0;
-    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + purges_bytes(shard);
+    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + held_queue_bytes(&shard->held) + purges_bytes(shard);
 }
 
 uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&shard->told_bytes, __ATOMIC_RELAXED); }

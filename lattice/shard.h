@@ -160,6 +160,8 @@ uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum k
 
 void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool keep_ttl,
                int64_t now_ms);
+/* shard_set with an expiry that belongs to this value: it does not count if a concurrent SET wins. EXPIRY_NEVER: there is none. */
+void shard_set_until(struct shard *shard, struct key_ref ref, struct bytes value, int64_t at_ms, int64_t now_ms);
 /* Replaces the string by one that was made from it, as APPEND does. The key keeps its expiry and its note (note.h). */
 void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int64_t now_ms);
 /* shard_edit for a change of some bytes, as SETRANGE makes it. A string that is too short gets zeros first. A long one is usually not copied. */
@@ -199,11 +201,22 @@ void shard_flush(struct shard *shard, int64_t now_ms);
 /* FLUSHDB. It does the same to the keys of one database only. */
 void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms);
 
-/* Removes expired keys, at most `max`, and returns how many. *next_ms is when to call it again. Reads hide expired keys at
- * once. So removal can wait: the node that wrote an expiry removes the key. The others do so only `grace_ms` later, in case
- * that node is down. With GRACE_FOREVER they never do, and look again every half minute. */
+/* ------------------------------------------------------------------ expiry
+ * Reads hide an expired key at once. It is held until no member can have prolonged it (held.h), and removed then. */
+
+/* Holds or removes expired keys, at most `max`, and returns how many it has removed. *next_ms is when to call it again. The node that
+ * wrote an expiry removes the key. The others do so only `grace_ms` later, in case that node is down. With GRACE_FOREVER they never do,
+ * and look again every half minute. */
 #define GRACE_FOREVER INT64_MAX
 size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max, int64_t *next_ms);
+/* Removes held keys of about so many bytes, the oldest first, and returns how many. *unconfirmed of them might have been prolonged. */
+size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed);
+/* A shard without other members, as a new one, removes expired keys without a confirmation. */
+void shard_set_has_members(struct shard *shard, bool has);
+bool shard_has_tickets(const struct shard *shard); /* held keys may wait for a confirmation; needs no lock */
+void shard_ask_tickets(struct shard *shard);
+/* No member can have prolonged the keys that were held at the last shard_ask_tickets, and have not changed since. */
+void shard_confirm_tickets(struct shard *shard);
 
 /* ---------------------------------------------------------------- eviction
  * A shard that takes too much memory drops the bytes of values that other nodes have, and keeps ghosts of them (ghosts.h). To reads such a key
@@ -264,7 +277,7 @@ int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
 /* A shard takes only so many revocations from clients, and fewer for keys that it does not know. */
 enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN };
 enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
-/* True if writes have arrived that may be void. Call shard_remove_void then, before a client uses the shard. `sure`: the time is right, so nothing
+/* True if writes have arrived that may be void, or that need a write of this node for the lifetime of their key (mend.h). Call shard_remove_void then, before a client uses the shard. `sure`: the time is right, so nothing
  * that has come for a key is valid before the end of its revocation. Else the clocks of the writes decide, as they do after the end. */
 bool shard_has_void(const struct shard *shard);
 void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure);
@@ -302,7 +315,7 @@ void shard_unwatch(struct shard *shard, struct key_ref ref);
 /* Learns which keys change, for clients that keep copies of them (CLIENT TRACKING). */
 struct shard_tracker {
     /* Called when a key changes, while the shard is locked, so it must not wait. The first change after shard_lock is enough. {0}: all keys
-     * of the shard may have changed. An expired key changes when it is removed. */
+     * of the shard may have changed. An expired key changes when shard_expire_due finds it. */
     void (*changed)(void *arg, uint32_t shard, struct key_ref key);
     void *arg;
 };
@@ -316,11 +329,12 @@ struct shard_change {
     enum shard_change_kind {
         CHANGE_ELEMENT, /* an element of the type `type` was written or removed */
         CHANGE_EXPIRY,  /* the key got another expiry, or none */
-        CHANGE_EXPIRED, /* the key is about to be removed, since it has expired */
+        CHANGE_EXPIRED, /* the key has expired, and is about to be held or removed */
         CHANGE_BEGINS,  /* the key exists now */
         CHANGE_ENDS     /* the key exists no longer */
     } kind;
     enum key_type type;
+    bool hidden;     /* the observer was told before that the key has expired */
     bool lives;      /* the element, or an expiry, is there now */
     int64_t was_due; /* for CHANGE_EXPIRY: when the key would have expired */
     uint64_t by;     /* the sum of these is 0 if a merge has removed something and put it back */

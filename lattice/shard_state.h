@@ -12,7 +12,10 @@
 #include "lattice/feed.h"
 #include "lattice/ghosts.h"
 #include "lattice/heat.h"
+#include "lattice/held.h"
 #include "lattice/level.h"
+#include "lattice/lifetime.h"
+#include "lattice/mend.h"
 #include "lattice/packed.h"
 #include "lattice/purges.h"
 #include "lattice/records.h"
@@ -40,6 +43,7 @@ struct field {
 struct key {
     uint8_t form;
     bool lighter; /* since the last check an element was removed or got smaller, so the key may fit into a small collection again */
+    uint16_t verdict; /* which expiry counts: lifetime.h */
     uint32_t name_len;
     uint64_t hash;
     struct element string;
@@ -53,6 +57,7 @@ struct part {
     struct part *next;
     enum kind kind;
     uint32_t live; /* elements that clients see */
+    uint32_t timed; /* of these, the ones that were written under an expiry: element_is_timed */
     struct table elements; /* without those in runs */
     struct ranked order[]; /* one if the type has an order: its live elements, sorted; else none */
 };
@@ -110,6 +115,7 @@ struct base {
     unsigned database;
     struct table keys;
     uint64_t live, timed; /* its part of the shard's */
+    struct hidden hidden;
 };
 
 struct shard {
@@ -148,6 +154,14 @@ struct shard {
     int64_t expired_ms;  /* when shard_expire_due was called last */
     uint64_t expiring;   /* keys with an expiry */
     uint64_t timed;      /* of these, the ones without PERSIST */
+    struct held_keys held;
+    struct hidden hidden; /* of `live` and `timed`, the keys that are held */
+    bool has_tickets;     /* atomic: see shard_has_tickets */
+    struct doubts doubts;
+    uint64_t marks; /* of the current write: marks.h */
+    struct {
+        uint64_t key_hash, clock;
+    } begun; /* the key that a client began last. The other writes of that command are first ones, too */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
     struct ghosts ghosts;
     struct mem_account aside; /* their memory, and that of `revoked` */
@@ -178,7 +192,7 @@ struct handle {
     struct in_run in; /* `field` points here if the element is in a run */
     uint64_t rank;    /* the one that a new element of a list gets, if it is known; else RANK_UNKNOWN */
     uint64_t was_hash; /* what it was before the change, as the next ones */
-    bool was_live, was_expiring;
+    bool was_live, was_expiring, was_timed;
     int64_t was_due; /* for an expiry: its time; else EXPIRY_NEVER */
 };
 
@@ -319,7 +333,7 @@ void handle_reset_increments(struct handle *handle);
 void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value);
 /* merges the entry of another node: see increment_heard */
 void handle_join_increment(struct shard *shard, struct handle *handle, const struct increment *from);
-void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, __int128 by);
+void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, uint64_t clock, __int128 by);
 void handle_settle(struct shard *shard, struct handle *handle, bool key_was_live); /* call it after the last change */
 /* The sums of all cells. A long string that changes often, such as a HyperLogLog, is only hashed when they are needed. */
 const uint64_t *shard_cells(const struct shard *shard);
@@ -363,6 +377,8 @@ void ages_end_change(struct shard *shard, const struct handle *handle);
 
 int64_t expiry_latest(const struct element *expiry); /* the latest of concurrent expiries; EXPIRY_NEVER if there is none */
 void expiry_hint(struct shard *shard, int64_t at_ms, uint64_t key_hash); /* the key is to be looked at then */
+/* When the key is to be looked at, also if some of it is evicted. `key` and `origin` may be NULL. *origin wrote the expiry that counts. */
+int64_t expiry_due(const struct shard *shard, const struct key *key, uint64_t key_hash, uint16_t *origin);
 void expiry_note_due(struct shard *shard, const struct key *key);
 void expiry_end_change(struct shard *shard, struct handle *handle); /* the part of handle_end_change for expiries */
 
@@ -382,6 +398,8 @@ void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms);
  * this node. */
 void watched_changed(struct shard *shard, const struct handle *handle, uint64_t by);
 void watched_expired(struct shard *shard, const struct key *key, uint64_t key_hash); /* the key is about to be removed */
+void watched_hidden(struct shard *shard, const struct key *key, uint64_t key_hash); /* the key is about to be held */
+void watched_shown(struct shard *shard, const struct key *key, uint64_t key_hash);  /* a held key is back */
 /* All keys are about to be removed, one by one, and are so when this is called again. */
 void watched_flush(struct shard *shard, bool begins);
 void watched_pause(struct shard *shard, bool pause); /* changes do not count meanwhile */
@@ -402,6 +420,7 @@ void feed_reset(struct shard *shard);                 /* all readers begin anew;
 
 /* ------------------------------------------------- read.c, write.c, forget.c, shard.c */
 
+static inline uint16_t key_verdict(const struct key *key) { return form_of(key) == FORM_LOOSE ? key->verdict : VERDICT_LATEST; }
 static inline bool key_visible(const struct key *key, int64_t now_ms) { return key_live(key) && key_expiry(key) > now_ms; }
 static inline enum kind type_kind(enum key_type type) { return type_table[type].kind; }
 /* One write that removes everything that this node has seen of the key, also what is evicted. `key` is NULL if nothing else is here. The key may
@@ -411,6 +430,11 @@ static inline void key_clear(struct shard *shard, struct key *key, int64_t now_m
 /* Removes what was written to the key before `clock`. The key may not exist, and may be freed. */
 void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock, int64_t now_ms);
 void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms); /* also if the key does not exist */
+/* For mend.c and expiry.c. The key may be freed. */
+void key_restore_expiry(struct shard *shard, struct key *key, int64_t at_ms, uint64_t clock, int64_t now_ms);
+void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms);
+/* Removes the writes from before `end_ms`, when the key had expired, and keeps the later ones. */
+void key_clear_expired_part(struct shard *shard, struct key *key, int64_t end_ms, int64_t now_ms);
 /* Writes a note with the clock of the value that it belongs to: see note.c. `key` is NULL if clients do not see it. */
 void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes text, uint64_t clock, int64_t now_ms);
 void note_use(struct shard *shard, const struct key *key, uint64_t hash); /* evict.c */

@@ -49,8 +49,8 @@ static size_t put_stamp(uint8_t *to, const struct base *base, struct dot dot, ui
         return 1;
     }
     at = varint_put(at, fold(dot_counter(dot) - dot_counter(base->dot)));
-    at = varint_put(at, fold((clock >> 16) - (base->clock >> 16)));
-    at = varint_put(at, clock & UINT16_MAX);
+    at = varint_put(at, fold((uint64_t)(clock_ms(clock) - clock_ms(base->clock))));
+    at = varint_put(at, clock_rest(clock));
     if (dot_replica(dot) != dot_replica(base->dot)) at = varint_put(at, dot_replica(dot));
     *at = (uint8_t)(STAMP_LONG | (at - to));
     return (size_t)(at - to) + 1;
@@ -65,7 +65,7 @@ static void take_stamp(const uint8_t *element, const struct base *base, struct d
     }
     uint64_t counter = dot_counter(base->dot) + unfold(varint_take(&at));
     uint64_t ms = (base->clock >> 16) + unfold(varint_take(&at));
-    *clock = ms << 16 | varint_take(&at);
+    *clock = clock_from(ms, varint_take(&at));
     *dot = dot_make(at < end ? (uint16_t)varint_take(&at) : dot_replica(base->dot), counter);
 }
 

@@ -169,6 +169,10 @@ void remove_from_element(struct shard *shard, struct handle *handle, void *arg) 
         struct dot dot = handle->element->siblings[i].dot;
         if (removal->gone(dot, removal->arg)) note_may_be_removed(shard, handle->key_hash, handle->field_hash, dot);
     }
+    for (uint32_t i = 0; handle->field_hash == KIND_EXPIRY && i < handle->element->sibling_count; i++) {
+        const struct sibling *expiry = &handle->element->siblings[i];
+        if (removal->gone(expiry->dot, removal->arg)) mend_expiry_lost(shard, handle, expiry);
+    }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, removal->gone, removal->arg);
     if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});
@@ -185,10 +189,12 @@ void remove_from_unit(struct shard *shard, const struct unit *u, struct removal 
     struct handle handle;
     if (kind_of(u->field_hash) == KIND_KEY) {
         key_each(shard, key, remove_from_element, removal);
+        mend_removed(shard, key, u->key_hash);
         key_settle(shard, key, u->key_hash, was_live);
         shard_tell_gone(shard, u->key_hash);
     } else if (handle_find(shard, key, u->key_hash, u->field_hash, u->field, &handle)) {
         remove_from_element(shard, &handle, removal);
+        mend_removed(shard, key, u->key_hash);
         handle_settle(shard, &handle, was_live);
     }
 }
@@ -230,12 +236,23 @@ void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit
     if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
 }
 
+/* An answer has an expiry that was removed here. It may also have timed writes that have survived that removal. */
+static void note_removed_expiry(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    if (u->field_hash != KIND_EXPIRY || !u->dots_count) return;
+    const struct key *key = shard_key_by_hash(shard, u->key_hash);
+    for (uint32_t i = 0; !(key && key_has_expiry(key)) && i < u->dots_count; i++)
+        mend_expiry_missed(shard, u->key_hash, expiry_time(p->payloads[u->dots_at + i].value.data));
+}
+
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
     for (uint32_t i = 0; kind_of(u->field_hash) == KIND_NOTE && i < u->dots_count; i++) {
         struct dot dot = p->payloads[u->dots_at + i].dot;
         if (context_has(&shard->context, dot)) note_may_be_removed(shard, u->key_hash, u->field_hash, dot);
     }
-    if (!u->increments_count && !unit_has_new_dot(shard, p, u)) return;
+    if (!u->increments_count && !unit_has_new_dot(shard, p, u)) {
+        note_removed_expiry(shard, p, u);
+        return;
+    }
     struct handle handle;
     struct key_ref ref = {u->key, u->key_hash};
     struct key *key = shard_key_by_ref(shard, ref);
@@ -251,6 +268,8 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     for (uint32_t i = 0; i < u->increments_count; i++) handle_join_increment(shard, &handle, &p->increments[u->increments_at + i]);
     handle_end_change(shard, &handle);
     if (handle.element->sibling_count > 1 && u->dots_count) conflict_met(shard, &handle);
+    mend_joined(shard, &handle);
+    if (u->flags & FLAG_UNTIL && handle.key && !key_has_expiry(handle.key)) mend_expiry_missed(shard, u->key_hash, u->until_ms);
     handle_settle(shard, &handle, was_live);
     if (made) ghosts_note_partial(shard, u->key_hash);
     unit_arrived(shard, p, u);

@@ -15,6 +15,7 @@ enum unit_flag {
     FLAG_ALL = 15,
     FLAG_GOES_ON = 16, /* more siblings of an element that began in the last piece */
     FLAG_EVICTED = 32, /* a ghost: its sender has the dot, and not the value */
+    FLAG_UNTIL = 64,   /* in a delta, a timed write: when its key expires on the sender, in case a DEL has removed that expiry here */
 };
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
@@ -26,6 +27,7 @@ struct unit {
     uint32_t dots_at, dots_count;             /* siblings, in `payloads`; a delta has at most one */
     uint32_t removed_at, removed_count;
     uint32_t increments_at, increments_count;
+    int64_t until_ms;    /* with FLAG_UNTIL */
     struct flush *flush; /* KIND_FLUSH: owned, until it is moved to the log */
 };
 

@@ -104,6 +104,7 @@ static void show(struct shard *shard, struct shard_change change) {
     if (!w->observer || w->flushes) return;
     if (!shard->told) shard->told = 1; /* no key has this hash, but shard_unlock sees it */
     change.shard = shard->index;
+    change.hidden = held_is_hidden(shard, change.key.hash);
     w->observer->changed(w->observer->arg, &change);
 }
 
@@ -113,7 +114,7 @@ void watched_changed(struct shard *shard, const struct handle *handle, uint64_t 
     struct watched_key *key = is_group ? NULL : find(shard, handle->key_hash);
     struct key_ref ref = {handle->key ? key_name(handle->key) : handle->key_name, handle->key_hash};
     if (key) key->state += by;
-    if (!is_group) tell(shard, ref);
+    if (!is_group && !held_is_hidden(shard, ref.hash)) tell(shard, ref);
     if (handle->field_hash == KIND_EXPIRY)
         show(shard, (struct shard_change){.key = ref, .kind = CHANGE_EXPIRY, .was_due = handle->was_due, .by = by,
                                           .lives = expiry_latest(handle->element) != EXPIRY_NEVER});
@@ -124,9 +125,22 @@ void watched_changed(struct shard *shard, const struct handle *handle, uint64_t 
 
 void watched_expired(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct key_ref ref = {key_name(key), key_hash};
+    if (held_is_hidden(shard, key_hash)) return;
     tell(shard, ref);
     show(shard, (struct shard_change){.key = ref, .kind = CHANGE_EXPIRED});
 }
+
+/* An orphan has not expired: usually its expiry is on its way. */
+void watched_hidden(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    if (key_verdict(key) == VERDICT_ORPHAN) {
+        watched_shown(shard, key, key_hash);
+        return;
+    }
+    watched_expired(shard, key, key_hash);
+    watched_lives(shard, key, key_hash, false);
+}
+
+void watched_shown(struct shard *shard, const struct key *key, uint64_t key_hash) { tell(shard, (struct key_ref){key_name(key), key_hash}); }
 
 void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash, bool lives) {
     show(shard, (struct shard_change){.key = {key_name(key), key_hash}, .kind = lives ? CHANGE_BEGINS : CHANGE_ENDS, .lives = lives});

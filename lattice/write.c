@@ -5,7 +5,7 @@
  * that they are gone. The shard stays locked for all of this.
  *
  * An invisible key may still have leftovers: an expiry that a concurrent DEL did not remove, or a value that has expired.
- * The next write to the key removes them first. */
+ * The next write to the key removes them first. At level 2, each write of a value gets marks (marks.h) by what it finds. */
 #include <assert.h>
 #include <math.h>
 
@@ -99,9 +99,9 @@ struct ages_around {
 /* A counter is as old as its oldest generation, since a total does not tell which part of it came later. */
 static bool is_before(const struct shard *shard, const struct element *e, uint64_t clock) {
     for (uint32_t i = 0; i < e->increment_count; i++)
-        if (increment_live(&e->increments[i]) && e->increments[i].clock < clock) return true;
+        if (increment_live(&e->increments[i]) && clock_of(e->increments[i].clock) < clock) return true;
     const struct sibling *newest = element_newest(e, shard->config.replicas);
-    return newest && newest->clock < clock;
+    return newest && clock_of(newest->clock) < clock;
 }
 
 static void count_by_age(struct shard *shard, struct handle *handle, void *arg) {
@@ -129,7 +129,9 @@ void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock, int64_
         key_clear_all(shard, key, hash, now_ms);
     } else if (ages.before) {
         key_each_live(shard, key, clear_if_before, &ages);
+        mend_removed(shard, key, hash);
         key_settle(shard, key, hash, true);
+        mend_merge_ends(shard);
     }
 }
 
@@ -138,17 +140,44 @@ static bool key_has_leftovers(const struct key *key) {
     return key->expiry.sibling_count || key->string.sibling_count || key->parts;
 }
 
+static bool has_parts(const struct key *key) { return form_of(key) == FORM_LOOSE ? key->parts != NULL : is_small(key); }
+
 static bool has_ghosts(const struct shard *shard, const struct key *key, uint64_t hash) {
     if (!ghosts_count(&shard->ghosts) || (key && key_live(key) && !key_is_partial(&shard->ghosts, hash))) return false;
     return ghosts_have(shard, hash);
+}
+
+static inline bool has_marks(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED) >= LEVEL_LIFETIMES; }
+
+/* Chooses the marks for a write to a key that ends at `at_ms`. */
+static inline void choose_marks(struct shard *shard, int64_t at_ms, int64_t now_ms) {
+    shard->marks = !has_marks(shard) || at_ms == EXPIRY_NEVER ? 0 : at_ms > now_ms ? MARK_TIMED : MARK_FIRST;
+}
+
+/* Call it after next_dot. All writes of the command that begins a key are first ones, so that they have equal clocks. */
+static inline uint64_t marked_clock(struct shard *shard, uint64_t key_hash) {
+    if (shard->marks == MARK_FIRST) shard->begun.key_hash = key_hash, shard->begun.clock = shard->clock;
+    else if (!shard->marks && shard->begun.clock == shard->clock && shard->begun.key_hash == key_hash) shard->marks = MARK_FIRST;
+    return shard->clock | shard->marks;
+}
+
+#define ORPHAN_MS 5000
+
+/* The writes of a new orphan may be valid: their expiry may only be late. A client's write joins them, as if they had come after it. */
+static bool awaits_expiry(const struct shard *shard, const struct key *key, int64_t now_ms) {
+    const struct held_key *held = key_verdict(key) == VERDICT_ORPHAN ? held_find(shard, key->hash) : NULL;
+    return key_verdict(key) == VERDICT_ORPHAN && (!held || now_ms - held->since_ms < ORPHAN_MS);
 }
 
 /* Returns the key for a write; NULL if it does not exist. If it has expired, has leftovers or is evicted, it is cleared first. Dead
  * increments may remain. */
 static struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);
-    bool stays = !key || key_visible(key, now_ms) || !key_has_leftovers(key);
-    if (stays && (!ghosts_count(&shard->ghosts) || !has_ghosts(shard, key, ref.hash))) return key;
+    int64_t at_ms = key && key_live(key) ? key_expiry(key) : INT64_MIN;
+    bool stays = !key || at_ms > now_ms || !key_has_leftovers(key) || awaits_expiry(shard, key, now_ms);
+    stays = stays && (!ghosts_count(&shard->ghosts) || !has_ghosts(shard, key, ref.hash));
+    choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
+    if (stays) return key;
     key_clear_all(shard, key, ref.hash, now_ms);
     return shard_key_by_ref(shard, ref);
 }
@@ -199,9 +228,8 @@ struct patch {
 
 /* Replaces all siblings of the element by one, and resets its increments. With a patch, `value` is the old value of a packed key, and is changed where
  * it lies. */
-static void write_patched(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
-                          const struct patch *patch, int64_t now_ms) {
-    uint64_t n = next_dot(shard, now_ms);
+static void write_dotted(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
+                         const struct patch *patch, uint64_t n, uint64_t clock) {
     struct handle handle;
     handle_make(shard, ref, key, field_hash, field, &handle);
     bool was_live = handle.key && key_live(handle.key);
@@ -210,11 +238,17 @@ static void write_patched(struct shard *shard, struct key_ref ref, struct key *k
     clear_element(shard, &handle, NULL);
     if (patch) memcpy((uint8_t *)(uintptr_t)value.data + patch->at, patch->bytes.data, patch->bytes.len);
     handle_begin_change(shard, &handle);
-    handle_add(shard, &handle, dot_make(self_of(shard), n), shard->clock, value);
+    handle_add(shard, &handle, dot_make(self_of(shard), n), clock, value);
     handle_end_change(shard, &handle);
     log_mutation(shard, n, ref.hash, field_hash, field);
     if (shard->watched) end_watched(shard, &handle, before);
     handle_settle(shard, &handle, was_live);
+}
+
+static void write_patched(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
+                          const struct patch *patch, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    write_dotted(shard, ref, key, field_hash, field, value, patch, n, marked_clock(shard, ref.hash));
 }
 
 static void write_element(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value, int64_t now_ms) {
@@ -245,11 +279,113 @@ void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct
     handle_settle(shard, &handle, was_live);
 }
 
-void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
-    uint8_t text[EXPIRY_BYTES];
-    for (int i = 0; i < 8; i++) text[i] = (uint8_t)((uint64_t)at_ms >> (56 - 8 * i));
-    write_element(shard, ref, shard_key_by_ref(shard, ref), KIND_EXPIRY, (struct bytes){0}, bytes_of(text, sizeof text), now_ms);
+static void write_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock) {
+    uint64_t text = htobe64((uint64_t)at_ms);
+    write_dotted(shard, ref, key, KIND_EXPIRY, (struct bytes){0}, bytes_of(&text, EXPIRY_BYTES), NULL, n, clock);
 }
+
+void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    write_expiry(shard, ref, shard_key_by_ref(shard, ref), at_ms, n, shard->clock);
+}
+
+/* For a visible key. */
+static void give_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    write_expiry(shard, ref, key, at_ms, n, lifetime_expiry_clock(shard, key, shard->clock));
+}
+
+/* ---------------------------------------------------- writes that mend lifetimes */
+
+/* A copy of the key's name, since a write may move the key. */
+static struct key_ref copy_ref(const struct shard *shard, const struct key *key, struct buf *name) {
+    buf_put_bytes(name, key_name(key));
+    return (struct key_ref){buf_bytes(name), key_hash(shard, key)};
+}
+
+void key_restore_expiry(struct shard *shard, struct key *key, int64_t at_ms, uint64_t clock, int64_t now_ms) {
+    struct buf name = {0};
+    uint64_t n = next_dot(shard, now_ms);
+    write_expiry(shard, copy_ref(shard, key, &name), key, at_ms, n, clock);
+    buf_fini(&name);
+}
+
+void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms) {
+    struct handle handle;
+    if (!handle_find(shard, key, key_hash(shard, key), KIND_EXPIRY, (struct bytes){0}, &handle)) return;
+    uint64_t n = next_dot(shard, now_ms);
+    clear_element(shard, &handle, NULL);
+    log_mutation(shard, n, handle.key_hash, KIND_EXPIRY, (struct bytes){0});
+    handle_settle(shard, &handle, key_live(key));
+}
+
+struct expired_part {
+    int64_t end_ms, now_ms;
+    struct buf mixed; /* elements with writes from before the end and after it: hash, length and name of each */
+};
+
+static void clear_if_expired(struct shard *shard, struct handle *handle, void *arg) {
+    struct expired_part *part = arg;
+    const struct element *e = handle->element;
+    struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};
+    bool before = false, after = false;
+    if (kind_of(handle->field_hash) == KIND_NOTE) return;
+    for (uint32_t i = 0; i < e->sibling_count; i++) {
+        bool is_old = handle->field_hash == KIND_EXPIRY ? expiry_time(e->siblings[i].data) <= part->end_ms : clock_ms(e->siblings[i].clock) < part->end_ms;
+        *(is_old ? &before : &after) = true;
+    }
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i])) *(clock_ms(e->increments[i].clock) < part->end_ms ? &before : &after) = true;
+    if (before && !after) {
+        uint64_t n = next_dot(shard, part->now_ms);
+        clear_element(shard, handle, NULL);
+        log_mutation(shard, n, handle->key_hash, handle->field_hash, name);
+    } else if (before && handle->field_hash != KIND_EXPIRY) {
+        buf_put(&part->mixed, &handle->field_hash, sizeof handle->field_hash);
+        buf_put(&part->mixed, &name.len, sizeof name.len);
+        buf_put_bytes(&part->mixed, name);
+    }
+}
+
+/* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the nodes of the old ones. */
+static void clear_mixed(struct shard *shard, struct key_ref ref, uint64_t field_hash, struct bytes name, const struct expired_part *part) {
+    struct handle handle;
+    handle_make(shard, ref, shard_key_by_ref(shard, ref), field_hash, name, &handle);
+    bool is_ours = true;
+    for (uint32_t i = 0; i < handle.element->sibling_count; i++)
+        is_ours = is_ours && !(is_own(handle.element->siblings[i].dot, shard) && clock_ms(handle.element->siblings[i].clock) >= part->end_ms);
+    if (is_ours) {
+        uint64_t n = next_dot(shard, part->now_ms);
+        handle_begin_change(shard, &handle);
+        handle_drop_if(shard, &handle, is_own, shard);
+        for (uint32_t i = 0; i < handle.element->increment_count; i++) {
+            struct increment old = handle.element->increments[i], reset = {.replica = old.replica, .floor_n = old.n, .floor = old.total};
+            if (increment_live(&old) && clock_ms(old.clock) < part->end_ms) handle_join_increment(shard, &handle, &reset);
+        }
+        handle_end_change(shard, &handle);
+        log_mutation(shard, n, ref.hash, field_hash, name);
+    }
+    handle_settle(shard, &handle, true);
+}
+
+void key_clear_expired_part(struct shard *shard, struct key *key, int64_t end_ms, int64_t now_ms) {
+    struct expired_part part = {.end_ms = end_ms, .now_ms = now_ms};
+    struct buf name = {0};
+    struct key_ref ref = copy_ref(shard, key, &name);
+    key_each_live(shard, key, clear_if_expired, &part);
+    key_settle(shard, key, ref.hash, true);
+    for (size_t at = 0, len; at < part.mixed.len; at += len) {
+        uint64_t field_hash;
+        memcpy(&field_hash, part.mixed.data + at, sizeof field_hash);
+        memcpy(&len, part.mixed.data + at + sizeof field_hash, sizeof len);
+        at += sizeof field_hash + sizeof len;
+        clear_mixed(shard, ref, field_hash, bytes_of(part.mixed.data + at, len), &part);
+    }
+    buf_fini(&part.mixed);
+    buf_fini(&name);
+}
+
+/* ----------------------------------------------------------------- strings */
 
 #define USES_OF_BACK 2 /* a key that was evicted lately counts as used so often */
 
@@ -261,20 +397,47 @@ static void key_written(struct shard *shard, struct key_ref ref) {
     for (int uses = comes_back ? USES_OF_BACK : 1; uses > 0; uses--) key_used(shard, key, ref.hash);
 }
 
-void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool keep_ttl, int64_t now_ms) {
-    int64_t evicted_at = EXPIRY_NEVER;
-    if (keep_ttl && !shard_is_evicted(shard, ref, now_ms, &evicted_at)) evicted_at = EXPIRY_NEVER;
+/* Returns the key for a write that replaces all of it. */
+static struct key *key_for_set(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = key_for_write(shard, ref, now_ms);
-    int64_t at = key ? key_expiry(key) : EXPIRY_NEVER;
-    bool others = key && (form_of(key) == FORM_LOOSE ? key->parts != NULL : is_small(key));
-    bool has_expiry = key && key_has_expiry(key);
-    if (others || (has_expiry && !keep_ttl)) {
+    choose_marks(shard, INT64_MIN, now_ms);
+    if (!key || !(key_has_expiry(key) || has_parts(key))) return key;
+    key_clear(shard, key, now_ms);
+    return shard_key_by_ref(shard, ref);
+}
+
+/* The write removes the concurrent values, and so an expiry that was a loser's may begin to count. Then it is replaced. */
+static void set_keeping_expiry(struct shard *shard, struct key_ref ref, struct bytes value, int64_t now_ms) {
+    int64_t at_ms = EXPIRY_NEVER;
+    bool evicted = shard_is_evicted(shard, ref, now_ms, &at_ms);
+    struct key *key = key_for_write(shard, ref, now_ms);
+    bool may_differ = evicted || (key && (form_of(key) == FORM_LOOSE || has_parts(key)));
+    if (evicted) choose_marks(shard, at_ms, now_ms);
+    else at_ms = key && key_visible(key, now_ms) ? key_expiry(key) : EXPIRY_NEVER;
+    if (key && has_parts(key)) {
         key_clear(shard, key, now_ms);
         key = shard_key_by_ref(shard, ref);
     }
     write_element(shard, ref, key, KIND_STRING, (struct bytes){0}, value, now_ms);
-    if (others && keep_ttl && has_expiry) key_write_expiry(shard, ref, at, now_ms);
-    if (evicted_at != EXPIRY_NEVER) key_write_expiry(shard, ref, evicted_at, now_ms);
+    if (!may_differ || key_expiry(key = shard_key_by_ref(shard, ref)) == at_ms) return;
+    if (at_ms == EXPIRY_NEVER) key_clear_expiry(shard, key, now_ms);
+    else key_write_expiry(shard, ref, at_ms, now_ms);
+}
+
+void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool keep_ttl, int64_t now_ms) {
+    if (keep_ttl) set_keeping_expiry(shard, ref, value, now_ms);
+    else write_element(shard, ref, key_for_set(shard, ref, now_ms), KIND_STRING, (struct bytes){0}, value, now_ms);
+    if (shard->watches_use) key_written(shard, ref);
+}
+
+void shard_set_until(struct shard *shard, struct key_ref ref, struct bytes value, int64_t at_ms, int64_t now_ms) {
+    struct key *key = key_for_set(shard, ref, now_ms);
+    if (shard->marks && at_ms != EXPIRY_NEVER) shard->marks |= MARK_TIMED;
+    write_element(shard, ref, key, KIND_STRING, (struct bytes){0}, value, now_ms);
+    if (at_ms != EXPIRY_NEVER) {
+        uint64_t clock = shard->clock | (shard->marks ? MARK_OWN : 0), n = next_dot(shard, now_ms);
+        write_expiry(shard, ref, shard_key_by_ref(shard, ref), at_ms, n, clock);
+    }
     if (shard->watches_use) key_written(shard, ref);
 }
 
@@ -293,6 +456,7 @@ void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct byte
     size_t len = at + part.len > old.len ? at + part.len : old.len;
     assert(part.len > 0);
     if (len == old.len && (form_of(key) & (FORM_PACKED | FORM_COUNTED)) == FORM_PACKED) {
+        choose_marks(shard, key_expiry(key), now_ms);
         write_patched(shard, ref, key, KIND_STRING, (struct bytes){0}, old, &(struct patch){at, part}, now_ms);
         return;
     }
@@ -314,7 +478,7 @@ static void increase(struct shard *shard, struct key_ref ref, enum kind kind, st
     struct seen before = {0};
     if (shard->watched) before = begin_watched(shard, &handle);
     handle_begin_change(shard, &handle);
-    handle_increase(shard, &handle, n, by);
+    handle_increase(shard, &handle, n, marked_clock(shard, ref.hash), by);
     handle_end_change(shard, &handle);
     log_mutation(shard, n, ref.hash, hash, field);
     if (shard->watched) end_watched(shard, &handle, before);
@@ -335,6 +499,14 @@ void shard_write_field(struct shard *shard, struct key_ref ref, enum key_type ty
     part_written(shard, ref, now_ms);
 }
 
+/* Ends a removal of some fields. If only timed writes are left of a key that did not expire, it must go on doing so. */
+static void settle_removal(struct shard *shard, struct key_ref ref, struct handle *handle, int64_t now_ms) {
+    const struct key *key = handle->key;
+    bool would_end = key_expiry(key) == EXPIRY_NEVER && lifetime_end(key, lifetime_verdict(shard, key)) != EXPIRY_NEVER;
+    handle_settle(shard, handle, true);
+    if (would_end) give_expiry(shard, ref, shard_key_by_ref(shard, ref), EXPIRY_NEVER, now_ms);
+}
+
 /* Removes a live field of a visible key. */
 static void remove_field(struct shard *shard, struct key_ref ref, struct key *key, struct field *field, uint64_t hash, int64_t now_ms) {
     /* Removing the last element removes the key and its expiry, as in Redis. */
@@ -351,7 +523,7 @@ static void remove_field(struct shard *shard, struct key_ref ref, struct key *ke
     handle_refresh(&handle);
     clear_element(shard, &handle, NULL);
     log_mutation(shard, n, ref.hash, hash, field_name(field));
-    handle_settle(shard, &handle, true);
+    settle_removal(shard, ref, &handle, now_ms);
 }
 
 bool shard_remove_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, int64_t now_ms) {
@@ -378,7 +550,7 @@ static void add_item(struct shard *shard, struct key_ref ref, struct key *key, u
     handle.rank = rank;
     bool was_live = handle.key && key_live(handle.key);
     handle_begin_change(shard, &handle);
-    handle_add(shard, &handle, dot_make(self_of(shard), n), shard->clock, value);
+    handle_add(shard, &handle, dot_make(self_of(shard), n), marked_clock(shard, ref.hash), value);
     handle_end_change(shard, &handle);
     log_mutation(shard, n, ref.hash, hash, name);
     handle_settle(shard, &handle, was_live);
@@ -418,7 +590,7 @@ static uint64_t remove_from_run(struct shard *shard, struct key_ref ref, struct 
         clear_element(shard, &handle, NULL);
         log_mutation(shard, n, ref.hash, handle.field_hash, name);
     }
-    handle_settle(shard, &handle, true);
+    settle_removal(shard, ref, &handle, now_ms);
     return removed;
 }
 
@@ -439,7 +611,8 @@ void shard_remove_items(struct shard *shard, struct key_ref ref, enum key_type t
 }
 
 void shard_expire(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
-    if (shard_find(shard, ref, now_ms)) key_write_expiry(shard, ref, at_ms, now_ms);
+    struct key *key = shard_find(shard, ref, now_ms);
+    if (key) give_expiry(shard, ref, key, at_ms, now_ms);
 }
 
 bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {

@@ -99,6 +99,10 @@
 
 #define CONNECTIONS(X)                                                                            \
     X(evicted_keys, COUNTER, COUNT, "keys that went because the data took more than maxmemory")        \
+    X(expired_keys_held, GAUGE, COUNT, "expired keys that are hidden, and wait until no member can have prolonged them") \
+    X(expired_keys_held_bytes, GAUGE, BYTES, "the memory that they take") \
+    X(expired_keys_budget_bytes, GAUGE, BYTES, "the memory that they may take while a member is not heard") \
+    X(expired_keys_early, COUNTER, COUNT, "expired keys that were removed for lack of memory, although a member might have prolonged them") \
     X(pubsub_channels, GAUGE, COUNT, "channels that clients of this node have subscribed to")       \
     X(pubsub_patterns, GAUGE, COUNT, "patterns that clients of this node have subscribed to")       \
     X(pubsubshard_channels, GAUGE, COUNT, "the same for channels of SSUBSCRIBE")                    \
@@ -274,6 +278,10 @@ static void take_stats(struct host *h, struct snapshot *s) {
     HOST_COUNTERS(X)
 #undef X
     s->evicted_keys = atomic_load(&h->node->room.evicted);
+    s->expired_keys_held = (int64_t)atomic_load(&h->node->memory.held_keys);
+    s->expired_keys_held_bytes = (int64_t)atomic_load(&h->node->memory.held_bytes);
+    s->expired_keys_budget_bytes = (int64_t)expire_budget(h->node);
+    s->expired_keys_early = atomic_load(&h->node->expire.early);
     s->pubsub_channels = (int64_t)pubsub_names(h->channels, SUBJECT_CHANNEL);
     s->pubsub_patterns = (int64_t)pubsub_names(h->channels, SUBJECT_PATTERN);
     s->pubsubshard_channels = (int64_t)pubsub_names(h->channels, SUBJECT_SHARD_CHANNEL);

@@ -364,28 +364,3 @@ bool node_unlock(struct node *node, uint32_t shard) {
     if (node->archive) archive_dirty(node->archive, shard);
     return true;
 }
-
-#define EXPIRE_GRACE_MS 5000 /* keys that another node wrote are removed here only so long after they expired */
-#define EXPIRE_AT_ONCE 128   /* keys that are removed while a shard is locked once */
-#define EXPIRE_A_STEP 8192   /* keys that are removed in one call; beyond it, each shard is only locked once */
-
-size_t node_expire(struct node *node, uint32_t first, uint32_t step) {
-    struct now now = node_now(node);
-    int64_t next_ms;
-    size_t removed = 0;
-    bool watches = room_watches_use(node);
-    for (uint32_t i = first; i < node->shard_count; i += step) {
-        size_t of_shard = 0;
-        do {
-            if (!node_enter(node, i)) break; /* locked before the time is read, so that no write of a peer comes in between */
-            bool knows_time = gossip_removes_expired(node->gossip);
-            int64_t grace_ms = knows_time ? EXPIRE_GRACE_MS : GRACE_FOREVER;
-            int64_t now_ms = knows_time ? gossip_now(node->gossip, now).wall_ms : gossip_earliest_ms(node->gossip, now.mono_us);
-            if (watches || node->room.watched) shard_watch_use(node->shards[i], watches);
-            shard_sweep_purged(node->shards[i], now_ms);
-            removed += of_shard = shard_expire_due(node->shards[i], now_ms, grace_ms, EXPIRE_AT_ONCE, &next_ms);
-            node_unlock(node, i);
-        } while (of_shard == EXPIRE_AT_ONCE && removed < EXPIRE_A_STEP);
-    }
-    return removed;
-}

@@ -11,6 +11,7 @@
 #include "gossip/gossip.h"
 #include "lattice/purges.h"
 #include "net/databases.h"
+#include "net/expire.h"
 #include "net/room.h"
 
 #define NODE_SHARDS_MAX 4096u
@@ -51,6 +52,7 @@ struct node {
     _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
     struct room room;
+    struct expire expire;
     struct gossip *gossip;
     struct conflicts *conflicts; /* the last concurrent writes that met */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */
@@ -127,9 +129,5 @@ void node_set_slow(struct node *node, uint32_t shard, bool slow);
 void node_set_slow_growing(struct node *node, bool slow);
 static inline bool node_has_slow(const struct node *node) { return atomic_load_explicit(&node->slow_count, memory_order_relaxed); }
 static inline bool node_is_slow(const struct node *node, uint32_t shard) { return node_has_slow(node) && shard_is_slow(node->shards[shard]); }
-
-/* Removes expired keys from the shards first, first + step, first + 2 * step ... Call it about every 100 ms. If there are many such
- * keys, only some are removed at a time. Returns how many. */
-size_t node_expire(struct node *node, uint32_t first, uint32_t step);
 
 #endif

@@ -81,12 +81,20 @@ static bool end_round(struct node *node, bool made, int64_t now_us) {
     return made;
 }
 
+/* Expired keys that wait for their members go before live keys are deleted, and before a write is refused. */
+static bool drop_expired(struct node *node, uint64_t most) {
+    while (is_over(node, most) && atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed))
+        if (!expire_early(node, node_mem_about(node) - most + MEM_STEP)) break;
+    return !is_over(node, most);
+}
+
 bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
     if (!most || !is_over(node, most)) return true;
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     enum company company = gossip_company(node->gossip);
-    if (policy == ROOM_NOEVICTION || company == COMPANY_UNKNOWN) return false;
+    if (policy == ROOM_NOEVICTION) return drop_expired(node, most);
+    if (company == COMPANY_UNKNOWN) return false;
     int64_t now_us = node_now(node).mono_us;
     if (now_us < atomic_load_explicit(&node->room.again_us, memory_order_relaxed)) return false;
     struct eviction how = eviction_by(policy);
@@ -97,7 +105,8 @@ bool room_make(struct node *node) {
     bool made = company != COMPANY_ALONE && evict_until(node, most, &how, &rng);
     if (!made && company != COMPANY_HEARD) {
         how.how = company == COMPANY_CUT_OFF ? EVICT_UNSHARED : EVICT_KEYS;
-        made = evict_until(node, most, &how, &rng);
+        bool waits = gossip_expired_wait(node->gossip) == EXPIRED_WAIT_BRIEFLY; /* they are about to go anyway */
+        made = (!waits && drop_expired(node, most)) || evict_until(node, most, &how, &rng) || drop_expired(node, most);
     }
     if (!made && company == COMPANY_HEARD) gossip_request_acks(node->gossip); /* values can go as soon as another node is known to have them */
     return end_round(node, made, now_us);

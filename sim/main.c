@@ -172,7 +172,7 @@ static void print_total(const struct total *t) {
 #define X(name, help) print_taken(t->counts.name, help);
     RUN_COUNTS(X)
 #undef X
-#define X(name, help) print_also(t->apps.name, help);
+#define X(name, help) print_taken(t->apps.name, help);
     APP_COUNTS(X)
 #undef X
 #define X(name, help) print_taken(t->world.name, help);

@@ -258,7 +258,7 @@ static void pick_tags(uint64_t seed, struct swarm *s) {
     if (s->tags && rng_percent(&rng, 50)) s->skew_ms = s->jumps = s->drift = 0;
 }
 
-#define APPS_PERCENT 0 /* of the runs */
+#define APPS_PERCENT 35 /* of the runs */
 
 static void pick_apps(uint64_t seed, struct swarm *s) {
     struct rng rng;

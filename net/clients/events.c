@@ -31,7 +31,8 @@ static struct key_event *event_of(const struct shard_change *change) {
     struct bytes name = change->key.name;
     event = mem_zero(1, sizeof *event + name.len);
     event->hash = change->key.hash;
-    event->existed = event->exists = true; /* unless it turns out that it began */
+    event->existed = event->exists = !change->hidden; /* unless it turns out that it began */
+    event->moves = change->hidden;
     event->was_due = EXPIRY_NEVER;
     event->name_len = name.len;
     if (name.len) memcpy(event->name, name.data, name.len);

@@ -101,6 +101,7 @@ struct final_key {
     struct place place;
     int64_t lasts_ms;
     bool existed;
+    enum key_type type; /* KEY_NONE if the key is absent or evicted */
 };
 
 static bool has_room(struct call *call, const struct final_key *key) {
@@ -108,10 +109,17 @@ static bool has_room(struct call *call, const struct final_key *key) {
     return !could_end(call, key->at) || place_may_revoke(call, &key->place);
 }
 
+/* After concurrent writes a key may have a second type, which shows when the last member of the first one is taken. */
+static bool is_gone(const struct call *call, const struct final_key *key) {
+    const struct key *now = shard_peek(key->place.shard, key->place.ref, call->now_ms);
+    if (!now || key->type == KEY_NONE || key_type(key->place.shard, now) == key->type) return !exists(call, &key->place);
+    return taker_of(call->command) && !traits_changes_key(call->command, call->argv, call->argc, key->at);
+}
+
 static void revoke_if_ended(struct call *call, const struct final_key *key) {
     const struct place *place = &key->place;
     bool meant = call->ending == ENDS_ANYWAY || (call->ending == ENDS_IF_HERE && key->existed);
-    if (!meant || exists(call, place) || place_is_revoked(call, place)) return;
+    if (!meant || !is_gone(call, key) || place_is_revoked(call, place)) return;
     if (events_collected) command_notify(call);
     /* A shard takes fewer revocations of keys that it does not find, and this one must not count as such. Nobody sees the empty value,
      * since the shard stays locked. */
@@ -126,7 +134,8 @@ static size_t find_final_keys(const struct call *call, const size_t *at, size_t 
         int64_t lasts_ms = call_final_ms(call, call->argv[at[i]]);
         if (!lasts_ms) continue;
         struct place place = call_locate(call, call->argv[at[i]]);
-        out[found++] = (struct final_key){.at = at[i], .place = place, .lasts_ms = lasts_ms, .existed = exists(call, &place)};
+        const struct key *key = shard_peek(place.shard, place.ref, call->now_ms);
+        out[found++] = (struct final_key){at[i], place, lasts_ms, exists(call, &place), key ? key_type(place.shard, key) : KEY_NONE};
     }
     return found;
 }

@@ -90,8 +90,7 @@ static void write_item(const struct call *call, const struct place *place, struc
         shard_delete(place->shard, place->ref, call->now_ms);
         return;
     }
-    shard_set(place->shard, place->ref, value, false, call->now_ms);
-    if (at_ms != EXPIRY_NEVER) shard_expire(place->shard, place->ref, at_ms, call->now_ms);
+    shard_set_until(place->shard, place->ref, value, at_ms, call->now_ms);
     if (note->flags || note->tag_count) shard_write_note(place->shard, place->ref, note, call->now_ms);
 }
 

@@ -109,8 +109,8 @@ static bool read_options(struct call *call, size_t from, bool getex, struct set_
 }
 
 static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
-    shard_set(place->shard, place->ref, value, o->keep_ttl, call->now_ms);
-    if (o->unit) shard_expire(place->shard, place->ref, o->at_ms, call->now_ms);
+    if (o->unit) shard_set_until(place->shard, place->ref, value, o->at_ms, call->now_ms);
+    else shard_set(place->shard, place->ref, value, o->keep_ttl, call->now_ms);
 }
 
 /* Replies to SET, and returns true if the value is to be written. `allowed`: the conditions other than NX and XX hold. */

@@ -235,6 +235,10 @@ static void on_tick(void *app, int thread) {
     worker_expire(&t->worker);
     if (thread == 0 && room_warns(t->clients->host->node))
         log_line(LOG_WARNING, "the data take more than maxmemory, and nothing more can be evicted: clients cannot write what needs memory");
+    uint64_t early = thread == 0 ? expire_warns(t->clients->host->node) : 0;
+    if (early)
+        log_line(LOG_WARNING, "for lack of memory, %llu expired keys were removed before all members had confirmed their end: a member that has "
+                 "prolonged them loses them. ANNEAL NODES shows which member is not heard; if it is lost for good, send ANNEAL FORGET", (unsigned long long)early);
     if (thread == 0) mem_tick();
     worker_tick(&t->worker);
     end_waiting(t);

@@ -41,7 +41,7 @@ STORY(malformed_messages_are_counted_and_not_answered) {
         const char *fields;
     } cases[] = {
         {MESSAGE_KINDS, ""}, {MESSAGE_TAKEN, ""}, {MESSAGE_DELTAS, ""}, {MESSAGE_DELTAS, "3 0"},
-        {MESSAGE_DIGEST, "1 129 0 0 0 0 0 1100000 0"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 3 0 0 [] 1 0 [] 1 0 [] 1100000 0"},
+        {MESSAGE_DIGEST, "1 257 0 0 0 0 0 1100000 0"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 3 0 0 [] 1 0 [] 1 0 [] 1100000 0"},
         {MESSAGE_DIGEST, "1 1 0 0 0 0 1 2 0 [a1] 1100000 0"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 1 0 0 2 a1"}, {MESSAGE_DIGEST, "1 1 0 0 0 0 0 1100000 0 'far' 0"},
         {MESSAGE_AUDIT, "3 0 0 0"}, {MESSAGE_AUDIT, "1 0"},
         {MESSAGE_PULL, "3 1 [] 0 '' 0"}, {MESSAGE_PULL, "1 1 [a1] 9 '' 0"}, {MESSAGE_PULL, "1 1 [a1] 0"},

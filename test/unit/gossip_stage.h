@@ -78,8 +78,12 @@ static inline const char *kind_name(uint64_t kind) {
 /* A digest is read into stage.digest in three steps. This one returns how many shards follow. */
 static inline uint64_t read_digest_head(struct wire_reader *r) {
     uint64_t head[6];
-    for (int i = 0; i < 6; i++) head[i] = wire_read_u64(r);
-    stage.digest = (struct sent_digest){.flags = head[1], .since = head[2], .number = head[3], .vector_sum = head[4], .root_sum = head[5]};
+    enum { HAS_TIME = 128 };
+    for (int i = 0; i < 6; i++) {
+        head[i] = wire_read_u64(r);
+        if (i == 1 && head[i] & HAS_TIME) assert_int_equal(wire_read_u64(r), g->now.wall_ms);
+    }
+    stage.digest = (struct sent_digest){.flags = head[1] & ~(uint64_t)HAS_TIME, .since = head[2], .number = head[3], .vector_sum = head[4], .root_sum = head[5]};
     return wire_read_u64(r);
 }
 

@@ -553,6 +553,14 @@ static void expire_all(struct world *w) {
     }
 }
 
+/* Each node hides expired keys in its own time, so shard_key_count may differ by these. */
+static uint64_t count_with_expired(struct shard *s) {
+    uint64_t count = 0;
+    for (struct keys_at at = {0}; shard_key_next(s, &at, INT64_MIN);) count++;
+    assert_true(shard_key_count(s) <= count);
+    return count;
+}
+
 static int run(uint64_t seed, bool evicts) {
     struct world *w = test_malloc(sizeof *w);
     world_init(w, seed);
@@ -577,7 +585,7 @@ static int run(uint64_t seed, bool evicts) {
     if (evicts) fetch_all(w);
     for (int i = 0; i < w->nodes; i++) {
         assert_int_equal(shard_digest(w->shard[i]), shard_digest(w->shard[0]));
-        assert_int_equal(shard_key_count(w->shard[i]), shard_key_count(w->shard[0]));
+        assert_int_equal(count_with_expired(w->shard[i]), count_with_expired(w->shard[0]));
         judge(w, i);
     }
     for (int round = 0; round < 3; round++)

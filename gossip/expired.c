@@ -1,0 +1,99 @@
+#include "gossip/expired.h"
+
+#include "gossip/state.h"
+
+#define TICK_MS 100
+#define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */
+
+static void begin_round(struct gossip *g) {
+    struct expired *e = &g->expired;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        struct shard *shard = g->config.shards[s];
+        if (!shard_has_tickets(shard) || !shard_view_enter(g, s)) continue;
+        if (!e->shards) e->shards = mem_alloc(g->config.shard_count * sizeof *e->shards);
+        struct noted_shard *noted = &e->shards[e->shard_count++];
+        noted->shard = s;
+        vclock_copy(&noted->applied, shard_applied(shard));
+        shard_ask_tickets(shard);
+        shard_unlock(shard);
+    }
+    if (!e->shard_count) return;
+    e->began_ms = gossip_now(g, g->config.clock.now(g->config.clock.self)).wall_ms; /* not before any of these keys was held */
+    e->began_us = e->asked_us = g->now.mono_us;
+}
+
+void expired_forget(struct gossip *g) {
+    struct expired *e = &g->expired;
+    while (e->shard_count) vclock_fini(&e->shards[--e->shard_count].applied);
+    mem_free(e->shards);
+    e->shards = NULL;
+    vclock_fini(&e->points);
+}
+
+static void end_round(struct gossip *g) {
+    const struct expired *e = &g->expired;
+    for (uint32_t i = 0; i < e->shard_count; i++) {
+        if (!shard_view_enter(g, e->shards[i].shard)) continue; /* the next round asks again */
+        shard_confirm_tickets(g->config.shards[e->shards[i].shard]);
+        shard_unlock(g->config.shards[e->shards[i].shard]);
+    }
+    expired_forget(g);
+}
+
+static bool has_applied_all(const struct expired *e, const struct member *m) {
+    for (uint32_t i = 0; i < e->shard_count; i++)
+        if (!vclock_covers(&m->latest[e->shards[i].shard], &e->shards[i].applied)) return false;
+    return true;
+}
+
+static bool has_confirmed(struct gossip *g, struct member *m) {
+    struct expired *e = &g->expired;
+    if (!m->present || !member_counts(m)) return false;
+    if (!vclock_get(&e->points, m->replica) && m->told.point && m->told.point_ms >= e->began_ms && has_applied_all(e, m))
+        vclock_raise(&e->points, m->replica, m->told.point);
+    uint64_t point = vclock_get(&e->points, m->replica);
+    return point && tokens_reached(g, m) >= point;
+}
+
+static bool all_have_confirmed(struct gossip *g) {
+    struct expired *e = &g->expired;
+    bool all = true, asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * g->config.heartbeat_ms * MS;
+    if (asks) e->asked_us = g->now.mono_us;
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        struct member *m = g->known[i];
+        if (!member_needs_resets(m) || has_confirmed(g, m)) continue;
+        all = false;
+        if (asks && m->present && m->up && member_counts(m)) digest_ask(g, m);
+    }
+    return all;
+}
+
+/* A node that was cut off takes keys for expired that the others have prolonged. So it counts as one of a minority until it has caught
+ * up. */
+void expired_look_at_members(struct gossip *g) {
+    struct expired *e = &g->expired;
+    uint32_t others = 0, heard = 0;
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        if (!member_needs_resets(g->known[i])) continue;
+        others++;
+        heard += member_status_of(g, g->known[i]) == MEMBER_UP;
+    }
+    int64_t patience_us = g->config.down_ms * MS;
+    if (2 * (heard + 1) <= others + 1 || g->pulls_running || !e->behind_us) e->behind_us = g->now.mono_us;
+    bool slow = heard < others || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
+    enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
+    atomic_store(&e->wait, !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
+}
+
+void expired_tick(struct gossip *g) {
+    struct expired *e = &g->expired;
+    if (g->now.mono_us < e->next_us && atomic_load(&e->wait) != EXPIRED_WAIT_FOR_NOBODY) return;
+    e->next_us = g->now.mono_us + TICK_MS * MS;
+    expired_look_at_members(g);
+    if (atomic_load(&g->paused)) return;
+    if (e->shard_count && g->now.wall_ms < e->began_ms) expired_forget(g); /* the time was set back */
+    if (e->shard_count && all_have_confirmed(g)) end_round(g);
+    if (!e->shard_count && g->known_count) begin_round(g);
+}
+
+enum expired_wait gossip_expired_wait(const struct gossip *g) { return atomic_load(&g->expired.wait); }

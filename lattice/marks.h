@@ -1,0 +1,31 @@
+/* Marks say how a write relates to the lifetime of its key (lifetime.h). They are the two highest bits of the write's clock, which no
+ * time reaches. So they are stored, sent and hashed with the clock, and take no room. Writes of level 1 have none.
+ *
+ * Take the marks off with clock_of before you compare clocks. */
+#ifndef ANNEAL_LATTICE_MARKS_H
+#define ANNEAL_LATTICE_MARKS_H
+
+#include <stdint.h>
+
+#define MARKS_SHIFT 62U
+#define MARKS_BITS 2U
+#define MARKS_MASK (UINT64_C(3) << MARKS_SHIFT)
+
+/* Marks of values. A counter's entry has MARK_TIMED of its newest increment, and MARK_FIRST of its first one. */
+#define MARK_TIMED (UINT64_C(1) << MARKS_SHIFT) /* the write was made under an expiry */
+#define MARK_FIRST (UINT64_C(2) << MARKS_SHIFT) /* the write began the key, or replaced it as SET does */
+
+/* An expiry has one of these marks, or none. */
+#define MARK_WEAK (UINT64_C(1) << MARKS_SHIFT) /* a node wrote it again, for writes that have survived its removal */
+#define MARK_OWN (UINT64_C(2) << MARKS_SHIFT)  /* it came with a SET, and has the clock of that value */
+#define MARK_TIED (UINT64_C(3) << MARKS_SHIFT) /* it was given to the value of a SET later; the clock's 16 low bits identify that value */
+
+static inline uint64_t marks_of(uint64_t marked) { return marked & MARKS_MASK; }
+static inline uint64_t clock_of(uint64_t marked) { return marked & ~MARKS_MASK; }
+static inline int64_t clock_ms(uint64_t marked) { return (int64_t)(clock_of(marked) >> 16); }
+
+/* The low 16 bits of a clock and its marks as one number, which is small for most writes. */
+static inline uint64_t clock_rest(uint64_t marked) { return (marked & UINT16_MAX) << MARKS_BITS | marked >> MARKS_SHIFT; }
+static inline uint64_t clock_from(uint64_t ms, uint64_t rest) { return clock_of(ms << 16) | rest >> MARKS_BITS | rest << MARKS_SHIFT; }
+
+#endif

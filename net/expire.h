@@ -1,0 +1,36 @@
+/* Removes the expired keys of a node, and bounds the memory of those that wait for a member (lattice/held.h).
+ *
+ * While a member is not heard, expired keys may take an eighth of maxmemory, or without a limit a quarter of the live data and at least
+ * 64 MB. Beyond this **budget** the oldest are removed early. A node that hears no majority is the one most likely to have missed a longer
+ * expiry. So it keeps expired keys until it is full, or without a limit until they take the budget and all the memory that it used when
+ * it was cut off.
+ *
+ * Threads: any, with no shard locked. */
+#ifndef ANNEAL_NET_EXPIRE_H
+#define ANNEAL_NET_EXPIRE_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* Part of a node. Starts as {0}. */
+struct expire {
+    _Atomic uint64_t early;     /* keys that were removed before all members had confirmed their end */
+    _Atomic uint64_t had_bytes; /* the node's memory when it last heard a majority */
+    _Atomic uint32_t next_shard;
+    uint64_t warned_of; /* see expire_warns */
+    int64_t warned_us;
+};
+
+struct node;
+/* Removes expired keys from the shards first, first + step, first + 2 * step ... Call it about every 100 ms. If there are many such
+ * keys, only some are removed at a time. Returns how many. */
+size_t node_expire(struct node *node, uint32_t first, uint32_t step);
+/* Removes held keys of about so many bytes, the oldest of each shard first. Returns how many. */
+size_t expire_early(struct node *node, uint64_t bytes);
+uint64_t expire_budget(const struct node *node);
+/* Returns how many keys were removed early since the last line in the log, once a minute at most; else 0. One thread calls it. */
+uint64_t expire_warns(struct node *node);
+
+#endif
