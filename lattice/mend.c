@@ -110,10 +110,10 @@ void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
     if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
 }
 
-void mend_expiry_lost(struct shard *shard, const struct handle *handle, const struct sibling *expiry) {
-    mend_expiry_missed(shard, handle->key_hash, expiry_time(expiry->data));
-    struct doubt *one = doubt(&shard->doubts, handle->key_hash);
-    if (one->lost_ms != expiry_time(expiry->data) || key_verdict(handle->key) == VERDICT_NEVER) return;
+void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
+    mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
+    struct doubt *one = doubt(&shard->doubts, key_hash);
+    if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
     one->lost_dot = expiry->dot;
     one->lost_clock = expiry->clock;
 }

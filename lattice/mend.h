@@ -33,7 +33,7 @@ struct doubts {
 
 /* A merge calls these: when it has removed an expiry; when it has changed an element or removed something of a key, before that is
  * settled; and when it ends. */
-void mend_expiry_lost(struct shard *shard, const struct handle *handle, const struct sibling *expiry);
+void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
 /* Another node has sent the key as one that expires at this time, and it has no such expiry here. */
 void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
 void mend_joined(struct shard *shard, const struct handle *handle);

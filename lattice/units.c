@@ -171,7 +171,7 @@ void remove_from_element(struct shard *shard, struct handle *handle, void *arg) 
     }
     for (uint32_t i = 0; handle->field_hash == KIND_EXPIRY && i < handle->element->sibling_count; i++) {
         const struct sibling *expiry = &handle->element->siblings[i];
-        if (removal->gone(expiry->dot, removal->arg)) mend_expiry_lost(shard, handle, expiry);
+        if (removal->gone(expiry->dot, removal->arg)) mend_expiry_lost(shard, handle->key, handle->key_hash, expiry);
     }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, removal->gone, removal->arg);
@@ -236,12 +236,14 @@ void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit
     if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
 }
 
-/* An answer has an expiry that was removed here. It may also have timed writes that have survived that removal. */
+/* An expiry arrives that was removed here. Writes that come with it may have survived that removal. */
 static void note_removed_expiry(struct shard *shard, const struct parsed *p, const struct unit *u) {
     if (u->field_hash != KIND_EXPIRY || !u->dots_count) return;
     const struct key *key = shard_key_by_hash(shard, u->key_hash);
-    for (uint32_t i = 0; !(key && key_has_expiry(key)) && i < u->dots_count; i++)
-        mend_expiry_missed(shard, u->key_hash, expiry_time(p->payloads[u->dots_at + i].value.data));
+    for (uint32_t i = 0; !(key && key_has_expiry(key)) && i < u->dots_count; i++) {
+        const struct payload *one = &p->payloads[u->dots_at + i];
+        mend_expiry_lost(shard, key, u->key_hash, &(struct sibling){one->dot, one->clock, (uint8_t *)(uintptr_t)one->value.data, EXPIRY_BYTES});
+    }
 }
 
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {

@@ -347,14 +347,20 @@ static void clear_if_expired(struct shard *shard, struct handle *handle, void *a
     }
 }
 
-/* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the nodes of the old ones. */
+/* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the nodes of the old ones. Old
+ * siblings of others stay, and are no reason to write: the others would answer that write with one of their own. */
+static bool may_clear_mixed(const struct shard *shard, const struct element *e, int64_t end_ms) {
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (is_own(e->siblings[i].dot, shard)) return clock_ms(e->siblings[i].clock) < end_ms;
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i]) && clock_ms(e->increments[i].clock) < end_ms) return true;
+    return false;
+}
+
 static void clear_mixed(struct shard *shard, struct key_ref ref, uint64_t field_hash, struct bytes name, const struct expired_part *part) {
     struct handle handle;
     handle_make(shard, ref, shard_key_by_ref(shard, ref), field_hash, name, &handle);
-    bool is_ours = true;
-    for (uint32_t i = 0; i < handle.element->sibling_count; i++)
-        is_ours = is_ours && !(is_own(handle.element->siblings[i].dot, shard) && clock_ms(handle.element->siblings[i].clock) >= part->end_ms);
-    if (is_ours) {
+    if (may_clear_mixed(shard, handle.element, part->end_ms)) {
         uint64_t n = next_dot(shard, part->now_ms);
         handle_begin_change(shard, &handle);
         handle_drop_if(shard, &handle, is_own, shard);
