@@ -297,6 +297,20 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
     return *expiry > now_ms;
 }
 
+bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
+    if (!shard_has_ghosts(shard, ref.hash)) return false;
+    const struct key *key = shard_key_by_ref(shard, ref);
+    struct view view;
+    struct ghost ghost;
+    uint32_t values = key ? key_string_element(key, &view)->sibling_count : 0;
+    bool expires = key && key_has_expiry(key);
+    for (struct ghost_walk w = ghosts_of(shard, ref.hash); ghosts_next(shard, &w, &ghost);) {
+        values += ghost.field_hash == KIND_STRING;
+        expires = expires || ghost.field_hash == KIND_EXPIRY;
+    }
+    return expires && values > 1;
+}
+
 /* The value of a sibling has arrived again. */
 static void fill(struct shard *shard, const struct unit *u, const struct payload *payload) {
     struct sibling one = {payload->dot, payload->clock, (uint8_t *)(uintptr_t)payload->value.data, (uint32_t)payload->value.len};

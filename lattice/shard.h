@@ -256,6 +256,8 @@ int shard_key_uses(struct shard *shard, const struct key *key);
 uint64_t shard_evicted_count(const struct shard *shard); /* ghosts; a hash has one for each field */
 /* True if the key exists, and something of it is evicted. *expiry is when it expires. */
 bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry);
+/* True if concurrent values of the key are evicted, and only their winner can tell which expiry counts. */
+bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref);
 bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash); /* something of the key is evicted */
 /* Stores the hashes of some evicted keys, in order from `from` on, and returns how many. A key may be there twice. */
 size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most);

@@ -224,13 +224,14 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
     struct node *node = world_node(r->world, index);
     struct bytes name = bytes_str(argv[0]);
     const struct command *c = command_find(&name, 1);
-    bool any = false;
-    for (int i = 1; i < argc && node && !(c && c->flags & COMMAND_BLIND); i++) {
+    bool any = false, blind = c && c->flags & COMMAND_BLIND;
+    for (int i = 1; i < argc && node && (!blind || c->flags & COMMAND_READ); i++) {
         struct key_ref ref;
         int64_t expiry;
         uint32_t shard = node_locate(node, bytes_str(argv[i]), &ref);
         shard_lock(node->shards[shard]);
-        bool evicted = shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
+        bool evicted = !blind && shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
+        evicted = evicted || shard_expiry_is_unsure(node->shards[shard], ref);
         shard_unlock(node->shards[shard]);
         if (evicted) gossip_fetch(node->gossip, shard, ref.hash, node_now(node).mono_us);
         any = any || evicted;

@@ -31,8 +31,8 @@ struct missing {
 /* `locks`: the shards are not locked yet. */
 static struct missing look_for_missing(const struct call *call, bool fetches, bool locks) {
     struct missing missing = {0};
-    bool values = needs_values(call);
-    if (!values && !(purges_heard(&call->node->purges) && asks_existence(call))) return missing;
+    bool values = needs_values(call), reads = values || call->command->flags & COMMAND_READ;
+    if (!reads && !(purges_heard(&call->node->purges) && asks_existence(call))) return missing;
     size_t few[16], *at = call->argc < 16 ? few : mem_alloc((call->argc + 1) * sizeof *at), count = command_keys(call->command, call->argv, call->argc, at);
     for (size_t i = 0; i < count; i++) {
         struct key_ref ref;
@@ -41,6 +41,7 @@ static struct missing look_for_missing(const struct call *call, bool fetches, bo
         int64_t expiry;
         if (locks && !node_enter(call->node, index)) continue; /* a slow script has it; the command will wait for that first */
         bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry) && (values || shard_may_be_purged(shard, ref.hash));
+        evicted = evicted || (reads && shard_expiry_is_unsure(shard, ref));
         if (locks) shard_unlock(shard);
         missing.any = missing.any || evicted;
         if (evicted && fetches && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us)) missing.coming = true;
