@@ -111,6 +111,7 @@ void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
 }
 
 void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
+    if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* it was a loser's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(&shard->doubts, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
