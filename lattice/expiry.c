@@ -132,7 +132,8 @@ static void finish(struct pass *p, struct key *key, uint64_t hash) {
 
 /* When this node may remove a key that has been due since at_ms. */
 static int64_t turn_ms(const struct pass *p, uint16_t origin, int64_t at_ms) {
-    if (origin == self_of(p->shard)) return p->now_ms;
+    int64_t sure_ms = at_ms + p->shard->held.doubt_ms;
+    if (origin == self_of(p->shard)) return sure_ms < p->now_ms + LOOK_AGAIN_MS ? sure_ms : p->now_ms + LOOK_AGAIN_MS;
     return p->grace_ms == GRACE_FOREVER ? p->now_ms + LOOK_AGAIN_MS : at_ms + p->grace_ms;
 }
 
@@ -164,8 +165,9 @@ static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     struct key *key = shard_key_by_hash(shard, hash);
     uint16_t origin = 0;
     int64_t at_ms = expiry_due(shard, key, hash, &origin);
-    if (at_ms > p->now_ms) {
+    if (at_ms > p->now_ms) { /* its ghosts are gone, or the time was set back a little */
         held_changed(shard, key, hash);
+        if (held_find(shard, hash)) due_push(&shard->held.ripe, (struct due){at_ms, hash});
         return;
     }
     if (shard_has_ghosts(shard, hash)) origin = shard->held.has_members ? 0 : origin;
@@ -221,10 +223,8 @@ size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, s
     while (shard->held.bytes > aim && (next_ripe(shard, EXPIRY_NEVER, &hash) || held_next(shard, false, &hash))) {
         struct key *key = shard_key_by_hash(shard, hash);
         bool has_value = (key && key_live(key) && key_verdict(key) != VERDICT_NEVER) || shard_has_ghosts(shard, hash);
-        if (expiry_due(shard, key, hash, NULL) > shard->expired_ms) {
-            held_changed(shard, key, hash);
-            continue;
-        }
+        held_changed(shard, key, hash);
+        if (!held_find(shard, hash)) continue;
         *unconfirmed += has_value && !held_is_confirmed(&shard->held, held_find(shard, hash)->ticket);
         finish(&p, key, hash);
     }

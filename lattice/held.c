@@ -2,8 +2,9 @@
 
 #include "lattice/shard_state.h"
 
-#define SAMPLES 8U      /* elements by which the size of a large key is estimated */
-#define GHOST_BYTES 63U /* of a string with an expiry */
+#define SAMPLES 8U        /* elements by which the size of a large key is estimated */
+#define STEP_BACK_MS 1000 /* the cluster's time makes smaller steps all the time, and clients shall hear of an expiry once */
+#define GHOST_BYTES 63U   /* of a string with an expiry */
 
 struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {
     const struct sorted *keys = &shard->held.keys;
@@ -79,22 +80,23 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     if (touched && one->ticket <= shard->held.asked) give_ticket(shard, one);
     if (key && form_of(key) != FORM_LOOSE && lifetime_verdict(shard, key)) return; /* mend_merge_ends will change it again */
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
-    if (due_ms > shard->expired_ms || one->hidden != is_hidden(key, shard->expired_ms)) {
+    int64_t now_ms = shard->expired_ms > one->since_ms ? shard->expired_ms : one->since_ms;
+    if (due_ms > now_ms || one->hidden != is_hidden(key, now_ms)) {
         release(shard, one, key);
         expiry_hint(shard, due_ms, key_hash);
         return;
     }
     count(shard, one, UINT64_MAX);
-    describe(one, key, shard->expired_ms);
+    describe(one, key, now_ms);
     count(shard, one, 1);
-    if (due_ms > one->since_ms) one->since_ms = shard->expired_ms;
+    if (due_ms > one->since_ms) one->since_ms = now_ms;
     if (one->since_ms > shard->held.latest_ms) shard->held.latest_ms = one->since_ms;
 }
 
 void held_check_time(struct shard *shard, int64_t now_ms) {
     struct held_keys *h = &shard->held;
     struct buf later = {0};
-    if (now_ms >= h->latest_ms) return;
+    if (now_ms >= h->latest_ms - STEP_BACK_MS) return;
     h->latest_ms = now_ms;
     struct sorted_at at = {0};
     for (struct held_key *one; (one = sorted_next(&h->keys, &at)); at.at++) {
@@ -135,9 +137,10 @@ void held_fini(struct shard *shard) {
 
 /* ------------------------------------------------------------------ for gossip */
 
-void shard_set_has_members(struct shard *shard, bool has) {
+void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms) {
     shard_assert_held(shard);
-    shard->held.has_members = has;
+    shard->held.has_members = has_members;
+    shard->held.doubt_ms = doubt_ms;
 }
 
 bool shard_has_tickets(const struct shard *shard) { return __atomic_load_n(&shard->has_tickets, __ATOMIC_RELAXED); }

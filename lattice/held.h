@@ -40,6 +40,7 @@ struct held_keys {
     int64_t ticket;           /* the last one that was given */
     int64_t asked, confirmed; /* tickets up to these */
     int64_t latest_ms;        /* no key was held at a later time */
+    int64_t doubt_ms;         /* see shard_set_company */
     uint64_t bytes;
     bool touched;     /* an element has changed since held_changed was called last */
     bool has_members; /* false: tickets need no confirmation */

@@ -135,6 +135,14 @@ bool lifetime_would_count(const struct shard *shard, const struct key *key, cons
     return weigh(shard, string, expiry, winner_of(shard, key, string)) == DECIDES;
 }
 
+bool lifetime_has_losers(const struct shard *shard, const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    for (uint32_t i = 0; expiry->sibling_count > 1 && i < expiry->sibling_count; i++)
+        if (marks_of(expiry->siblings[i].clock) != MARK_WEAK && !lifetime_would_count(shard, key, &expiry->siblings[i])) return true;
+    return false;
+}
+
 bool lifetime_lacks_expiry(const struct shard *shard, const struct key *key) {
     struct view view;
     const struct sibling *spare;

@@ -34,6 +34,8 @@ int64_t lifetime_end(const struct key *key, uint16_t verdict);
 bool lifetime_lacks_expiry(const struct shard *shard, const struct key *key);
 /* True if the expiry, which need not be there, is meant for the value that the key has. */
 bool lifetime_would_count(const struct shard *shard, const struct key *key, const struct sibling *expiry);
+/* True if the live key has several expiries, and one of them was meant for another value. */
+bool lifetime_has_losers(const struct shard *shard, const struct key *key);
 /* The clock, with its mark, for an expiry that this node gives to the live key at `clock`. */
 uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key, uint64_t clock);
 

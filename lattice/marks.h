@@ -17,7 +17,7 @@
 
 /* An expiry has one of these marks, or none. */
 #define MARK_WEAK (UINT64_C(1) << MARKS_SHIFT) /* a node wrote it again, for writes that have survived its removal */
-#define MARK_OWN (UINT64_C(2) << MARKS_SHIFT)  /* it came with a SET, and has the clock of that value */
+#define MARK_OWN (UINT64_C(2) << MARKS_SHIFT)  /* it came with a write of the string, and has the clock of that value */
 #define MARK_TIED (UINT64_C(3) << MARKS_SHIFT) /* it was given to the value of a SET later; the clock's 16 low bits identify that value */
 
 static inline uint64_t marks_of(uint64_t marked) { return marked & MARKS_MASK; }

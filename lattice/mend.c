@@ -111,7 +111,8 @@ void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
 }
 
 void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
-    if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* it was a loser's */
+    bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
+    if (key && key_live(key) && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(&shard->doubts, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
@@ -149,13 +150,13 @@ void mend_joined(struct shard *shard, const struct handle *handle) {
     struct doubts *d = &shard->doubts;
     if (!handle->key) return;
     const struct doubt *last = last_doubt(d, handle->key_hash);
-    bool replaces = handle->field_hash == KIND_EXPIRY && handle->element->sibling_count == 1 && form_of(handle->key) != FORM_LOOSE;
-    if (replaces && last && !last->lives_meet && (last->lost_ms == NO_TIME || last->lost_ms > clock_ms(shard->clock)) &&
-        marks_of(handle->element->siblings->clock) != MARK_WEAK)
-        d->count--;
+    bool is_odd = needs_loose_form(shard, handle->key);
+    bool replaces = handle->field_hash == KIND_EXPIRY && form_of(handle->key) != FORM_LOOSE && !is_odd && handle->element->sibling_count &&
+                    marks_of(handle->element->siblings->clock) != MARK_WEAK;
+    if (replaces && last && !last->lives_meet && (last->lost_ms == NO_TIME || last->lost_ms > clock_ms(shard->clock))) d->count--;
     if (key_has_expiry(handle->key) && may_lives_meet(shard, handle))
         doubt(d, handle->key_hash)->lives_meet = true;
-    else if (needs_loose_form(shard, handle->key))
+    else if (is_odd)
         doubt(d, handle->key_hash);
 }
 
@@ -219,6 +220,20 @@ static int64_t weak_expiry(const struct key *key) {
     return latest_ms;
 }
 
+/* The time of the lost expiry, or of an EXPIRE that has replaced it, and that was for a value which is still to come. */
+static int64_t time_to_restore(const struct key *key, const struct doubt *lost) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    int64_t latest_ms = NO_TIME;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
+        const struct sibling *one = &expiry->siblings[i];
+        bool is_expire = marks_of(one->clock) != MARK_WEAK && marks_of(one->clock) != MARK_OWN;
+        if (is_expire && clock_ms(one->clock) >= clock_ms(lost->lost_clock) && expiry_time(one->data) > latest_ms)
+            latest_ms = expiry_time(one->data);
+    }
+    return latest_ms == NO_TIME ? lost->lost_ms : latest_ms;
+}
+
 /* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
 static bool begins_in_future(const struct key *key, int64_t now_ms) { return begin_of(key) > now_ms + CLOCKS_AGREE_MS; }
 
@@ -233,7 +248,7 @@ static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     if (weak && weak_expiry(key) < one->lost_ms)
         key_restore_expiry(shard, key, one->lost_ms, shard_tick(shard, now_ms) | MARK_WEAK, now_ms);
     else if (lost && !weak && was_covered(shard, key, one))
-        key_restore_expiry(shard, key, one->lost_ms, lifetime_expiry_clock(shard, key, written_at(one->lost_clock)), now_ms);
+        key_restore_expiry(shard, key, time_to_restore(key, one), lifetime_expiry_clock(shard, key, written_at(one->lost_clock)), now_ms);
     else if (expiries_are_left_over(key) && !begins_in_future(key, now_ms))
         key_clear_expiry(shard, key, now_ms);
     key = whole_key(shard, one->key_hash);

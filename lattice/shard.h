@@ -211,8 +211,9 @@ void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms
 size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max, int64_t *next_ms);
 /* Removes held keys of about so many bytes, the oldest first, and returns how many. *unconfirmed of them might have been prolonged. */
 size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed);
-/* A shard without other members, as a new one, removes expired keys without a confirmation. */
-void shard_set_has_members(struct shard *shard, bool has);
+/* A shard without other members, as a new one, removes expired keys without a confirmation. Its time may be up to `doubt_ms` ahead, so
+ * what needs no confirmation is removed that much later. */
+void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms);
 bool shard_has_tickets(const struct shard *shard); /* held keys may wait for a confirmation; needs no lock */
 void shard_ask_tickets(struct shard *shard);
 /* No member can have prolonged the keys that were held at the last shard_ask_tickets, and have not changed since. */

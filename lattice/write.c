@@ -412,22 +412,29 @@ static struct key *key_for_set(struct shard *shard, struct key_ref ref, int64_t 
     return shard_key_by_ref(shard, ref);
 }
 
+/* Call it right after the write of a string. */
+static void write_own_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
+    uint64_t clock = shard->clock | (shard->marks ? MARK_OWN : 0), n = next_dot(shard, now_ms);
+    write_expiry(shard, ref, shard_key_by_ref(shard, ref), at_ms, n, clock);
+}
+
 /* The write removes the concurrent values, and so an expiry that was a loser's may begin to count. Then it is replaced. */
 static void set_keeping_expiry(struct shard *shard, struct key_ref ref, struct bytes value, int64_t now_ms) {
     int64_t at_ms = EXPIRY_NEVER;
     bool evicted = shard_is_evicted(shard, ref, now_ms, &at_ms);
     struct key *key = key_for_write(shard, ref, now_ms);
     bool may_differ = evicted || (key && (form_of(key) == FORM_LOOSE || has_parts(key)));
+    bool is_visible = may_differ && key && key_visible(key, now_ms), has_losers = is_visible && lifetime_has_losers(shard, key);
     if (evicted) choose_marks(shard, at_ms, now_ms);
-    else at_ms = key && key_visible(key, now_ms) ? key_expiry(key) : EXPIRY_NEVER;
+    else at_ms = is_visible ? key_expiry(key) : EXPIRY_NEVER;
     if (key && has_parts(key)) {
         key_clear(shard, key, now_ms);
         key = shard_key_by_ref(shard, ref);
     }
     write_element(shard, ref, key, KIND_STRING, (struct bytes){0}, value, now_ms);
-    if (!may_differ || key_expiry(key = shard_key_by_ref(shard, ref)) == at_ms) return;
+    if (!may_differ || (key_expiry(key = shard_key_by_ref(shard, ref)) == at_ms && !has_losers)) return;
     if (at_ms == EXPIRY_NEVER) key_clear_expiry(shard, key, now_ms);
-    else key_write_expiry(shard, ref, at_ms, now_ms);
+    else write_own_expiry(shard, ref, at_ms, now_ms);
 }
 
 void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool keep_ttl, int64_t now_ms) {
@@ -440,10 +447,7 @@ void shard_set_until(struct shard *shard, struct key_ref ref, struct bytes value
     struct key *key = key_for_set(shard, ref, now_ms);
     if (shard->marks && at_ms != EXPIRY_NEVER) shard->marks |= MARK_TIMED;
     write_element(shard, ref, key, KIND_STRING, (struct bytes){0}, value, now_ms);
-    if (at_ms != EXPIRY_NEVER) {
-        uint64_t clock = shard->clock | (shard->marks ? MARK_OWN : 0), n = next_dot(shard, now_ms);
-        write_expiry(shard, ref, shard_key_by_ref(shard, ref), at_ms, n, clock);
-    }
+    if (at_ms != EXPIRY_NEVER) write_own_expiry(shard, ref, at_ms, now_ms);
     if (shard->watches_use) key_written(shard, ref);
 }
 

@@ -53,10 +53,11 @@ static bool expire_shard(struct node *node, uint32_t index, struct now now, size
     struct shard *shard = node->shards[index];
     if (!node_enter(node, index)) return false; /* locked before the time is read, so that no write of a peer comes in between */
     bool knows_time = gossip_removes_expired(node->gossip), watches = room_watches_use(node);
-    int64_t next_ms, now_ms = knows_time ? gossip_now(node->gossip, now).wall_ms : gossip_earliest_ms(node->gossip, now.mono_us);
+    int64_t next_ms, now_ms = gossip_now(node->gossip, now).wall_ms;
+    int64_t sure_ms = knows_time ? now_ms : gossip_earliest_ms(node->gossip, now.mono_us);
     if (watches || node->room.watched) shard_watch_use(shard, watches);
-    shard_sweep_purged(shard, now_ms);
-    shard_set_has_members(shard, gossip_expired_wait(node->gossip) != EXPIRED_WAIT_FOR_NOBODY);
+    shard_sweep_purged(shard, sure_ms);
+    shard_set_company(shard, gossip_expired_wait(node->gossip) != EXPIRED_WAIT_FOR_NOBODY, now_ms - sure_ms);
     *removed += shard_expire_due(shard, now_ms, knows_time ? GRACE_MS : GRACE_FOREVER, AT_ONCE, &next_ms);
     node_unlock(node, index);
     return next_ms <= now_ms;

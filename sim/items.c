@@ -105,6 +105,7 @@ void items_judge(const struct visit *v) {
     uint64_t deletes = deeds_of(s, DEED_DELETE), makes = deeds_of(s, DEED_MAKE);
     if (!v->informed || (deletes && !v->healed)) return;
     uint64_t wanted = deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~seen_by(s, deletes | makes);
+    if (SHAPES[s->shape].shows == LAST && deletes) wanted &= ~seen_by(s, deeds_of(s, DEED_CHANGE)); /* a later value has replaced it */
     bool plain = !deletes && makes == 1;
     if (plain && latest_of(s, deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, deeds_of(s, DEED_TERM))) <= v->now_ms + margin_ms(v->r))
         return;

@@ -49,6 +49,14 @@ static void judge_shown(const struct visit *v) {
     v->r->app_counts.winners += contested;
 }
 
+/* The README does not promise that the earlier of two concurrent SETs survives, also when the later one is deleted. */
+static bool has_lost_to_deleted(const struct story *s, uint32_t number) {
+    uint64_t rivals = concurrent_with(s, number) & deeds_of(s, DEED_MAKE) & seen_by(s, deeds_of(s, DEED_DELETE));
+    for (uint32_t i = 0; i < s->count; i++)
+        if (rivals & deed_bit(i) && s->deeds[i].at_ms > s->deeds[number].at_ms) return true;
+    return false;
+}
+
 /* The key may be absent if any write that may have won has ended. With right clocks, one that is much older than another has lost. */
 static void judge_absent(const struct visit *v) {
     const struct story *s = v->story;
@@ -60,7 +68,7 @@ static void judge_absent(const struct visit *v) {
     for (uint32_t i = 0; i < s->count; i++) {
         const struct deed *d = &s->deeds[i];
         if (!(standing & deed_bit(i)) || (clocks_are_right(v->r) && d->at_ms + much_ms < last_ms)) continue;
-        if (d->until_ms <= v->now_ms + margin_ms(v->r)) return;
+        if (d->until_ms <= v->now_ms + margin_ms(v->r) || has_lost_to_deleted(s, i)) return;
         if (d->kind == DEED_CHANGE && d->until_ms != NEVER && concurrent_with(s, i)) return; /* limiters.c judges these */
     }
     if (standing) visit_fails(v, "has ended, though its last writer has not asked for that");
