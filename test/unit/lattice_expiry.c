@@ -1,0 +1,663 @@
+/* A key lives as long as its clients have asked, whatever other nodes do meanwhile. Each story runs with deltas, and with pulls. */
+#include "lattice/level.h"
+#include "test/unit/exchange.h"
+#include "test/unit/lattice_nodes.h"
+
+#define END 5000
+#define LATER_END 90000
+#define GRACE 500
+#define LONG_WAIT 10000 /* after it, no node waits for another one to remove a key first */
+#define MANY 300        /* elements: too many for the small form */
+
+static bool by_pull;
+
+/* -------------------------------------------------------------- the cluster */
+
+static void begin(void) {
+    start_again();
+    for (int at = A; at < ALL; at++) {
+        shard_set_level(node[at], LEVEL_LIFETIMES);
+        shard_set_company(node[at], true, 0);
+    }
+}
+
+static void recount(int at) {
+    const char *wrong = shard_recount(node[at], &(struct shard_facts){0});
+    if (wrong) fail_msg("node %d: %s", at, wrong);
+}
+
+/* False: the log of `from` does not reach back far enough. */
+static bool ask(int from, int to, bool by_cells) {
+    struct shard_summary asked, seen;
+    struct wire_writer w;
+    shard_summarise(node[to], by_cells, &asked);
+    exchange_summary(cast.replicas[to], &asked, cast.replicas[from], &seen);
+    wire_init(&w, cast.replicas[from]);
+    bool answered = shard_write_answer(node[from], &w, &seen) == STATUS_OK;
+    struct buf message = finished(&w);
+    if (answered) {
+        struct wire_reader r = opened(to, &message);
+        assert_int_equal(shard_read_answer(node[to], &r, &asked, now), STATUS_OK);
+        wire_close(&r);
+    }
+    buf_fini(&message);
+    shard_summary_fini(&asked);
+    shard_summary_fini(&seen);
+    return answered;
+}
+
+static void pull(int from, int to) { assert_true(ask(from, to, false) || ask(from, to, true)); }
+
+/* False if `to` had all writes of `from`. */
+static bool carry(int from, int to) {
+    if (applied(&cast, to, from) >= applied(&cast, from, from)) return false;
+    end_command(from);
+    end_command(to);
+    (by_pull ? pull : push)(from, to);
+    if (shard_has_void(node[to])) shard_remove_void(node[to], now, true);
+    end_command(to);
+    recount(to);
+    return true;
+}
+
+/* All nodes hear each other until none has anything to say. */
+static void meet(void) {
+    bool news = true;
+    for (int round = 0; news; round++) {
+        assert_true(round < 6);
+        news = false;
+        for (int i = 0; i < ALL * ALL; i++) news |= carry(i / ALL, i % ALL);
+    }
+    for (int at = B; at < ALL; at++) assert_int_equal(shard_digest(node[at]), shard_digest(node[A]));
+}
+
+/* Returns how many keys the node removes. */
+static size_t look(int at) {
+    int64_t next_ms;
+    size_t removed = shard_expire_due(node[at], now, GRACE, SIZE_MAX, &next_ms);
+    end_command(at);
+    recount(at);
+    return removed;
+}
+
+static void confirm(int at) {
+    shard_ask_tickets(node[at]);
+    shard_confirm_tickets(node[at]);
+}
+
+static size_t remove_early(int at, uint64_t bytes) {
+    size_t unconfirmed;
+    look(at);
+    shard_expire_early(node[at], bytes, now, &unconfirmed);
+    end_command(at);
+    recount(at);
+    return unconfirmed;
+}
+
+/* What gossip and the ticks do while all members are heard. */
+static void tidy(void) {
+    for (int round = 0; round < 2; round++, now += LONG_WAIT) {
+        for (int at = A; at < ALL; at++) look(at);
+        for (int at = A; at < ALL; at++) {
+            confirm(at);
+            look(at);
+            meet();
+        }
+    }
+}
+
+/* -------------------------------------------------------- types and forms */
+
+static void append_to(int at, int i) { shard_edit(node[at], named("k"), bytes_str(nth(i)), now); }
+static void count_up(int at, int i) { (void)i, incr(at, "k"); }
+static void add_member(int at, int i) { sadd(at, "k", nth(i)); }
+static void add_field(int at, int i) { hset(at, "k", nth(i), "v"); }
+static void count_field(int at, int i) { hincr(at, "k", nth(i)); }
+static void add_item(int at, int i) { insert(at, "k", 0, nth(i)); }
+
+static void add_score(int at, int i) {
+    uint8_t score[SCORE_BYTES_MAX];
+    shard_write_field(node[at], named("k"), KEY_ZSET, bytes_str(nth(i)), score_pack(i, score), now);
+}
+
+static const struct build {
+    void (*write)(int at, int i);
+    enum key_type type;
+    int size;
+} forms[] = {
+    {append_to, KEY_STRING, 1}, {count_up, KEY_STRING, 3},   {add_member, KEY_SET, 3},   {add_member, KEY_SET, MANY},
+    {add_field, KEY_HASH, 3},   {add_field, KEY_HASH, MANY}, {count_field, KEY_HASH, 3}, {count_field, KEY_HASH, MANY},
+    {add_score, KEY_ZSET, 3},   {add_score, KEY_ZSET, MANY}, {add_item, KEY_LIST, 3},    {add_item, KEY_LIST, MANY},
+};
+static const struct build *form;
+
+static void write_more(int at) {
+    form->write(at, 1000 + at);
+    end_command(at);
+}
+
+/* A makes the key k, which expires at END. */
+static void make_key(void) {
+    for (int i = 0; i < form->size; i++) form->write(A, i);
+    end_command(A);
+    expire(A, "k", END);
+    end_command(A);
+}
+
+static void make_key_on_all(void) {
+    make_key();
+    meet();
+    now = 2000;
+}
+
+static void run(void **state) {
+    void (*const *story)(void) = *state;
+    for (size_t i = 0; i < 2 * COUNT(forms); i++) {
+        by_pull = i % 2;
+        form = &forms[i / 2];
+        begin();
+        (*story)();
+    }
+}
+
+/* ----------------------------------------------------------- what clients see */
+
+static void check(bool holds, int at, const char *what) {
+    if (!holds) fail_msg("node %d, form %d, by %s, at %d ms: %s", at, (int)(form - forms), by_pull ? "pull" : "delta", (int)now, what);
+}
+
+static void ends_at(int64_t at_ms) {
+    for (int at = A; at < ALL; at++) {
+        check(exists(at, "k"), at, "the key is absent");
+        check(key_expiry(stored(at, "k")) == at_ms, at, "the key has another expiry");
+    }
+}
+
+static void reads(const char *text) {
+    for (int at = A; at < ALL; at++) has_text(&cast, at, "k", text);
+}
+
+/* Of a counter, its value. */
+static void has_size(int size) {
+    if (form->write == count_up) reads(text_of("%d", size));
+    for (int at = A; at < ALL && form->type != KEY_STRING; at++)
+        check(exists(at, "k") && key_field_count(stored(at, "k"), form->type) == (uint64_t)size, at, "the key has another size");
+}
+
+static void is_gone_for_good(void) {
+    for (int at = A; at < ALL; at++) check(!exists(at, "k"), at, "the key is there");
+    tidy();
+    for (int at = A; at < ALL; at++) {
+        check(!shard_find(node[at], named("k"), INT64_MIN) && !has_ghosts(at, "k"), at, "the key is still stored");
+        check(!shard_key_count(node[at]) && !shard_expiring_count(node[at]), at, "a key is counted");
+        check(!totals[at].held_keys && !totals[at].held_bytes, at, "a key is held");
+    }
+}
+
+static void lives_until(int64_t at_ms) {
+    ends_at(at_ms);
+    now = at_ms;
+    is_gone_for_good();
+}
+
+static void lives_for_ever(void) {
+    ends_at(EXPIRY_NEVER);
+    now = LATER_END;
+    tidy();
+    ends_at(EXPIRY_NEVER);
+    for (int at = A; at < ALL; at++) check(shard_key_count(node[at]) == 1 && !shard_expiring_count(node[at]), at, "the counts are wrong");
+}
+
+static void set_ex(int at, const char *value, int64_t at_ms) {
+    shard_set_until(node[at], named("k"), bytes_str(value), at_ms, now += 10);
+    end_command(at);
+}
+
+/* ------------------------------------------------- a write under an expiry ends */
+
+static void a_write_wins_over_del_and_keeps_its_expiry(void) {
+    make_key_on_all();
+    write_more(C);
+    del(B, "k");
+    meet();
+    has_size(1);
+    lives_until(END);
+}
+
+static void a_write_wins_over_flushall_and_keeps_its_expiry(void) {
+    make_key_on_all();
+    write_more(B);
+    shard_flush(node[C], now);
+    meet();
+    has_size(1);
+    lives_until(END);
+}
+
+static void a_write_that_has_survived_can_be_prolonged(void) {
+    make_key_on_all();
+    write_more(C);
+    del(B, "k");
+    meet();
+    now = 3000;
+    expire(D, "k", LATER_END);
+    meet();
+    has_size(1);
+    lives_until(LATER_END);
+}
+
+static void a_write_beside_the_removal_of_its_key_ends_too(void) {
+    make_key_on_all();
+    now = END - 1;
+    write_more(B);
+    now = END;
+    assert_int_equal(remove_early(A, UINT64_MAX), 1);
+    meet();
+    is_gone_for_good();
+}
+
+/* The writer is not heard again, so it cannot write the expiry anew. */
+static void a_write_that_comes_after_the_removal_is_not_shown(void) {
+    make_key_on_all();
+    write_more(B);
+    now = END;
+    remove_early(A, UINT64_MAX);
+    carry(B, A);
+    check(!exists(A, "k"), A, "the key is there");
+    meet();
+    is_gone_for_good();
+}
+
+static void a_write_beside_an_eviction_ends_too(void) {
+    make_key_on_all();
+    write_more(B);
+    assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_KEYS, .all_sizes = true}), 1);
+    meet();
+    lives_until(END);
+}
+
+/* ------------------------------------------------ a value without one never ends */
+
+static void a_key_made_anew_after_del_outlives_an_old_write(void) {
+    make_key_on_all();
+    write_more(C);
+    now = 2100;
+    del(B, "k");
+    end_command(B);
+    write_more(B);
+    meet();
+    has_size(2);
+    lives_for_ever();
+}
+
+/* C has given its write the old expiry again when it hears of the new key. */
+static void a_key_made_anew_outlives_a_write_that_has_survived_del(void) {
+    make_key_on_all();
+    write_more(C);
+    now = 2100;
+    del(B, "k");
+    carry(B, C);
+    now = 2200;
+    write_more(B);
+    meet();
+    has_size(2);
+    lives_for_ever();
+}
+
+static void a_key_made_anew_after_del_outlives_an_old_expire(void) {
+    make_key_on_all();
+    expire(C, "k", END + 1000);
+    now = 2100;
+    del(B, "k");
+    end_command(B);
+    write_more(B);
+    meet();
+    has_size(1);
+    lives_for_ever();
+}
+
+static void a_node_that_never_heard_of_an_expired_key_begins_it_anew(void) {
+    make_key();
+    carry(A, B);
+    now = END + 1000;
+    look(A);
+    write_more(C);
+    meet();
+    has_size(1);
+    lives_for_ever();
+}
+
+static void a_key_begun_anew_keeps_its_own_expiry(void) {
+    make_key();
+    now = END + 1000;
+    write_more(C);
+    expire(C, "k", LATER_END);
+    meet();
+    has_size(1);
+    lives_until(LATER_END);
+}
+
+static void a_held_key_that_is_written_begins_anew(void) {
+    make_key_on_all();
+    now = END;
+    for (int at = A; at < ALL; at++) look(at);
+    write_more(B);
+    meet();
+    has_size(1);
+    lives_for_ever();
+}
+
+/* -------------------------------------------------------------------- strings */
+
+static void of_two_sets_the_expiry_of_the_winner_counts(void) {
+    static const int64_t ends[] = {END, LATER_END, EXPIRY_NEVER};
+    for (size_t i = 0; i < COUNT(ends) * COUNT(ends) * 2; i++) {
+        int64_t winners = ends[i / 2 % COUNT(ends)];
+        begin();
+        set_ex(B, "loser", ends[i / 2 / COUNT(ends)]);
+        set_ex(A, "winner", winners);
+        meet();
+        reads("winner");
+        if (i % 2) shard_edit(node[C], named("k"), bytes_str("winner, and more"), now += 10);
+        meet();
+        winners == EXPIRY_NEVER ? lives_for_ever() : lives_until(winners);
+    }
+}
+
+static void an_expire_of_the_old_value_does_not_end_a_set(void) {
+    for (int64_t expire_ms = 1900; expire_ms <= 2100; expire_ms += 200) {
+        begin();
+        set_ex(A, "old", EXPIRY_NEVER);
+        meet();
+        shard_expire(node[B], named("k"), END, expire_ms);
+        now = 2000;
+        set_ex(C, "new", EXPIRY_NEVER);
+        now = 2200;
+        meet();
+        reads("new");
+        lives_for_ever();
+    }
+}
+
+static void an_expire_after_both_sets_counts(void) {
+    set_ex(A, "loser", LATER_END);
+    set_ex(B, "winner", EXPIRY_NEVER);
+    meet();
+    expire(C, "k", END);
+    meet();
+    lives_until(END);
+}
+
+/* Clients have seen that the key does not expire, and HDEL changes no key's expiry. */
+static void the_last_field_without_an_expiry_is_removed(void) {
+    hset(A, "k", "old", "v");
+    expire(A, "k", END);
+    meet();
+    now = 2000;
+    hset(A, "k", "timed", "v");
+    del(B, "k");
+    end_command(B);
+    hset(B, "k", "untimed", "v");
+    meet();
+    ends_at(EXPIRY_NEVER);
+    now = 3000;
+    hdel(C, "k", "untimed");
+    meet();
+    lives_for_ever();
+}
+
+/* -------------------------------------------------------------------- holding */
+
+static void a_key_that_was_prolonged_elsewhere_comes_back_whole(void) {
+    for (int persists = 0; persists < 2; persists++) {
+        begin();
+        make_key_on_all();
+        expire(B, "k", persists ? EXPIRY_NEVER : LATER_END);
+        for (now = END; now < 4 * LONG_WAIT; now += LONG_WAIT) assert_int_equal(look(A) + look(C), 0);
+        assert_true(!exists(A, "k") && !shard_key_count(node[A]) && totals[A].held_keys == 1);
+        meet();
+        assert_true(shard_key_count(node[A]) == 1 && !totals[A].held_keys && !totals[A].held_bytes);
+        has_size(form->size);
+        persists ? lives_for_ever() : lives_until(LATER_END);
+    }
+}
+
+static void a_confirmation_covers_only_what_was_asked_for(void) {
+    set_until(A, "first", END);
+    set_until(A, "second", END + 1);
+    assert_false(shard_has_tickets(node[A]));
+    now = END;
+    look(A);
+    assert_true(shard_has_tickets(node[A]));
+    shard_ask_tickets(node[A]);
+    now++;
+    assert_int_equal(look(A), 0);
+    shard_confirm_tickets(node[A]);
+    assert_int_equal(look(A), 1);
+    assert_true(!stored(A, "first") && stored(A, "second") && shard_has_tickets(node[A]));
+    confirm(A);
+    assert_int_equal(look(A), 1);
+    confirm(A);
+    assert_false(shard_has_tickets(node[A]));
+}
+
+/* The members have confirmed the key as it was when this node asked. */
+static void a_key_that_changes_needs_a_new_confirmation(void) {
+    for (int writes = 0; writes < 2; writes++) {
+        begin();
+        make_key_on_all();
+        writes ? write_more(B) : expire(B, "k", END + 100);
+        now = END + 200;
+        look(A);
+        shard_ask_tickets(node[A]);
+        carry(B, A);
+        shard_confirm_tickets(node[A]);
+        for (int i = 0; i < 3; i++, now += LONG_WAIT) assert_int_equal(look(A), 0);
+        is_gone_for_good();
+    }
+}
+
+static void another_node_removes_the_key_if_its_writer_does_not(void) {
+    make_key_on_all();
+    now = END;
+    look(B);
+    confirm(B);
+    assert_int_equal(look(B), 0);
+    now += LONG_WAIT;
+    assert_int_equal(look(B), 1);
+    is_gone_for_good();
+}
+
+static void a_lone_node_holds_nothing(void) {
+    shard_set_company(node[A], false, 0);
+    make_key();
+    now = END;
+    assert_int_equal(look(A), 1);
+    assert_int_equal(totals[A].held_keys, 0);
+}
+
+static void a_held_key_is_back_when_the_time_is_set_back(void) {
+    make_key_on_all();
+    now = LATER_END;
+    look(A);
+    shard_ask_tickets(node[A]);
+    now = 3000;
+    shard_confirm_tickets(node[A]);
+    assert_int_equal(look(A), 0);
+    assert_true(shard_key_count(node[A]) == 1 && !totals[A].held_keys);
+    has_size(form->size);
+    lives_until(END);
+}
+
+static void has_counts(int database, uint64_t keys, uint64_t expiring) {
+    struct database_counts counts = shard_database_counts(node[A], (unsigned)database);
+    assert_int_equal(counts.keys, keys);
+    assert_int_equal(counts.expiring, expiring);
+}
+
+static void held_keys_are_counted_in_no_database(void) {
+    for (int database = 0; database < 3; database++) {
+        set(A, in_database(database, "stays"), "v");
+        for (int i = 0; i <= database; i++) set_until(A, in_database(database, nth(i)), END);
+    }
+    meet();
+    expire(B, in_database(2, nth(0)), LATER_END);
+    has_counts(2, 4, 3);
+    now = END;
+    look(A);
+    for (int database = 0; database < 3; database++) has_counts(database, 1, 0);
+    assert_true(shard_key_count(node[A]) == 3 && totals[A].held_keys == 6);
+    meet();
+    shard_flush_database(node[A], 1, now);
+    for (int round = 0; round < 2; round++, tidy()) {
+        has_counts(0, 1, 0);
+        has_counts(1, 0, 0);
+        has_counts(2, 2, 1);
+    }
+    assert_int_equal(totals[A].held_keys, 0);
+}
+
+static void the_oldest_keys_are_removed_early(void) {
+    for (int i = 0; i < 10; i++) set_until(A, nth(i), END + i);
+    set_until(A, "lives", LATER_END);
+    now = END + 1;
+    look(A);
+    confirm(A);
+    assert_int_equal(look(A), 2);
+    now = END + 10;
+    look(A);
+    assert_int_equal(remove_early(A, totals[A].held_bytes / 2), 4);
+    for (int i = 0; i < 10; i++) assert_int_equal(stored(A, nth(i)) != NULL, i >= 6);
+    confirm(A);
+    assert_int_equal(remove_early(A, UINT64_MAX), 0); /* no member can have prolonged these */
+    assert_true(!totals[A].held_keys && exists(A, "lives"));
+}
+
+static void an_evicted_key_is_held_too(void) {
+    make_key_on_all();
+    evict_all(C);
+    expire(B, "k", LATER_END);
+    for (now = END; now < 4 * LONG_WAIT; now += LONG_WAIT) assert_int_equal(look(C), 0);
+    meet();
+    assert_int_equal(totals[C].held_keys, 0);
+    give_back(A, C, "k");
+    has_size(form->size);
+    ends_at(LATER_END);
+    evict_all(C);
+    now = LATER_END;
+    is_gone_for_good();
+}
+
+/* C would go by the loser's expiry, since it cannot see which value has won. */
+static void a_node_that_has_evicted_the_winner_does_not_end_it(void) {
+    set_ex(B, "loser", END);
+    set_ex(A, zeros(100), EXPIRY_NEVER);
+    meet();
+    evict_all(C);
+    now = END;
+    look(C);
+    confirm(C);
+    look(C);
+    meet();
+    tidy();
+    give_back(A, C, "k");
+    reads(zeros(100));
+    lives_for_ever();
+}
+
+/* --------------------------------------------------------------- random runs */
+
+static void act(int at) {
+    int64_t at_ms = rng_percent(&rng, 20) ? EXPIRY_NEVER : now + 1 + (int64_t)rng_below(&rng, 2000);
+    const struct build *other = &forms[rng_below(&rng, COUNT(forms))];
+    switch (rng_below(&rng, 12)) {
+    case 0:
+        set_ex(at, "7", at_ms);
+        break;
+    case 1:
+        del(at, "k");
+        break;
+    case 2:
+        shard_flush(node[at], now);
+        break;
+    case 3:
+        remove_early(at, UINT64_MAX);
+        break;
+    case 4:
+        look(at);
+        break;
+    case 5:
+        hdel(at, "k", nth((int)rng_below(&rng, 3)));
+        break;
+    case 6:
+    case 7:
+        if (exists(at, "k")) expire(at, "k", at_ms);
+        break;
+    default:
+        if (exists(at, "k") && key_type(node[at], stored(at, "k")) != other->type) break;
+        if (other->write != append_to) other->write(at, (int)rng_below(&rng, 3));
+    }
+    end_command(at);
+    recount(at);
+}
+
+static int64_t end_seen_by(int at) { return exists(at, "k") ? key_expiry(stored(at, "k")) : INT64_MIN; }
+
+static void nodes_agree_on_the_end_of_a_key_whatever_happens(void **state) {
+    (void)state;
+    form = forms;
+    for (uint64_t seed = 1; seed <= 2000; seed++) {
+        begin();
+        rng_seed(&rng, seed);
+        for (int step = 0; step < 30; step++, now += (int64_t)rng_below(&rng, 200)) {
+            by_pull = rng_percent(&rng, 50);
+            act((int)rng_below(&rng, ALL));
+            for (int i = 0; i < 2; i++) {
+                int from = (int)rng_below(&rng, ALL);
+                carry(from, (int)rng_below(&rng, ALL));
+            }
+        }
+        meet();
+        for (int at = B; at < ALL; at++) check(end_seen_by(at) == end_seen_by(A), at, text_of("seed %d: another end", (int)seed));
+        bool stays = end_seen_by(A) == EXPIRY_NEVER;
+        now = LATER_END;
+        stays ? lives_for_ever() : is_gone_for_good();
+    }
+}
+
+#define STORY(story)                                                                                                                       \
+    {                                                                                                                                      \
+#story, run, nodes_start, nodes_stop, &(void (*)(void)) { story }                                                                  \
+    }
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        STORY(a_write_wins_over_del_and_keeps_its_expiry),
+        STORY(a_write_wins_over_flushall_and_keeps_its_expiry),
+        STORY(a_write_that_has_survived_can_be_prolonged),
+        STORY(a_write_beside_the_removal_of_its_key_ends_too),
+        STORY(a_write_that_comes_after_the_removal_is_not_shown),
+        STORY(a_write_beside_an_eviction_ends_too),
+        STORY(a_key_made_anew_after_del_outlives_an_old_write),
+        STORY(a_key_made_anew_outlives_a_write_that_has_survived_del),
+        STORY(a_key_made_anew_after_del_outlives_an_old_expire),
+        STORY(a_node_that_never_heard_of_an_expired_key_begins_it_anew),
+        STORY(a_key_begun_anew_keeps_its_own_expiry),
+        STORY(a_held_key_that_is_written_begins_anew),
+        STORY(of_two_sets_the_expiry_of_the_winner_counts),
+        STORY(an_expire_of_the_old_value_does_not_end_a_set),
+        STORY(an_expire_after_both_sets_counts),
+        STORY(the_last_field_without_an_expiry_is_removed),
+        STORY(a_key_that_was_prolonged_elsewhere_comes_back_whole),
+        STORY(a_confirmation_covers_only_what_was_asked_for),
+        STORY(a_key_that_changes_needs_a_new_confirmation),
+        STORY(another_node_removes_the_key_if_its_writer_does_not),
+        STORY(a_lone_node_holds_nothing),
+        STORY(a_held_key_is_back_when_the_time_is_set_back),
+        STORY(held_keys_are_counted_in_no_database),
+        STORY(the_oldest_keys_are_removed_early),
+        STORY(an_evicted_key_is_held_too),
+        STORY(a_node_that_has_evicted_the_winner_does_not_end_it),
+        CASE(nodes_agree_on_the_end_of_a_key_whatever_happens),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
