@@ -233,11 +233,12 @@ def test_held_keys_keep_a_budget_while_a_member_is_down():
 
 def test_a_node_that_is_cut_off_drops_nothing_until_it_is_full():
     with nodes(3, "--maxmemory", "8mb") as cluster:
-        a, _, c = cluster.clients
+        a, b, c = cluster.clients
         with cut_off(cluster, 2):
             fill(c, 10000, px=300)
             fill(a, 10000, "other:%d", px=300)
-            until(lambda: held(c) == 10000 and stat(a, "expired_keys_early"))  # the majority has lost its patience
+            until(lambda: c.dbsize() == 0)
+            until(lambda: stat(a, "expired_keys_early") + stat(b, "expired_keys_early"))  # the majority has lost its patience
             assert stat(c, "expired_keys_held_bytes") > stat(c, "expired_keys_budget_bytes")
             assert held(c) == 10000 and stat(c, "expired_keys_early") == 0 and WARNING not in cluster.nodes[2].output()
             c.config_set("maxmemory", stat(c, "used_memory"))
