@@ -3,6 +3,8 @@
 #include "core/rng.h"
 #include "lattice/shard_state.h"
 
+#define WEAK_COVERS 1U /* in the clock of a weak expiry: it also counts for writes that are not timed */
+
 /* ---------------------------------------------------------- expiries and values */
 
 /* Two values get the same tie with a chance of 1 in 65,536. An EXPIRE of the loser then acts as if it had come after the winner. */
@@ -24,12 +26,24 @@ static const struct sibling *winner_of(const struct shard *shard, const struct k
     return string->sibling_count == 1 ? string->siblings : element_newest(string, shard->config.replicas);
 }
 
-uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key, uint64_t clock) {
+/* The winner, if a SET has written it; else NULL. */
+static const struct sibling *set_winner(const struct shard *shard, const struct key *key, struct view *view) {
+    const struct sibling *value = winner_of(shard, key, key_string_element(key, view));
+    return value && value->clock & MARK_FIRST ? value : NULL;
+}
+
+uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key) {
     struct view view;
-    const struct sibling *value = winner_of(shard, key, key_string_element(key, &view));
-    if (!value || !(value->clock & MARK_FIRST)) return clock;
-    if (clock_of(value->clock) == clock && dot_replica(value->dot) == self_of(shard)) return clock | MARK_OWN;
-    return (clock & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
+    const struct sibling *value = set_winner(shard, key, &view);
+    if (!value) return shard->clock;
+    if (clock_of(value->clock) == shard->clock && dot_replica(value->dot) == self_of(shard)) return shard->clock | MARK_OWN;
+    return (shard->clock & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
+}
+
+uint64_t lifetime_weak_clock(const struct shard *shard, const struct key *key, int64_t written_ms, bool covers) {
+    struct view view;
+    const struct sibling *value = covers ? set_winner(shard, key, &view) : NULL;
+    return clock_of((uint64_t)written_ms << 16) | (value ? tie_of(shard, value) : 0) | (covers ? WEAK_COVERS : 0) | MARK_WEAK;
 }
 
 /* ------------------------------------------------------------ which one counts */
@@ -37,6 +51,7 @@ uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key,
 enum weight {
     SPARE,    /* counts only if no other does, and the value is timed */
     PROLONGS, /* counts only beside one that decides */
+    COVERS,   /* decides only if no other does */
     DECIDES,
     WEIGHTS
 };
@@ -55,9 +70,15 @@ static enum weight weigh_for_timed(const struct element *string, const struct si
     return DECIDES;
 }
 
+static enum weight weigh_weak(const struct shard *shard, const struct sibling *expiry, const struct sibling *winner) {
+    if (!(expiry->clock & WEAK_COVERS)) return SPARE;
+    bool is_for_other = winner && winner->clock & MARK_FIRST && (expiry->clock & UINT16_MAX) != (tie_of(shard, winner) | WEAK_COVERS);
+    return is_for_other ? SPARE : COVERS;
+}
+
 static enum weight weigh(const struct shard *shard, const struct element *string, const struct sibling *expiry,
                          const struct sibling *winner) {
-    if (marks_of(expiry->clock) == MARK_WEAK) return SPARE;
+    if (marks_of(expiry->clock) == MARK_WEAK) return weigh_weak(shard, expiry, winner);
     if (winner && winner->clock & MARK_FIRST) return weigh_for_set(shard, expiry, winner);
     if (winner && winner->clock & MARK_TIMED) return weigh_for_timed(string, expiry, winner);
     for (uint32_t i = 0; i < string->sibling_count; i++)
@@ -83,7 +104,8 @@ static const struct sibling *deciding(const struct shard *shard, const struct ke
         if (marks_of(one->clock) == MARK_WEAK) weak = later(weak, one);
     }
     *spare = weak ? weak : later(latest[SPARE], latest[PROLONGS]);
-    return latest[DECIDES] ? later(latest[DECIDES], latest[PROLONGS]) : NULL;
+    const struct sibling *decides = latest[DECIDES] ? latest[DECIDES] : latest[COVERS];
+    return decides ? later(decides, latest[PROLONGS]) : NULL;
 }
 
 /* The key must be live. */
@@ -132,7 +154,7 @@ int64_t lifetime_end(const struct key *key, uint16_t verdict) {
 bool lifetime_would_count(const struct shard *shard, const struct key *key, const struct sibling *expiry) {
     struct view view;
     const struct element *string = key_string_element(key, &view);
-    return weigh(shard, string, expiry, winner_of(shard, key, string)) == DECIDES;
+    return weigh(shard, string, expiry, winner_of(shard, key, string)) >= COVERS;
 }
 
 bool lifetime_has_losers(const struct shard *shard, const struct key *key) {

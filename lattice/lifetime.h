@@ -36,8 +36,10 @@ bool lifetime_lacks_expiry(const struct shard *shard, const struct key *key);
 bool lifetime_would_count(const struct shard *shard, const struct key *key, const struct sibling *expiry);
 /* True if the live key has several expiries, and one of them was meant for another value. */
 bool lifetime_has_losers(const struct shard *shard, const struct key *key);
-/* The clock, with its mark, for an expiry that this node gives to the live key at `clock`. */
-uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key, uint64_t clock);
+/* The clock, with its mark, for an expiry that a client gives to this visible key now. */
+uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key);
+/* The same for a weak one. If it `covers` the key, it also counts for the writes that are not timed. */
+uint64_t lifetime_weak_clock(const struct shard *shard, const struct key *key, int64_t written_ms, bool covers);
 
 /* True if the element is live, and all its live writes were made under an expiry. */
 static inline bool element_is_timed(const struct element *e) {

@@ -120,8 +120,10 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     one->lost_clock = expiry->clock;
 }
 
-/* The low bits of a tied expiry's clock are no time. */
-static uint64_t written_at(uint64_t clock) { return marks_of(clock) == MARK_TIED ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock); }
+/* The low bits of the clock of a tied or weak expiry are no time. */
+static uint64_t written_at(uint64_t clock) {
+    return marks_of(clock) == MARK_TIED || marks_of(clock) == MARK_WEAK ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
+}
 
 /* True if the lost expiry counted for all that is left. Example: a makes a key and gives it an expiry, b prolongs it, and c, which has
  * only heard b, runs FLUSHALL. */
@@ -220,20 +222,6 @@ static int64_t weak_expiry(const struct key *key) {
     return latest_ms;
 }
 
-/* The time of the lost expiry, or of an EXPIRE that has replaced it, and that was for a value which is still to come. */
-static int64_t time_to_restore(const struct key *key, const struct doubt *lost) {
-    struct view view;
-    const struct element *expiry = key_expiry_element(key, &view);
-    int64_t latest_ms = NO_TIME;
-    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
-        const struct sibling *one = &expiry->siblings[i];
-        bool is_expire = marks_of(one->clock) != MARK_WEAK && marks_of(one->clock) != MARK_OWN;
-        if (is_expire && clock_ms(one->clock) >= clock_ms(lost->lost_clock) && expiry_time(one->data) > latest_ms)
-            latest_ms = expiry_time(one->data);
-    }
-    return latest_ms == NO_TIME ? lost->lost_ms : latest_ms;
-}
-
 /* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
 static bool begins_in_future(const struct key *key, int64_t now_ms) { return begin_of(key) > now_ms + CLOCKS_AGREE_MS; }
 
@@ -246,9 +234,9 @@ static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     if (!key) return;
     bool lost = one->lost_ms != NO_TIME && end_ms == NO_TIME, weak = lost && lifetime_lacks_expiry(shard, key);
     if (weak && weak_expiry(key) < one->lost_ms)
-        key_restore_expiry(shard, key, one->lost_ms, shard_tick(shard, now_ms) | MARK_WEAK, now_ms);
+        key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, now_ms, false), now_ms);
     else if (lost && !weak && was_covered(shard, key, one))
-        key_restore_expiry(shard, key, time_to_restore(key, one), lifetime_expiry_clock(shard, key, written_at(one->lost_clock)), now_ms);
+        key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, clock_ms(one->lost_clock), true), now_ms);
     else if (expiries_are_left_over(key) && !begins_in_future(key, now_ms))
         key_clear_expiry(shard, key, now_ms);
     key = whole_key(shard, one->key_hash);

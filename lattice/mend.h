@@ -2,7 +2,7 @@
  *
  *   what a merge has left                                       what this node writes
  *   timed writes whose expiry was removed, as by a DEL          that expiry again, as a weak one
- *   older writes, which that DEL had not heard of               that expiry again, as it was
+ *   older writes, which that DEL had not heard of               that expiry again, as a weak one that covers them
  *   a key that was begun anew, beside writes that had expired   it removes those writes, and their expiry
  *   a key that was begun anew, beside an EXPIRE of the old one  it removes that expiry
  *

@@ -292,7 +292,7 @@ void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, in
 /* For a visible key. */
 static void give_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, int64_t now_ms) {
     uint64_t n = next_dot(shard, now_ms);
-    write_expiry(shard, ref, key, at_ms, n, lifetime_expiry_clock(shard, key, shard->clock));
+    write_expiry(shard, ref, key, at_ms, n, lifetime_expiry_clock(shard, key));
 }
 
 /* ---------------------------------------------------- writes that mend lifetimes */
@@ -303,10 +303,18 @@ static struct key_ref copy_ref(const struct shard *shard, const struct key *key,
     return (struct key_ref){buf_bytes(name), key_hash(shard, key)};
 }
 
+/* The expiries of other nodes stay: they may be for a value that is still to come. */
 void key_restore_expiry(struct shard *shard, struct key *key, int64_t at_ms, uint64_t clock, int64_t now_ms) {
     struct buf name = {0};
-    uint64_t n = next_dot(shard, now_ms);
-    write_expiry(shard, copy_ref(shard, key, &name), key, at_ms, n, clock);
+    struct handle handle;
+    uint64_t n = next_dot(shard, now_ms), text = htobe64((uint64_t)at_ms);
+    handle_make(shard, copy_ref(shard, key, &name), key, KIND_EXPIRY, (struct bytes){0}, &handle);
+    handle_begin_change(shard, &handle);
+    handle_drop_if(shard, &handle, is_own, shard);
+    handle_add(shard, &handle, dot_make(self_of(shard), n), clock, bytes_of(&text, EXPIRY_BYTES));
+    handle_end_change(shard, &handle);
+    log_mutation(shard, n, handle.key_hash, KIND_EXPIRY, (struct bytes){0});
+    handle_settle(shard, &handle, true);
     buf_fini(&name);
 }
 
