@@ -2,9 +2,8 @@
 
 #include "lattice/shard_state.h"
 
-#define SAMPLES 8U        /* elements by which the size of a large key is estimated */
-#define STEP_BACK_MS 1000 /* the cluster's time makes smaller steps all the time, and clients shall hear of an expiry once */
-#define GHOST_BYTES 63U   /* of a string with an expiry */
+#define SAMPLES 8U      /* elements by which the size of a large key is estimated */
+#define GHOST_BYTES 63U /* of a string with an expiry */
 
 struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {
     const struct sorted *keys = &shard->held.keys;

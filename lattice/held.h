@@ -49,6 +49,11 @@ struct held_keys {
 
 struct held_key *held_find(const struct shard *shard, uint64_t key_hash); /* valid until another key is held or released */
 bool held_is_hidden(const struct shard *shard, uint64_t key_hash);
+/* The cluster's time makes small steps back all the time. A key of whose end clients have heard does not come back for that. */
+#define STEP_BACK_MS 1000
+static inline bool held_may_hide(const struct held_keys *h, int64_t now_ms) {
+    return now_ms < h->latest_ms && now_ms >= h->latest_ms - STEP_BACK_MS;
+}
 /* `key` is NULL if all of it is evicted. Does nothing if the key is held already. */
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms);
 /* Call it after a key has changed, if any key is held. A key that is no longer due is released. */

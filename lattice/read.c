@@ -17,7 +17,7 @@ struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) 
     shard_assert_held(shard);
     struct key *key = shard_key_by_ref(shard, ref);
     if (!key || !key_visible(key, now_ms) || key_is_partial(&shard->ghosts, ref.hash)) return NULL;
-    return key;
+    return held_may_hide(&shard->held, now_ms) && held_is_hidden(shard, ref.hash) ? NULL : key;
 }
 
 struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {

@@ -174,6 +174,7 @@ static bool awaits_expiry(const struct shard *shard, const struct key *key, int6
 static struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t at_ms = key && key_live(key) ? key_expiry(key) : INT64_MIN;
+    if (held_may_hide(&shard->held, now_ms) && held_is_hidden(shard, ref.hash)) at_ms = INT64_MIN;
     bool stays = !key || at_ms > now_ms || !key_has_leftovers(key) || awaits_expiry(shard, key, now_ms);
     stays = stays && (!ghosts_count(&shard->ghosts) || !has_ghosts(shard, key, ref.hash));
     choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
