@@ -39,7 +39,7 @@ struct key_event {
     bool moves;            /* it was created or removed in between */
     bool added, removed;   /* elements */
     bool expiry, expires;  /* the expiry was changed; there is one now */
-    bool expired;          /* it had expired, and was removed for that, before anything else was done */
+    bool expired;          /* it had expired before anything else was done */
     int64_t was_due;       /* when it would have expired */
     uint64_t sum;          /* 0: what was removed was put back */
     size_t name_len;

@@ -52,6 +52,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} hides expired keys but does not remove them, because it knows too few clocks"
+      - alert: AnnealExpiresKeysEarly
+        expr: increase(anneal_expired_keys_early_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks memory, and removes expired keys that another node may have prolonged"
+          description: ANNEAL NODES shows which member is not heard. Bring it back, or send ANNEAL FORGET with its id if it is lost for good.
       - alert: AnnealRefused
         expr: anneal_refused == 1
         for: 1m
