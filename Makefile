@@ -87,7 +87,7 @@ SHAKE := $(BUILD)/test/shake.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all releases deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair lint format install clean
+.PHONY: help all releases deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair bench-timed lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -196,6 +196,9 @@ bench-deps: deps ## what bench needs besides
 bench-memory: $(BUILD)/test/bench/memory ## what a key costs in bytes and time; MEMORY_ARGS="keys name value cut"
 	@$< $(MEMORY_ARGS)
 
+bench-timed: $(BUILD)/test/bench/timed ## bytes of keys with an expiry
+	@$<
+
 bench-hits: $(BUILD)/test/bench/hits ## hit ratios of eviction beside Redis's and the best published ones; HITS_ARGS="requests keys room"
 	@sh test/deps/packages.sh gnuplot-nox
 	@$< $(HITS_ARGS) | tee build/hits.txt
@@ -242,7 +245,7 @@ bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue a
 bench-full: $(BUILD)/anneal-server ## memory and speed of two nodes that are always full; TIME=30 seconds
 	@$(PYTHON) -B test/bench/full.py $(TIME)
 
-bench-instructions: $(BUILD)/anneal-server ## instructions of GET, SET and INCR; BESIDE=another anneal-server
+bench-instructions: $(BUILD)/anneal-server ## instructions of common commands, with and without an expiry; BESIDE=another anneal-server
 	@sh test/deps/packages.sh valgrind
 	@$(PYTHON) -B test/bench/instructions.py $< $(BESIDE)
 
@@ -296,7 +299,7 @@ $(SIM_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(filter-out sim/main.c,$(
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
 
-$(addprefix $(BUILD)/test/bench/,memory ranked repair hits): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
+$(addprefix $(BUILD)/test/bench/,memory ranked repair hits timed): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 

@@ -1,6 +1,8 @@
-"""Counts the instructions of GET, SET and INCR with callgrind: instructions.py SERVER [OTHER-SERVER ...], or make bench-instructions.
+"""Counts the instructions of common commands with callgrind: instructions.py SERVER [OTHER-SERVER ...], or make bench-instructions.
 
-Each server runs twice, with few and with many commands in pipelines of 16 on 1,000 keys. The difference is what the commands cost."""
+Each server runs twice, with few and with many commands in pipelines of 16 on 1,000 keys. The difference is what the commands cost.
+Only the parsing and running of requests is counted, since the work of timers grows with the time that a run takes.
+A server that has format levels runs at its highest one."""
 import re
 import socket
 import subprocess
@@ -11,8 +13,14 @@ import time
 import loads
 import servers
 
-FEW, MANY = 16000, 176000
-LOADS = {"GET": (["GET", "key:%012d"], 2), "SET": (["SET", "key:%012d", loads.VALUE], 1), "INCR": (["INCR", "ctr:%012d"], 1)}
+FEW, MANY = 4000, 20000
+# A request is its words, and the lines of its reply.
+GET, GETEX = (["GET", "key:%012d"], 2), (["GETEX", "key:%012d", "EX", "3600"], 2)
+SET, SET_EX = (["SET", "key:%012d", loads.VALUE], 1), (["SET", "key:%012d", loads.VALUE, "EX", "3600"], 1)
+INCR, EXPIRE = (["INCR", "ctr:%012d"], 1), (["EXPIRE", "ctr:%012d", "3600"], 1)
+# The requests that prepare each key, and last the one that is counted.
+LOADS = {"GET": [SET, GET], "SET": [SET, SET], "INCR": [SET, INCR],
+         "SET-EX": [SET_EX, SET_EX], "GETEX": [SET_EX, GETEX], "INCR-EX": [INCR, EXPIRE, INCR]}
 
 
 def connect(port):
@@ -27,8 +35,8 @@ def connect(port):
     sys.exit("the server does not answer")
 
 
-def send(s, name, count):
-    (command, key, *rest), lines = LOADS[name]
+def send(s, request, count):
+    (command, key, *rest), lines = request
     for first in range(0, count, 16):
         s.sendall("".join(loads.resp(command, key % (n % 1000), *rest) for n in range(first, first + 16)).encode())
         left = 16 * lines
@@ -39,16 +47,21 @@ def send(s, name, count):
 def instructions(binary, name, count):
     port = servers.free_port()
     with tempfile.TemporaryDirectory() as folder:
-        command = ["valgrind", "--tool=callgrind", "--callgrind-out-file=build/callgrind." + name] + servers.anneal(binary)(port, folder, [])
+        command = ["valgrind", "--tool=callgrind", "--toggle-collect=resp_client_data", "--callgrind-out-file=build/callgrind." + name]
+        command += servers.anneal(binary)(port, folder, [])
+        if b"new-cluster-ms" in subprocess.run([binary, "--help"], capture_output=True, timeout=60).stdout:
+            command += ["--new-cluster-ms", "0"]
         process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
         try:
             with connect(port) as s:
-                send(s, "SET", 1000)
-                send(s, name, count)
+                for request in LOADS[name][:-1]:
+                    send(s, request, 1000)
+                send(s, LOADS[name][-1], count)
         finally:
             process.terminate()
         return int(re.search(r"Collected : (\d+)", process.communicate()[1])[1])
 
 
 for server in sys.argv[1:]:
-    print(server, *("%s %.0f" % (name, (-instructions(server, name, FEW) + instructions(server, name, MANY)) / (MANY - FEW)) for name in LOADS), sep="   ")
+    costs = {name: (-instructions(server, name, FEW) + instructions(server, name, MANY)) / (MANY - FEW) for name in LOADS}
+    print(server, *("%s %.0f" % cost for cost in costs.items()), sep="   ", flush=True)
