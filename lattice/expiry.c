@@ -204,12 +204,12 @@ size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, s
     struct pass p = {shard, now_ms, grace_ms, 0, 0};
     uint64_t hash;
     shard->expired_ms = now_ms;
-    held_check_time(shard, now_ms);
+    if (now_ms < shard->held.latest_ms) held_check_time(shard, now_ms);
     if (!due_covers(&shard->due, now_ms)) renew_from_keys(shard);
     for (struct due due; p.steps < max && due_pop(&shard->due, now_ms, &due);) look_at(&p, due.key_hash);
     p.steps = p.removed; /* removals go on, however many keys expire */
-    while (p.steps < max && held_next(shard, true, &hash)) look_at_held(&p, hash, false);
-    while (p.steps < max && next_ripe(shard, now_ms, &hash)) look_at_held(&p, hash, true);
+    while (shard->held.keys.count && p.steps < max && held_next(shard, true, &hash)) look_at_held(&p, hash, false);
+    while (shard->held.keys.count && p.steps < max && next_ripe(shard, now_ms, &hash)) look_at_held(&p, hash, true);
     if (shard->revoked.table.count) revoked_tidy(shard, now_ms);
     *next_ms = next_due_ms(shard, now_ms);
     return p.removed;
