@@ -44,11 +44,11 @@ NNG_LDFLAGS = $(if $(wildcard $(NNG)/done),$(addprefix -L,$(dir $(wildcard $(NNG
 
 obj     = $(patsubst %.c,$(BUILD)/obj/%.o,$(1))
 CORE    := $(wildcard core/*.c)
-LATTICE := $(CORE) $(wildcard lattice/*.c)
-GOSSIP  := $(LATTICE) $(wildcard gossip/*.c)
+LATTICE := $(CORE) $(wildcard lattice/*.c lattice/*/*.c)
+GOSSIP  := $(LATTICE) $(wildcard gossip/*.c gossip/*/*.c)
 PERSIST := $(LATTICE) $(filter-out persist/inspect/%,$(wildcard persist/*.c persist/*/*.c))
 INSPECT := $(wildcard persist/inspect/*.c)
-NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main.c,$(wildcard net/*.c net/*/*.c)))
+NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main.c,$(wildcard net/*.c net/*/*.c net/*/*/*.c)))
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(findstring clang,$(CC)),,-flto=auto)

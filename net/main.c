@@ -11,7 +11,7 @@
 #include "core/daemon_posix.h"
 #include "core/os_posix.h"
 #include "net/clients/scripts.h"
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/durable_posix.h"
 #include "net/http/report.h"
 #include "net/http/web.h"

@@ -12,7 +12,7 @@
 #include "lattice/conflicts.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/options.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"

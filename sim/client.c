@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/options.h"
 #include "persist/disk/keeper.h"
 #include "sim/run.h"

@@ -4,7 +4,7 @@
 
 #include <jansson.h>
 
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/node.h"
 #include "sim/maelstrom.h"
 

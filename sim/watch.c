@@ -1,7 +1,7 @@
 /* --watch KEY: prints what each node shows for the key, whenever that changes. */
 #include <stdio.h>
 
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "sim/run.h"
 
 /* Runs the command directly on the node, not in a client's session, so that watching does not change the run. (It does if the key is

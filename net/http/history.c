@@ -1,7 +1,7 @@
 #include "net/http/history.h"
 
 #include "net/clients/host.h"
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 
 struct history {
     struct host *host;

@@ -4,7 +4,7 @@
 
 #include "core/metric.h"
 #include "net/clients/host.h"
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/metrics.h"
 
 /* The figures of each peer. The labels say which one it is. */

@@ -1,7 +1,7 @@
 /* The text protocol of memcached 1.6, with its meta commands. README.md says what differs. Sans-I/O.
  *
  * A request is a line of words. Requests that store are followed by a value, whose length is one of the words. This folder checks them, and turns them
- * into calls of the commands in net/commands/memcached.h. */
+ * into calls of the commands in net/commands/types/memcached.h. */
 #ifndef ANNEAL_NET_MEMCACHED_CLIENT_H
 #define ANNEAL_NET_MEMCACHED_CLIENT_H
 

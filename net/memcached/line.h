@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_MEMCACHED_LINE_H
 #define ANNEAL_NET_MEMCACHED_LINE_H
 
-#include "net/commands/memcached.h"
+#include "net/commands/types/memcached.h"
 
 #define LINE_WORDS_MAX 24u
 

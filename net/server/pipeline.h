@@ -5,7 +5,7 @@
 #ifndef ANNEAL_NET_SERVER_PIPELINE_H
 #define ANNEAL_NET_SERVER_PIPELINE_H
 
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 
 #define PIPELINE_AHEAD 16u /* commands whose keys are prefetched together */
 

@@ -5,7 +5,7 @@
 
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
-#include "net/commands/timed.h"
+#include "net/commands/engine/timed.h"
 #include "persist/disk/keeper.h"
 
 #define NOW_COMMANDS 16  /* the clock is read once for so many commands of a pipeline */

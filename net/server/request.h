@@ -19,7 +19,7 @@
 #define ANNEAL_NET_SERVER_REQUEST_H
 
 #include "net/clients/session.h"
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 
 #define TURN_US 5000
 

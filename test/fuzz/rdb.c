@@ -1,7 +1,7 @@
 /* Checks that any bytes can be given to RESTORE, and that a value that was read is the same after it was dumped and read again.
  *
  * input := what is in front of the version of a dump */
-#include "net/commands/rdb.h"
+#include "net/commands/rdb/rdb.h"
 
 #include <math.h>
 

@@ -32,7 +32,7 @@ def changed_sources():
     paths = [path for folder in FOLDERS for path in (root / folder).rglob("*.[ch]")] + [root / "net/http" / name for name in ("page.html", "page.css", "page.js")]
     sources = {str(path.relative_to(root)): path.read_text() for path in paths}
     sources["Makefile"] = (root / "Makefile").read_text()
-    sources["net/commands/greatest.c"] = (MADE_UP / "greatest.c").read_text()
+    sources["net/commands/types/greatest.c"] = (MADE_UP / "greatest.c").read_text()
     for path, old, new in read_changes():
         assert sources[path].count(old) == 1, f"{MADE_UP}/changes.txt: {path} has this text {sources[path].count(old)} times: {old}"
         sources[path] = sources[path].replace(old, "\n".join(new))

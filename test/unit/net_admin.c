@@ -1,5 +1,5 @@
 /* Commands and options of operators: what they say of memory, latency and clients, and what a full node still does. */
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/http/history.h"
 #include "test/unit/net_place.h"
 

@@ -1,7 +1,7 @@
 /* Commands about connections, users, options and commands, with all their errors. The texts are those of Redis 7.0, where it has the same error. */
 #include "net/clients/pubsub.h"
 #include "net/clients/tracking.h"
-#include "net/commands/traits.h"
+#include "net/commands/engine/traits.h"
 #include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"
 

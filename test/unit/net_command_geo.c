@@ -1,7 +1,7 @@
 /* Geo commands on one node. The replies are those of Redis 7.0. */
 #include <math.h>
 
-#include "net/commands/geohash.h"
+#include "net/commands/types/geohash.h"
 #include "test/unit/net_says.h"
 
 #define SICILY "GEOADD s 13.361389 38.115556 Palermo 15.087269 37.502669 Catania"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/commands/syntax.h"
+#include "net/commands/engine/syntax.h"
 #include "test/unit/net_says.h"
 
 /* Counts the words that a call must have: those outside [ ], and the first choice of ( | ). */

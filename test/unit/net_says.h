@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/resp/parser.h"
 #include "test/unit/net_tell.h"
 

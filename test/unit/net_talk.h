@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/server/protocol.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/net_place.h"

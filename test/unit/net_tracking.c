@@ -1,6 +1,6 @@
 /* CLIENT TRACKING of sessions without a socket: who is told of which change, and when no more. */
 #include "net/clients/tracking.h"
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 #include "net/server/protocol.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"

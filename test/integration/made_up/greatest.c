@@ -1,6 +1,6 @@
 /* A type for tests, as somebody would add one: a set that keeps its greatest member only. Concurrent writes leave several; read_greatest
  * (changes.txt) says which of them is seen. */
-#include "net/commands/command.h"
+#include "net/commands/engine/command.h"
 
 #define ONLY ((struct bytes){0}) /* the name of its one element */
 

@@ -1,0 +1,292 @@
+/* WAIT, and the subcommands of ANNEAL, which show and manage the cluster. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "net/clients/session.h"
+#include "net/commands/engine/command.h"
+
+/* -------------------------------------------------------------------- WAIT */
+
+static bool take_mark(struct call *call, uint32_t index, void *incarnation) {
+    struct session *s = call->session;
+    s->marks[s->mark_count++] = (struct gossip_mark){index, shard_own(call->node->shards[index]), *(uint64_t *)incarnation};
+    return true;
+}
+
+/* Notes how many writes this node has made in each shard that the client has written to. A peer that has applied so many has all writes
+ * of the client. */
+static void take_marks(struct call *call) {
+    struct session *s = call->session;
+    size_t words = (call->node->shard_count + 63) / 64;
+    /* Read before the counters. If the node starts over in between (gossip.h), peers never acknowledge these marks. */
+    uint64_t incarnation = gossip_self(call->node->gossip).incarnation;
+    s->marks = mem_alloc(call->node->shard_count * sizeof *s->marks);
+    s->mark_count = 0;
+    for (size_t w = 0; s->wrote && w < words; w++)
+        for (uint64_t bits = s->wrote[w]; bits; bits &= bits - 1)
+            call_shard(call, (uint32_t)(w * 64) + (uint32_t)__builtin_ctzll(bits), take_mark, &incarnation);
+}
+
+static void cmd_wait(struct call *call) {
+    struct session *s = call->session;
+    int64_t wanted, deadline_us, now_us = node_now(call->node).mono_us;
+    bool first = !s->waits;
+    if (!bytes_to_i64(call->argv[1], &wanted)) {
+        reply_not_integer(call);
+        return;
+    }
+    if (!call_deadline(call, call->argv[2], now_us, &deadline_us)) return;
+    bool near = call->argc == 5 && bytes_is(call->argv[3], "region") && bytes_is(call->argv[4], "local");
+    if (call->argc > 3 && !near) {
+        if (call->argc == 5) reply_syntax(call);
+        else reply_arity(call, call->command->name);
+        return;
+    }
+    if (first) take_marks(call);
+    uint32_t acked = gossip_count_acked(call->node->gossip, s->marks, s->mark_count, near);
+    if (acked >= wanted || now_us >= deadline_us) {
+        mem_free(s->marks);
+        s->marks = NULL;
+        resp_integer(call->out, acked);
+        return;
+    }
+    if (first) gossip_request_acks(call->node->gossip);
+    call_park(call, deadline_us);
+}
+
+/* ----------------------------------------------------------- TOKEN and AWAIT */
+
+#define SEEN_MS 1000 /* what was read of another node should come here much sooner */
+
+/* Returns true if this node has reached all that the client has seen of others (ask.c). It forgets the rest when the time is over. */
+static bool has_seen_only_ours(struct call *call, bool *over) {
+    struct session *s = call->session;
+    int64_t now_us = node_now(call->node).mono_us;
+    int64_t until_us = call->in_transaction ? now_us : s->waits ? s->deadline_us : now_us + SEEN_MS * 1000;
+    const struct gossip_token *seen = (const struct gossip_token *)(const void *)s->seen.data;
+    while (s->seen.len && gossip_reaches(call->node->gossip, &seen[s->seen.len / sizeof *seen - 1], until_us)) s->seen.len -= sizeof *seen;
+    bool only = !s->seen.len;
+    *over = now_us >= until_us;
+    if (*over) s->seen.len = 0;
+    if (!only && !*over) call_park(call, until_us);
+    return only;
+}
+
+/* A token in text: the ids of the node and of its process, and the point, as hex digits with dashes in between. */
+static void anneal_token(struct call *call) {
+    struct session *s = call->session;
+    struct gossip_token token;
+    char text[64];
+    bool over;
+    if (!has_seen_only_ours(call, &over)) {
+        if (over) resp_error(call->out, "ERR this connection has read something of another node that does not arrive here; from now on, tokens count again");
+        return;
+    }
+    if (gossip_token(call->node->gossip, s->vouched_us, &token) != STATUS_OK) {
+        s->vouched_us = node_now(call->node).mono_us;
+        resp_error(call->out, "ERR this node has started over, so it may lack what this connection has written; from now on, tokens count again");
+        return;
+    }
+    snprintf(text, sizeof text, "%016llx-%016llx-%llx", (unsigned long long)token.of.node, (unsigned long long)token.of.incarnation,
+             (unsigned long long)token.point);
+    resp_bulk(call->out, bytes_str(text));
+}
+
+static int digit_of(uint8_t c) { return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1; }
+
+/* Takes hex digits from the front of the text, and the dash behind them. */
+static bool take_hex(struct bytes *text, bool last, uint64_t *out) {
+    size_t digits = 0;
+    for (*out = 0; digits < text->len && digits < 16 && digit_of(text->data[digits]) >= 0; digits++)
+        *out = *out << 4 | (uint64_t)digit_of(text->data[digits]);
+    if (!digits || (last ? digits != text->len : digits == text->len || text->data[digits] != '-')) return false;
+    *text = bytes_of(text->data + digits + !last, text->len - digits - !last);
+    return true;
+}
+
+static bool read_token(struct bytes text, struct gossip_token *out) {
+    return take_hex(&text, false, &out->of.node) && take_hex(&text, false, &out->of.incarnation) && take_hex(&text, true, &out->point);
+}
+
+static void anneal_await(struct call *call) {
+    struct gossip_token token;
+    int64_t deadline_us, now_us = node_now(call->node).mono_us;
+    if (!read_token(call->argv[2], &token)) {
+        resp_error(call->out, "ERR invalid token: it must be a reply to ANNEAL TOKEN");
+        return;
+    }
+    if (!call_deadline(call, call->argv[3], now_us, &deadline_us)) return;
+    bool reached = gossip_reaches(call->node->gossip, &token, deadline_us);
+    if (reached || now_us >= deadline_us) resp_integer(call->out, reached);
+    else call_park(call, deadline_us);
+}
+
+/* ------------------------------------------------------------------ ANNEAL */
+
+static void put_text(struct call *call, const char *name, const char *value) {
+    resp_bulk(call->out, bytes_str(name));
+    resp_bulk(call->out, bytes_str(value));
+}
+
+static void put_number(struct call *call, const char *name, int64_t value) {
+    resp_bulk(call->out, bytes_str(name));
+    resp_integer(call->out, value);
+}
+
+/* Returns the members that there are. One that joins between the two calls is left out. */
+static size_t load_members(struct call *call, struct member_info **out) {
+    size_t room = gossip_members(call->node->gossip, NULL, 0);
+    *out = mem_alloc(room * sizeof **out);
+    size_t count = gossip_members(call->node->gossip, *out, room);
+    return count < room ? count : room;
+}
+
+static void anneal_nodes(struct call *call) {
+    struct member_info *m;
+    size_t count = load_members(call, &m);
+    resp_array(call->out, count);
+    for (size_t i = 0; i < count; i++) {
+        char id[20], incarnation[20];
+        snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
+        snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
+        resp_map(call->out, 13);
+        put_text(call, "node", id);
+        put_text(call, "incarnation", incarnation);
+        put_text(call, "address", m[i].address);
+        put_text(call, "region", m[i].region);
+        put_text(call, "state", member_status_text(m[i].status));
+        put_text(call, "link", m[i].connected ? "up" : "down");
+        put_number(call, "silent-ms", m[i].silent_ms);
+        resp_bulk(call->out, bytes_str("clock-offset-ms"));
+        if (m[i].clock_known) resp_integer(call->out, m[i].clock_offset_ms);
+        else resp_null(call->out);
+        put_number(call, "round-trip-us", m[i].ack_us);
+        put_number(call, "unacked", (int64_t)m[i].unacked);
+        put_number(call, "missing", (int64_t)m[i].missing);
+        put_text(call, "memory", m[i].too_small ? "too-small" : "ok");
+        resp_bulk(call->out, bytes_str("format-level-highest"));
+        if (m[i].level_highest) resp_integer(call->out, m[i].level_highest);
+        else resp_null(call->out);
+    }
+    mem_free(m);
+}
+
+static void anneal_lag(struct call *call) {
+    struct member_info *m;
+    size_t count = load_members(call, &m);
+    resp_array(call->out, count - 1);
+    for (size_t i = 1; i < count; i++) {
+        char id[20];
+        snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
+        resp_map(call->out, 7);
+        put_text(call, "node", id);
+        put_text(call, "address", m[i].address);
+        put_number(call, "ack-us", m[i].ack_us);
+        put_number(call, "unacked", (int64_t)m[i].unacked);
+        put_number(call, "missing", (int64_t)m[i].missing);
+        put_number(call, "digest-age-ms", m[i].digest_age_ms);
+        put_number(call, "outbox-bytes", (int64_t)m[i].outbox_bytes);
+    }
+    mem_free(m);
+}
+
+static void anneal_digest(struct call *call) {
+    int64_t shard = -1;
+    if (call->argc > 3) {
+        reply_arity(call, call->command->name);
+        return;
+    }
+    if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &shard) || shard < 0 || shard >= call->node->shard_count)) {
+        resp_error(call->out, "ERR no such shard");
+        return;
+    }
+    char text[20];
+    snprintf(text, sizeof text, "%016llx", (unsigned long long)gossip_digest(call->node->gossip, shard));
+    resp_bulk(call->out, bytes_str(text));
+}
+
+#define HOTKEYS_SHOWN 10
+
+static void anneal_hotkeys(struct call *call) {
+    int64_t most = HOTKEYS_SHOWN;
+    size_t count;
+    if (call->argc > 3) {
+        reply_arity(call, call->command->name);
+        return;
+    }
+    if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &most) || most < 1)) {
+        resp_error(call->out, "ERR the number of keys is out of range, must be positive");
+        return;
+    }
+    struct hot_key *keys = hotkeys_top(call->session->host, (size_t)most, &count);
+    resp_array(call->out, count);
+    for (size_t i = 0; i < count; i++) {
+        resp_map(call->out, 4);
+        resp_bulk(call->out, bytes_str("key"));
+        resp_bulk(call->out, buf_bytes(&keys[i].name));
+        put_number(call, "database", keys[i].database);
+        put_number(call, "reads", (int64_t)(keys[i].reads + 0.5));
+        put_number(call, "writes", (int64_t)(keys[i].writes + 0.5));
+    }
+    hotkeys_free(keys, count);
+}
+
+static void anneal_leave(struct call *call) {
+    gossip_leave(call->node->gossip, node_now(call->node));
+    resp_status(call->out, "OK");
+}
+
+static void anneal_forget(struct call *call) {
+    char text[20] = {0}, *end = text;
+    if (call->argv[2].len && call->argv[2].len <= 16) memcpy(text, call->argv[2].data, call->argv[2].len);
+    uint64_t node = strtoull(text, &end, 16);
+    enum status status = *text && !*end ? gossip_forget(call->node->gossip, node) : STATUS_ERR_NOT_FOUND;
+    if (status == STATUS_OK)
+        resp_status(call->out, "OK");
+    else if (status == STATUS_ERR_BUSY)
+        resp_error(call->out, "ERR that node is not down");
+    else
+        resp_error(call->out, "ERR no such node");
+}
+
+static void anneal_upgrade(struct call *call) {
+    struct buf error = {0};
+    buf_printf(&error, "ERR every member must be up and know format level %d (ANNEAL FORGET removes one that is lost): ", LEVEL_HIGHEST);
+    bool loading = atomic_load(&call->session->host->loading), raised = !loading && gossip_upgrade(call->node->gossip, &error) == STATUS_OK;
+    buf_put_byte(&error, 0);
+    if (loading)
+        resp_error(call->out, "LOADING this node has just started, and does not know the members yet");
+    else if (raised)
+        resp_status(call->out, "OK");
+    else
+        resp_error(call->out, (const char *)error.data);
+    buf_fini(&error);
+}
+
+#define CLUSTER (COMMAND_READ | COMMAND_ALONE | COMMAND_LOADING)
+
+static const struct command rows[] = {
+    {"wait", cmd_wait, -3, COMMAND_CLIENT | COMMAND_ALONE, 0, 0, 0,
+     "numreplicas timeout [REGION LOCAL]", "3.0.0", "O(1)", "Wait until other nodes have applied what this client wrote"},
+    {"anneal", NULL, -2, COMMAND_READ | COMMAND_FAMILY, 0, 0, 0, "", "1.0.0", "Depends on subcommand.", "Look at the cluster"},
+    {"anneal|await", anneal_await, 4, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, 0, 0, 0,
+     "token timeout", "1.0.0", "O(1)", "Wait until this node has all that a token of another node stands for; 0 if that takes more than so many milliseconds"},
+    {"anneal|digest", anneal_digest, -2, CLUSTER, 0, 0, 0,
+     "[shard]", "1.0.0", "O(N) for N shards", "Get a hash that is equal on nodes that hold the same data"},
+    {"anneal|forget", anneal_forget, 3, CLUSTER, 0, 0, 0,
+     "node", "1.0.0", "O(1)", "Declare that a node is down for good; if it comes back, it starts empty"},
+    {"anneal|hotkeys", anneal_hotkeys, -2, CLUSTER | COMMAND_CLIENT, 0, 0, 0,
+     "[count]", "1.0.0", "O(1)", "List the keys that clients of this node used most in the last minute; the numbers are estimates"},
+    {"anneal|lag", anneal_lag, 2, CLUSTER, 0, 0, 0,
+     "", "1.0.0", "O(N) for N nodes", "Describe what each peer has not acknowledged, and what this node lacks of it"},
+    {"anneal|leave", anneal_leave, 2, CLUSTER, 0, 0, 0,
+     "", "1.0.0", "O(N) for N nodes", "Tell the peers that this node leaves; it serves until it is stopped"},
+    {"anneal|nodes", anneal_nodes, 2, CLUSTER, 0, 0, 0,
+     "", "1.0.0", "O(N) for N nodes", "List the members of the cluster, this node first"},
+    {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, 0, 0, 0,
+     "", "1.0.0", "O(1)", "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node"},
+    {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, 0, 0, 0,
+     "", "1.0.0", "O(N) for N nodes", "Raise the cluster to the highest format level; after that no node can go back to an older release"},
+    COMMAND_HELP("anneal"),
+};
+COMMAND_TABLE(cluster_commands, "cluster", rows);

@@ -1,0 +1,184 @@
+/* Commands of pub/sub: SUBSCRIBE, PUBLISH, PUBSUB and their kin (clients/pubsub.h). */
+#include "net/clients/pubsub.h"
+
+#include <stdio.h>
+
+#include "net/clients/session.h"
+#include "net/commands/engine/command.h"
+#include "core/glob.h"
+
+static enum subject subject_of(const struct call *call) {
+    const char *name = call->command->name;
+    if (*name == 'p') return SUBJECT_PATTERN;
+    return strcmp(name, "ssubscribe") == 0 || strcmp(name, "sunsubscribe") == 0 ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
+}
+
+/* How many subscriptions the client has. Channels and patterns count together, shard channels alone. */
+static int64_t count_of(const struct session *s, enum subject subject) {
+    if (subject == SUBJECT_SHARD_CHANNEL) return (int64_t)atomic_load(&s->subscribed[subject]);
+    return (int64_t)(atomic_load(&s->subscribed[SUBJECT_CHANNEL]) + atomic_load(&s->subscribed[SUBJECT_PATTERN]));
+}
+
+/* Each name has a reply of its own, which is a push message in RESP3. */
+static void confirm(struct call *call, enum subject subject, const struct bytes *name) {
+    resp_push(call->out, 3);
+    resp_bulk(call->out, bytes_str(call->command->name));
+    if (name) resp_bulk(call->out, *name);
+    else resp_null(call->out);
+    resp_integer(call->out, count_of(call->session, subject));
+}
+
+static void cmd_subscribe(struct call *call) {
+    enum subject subject = subject_of(call);
+    if (subject == SUBJECT_SHARD_CHANNEL && call->in_transaction) {
+        resp_error(call->out, "ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+        return;
+    }
+    for (size_t i = 1; i < call->argc; i++) {
+        pubsub_subscribe(call->session, subject, call->argv[i]);
+        confirm(call, subject, &call->argv[i]);
+    }
+}
+
+static void leave_all(struct call *call, enum subject subject) {
+    struct session *s = call->session;
+    if (!atomic_load(&s->subscribed[subject])) confirm(call, subject, NULL);
+    while (atomic_load(&s->subscribed[subject])) {
+        struct buf name = {0};
+        buf_put_bytes(&name, pubsub_latest(s, subject));
+        struct bytes copy = buf_bytes(&name);
+        pubsub_unsubscribe(s, subject, copy);
+        confirm(call, subject, &copy);
+        buf_fini(&name);
+    }
+}
+
+static void cmd_unsubscribe(struct call *call) {
+    enum subject subject = subject_of(call);
+    if (call->argc == 1) leave_all(call, subject);
+    for (size_t i = 1; i < call->argc; i++) {
+        pubsub_unsubscribe(call->session, subject, call->argv[i]);
+        confirm(call, subject, &call->argv[i]);
+    }
+}
+
+static void cmd_publish(struct call *call) {
+    struct post post = {call->command->name[0] == 's', call->argv[1], call->argv[2]};
+    uint64_t receivers;
+    if (pubsub_publish(call->session->host, &post, &receivers) == STATUS_OK)
+        resp_integer(call->out, (int64_t)receivers);
+    else
+        resp_error(call->out, "ERR channel and message are longer than 4 MB, which is the most that nodes send to each other");
+}
+
+/* ------------------------------------------------------------------ PUBSUB */
+
+struct listing {
+    const struct bytes *pattern; /* NULL: all */
+    struct buf names;
+    size_t count;
+};
+
+static void add_name(void *arg, struct bytes name) {
+    struct listing *l = arg;
+    if (l->pattern && !glob_match(*l->pattern, name, false)) return;
+    resp_bulk(&l->names, name);
+    l->count++;
+}
+
+static void list_channels(struct call *call, enum subject subject) {
+    struct listing l = {.pattern = call->argc == 3 ? &call->argv[2] : NULL};
+    if (call->argc > 3) {
+        char text[192];
+        snprintf(text, sizeof text, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
+                 (int)call->argv[1].len, (const char *)call->argv[1].data);
+        resp_error(call->out, text);
+        return;
+    }
+    pubsub_each(call->session->host->channels, subject, add_name, &l);
+    resp_array(call->out, l.count);
+    buf_put_bytes(call->out, buf_bytes(&l.names));
+    buf_fini(&l.names);
+}
+
+static void pubsub_channels(struct call *call) { list_channels(call, SUBJECT_CHANNEL); }
+static void pubsub_shardchannels(struct call *call) { list_channels(call, SUBJECT_SHARD_CHANNEL); }
+
+#define COUNT_US 500000 /* other nodes have so long to answer */
+
+/* `elsewhere` has the subscribers on other nodes, or is NULL. */
+static void put_counts(struct call *call, enum subject subject, const uint64_t *elsewhere) {
+    resp_array(call->out, 2 * (call->argc - 2));
+    for (size_t i = 2; i < call->argc; i++) {
+        uint64_t here = pubsub_subscribers(call->session->host->channels, subject, call->argv[i]);
+        resp_bulk(call->out, call->argv[i]);
+        resp_integer(call->out, (int64_t)(here + (elsewhere ? elsewhere[i - 2] : 0)));
+    }
+}
+
+/* Asks the other nodes, and waits for their answers. */
+static void count_everywhere(struct call *call, enum subject subject) {
+    struct session *s = call->session;
+    struct gossip *g = call->node->gossip;
+    int64_t deadline_us = s->waits ? s->deadline_us : call->mono_us + COUNT_US;
+    if (!s->census && gossip_census(g, subject == SUBJECT_SHARD_CHANNEL, call->argv + 2, call->argc - 2, &s->census) != STATUS_OK) {
+        resp_error(call->out, "ERR the names of the channels are longer than 1 MB, which is the most that nodes ask each other for");
+        return;
+    }
+    uint64_t *elsewhere = mem_zero(call->argc - 2, sizeof *elsewhere);
+    if (gossip_census_ended(g, s->census, elsewhere) || call->mono_us >= deadline_us) {
+        gossip_census_free(g, s->census);
+        s->census = NULL;
+        put_counts(call, subject, elsewhere);
+    } else {
+        call_park(call, deadline_us);
+    }
+    mem_free(elsewhere);
+}
+
+/* A transaction or a script does not wait, so it counts the subscribers on this node. */
+static void count_subscribers(struct call *call, enum subject subject) {
+    if (call->in_transaction || call->argc == 2) put_counts(call, subject, NULL);
+    else count_everywhere(call, subject);
+}
+
+static void pubsub_numsub(struct call *call) { count_subscribers(call, SUBJECT_CHANNEL); }
+static void pubsub_shardnumsub(struct call *call) { count_subscribers(call, SUBJECT_SHARD_CHANNEL); }
+static void pubsub_numpat(struct call *call) {
+    resp_integer(call->out, (int64_t)pubsub_names(call->session->host->channels, SUBJECT_PATTERN));
+}
+
+#define PUBSUB (COMMAND_PUBSUB | COMMAND_CLIENT | COMMAND_LOADING)
+#define SUBSCRIBE (PUBSUB | COMMAND_SUBSCRIBED)
+
+static const struct command rows[] = {
+    {"subscribe", cmd_subscribe, -2, SUBSCRIBE, 0, 0, 0,
+     "channel [channel ...]", "2.0.0", "O(N) for N channels", "Get the messages that are published on channels, on any node"},
+    {"unsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, 0, 0, 0,
+     "[channel [channel ...]]", "2.0.0", "O(N) for N channels", "Get no more messages of these channels, or of all"},
+    {"psubscribe", cmd_subscribe, -2, SUBSCRIBE, 0, 0, 0,
+     "pattern [pattern ...]", "2.0.0", "O(N) for N patterns", "Get the messages of all channels that match patterns"},
+    {"punsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, 0, 0, 0,
+     "[pattern [pattern ...]]", "2.0.0", "O(N) for N patterns", "Get no more messages for these patterns, or for all"},
+    {"ssubscribe", cmd_subscribe, -2, SUBSCRIBE, 0, 0, 0,
+     "shardchannel [shardchannel ...]", "7.0.0", "O(N) for N channels", "Get the messages that are published with SPUBLISH"},
+    {"sunsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, 0, 0, 0,
+     "[shardchannel [shardchannel ...]]", "7.0.0", "O(N) for N channels", "Get no more messages of these shard channels, or of all"},
+    {"publish", cmd_publish, 3, PUBSUB, 0, 0, 0, "channel message", "2.0.0",
+     "O(N+M) for N subscribers on this node and M patterns", "Send a message to the subscribers on all nodes, and count those on this one"},
+    {"spublish", cmd_publish, 3, PUBSUB, 0, 0, 0,
+     "shardchannel message", "7.0.0", "O(N) for N subscribers on this node", "Do the same for the subscribers of SSUBSCRIBE"},
+    {"pubsub", NULL, -2, PUBSUB | COMMAND_FAMILY, 0, 0, 0, "", "2.8.0", "Depends on subcommand.", "Describe the subscriptions"},
+    {"pubsub|channels", pubsub_channels, -2, PUBSUB, 0, 0, 0,
+     "[pattern]", "2.8.0", "O(N) for N channels", "List the channels that have subscribers on this node"},
+    {"pubsub|numpat", pubsub_numpat, 2, PUBSUB, 0, 0, 0,
+     "", "2.8.0", "O(1)", "Count the patterns that clients of this node have subscribed to"},
+    {"pubsub|numsub", pubsub_numsub, -2, PUBSUB, 0, 0, 0,
+     "[channel [channel ...]]", "2.8.0", "O(N) for N channels", "Count the subscribers of channels on all nodes"},
+    {"pubsub|shardchannels", pubsub_shardchannels, -2, PUBSUB, 0, 0, 0,
+     "[pattern]", "7.0.0", "O(N) for N channels", "List the shard channels that have subscribers on this node"},
+    {"pubsub|shardnumsub", pubsub_shardnumsub, -2, PUBSUB, 0, 0, 0,
+     "[shardchannel [shardchannel ...]]", "7.0.0", "O(N) for N channels", "Count the subscribers of shard channels on all nodes"},
+    COMMAND_HELP("pubsub"),
+};
+COMMAND_TABLE(pubsub_commands, "pubsub", rows);

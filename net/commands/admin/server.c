@@ -1,0 +1,245 @@
+/* Commands about the server: CONFIG, INFO, TIME, SHUTDOWN, DEBUG and others. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "core/log.h"
+#include "net/clients/events.h"
+#include "net/clients/session.h"
+#include "net/commands/engine/command.h"
+#include "core/glob.h"
+#include "net/metrics.h"
+#include "net/options.h"
+#include "persist/disk/keeper.h"
+
+/* ------------------------------------------------------------------ CONFIG */
+
+static bool is_wanted(const struct call *call, const char *name) {
+    for (size_t i = 2; i < call->argc; i++)
+        if (glob_match(call->argv[i], bytes_str(name), true)) return true;
+    return false;
+}
+
+static void config_get(struct call *call) {
+    const struct config *config = call->session->host->config;
+    size_t count, found = 0;
+    const struct config_option *table = config_table(config, &count);
+    for (size_t i = 0; i < count; i++) found += is_wanted(call, table[i].name);
+    resp_map(call->out, found);
+    for (size_t i = 0; i < count; i++) {
+        if (!is_wanted(call, table[i].name)) continue;
+        struct buf text = {0};
+        config_text(config, (int)i, &text);
+        bool told = !(table[i].flags & CONFIG_SECRET) || !text.len;
+        resp_bulk(call->out, bytes_str(table[i].name));
+        resp_bulk(call->out, told ? buf_bytes(&text) : bytes_str("(secret)"));
+        buf_fini(&text);
+    }
+}
+
+static void set_failed(struct call *call, struct bytes name, enum status status, const struct buf *why) {
+    char text[300];
+    int len = (int)(name.len > 64 ? 64 : name.len);
+    if (status == STATUS_ERR_NOT_FOUND)
+        snprintf(text, sizeof text, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", len, (const char *)name.data);
+    else
+        snprintf(text, sizeof text, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %.*s", len, (const char *)name.data,
+                 (int)why->len, (char *)why->data);
+    resp_error(call->out, text);
+}
+
+/* See may_evict in main.c. */
+static bool evicts_beside_store(const struct call *call, const struct config_pair *pair) {
+    return call->node->archive && bytes_is(pair->name, "maxmemory-policy") && !bytes_is(pair->value, "noeviction");
+}
+
+static void config_set_command(struct call *call) {
+    struct host *h = call->session->host;
+    size_t count = (call->argc - 2) / 2, failed = 0;
+    if (call->argc % 2) {
+        reply_syntax(call);
+        return;
+    }
+    struct config_pair *pairs = mem_alloc(count * sizeof *pairs);
+    struct buf why = {0};
+    for (size_t i = 0; i < count; i++) pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
+    while (failed < count && !evicts_beside_store(call, &pairs[failed])) failed++;
+    if (failed < count) buf_put_str(&why, "must be noeviction on a node with an object store");
+    enum status status = failed < count ? STATUS_ERR_INVALID : config_set(h->config, pairs, count, &failed, &why);
+    if (status == STATUS_OK) {
+        log_level_set((enum log_level)config_integer(h->config, OPTION_LOGLEVEL));
+        events_choose(h->events);
+        host_limit_replies(h);
+        /* The other options are read from time to time. These are set at once, since a client counts on them after our reply. */
+        if (call->node->keeper) keeper_set_sync(call->node->keeper, (enum keeper_sync)config_integer(h->config, OPTION_APPENDFSYNC));
+        host_set_room(h);
+        host_set_asks(h);
+        for (size_t i = 0; i < count; i++) options_warn(h->config, &pairs[i].name);
+        resp_status(call->out, "OK");
+    } else {
+        set_failed(call, pairs[failed].name, status, &why);
+    }
+    mem_free(pairs);
+    buf_fini(&why);
+}
+
+static void config_rewrite_command(struct call *call) {
+    struct host *h = call->session->host;
+    struct buf why = {0};
+    enum status status = STATUS_ERR_INVALID;
+    if (h->ports.rewrite)
+        status = h->ports.rewrite(h->ports.arg, &why);
+    else
+        buf_put_str(&why, "the server is running without a config file");
+    char text[300];
+    snprintf(text, sizeof text, "ERR %.*s", (int)why.len, why.data ? (char *)why.data : "");
+    if (status == STATUS_OK)
+        resp_status(call->out, "OK");
+    else
+        resp_error(call->out, text);
+    buf_fini(&why);
+}
+
+static void config_resetstat(struct call *call) {
+    host_reset_stats(call->session->host);
+    counts_renew(call->session->host, call->session->counts); /* so that this command is the first one that counts again */
+    resp_status(call->out, "OK");
+}
+
+/* -------------------------------------------------------------------- INFO */
+
+static void cmd_info(struct call *call) {
+    struct buf text = {0};
+    metrics_info(call->session->host, call->argv + 1, call->argc - 1, &text);
+    resp_text(call->out, buf_bytes(&text));
+    buf_fini(&text);
+}
+
+/* ------------------------------------------------------- TIME, SHUTDOWN, DEBUG */
+
+static void cmd_time(struct call *call) {
+    int64_t ms = node_now(call->node).wall_ms;
+    resp_array(call->out, 2);
+    resp_bulk_integer(call->out, ms / 1000);
+    resp_bulk_integer(call->out, ms % 1000 * 1000);
+}
+
+/* Reads NOSAVE, SAVE, NOW, FORCE, ABORT. Returns false after an error. NOW and FORCE change nothing, because the log is always closed
+ * properly. ABORT is an error, because a shutdown never waits. */
+static bool read_shutdown(struct call *call, bool *save, bool *nosave) {
+    static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
+    enum { NOSAVE = 1, SAVE = 2, ABORT = 16 };
+    unsigned given = 0;
+    for (size_t i = 1; i < call->argc; i++) {
+        unsigned word = 0;
+        while (word < 5 && !bytes_is(call->argv[i], words[word])) word++;
+        given |= 1u << word;
+    }
+    bool bad = given >= 32 || (given & NOSAVE && given & SAVE) || (given & ABORT && given != ABORT);
+    if (bad)
+        reply_syntax(call);
+    else if (given & ABORT)
+        resp_error(call->out, "ERR No shutdown in progress.");
+    else
+        *save = given & SAVE, *nosave = given & NOSAVE;
+    return !bad && !(given & ABORT);
+}
+
+static void cmd_shutdown(struct call *call) {
+    struct host *h = call->session->host;
+    bool save, nosave;
+    if (!read_shutdown(call, &save, &nosave)) return;
+    if (save && !atomic_load(&h->loading) && !call_save(call, true)) return; /* while loading, nothing needs to be saved */
+    if (!h->ports.shutdown) {
+        resp_error(call->out, "ERR Errors trying to SHUTDOWN. Check logs.");
+        return;
+    }
+    atomic_store(&h->no_last_save, nosave);
+    h->ports.shutdown(h->ports.arg);
+    call->session->closing = true;
+}
+
+/* Returns false after an error. */
+static bool may_debug(struct call *call) {
+    enum { NO, YES, LOCAL };
+    int64_t allowed = config_integer(call->session->host->config, OPTION_ENABLE_DEBUG_COMMAND);
+    if (allowed == YES || (allowed == LOCAL && call->session->local)) return true;
+    resp_error(call->out, "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it from "
+                          "a local connection, otherwise you need to set this option in the configuration file, and then restart the server.");
+    return false;
+}
+
+#define SLEEP_S_MAX 3600
+
+/* DEBUG SLEEP parks this client only, while Redis stops all of them. */
+static void debug_sleep(struct call *call) {
+    struct session *s = call->session;
+    char text[32] = {0}, *end = text;
+    int64_t now_us = node_now(call->node).mono_us;
+    if (!may_debug(call)) return;
+    if (call->argv[2].len < sizeof text) memcpy(text, call->argv[2].data, call->argv[2].len);
+    double seconds = strtod(text, &end);
+    if (!*text || *end || !(seconds >= 0 && seconds <= SLEEP_S_MAX)) {
+        resp_error(call->out, "ERR value is not a valid float");
+        return;
+    }
+    int64_t deadline_us = s->waits ? s->deadline_us : now_us + (int64_t)(seconds * 1e6);
+    if (now_us >= deadline_us)
+        resp_status(call->out, "OK");
+    else
+        call_park(call, deadline_us);
+}
+
+static void debug_gossip(struct call *call) {
+    bool pause = bytes_is(call->argv[2], "pause");
+    if (!may_debug(call)) return;
+    if (!pause && !bytes_is(call->argv[2], "resume")) {
+        reply_syntax(call);
+        return;
+    }
+    gossip_pause(call->node->gossip, pause);
+    resp_status(call->out, "OK");
+}
+
+static void debug_object(struct call *call) {
+    struct place place = call_place(call, call->argv[2]);
+    struct scratch scratch;
+    char text[200];
+    if (!may_debug(call)) return;
+    if (!place.key) {
+        resp_error(call->out, "ERR no such key");
+        return;
+    }
+    snprintf(text, sizeof text, "Value at:%p refcount:1 type:%s shard:%u serializedlength:%llu", (void *)place.key, type_table[place.type].name,
+             node_shard_of(call->node, call_stored(call, call->argv[2])),
+             (unsigned long long)(place.type == KEY_STRING ? key_string(place.shard, place.key, &scratch).len
+                                                           : key_field_count(place.key, place.type)));
+    resp_status(call->out, text);
+}
+
+#define CONFIG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING)
+#define DEBUG (COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT)
+
+static const struct command rows[] = {
+    {"info", cmd_info, -1, COMMAND_READ | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_ALONE, 0, 0, 0,
+     "[section [section ...]]", "1.0.0", "O(1)", "Describe the state of this node"},
+    {"time", cmd_time, 1, COMMAND_READ, 0, 0, 0, "", "2.6.0", "O(1)", "Get this node's clock, in seconds and microseconds"},
+    {"shutdown", cmd_shutdown, -1, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_MULTI, 0, 0, 0,
+     "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "1.0.0", "O(N) for N keys, if it saves", "Stop this node"},
+    {"config", NULL, -2, CONFIG | COMMAND_FAMILY, 0, 0, 0, "", "2.0.0", "Depends on subcommand.", "Read and change options"},
+    {"config|get", config_get, -3, CONFIG, 0, 0, 0,
+     "parameter [parameter ...]", "2.0.0", "O(N) for N options", "Get options that match patterns"},
+    {"config|resetstat", config_resetstat, 2, CONFIG, 0, 0, 0, "", "2.0.0", "O(1)", "Set the counters of INFO to zero"},
+    {"config|rewrite", config_rewrite_command, 2, CONFIG, 0, 0, 0,
+     "", "2.8.0", "O(1)", "Write the options to the file that the server was started with"},
+    {"config|set", config_set_command, -4, CONFIG | COMMAND_ALONE, 0, 0, 0,
+     "parameter value [parameter value ...]", "2.0.0", "O(N) for N options", "Change options: all of them or none"},
+    COMMAND_HELP("config"),
+    {"debug", NULL, -2, DEBUG | COMMAND_FAMILY, 0, 0, 0, "", "1.0.0", "Depends on subcommand.", "Tools for tests"},
+    {"debug|gossip", debug_gossip, 3, DEBUG | COMMAND_ALONE, 0, 0, 0,
+     "(PAUSE | RESUME)", "1.0.0", "O(1)", "Stop and resume this node's gossip, in both directions"},
+    {"debug|object", debug_object, 3, DEBUG, 2, 2, 1, "key", "1.0.0", "O(1)", "Describe how a key is stored"},
+    {"debug|sleep", debug_sleep, 3, DEBUG | COMMAND_ALONE | COMMAND_NO_MULTI, 0, 0, 0,
+     "seconds", "1.0.0", "O(1)", "Delay this client, and no other"},
+    COMMAND_HELP("debug"),
+};
+COMMAND_TABLE(server_commands, "server", rows);

@@ -1,0 +1,65 @@
+/* Reads that ask other nodes (ask-peers).
+ *
+ * A command that reads one key, and does not find it here, asks other nodes for it, if the option says so for this key. Its client is parked until
+ * one of them has answered, or until the time is over (session.h). Then the command runs as usual, but on a shard that shows the key as the other node
+ * has it (shard_shown). This node's own shard does not change.
+ *
+ * The command is run from the beginning, since it has not been run yet, so `session->waits` stays false. In transactions and scripts nothing is
+ * asked. */
+#include "net/clients/session.h"
+#include "net/commands/engine/command.h"
+#include "net/options.h"
+
+#define NEVER_ASK (COMMAND_WRITE | COMMAND_WAITS | COMMAND_EVERY_SHARD | COMMAND_ALONE | COMMAND_PATTERNS | COMMAND_STREAMS | COMMAND_SCRIPT | COMMAND_STORES)
+
+static bool reads_one_key(const struct call *call) {
+    const struct command *c = call->command;
+    return c->flags & COMMAND_READ && !(c->flags & NEVER_ASK) && c->first_key == 1 && (c->last_key == 1 || call->argc == 2);
+}
+
+static bool is_here(const struct call *call, const struct place *place) {
+    int64_t expiry;
+    return shard_find(place->shard, place->ref, call->now_ms) || shard_is_evicted(place->shard, place->ref, call->now_ms, &expiry);
+}
+
+/* Notes whose data the client has seen, for ANNEAL TOKEN. */
+static void note_seen(struct session *s, const struct gossip_token *by) {
+    struct gossip_token *seen = (struct gossip_token *)(void *)s->seen.data;
+    for (size_t i = 0; i < s->seen.len / sizeof *seen; i++) {
+        if (replica_id_compare(seen[i].of, by->of) != 0) continue;
+        if (by->point > seen[i].point) seen[i] = *by;
+        return;
+    }
+    buf_put(&s->seen, by, sizeof *by);
+}
+
+static void show(struct call *call, struct shard *shard, struct bytes told, const struct gossip_token *by) {
+    struct wire_reader r;
+    if (!told.len || !gossip_told_open(call->node->gossip, told, &r)) return;
+    call->shown = shard_shown(shard, &r);
+    wire_close(&r);
+    if (call->shown) note_seen(call->session, by);
+}
+
+bool command_asks(struct call *call) {
+    struct session *s = call->session;
+    struct bytes told;
+    struct gossip_token by;
+    if (!s || call->in_transaction || !reads_one_key(call)) return false;
+    struct place place = call_locate(call, call->argv[1]);
+    if (is_here(call, &place) || place_is_revoked(call, &place)) return false;
+    if (!s->question) {
+        int64_t patience_us = 1000 * matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), call->argv[1]);
+        if (!patience_us) return false;
+        uint32_t shard = call_shard_of(call, call->argv[1], &place.ref);
+        s->question = gossip_ask(call->node->gossip, shard, place.ref.hash, patience_us);
+        s->ask_until_us = call->mono_us + patience_us;
+    } else if (gossip_told(call->node->gossip, s->question, &told, &by) || call->mono_us >= s->ask_until_us) {
+        show(call, place.shard, told, &by);
+        return false;
+    }
+    s->parked = true;
+    s->deadline_us = s->ask_until_us;
+    session_wait_with(s, call->argv, call->argc);
+    return true;
+}

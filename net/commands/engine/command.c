@@ -1,0 +1,330 @@
+#include "net/commands/engine/command.h"
+
+#include <assert.h>
+#include <ctype.h>
+#include <errno.h>
+#include <math.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lattice/score.h"
+#include "net/clients/session.h"
+#include "net/commands/engine/traits.h"
+#include "net/options.h"
+
+/* Add the tables of a new file of commands here. */
+#define TABLES(X)                                                                                                        \
+    X(string_commands) X(range_commands) X(bitmap_commands) X(hyperloglog_commands) X(key_commands) X(scan_commands) X(object_commands) \
+    X(dump_commands)                                                                                                     \
+    X(hash_commands) X(random_hash_commands) X(set_commands) X(set_algebra_commands) X(random_set_commands)              \
+    X(list_commands) X(zset_commands) X(zset_algebra_commands) X(random_zset_commands) X(geo_commands) X(sort_commands)  \
+    X(stream_commands) X(group_commands) X(group_read_commands) X(group_claim_commands) X(group_info_commands) \
+    X(connection_commands) X(transaction_commands) X(tracking_commands) X(pubsub_commands) X(script_commands) X(function_commands) \
+    X(server_commands) X(slowlog_commands) X(memory_commands) X(latency_commands) X(alone_commands) X(redis_cluster_commands) \
+    X(describe_commands) X(persist_commands) X(cluster_commands) X(revoke_commands) X(cache_commands)
+
+#define X(table) extern const struct command_table table;
+TABLES(X) X(memcached_commands)
+#undef X
+
+static const struct command_table *const tables[] = {
+#define X(table) &table,
+    TABLES(X)
+#undef X
+};
+enum { TABLE_COUNT = sizeof tables / sizeof *tables };
+
+/* ------------------------------------------------------------------ finding */
+
+/* A hash table from names to commands, with open addressing. Subcommands have their own, so that a client cannot call "client|list" as
+ * one word. */
+#define INDEX_SLOTS 1024u
+struct index {
+    const struct command *slots[INDEX_SLOTS];
+};
+static struct index commands, subcommands;
+static struct numbered_command all[COUNTED_COMMANDS]; /* copies of the rows of all tables */
+static const char *groups[COUNTED_COMMANDS];
+static size_t all_count;
+static pthread_once_t indexed = PTHREAD_ONCE_INIT;
+
+static uint32_t slot_of(struct bytes name) {
+    uint32_t hash = 2166136261u;
+    for (size_t i = 0; i < name.len; i++) hash = (hash ^ (name.data[i] | 0x20u)) * 16777619u;
+    return (hash ^ hash >> 15) % INDEX_SLOTS;
+}
+
+static const struct command *add(const struct command *row, const char *group) {
+    assert(all_count < COUNTED_COMMANDS); /* also: lookups would be slow in a table of names that is more than half full */
+    struct command *c = &all[all_count].command;
+    *c = *row;
+    all[all_count].number = all_count;
+    if (c->flags & COMMAND_READ && !(c->flags & COMMAND_QUICK)) c->flags |= COMMAND_LOOKS;
+    if (traits_has_flag(c, "denyoom")) c->flags |= COMMAND_ADDS;
+    groups[all_count++] = group;
+    return c;
+}
+
+static void add_name(const struct command *c) {
+    struct index *index = command_is_subcommand(c) ? &subcommands : &commands;
+    uint32_t slot = slot_of(bytes_str(c->name));
+    while (index->slots[slot]) slot = (slot + 1) % INDEX_SLOTS;
+    index->slots[slot] = c;
+}
+
+static void build_index(void) {
+    for (size_t t = 0; t < TABLE_COUNT; t++)
+        for (size_t i = 0; i < tables[t]->count; i++) add_name(add(&tables[t]->rows[i], tables[t]->group));
+    for (size_t i = 0; i < memcached_commands.count; i++) add(&memcached_commands.rows[i], memcached_commands.group);
+}
+
+#define NAME_BYTES_MAX 32u
+
+/* Does the same as bytes_is for a word in lower case, but faster: this runs for every command. */
+static inline bool is_name(struct bytes name, const char *word) {
+    for (size_t i = 0; i < name.len; i++) {
+        uint8_t letter = name.data[i] >= 'A' && name.data[i] <= 'Z' ? name.data[i] | 0x20u : name.data[i];
+        if (letter != (uint8_t)word[i] || !letter) return false; /* also at the terminating 0 of a shorter word */
+    }
+    return word[name.len] == 0;
+}
+
+static inline const struct command *look_up(const struct index *index, struct bytes name) {
+    if (name.len > NAME_BYTES_MAX) return NULL;
+    for (uint32_t slot = slot_of(name); index->slots[slot]; slot = (slot + 1) % INDEX_SLOTS)
+        if (is_name(name, index->slots[slot]->name)) return index->slots[slot];
+    return NULL;
+}
+
+static const struct command *find_subcommand(const struct command *family, struct bytes name) {
+    char whole[2 * NAME_BYTES_MAX];
+    if (name.len > NAME_BYTES_MAX) return NULL;
+    int len = snprintf(whole, sizeof whole, "%s|%.*s", family->name, (int)name.len, (const char *)name.data);
+    return look_up(&subcommands, bytes_of(whole, (size_t)len));
+}
+
+const struct command *command_find(const struct bytes *argv, size_t argc) {
+    pthread_once(&indexed, build_index);
+    const struct command *c = look_up(&commands, argv[0]);
+    return c && c->flags & COMMAND_FAMILY && argc > 1 ? find_subcommand(c, argv[1]) : c;
+}
+
+const struct command *command_named(struct bytes name) {
+    pthread_once(&indexed, build_index);
+    const struct command *c = look_up(&commands, name);
+    return c ? c : look_up(&subcommands, name);
+}
+
+size_t command_count(void) { return command_count_all() - memcached_commands.count; }
+
+size_t command_count_all(void) {
+    pthread_once(&indexed, build_index);
+    return all_count;
+}
+
+const struct command *command_at(size_t index) {
+    assert(index < command_count_all());
+    return &all[index].command;
+}
+
+const char *command_group(const struct command *c) { return groups[command_number(c)]; }
+
+bool command_is_subcommand(const struct command *c) { return strchr(c->name, '|') != NULL; }
+
+/* --------------------------------------------------------------------- keys */
+
+/* Returns 0 keys if the count is wrong. The handler then replies with an error. */
+static size_t counted_keys(const struct command *c, const struct bytes *argv, size_t argc, size_t *at) {
+    size_t counted = (size_t)-c->first_key, keys = 0;
+    int64_t count = 0;
+    if (argc <= counted || !bytes_to_i64(argv[counted], &count) || count < 1 || (uint64_t)count >= argc - counted) return 0;
+    if (c->last_key) at[keys++] = (size_t)c->last_key;
+    for (size_t i = 1; i <= (size_t)count; i++) at[keys++] = counted + i;
+    return keys;
+}
+
+/* Adds the keys that follow a word, such as STORE. If the word is repeated, the handler uses its last key, but all are locked. */
+static size_t keys_behind(const char *word, const struct command *c, const struct bytes *argv, size_t argc, size_t *at) {
+    size_t keys = 0;
+    for (size_t i = (size_t)-c->arity; i + 1 < argc; i++)
+        if (bytes_is(argv[i], word)) at[keys++] = i + 1;
+    return keys;
+}
+
+/* Behind the word STREAMS, there is an id for each key, after all keys. */
+static size_t keys_of_streams(const struct bytes *argv, size_t argc, size_t *at) {
+    size_t first = 1, keys = 0;
+    while (first < argc && !bytes_is(argv[first], "streams")) { /* a group may have this name, too */
+        bool valued = bytes_is(argv[first], "count") || bytes_is(argv[first], "block");
+        first += bytes_is(argv[first], "group") ? 3 : valued ? 2 : 1;
+    }
+    for (size_t half = argc > first ? (argc - first - 1) / 2 : 0; keys < half; keys++) at[keys] = first + 1 + keys;
+    return keys;
+}
+
+size_t command_keys(const struct command *c, const struct bytes *argv, size_t argc, size_t *at) {
+    size_t count = 0;
+    if (!c->first_key) return 0;
+    if (c->flags & COMMAND_STREAMS) return keys_of_streams(argv, argc, at);
+    if (c->first_key < 0) return counted_keys(c, argv, argc, at);
+    size_t last = c->last_key < 0 ? argc - (size_t)-c->last_key : (size_t)c->last_key;
+    for (size_t i = (size_t)c->first_key; i <= last && i < argc; i += (size_t)c->key_step) at[count++] = i;
+    if (c->flags & COMMAND_STORES) {
+        count += keys_behind("store", c, argv, argc, at + count);
+        count += keys_behind("storedist", c, argv, argc, at + count);
+    }
+    return count;
+}
+
+/* ----------------------------------------------------------------- checking */
+
+#define SHOWN_BYTES_MAX 128u /* of the name, and of all arguments together */
+
+static void reply_unknown(const struct bytes *argv, size_t argc, struct buf *out) {
+    struct buf text = {0};
+    buf_printf(&text, "ERR unknown command '%.*s', with args beginning with: ",
+               (int)(argv[0].len > SHOWN_BYTES_MAX ? SHOWN_BYTES_MAX : argv[0].len), (const char *)argv[0].data);
+    size_t end = text.len + SHOWN_BYTES_MAX;
+    for (size_t i = 1; i < argc && text.len < end; i++)
+        buf_printf(&text, "'%.*s' ", (int)(argv[i].len > end - text.len ? end - text.len : argv[i].len), (const char *)argv[i].data);
+    buf_put_byte(&text, 0);
+    resp_error(out, (const char *)text.data);
+    buf_fini(&text);
+}
+
+/* Replies that the command, or its subcommand, is unknown. */
+static void reply_not_found(const struct call *call) {
+    const struct command *family = command_named(call->argv[0]);
+    if (!family || command_is_subcommand(family)) {
+        reply_unknown(call->argv, call->argc, call->out);
+        return;
+    }
+    struct buf text = {0};
+    struct bytes name = call->argv[1];
+    buf_printf(&text, "ERR unknown subcommand '%.*s'. Try ", (int)(name.len > SHOWN_BYTES_MAX ? SHOWN_BYTES_MAX : name.len),
+               (const char *)name.data);
+    for (const char *letter = family->name; *letter; letter++) buf_put_byte(&text, (uint8_t)toupper(*letter));
+    buf_put(&text, " HELP.", sizeof " HELP.");
+    resp_error(call->out, (const char *)text.data);
+    buf_fini(&text);
+}
+
+bool command_arity_fits(const struct command *c, size_t argc) {
+    return c->arity > 0 ? argc == (size_t)c->arity : argc >= (size_t)-c->arity;
+}
+
+bool command_check(struct call *call) {
+    const struct command *c = call->command;
+    assert(call->argc > 0);
+    if (!c)
+        reply_not_found(call);
+    else if (!command_arity_fits(c, call->argc))
+        reply_arity(call, c->name);
+    else if (c->flags & COMMAND_CLIENT && !call->session)
+        resp_error(call->out, "ERR this command needs a connection");
+    else
+        return true;
+    return false;
+}
+
+/* ------------------------------------------------------------- for handlers */
+
+uint64_t call_string_bytes_max(const struct call *call) {
+    return call->session ? call->session->host->limits.bulk_bytes_max : REQUEST_BULK_BYTES_MAX;
+}
+
+bool call_fits(struct call *call, uint64_t bytes) {
+    bool fits = bytes <= call_string_bytes_max(call);
+    if (!fits) resp_error(call->out, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+    return fits;
+}
+
+#define REPLY_BYTES_MAX (512u << 20) /* for calls without a client */
+
+bool call_exceeds(struct call *call, size_t start) {
+    size_t most = call->session ? call->session->host->out_bytes_max : REPLY_BYTES_MAX;
+    if (call->out->len - start <= most) return false;
+    call->out->len = start;
+    resp_error(call->out, "ERR the reply would exceed client-output-buffer-limit");
+    return true;
+}
+
+struct rng call_rng(const struct call *call) {
+    struct rng rng;
+    rng_seed(&rng, call->node->clock.entropy(call->node->clock.self));
+    return rng;
+}
+
+bool call_is_database(const struct call *call, struct bytes text, unsigned *out) {
+    int64_t index, count = call->session ? config_integer(call->session->host->config, OPTION_DATABASES) : DATABASES_MAX;
+    if (!bytes_to_i64(text, &index) || index < 0 || index >= count) return false;
+    *out = (unsigned)index;
+    return true;
+}
+
+bool call_expects_int(struct call *call, struct bytes text, const char *wrong) {
+    int64_t number;
+    bool is_number = bytes_to_i64(text, &number);
+    if (is_number && number >= INT32_MIN && number <= INT32_MAX) return true;
+    if (wrong) resp_error(call->out, wrong);
+    else if (is_number) resp_error(call->out, "ERR value is out of range, value must between -2147483648 and 2147483647");
+    else reply_not_integer(call);
+    return false;
+}
+
+bool call_database(struct call *call, struct bytes text, unsigned *out) {
+    if (!call_expects_int(call, text, NULL)) return false;
+    bool there = call_is_database(call, text, out);
+    if (!there) resp_error(call->out, "ERR DB index is out of range");
+    return there;
+}
+
+bool call_is_infinite(struct bytes text) {
+    bool sign = text.len && (text.data[0] == '-' || text.data[0] == '+');
+    struct bytes word = sign ? bytes_of(text.data + 1, text.len - 1) : text;
+    return bytes_is(word, "inf") || bytes_is(word, "infinity");
+}
+
+enum status call_decimal(struct bytes text, __int128 *out) {
+    return call_is_infinite(text) ? STATUS_ERR_OVERFLOW : fixed_parse(text, out);
+}
+
+#define DOUBLE_TEXT_MAX 512u
+
+bool call_strtod(struct bytes text, double *out) {
+    char copy[DOUBLE_TEXT_MAX + 1], *end;
+    if (text.len > DOUBLE_TEXT_MAX) return false;
+    if (text.len) memcpy(copy, text.data, text.len);
+    copy[text.len] = 0;
+    errno = 0;
+    *out = strtod(copy, &end) + 0.0; /* -0 is 0 */
+    return end == copy + text.len && !isnan(*out);
+}
+
+bool call_double(struct bytes text, double *out) {
+    if (!text.len || isspace(text.data[0]) || !call_strtod(text, out)) return false;
+    return errno != ERANGE || !(isinf(*out) || *out == 0);
+}
+
+void reply_syntax(struct call *call) { resp_error(call->out, "ERR syntax error"); }
+void reply_not_integer(struct call *call) {
+    resp_error(call->out, "ERR value is not an integer or out of range");
+}
+
+void reply_arity(struct call *call, const char *name) {
+    char text[128];
+    snprintf(text, sizeof text, "ERR wrong number of arguments for '%s' command", name);
+    resp_error(call->out, text);
+}
+
+void reply_expire_time(struct call *call) {
+    char text[96];
+    snprintf(text, sizeof text, "ERR invalid expire time in '%s' command", call->command->name);
+    resp_error(call->out, text);
+}
+
+void reply_score(struct buf *out, double score) {
+    char text[SCORE_TEXT_MAX];
+    resp_double(out, bytes_of(text, score_print(score, text)));
+}

@@ -1,0 +1,38 @@
+/* Final deletes (option final-deletes): a key that a client's command ends is revoked, as by REVOKE. final.c says how that is noticed.
+ * The shards of the call are locked. Functions that return bool return false after they appended an error, unless they say otherwise. */
+#ifndef ANNEAL_NET_COMMANDS_FINAL_H
+#define ANNEAL_NET_COMMANDS_FINAL_H
+
+#include "net/clients/session.h"
+#include "net/commands/engine/command.h"
+#include "net/options.h"
+
+/* Scripts end keys by the commands that they call. MOVE only puts a key into another database. */
+static inline bool final_concerns(const struct call *call) {
+    return (call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_DATABASES)) == COMMAND_WRITE && call->session &&
+           config_integer(call->session->host->config, OPTION_FINAL_DELETES);
+}
+/* Runs the handler of a call that final_concerns, and revokes the keys that it ends. */
+void final_handle(struct call *call);
+
+/* For how long the key is revoked if a client ends it; 0: not at all. */
+int64_t call_final_ms(const struct call *call, struct bytes key);
+/* For DEL and its kin. Ask for all keys before the first one is deleted. False: too many keys are revoked. */
+bool call_may_delete(struct call *call, struct bytes key);
+bool call_delete(const struct call *call, struct bytes key, const struct place *place); /* true if the key existed */
+
+/* When a command that leaves its key absent has ended it for good. */
+enum ending {
+    ENDS_IF_HERE, /* if the key existed on this node; the default */
+    ENDS_ANYWAY,  /* like DEL, also if this node has not heard of the key */
+    ENDS_NEVER,   /* the client has not asked to end the key */
+};
+/* A handler asks this before it replies, if it is about to give its key argv[1] an expiry that has passed. False: too many keys are
+ * revoked. */
+bool call_may_end(struct call *call, enum ending ending);
+
+/* From revoke.c. */
+bool place_may_revoke(struct call *call, const struct place *place);
+bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms); /* true if the key existed */
+
+#endif

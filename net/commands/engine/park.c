@@ -1,0 +1,75 @@
+/* Commands that wait, for example WAIT. session.h explains how. */
+#include <assert.h>
+#include <math.h>
+
+#include "net/clients/scripts.h"
+#include "net/clients/session.h"
+#include "net/commands/engine/command.h"
+#include "net/options.h"
+
+#define ASIDE_US 10000 /* a command that was set aside tries again after so long, if nothing wakes it before */
+
+void call_park(struct call *call, int64_t deadline_us) {
+    struct session *s = call->session;
+    assert(!s->parked);
+    assert(!call->in_transaction);
+    int before = BLOCKED_NOT;
+    atomic_compare_exchange_strong(&s->blocked, &before, BLOCKED);
+    s->parked = s->waits = true;
+    s->deadline_us = deadline_us;
+    session_wait_with(s, call->argv, call->argc);
+}
+
+/* A client that already waits for items goes on waiting. */
+bool command_set_aside(struct call *call) {
+    struct session *s = call->session;
+    bool function = false;
+    int64_t now_us = call->node->clock.now(call->node->clock.self).mono_us, since_us = scripts_slow_since(s->host->scripts, &function);
+    int64_t until_us = since_us + 1000 * config_integer(s->host->config, OPTION_BUSY_REPLY_THRESHOLD);
+    if (since_us && now_us >= until_us && !s->waits) {
+        resp_error(call->out, function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT);
+        return false;
+    }
+    s->parked = true;
+    if (s->waits) s->retry_us = now_us + ASIDE_US;
+    else s->deadline_us = since_us ? until_us : now_us + ASIDE_US; /* it has ended just now */
+    session_wait_with(s, call->argv, call->argc);
+    return true;
+}
+
+/* A parked command keeps the deadline of its first call. */
+static bool set_deadline(struct call *call, int64_t timeout_ms, int64_t now_us, int64_t *deadline_us) {
+    if (timeout_ms < 0) {
+        resp_error(call->out, "ERR timeout is negative");
+        return false;
+    }
+    if (call->in_transaction)
+        *deadline_us = now_us;
+    else
+        *deadline_us = call->session->waits ? call->session->deadline_us : timeout_ms ? now_us + timeout_ms * 1000 : INT64_MAX;
+    return true;
+}
+
+#define TIMEOUT_MS_MAX (INT64_MAX / 4000)
+
+bool call_deadline(struct call *call, struct bytes timeout, int64_t now_us, int64_t *deadline_us) {
+    int64_t timeout_ms;
+    if (!bytes_to_i64(timeout, &timeout_ms) || timeout_ms > TIMEOUT_MS_MAX) {
+        resp_error(call->out, "ERR timeout is not an integer or out of range");
+        return false;
+    }
+    return set_deadline(call, timeout_ms, now_us, deadline_us);
+}
+
+/* Redis calls a timeout that is too long negative, too. */
+bool call_deadline_s(struct call *call, struct bytes timeout, int64_t now_us, int64_t *deadline_us) {
+    double seconds;
+    if (!timeout.len || timeout.data[0] == ' ' || !call_strtod(timeout, &seconds) || isnan(seconds)) {
+        resp_error(call->out, "ERR timeout is not a float or out of range");
+        return false;
+    }
+    double ms = ceil(seconds * 1000);
+    if (ms < 0 || ms >= (double)INT64_MAX) ms = -1;
+    else if (ms > (double)TIMEOUT_MS_MAX) ms = 0; /* no end */
+    return set_deadline(call, (int64_t)ms, now_us, deadline_us);
+}

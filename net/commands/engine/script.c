@@ -1,0 +1,578 @@
+/* Scripts: EVAL, EVALSHA, and SCRIPT. holding.h says how a script is atomic, vm.h what it can do. */
+#include "net/commands/engine/script.h"
+
+#include <stdio.h>
+
+#include "net/clients/job.h"
+#include "net/clients/libraries.h"
+#include "net/clients/session.h"
+#include "net/commands/engine/code.h"
+#include "net/commands/engine/holding.h"
+#include "net/commands/engine/traits.h"
+#include "net/options.h"
+#include "persist/disk/keeper.h"
+
+#define LOAD_US 500000 /* a library has so long to register its functions */
+
+/* A script while it runs. */
+struct execution {
+    struct call *call;
+    const struct script_run *run;
+    struct interpreter *interpreter;
+    struct holding holding;
+    enum held held;   /* not HELD: it was stopped because it needs a shard that it must not wait for (holding.h) */
+    bool moves;       /* it was stopped because it takes long, and must go on in a thread of its own */
+    int64_t first_us; /* when it first asked whether it may go on */
+    bool reads_only;
+    bool full;        /* the data take more than maxmemory */
+    bool loads; /* it is the code of a library that registers its functions; `run`, `interpreter` and `holding` are not set */
+};
+
+/* ------------------------------------------------------- commands of a script */
+
+/* True for commands that Redis refuses in scripts, and for those that cannot run while shards are locked. */
+static bool is_refused(const struct command *c) {
+    const struct traits *t = command_traits(c);
+    return c->flags & (COMMAND_ALONE | COMMAND_SCRIPT | COMMAND_NO_MULTI) || (t && strstr(t->flags, "noscript"));
+}
+
+/* Most commands read or write keys, and do not wait. These need no search. */
+static bool is_allowed(const struct command *c) {
+    bool usual = c->first_key && c->flags & (COMMAND_READ | COMMAND_WRITE) && !(c->flags & (COMMAND_WAITS | COMMAND_ALONE | COMMAND_SCRIPT));
+    return usual || !is_refused(c);
+}
+
+/* PUBLISH and SPUBLISH reach clients of all nodes, so they count as writes. */
+static bool writes(const struct command *c) { return c->flags & COMMAND_WRITE || (c->flags & COMMAND_PUBSUB && strstr(c->name, "publish")); }
+
+/* Returns the error for a command that the script may not run, or NULL. */
+static const char *refusal(const struct execution *e, const struct command *c, size_t argc) {
+    if (!c) return "ERR Unknown Redis command called from script";
+    if (!command_arity_fits(c, argc) || !c->handler) return "ERR Wrong number of args calling Redis command from script";
+    if (!is_allowed(c)) return "ERR This Redis command is not allowed from script";
+    if (writes(c) && e->reads_only) return "ERR Write commands are not allowed from read-only scripts.";
+    return NULL;
+}
+
+/* After the disk log has failed, writes are refused. */
+static bool log_has_failed(const struct execution *e, const struct command *c, struct buf *reply) {
+    struct keeper *keeper = e->call->node->keeper;
+    enum status failure = keeper && c->flags & COMMAND_WRITE ? keeper_failure(keeper) : STATUS_OK;
+    if (failure != STATUS_OK) session_reply_misconf(reply, failure);
+    return failure != STATUS_OK;
+}
+
+static const char *call_command(void *arg, const struct bytes *argv, size_t argc, bool resp3, struct buf *reply) {
+    struct execution *e = arg;
+    const struct command *c = command_find(argv, argc);
+    const char *wrong = refusal(e, c, argc);
+    if (wrong) resp_error(reply, wrong);
+    if (wrong || log_has_failed(e, c, reply)) return NULL;
+    if (e->full && c->flags & COMMAND_ADDS && !e->holding.writes) {
+        resp_error(reply, "OOM command not allowed when used memory > 'maxmemory'.");
+        return NULL;
+    }
+    struct session *s = e->call->session;
+    const struct name *names = s->names.newest;
+    struct call call = {.node = e->call->node, .command = c, .argv = argv, .argc = argc, .out = reply, .now_ms = e->call->now_ms,
+                        .mono_us = e->call->mono_us, .session = s, .in_transaction = true, .in_script = true,
+                        .database = (uint8_t)session_database(s)};
+    e->held = holding_add(&e->holding, &call);
+    if (e->held == HELD) {
+        resp_speak(resp3);
+        command_handle(&call);
+        resp_speak(s->resp3);
+    }
+    names_forget(&s->names, names);
+    return e->held == HELD ? NULL : "The script begins anew.";
+}
+
+static int may_call(void *arg, const struct bytes *argv, size_t argc) {
+    (void)arg;
+    return command_find(argv, argc) ? 1 : -1; /* there are no users with fewer rights */
+}
+
+/* ----------------------------------------------------------------- running */
+
+/* Other clients see a script only once it is slow. So others cost no lock. */
+static void begin_slow(struct execution *e) {
+    struct running *r = &e->interpreter->running;
+    struct scripts *s = e->call->session->host->scripts;
+    holding_slow(&e->holding);
+    pthread_mutex_lock(&s->lock);
+    r->slow = true;
+    r->is_function = e->run->is_function;
+    r->since_us = e->call->mono_us;
+    snprintf(r->name, sizeof r->name, "%s", e->run->name);
+    resp_array(&r->command, e->call->argc);
+    for (size_t i = 0; i < e->call->argc; i++) resp_bulk(&r->command, e->call->argv[i]);
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* The clients that were set aside try again. */
+static void wake_others(const struct host *h) {
+    if (h->ports.wake) h->ports.wake(h->ports.arg);
+}
+
+static void end_slow(struct execution *e) {
+    struct running *r = &e->interpreter->running;
+    struct host *h = e->call->session->host;
+    if (!r->slow) return;
+    pthread_mutex_lock(&h->scripts->lock);
+    buf_fini(&r->command);
+    *r = (struct running){0};
+    pthread_mutex_unlock(&h->scripts->lock);
+}
+
+/* A script can go on in a thread of its own if it has not written yet. CLIENT TRACKING needs the session of the client. */
+static bool may_move(const struct call *call) {
+    const struct session *s = call->session;
+    return s->host->ports.run && !s->background && !call->in_transaction && !s->tracking;
+}
+
+/* True if it has run for longer than busy-reply-threshold. */
+static bool is_too_slow(const struct running *r, const struct host *h, int64_t now_us) {
+    return r->slow && now_us - r->since_us >= 1000 * config_integer(h->config, OPTION_BUSY_REPLY_THRESHOLD);
+}
+
+static const char *stops(void *arg) {
+    struct execution *e = arg;
+    const struct host *h = e->call->session->host;
+    int64_t now_us = h->node->clock.now(h->node->clock.self).mono_us;
+    if (e->loads) return now_us - e->call->mono_us > LOAD_US ? "FUNCTION LOAD timeout" : NULL;
+    struct running *r = &e->interpreter->running;
+    if (!e->first_us) e->first_us = now_us;
+    if (!r->slow && now_us - e->first_us > SCRIPTS_QUICK_US) {
+        scripts_set_quick(h->scripts, e->run->hash, false);
+        e->moves = may_move(e->call) && !e->holding.writes;
+        if (e->moves) return "The script moves to another thread.";
+        begin_slow(e);
+    }
+    if (r->slow && e->holding.writes) atomic_store(&r->has_written, true);
+    if (atomic_load(&h->scripts->ends) && is_too_slow(r, h, now_us)) return "The server stops.";
+    return atomic_load(&r->killed) ? "Script killed by user with SCRIPT KILL..." : NULL;
+}
+
+static const struct vm_user vm_user = {.call = call_command, .stops = stops, .may_call = may_call};
+
+struct interpreter *call_interpreter(const struct call *call) {
+    struct worker *w = call->session->worker;
+    if (!w->interpreter) w->interpreter = interpreter_new(w->host->scripts);
+    return w->interpreter;
+}
+
+struct vm *call_new_vm(const struct call *call, enum vm_kind kind) {
+    size_t memory_max = (size_t)config_integer(call->session->host->config, OPTION_SCRIPT_MEMORY_MAX);
+    return vm_new(kind, &vm_user, memory_max, call->node->clock.entropy(call->node->clock.self));
+}
+
+static struct vm *scripts_vm(const struct call *call) {
+    struct interpreter *i = call_interpreter(call);
+    if (!i->scripts) i->scripts = call_new_vm(call, VM_SCRIPTS);
+    return i->scripts;
+}
+
+bool call_load_library(struct call *call, struct libraries *to, struct bytes code, struct buf *error) {
+    struct execution e = {.call = call, .loads = true};
+    return libraries_add(to, code, &e, error);
+}
+
+bool call_script_keys(struct call *call) {
+    int64_t count;
+    if (!bytes_to_i64(call->argv[2], &count)) reply_not_integer(call);
+    else if (count > (int64_t)call->argc - 3) resp_error(call->out, "ERR Number of keys can't be greater than number of args");
+    else if (count < 0) resp_error(call->out, "ERR Number of keys can't be negative");
+    else return true;
+    return false;
+}
+
+static struct vm_run describe(struct execution *e) {
+    const struct call *call = e->call;
+    int64_t keys = 0;
+    bool valid = bytes_to_i64(call->argv[2], &keys);
+    (void)valid; /* call_script_keys has checked it */
+    return (struct vm_run){.function = e->run->function, .name = e->run->name, .keys = call->argv + 3, .key_count = (size_t)keys,
+                           .args = call->argv + 3 + keys, .arg_count = call->argc - 3 - (size_t)keys,
+                           .reply_bytes_max = call->session->host->out_bytes_max, .arg = e};
+}
+
+/* Scripts that say which flags they have are refused as a whole. Others fail at the first write. */
+static bool may_run(struct call *call, const struct script_run *run) {
+    struct keeper *keeper = call->node->keeper;
+    bool writes = run->declares && !(run->flags & SCRIPT_NO_WRITES);
+    enum status failure = keeper && writes ? keeper_failure(keeper) : STATUS_OK;
+    if (failure != STATUS_OK) session_reply_misconf(call->out, failure);
+    else if (writes && run->read_only) resp_error(call->out, "ERR Can not execute a script with write flag using *_ro command.");
+    else return true;
+    return false;
+}
+
+/* True if the data take more than maxmemory. A transaction has locked all shards, so nothing can be evicted. */
+static bool is_full(const struct call *call) {
+    struct node *node = call->node;
+    if (!atomic_load_explicit(&node->room.most, memory_order_relaxed)) return false;
+    return call->holds_every_shard ? room_is_short(node) : !room_make(node);
+}
+
+/* ---------------------------------------------------- scripts that may take long */
+
+/* EVAL or FCALL in a thread of its own. It has a session that is in no list, and that gets what the client's session would. */
+struct script_job {
+    struct job job;
+    struct session session;
+    struct worker worker;
+    struct call call;
+    struct buf words, out;
+    struct bytes *argv;
+};
+
+static void job_free(struct job *job) {
+    struct script_job *j = (struct script_job *)job;
+    names_forget(&j->session.names, NULL);
+    mem_free(j->session.wrote);
+    buf_fini(&j->words);
+    buf_fini(&j->out);
+    mem_free(j->argv);
+    mem_free(j);
+}
+
+static void job_run(struct job *job) {
+    struct script_job *j = (struct script_job *)job;
+    struct host *h = j->session.host;
+    struct now now = node_now(h->node);
+    j->call.now_ms = now.wall_ms;
+    j->call.mono_us = now.mono_us;
+    struct interpreter *i = j->worker.interpreter = interpreter_borrow(h->scripts);
+    j->session.counts = interpreter_counts(i, h);
+    resp_speak(j->session.resp3);
+    j->call.command->handler(&j->call);
+    interpreter_give_back(h->scripts, i);
+    node_flush(h->node);
+}
+
+static struct script_job *job_new(const struct call *call) {
+    struct script_job *j = mem_zero(1, sizeof *j);
+    const struct session *s = call->session;
+    size_t total = 0;
+    j->job = (struct job){.refs = 1, .run = job_run, .free = job_free};
+    j->worker.host = s->host;
+    j->session = (struct session){.host = s->host, .worker = &j->worker, .id = s->id, .authenticated = true, .resp3 = s->resp3, .background = true,
+                                  .database = s->database};
+    for (size_t i = 0; i < call->argc; i++) total += call->argv[i].len;
+    buf_reserve(&j->words, total + 1);
+    j->argv = mem_alloc(call->argc * sizeof *j->argv);
+    for (size_t i = 0; i < call->argc; i++) {
+        j->argv[i] = bytes_of(j->words.data + j->words.len, call->argv[i].len);
+        buf_put_bytes(&j->words, call->argv[i]);
+    }
+    j->call = (struct call){.node = call->node, .command = call->command, .argv = j->argv, .argc = call->argc, .out = &j->out, .session = &j->session,
+                            .database = call->database};
+    return j;
+}
+
+/* If there are too many threads already, the client tries again later. */
+static void begin_job(struct call *call) {
+    struct session *s = call->session;
+    struct script_job *j = job_new(call);
+    if (s->host->ports.run(s->host->ports.arg, &j->job)) {
+        s->job = &j->job;
+        call_park(call, INT64_MAX);
+    } else {
+        job_drop(&j->job);
+        command_set_aside(call);
+    }
+}
+
+bool call_collects(struct call *call) {
+    struct session *s = call->session;
+    const struct script_job *j = (const struct script_job *)s->job;
+    if (!j) {
+        bool must_wait = !s->background && !call->in_transaction && node_is_slow(call->node, call->node->code.shard);
+        if (must_wait) command_set_aside(call);
+        return must_wait;
+    }
+    if (!atomic_load(&j->job.done)) {
+        call_park(call, INT64_MAX);
+        return true;
+    }
+    buf_put_bytes(call->out, buf_bytes(&j->out));
+    for (uint32_t i = 0; j->session.wrote && i < call->node->shard_count; i++)
+        if (j->session.wrote[i / 64] >> (i % 64) & 1) session_wrote(s, i);
+    return true;
+}
+
+/* Runs it once. Returns false if it must begin anew. */
+static bool run_once(struct execution *e, const struct vm_run *described, bool heavy) {
+    struct call *call = e->call;
+    unsigned selected = atomic_load(&call->session->database);
+    e->moves = false;
+    e->first_us = 0;
+    e->held = holding_begin(&e->holding, call, heavy, call->session->background);
+    if (e->held != HELD) return false;
+    vm_run(e->run->vm, described, call->out);
+    *e->run->writes = e->holding.writes;
+    holding_end(&e->holding);
+    if (e->holding.slow) wake_others(call->session->host);
+    atomic_store(&call->session->database, selected); /* SELECT in a script holds for the script only */
+    return e->held == HELD && !e->moves;
+}
+
+void call_script(struct call *call, const struct script_run *run) {
+    struct execution e = {.call = call, .run = run, .interpreter = call_interpreter(call)};
+    struct scripts *scripts = call->session->host->scripts;
+    size_t before = call->out->len;
+    e.reads_only = run->read_only || (run->declares && run->flags & SCRIPT_NO_WRITES);
+    if (!may_run(call, run)) return;
+    e.full = !(run->flags & SCRIPT_ALLOW_OOM) && is_full(call);
+    if (e.full && run->declares && !e.reads_only) {
+        resp_error(call->out, "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'");
+        return;
+    }
+    if (may_move(call) && !scripts_is_quick(scripts, run->hash)) {
+        begin_job(call);
+        return;
+    }
+    struct vm_run described = describe(&e);
+    bool heavy = *run->writes && !e.reads_only;
+    while (!run_once(&e, &described, heavy)) {
+        call->out->len = before;
+        heavy = true;
+        end_slow(&e); /* its next run must say anew that it is slow */
+        if (e.held != HELD_SLOW && !e.moves) continue;
+        if (e.moves) begin_job(call);
+        else command_set_aside(call);
+        return;
+    }
+    if (call->session->background && !e.interpreter->running.slow) scripts_set_quick(scripts, run->hash, true);
+    end_slow(&e);
+}
+
+/* ---------------------------------------------------------------- compiling */
+
+/* Splits the text at a character. Returns the first part, and leaves the rest in *text. */
+static struct bytes take_until(struct bytes *text, char end) {
+    const uint8_t *found = text->len ? memchr(text->data, end, text->len) : NULL;
+    struct bytes part = found ? bytes_of(text->data, (size_t)(found - text->data)) : *text;
+    *text = found ? bytes_of(found + 1, text->len - part.len - 1) : (struct bytes){0};
+    return part;
+}
+
+static struct bytes next_word(struct bytes *line) {
+    struct bytes word = {0};
+    while (!word.len && line->len) word = take_until(line, ' ');
+    return word;
+}
+
+static void complain(struct buf *error, const char *what, struct bytes word) {
+    buf_put_str(error, what);
+    buf_put(error, word.data, word.len > 128 ? 128 : word.len);
+}
+
+/* Reads "flags=no-writes,allow-oom". */
+static bool read_flags(struct bytes list, unsigned *flags, struct buf *error) {
+    while (list.len) {
+        struct bytes name = take_until(&list, ',');
+        unsigned flag = script_flag_of(name);
+        if (!flag) complain(error, "Unexpected flag in script shebang: ", name);
+        if (!flag) return false;
+        *flags |= flag;
+    }
+    return true;
+}
+
+/* Reads the first line, "#!lua flags=...", if there is one. *code is what follows it, with the line end, so that lines keep their numbers. */
+static bool read_shebang(struct bytes body, struct compiled *c, struct bytes *code, struct buf *error) {
+    *code = body;
+    if (body.len < 2 || memcmp(body.data, "#!", 2) != 0) return true;
+    struct bytes line = take_until(code, '\n');
+    if (line.len == body.len) return complain(error, "Invalid script shebang", (struct bytes){0}), false;
+    *code = bytes_of(body.data + line.len, body.len - line.len);
+    struct bytes word = next_word(&line);
+    c->declares = true;
+    if (!bytes_equal(word, bytes_str("#!lua"))) return complain(error, "Unexpected engine in script shebang: ", word), false;
+    while ((word = next_word(&line)).len) {
+        if (word.len < 6 || memcmp(word.data, "flags=", 6) != 0) return complain(error, "Unknown lua shebang option: ", word), false;
+        if (!read_flags(bytes_of(word.data + 6, word.len - 6), &c->flags, error)) return false;
+    }
+    return true;
+}
+
+/* Compiles a text in this thread. NULL: an error was appended. */
+static struct compiled *compile(struct call *call, struct bytes body) {
+    struct compiled c = {.function = VM_NO_FUNCTION};
+    struct vm *vm = scripts_vm(call);
+    struct buf error = {0};
+    struct bytes code;
+    buf_put_str(&error, "ERR ");
+    if (read_shebang(body, &c, &code, &error)) {
+        buf_put_str(&error, "Error compiling script (new function): ");
+        c.function = vm_compile(vm, code, &error);
+    }
+    buf_put_byte(&error, 0);
+    if (c.function == VM_NO_FUNCTION) resp_error(call->out, (const char *)error.data);
+    buf_fini(&error);
+    if (c.function == VM_NO_FUNCTION) return NULL;
+    c.script = scripts_add(call->session->host->scripts, body);
+    return interpreter_add(call_interpreter(call), &c);
+}
+
+/* --------------------------------------------------------------------- EVAL */
+
+static void run_compiled(struct call *call, struct compiled *c) {
+    bool read_only = call->command->name[strlen(call->command->name) - 1] == 'o'; /* EVAL_RO, EVALSHA_RO */
+    call_script(call, &(struct script_run){.vm = scripts_vm(call), .function = c->function, .name = c->script->sha, .flags = c->flags,
+                                           .declares = c->declares, .read_only = read_only, .writes = &c->writes, .hash = c->script->hash});
+}
+
+/* SCRIPT FLUSH may have been called in another thread. */
+static void forget_flushed(const struct call *call) {
+    struct interpreter *i = call_interpreter(call);
+    uint64_t flushes = atomic_load(&call->session->host->scripts->flushes);
+    if (i->flushes != flushes) interpreter_clear(i);
+    i->flushes = flushes;
+}
+
+/* EVAL script numkeys key ... arg ... */
+static void cmd_eval(struct call *call) {
+    if (call_collects(call)) return;
+    if (!call_script_keys(call)) return;
+    forget_flushed(call);
+    struct compiled *c = interpreter_find_body(call_interpreter(call), call->argv[1]);
+    if (!c) c = compile(call, call->argv[1]);
+    if (c) run_compiled(call, c);
+}
+
+/* SCRIPT FLUSH may have been called on another node. */
+static void hear_flushes(struct call *call) {
+    struct scripts *s = call->session->host->scripts;
+    uint64_t changes = atomic_load(&call->node->code.changes) + 1;
+    if (atomic_load(&s->looked) != changes) {
+        struct buf count = {0};
+        code_get(call, CODE_FLUSHES, (struct bytes){0}, &count);
+        scripts_heard(s, hash_content(buf_bytes(&count), 1));
+        atomic_store(&s->looked, changes);
+        buf_fini(&count);
+    }
+    forget_flushed(call);
+}
+
+/* Appends the text of a script that clients of this node have sent, or that all nodes know. */
+static bool find_text(struct call *call, struct bytes sha, struct buf *text) {
+    uint8_t small[SHA_BYTES];
+    if (sha.len != SHA_BYTES) return false;
+    struct script *script = scripts_find(call->session->host->scripts, sha);
+    if (script) {
+        buf_put_bytes(text, script->body);
+        script_drop(script);
+        return true;
+    }
+    for (size_t i = 0; i < SHA_BYTES; i++) small[i] = sha.data[i] >= 'A' && sha.data[i] <= 'Z' ? sha.data[i] | 0x20 : sha.data[i];
+    return code_get(call, CODE_SCRIPT, bytes_of(small, sizeof small), text);
+}
+
+static void cmd_evalsha(struct call *call) {
+    static const char unknown[] = "NOSCRIPT No matching script. Please use EVAL.";
+    if (call_collects(call)) return;
+    if (call->argv[1].len != SHA_BYTES) {
+        resp_error(call->out, unknown);
+        return;
+    }
+    if (!call_script_keys(call)) return;
+    hear_flushes(call);
+    struct compiled *c = interpreter_find_sha(call_interpreter(call), call->argv[1]);
+    struct buf text = {0};
+    bool known = c || find_text(call, call->argv[1], &text);
+    if (!c && known) c = compile(call, buf_bytes(&text));
+    buf_fini(&text);
+    if (c) run_compiled(call, c);
+    else if (!known) resp_error(call->out, unknown);
+}
+
+/* -------------------------------------------------------------------- SCRIPT */
+
+static void script_load(struct call *call) {
+    hear_flushes(call); /* else the first flush that this node hears of would count as older than the script */
+    struct compiled *c = interpreter_find_body(call_interpreter(call), call->argv[2]);
+    if (!c) c = compile(call, call->argv[2]);
+    if (!c) return;
+    struct bytes sha = bytes_str(c->script->sha);
+    if (!code_get(call, CODE_SCRIPT, sha, NULL)) code_set(call, CODE_SCRIPT, sha, call->argv[2]);
+    resp_bulk(call->out, sha);
+}
+
+static void script_exists(struct call *call) {
+    hear_flushes(call);
+    resp_array(call->out, call->argc - 2);
+    for (size_t i = 2; i < call->argc; i++) {
+        struct buf text = {0};
+        resp_integer(call->out, find_text(call, call->argv[i], &text));
+        buf_fini(&text);
+    }
+}
+
+bool call_flush_option(struct call *call, const char *error) {
+    bool valid = call->argc == 2 || (call->argc == 3 && (bytes_is(call->argv[2], "sync") || bytes_is(call->argv[2], "async")));
+    if (!valid) resp_error(call->out, error);
+    return valid;
+}
+
+static void script_flush(struct call *call) {
+    if (!call_flush_option(call, "ERR SCRIPT FLUSH only support SYNC|ASYNC option")) return;
+    hear_flushes(call);
+    code_remove(call, CODE_SCRIPT, NULL);
+    code_count_flush(call);
+    hear_flushes(call);
+    resp_status(call->out, "OK");
+}
+
+static void script_debug(struct call *call) { resp_error(call->out, "ERR SCRIPT DEBUG is not supported: there is no debugger for Lua here"); }
+
+/* A script that has written must not end in the middle, so it is not killed. Of several slow scripts, all others are. */
+void call_kill(struct call *call, bool function) {
+    struct scripts *s = call->session->host->scripts;
+    const char *error = "NOTBUSY No scripts in execution right now.";
+    bool killed = false;
+    int64_t now_us = call->node->clock.now(call->node->clock.self).mono_us;
+    pthread_mutex_lock(&s->lock);
+    for (struct interpreter *i = s->interpreters; i; i = i->next) {
+        struct running *r = &i->running;
+        if (!is_too_slow(r, call->session->host, now_us)) continue;
+        if (atomic_load(&r->has_written))
+            error = "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the script termination or "
+                    "kill the server in a hard way using the SHUTDOWN NOSAVE command.";
+        else if (r->is_function != function)
+            error = r->is_function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT;
+        else
+            atomic_store(&r->killed, killed = true);
+    }
+    pthread_mutex_unlock(&s->lock);
+    if (killed) resp_status(call->out, "OK");
+    else resp_error(call->out, error);
+}
+
+static void script_kill(struct call *call) { call_kill(call, false); }
+
+#define RUNS (COMMAND_SCRIPT | COMMAND_CLIENT)
+#define ADMINISTERS (COMMAND_CLIENT | COMMAND_EVERY_SHARD)
+
+static const struct command rows[] = {
+    {"eval", cmd_eval, -3, RUNS, KEYS_COUNTED(2), 0, 0,
+     "script numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a Lua script"},
+    {"evalsha", cmd_evalsha, -3, RUNS, KEYS_COUNTED(2), 0, 0,
+     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a script that the node knows, by its SHA1"},
+    {"eval_ro", cmd_eval, -3, RUNS | COMMAND_READ, KEYS_COUNTED(2), 0, 0,
+     "script numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a Lua script that may not write"},
+    {"evalsha_ro", cmd_evalsha, -3, RUNS | COMMAND_READ, KEYS_COUNTED(2), 0, 0,
+     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a known script that may not write"},
+    {"script", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, 0, 0, 0, "", "2.6.0", "Depends on subcommand.", "Load scripts, and stop them"},
+    {"script|debug", script_debug, 3, COMMAND_CLIENT, 0, 0, 0, "(YES | SYNC | NO)", "3.2.0", "O(1)", "Always an error: there is no debugger"},
+    {"script|exists", script_exists, -3, ADMINISTERS, 0, 0, 0, "sha1 [sha1 ...]", "2.6.0", "O(N) for N scripts", "Check which scripts are known"},
+    {"script|flush", script_flush, -2, ADMINISTERS | COMMAND_WRITE, 0, 0, 0,
+     "[ASYNC | SYNC]", "2.6.0", "O(N) for N scripts", "Forget all scripts, on all nodes"},
+    {"script|kill", script_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS, 0, 0, 0,
+     "", "2.6.0", "O(1)", "Stop a slow script that has not written yet"},
+    {"script|load", script_load, 3, ADMINISTERS | COMMAND_WRITE, 0, 0, 0,
+     "script", "2.6.0", "O(N) for N bytes", "Let all nodes know a script, and return its SHA1"},
+    COMMAND_HELP("script"),
+};
+COMMAND_TABLE(script_commands, "scripting", rows);

@@ -1,0 +1,145 @@
+/* SLOWLOG, and what decides that a command was slow.
+ *
+ * Redis reads the clock before and after every command. That would cost a GET in a pipeline several percent here. So commands with
+ * COMMAND_QUICK are timed only if they have many arguments or move many bytes, or if slowlog-log-slower-than is below EXACT_US. Unless it
+ * is, a command is taken to have begun when its thread last read the clock, which may be some quick commands earlier. */
+#include "net/clients/slowlog.h"
+
+#include "net/clients/session.h"
+#include "net/commands/engine/traits.h"
+#include "net/options.h"
+
+#define EXACT_US 1000
+
+static int64_t clock_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
+
+bool command_times_all(const struct host *h) {
+    int64_t slower_us = config_integer(h->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
+    return slower_us >= 0 && slower_us < EXACT_US;
+}
+
+void command_begins(struct session *s) { s->timed_us = clock_us(s->host->node); }
+
+static bool is_secret_option(struct bytes name) {
+    for (size_t i = 0; i < OPTION_COUNT; i++)
+        if (bytes_is(name, option_table[i].name)) return i == OPTION_REQUIREPASS || option_table[i].flags & CONFIG_SECRET;
+    return false;
+}
+
+/* The arguments that hold passwords are hidden. */
+static bool is_secret(const struct call *call, size_t i) {
+    const char *name = call->command->name;
+    if (!strcmp(name, "auth")) return i > 0;
+    if (!strcmp(name, "config|set")) return i > 2 && i % 2 && is_secret_option(call->argv[i - 1]);
+    if (strcmp(name, "hello") != 0) return false;
+    return (i > 1 && bytes_is(call->argv[i - 1], "auth")) || (i > 2 && bytes_is(call->argv[i - 2], "auth"));
+}
+
+static struct bytes shown(const struct call *call, size_t i) { return is_secret(call, i) ? bytes_str("(redacted)") : call->argv[i]; }
+
+static void add(const struct call *call, int64_t took_us) {
+    struct session *s = call->session;
+    struct bytes *argv = mem_alloc(call->argc * sizeof *argv);
+    for (size_t i = 0; i < call->argc; i++) argv[i] = shown(call, i);
+    struct slow_command *entry = slow_command_new(argv, call->argc);
+    entry->at_s = call->now_ms / 1000;
+    entry->took_us = took_us;
+    buf_put_str(&entry->peer, s->peer);
+    buf_put_bytes(&entry->name, buf_bytes(&s->name));
+    slowlog_add(s->host->slowlog, entry, (uint64_t)config_integer(s->host->config, OPTION_SLOWLOG_MAX_LEN));
+    mem_free(argv);
+}
+
+static void put_quoted(struct buf *out, struct bytes text) {
+    static const char letters[] = "\a\b\t\n\v\f\r", names[] = "abtnvfr";
+    buf_put_byte(out, '"');
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        const char *letter = c ? strchr(letters, c) : NULL;
+        if (c == '"' || c == '\\') buf_printf(out, "\\%c", c);
+        else if (letter && c != '\v' && c != '\f') buf_printf(out, "\\%c", names[letter - letters]);
+        else if (c < ' ' || c > '~') buf_printf(out, "\\x%02x", c);
+        else buf_put_byte(out, c);
+    }
+    buf_put_byte(out, '"');
+}
+
+/* +1339518083.107412 [0 127.0.0.1:60866] "keys" "*" */
+static void tell_monitors(const struct call *call) {
+    struct buf line = {0};
+    if (traits_has_category(call->command, bytes_str("admin"))) return; /* as in Redis, since their arguments may be secret */
+    buf_printf(&line, "+%lld.%03lld000 [%u %s]", (long long)(call->now_ms / 1000), (long long)(call->now_ms % 1000),
+               atomic_load(&call->session->database), call->session->peer);
+    for (size_t i = 0; i < call->argc; i++) {
+        buf_put_byte(&line, ' ');
+        put_quoted(&line, shown(call, i));
+    }
+    buf_put_str(&line, "\r\n");
+    monitors_tell(&call->session->host->monitors, buf_bytes(&line));
+    buf_fini(&line);
+}
+
+void command_ended(struct call *call, bool quick) {
+    struct session *s = call->session;
+    bool is_exec = call->command->handler == command_exec; /* the commands of the transaction were timed one by one */
+    int64_t slower_us = config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
+    int64_t began_us = s->timed_us > call->mono_us && !is_exec ? s->timed_us : call->mono_us;
+    s->timed_us = clock_us(s->host->node);
+    int64_t took_us = s->timed_us > began_us ? s->timed_us - began_us : 0;
+    count_time(s->counts, &s->counts->of[command_number(call->command)], (uint64_t)took_us, quick);
+    if (slower_us >= 0 && took_us >= slower_us && !is_exec && (!quick || s->times_all)) add(call, took_us);
+    if (took_us >= 1000 && !is_exec) latency_took(s->host, quick ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, took_us);
+    if (s->is_seen) tell_monitors(call);
+}
+
+void command_erred(struct session *s, const struct command *c, struct bytes error, bool ran) {
+    struct command_count *count = c ? &s->counts->of[command_number(c)] : NULL;
+    atomic_fetch_add_explicit(&s->host->total_error_replies, 1, memory_order_relaxed);
+    count_error_code(&s->host->counts, error);
+    if (count) count_up(ran ? &count->failed : &count->rejected, 1);
+}
+
+/* ------------------------------------------------------------------ SLOWLOG */
+
+static void begin(void *arg, uint64_t count) { resp_array(arg, count); }
+
+static void put_entry(void *arg, const struct slow_command *e) {
+    struct buf *out = arg;
+    resp_array(out, 6);
+    resp_integer(out, (int64_t)e->id);
+    resp_integer(out, e->at_s);
+    resp_integer(out, e->took_us);
+    resp_array(out, e->arg_count);
+    for (size_t i = 0; i < e->arg_count; i++) resp_bulk(out, buf_bytes(&e->args[i]));
+    resp_bulk(out, buf_bytes(&e->peer));
+    resp_bulk(out, buf_bytes(&e->name));
+}
+
+static void slowlog_get(struct call *call) {
+    int64_t count = 10;
+    if (call->argc > 3)
+        resp_error(call->out, "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.");
+    else if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &count) || count < -1))
+        resp_error(call->out, "ERR count should be greater than or equal to -1");
+    else
+        slowlog_each(call->session->host->slowlog, count < 0 ? UINT64_MAX : (uint64_t)count, begin, put_entry, call->out);
+}
+
+static void slowlog_len(struct call *call) { resp_integer(call->out, (int64_t)slowlog_count(call->session->host->slowlog)); }
+
+static void slowlog_reset_command(struct call *call) {
+    slowlog_reset(call->session->host->slowlog);
+    resp_status(call->out, "OK");
+}
+
+#define SLOWLOG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING)
+
+static const struct command rows[] = {
+    {"slowlog", NULL, -2, SLOWLOG | COMMAND_FAMILY, 0, 0, 0, "", "2.2.12", "Depends on subcommand.", "See which commands were slow"},
+    {"slowlog|get", slowlog_get, -2, SLOWLOG, 0, 0, 0,
+     "[count]", "2.2.12", "O(N) for N entries", "Get the latest slow commands: id, time, microseconds, arguments, client and its name"},
+    {"slowlog|len", slowlog_len, 2, SLOWLOG, 0, 0, 0, "", "2.2.12", "O(1)", "Count the slow commands that are kept"},
+    {"slowlog|reset", slowlog_reset_command, 2, SLOWLOG, 0, 0, 0, "", "2.2.12", "O(N) for N entries", "Forget the slow commands"},
+    COMMAND_HELP("slowlog"),
+};
+COMMAND_TABLE(slowlog_commands, "server", rows);

@@ -1,0 +1,236 @@
+/* Transactions: MULTI, EXEC, DISCARD, WATCH and UNWATCH.
+ *
+ * After MULTI, request.c puts the client's commands into a queue. EXEC locks the shards of all their keys, and of the watched keys, runs
+ * the commands, and unlocks the shards. So other clients of this node never see a part of a transaction. Peers get its writes to a shard in
+ * one piece, and all its writes have one clock.
+ *
+ * Commands that cannot run while shards are locked, such as INFO, run after that. Their replies stand where they belong. */
+#include "net/commands/engine/timed.h"
+
+static void cmd_multi(struct call *call) {
+    if (transaction_is_open(call->session->transaction)) {
+        resp_error(call->out, "ERR MULTI calls can not be nested");
+        return;
+    }
+    transaction_open(call->session);
+    resp_status(call->out, "OK");
+}
+
+static void cmd_discard(struct call *call) {
+    if (!transaction_is_open(call->session->transaction)) {
+        resp_error(call->out, "ERR DISCARD without MULTI");
+        return;
+    }
+    transaction_discard(call->session);
+    resp_status(call->out, "OK");
+}
+
+static void cmd_watch(struct call *call) {
+    struct session *s = call->session;
+    if (transaction_is_open(s->transaction)) {
+        resp_error(call->out, "ERR WATCH inside MULTI is not allowed");
+        return;
+    }
+    for (size_t i = 1; i < call->argc; i++) {
+        struct place place = call_locate(call, call->argv[i]);
+        if (transaction_watch(s, place.shard, place.ref, call->now_ms)) continue;
+        resp_error(call->out, "ERR the watched keys would exceed client-query-buffer-limit");
+        return;
+    }
+    resp_status(call->out, "OK");
+}
+
+/* In a transaction there is nothing to do: EXEC has ended all watches. */
+static void cmd_unwatch(struct call *call) {
+    transaction_discard(call->session);
+    resp_status(call->out, "OK");
+}
+
+/* -------------------------------------------------------------------- EXEC */
+
+/* The databases that the commands use: SELECT and SWAPDB hold for those behind them. */
+struct course {
+    struct database_order order;
+    unsigned selected;
+};
+
+static void follow(struct course *c, const struct call *call) {
+    unsigned a, b;
+    if (call->command->handler == command_select && call_is_database(call, call->argv[1], &a)) c->selected = a;
+    if (call->command->handler != command_swapdb || !call_is_database(call, call->argv[1], &a) || !call_is_database(call, call->argv[2], &b)) return;
+    uint8_t stored = c->order.stored[a];
+    c->order.stored[a] = c->order.stored[b];
+    c->order.stored[b] = stored;
+}
+
+struct execution {
+    struct call *calls; /* the first one is a WATCH of all watched keys, which is not run, but whose shards are locked */
+    size_t count;       /* without it */
+    struct bytes *watched; /* its arguments, as stored names */
+    struct buf *out;
+    size_t start;  /* where the replies begin in `out` */
+    bool too_long; /* the replies exceed client-output-buffer-limit */
+};
+
+static struct call call_for(const struct call *exec, const struct command *command, const struct bytes *argv, size_t argc) {
+    return (struct call){.node = exec->node, .command = command, .argv = argv, .argc = argc, .out = exec->out, .now_ms = exec->now_ms,
+                         .mono_us = exec->mono_us, .session = exec->session, .in_transaction = true};
+}
+
+/* After SWAPDB, the client means another key than the one that it watches. Returns that one's stored name, or the same name. */
+static struct bytes watched_now(const struct call *exec, const struct course *c, const struct watching *w) {
+    struct call now = *exec;
+    now.database = c->order.stored[w->selected];
+    return now.database == database_of(w->ref.name) ? w->ref.name : call_stored(&now, database_shown(w->ref.name));
+}
+
+static struct execution prepare(const struct call *exec, const struct transaction *t) {
+    struct execution e = {.count = t->count, .out = exec->out};
+    struct course course = {databases_order(&exec->node->databases), atomic_load(&exec->session->database)};
+    size_t at = 0;
+    e.watched = mem_alloc((2 * t->watch_count + 1) * sizeof *e.watched);
+    e.watched[at++] = bytes_str("watch");
+    for (const struct watching *w = t->watches; w; w = w->next) {
+        e.watched[at++] = w->ref.name;
+        e.watched[at++] = watched_now(exec, &course, w);
+    }
+    e.calls = mem_alloc((t->count + 1) * sizeof *e.calls);
+    e.calls[0] = call_for(exec, command_named(e.watched[0]), e.watched, at);
+    e.calls[0].has_stored_names = true;
+    at = 1;
+    for (const struct queued *q = t->first; q; q = q->next) {
+        struct call *call = &e.calls[at++];
+        *call = call_for(exec, q->command, q->argv, q->argc);
+        call->database = course.order.stored[course.selected];
+        follow(&course, call);
+        if (!q->located || call->database) continue;
+        call->first_ref = (struct key_ref){q->argv[1], q->hash};
+        call->first_shard = q->shard;
+    }
+    return e;
+}
+
+/* SWAPDB has changed a watched key if it existed, or exists now. */
+static bool is_swapped(const struct execution *e) {
+    const struct call *watch = &e->calls[0];
+    for (size_t i = 1; i < watch->argc; i += 2) {
+        if (bytes_equal(watch->argv[i], watch->argv[i + 1])) continue;
+        if (call_place(watch, watch->argv[i]).key || call_place(watch, watch->argv[i + 1]).key) return true;
+    }
+    return false;
+}
+
+/* Once the replies are too long, the commands still run, but their replies are dropped. */
+static void run_one(struct execution *e, struct call *call) {
+    size_t before = e->out->len;
+    command_timed(call->session, call, before, command_handle);
+    if (e->out->data[before] == '-') command_erred(call->session, call->command, bytes_of(e->out->data + before, e->out->len - before), true);
+    e->too_long = e->too_long || e->out->len - e->start > call->session->host->out_bytes_max;
+    if (e->too_long) e->out->len = e->start;
+}
+
+static bool is_alone(const struct call *call) { return call->command->flags & COMMAND_ALONE; }
+
+/* Runs the commands that could not run before, and puts their replies between the others. ends[i] is where the reply of call i ends. */
+static void run_others(struct execution *e, const size_t *ends) {
+    struct buf replies = {0};
+    buf_put(&replies, e->out->data + e->start, e->out->len - e->start);
+    e->out->len = e->start;
+    for (size_t i = 1; i <= e->count; i++) {
+        if (is_alone(&e->calls[i])) run_one(e, &e->calls[i]);
+        else if (!e->too_long) buf_put(e->out, replies.data + ends[i - 1] - e->start, ends[i] - ends[i - 1]);
+    }
+    buf_fini(&replies);
+}
+
+/* Redis disconnects such a client, too. An error alone would suggest that nothing was done. */
+static void refuse_replies(const struct execution *e, struct session *s, size_t start) {
+    e->out->len = start;
+    resp_error(e->out, "ERR the transaction was done, but its replies exceed client-output-buffer-limit");
+    atomic_fetch_add(&s->host->client_output_buffer_limit_disconnections, 1);
+    s->closing = true;
+}
+
+/* A slow script has some of the keys. The transaction waits, or is discarded with the error BUSY. */
+static void set_aside(struct call *exec, struct transaction *t) {
+    size_t from = exec->out->len;
+    struct buf why = {0};
+    transaction_return(exec->session, t);
+    if (command_set_aside(exec)) return;
+    buf_put_str(&why, "EXECABORT Transaction discarded because of: ");
+    buf_put(&why, exec->out->data + from + 1, exec->out->len - from - 3);
+    buf_put_byte(&why, 0);
+    exec->out->len = from;
+    resp_error(exec->out, (const char *)why.data);
+    buf_fini(&why);
+    transaction_discard(exec->session);
+}
+
+/* A script in the transaction may have called SWAPDB, which nobody could know before. All shards are locked then, so the commands behind it can
+ * use any key. */
+static void look_at_database(struct call *call) {
+    unsigned database = session_database(call->session);
+    if (!call->holds_every_shard || call->database == database) return;
+    call->database = (uint8_t)database;
+    call->first_ref = (struct key_ref){0};
+}
+
+/* Returns false if the shards cannot be locked now. */
+static bool execute(struct call *exec, struct transaction *t) {
+    struct execution e = prepare(exec, t);
+    struct command_locks locks;
+    size_t before = e.out->len, *ends = t->alone ? mem_alloc((e.count + 1) * sizeof *ends) : NULL;
+    if (!command_lock(e.calls, e.count + 1, &locks)) {
+        mem_free(ends);
+        mem_free(e.watched);
+        mem_free(e.calls);
+        return false;
+    }
+    bool broken = transaction_is_broken(t, exec->now_ms) || is_swapped(&e);
+    transaction_unwatch(t, true);
+    if (broken) resp_null_array(e.out);
+    else resp_array(e.out, e.count);
+    e.start = e.out->len;
+    if (ends) ends[0] = e.start;
+    for (size_t i = 1; i <= e.count && !broken; i++) {
+        look_at_database(&e.calls[i]);
+        if (!is_alone(&e.calls[i])) run_one(&e, &e.calls[i]);
+        if (ends) ends[i] = e.out->len;
+    }
+    command_unlock(e.calls, &locks);
+    if (ends && !broken) run_others(&e, ends);
+    if (e.too_long) refuse_replies(&e, exec->session, before);
+    mem_free(ends);
+    mem_free(e.watched);
+    mem_free(e.calls);
+    return true;
+}
+
+void command_exec(struct call *call) {
+    if (!transaction_is_open(call->session->transaction)) {
+        resp_error(call->out, "ERR EXEC without MULTI");
+        return;
+    }
+    if (!call->session->transaction->refused && command_may_miss(call->node) && transaction_awaits(call, call->session->transaction)) return;
+    struct transaction *t = transaction_take(call->session); /* so the commands see a client without a transaction */
+    if (t->refused) {
+        resp_error(call->out, "EXECABORT Transaction discarded because of previous errors.");
+    } else if (!execute(call, t)) {
+        set_aside(call, t);
+        return;
+    }
+    transaction_free(t);
+}
+
+#define TRANSACTION (COMMAND_CLIENT | COMMAND_LOADING | COMMAND_AT_ONCE)
+
+static const struct command rows[] = {
+    {"multi", cmd_multi, 1, TRANSACTION, 0, 0, 0, "", "1.2.0", "O(1)", "Begin a transaction: the next commands wait for EXEC"},
+    {"exec", command_exec, 1, TRANSACTION, 0, 0, 0,
+     "", "1.2.0", "Depends on commands in the transaction", "Run the commands since MULTI, with no other client in between"},
+    {"discard", cmd_discard, 1, TRANSACTION, 0, 0, 0, "", "2.0.0", "O(N) for N commands since MULTI", "Forget the commands since MULTI"},
+    {"watch", cmd_watch, -2, TRANSACTION, 1, -1, 1,
+     "key [key ...]", "2.2.0", "O(1) for every key", "Let the next EXEC do nothing if one of these keys has changed by then"},
+    {"unwatch", cmd_unwatch, 1, COMMAND_CLIENT | COMMAND_LOADING, 0, 0, 0, "", "2.2.0", "O(1)", "Forget the keys of WATCH"},
+};
+COMMAND_TABLE(transaction_commands, "transactions", rows);

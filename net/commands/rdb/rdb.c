@@ -1,0 +1,433 @@
+#include "net/commands/rdb/rdb.h"
+
+#include <assert.h>
+#include <endian.h>
+#include <math.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "net/commands/engine/command.h"
+#include "net/commands/rdb/rdb_source.h"
+
+#define VERSION 10u
+#define TEXT_BYTES_MAX (UINT64_C(1) << 29)
+
+enum encoding {
+    TYPE_STRING = 0, TYPE_LIST = 1, TYPE_SET = 2, TYPE_ZSET_TEXT = 3, TYPE_HASH = 4, TYPE_ZSET = 5,
+    TYPE_HASH_ZIPMAP = 9, TYPE_LIST_ZIPLIST = 10, TYPE_SET_INTSET = 11, TYPE_ZSET_ZIPLIST = 12, TYPE_HASH_ZIPLIST = 13,
+    TYPE_LIST_ZIPLISTS = 14, TYPE_STREAM_OLD = 15, TYPE_HASH_LISTPACK = 16, TYPE_ZSET_LISTPACK = 17, TYPE_LIST_LISTPACKS = 18,
+    TYPE_STREAM = 19,
+};
+
+/* ------------------------------------------------------------------ checksum */
+
+/* CRC-64/REDIS: the polynomial of Jones, with the lowest bit first. Table k has the remainders of a byte that k more bytes follow, so eight
+ * bytes take one step. */
+static uint64_t remainders[8][256];
+
+static void make_remainders(void) {
+    for (unsigned byte = 0; byte < 256; byte++) {
+        uint64_t crc = byte;
+        for (int bit = 0; bit < 8; bit++) crc = crc >> 1 ^ (crc & 1 ? 0x95ac9329ac4bc9b5 : 0);
+        remainders[0][byte] = crc;
+    }
+    for (unsigned k = 1; k < 8; k++)
+        for (unsigned byte = 0; byte < 256; byte++)
+            remainders[k][byte] = remainders[k - 1][byte] >> 8 ^ remainders[0][remainders[k - 1][byte] & 255];
+}
+
+static uint64_t crc64(struct bytes text) {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    uint64_t crc = 0, word;
+    pthread_once(&once, make_remainders);
+    for (; text.len >= sizeof word; text.data += sizeof word, text.len -= sizeof word) {
+        memcpy(&word, text.data, sizeof word);
+        crc ^= le64toh(word);
+        word = 0;
+        for (unsigned k = 0; k < 8; k++) word ^= remainders[7 - k][crc >> (8 * k) & 255];
+        crc = word;
+    }
+    for (size_t i = 0; i < text.len; i++) crc = crc >> 8 ^ remainders[0][(crc ^ text.data[i]) & 255];
+    return crc;
+}
+
+bool rdb_is_intact(struct bytes dump) {
+    uint64_t crc;
+    if (dump.len < RDB_FOOTER_BYTES) return false;
+    const uint8_t *footer = dump.data + dump.len - RDB_FOOTER_BYTES;
+    memcpy(&crc, footer + 2, sizeof crc);
+    return (footer[0] | footer[1] << 8) <= (int)VERSION && le64toh(crc) == crc64(bytes_of(dump.data, dump.len - sizeof crc));
+}
+
+/* ------------------------------------------------------------------- writing */
+
+void rdb_put_length(struct buf *out, uint64_t length) {
+    if (length < 1 << 6) {
+        buf_put_byte(out, (uint8_t)length);
+    } else if (length < 1 << 14) {
+        buf_put_byte(out, (uint8_t)(0x40 | length >> 8));
+        buf_put_byte(out, (uint8_t)length);
+    } else {
+        bool wide = length > UINT32_MAX;
+        buf_put_byte(out, wide ? 0x81 : 0x80);
+        for (int shift = wide ? 56 : 24; shift >= 0; shift -= 8) buf_put_byte(out, (uint8_t)(length >> shift));
+    }
+}
+
+/* Integers of up to 32 bits take 1, 2 or 4 bytes. */
+void rdb_put_text(struct buf *out, struct bytes text) {
+    int64_t number;
+    if (text.len > 11 || !bytes_to_i64(text, &number) || number != (int32_t)number) {
+        rdb_put_length(out, text.len);
+        buf_put_bytes(out, text);
+        return;
+    }
+    unsigned size = number == (int8_t)number ? 0 : number == (int16_t)number ? 1 : 2;
+    buf_put_byte(out, (uint8_t)(0xc0 | size));
+    for (unsigned i = 0; i < 1u << size; i++) buf_put_byte(out, (uint8_t)((uint64_t)number >> (8 * i)));
+}
+
+void rdb_put_score(struct buf *out, double score) {
+    uint64_t bits;
+    memcpy(&bits, &score, sizeof bits);
+    bits = htole64(bits);
+    buf_put(out, &bits, sizeof bits);
+}
+
+void rdb_begin(struct buf *out, enum rdb_kind kind, uint64_t count) {
+    static const uint8_t types[] = {TYPE_STRING, TYPE_LIST, TYPE_SET, TYPE_HASH, TYPE_ZSET, TYPE_STREAM};
+    assert(out->len == 0);
+    buf_put_byte(out, types[kind]);
+    if (kind != RDB_STRING && kind != RDB_STREAM) rdb_put_length(out, count);
+}
+
+void rdb_end(struct buf *out) {
+    buf_put_byte(out, VERSION);
+    buf_put_byte(out, 0);
+    uint64_t crc = htole64(crc64(buf_bytes(out)));
+    buf_put(out, &crc, sizeof crc);
+}
+
+/* ------------------------------------------------------------------- reading */
+
+struct rdb_chunk {
+    struct rdb_chunk *next;
+    uint8_t data[];
+};
+
+void rdb_fail(struct rdb_source *s) {
+    s->bad = true;
+    s->at = s->end;
+}
+
+struct bytes rdb_take(struct rdb_source *s, uint64_t len) {
+    struct bytes taken = bytes_of(s->at, (size_t)len);
+    if (len > (size_t)(s->end - s->at)) {
+        rdb_fail(s);
+        return (struct bytes){0};
+    }
+    s->at += len;
+    return taken;
+}
+
+static unsigned take_byte(struct rdb_source *s) {
+    struct bytes byte = rdb_take(s, 1);
+    return byte.len ? *byte.data : 0;
+}
+
+static uint64_t take_big_endian(struct rdb_source *s, unsigned size) {
+    uint64_t number = 0;
+    while (size--) number = number << 8 | take_byte(s);
+    return number;
+}
+
+static uint64_t take_little_endian(struct rdb_source *s, unsigned size) {
+    uint64_t number = 0;
+    for (unsigned i = 0; i < size; i++) number |= (uint64_t)take_byte(s) << (8 * i);
+    return number;
+}
+
+static int64_t take_signed(struct rdb_source *s, unsigned size) {
+    return (int64_t)(take_little_endian(s, size) << (64 - 8 * size)) >> (64 - 8 * size);
+}
+
+uint8_t *rdb_room(struct rdb_source *s, size_t len) {
+    if (len > s->value->chunk_bytes_max - s->value->chunk_bytes) return rdb_fail(s), NULL;
+    struct rdb_chunk *chunk = mem_alloc(sizeof *chunk + len + 1);
+    chunk->next = s->value->chunks;
+    s->value->chunks = chunk;
+    s->value->chunk_bytes += len;
+    return chunk->data;
+}
+
+static struct bytes number_text(struct rdb_source *s, int64_t number) {
+    char text[24];
+    size_t len = bytes_from_i64(number, text);
+    uint8_t *copy = rdb_room(s, len);
+    return copy ? bytes_of(memcpy(copy, text, len), len) : (struct bytes){0};
+}
+
+/* Each step copies some of the packed bytes, or repeats some that were written before. Three packed bytes become at most 264. */
+static bool unpack(struct bytes packed, uint8_t *out, size_t len) {
+    struct rdb_source from = {.at = packed.data, .end = packed.data + packed.len};
+    size_t done = 0;
+    while (from.at < from.end) {
+        unsigned code = take_byte(&from), count = code >> 5;
+        if (!count) {
+            struct bytes copied = rdb_take(&from, code + 1);
+            if (!copied.len || copied.len > len - done) return false;
+            memcpy(out + done, copied.data, copied.len);
+            done += copied.len;
+            continue;
+        }
+        if (count == 7) count += take_byte(&from);
+        size_t back = ((code & 31) << 8 | take_byte(&from)) + 1;
+        if (from.bad || back > done || count + 2 > len - done) return false;
+        for (count += 2; count; count--, done++) out[done] = out[done - back]; /* both may overlap */
+    }
+    return done == len;
+}
+
+/* A length, or with *special a way in which a text is stored. */
+static uint64_t take_length(struct rdb_source *s, bool *special) {
+    unsigned first = take_byte(s);
+    *special = first >> 6 == 3;
+    if (*special || first >> 6 == 0) return first & 63;
+    if (first >> 6 == 1) return (first & 63) << 8 | take_byte(s);
+    if (first > 0x81) rdb_fail(s);
+    return take_big_endian(s, first == 0x80 ? 4 : 8);
+}
+
+uint64_t rdb_take_number(struct rdb_source *s) {
+    bool special;
+    uint64_t number = take_length(s, &special);
+    if (special) rdb_fail(s);
+    return s->bad ? 0 : number;
+}
+
+uint64_t rdb_take_count(struct rdb_source *s) {
+    uint64_t count = rdb_take_number(s);
+    if (count > (size_t)(s->end - s->at)) rdb_fail(s); /* each element takes a byte at least */
+    return s->bad ? 0 : count;
+}
+
+static struct bytes take_packed(struct rdb_source *s) {
+    bool special;
+    uint64_t packed_len = take_length(s, &special), len = special ? 0 : take_length(s, &special);
+    struct bytes packed = rdb_take(s, packed_len);
+    bool fits = !special && len <= packed.len * 88 && len <= TEXT_BYTES_MAX;
+    uint8_t *text = fits && !s->bad ? rdb_room(s, (size_t)len) : NULL;
+    if (text && unpack(packed, text, (size_t)len)) return bytes_of(text, (size_t)len);
+    rdb_fail(s);
+    return (struct bytes){0};
+}
+
+struct bytes rdb_take_text(struct rdb_source *s) {
+    bool special;
+    uint64_t len = take_length(s, &special);
+    if (!special) return rdb_take(s, len);
+    if (len == 3) return take_packed(s);
+    if (len < 3) return number_text(s, take_signed(s, 1u << len));
+    rdb_fail(s);
+    return (struct bytes){0};
+}
+
+/* -------------------------------------------------------------- compact forms */
+
+/* Adds an element, or the value of the last one. */
+static void add(struct rdb_source *s, struct bytes text) {
+    struct rdb_value *v = s->value;
+    if (s->bad) return;
+    if (v->half) {
+        v->elements[v->count - 1].value = text;
+        v->half = false;
+        return;
+    }
+    if (v->count == v->cap) v->elements = mem_realloc(v->elements, (v->cap = v->cap ? 2 * v->cap : 8) * sizeof *v->elements);
+    v->elements[v->count++] = (struct rdb_element){.name = text};
+    v->half = v->kind == RDB_HASH || v->kind == RDB_ZSET;
+}
+
+static void add_number(struct rdb_source *s, int64_t number) { add(s, number_text(s, number)); }
+
+/* listpack := bytes (4) | count (2) | entry* | 0xff          entry := code | number or text | length of both, to be read backwards */
+static void listpack_entry(struct rdb_source *s) {
+    const uint8_t *begin = s->at;
+    unsigned code = take_byte(s);
+    static const uint8_t sizes[] = {2, 3, 4, 8};
+    if (code < 0x80) add_number(s, code);
+    else if (code < 0xc0) add(s, rdb_take(s, code & 63));
+    else if (code < 0xe0) add_number(s, (int64_t)((uint64_t)((code & 31) << 8 | take_byte(s)) << 51) >> 51); /* 13 bits with a sign */
+    else if (code < 0xf0) add(s, rdb_take(s, (code & 15) << 8 | take_byte(s)));
+    else if (code == 0xf0) add(s, rdb_take(s, take_little_endian(s, 4)));
+    else if (code <= 0xf4) add_number(s, take_signed(s, sizes[code - 0xf1]));
+    else rdb_fail(s);
+    rdb_take(s, rdb_back_length_bytes((size_t)(s->at - begin)));
+}
+
+/* ziplist := bytes (4) | last entry (4) | count (2) | entry* | 0xff       entry := length of the entry before | code | number or text */
+static void ziplist_entry(struct rdb_source *s) {
+    if (take_byte(s) == 254) rdb_take(s, 4);
+    unsigned code = take_byte(s);
+    if (code < 0x40) add(s, rdb_take(s, code));
+    else if (code < 0x80) add(s, rdb_take(s, (code & 63) << 8 | take_byte(s)));
+    else if (code < 0xc0) add(s, rdb_take(s, take_big_endian(s, 4)));
+    else if (code == 0xc0) add_number(s, take_signed(s, 2));
+    else if (code == 0xd0) add_number(s, take_signed(s, 4));
+    else if (code == 0xe0) add_number(s, take_signed(s, 8));
+    else if (code == 0xf0) add_number(s, take_signed(s, 3));
+    else if (code == 0xfe) add_number(s, take_signed(s, 1));
+    else if (code > 0xf0 && code < 0xfe) add_number(s, (code & 15) - 1);
+    else rdb_fail(s);
+}
+
+/* zipmap := count (1) | entry* | 0xff          entry := length | field | length | unused bytes (1) | value | the unused bytes */
+static uint64_t zipmap_length(struct rdb_source *s) {
+    unsigned first = take_byte(s);
+    return first < 254 ? first : take_little_endian(s, 4);
+}
+static void zipmap_entry(struct rdb_source *s) {
+    add(s, rdb_take(s, zipmap_length(s)));
+    uint64_t len = zipmap_length(s);
+    unsigned unused = take_byte(s);
+    add(s, rdb_take(s, len));
+    rdb_take(s, unused);
+}
+
+/* Reads the entries behind a header. The last byte is 0xff, and nothing may follow. */
+static void add_entries(struct rdb_source *s, struct bytes text, unsigned header, void (*entry)(struct rdb_source *s)) {
+    struct rdb_source in = rdb_inside(s, text, s->value);
+    rdb_take(&in, header);
+    while (in.at < in.end && *in.at != 0xff) entry(&in);
+    if (in.bad || in.end - in.at != 1) rdb_fail(s);
+}
+
+void rdb_add_listpack(struct rdb_source *s, struct bytes text) { add_entries(s, text, 6, listpack_entry); }
+static void add_ziplist(struct rdb_source *s, struct bytes text) { add_entries(s, text, 10, ziplist_entry); }
+
+/* intset := bytes of each number (4) | count (4) | number* */
+static void add_intset(struct rdb_source *s, struct bytes text) {
+    struct rdb_source in = rdb_inside(s, text, s->value);
+    uint64_t size = take_little_endian(&in, 4), count = take_little_endian(&in, 4);
+    bool good = (size == 2 || size == 4 || size == 8) && count * size == (size_t)(in.end - in.at);
+    for (; good && count; count--) add_number(&in, take_signed(&in, (unsigned)size));
+    if (!good || in.bad) rdb_fail(s);
+}
+
+/* ---------------------------------------------------------------- whole values */
+
+static void add_texts(struct rdb_source *s) {
+    for (uint64_t count = rdb_take_count(s); count && !s->bad; count--) {
+        add(s, rdb_take_text(s));
+        if (s->value->half) add(s, rdb_take_text(s));
+    }
+}
+
+/* A score as text: its length, then the digits. 253 to 255 stand for no number, infinity, and minus infinity. */
+static double take_score_text(struct rdb_source *s) {
+    double score = 0;
+    unsigned len = take_byte(s);
+    if (len >= 254) return len == 254 ? INFINITY : -INFINITY;
+    if (len == 253 || !call_strtod(rdb_take(s, len), &score)) rdb_fail(s);
+    return score;
+}
+
+static double take_score(struct rdb_source *s) {
+    uint64_t bits = take_little_endian(s, 8);
+    double score;
+    memcpy(&score, &bits, sizeof score);
+    if (isnan(score)) rdb_fail(s);
+    return score;
+}
+
+static void add_scored(struct rdb_source *s, double (*score)(struct rdb_source *s)) {
+    for (uint64_t count = rdb_take_count(s); count && !s->bad; count--) {
+        add(s, rdb_take_text(s));
+        s->value->half = false;
+        double its = score(s);
+        if (!s->bad) s->value->elements[s->value->count - 1].score = its + 0.0; /* -0 is 0 */
+    }
+}
+
+/* Compact forms have scores as texts, behind the members. */
+static void read_scores(struct rdb_source *s) {
+    struct rdb_value *v = s->value;
+    for (size_t i = 0; !s->bad && i < v->count; i++)
+        if (!call_strtod(v->elements[i].value, &v->elements[i].score)) rdb_fail(s);
+}
+
+/* A list of compact lists. The newer form also has long items by themselves. */
+static void add_lists(struct rdb_source *s, bool newer) {
+    for (uint64_t count = rdb_take_count(s); count && !s->bad; count--) {
+        uint64_t form = newer ? rdb_take_count(s) : 0;
+        struct bytes text = rdb_take_text(s);
+        if (!newer) add_ziplist(s, text);
+        else if (form == 1) add(s, text);
+        else if (form == 2) rdb_add_listpack(s, text);
+        else rdb_fail(s);
+    }
+}
+
+static bool read_kind(unsigned type, enum rdb_kind *kind) {
+    static const uint8_t kinds[] = {
+        [TYPE_STRING] = 1 + RDB_STRING,      [TYPE_LIST] = 1 + RDB_LIST,          [TYPE_SET] = 1 + RDB_SET,
+        [TYPE_ZSET_TEXT] = 1 + RDB_ZSET,     [TYPE_HASH] = 1 + RDB_HASH,          [TYPE_ZSET] = 1 + RDB_ZSET,
+        [TYPE_HASH_ZIPMAP] = 1 + RDB_HASH,   [TYPE_LIST_ZIPLIST] = 1 + RDB_LIST,  [TYPE_SET_INTSET] = 1 + RDB_SET,
+        [TYPE_ZSET_ZIPLIST] = 1 + RDB_ZSET,  [TYPE_HASH_ZIPLIST] = 1 + RDB_HASH,  [TYPE_LIST_ZIPLISTS] = 1 + RDB_LIST,
+        [TYPE_HASH_LISTPACK] = 1 + RDB_HASH, [TYPE_ZSET_LISTPACK] = 1 + RDB_ZSET, [TYPE_LIST_LISTPACKS] = 1 + RDB_LIST,
+        [TYPE_STREAM_OLD] = 1 + RDB_STREAM,  [TYPE_STREAM] = 1 + RDB_STREAM};
+    if (type >= sizeof kinds || !kinds[type]) return false;
+    *kind = (enum rdb_kind)(kinds[type] - 1);
+    return true;
+}
+
+static void read_elements(struct rdb_source *s, unsigned type) {
+    switch (type) {
+    case TYPE_STRING: add(s, rdb_take_text(s)); return;
+    case TYPE_ZSET_TEXT: add_scored(s, take_score_text); return;
+    case TYPE_ZSET: add_scored(s, take_score); return;
+    case TYPE_HASH_ZIPMAP: add_entries(s, rdb_take_text(s), 1, zipmap_entry); return;
+    case TYPE_SET_INTSET: add_intset(s, rdb_take_text(s)); return;
+    case TYPE_LIST_ZIPLIST: case TYPE_HASH_ZIPLIST: add_ziplist(s, rdb_take_text(s)); return;
+    case TYPE_HASH_LISTPACK: rdb_add_listpack(s, rdb_take_text(s)); return;
+    case TYPE_LIST_ZIPLISTS: case TYPE_LIST_LISTPACKS: add_lists(s, type == TYPE_LIST_LISTPACKS); return;
+    case TYPE_ZSET_ZIPLIST: add_ziplist(s, rdb_take_text(s)); read_scores(s); return;
+    case TYPE_ZSET_LISTPACK: rdb_add_listpack(s, rdb_take_text(s)); read_scores(s); return;
+    case TYPE_STREAM_OLD: case TYPE_STREAM: rdb_add_stream(s, type == TYPE_STREAM); return;
+    default: add_texts(s);
+    }
+}
+
+static int by_name(const void *a, const void *b) { return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b); }
+
+static bool has_repeats(const struct rdb_value *v) {
+    bool repeats = false;
+    struct bytes *names = mem_alloc((v->count + 1) * sizeof *names);
+    for (size_t i = 0; i < v->count; i++) names[i] = v->elements[i].name;
+    qsort(names, v->count, sizeof *names, by_name);
+    for (size_t i = 1; i < v->count && !repeats; i++) repeats = bytes_equal(names[i - 1], names[i]);
+    mem_free(names);
+    return repeats;
+}
+
+bool rdb_read(struct bytes dump, struct rdb_value *out) {
+    assert(dump.len >= RDB_FOOTER_BYTES);
+    *out = (struct rdb_value){.chunk_bytes_max = RDB_EXPANSION_MAX * (uint64_t)dump.len};
+    struct rdb_source s = {.at = dump.data, .end = dump.data + dump.len - RDB_FOOTER_BYTES, .value = out};
+    unsigned type = take_byte(&s);
+    if (read_kind(type, &out->kind)) read_elements(&s, type);
+    bool good = !s.bad && s.at == s.end && out->count && !out->half;
+    if (good && out->kind >= RDB_SET) good = !has_repeats(out);
+    if (!good) rdb_value_fini(out);
+    return good;
+}
+
+void rdb_value_fini(struct rdb_value *value) {
+    for (struct rdb_chunk *next; value->chunks; value->chunks = next) {
+        next = value->chunks->next;
+        mem_free(value->chunks);
+    }
+    mem_free(value->elements);
+    rdb_groups_fini(value);
+    *value = (struct rdb_value){0};
+}

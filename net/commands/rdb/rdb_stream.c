@@ -1,0 +1,214 @@
+/* Streams in dumps:
+ *
+ *   stream := count | (id | listpack)* | length | last id | first id | greatest removed id | entries ever added | groups (rdb_group.c)
+ *
+ * A listpack has up to a hundred entries, whose ids are differences from the id in front of it. Its parts are numbers and texts:
+ *
+ *   listpack := entries | removed entries | fields | field* | 0 | entry*           "fields" are those that many entries have in common
+ *   entry    := flags | difference of the first part of the id | of the second | fields | (field | value)* | parts so far
+ *   entry    := flags | differences | value* | parts so far                        if it has the common fields */
+#include "core/mem.h"
+#include "lattice/stream.h"
+#include "net/commands/rdb/rdb_source.h"
+
+enum { ENTRY_REMOVED = 1, ENTRY_COMMON = 2 };
+#define NODE_ENTRIES_MAX 100u
+#define NODE_BYTES_MAX 4096u
+
+/* --------------------------------------------------------------------- writing */
+
+/* Each part of a listpack is followed by its length, in groups of seven bits, to be read backwards. */
+static void put_back_length(struct buf *out, size_t begin) {
+    size_t len = out->len - begin;
+    unsigned groups = rdb_back_length_bytes(len);
+    for (unsigned i = groups; i > 0; i--) buf_put_byte(out, (uint8_t)((len >> (7 * (i - 1)) & 127) | (i < groups ? 128 : 0)));
+}
+
+static void put_little_endian(struct buf *out, uint64_t number, unsigned size) {
+    for (unsigned i = 0; i < size; i++) buf_put_byte(out, (uint8_t)(number >> (8 * i)));
+}
+
+static void put_number(struct buf *out, uint64_t number) {
+    size_t begin = out->len;
+    bool small = number < 128;
+    buf_put_byte(out, small ? (uint8_t)number : 0xf4);
+    if (!small) put_little_endian(out, number, 8);
+    put_back_length(out, begin);
+}
+
+static void put_text(struct buf *out, struct bytes text) {
+    size_t begin = out->len;
+    buf_put_byte(out, text.len < 64 ? (uint8_t)(0x80 | text.len) : 0xf0);
+    if (text.len >= 64) put_little_endian(out, text.len, 4);
+    buf_put_bytes(out, text);
+    put_back_length(out, begin);
+}
+
+static void put_entry(struct buf *out, struct stream_id first, const struct rdb_element *e) {
+    struct stream_id id = stream_read_id(e->name);
+    uint64_t texts = stream_text_count(e->value) / 2 * 2;
+    struct bytes text;
+    size_t at = 0;
+    put_number(out, 0);
+    put_number(out, id.ms - first.ms);
+    put_number(out, id.number - first.number);
+    put_number(out, texts / 2);
+    for (uint64_t i = 0; i < texts && stream_next_text(e->value, &at, &text); i++) put_text(out, text);
+    put_number(out, texts + 4);
+}
+
+/* Writes as many entries as belong into one listpack. Returns how many. */
+static size_t put_node(struct buf *out, const struct rdb_element *entries, size_t count) {
+    struct buf body = {0}, head = {0};
+    struct stream_id first = stream_read_id(entries->name);
+    uint8_t id[STREAM_ID_BYTES];
+    size_t done = 0;
+    for (; done < count && done < NODE_ENTRIES_MAX && body.len < NODE_BYTES_MAX; done++) put_entry(&body, first, &entries[done]);
+    put_number(&head, done);
+    for (int i = 0; i < 3; i++) put_number(&head, 0); /* none are removed, and there are no common fields */
+    size_t len = 6 + head.len + body.len + 1;
+    rdb_put_length(out, sizeof id);
+    buf_put_bytes(out, stream_write_id(first, id));
+    rdb_put_length(out, len);
+    put_little_endian(out, len, 4);
+    put_little_endian(out, 0xffff, 2); /* the number of parts is not given */
+    buf_put_bytes(out, buf_bytes(&head));
+    buf_put_bytes(out, buf_bytes(&body));
+    buf_put_byte(out, 0xff);
+    buf_fini(&head);
+    buf_fini(&body);
+    return done;
+}
+
+static void put_id(struct buf *out, struct stream_id id) {
+    rdb_put_length(out, id.ms);
+    rdb_put_length(out, id.number);
+}
+
+void rdb_put_stream(struct buf *out, const struct rdb_element *elements, size_t count) {
+    bool has_state = count && !elements->name.len;
+    struct stream_state state = has_state ? stream_read_state(elements->value) : (struct stream_state){0};
+    const struct rdb_element *entries = elements + has_state;
+    struct buf nodes = {0};
+    uint64_t node_count = 0;
+    count -= has_state;
+    struct stream_id last = count ? stream_read_id(entries[count - 1].name) : state.last;
+    for (size_t done = 0; done < count; node_count++) done += put_node(&nodes, entries + done, count - done);
+    rdb_put_length(out, node_count);
+    buf_put_bytes(out, buf_bytes(&nodes));
+    rdb_put_length(out, count);
+    put_id(out, stream_id_compare(last, state.last) > 0 ? last : state.last);
+    put_id(out, count ? stream_read_id(entries->name) : (struct stream_id){0});
+    put_id(out, state.removed);
+    rdb_put_length(out, count + state.removed_count);
+    buf_fini(&nodes);
+}
+
+/* --------------------------------------------------------------------- reading */
+
+/* The parts of a listpack, which are read one after the other. */
+struct parts {
+    struct rdb_source *source;
+    const struct rdb_element *at;
+    size_t left;
+};
+
+static struct bytes next_part(struct parts *p) {
+    if (p->left) {
+        p->left--;
+        return p->at++->name;
+    }
+    rdb_fail(p->source);
+    return (struct bytes){0};
+}
+
+static uint64_t next_number(struct parts *p) {
+    int64_t number = 0;
+    if (!bytes_to_i64(next_part(p), &number)) rdb_fail(p->source);
+    return (uint64_t)number;
+}
+
+/* A count of parts that are still to come. */
+static uint64_t next_count(struct parts *p) {
+    uint64_t count = next_number(p);
+    if (count > p->left) rdb_fail(p->source);
+    return p->source->bad ? 0 : count;
+}
+
+static void add(struct rdb_source *s, struct bytes name, struct bytes value) {
+    struct rdb_value *v = s->value;
+    if (v->count == v->cap) v->elements = mem_realloc(v->elements, (v->cap = v->cap ? 2 * v->cap : 8) * sizeof *v->elements);
+    v->elements[v->count++] = (struct rdb_element){.name = name, .value = value};
+}
+
+static struct bytes keep(struct rdb_source *s, struct bytes text) {
+    uint8_t *copy = rdb_room(s, text.len);
+    return copy ? bytes_of(memcpy(copy, text.data, text.len), text.len) : (struct bytes){0};
+}
+
+static void read_entry(struct parts *p, struct stream_id first, const struct rdb_element *common, uint64_t common_count) {
+    struct buf entry = {0};
+    uint8_t name[STREAM_ID_BYTES];
+    uint64_t flags = next_number(p);
+    struct stream_id id = {first.ms + next_number(p), 0};
+    id.number = first.number + next_number(p);
+    bool same = flags & ENTRY_COMMON;
+    uint64_t count = same ? common_count : next_count(p);
+    stream_begin_entry(&entry, 2 * count);
+    for (uint64_t i = 0; i < count && !p->source->bad; i++) {
+        stream_put_text(&entry, same ? common[i].name : next_part(p));
+        stream_put_text(&entry, next_part(p));
+    }
+    next_part(p);
+    if (!count) rdb_fail(p->source);
+    if (!p->source->bad && !(flags & ENTRY_REMOVED))
+        add(p->source, keep(p->source, stream_write_id(id, name)), keep(p->source, buf_bytes(&entry)));
+    buf_fini(&entry);
+}
+
+static void read_node(struct rdb_source *s) {
+    struct rdb_value texts = {.kind = RDB_LIST, .chunk_bytes_max = s->value->chunk_bytes_max};
+    struct bytes name = rdb_take_text(s), text = rdb_take_text(s);
+    struct rdb_source inside = rdb_inside(s, text, &texts);
+    rdb_add_listpack(&inside, text);
+    if (inside.bad || name.len != STREAM_ID_BYTES) rdb_fail(s);
+    struct parts p = {s, texts.elements, texts.count};
+    next_number(&p); /* how many entries there are, */
+    next_number(&p); /* and how many are removed */
+    uint64_t common_count = next_count(&p);
+    const struct rdb_element *common = p.at;
+    for (uint64_t i = 0; i < common_count; i++) next_part(&p);
+    next_part(&p);
+    while (!s->bad && p.left) read_entry(&p, stream_read_id(name), common, common_count);
+    rdb_value_fini(&texts);
+}
+
+static struct stream_id take_id(struct rdb_source *s) {
+    struct stream_id id = {rdb_take_number(s), 0};
+    id.number = rdb_take_number(s);
+    return id;
+}
+
+/* Ids must grow, and none is beyond the last one. */
+static bool in_order(const struct rdb_value *v, struct stream_id last) {
+    for (size_t i = 2; i < v->count; i++)
+        if (bytes_compare(v->elements[i - 1].name, v->elements[i].name) >= 0) return false;
+    return v->count < 2 || stream_id_compare(stream_read_id(v->elements[v->count - 1].name), last) <= 0;
+}
+
+void rdb_add_stream(struct rdb_source *s, bool newer) {
+    uint8_t text[STREAM_STATE_BYTES];
+    add(s, (struct bytes){0}, (struct bytes){0}); /* the state */
+    for (uint64_t nodes = rdb_take_count(s); nodes && !s->bad; nodes--) read_node(s);
+    uint64_t length = rdb_take_number(s), added = length;
+    struct stream_state state = {.last = take_id(s)};
+    if (newer) {
+        take_id(s); /* the first one */
+        state.removed = take_id(s);
+        added = rdb_take_number(s);
+    }
+    if (length != s->value->count - 1 || added < length || !in_order(s->value, state.last)) rdb_fail(s);
+    state.removed_count = added - length;
+    s->value->elements[0].value = keep(s, stream_write_state(&state, text));
+    rdb_add_groups(s, newer);
+}

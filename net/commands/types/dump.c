@@ -1,0 +1,202 @@
+/* DUMP and RESTORE: values as bytes, to move them to another server and back (rdb.h). */
+#include "lattice/score.h"
+#include "net/commands/engine/final.h"
+#include "net/commands/types/group.h"
+#include "net/commands/rdb/rdb.h"
+
+/* Streams are dumped by put_stream. */
+static const struct {
+    enum key_type type;
+    enum rdb_kind kind;
+} KINDS[] = {{KEY_LIST, RDB_LIST}, {KEY_SET, RDB_SET}, {KEY_HASH, RDB_HASH}, {KEY_ZSET, RDB_ZSET}};
+enum { KIND_COUNT = sizeof KINDS / sizeof *KINDS };
+
+static void put_field(struct buf *out, const struct place *place, enum rdb_kind kind, const struct field *field) {
+    struct scratch scratch;
+    if (kind != RDB_LIST) rdb_put_text(out, field_name(field)); /* the name of an item is its position */
+    if (kind == RDB_HASH || kind == RDB_LIST) rdb_put_text(out, field_value(place->shard, place->type, field, &scratch));
+    if (kind == RDB_ZSET) rdb_put_score(out, field_score(place->shard, field));
+}
+
+static void put_fields(struct buf *out, const struct place *place, enum rdb_kind kind) {
+    size_t at = 0;
+    bool ordered = kind == RDB_LIST || kind == RDB_ZSET;
+    struct order_walk walk = {0};
+    if (ordered) walk = order_walk(key_order(place->key, place->type), 0);
+    rdb_begin(out, kind, key_field_count(place->key, place->type));
+    for (const struct field *field; (field = ordered ? order_next(&walk) : key_field_next(place->key, place->type, &at));)
+        put_field(out, place, kind, field);
+}
+
+static void put_stream(struct buf *out, const struct place *place) {
+    const struct ranked *order = key_order(place->key, KEY_STREAM);
+    struct rdb_element *elements = mem_alloc((size_t)(order->count + 1) * sizeof *elements);
+    struct order_walk walk = order_walk(order, 0);
+    struct scratch *scratch = mem_alloc(sizeof *scratch); /* only the state, which is first, may need it */
+    uint8_t(*ids)[STREAM_ID_BYTES] = mem_alloc((size_t)(order->count + 1) * sizeof *ids), *id = *ids;
+    for (size_t i = 0; i < order->count; i++) {
+        const struct field *field = order_next(&walk);
+        struct scratch other;
+        struct bytes name = field_name(field), value = field_value(place->shard, KEY_STREAM, field, i ? &other : scratch);
+        if (name.len == STREAM_ID_BYTES) name.data = memcpy(id, name.data, name.len), id += name.len; /* the walk does not keep the names */
+        elements[i] = (struct rdb_element){.name = name, .value = value};
+    }
+    rdb_begin(out, RDB_STREAM, order->count);
+    rdb_put_stream(out, elements, (size_t)order->count);
+    mem_free(ids);
+    mem_free(scratch);
+    mem_free(elements);
+}
+
+static void cmd_dump(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    struct scratch scratch;
+    struct buf out = {0};
+    if (!place.key) {
+        resp_null(call->out);
+        return;
+    }
+    if (place.type == KEY_STRING) {
+        rdb_begin(&out, RDB_STRING, 1);
+        rdb_put_text(&out, place_text(&place, &scratch));
+    }
+    if (place.type == KEY_STREAM) put_stream(&out, &place);
+    if (place.type == KEY_STREAM) dump_groups(call, &place, &out);
+    for (size_t i = 0; i < KIND_COUNT; i++)
+        if (KINDS[i].type == place.type) put_fields(&out, &place, KINDS[i].kind);
+    if (out.len) {
+        rdb_end(&out);
+        resp_bulk(call->out, buf_bytes(&out));
+    } else {
+        resp_error(call->out, "ERR the value has a type that this version of anneal does not know, so it cannot be dumped here");
+    }
+    buf_fini(&out);
+}
+
+/* ------------------------------------------------------------------- RESTORE */
+
+struct restore_options {
+    bool replace, absolute;
+    int64_t idle, frequency; /* only checked, since accesses are not tracked; -1: not given */
+};
+
+/* Reads the number behind IDLETIME or FREQ. Returns false after an error. */
+static bool read_access(struct call *call, struct bytes text, int64_t most, const char *error, int64_t *out) {
+    bool number = bytes_to_i64(text, out);
+    if (!number)
+        reply_not_integer(call);
+    else if (*out < 0 || *out > most)
+        resp_error(call->out, error);
+    return number && *out >= 0 && *out <= most;
+}
+
+/* [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
+static bool read_options(struct call *call, struct restore_options *o) {
+    *o = (struct restore_options){.idle = -1, .frequency = -1};
+    for (size_t i = 4; i < call->argc; i++) {
+        struct bytes word = call->argv[i];
+        bool more = i + 1 < call->argc;
+        if (bytes_is(word, "replace")) {
+            o->replace = true;
+        } else if (bytes_is(word, "absttl")) {
+            o->absolute = true;
+        } else if (bytes_is(word, "idletime") && more && o->frequency == -1) {
+            if (!read_access(call, call->argv[++i], INT64_MAX, "ERR Invalid IDLETIME value, must be >= 0", &o->idle)) return false;
+        } else if (bytes_is(word, "freq") && more && o->idle == -1) {
+            if (!read_access(call, call->argv[++i], 255, "ERR Invalid FREQ value, must be >= 0 and <= 255", &o->frequency)) return false;
+        } else {
+            reply_syntax(call);
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool read_ttl(struct call *call, int64_t *ttl) {
+    bool number = bytes_to_i64(call->argv[2], ttl);
+    if (!number)
+        reply_not_integer(call);
+    else if (*ttl < 0)
+        resp_error(call->out, "ERR Invalid TTL value, must be >= 0");
+    return number && *ttl >= 0;
+}
+
+/* Turns a time to live into Unix time. 0 means that the key does not expire. */
+static bool find_expiry(struct call *call, int64_t ttl, bool absolute, int64_t *at_ms) {
+    *at_ms = ttl ? ttl : EXPIRY_NEVER;
+    bool good = !ttl || (ttl != EXPIRY_NEVER && (absolute || !__builtin_add_overflow(ttl, call_later_ms(call), at_ms)));
+    if (!good) reply_expire_time(call);
+    return good;
+}
+
+static bool read_value(struct call *call, struct rdb_value *value) {
+    if (!rdb_is_intact(call->argv[3])) {
+        resp_error(call->out, "ERR DUMP payload version or checksum are wrong");
+    } else if (!rdb_read(call->argv[3], value)) {
+        resp_error(call->out, "ERR Bad data format");
+    } else {
+        return true;
+    }
+    return false;
+}
+
+static void write_value(struct call *call, const struct place *to, const struct rdb_value *value) {
+    uint8_t packed[SCORE_BYTES_MAX];
+    for (size_t i = 0; i < value->count; i++) {
+        const struct rdb_element *e = &value->elements[i];
+        switch (value->kind) {
+        case RDB_STRING:
+            shard_set(to->shard, to->ref, e->name, false, call->now_ms);
+            break;
+        case RDB_LIST:
+            shard_insert_item(to->shard, to->ref, i, e->name, call->now_ms);
+            break;
+        case RDB_SET:
+            shard_add_member(to->shard, to->ref, e->name, call->now_ms);
+            break;
+        case RDB_HASH:
+            shard_set_field(to->shard, to->ref, e->name, e->value, call->now_ms);
+            break;
+        case RDB_STREAM:
+            shard_write_field(to->shard, to->ref, KEY_STREAM, e->name, e->value, call->now_ms);
+            break;
+        case RDB_ZSET:
+            shard_write_field(to->shard, to->ref, KEY_ZSET, e->name, score_pack(e->score, packed), call->now_ms);
+        }
+    }
+    restore_groups(call, to, value->groups, value->group_count);
+}
+
+/* Replaces the key. If its time is over already, it is only removed. */
+static void restore(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms) {
+    if (place->key) shard_delete(place->shard, place->ref, call->now_ms);
+    if (at_ms > call->now_ms) {
+        write_value(call, place, value);
+        if (at_ms != EXPIRY_NEVER) shard_expire(place->shard, place->ref, at_ms, call->now_ms);
+    }
+    resp_status(call->out, "OK");
+}
+
+/* RESTORE key ttl dump [options] */
+static void cmd_restore(struct call *call) {
+    struct restore_options o;
+    struct rdb_value value;
+    int64_t ttl, at_ms;
+    if (!read_options(call, &o)) return;
+    struct place place = call_place(call, call->argv[1]);
+    if (place.key && !o.replace) {
+        resp_error(call->out, "BUSYKEY Target key name already exists.");
+        return;
+    }
+    if (!read_ttl(call, &ttl) || !read_value(call, &value)) return;
+    if (find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY)))
+        restore(call, &place, &value, at_ms);
+    rdb_value_fini(&value);
+}
+
+static const struct command rows[] = {
+    {"dump", cmd_dump, 2, COMMAND_READ, 1, 1, 1, "key", "2.6.0", "O(N) for N elements", "Get the value at a key as bytes, for RESTORE"},
+    {"restore", cmd_restore, -4, COMMAND_WRITE, 1, 1, 1, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+     "2.6.0", "O(N) for N elements, O(N*log(N)) for a sorted set", "Create a key from the bytes that DUMP returned"},
+};
+COMMAND_TABLE(dump_commands, "generic", rows);

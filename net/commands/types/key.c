@@ -1,0 +1,214 @@
+/* Commands on keys of any type. */
+#include "net/clients/session.h"
+#include "net/clients/tracking.h"
+#include "net/commands/engine/code.h"
+#include "net/commands/engine/final.h"
+
+static void cmd_del(struct call *call) {
+    int64_t removed = 0;
+    for (size_t i = 1; i < call->argc; i++)
+        if (!call_may_delete(call, call->argv[i])) return;
+    for (size_t i = 1; i < call->argc; i++) {
+        struct place place = call_place(call, call->argv[i]);
+        removed += call_delete(call, call->argv[i], &place);
+    }
+    resp_integer(call->out, removed);
+}
+
+/* A key that is named twice counts twice, as in Redis. */
+static void cmd_exists(struct call *call) {
+    int64_t there = 0;
+    for (size_t i = 1; i < call->argc; i++) {
+        struct place place = call_place(call, call->argv[i]);
+        there += place_exists(call, &place, NULL);
+    }
+    resp_integer(call->out, there);
+}
+
+static void cmd_type(struct call *call) {
+    resp_status(call->out, type_table[call_place(call, call->argv[1]).type].name);
+}
+
+/* ---------------------------------------------------------------- expiring */
+
+struct expire_rule {
+    bool nx, xx, gt, lt;
+};
+
+static bool read_rule(struct call *call, struct expire_rule *rule) {
+    for (size_t i = 3; i < call->argc; i++) {
+        struct bytes word = call->argv[i];
+        if (bytes_is(word, "nx"))
+            rule->nx = true;
+        else if (bytes_is(word, "xx"))
+            rule->xx = true;
+        else if (bytes_is(word, "gt"))
+            rule->gt = true;
+        else if (bytes_is(word, "lt"))
+            rule->lt = true;
+        else {
+            struct buf text = {0};
+            buf_printf(&text, "ERR Unsupported option %.*s", (int)(word.len > 64 ? 64 : word.len), (const char *)word.data);
+            buf_put_byte(&text, 0);
+            resp_error(call->out, (const char *)text.data);
+            buf_fini(&text);
+            return false;
+        }
+    }
+    if (rule->nx && (rule->xx || rule->gt || rule->lt)) {
+        resp_error(call->out, "ERR NX and XX, GT or LT options at the same time are not compatible");
+        return false;
+    }
+    if (rule->gt && rule->lt) {
+        resp_error(call->out, "ERR GT and LT options at the same time are not compatible");
+        return false;
+    }
+    return true;
+}
+
+/* A key without an expiry counts as one that expires infinitely late, as in Redis. */
+static bool rule_allows(const struct expire_rule *rule, int64_t current, int64_t wanted) {
+    bool has = current != EXPIRY_NEVER;
+    return !(rule->nx && has) && !(rule->xx && !has) && !(rule->gt && (!has || wanted <= current)) &&
+           !(rule->lt && has && wanted >= current);
+}
+
+static void expire(struct call *call, bool seconds, bool absolute) {
+    struct expire_rule rule = {0};
+    int64_t at, from_ms = absolute ? call->now_ms : call_later_ms(call);
+    if (!read_rule(call, &rule)) return;
+    if (!bytes_to_i64(call->argv[2], &at)) {
+        reply_not_integer(call);
+        return;
+    }
+    if ((seconds && __builtin_mul_overflow(at, 1000, &at)) || (!absolute && __builtin_add_overflow(at, from_ms, &at)) ||
+        at == EXPIRY_NEVER) {
+        reply_expire_time(call);
+        return;
+    }
+    struct place place = call_place(call, call->argv[1]);
+    bool allowed = place.key ? rule_allows(&rule, key_expiry(place.key), at) : call->argc == 3;
+    if (allowed && at <= from_ms && !call_may_end(call, ENDS_ANYWAY)) return;
+    if (!place.key || !allowed) {
+        resp_integer(call->out, 0);
+        return;
+    }
+    if (at <= from_ms)
+        shard_delete(place.shard, place.ref, call->now_ms);
+    else
+        shard_expire(place.shard, place.ref, at, call->now_ms);
+    resp_integer(call->out, 1);
+}
+
+static void cmd_expire(struct call *call) { expire(call, true, false); }
+static void cmd_pexpire(struct call *call) { expire(call, false, false); }
+static void cmd_expireat(struct call *call) { expire(call, true, true); }
+static void cmd_pexpireat(struct call *call) { expire(call, false, true); }
+
+static void cmd_persist(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    bool had = place.key && key_expiry(place.key) != EXPIRY_NEVER;
+    if (had) shard_expire(place.shard, place.ref, EXPIRY_NEVER, call->now_ms);
+    resp_integer(call->out, had);
+}
+
+/* Replies -2 if the key does not exist, and -1 if it does not expire. */
+static void reply_expiry(struct call *call, bool seconds, bool absolute) {
+    struct place place = call_place(call, call->argv[1]);
+    int64_t at;
+    bool exists = place_exists(call, &place, &at);
+    if (!exists || at == EXPIRY_NEVER) {
+        resp_integer(call->out, exists ? -1 : -2);
+        return;
+    }
+    int64_t ms = absolute ? at : at - call->now_ms;
+    resp_integer(call->out, seconds ? ms / 1000 + (ms % 1000 >= 500) : ms);
+}
+
+static void cmd_ttl(struct call *call) { reply_expiry(call, true, false); }
+static void cmd_pttl(struct call *call) { reply_expiry(call, false, false); }
+static void cmd_expiretime(struct call *call) { reply_expiry(call, true, true); }
+static void cmd_pexpiretime(struct call *call) { reply_expiry(call, false, true); }
+
+/* ----------------------------------------------------------- the key space */
+
+static void cmd_dbsize(struct call *call) { resp_integer(call->out, (int64_t)node_database_counts(call->node, call->database).keys); }
+
+static bool flush_shard(struct call *call, uint32_t index, void *arg) {
+    (void)arg;
+    code_flush_shard(call, index);
+    return true;
+}
+
+static bool flush_database(struct call *call, uint32_t index, void *arg) {
+    (void)arg;
+    shard_flush_database(call->node->shards[index], call->database, call->now_ms);
+    return true;
+}
+
+static void flush_each_shard(struct call *call, call_visit visit) {
+    if (call->session) tracking_flush_begins(call->session);
+    call_each_shard(call, 0, visit, NULL);
+    if (call->session) tracking_flush_ends(call->session);
+}
+
+void call_flush_database(struct call *call) { flush_each_shard(call, flush_database); }
+
+/* Deletes the keys that this node knows, and not those that another node writes at the same time. */
+static void flush(struct call *call, call_visit visit) {
+    if (call->argc > 2 || (call->argc == 2 && !bytes_is(call->argv[1], "sync") && !bytes_is(call->argv[1], "async"))) {
+        reply_syntax(call);
+        return;
+    }
+    flush_each_shard(call, visit);
+    resp_status(call->out, "OK");
+}
+
+static void cmd_flushall(struct call *call) { flush(call, flush_shard); }
+static void cmd_flushdb(struct call *call) { flush(call, flush_database); }
+
+static bool swap(struct call *call, uint32_t index, void *arg) {
+    const unsigned *numbers = arg;
+    (void)index;
+    databases_swap(call->node, numbers[0], numbers[1], call->now_ms);
+    return true;
+}
+
+void command_swapdb(struct call *call) {
+    unsigned numbers[2];
+    if (!call_expects_int(call, call->argv[1], "ERR invalid first DB index") || !call_expects_int(call, call->argv[2], "ERR invalid second DB index")) return;
+    if (!call_database(call, call->argv[1], &numbers[0]) || !call_database(call, call->argv[2], &numbers[1])) return;
+    if (numbers[0] != numbers[1]) call_shard(call, call->node->databases.shard, swap, numbers);
+    resp_status(call->out, "OK");
+}
+
+static const struct command rows[] = {
+    {"del", cmd_del, -2, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 1, "key [key ...]", "1.0.0", "O(N) for N keys", "Delete keys"},
+    {"unlink", cmd_del, -2, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 1, "key [key ...]", "4.0.0", "O(N) for N keys", "Delete keys (as DEL)"},
+    {"exists", cmd_exists, -2, COMMAND_READ | COMMAND_BLIND, 1, -1, 1, "key [key ...]", "1.0.0", "O(N) for N keys", "Count how many of the keys exist"},
+    {"touch", cmd_exists, -2, COMMAND_READ | COMMAND_BLIND, 1, -1, 1,
+     "key [key ...]", "3.2.1", "O(N) for N keys", "Count how many of the keys exist (as EXISTS)"},
+    {"type", cmd_type, 2, COMMAND_READ, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the type of a key"},
+    {"expire", cmd_expire, -3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1,
+     "key seconds [NX | XX | GT | LT]", "1.0.0", "O(1)", "Let a key expire after seconds"},
+    {"pexpire", cmd_pexpire, -3, COMMAND_WRITE, 1, 1, 1,
+     "key milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)", "Let a key expire after milliseconds"},
+    {"expireat", cmd_expireat, -3, COMMAND_WRITE, 1, 1, 1,
+     "key unix-time-seconds [NX | XX | GT | LT]", "1.2.0", "O(1)", "Let a key expire at a Unix time in seconds"},
+    {"pexpireat", cmd_pexpireat, -3, COMMAND_WRITE, 1, 1, 1,
+     "key unix-time-milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)", "Let a key expire at a Unix time in milliseconds"},
+    {"persist", cmd_persist, 2, COMMAND_WRITE, 1, 1, 1, "key", "2.2.0", "O(1)", "Remove the expiry of a key"},
+    {"ttl", cmd_ttl, 2, COMMAND_READ | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the seconds until a key expires"},
+    {"pttl", cmd_pttl, 2, COMMAND_READ | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key", "2.6.0", "O(1)", "Get the milliseconds until a key expires"},
+    {"expiretime", cmd_expiretime, 2, COMMAND_READ | COMMAND_BLIND, 1, 1, 1, "key", "7.0.0", "O(1)", "Get the Unix time in seconds at which a key expires"},
+    {"pexpiretime", cmd_pexpiretime, 2, COMMAND_READ | COMMAND_BLIND, 1, 1, 1,
+     "key", "7.0.0", "O(1)", "Get the Unix time in milliseconds at which a key expires"},
+    {"dbsize", cmd_dbsize, 1, COMMAND_READ | COMMAND_EVERY_SHARD, 0, 0, 0, "", "1.0.0", "O(1)", "Count the keys of this database"},
+    {"flushall", cmd_flushall, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0,
+     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys that this node has seen, of all databases"},
+    {"flushdb", cmd_flushdb, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0,
+     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys of this database that this node has seen"},
+    {"swapdb", command_swapdb, 3, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0,
+     "index1 index2", "4.0.0", "O(1)", "Exchange the keys of two databases"},
+};
+COMMAND_TABLE(key_commands, "generic", rows);

@@ -1,0 +1,446 @@
+/* Lists. An item is an element whose name is its position (lattice/position.h), so access by index takes O(log n).
+ *
+ * Merging. Items that are pushed concurrently are all there afterwards, those of each node together. A pop removes the items that its node
+ * knew. So if two nodes pop at the same moment, both may get the same item. LSET replaces an item at its place: if it is popped at the same
+ * time, the new item stays. */
+#include "net/commands/engine/command.h"
+#include "net/commands/types/take.h"
+
+/* Finds the list argv[arg]. Returns false after the error WRONGTYPE. */
+static bool list_at(struct call *call, size_t arg, struct place *place) {
+    *place = call_place(call, call->argv[arg]);
+    return call_expects(call, place, KEY_LIST);
+}
+
+static uint64_t length_of(const struct place *place) { return place->key ? key_field_count(place->key, KEY_LIST) : 0; }
+
+static struct bytes text_of(const struct place *place, const struct field *item, struct scratch *scratch) {
+    return field_value(place->shard, KEY_LIST, item, scratch);
+}
+
+static struct bytes text_at(const struct place *place, uint64_t rank, struct scratch *scratch) {
+    return text_of(place, order_at(key_order(place->key, KEY_LIST), rank), scratch);
+}
+
+static bool read_integer(struct call *call, size_t arg, int64_t *out) {
+    bool good = bytes_to_i64(call->argv[arg], out);
+    if (!good) reply_not_integer(call);
+    return good;
+}
+
+/* Reads LEFT or RIGHT. */
+static bool read_end(struct call *call, size_t arg, bool *right) {
+    *right = bytes_is(call->argv[arg], "right");
+    bool good = *right || bytes_is(call->argv[arg], "left");
+    if (!good) reply_syntax(call);
+    return good;
+}
+
+/* Walks over the items, from either end. */
+struct walk {
+    struct order_walk at;
+    bool back;
+};
+
+static struct walk walk_from(const struct place *place, uint64_t rank, bool back) {
+    return (struct walk){order_walk(key_order(place->key, KEY_LIST), rank), back};
+}
+static const struct field *walk_next(struct walk *walk) { return walk->back ? order_prev(&walk->at) : order_next(&walk->at); }
+
+/* ----------------------------------------------------------------- pushing */
+
+static void push(struct call *call, bool right, bool only_to_list) {
+    struct place place;
+    if (!list_at(call, 1, &place)) return;
+    uint64_t length = length_of(&place);
+    bool pushes = length || !only_to_list;
+    for (size_t i = 2; pushes && i < call->argc; i++, length++)
+        shard_insert_item(place.shard, place.ref, right ? length : 0, call->argv[i], call->now_ms);
+    resp_integer(call->out, (int64_t)length);
+}
+
+static void cmd_lpush(struct call *call) { push(call, false, false); }
+static void cmd_rpush(struct call *call) { push(call, true, false); }
+static void cmd_lpushx(struct call *call) { push(call, false, true); }
+static void cmd_rpushx(struct call *call) { push(call, true, true); }
+
+/* LINSERT key BEFORE|AFTER pivot element */
+static void cmd_linsert(struct call *call) {
+    struct place place;
+    struct scratch scratch;
+    bool after = bytes_is(call->argv[2], "after");
+    if (!after && !bytes_is(call->argv[2], "before")) {
+        reply_syntax(call);
+        return;
+    }
+    if (!list_at(call, 1, &place)) return;
+    uint64_t length = length_of(&place), rank = 0;
+    if (length) {
+        struct walk walk = walk_from(&place, 0, false);
+        while (rank < length && !bytes_equal(text_of(&place, walk_next(&walk), &scratch), call->argv[3])) rank++;
+    }
+    bool found = rank < length;
+    if (found) shard_insert_item(place.shard, place.ref, rank + after, call->argv[4], call->now_ms);
+    resp_integer(call->out, !length ? 0 : found ? (int64_t)length + 1 : -1);
+}
+
+/* ----------------------------------------------------------------- reading */
+
+static void cmd_llen(struct call *call) {
+    struct place place;
+    if (list_at(call, 1, &place)) resp_integer(call->out, (int64_t)length_of(&place));
+}
+
+/* Turns an index into a rank. Negative ones count from the end. Returns false if there is no such item. */
+static bool rank_of_index(int64_t index, uint64_t length, uint64_t *rank) {
+    *rank = index < 0 ? length + (uint64_t)index : (uint64_t)index;
+    return *rank < length;
+}
+
+static void cmd_lindex(struct call *call) {
+    struct place place;
+    struct scratch scratch;
+    int64_t index;
+    uint64_t rank;
+    if (!list_at(call, 1, &place)) return;
+    if (!place.key) {
+        resp_null(call->out);
+        return;
+    }
+    if (!read_integer(call, 2, &index)) return;
+    if (rank_of_index(index, length_of(&place), &rank)) resp_bulk(call->out, text_at(&place, rank, &scratch));
+    else resp_null(call->out);
+}
+
+struct ranks {
+    uint64_t from, to; /* `to` is not included */
+};
+
+/* Reads the first and the last index of a range. */
+static bool read_range(struct call *call, int64_t index[2]) { return read_integer(call, 2, &index[0]) && read_integer(call, 3, &index[1]); }
+
+static struct ranks ranks_of(const int64_t index[2], uint64_t length) {
+    int64_t count = (int64_t)length, from = index[0] < 0 ? index[0] + count : index[0], last = index[1] < 0 ? index[1] + count : index[1];
+    if (from < 0) from = 0;
+    if (last >= count) last = count - 1;
+    return from > last ? (struct ranks){0, 0} : (struct ranks){(uint64_t)from, (uint64_t)last + 1};
+}
+
+/* Replies with items, the last one first if `back`. */
+static void put_items(struct call *call, const struct place *place, struct ranks r, bool back) {
+    struct scratch scratch;
+    resp_array(call->out, r.to - r.from);
+    if (r.from == r.to) return;
+    struct walk walk = walk_from(place, back ? r.to : r.from, back);
+    for (uint64_t i = r.from; i < r.to; i++) resp_bulk(call->out, text_of(place, walk_next(&walk), &scratch));
+}
+
+static void cmd_lrange(struct call *call) {
+    struct place place;
+    int64_t index[2];
+    if (read_range(call, index) && list_at(call, 1, &place)) put_items(call, &place, ranks_of(index, length_of(&place)), false);
+}
+
+/* LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len] */
+struct search {
+    uint64_t skip;    /* matches before the first one that counts */
+    uint64_t matches; /* how many are wanted */
+    uint64_t most;    /* how many items are compared */
+    bool back, list;  /* from the end; the reply is a list, also of one match */
+};
+
+static bool read_limit(struct call *call, size_t arg, const char *error, uint64_t *out) {
+    int64_t limit;
+    bool good = bytes_to_i64(call->argv[arg], &limit) && limit >= 0;
+    if (good) *out = limit ? (uint64_t)limit : UINT64_MAX; /* 0: no limit */
+    else resp_error(call->out, error);
+    return good;
+}
+
+static bool read_rank(struct call *call, size_t arg, struct search *s) {
+    int64_t rank;
+    if (!read_integer(call, arg, &rank)) return false;
+    if (!rank) {
+        resp_error(call->out, "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the "
+                              "end of the list");
+        return false;
+    }
+    s->back = rank < 0;
+    s->skip = rank == INT64_MIN ? 0 : (uint64_t)(rank < 0 ? -rank : rank) - 1; /* Redis takes the least number for -1 */
+    return true;
+}
+
+static bool read_search(struct call *call, struct search *s) {
+    *s = (struct search){.matches = 1, .most = UINT64_MAX};
+    for (size_t at = 3; at < call->argc; at += 2) {
+        struct bytes word = call->argv[at];
+        bool good, more = at + 1 < call->argc;
+        if (more && bytes_is(word, "rank")) good = read_rank(call, at + 1, s);
+        else if (more && bytes_is(word, "count")) good = s->list = read_limit(call, at + 1, "ERR COUNT can't be negative", &s->matches);
+        else if (more && bytes_is(word, "maxlen")) good = read_limit(call, at + 1, "ERR MAXLEN can't be negative", &s->most);
+        else good = false, reply_syntax(call);
+        if (!good) return false;
+    }
+    return true;
+}
+
+/* Appends the indexes of the matches to `found`. */
+static void search(const struct place *place, struct bytes text, const struct search *s, struct buf *found) {
+    uint64_t length = length_of(place), skip = s->skip, left = s->matches;
+    struct scratch scratch;
+    if (!length) return;
+    struct walk walk = walk_from(place, s->back ? length : 0, s->back);
+    for (uint64_t i = 0; i < length && i < s->most && left; i++) {
+        if (!bytes_equal(text_of(place, walk_next(&walk), &scratch), text)) continue;
+        if (skip && skip--) continue;
+        buf_put(found, &(uint64_t){s->back ? length - 1 - i : i}, sizeof(uint64_t));
+        left--;
+    }
+}
+
+static void cmd_lpos(struct call *call) {
+    struct place place;
+    struct search s;
+    struct buf found = {0};
+    if (!read_search(call, &s) || !list_at(call, 1, &place)) return;
+    search(&place, call->argv[2], &s, &found);
+    const uint64_t *index = (const uint64_t *)(const void *)found.data;
+    size_t count = found.len / sizeof *index;
+    if (s.list) resp_array(call->out, count);
+    else if (!count) resp_null(call->out);
+    for (size_t i = 0; i < count; i++) resp_integer(call->out, (int64_t)index[i]);
+    buf_fini(&found);
+}
+
+/* ---------------------------------------------------------------- changing */
+
+static void cmd_lset(struct call *call) {
+    struct place place;
+    int64_t index;
+    uint64_t rank;
+    if (!list_at(call, 1, &place)) return;
+    if (!place.key) {
+        resp_error(call->out, "ERR no such key");
+        return;
+    }
+    if (!read_integer(call, 2, &index)) return;
+    if (!rank_of_index(index, length_of(&place), &rank)) {
+        resp_error(call->out, "ERR index out of range");
+        return;
+    }
+    shard_replace_item(place.shard, place.ref, rank, call->argv[3], call->now_ms);
+    resp_status(call->out, "OK");
+}
+
+static void remove_items(struct call *call, const struct place *place, struct ranks r) {
+    if (r.to - r.from == length_of(place) && r.to > 1) {
+        shard_delete(place->shard, place->ref, call->now_ms);
+        return;
+    }
+    if (r.to > r.from) shard_remove_items(place->shard, place->ref, KEY_LIST, r.from, r.to - r.from, call->now_ms);
+}
+
+static void cmd_ltrim(struct call *call) {
+    struct place place;
+    int64_t index[2];
+    if (!read_range(call, index) || !list_at(call, 1, &place)) return;
+    uint64_t length = length_of(&place);
+    struct ranks keep = ranks_of(index, length);
+    if (keep.from == keep.to) {
+        remove_items(call, &place, (struct ranks){0, length});
+    } else {
+        remove_items(call, &place, (struct ranks){keep.to, length});
+        call_place_again(call, &place);
+        remove_items(call, &place, (struct ranks){0, keep.from});
+    }
+    resp_status(call->out, "OK");
+}
+
+/* LREM key count element: removes the first `count` matches; the last ones if it is negative; all if it is 0. */
+static void cmd_lrem(struct call *call) {
+    struct place place;
+    int64_t count;
+    struct buf found = {0};
+    if (!read_integer(call, 2, &count) || !list_at(call, 1, &place)) return;
+    struct search s = {.matches = !count ? UINT64_MAX : count < 0 ? 0 - (uint64_t)count : (uint64_t)count, .most = UINT64_MAX, .back = count < 0};
+    search(&place, call->argv[3], &s, &found);
+    const uint64_t *rank = (const uint64_t *)(const void *)found.data;
+    size_t matches = found.len / sizeof *rank;
+    for (size_t i = 0; i < matches; i++) shard_remove_item(place.shard, place.ref, rank[s.back ? i : matches - 1 - i], call->now_ms);
+    resp_integer(call->out, (int64_t)matches);
+    buf_fini(&found);
+}
+
+/* ----------------------------------------------------------------- popping */
+
+/* Replies with items from one end, in the order in which they are taken, and removes them. */
+static void take_items(struct call *call, const struct place *place, bool right, uint64_t want) {
+    uint64_t length = length_of(place);
+    if (want > length) want = length;
+    struct ranks r = right ? (struct ranks){length - want, length} : (struct ranks){0, want};
+    put_items(call, place, r, right);
+    remove_items(call, place, r);
+}
+
+static void pop(struct call *call, bool right) {
+    struct place place;
+    struct scratch scratch;
+    int64_t want = 1;
+    bool counted = call->argc == 3;
+    if (call->argc > 3) {
+        reply_arity(call, call->command->name);
+        return;
+    }
+    if (counted && (!bytes_to_i64(call->argv[2], &want) || want < 0)) {
+        resp_error(call->out, "ERR value is out of range, must be positive");
+        return;
+    }
+    if (!list_at(call, 1, &place)) return;
+    if (!place.key) {
+        if (counted) resp_null_array(call->out);
+        else resp_null(call->out);
+    } else if (counted) {
+        take_items(call, &place, right, (uint64_t)want);
+    } else {
+        uint64_t rank = right ? length_of(&place) - 1 : 0;
+        resp_bulk(call->out, text_at(&place, rank, &scratch));
+        shard_remove_item(place.shard, place.ref, rank, call->now_ms);
+    }
+}
+
+static void cmd_lpop(struct call *call) { pop(call, false); }
+static void cmd_rpop(struct call *call) { pop(call, true); }
+
+/* Replies with the name of the key, and with the items. */
+static void serve_items(struct call *call, size_t key, const struct take *take) {
+    struct place place = call_place(call, call->argv[key]);
+    resp_array(call->out, 2);
+    resp_bulk(call->out, call->argv[key]);
+    take_items(call, &place, take->last, take->want);
+}
+
+static void cmd_lmpop(struct call *call) {
+    struct take take;
+    struct place place;
+    if (!take_arguments(call, 1, "left", "right", &take)) return;
+    for (size_t i = take.first_key; i < take.first_key + take.keys; i++) {
+        if (!list_at(call, i, &place)) return;
+        if (!place.key) continue;
+        serve_items(call, i, &take);
+        return;
+    }
+    resp_null_array(call->out);
+}
+
+static void cmd_blmpop(struct call *call) {
+    struct taking t = {.type = KEY_LIST, .timeout = 1, .serve = serve_items};
+    if (take_arguments(call, 2, "left", "right", &t.take)) take_or_wait(call, &t);
+}
+
+static void serve_item(struct call *call, size_t key, const struct take *take) {
+    struct place place = call_place(call, call->argv[key]);
+    struct scratch scratch;
+    uint64_t rank = take->last ? length_of(&place) - 1 : 0;
+    resp_array(call->out, 2);
+    resp_bulk(call->out, call->argv[key]);
+    resp_bulk(call->out, text_at(&place, rank, &scratch));
+    shard_remove_item(place.shard, place.ref, rank, call->now_ms);
+}
+
+static void wait_and_pop(struct call *call, bool right) {
+    take_or_wait(call, &(struct taking){.type = KEY_LIST, .take = {.first_key = 1, .keys = call->argc - 2, .last = right},
+                                        .timeout = call->argc - 1, .serve = serve_item});
+}
+
+static void cmd_blpop(struct call *call) { wait_and_pop(call, false); }
+static void cmd_brpop(struct call *call) { wait_and_pop(call, true); }
+
+/* Moves an item from one end of argv[1] to one end of argv[2]. It is removed last: if both are one list, that always has an item, and so
+ * keeps its expiry. */
+static void move(struct call *call, bool from_right, bool to_right) {
+    struct place from, to;
+    struct scratch scratch;
+    struct buf text = {0};
+    if (!list_at(call, 1, &from)) return;
+    if (!from.key) {
+        resp_null(call->out);
+        return;
+    }
+    if (!list_at(call, 2, &to)) return;
+    bool same = bytes_equal(call->argv[1], call->argv[2]);
+    uint64_t rank = from_right ? length_of(&from) - 1 : 0;
+    buf_put_bytes(&text, text_at(&from, rank, &scratch)); /* a copy, since the write may move the item */
+    shard_insert_item(to.shard, to.ref, to_right ? length_of(&to) : 0, buf_bytes(&text), call->now_ms);
+    shard_remove_item(from.shard, from.ref, rank + (same && !to_right), call->now_ms);
+    resp_bulk(call->out, buf_bytes(&text));
+    buf_fini(&text);
+}
+
+static void cmd_lmove(struct call *call) {
+    bool from_right, to_right;
+    if (read_end(call, 3, &from_right) && read_end(call, 4, &to_right)) move(call, from_right, to_right);
+}
+
+static void cmd_rpoplpush(struct call *call) { move(call, true, false); }
+
+static void serve_move(struct call *call, size_t key, const struct take *take) {
+    (void)key;
+    move(call, take->last, take->to_last);
+}
+
+static void wait_and_move(struct call *call, bool from_right, bool to_right) {
+    take_or_wait(call, &(struct taking){.type = KEY_LIST, .take = {.first_key = 1, .keys = 1, .last = from_right, .to_last = to_right},
+                                        .timeout = call->argc - 1, .serve = serve_move, .single = true});
+}
+
+static void cmd_blmove(struct call *call) {
+    bool from_right, to_right;
+    if (read_end(call, 3, &from_right) && read_end(call, 4, &to_right)) wait_and_move(call, from_right, to_right);
+}
+
+static void cmd_brpoplpush(struct call *call) { wait_and_move(call, true, false); }
+
+#define PUSH_COST "O(1) for each element"
+#define SCAN_COST "O(N) for N elements"
+#define WAITS (COMMAND_WRITE | COMMAND_CLIENT | COMMAND_WAITS)
+
+static const struct command rows[] = {
+    {"lpush", cmd_lpush, -3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1,
+     "key element [element ...]", "1.0.0", PUSH_COST, "Add elements in front of a list"},
+    {"rpush", cmd_rpush, -3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1,
+     "key element [element ...]", "1.0.0", PUSH_COST, "Add elements at the end of a list"},
+    {"lpushx", cmd_lpushx, -3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1,
+     "key element [element ...]", "2.2.0", PUSH_COST, "Add elements in front of a list if it exists"},
+    {"rpushx", cmd_rpushx, -3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1,
+     "key element [element ...]", "2.2.0", PUSH_COST, "Add elements at the end of a list if it exists"},
+    {"linsert", cmd_linsert, 5, COMMAND_WRITE, 1, 1, 1,
+     "key (BEFORE | AFTER) pivot element", "2.2.0", "O(N) for N elements before the pivot", "Add an element beside the first one that equals the pivot"},
+    {"llen", cmd_llen, 2, COMMAND_READ, 1, 1, 1, "key", "1.0.0", "O(1)", "Count the elements"},
+    {"lindex", cmd_lindex, 3, COMMAND_READ, 1, 1, 1, "key index", "1.0.0", "O(log(N)) for N elements", "Get an element by its index"},
+    {"lrange", cmd_lrange, 4, COMMAND_READ, 1, 1, 1, "key start stop", "1.0.0", "O(log(N)+M) for M of N elements", "Get a range of elements"},
+    {"lpos", cmd_lpos, -3, COMMAND_READ, 1, 1, 1,
+     "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "6.0.6", SCAN_COST, "Find the indexes of equal elements"},
+    {"lset", cmd_lset, 4, COMMAND_WRITE, 1, 1, 1, "key index element", "1.0.0", "O(log(N)) for N elements", "Replace an element"},
+    {"ltrim", cmd_ltrim, 4, COMMAND_WRITE, 1, 1, 1,
+     "key start stop", "1.0.0", "O(M*log(N)) for M of N elements that are removed", "Remove the elements outside of a range"},
+    {"lrem", cmd_lrem, 4, COMMAND_WRITE, 1, 1, 1, "key count element", "1.0.0", SCAN_COST, "Remove equal elements"},
+    {"lpop", cmd_lpop, -2, COMMAND_WRITE, 1, 1, 1, "key [count]", "1.0.0", "O(M) for M elements", "Take elements from the front of a list"},
+    {"rpop", cmd_rpop, -2, COMMAND_WRITE, 1, 1, 1, "key [count]", "1.0.0", "O(M) for M elements", "Take elements from the end of a list"},
+    {"lmpop", cmd_lmpop, -4, COMMAND_WRITE, KEYS_COUNTED(1), 0, 0, "numkeys key [key ...] (LEFT | RIGHT) [COUNT count]",
+     "7.0.0", "O(K+M) for K keys and M elements", "Take elements from the first list that has any"},
+    {"lmove", cmd_lmove, 5, COMMAND_WRITE, 1, 2, 1,
+     "source destination (LEFT | RIGHT) (LEFT | RIGHT)", "6.2.0", "O(1)", "Move an element from one end of a list to one of another"},
+    {"rpoplpush", cmd_rpoplpush, 3, COMMAND_WRITE, 1, 2, 1,
+     "source destination", "1.2.0", "O(1)", "Move the last element of a list to the front of another"},
+    {"blpop", cmd_blpop, -3, WAITS, 1, -2, 1,
+     "key [key ...] timeout", "2.0.0", "O(K) for K keys", "Take the first element of a list, or wait for one"},
+    {"brpop", cmd_brpop, -3, WAITS, 1, -2, 1,
+     "key [key ...] timeout", "2.0.0", "O(K) for K keys", "Take the last element of a list, or wait for one"},
+    {"blmpop", cmd_blmpop, -5, WAITS, KEYS_COUNTED(2), 0, 0, "timeout numkeys key [key ...] (LEFT | RIGHT) [COUNT count]",
+     "7.0.0", "O(K+M) for K keys and M elements", "Take elements from the first list that has any, or wait for one"},
+    {"blmove", cmd_blmove, 6, WAITS, 1, 2, 1, "source destination (LEFT | RIGHT) (LEFT | RIGHT) timeout",
+     "6.2.0", "O(1)", "Move an element from one list to another, or wait for one"},
+    {"brpoplpush", cmd_brpoplpush, 4, WAITS, 1, 2, 1,
+     "source destination timeout", "2.2.0", "O(1)", "Move the last element of a list to the front of another, or wait for one"},
+};
+COMMAND_TABLE(list_commands, "list", rows);

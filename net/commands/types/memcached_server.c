@@ -1,0 +1,106 @@
+/* The commands of memcached that are about the whole server. */
+#include "core/log.h"
+#include "net/clients/session.h"
+#include "net/commands/types/memcached.h"
+#include "net/metrics.h"
+#include "net/options.h"
+
+/* flush_all [exptime]. A later one replaces one that still waits for its time. */
+void memcached_flush_all(struct call *call) {
+    int64_t exptime = 0;
+    if (call->argc > 1) memcached_signed(call->argv[1], &exptime);
+    bool waits = exptime > 0 && item_time(call, exptime) > call->now_ms;
+    atomic_store(&call->session->host->flush_at_ms, waits ? item_time(call, exptime) : 0);
+    if (!waits) call_flush_database(call);
+    memcached_line(call->out, "OK");
+}
+
+/* verbosity 0, 1 and 2 are the log levels notice, verbose and debug. */
+void memcached_verbosity(struct call *call) {
+    struct config *config = call->session->host->config;
+    uint64_t level = 0;
+    size_t failed;
+    struct buf why = {0};
+    memcached_unsigned(call->argv[1], &level);
+    struct config_pair pair = {bytes_str("loglevel"), bytes_str(!level ? "notice" : level == 1 ? "verbose" : "debug")};
+    if (config_set(config, &pair, 1, &failed, &why) == STATUS_OK) log_level_set((enum log_level)config_integer(config, OPTION_LOGLEVEL));
+    buf_fini(&why);
+    memcached_line(call->out, "OK");
+}
+
+/* ------------------------------------------------------------------- stats */
+
+/* The metrics of INFO that memcached has, too. They count the clients of both protocols. */
+static const struct {
+    const char *theirs, *ours;
+} SHARED[] = {
+    {"pid", "process_id"}, {"uptime", "uptime_in_seconds"}, {"pointer_size", "arch_bits"}, {"rusage_user", "used_cpu_user"},
+    {"rusage_system", "used_cpu_sys"}, {"max_connections", "maxclients"}, {"curr_connections", "connected_clients"},
+    {"total_connections", "total_connections_received"}, {"rejected_connections", "rejected_connections"}, {"get_hits", "keyspace_hits"},
+    {"get_misses", "keyspace_misses"}, {"auth_errors", "acl_access_denied_auth"}, {"bytes_read", "total_net_input_bytes"},
+    {"bytes_written", "total_net_output_bytes"}, {"limit_maxbytes", "maxmemory"}, {"threads", "io_threads"}, {"bytes", "used_memory"},
+    {"evictions", "evicted_keys"}, {"reclaimed", "expired_keys"},
+};
+
+static void put_shared(void *out, const char *prefix, const struct metric *m, const void *values) {
+    for (size_t i = 0; !*prefix && i < sizeof SHARED / sizeof *SHARED; i++) {
+        if (strcmp(SHARED[i].ours, m->name) != 0) continue;
+        buf_printf(out, "STAT %s ", SHARED[i].theirs);
+        metric_put_value(m, values, out);
+        buf_put(out, "\r\n", 2);
+    }
+}
+
+static void put_stat(struct buf *out, const char *name, uint64_t value) { buf_printf(out, "STAT %s %llu\r\n", name, (unsigned long long)value); }
+
+static uint64_t calls_of(struct host *h, enum memcached_command first, enum memcached_command last) {
+    struct command_totals *totals = mem_alloc(sizeof *totals);
+    uint64_t calls = 0;
+    for (enum memcached_command which = first; which <= last; which++)
+        if (command_totals(h, command_number(memcached_command(which)), totals)) calls += totals->calls;
+    mem_free(totals);
+    return calls;
+}
+
+static void put_general(struct call *call) {
+    struct host *h = call->session->host;
+    struct snapshot *snapshot = metrics_take(h);
+    uint64_t hits, misses;
+    metrics_each(snapshot, put_shared, call->out);
+    command_lookups(h, &hits, &misses);
+    memcached_line(call->out, "STAT version " VERSION_AS_MEMCACHED);
+    put_stat(call->out, "time", (uint64_t)call->now_ms / 1000);
+    put_stat(call->out, "curr_items", metrics_databases(snapshot)->keys);
+    put_stat(call->out, "cmd_get", hits + misses);
+    put_stat(call->out, "cmd_set", calls_of(h, MC_SET, MC_CAS) + calls_of(h, MC_MS, MC_MS_READS));
+    put_stat(call->out, "cmd_touch", calls_of(h, MC_TOUCH, MC_TOUCH) + calls_of(h, MC_GAT, MC_GATS));
+    put_stat(call->out, "cmd_flush", calls_of(h, MC_FLUSH_ALL, MC_FLUSH_ALL));
+    metrics_free(snapshot);
+}
+
+static void put_settings(struct call *call) {
+    static const struct {
+        const char *name;
+        int option;
+    } settings[] = {{"maxbytes", OPTION_MAXMEMORY}, {"maxconns", OPTION_MAXCLIENTS}, {"tcpport", OPTION_MEMCACHED_PORT}, {"num_threads", OPTION_THREADS},
+                    {"tcp_backlog", OPTION_TCP_BACKLOG}, {"item_size_max", OPTION_MEMCACHED_MAX_ITEM_SIZE}, {"idle_timeout", OPTION_TIMEOUT}};
+    for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
+        put_stat(call->out, settings[i].name, (uint64_t)config_integer(call->session->host->config, settings[i].option));
+}
+
+/* `stats items` and `stats slabs` list the classes of slabs, of which there are none here. */
+void memcached_stats(struct call *call) {
+    const char *last = "END";
+    if (call->argc == 1) {
+        put_general(call);
+    } else if (bytes_is(call->argv[1], "settings")) {
+        put_settings(call);
+    } else if (bytes_is(call->argv[1], "reset")) {
+        host_reset_stats(call->session->host);
+        counts_renew(call->session->host, call->session->counts);
+        last = "RESET";
+    } else if (!bytes_is(call->argv[1], "items") && !bytes_is(call->argv[1], "slabs")) {
+        last = "ERROR";
+    }
+    memcached_line(call->out, last);
+}

@@ -1,0 +1,675 @@
+/* Streams. lattice/stream.h says how they are stored. Consumer groups are in group.c and group_read.c.
+ *
+ * Merging. Entries of all nodes are there afterwards, sorted by id. `XADD *` never makes the same id on two nodes, since the lower bits of
+ * the second number are those of the node. An entry of another node may arrive below the last id that a client has read, so XREAD can miss
+ * it. If clients choose equal ids on two nodes, all nodes show the later entry. */
+#include <errno.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lattice/position.h"
+#include "lattice/stream.h"
+#include "net/clients/session.h"
+#include "net/commands/types/group.h"
+#include "net/commands/types/take.h"
+
+bool next_id(struct stream_id *id) {
+    if (!stream_id_compare(*id, ID_MAX)) return false;
+    id->ms += ++id->number == 0;
+    return true;
+}
+bool id_before(struct stream_id *id) {
+    if (!id->ms && !id->number) return false;
+    id->ms -= id->number-- == 0;
+    return true;
+}
+
+struct stream_id id_of(const struct field *entry) { return stream_read_id(field_name(entry)); }
+
+/* Writes the digits in front of `end`, and returns where they begin. snprintf would take a tenth of the time of XADD. */
+static char *print_number(uint64_t number, char *end) {
+    do *--end = (char)('0' + number % 10);
+    while (number /= 10);
+    return end;
+}
+
+struct bytes print_id(struct stream_id id, char text[ID_TEXT_MAX]) {
+    char *end = text + ID_TEXT_MAX, *at = print_number(id.number, end);
+    *--at = '-';
+    at = print_number(id.ms, at);
+    return bytes_of(at, (size_t)(end - at));
+}
+
+void reply_id(struct buf *out, struct stream_id id) {
+    char text[ID_TEXT_MAX];
+    resp_bulk(out, print_id(id, text));
+}
+
+/* ------------------------------------------------------------------ reading ids */
+
+/* Reads a number as strtoull does, but no negative one. */
+static bool read_number(const char *text, uint64_t *out) {
+    int64_t number;
+    char *end;
+    if (bytes_to_i64(bytes_str(text), &number)) return *out = (uint64_t)number, number >= 0;
+    errno = 0;
+    *out = strtoull(text, &end, 10);
+    return *text && !*end && !errno;
+}
+
+bool read_id(struct call *call, struct bytes text, uint64_t number, enum id_form form, struct stream_id *out, bool *star) {
+    char copy[128], *dash;
+    bool good = text.len < sizeof copy;
+    if (good && text.len) memcpy(copy, text.data, text.len);
+    copy[good ? text.len : 0] = 0;
+    if (form & ID_BORDERS && (!strcmp(copy, "-") || !strcmp(copy, "+"))) {
+        *out = *copy == '-' ? (struct stream_id){0} : ID_MAX;
+        return true;
+    }
+    if ((dash = strchr(copy, '-'))) *dash = 0;
+    bool is_star = form & ID_STARS && dash && !strcmp(dash + 1, "*");
+    out->number = is_star ? 0 : number;
+    good = good && read_number(copy, &out->ms) && (!dash || is_star || read_number(dash + 1, &out->number));
+    if (star) *star = is_star;
+    if (!good) resp_error(call->out, "ERR Invalid stream ID specified as stream command argument");
+    return good;
+}
+
+/* --------------------------------------------------------------------- streams */
+
+const struct field *entry_at(const struct stream *s, uint64_t index) { return order_at(s->order, s->first + index); }
+
+static void read_state(struct stream *s) {
+    struct scratch scratch;
+    const struct field *first = s->order->count ? order_at(s->order, 0) : NULL;
+    struct bytes text = first && !field_name(first).len ? field_value(s->place.shard, KEY_STREAM, first, &scratch) : (struct bytes){0};
+    s->first = first && !field_name(first).len;
+    s->length = s->order->count - s->first;
+    s->state = stream_read_state(text);
+    struct stream_id last = s->length ? id_of(entry_at(s, s->length - 1)) : (struct stream_id){0};
+    if (stream_id_compare(last, s->state.last) > 0) s->state.last = last;
+}
+
+void open_place(const struct place *place, struct stream *s) {
+    static const struct ranked nothing;
+    *s = (struct stream){.place = *place, .order = place->key ? key_order(place->key, KEY_STREAM) : &nothing};
+    read_state(s);
+}
+
+bool open_stream(struct call *call, struct bytes key, struct stream *s) {
+    struct place place = call_place(call, key);
+    if (!call_expects(call, &place, KEY_STREAM)) return false;
+    open_place(&place, s);
+    return true;
+}
+
+void open_again(const struct call *call, struct stream *s) {
+    struct place place = s->place;
+    call_place_again(call, &place);
+    open_place(&place, s);
+}
+
+void write_state(const struct call *call, const struct stream *s, const struct stream_state *state) {
+    uint8_t text[STREAM_STATE_BYTES];
+    shard_write_field(s->place.shard, s->place.ref, KEY_STREAM, (struct bytes){0}, stream_write_state(state, text), call->now_ms);
+}
+
+uint64_t entries_below(const struct stream *s, struct stream_id id) {
+    uint8_t text[STREAM_ID_BYTES];
+    uint64_t rank = order_below(s->order, stream_write_id(id, text));
+    return rank > s->first ? rank - s->first : 0;
+}
+
+static bool remove_id(const struct call *call, const struct stream *s, struct stream_id id) {
+    uint8_t name[STREAM_ID_BYTES];
+    return shard_remove_field(s->place.shard, s->place.ref, KEY_STREAM, stream_write_id(id, name), call->now_ms);
+}
+
+/* Removes the first `count` entries. The state is written before, since without any element there would be no stream. */
+static void remove_first(struct call *call, struct stream *s, uint64_t count) {
+    struct stream_state state = s->state;
+    if (!count) return;
+    state.removed_count += count;
+    write_state(call, s, &state);
+    shard_remove_items(s->place.shard, s->place.ref, KEY_STREAM, 1, count, call->now_ms); /* the state has rank 0 */
+}
+
+/* -------------------------------------------------------------------- trimming */
+
+#define TRIM_STEP 100u /* with ~, entries are removed by so many at once, or all of them, as in Redis */
+
+struct trim {
+    enum { TRIM_NONE, TRIM_LENGTH, TRIM_ID } by;
+    bool about; /* ~ */
+    int64_t length, limit;
+    struct stream_id id; /* entries with lower ones go */
+};
+
+static uint64_t excess(const struct stream *s, const struct trim *t) {
+    uint64_t most = t->by == TRIM_LENGTH ? (uint64_t)t->length : 0, over = s->length > most ? s->length - most : 0;
+    if (t->by == TRIM_NONE) return 0;
+    if (t->by == TRIM_ID) over = entries_below(s, t->id);
+    if (!t->about) return over;
+    if (over < s->length) over -= over % TRIM_STEP;
+    return t->limit && over > (uint64_t)t->limit ? (uint64_t)t->limit / TRIM_STEP * TRIM_STEP : over;
+}
+
+/* Reads MAXLEN or MINID from argv[*i] on. Returns false after an error. */
+static bool read_strategy(struct call *call, size_t *i, struct trim *t) {
+    bool length = bytes_is(call->argv[*i], "maxlen");
+    size_t left = call->argc - 1 - *i;
+    struct bytes next = call->argv[*i + 1];
+    if (t->by != TRIM_NONE) {
+        resp_error(call->out, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
+        return false;
+    }
+    t->about = left >= 2 && bytes_is(next, "~");
+    *i += t->about || (left >= 2 && bytes_is(next, "=")) ? 2 : 1;
+    t->by = length ? TRIM_LENGTH : TRIM_ID;
+    if (!length) return read_id(call, call->argv[*i], 0, ID_STRICT, &t->id, NULL);
+    bool number = bytes_to_i64(call->argv[*i], &t->length);
+    if (!number)
+        reply_not_integer(call);
+    else if (t->length < 0)
+        resp_error(call->out, "ERR The MAXLEN argument must be >= 0.");
+    return number && t->length >= 0;
+}
+
+static bool read_trim_limit(struct call *call, struct bytes text, struct trim *t) {
+    bool number = bytes_to_i64(text, &t->limit);
+    if (!number)
+        reply_not_integer(call);
+    else if (t->limit < 0)
+        resp_error(call->out, "ERR The LIMIT argument must be >= 0.");
+    return number && t->limit >= 0;
+}
+
+struct add_options {
+    struct trim trim;
+    bool must_exist, star, number_star; /* NOMKSTREAM; the id is *; it is 5-* */
+    struct stream_id id;
+};
+
+static bool check_trim(struct call *call, struct trim *t, bool adds, bool limited) {
+    const char *error = NULL;
+    if (t->limit && t->by == TRIM_NONE)
+        error = "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
+    else if (!adds && t->by == TRIM_NONE)
+        error = "ERR syntax error, XTRIM must be called with a trimming strategy";
+    else if (limited && !t->about)
+        error = "ERR syntax error, LIMIT cannot be used without the special ~ option";
+    if (error) resp_error(call->out, error);
+    if (!limited && t->about) t->limit = 100 * TRIM_STEP;
+    return !error;
+}
+
+/* Reads the options of XADD up to its id, or those of XTRIM. *end is behind them. */
+static bool read_options(struct call *call, bool adds, struct add_options *o, size_t *end) {
+    bool limited = false, named = false;
+    size_t i = 2;
+    for (; i < call->argc && !named; i++) {
+        struct bytes word = call->argv[i];
+        bool more = i + 1 < call->argc;
+        if (adds && bytes_is(word, "*")) {
+            named = o->star = true;
+        } else if (more && (bytes_is(word, "maxlen") || bytes_is(word, "minid"))) {
+            if (!read_strategy(call, &i, &o->trim)) return false;
+        } else if (more && bytes_is(word, "limit")) {
+            if (!read_trim_limit(call, call->argv[++i], &o->trim)) return false;
+            limited = true;
+        } else if (adds && bytes_is(word, "nomkstream")) {
+            o->must_exist = true;
+        } else if (adds) {
+            if (!read_id(call, word, 0, ID_STARS, &o->id, &o->number_star)) return false;
+            named = true;
+        } else {
+            reply_syntax(call);
+            return false;
+        }
+    }
+    *end = i;
+    return check_trim(call, &o->trim, adds, limited);
+}
+
+static void cmd_xtrim(struct call *call) {
+    struct add_options o = {0};
+    struct stream s;
+    size_t end;
+    if (!read_options(call, false, &o, &end) || !open_stream(call, call->argv[1], &s)) return;
+    uint64_t count = s.place.key ? excess(&s, &o.trim) : 0;
+    remove_first(call, &s, count);
+    resp_integer(call->out, (int64_t)count);
+}
+
+/* ------------------------------------------------------------------------ XADD */
+
+/* The lower 40 bits of the number are those of this node, so no other node makes the same id. */
+#define WRITER_BITS 40u
+
+static bool make_id(const struct call *call, const struct stream *s, struct stream_id *id) {
+    uint64_t writer = position_writer_id(replicas_id(call->node->replicas, shard_self(s->place.shard)));
+    struct stream_id last = s->state.last;
+    *id = (struct stream_id){(uint64_t)call->now_ms, writer};
+    if (id->ms > last.ms) return true;
+    id->ms = last.ms; /* the clock is behind that of another node, or there were several entries in this millisecond */
+    id->number = last.number >> WRITER_BITS << WRITER_BITS | writer;
+    if (id->number > last.number) return true;
+    if (!__builtin_add_overflow(id->number, UINT64_C(1) << WRITER_BITS, &id->number)) return true;
+    id->number = writer;
+    return ++id->ms != 0;
+}
+
+/* Finds the id of the new entry. Returns false after an error. */
+static bool choose_id(struct call *call, const struct stream *s, struct add_options *o) {
+    struct stream_id last = s->state.last;
+    bool good = true;
+    if (o->star) good = make_id(call, s, &o->id);
+    if (!stream_id_compare(last, ID_MAX) || !good) {
+        resp_error(call->out, "ERR The stream has exhausted the last possible ID, unable to add more items");
+        return false;
+    }
+    if (o->number_star && o->id.ms == last.ms) {
+        o->id.number = last.number + 1;
+        good = o->id.number != 0;
+    }
+    good = good && stream_id_compare(o->id, last) > 0;
+    if (!good) resp_error(call->out, "ERR The ID specified in XADD is equal or smaller than the target stream top item");
+    return good;
+}
+
+static void write_entry(const struct call *call, const struct stream *s, struct stream_id id, size_t from) {
+    uint8_t name[STREAM_ID_BYTES];
+    struct buf value = {0};
+    stream_begin_entry(&value, call->argc - from);
+    for (size_t i = from; i < call->argc; i++) stream_put_text(&value, call->argv[i]);
+    shard_write_field(s->place.shard, s->place.ref, KEY_STREAM, stream_write_id(id, name), buf_bytes(&value), call->now_ms);
+    buf_fini(&value);
+}
+
+/* XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value ... */
+static void cmd_xadd(struct call *call) {
+    struct add_options o = {0};
+    struct stream s;
+    size_t fields;
+    if (!read_options(call, true, &o, &fields)) return;
+    if (fields >= call->argc || (call->argc - fields) % 2) {
+        reply_arity(call, "xadd");
+        return;
+    }
+    if (!o.star && !o.number_star && !o.id.ms && !o.id.number) {
+        resp_error(call->out, "ERR The ID specified in XADD must be greater than 0-0");
+        return;
+    }
+    if (!open_stream(call, call->argv[1], &s)) return;
+    if (!s.place.key && o.must_exist) {
+        resp_null(call->out);
+        return;
+    }
+    if (!choose_id(call, &s, &o)) return;
+    write_entry(call, &s, o.id, fields);
+    reply_id(call->out, o.id);
+    if (o.trim.by == TRIM_NONE) return;
+    open_again(call, &s);
+    remove_first(call, &s, excess(&s, &o.trim));
+}
+
+/* --------------------------------------------------------------------- reading */
+
+static void reply_texts(struct buf *out, struct bytes entry) {
+    struct bytes text;
+    resp_array(out, (size_t)stream_text_count(entry));
+    for (size_t at = 0; stream_next_text(entry, &at, &text);) resp_bulk(out, text);
+}
+
+void reply_entry(struct call *call, const struct stream *s, uint64_t index) {
+    struct scratch scratch;
+    const struct field *entry = entry_at(s, index);
+    resp_array(call->out, 2);
+    reply_id(call->out, id_of(entry));
+    reply_texts(call->out, field_value(s->place.shard, KEY_STREAM, entry, &scratch));
+}
+
+void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back) {
+    size_t start = call->out->len;
+    resp_array(call->out, (size_t)(to - from));
+    for (uint64_t i = from; i < to && !call_exceeds(call, start); i++) reply_entry(call, s, back ? to - 1 - (i - from) : i);
+}
+
+bool read_border(struct call *call, struct bytes text, uint64_t number, bool (*step)(struct stream_id *id), const char *error,
+                        struct stream_id *out) {
+    bool excludes = text.len > 1 && *text.data == '(';
+    if (!excludes) return read_id(call, text, number, ID_BORDERS, out, NULL);
+    if (!read_id(call, bytes_of(text.data + 1, text.len - 1), number, ID_STRICT, out, NULL)) return false;
+    bool good = step(out);
+    if (!good) resp_error(call->out, error);
+    return good;
+}
+
+bool read_count(struct call *call, struct bytes text, int64_t *count) {
+    bool good = bytes_to_i64(text, count);
+    if (!good) reply_not_integer(call);
+    if (*count < 0) *count = 0;
+    return good;
+}
+
+/* key start end [COUNT count]; XREVRANGE has the end first */
+static void range(struct call *call, bool back) {
+    struct stream s;
+    struct stream_id start, end;
+    int64_t count = -1;
+    if (!read_border(call, call->argv[back ? 3 : 2], 0, next_id, "ERR invalid start ID for the interval", &start)) return;
+    if (!read_border(call, call->argv[back ? 2 : 3], UINT64_MAX, id_before, "ERR invalid end ID for the interval", &end)) return;
+    for (size_t i = 4; i < call->argc; i += 2) {
+        if (!bytes_is(call->argv[i], "count") || i + 1 == call->argc) {
+            reply_syntax(call);
+            return;
+        }
+        if (!read_count(call, call->argv[i + 1], &count)) return;
+    }
+    if (!open_stream(call, call->argv[1], &s)) return;
+    if (s.place.key && !count) {
+        resp_null_array(call->out);
+        return;
+    }
+    uint64_t from = entries_below(&s, start), to = next_id(&end) ? entries_below(&s, end) : s.length;
+    if (to < from) to = from;
+    if (count > 0 && to - from > (uint64_t)count) *(back ? &from : &to) = back ? to - (uint64_t)count : from + (uint64_t)count;
+    reply_entries(call, &s, from, to, back);
+}
+
+static void cmd_xrange(struct call *call) { range(call, false); }
+static void cmd_xrevrange(struct call *call) { range(call, true); }
+
+static void cmd_xlen(struct call *call) {
+    struct stream s;
+    if (open_stream(call, call->argv[1], &s)) resp_integer(call->out, (int64_t)s.length);
+}
+
+/* Reads the id behind which a client wants to read. $ is the last one. */
+static bool read_position(struct call *call, struct bytes key, struct bytes text, struct stream_id *out) {
+    struct stream s;
+    if (!open_stream(call, key, &s)) return false;
+    *out = s.state.last;
+    if (bytes_is(text, "$")) return true;
+    if (!bytes_is(text, ">")) return read_id(call, text, 0, ID_STRICT, out, NULL);
+    resp_error(call->out, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.");
+    return false;
+}
+
+/* Replies with the entries behind the ids, for those streams that have any. Returns false, without a reply, if none has. */
+static bool read_streams(struct call *call, const struct bytes *keys, const struct stream_id *after, size_t streams, int64_t most) {
+    size_t found = 0, start = call->out->len;
+    struct buf *out = call->out, parts = {0};
+    for (size_t i = 0; i < streams; i++) {
+        struct stream s;
+        struct stream_id from = after[i];
+        if (!next_id(&from) || !open_stream(call, keys[i], &s)) continue;
+        uint64_t first = entries_below(&s, from), end = most && s.length - first > (uint64_t)most ? first + (uint64_t)most : s.length;
+        if (first == end) continue;
+        found++;
+        call->out = &parts;
+        resp_name(&parts, keys[i]);
+        reply_entries(call, &s, first, end, false);
+        call->out = out;
+    }
+    if (found) resp_named(out, found);
+    buf_put_bytes(out, buf_bytes(&parts));
+    buf_fini(&parts);
+    call_exceeds(call, start);
+    return found;
+}
+
+/* Waits for entries. The copy of the arguments has numbers in place of $, which will be another id by then. */
+static void wait_for_entries(struct call *call, size_t first, const struct stream_id *after, size_t streams, int64_t deadline_us) {
+    const struct bytes *given = call->argv;
+    if (call->session->waiter_count) { /* there is a copy already */
+        wait_for_keys(call, KEY_STREAM, first, streams, deadline_us, deadline_us);
+        return;
+    }
+    struct bytes *argv = mem_alloc(call->argc * sizeof *argv);
+    char (*ids)[ID_TEXT_MAX] = mem_alloc(streams * sizeof *ids);
+    memcpy(argv, given, call->argc * sizeof *argv);
+    for (size_t i = 0; i < streams; i++) argv[first + streams + i] = print_id(after[i], ids[i]);
+    call->argv = argv;
+    wait_for_keys(call, KEY_STREAM, first, streams, deadline_us, deadline_us);
+    call->argv = given;
+    mem_free(argv);
+    mem_free(ids);
+}
+
+void reply_no_block(struct call *call) {
+    char text[96];
+    snprintf(text, sizeof text, "ERR %.*s command is not allowed with BLOCK option from scripts", (int)call->argv[0].len, (const char *)call->argv[0].data);
+    resp_error(call->out, text);
+}
+
+/* Reads the options in front of STREAMS. Without BLOCK, and without a client, the time to wait is over at once. */
+static bool read_limits(struct call *call, size_t *at, int64_t *most, int64_t *deadline_us) {
+    *deadline_us = call->mono_us;
+    for (; *at + 1 < call->argc; *at += 2) {
+        struct bytes value = call->argv[*at + 1];
+        bool counts = bytes_is(call->argv[*at], "count"), blocks = bytes_is(call->argv[*at], "block");
+        if (!counts && !blocks) break;
+        if (counts && !read_count(call, value, most)) return false;
+        if (blocks && call->in_script) return reply_no_block(call), false;
+        if (blocks && call->session && !call_deadline(call, value, call->mono_us, deadline_us)) return false;
+    }
+    return true;
+}
+
+/* XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ... */
+static void cmd_xread(struct call *call) {
+    int64_t most = 0, deadline_us;
+    size_t at = 1, streams;
+    if (!read_limits(call, &at, &most, &deadline_us)) return;
+    if (at + 1 >= call->argc || !bytes_is(call->argv[at], "streams")) {
+        reply_syntax(call);
+        return;
+    }
+    streams = (call->argc - ++at) / 2;
+    if ((call->argc - at) % 2) {
+        resp_error(call->out, "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
+        return;
+    }
+    const struct bytes *keys = call->argv + at;
+    struct stream_id *after = mem_alloc(streams * sizeof *after);
+    bool good = true, waited = call->session && call->session->waiter_count;
+    for (size_t i = 0; good && i < streams; i++) {
+        enum key_type type = waited ? call_place(call, keys[i]).type : KEY_NONE;
+        if (type != KEY_NONE && type != KEY_STREAM) after[i] = ID_MAX; /* it got another type meanwhile, so there is nothing to read */
+        else good = read_position(call, keys[i], keys[streams + i], &after[i]);
+    }
+    if (good && !read_streams(call, keys, after, streams, most)) {
+        if (deadline_us > call->mono_us) wait_for_entries(call, at, after, streams, deadline_us);
+        else resp_null_array(call->out);
+    }
+    mem_free(after);
+}
+
+/* ------------------------------------------------------------ removing, setting */
+
+bool has_entry(const struct stream *s, struct stream_id id) {
+    uint64_t index = entries_below(s, id);
+    return index < s->length && !stream_id_compare(id_of(entry_at(s, index)), id);
+}
+
+/* Removes the entries that are there, and notes it in the state. Returns how many. */
+static uint64_t remove_entries(struct call *call, const struct stream *s, const struct stream_id *ids, size_t count) {
+    struct stream_state state = s->state;
+    uint64_t removed = 0;
+    size_t i = 0;
+    while (i < count && !has_entry(s, ids[i])) i++;
+    if (i == count) return 0;
+    if (!s->first) write_state(call, s, &state); /* without any element there would be no stream */
+    for (; i < count; i++) {
+        if (!remove_id(call, s, ids[i])) continue;
+        removed++;
+        if (stream_id_compare(ids[i], state.removed) > 0) state.removed = ids[i];
+    }
+    state.removed_count += removed;
+    write_state(call, s, &state);
+    return removed;
+}
+
+static void cmd_xdel(struct call *call) {
+    struct stream s;
+    size_t count = call->argc - 2;
+    bool good = true;
+    if (!open_stream(call, call->argv[1], &s)) return;
+    if (!s.place.key) { /* Redis does not look at the ids then */
+        resp_integer(call->out, 0);
+        return;
+    }
+    struct stream_id *ids = mem_alloc(count * sizeof *ids);
+    for (size_t i = 0; good && i < count; i++) good = read_id(call, call->argv[2 + i], 0, ID_STRICT, &ids[i], NULL);
+    if (good) resp_integer(call->out, (int64_t)remove_entries(call, &s, ids, count));
+    mem_free(ids);
+}
+
+struct set_options {
+    struct stream_id last, removed;
+    int64_t added; /* -1: not given */
+};
+
+/* [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id] */
+static bool read_set_options(struct call *call, struct set_options *o) {
+    const char *error = NULL;
+    for (size_t i = 3; !error && i < call->argc; i += 2) {
+        bool more = i + 1 < call->argc;
+        if (more && bytes_is(call->argv[i], "entriesadded")) {
+            if (!bytes_to_i64(call->argv[i + 1], &o->added)) return reply_not_integer(call), false;
+            if (o->added < 0) error = "ERR entries_added must be positive";
+        } else if (more && bytes_is(call->argv[i], "maxdeletedid")) {
+            if (!read_id(call, call->argv[i + 1], 0, ID_STRICT, &o->removed, NULL)) return false;
+            if (stream_id_compare(o->last, o->removed) < 0)
+                error = "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id";
+        } else {
+            error = "ERR syntax error";
+        }
+    }
+    if (error) resp_error(call->out, error);
+    return !error;
+}
+
+static void cmd_xsetid(struct call *call) {
+    struct set_options o = {.added = -1};
+    struct stream s;
+    const char *error = NULL;
+    if (!read_id(call, call->argv[2], 0, ID_STRICT, &o.last, NULL) || !read_set_options(call, &o)) return;
+    if (!open_stream(call, call->argv[1], &s)) return;
+    if (!s.place.key)
+        error = "ERR no such key";
+    else if (s.length && stream_id_compare(o.last, id_of(entry_at(&s, s.length - 1))) < 0)
+        error = "ERR The ID specified in XSETID is smaller than the target stream top item";
+    else if (s.length && o.added >= 0 && s.length > (uint64_t)o.added)
+        error = "ERR The entries_added specified in XSETID is smaller than the target stream length";
+    if (error) {
+        resp_error(call->out, error);
+        return;
+    }
+    struct stream_state state = {o.last, o.removed.ms || o.removed.number ? o.removed : s.state.removed,
+                                 o.added < 0 ? s.state.removed_count : (uint64_t)o.added - s.length};
+    write_state(call, &s, &state);
+    resp_status(call->out, "OK");
+}
+
+/* ----------------------------------------------------------------------- XINFO */
+
+void put_number(struct buf *out, const char *name, uint64_t number) {
+    resp_bulk(out, bytes_str(name));
+    resp_integer(out, (int64_t)number);
+}
+void put_named_id(struct buf *out, const char *name, struct stream_id id) {
+    resp_bulk(out, bytes_str(name));
+    reply_id(out, id);
+}
+
+/* Both forms of XINFO STREAM begin with these facts. Redis keeps a hundred entries in one key of a radix tree; here the numbers of its keys and
+ * nodes are what they would be there. */
+static void put_facts(struct buf *out, const struct stream *s) {
+    uint64_t keys = (s->length + TRIM_STEP - 1) / TRIM_STEP;
+    put_number(out, "length", s->length);
+    put_number(out, "radix-tree-keys", keys);
+    put_number(out, "radix-tree-nodes", keys + 1);
+    put_named_id(out, "last-generated-id", s->state.last);
+    put_named_id(out, "max-deleted-entry-id", s->state.removed);
+    put_number(out, "entries-added", s->length + s->state.removed_count);
+    put_named_id(out, "recorded-first-entry-id", s->length ? id_of(entry_at(s, 0)) : (struct stream_id){0});
+}
+
+static void put_entry(struct call *call, const struct stream *s, const char *name, uint64_t index) {
+    resp_bulk(call->out, bytes_str(name));
+    if (s->length)
+        reply_entry(call, s, index);
+    else
+        resp_null(call->out);
+}
+
+/* Reads [FULL [COUNT count]]. Returns false after an error. */
+static bool read_full(struct call *call, bool *full, int64_t *count) {
+    bool counts = call->argc == 6 && bytes_is(call->argv[4], "count");
+    *full = call->argc > 3;
+    if (*full && (!bytes_is(call->argv[3], "full") || !(call->argc == 4 || counts))) {
+        struct buf text = {0};
+        buf_printf(&text, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO HELP.", (int)call->argv[1].len,
+                   (const char *)call->argv[1].data);
+        buf_put_byte(&text, 0);
+        resp_error(call->out, (const char *)text.data);
+        buf_fini(&text);
+        return false;
+    }
+    if (!counts) return true;
+    bool number = bytes_to_i64(call->argv[5], count);
+    if (!number) reply_not_integer(call);
+    if (*count < 0) *count = 10;
+    return number;
+}
+
+static void xinfo_stream(struct call *call) {
+    struct stream s;
+    bool full;
+    int64_t count = 10;
+    if (!open_stream(call, call->argv[2], &s)) return;
+    if (!s.place.key) {
+        resp_error(call->out, "ERR no such key");
+        return;
+    }
+    if (!read_full(call, &full, &count)) return;
+    resp_map(call->out, full ? 9 : 10);
+    put_facts(call->out, &s);
+    if (full) {
+        resp_bulk(call->out, bytes_str("entries"));
+        reply_entries(call, &s, 0, count && s.length > (uint64_t)count ? (uint64_t)count : s.length, false);
+        put_groups(call, &s, (uint64_t)count);
+    } else {
+        put_number(call->out, "groups", count_groups(&s));
+        put_entry(call, &s, "first-entry", 0);
+        put_entry(call, &s, "last-entry", s.length - 1);
+    }
+}
+
+#define TRIMMING "(MAXLEN | MINID) [= | ~] threshold [LIMIT count]"
+
+static const struct command rows[] = {
+    {"xadd", cmd_xadd, -5, COMMAND_WRITE, 1, 1, 1, "key [NOMKSTREAM] [" TRIMMING "] (* | id) field value [field value ...]", "5.0.0",
+     "O(log(N)), and O(log(N)) for each entry that is removed", "Append an entry to a stream"},
+    {"xlen", cmd_xlen, 2, COMMAND_READ, 1, 1, 1, "key", "5.0.0", "O(1)", "Get the number of entries in a stream"},
+    {"xrange", cmd_xrange, -4, COMMAND_READ, 1, 1, 1, "key start end [COUNT count]",
+     "5.0.0", "O(log(N)+M) for M entries returned", "Get the entries with ids in a range"},
+    {"xrevrange", cmd_xrevrange, -4, COMMAND_READ, 1, 1, 1, "key end start [COUNT count]",
+     "5.0.0", "O(log(N)+M) for M entries returned", "Get the entries with ids in a range, the last one first"},
+    {"xread", cmd_xread, -4, COMMAND_READ | COMMAND_STREAMS | COMMAND_WAITS, 1, 0, 0,
+     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+     "5.0.0", "O(log(N)+M) for each stream with M entries returned", "Get the entries behind an id, from several streams, or wait for some"},
+    {"xdel", cmd_xdel, -3, COMMAND_WRITE, 1, 1, 1, "key id [id ...]", "5.0.0", "O(log(N)) for each entry", "Remove entries from a stream"},
+    {"xtrim", cmd_xtrim, -4, COMMAND_WRITE, 1, 1, 1, "key " TRIMMING, "5.0.0", "O(log(N)) for each entry that is removed",
+     "Remove the first entries of a stream"},
+    {"xsetid", cmd_xsetid, -3, COMMAND_WRITE, 1, 1, 1, "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "5.0.0",
+     "O(1)", "Set the last id of a stream"},
+    {"xinfo", NULL, -2, COMMAND_READ | COMMAND_FAMILY, 0, 0, 0, "", "5.0.0", "Depends on subcommand.", "Ask about a stream"},
+    {"xinfo|stream", xinfo_stream, -3, COMMAND_READ, 2, 2, 1, "key [FULL [COUNT count]]", "5.0.0", "O(1), and O(N) for N entries with FULL",
+     "Get the length of a stream, its last id, and its first and last entry"},
+    COMMAND_HELP("xinfo"),
+};
+COMMAND_TABLE(stream_commands, "stream", rows);

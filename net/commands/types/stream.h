@@ -1,0 +1,62 @@
+/* Shared by the commands of streams and those of their consumer groups. */
+#ifndef ANNEAL_NET_COMMANDS_STREAM_H
+#define ANNEAL_NET_COMMANDS_STREAM_H
+
+#include "lattice/stream.h"
+#include "net/commands/engine/command.h"
+
+/* A stream as it is now. After a write, open it again. */
+struct stream {
+    struct place place;
+    const struct ranked *order; /* the state, if it is there, and the entries */
+    uint64_t first, length;     /* the rank of the first entry; how many there are */
+    struct stream_state state;
+};
+
+/* Opens the stream at a key. If there is none, it is empty, and place.key is NULL. Returns false after the error WRONGTYPE. */
+bool open_stream(struct call *call, struct bytes key, struct stream *s);
+void open_place(const struct place *place, struct stream *s); /* the same for a key that is a stream, or absent */
+void open_again(const struct call *call, struct stream *s);
+void write_state(const struct call *call, const struct stream *s, const struct stream_state *state);
+/* Entries are numbered from 0 on. */
+const struct field *entry_at(const struct stream *s, uint64_t index);
+struct stream_id id_of(const struct field *entry);
+uint64_t entries_below(const struct stream *s, struct stream_id id); /* how many entries have lower ids */
+bool has_entry(const struct stream *s, struct stream_id id);
+
+void reply_no_block(struct call *call); /* scripts may not wait for entries */
+
+/* --------------------------------------------------------------------- ids */
+
+#define ID_MAX ((struct stream_id){UINT64_MAX, UINT64_MAX})
+
+/* Both return false if there is no such id. */
+bool next_id(struct stream_id *id);
+bool id_before(struct stream_id *id);
+
+enum id_form { ID_STRICT = 0, ID_BORDERS = 1, ID_STARS = 2 }; /* - and + are allowed; 5-* is allowed */
+
+/* Reads "5-1". `number` is the second part if it is not given. *star, if not NULL, tells whether it was a star. False after an error. */
+bool read_id(struct call *call, struct bytes text, uint64_t number, enum id_form form, struct stream_id *out, bool *star);
+/* Reads a border of XRANGE. "(5-1" excludes the id itself: `step` then moves on to the next one. */
+bool read_border(struct call *call, struct bytes text, uint64_t number, bool (*step)(struct stream_id *id), const char *error,
+                 struct stream_id *out);
+#define START_ERROR "ERR invalid start ID for the interval"
+#define END_ERROR "ERR invalid end ID for the interval"
+/* Reads the number behind COUNT. A negative one becomes 0. Returns false after an error. */
+bool read_count(struct call *call, struct bytes text, int64_t *count);
+
+#define ID_TEXT_MAX 48
+struct bytes print_id(struct stream_id id, char text[ID_TEXT_MAX]);
+
+/* ----------------------------------------------------------------- replies */
+
+void reply_id(struct buf *out, struct stream_id id);
+void reply_entry(struct call *call, const struct stream *s, uint64_t index);
+/* Replies with entries from..to-1, the last one first if `back`. */
+void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back);
+/* A name and its value, for XINFO. */
+void put_number(struct buf *out, const char *name, uint64_t number);
+void put_named_id(struct buf *out, const char *name, struct stream_id id);
+
+#endif

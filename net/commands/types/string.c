@@ -1,0 +1,351 @@
+/* Strings and counters. Conditions (NX, XX, MSETNX) are checked on this node only. If one fails, nothing is written or replicated. */
+#include "net/commands/types/cache.h"
+#include "net/commands/engine/final.h"
+
+static void reply_text(struct call *call, const struct place *place) {
+    struct scratch scratch;
+    if (place->key)
+        resp_bulk(call->out, place_text(place, &scratch));
+    else
+        resp_null(call->out);
+}
+
+static void cmd_get(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    if (call_expects(call, &place, KEY_STRING)) reply_text(call, &place);
+}
+
+static void cmd_strlen(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    struct scratch scratch;
+    if (call_expects(call, &place, KEY_STRING)) resp_integer(call->out, (int64_t)place_text(&place, &scratch).len);
+}
+
+static void cmd_mget(struct call *call) {
+    size_t start = call->out->len;
+    resp_array(call->out, call->argc - 1);
+    for (size_t i = 1; i < call->argc && !call_exceeds(call, start); i++) {
+        struct place place = call_place(call, call->argv[i]);
+        if (place.type != KEY_STRING) place.key = NULL;
+        reply_text(call, &place);
+    }
+}
+
+/* -------------------------------------------------------------------- SET */
+
+static const struct expiry_unit {
+    const char *word;
+    bool seconds, absolute;
+} UNITS[] = {{"ex", true, false}, {"px", false, false}, {"exat", true, true}, {"pxat", false, true}};
+
+struct set_options {
+    bool nx, xx, get, keep_ttl, persist;
+    const struct expiry_unit *unit; /* the unit of `time`; NULL if no time is given */
+    struct bytes time;
+    int64_t at_ms;
+    uint32_t lease, tags; /* where the lease and the first tag are among the arguments; 0: there is none */
+};
+
+/* Converts the time of an option to absolute milliseconds, in at_ms. */
+static bool read_expiry(struct call *call, struct set_options *o) {
+    int64_t value;
+    if (!bytes_to_i64(o->time, &value)) {
+        reply_not_integer(call);
+        return false;
+    }
+    bool ok = value > 0 && !(o->unit->seconds && __builtin_mul_overflow(value, 1000, &value)) &&
+              !(!o->unit->absolute && __builtin_add_overflow(value, call_later_ms(call), &value)) && value < EXPIRY_NEVER;
+    if (!ok) {
+        reply_expire_time(call);
+        return false;
+    }
+    o->at_ms = value;
+    return true;
+}
+
+static bool take_condition(struct set_options *o, struct bytes word) {
+    bool nx = bytes_is(word, "nx") && !o->xx, xx = bytes_is(word, "xx") && !o->nx, get = bytes_is(word, "get");
+    o->nx |= nx;
+    o->xx |= xx;
+    o->get |= get;
+    return nx || xx || get;
+}
+
+/* Takes an option about expiry. Different ones exclude each other, but one may be repeated. */
+static bool take_unit(struct set_options *o, struct bytes word, struct bytes time) {
+    for (size_t i = 0; i < sizeof UNITS / sizeof *UNITS; i++) {
+        if (!bytes_is(word, UNITS[i].word)) continue;
+        bool fits = !o->keep_ttl && !o->persist && (!o->unit || o->unit == &UNITS[i]);
+        o->unit = &UNITS[i];
+        o->time = time;
+        return fits;
+    }
+    return false;
+}
+
+/* Reads the options of SET, or of GETEX, which has others. Times are checked after all options are read, as in Redis. */
+static bool read_options(struct call *call, size_t from, bool getex, struct set_options *o) {
+    for (size_t i = from; i < call->argc; i++) {
+        struct bytes word = call->argv[i];
+        if (!getex && take_condition(o, word)) continue;
+        if (!o->unit && bytes_is(word, getex ? "persist" : "keepttl")) {
+            *(getex ? &o->persist : &o->keep_ttl) = true;
+            continue;
+        }
+        if (!getex && i + 1 < call->argc && bytes_is(word, "lease")) {
+            o->lease = (uint32_t)++i;
+            continue;
+        }
+        if (!getex && i + 1 < call->argc && bytes_is(word, "tag")) {
+            o->tags = (uint32_t)i + 1;
+            break;
+        }
+        if (i + 1 == call->argc || !take_unit(o, word, call->argv[++i])) {
+            reply_syntax(call);
+            return false;
+        }
+    }
+    return true;
+}
+
+static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
+    if (o->unit) shard_set_until(place->shard, place->ref, value, o->at_ms, call->now_ms);
+    else shard_set(place->shard, place->ref, value, o->keep_ttl, call->now_ms);
+}
+
+/* Replies to SET, and returns true if the value is to be written. `allowed`: the conditions other than NX and XX hold. */
+static bool answer_set(struct call *call, const struct place *place, const struct set_options *o, bool allowed) {
+    if (o->get && call->session) call_looked(call, call->argv[1], place->key);
+    if (o->get && !call_expects(call, place, KEY_STRING)) return false;
+    bool write = allowed && (!(o->nx || o->xx) || place_exists(call, place, NULL) == o->xx);
+    if (o->get)
+        reply_text(call, place);
+    else if (write)
+        resp_status(call->out, "OK");
+    else
+        resp_null(call->out);
+    return write;
+}
+
+/* A lease whose value is refused because of a purge ends, so that the next client need not wait for its time. */
+static bool redeem(struct call *call, struct place *place, struct bytes lease, const struct note *fresh) {
+    struct cached c;
+    int64_t token;
+    if (!bytes_to_i64(lease, &token) || (place->key && place->type != KEY_STRING)) return false;
+    cached_read(call, place, &c);
+    if (!c.leased || c.lease.token != (uint64_t)token) return false;
+    if (!cached_is_outdated(&c, fresh)) return true;
+    cached_lease(call, &c, call->now_ms);
+    *place = c.place;
+    return false;
+}
+
+/* SET with TAG or LEASE. */
+static __attribute__((noinline)) void set_cached(struct call *call, const struct set_options *o) {
+    struct place place = call_place(call, call->argv[1]);
+    struct note note;
+    note_clear(&note);
+    if (o->tags && !call_add_tags(call, &place, o->tags, &note)) return;
+    bool allowed = !o->lease || redeem(call, &place, call->argv[o->lease], &note);
+    if (!answer_set(call, &place, o, allowed)) return;
+    write_text(call, &place, call->argv[2], o);
+    shard_write_note(place.shard, place.ref, &note, call->now_ms);
+}
+
+static void cmd_set(struct call *call) {
+    struct set_options o = {0};
+    if (!read_options(call, 3, false, &o)) return;
+    if (o.unit && !read_expiry(call, &o)) return;
+    if (o.unit && o.at_ms <= call->now_ms && !o.nx && !call_may_end(call, o.xx || o.lease ? ENDS_IF_HERE : ENDS_ANYWAY)) return;
+    if (o.lease || o.tags) {
+        set_cached(call, &o);
+        return;
+    }
+    struct place place = o.get || o.nx || o.xx ? call_place(call, call->argv[1]) : call_locate(call, call->argv[1]);
+    if (answer_set(call, &place, &o, true)) write_text(call, &place, call->argv[2], &o);
+}
+
+static void cmd_setnx(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    bool exists = place_exists(call, &place, NULL);
+    if (!exists) write_text(call, &place, call->argv[2], &(struct set_options){0});
+    resp_integer(call->out, !exists);
+}
+
+static void set_expiring(struct call *call, const struct expiry_unit *unit) {
+    struct set_options o = {.unit = unit, .time = call->argv[2]};
+    if (!read_expiry(call, &o)) return;
+    struct place place = call_place(call, call->argv[1]);
+    write_text(call, &place, call->argv[3], &o);
+    resp_status(call->out, "OK");
+}
+static void cmd_setex(struct call *call) { set_expiring(call, &UNITS[0]); }
+static void cmd_psetex(struct call *call) { set_expiring(call, &UNITS[1]); }
+
+static void cmd_getset(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    if (!call_expects(call, &place, KEY_STRING)) return;
+    reply_text(call, &place);
+    write_text(call, &place, call->argv[2], &(struct set_options){0});
+}
+
+static void cmd_getdel(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    if (!call_expects(call, &place, KEY_STRING) || !call_may_delete(call, call->argv[1])) return;
+    reply_text(call, &place);
+    if (place.key || call_final_ms(call, call->argv[1])) call_delete(call, call->argv[1], &place);
+}
+
+/* Appends no error, since GETEX does not check its time if there is no key. */
+static bool names_past(const struct call *call, const struct set_options *o) {
+    int64_t value;
+    return o->unit && o->unit->absolute && bytes_to_i64(o->time, &value) && value > 0 && value <= call->now_ms / (o->unit->seconds ? 1000 : 1);
+}
+
+/* GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] */
+static void cmd_getex(struct call *call) {
+    struct set_options o = {.at_ms = EXPIRY_NEVER};
+    if (!read_options(call, 2, true, &o)) return;
+    struct place place = call_place(call, call->argv[1]);
+    if (!call_expects(call, &place, KEY_STRING)) return;
+    if (place.key && o.unit && !read_expiry(call, &o)) return;
+    if (names_past(call, &o) && !call_may_end(call, ENDS_ANYWAY)) return;
+    reply_text(call, &place);
+    if (!place.key) return;
+    if (o.at_ms <= call->now_ms)
+        shard_delete(place.shard, place.ref, call->now_ms);
+    else if (o.unit || (o.persist && key_expiry(place.key) != EXPIRY_NEVER))
+        shard_expire(place.shard, place.ref, o.at_ms, call->now_ms);
+}
+
+static void set_many(struct call *call) {
+    for (size_t i = 1; i < call->argc; i += 2) {
+        struct place place = call_locate(call, call->argv[i]);
+        write_text(call, &place, call->argv[i + 1], &(struct set_options){0});
+    }
+}
+
+/* False: the last key has no value. This is no matter of arity: in a transaction, EXEC has the error. */
+static bool has_pairs(struct call *call) {
+    bool has = call->argc % 2;
+    if (!has) reply_arity(call, call->command->name);
+    return has;
+}
+
+static void cmd_mset(struct call *call) {
+    if (!has_pairs(call)) return;
+    set_many(call);
+    resp_status(call->out, "OK");
+}
+
+static void cmd_msetnx(struct call *call) {
+    if (!has_pairs(call)) return;
+    for (size_t i = 1; i < call->argc; i += 2) {
+        struct place place = call_place(call, call->argv[i]);
+        if (!place_exists(call, &place, NULL)) continue;
+        resp_integer(call->out, 0);
+        return;
+    }
+    set_many(call);
+    resp_integer(call->out, 1);
+}
+
+static void cmd_append(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    if (!call_expects(call, &place, KEY_STRING)) return;
+    struct scratch scratch;
+    struct bytes old = place_text(&place, &scratch);
+    if (!call_fits(call, old.len + call->argv[2].len)) return;
+    struct buf joined = {0};
+    buf_put_bytes(&joined, old);
+    buf_put_bytes(&joined, call->argv[2]);
+    shard_edit(place.shard, place.ref, buf_bytes(&joined), call->now_ms);
+    resp_integer(call->out, (int64_t)joined.len);
+    buf_fini(&joined);
+}
+
+/* --------------------------------------------------------------- counters */
+
+static void add_integer(struct call *call, int64_t by) {
+    struct place place = call_place(call, call->argv[1]);
+    if (!call_expects(call, &place, KEY_STRING)) return;
+    struct scratch scratch;
+    int64_t value = 0;
+    if (place.key && !bytes_to_i64(place_text(&place, &scratch), &value)) {
+        reply_not_integer(call);
+        return;
+    }
+    if (__builtin_add_overflow(value, by, &value)) {
+        resp_error(call->out, "ERR increment or decrement would overflow");
+        return;
+    }
+    shard_increase(place.shard, place.ref, fixed_from_i64(by), call->now_ms);
+    resp_integer(call->out, value);
+}
+
+static void cmd_incr(struct call *call) { add_integer(call, 1); }
+static void cmd_decr(struct call *call) { add_integer(call, -1); }
+
+static void cmd_incrby(struct call *call) {
+    int64_t by;
+    if (bytes_to_i64(call->argv[2], &by))
+        add_integer(call, by);
+    else
+        reply_not_integer(call);
+}
+
+static void cmd_decrby(struct call *call) {
+    int64_t by;
+    if (!bytes_to_i64(call->argv[2], &by))
+        reply_not_integer(call);
+    else if (by == INT64_MIN)
+        resp_error(call->out, "ERR decrement would overflow");
+    else
+        add_integer(call, -by);
+}
+
+static void cmd_incrbyfloat(struct call *call) {
+    struct place place = call_place(call, call->argv[1]);
+    if (!call_expects(call, &place, KEY_STRING)) return;
+    struct scratch scratch;
+    __int128 value = 0, by = 0;
+    enum status old = place.key ? call_decimal(place_text(&place, &scratch), &value) : STATUS_OK, given = call_decimal(call->argv[2], &by);
+    if (old == STATUS_ERR_INVALID || given == STATUS_ERR_INVALID) {
+        resp_error(call->out, "ERR value is not a valid float");
+        return;
+    }
+    if (old != STATUS_OK || given != STATUS_OK || __builtin_add_overflow(value, by, &value)) {
+        resp_error(call->out, "ERR increment would produce NaN or Infinity");
+        return;
+    }
+    shard_increase(place.shard, place.ref, by, call->now_ms);
+    resp_bulk(call->out, bytes_of(scratch.text, fixed_print(value, scratch.text)));
+}
+
+static const struct command rows[] = {
+    {"get", cmd_get, 2, COMMAND_READ | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the string at a key"},
+    {"set", cmd_set, -3, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1,
+     "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [LEASE lease] [TAG tag [tag ...]]",
+     "1.0.0", "O(1)", "Set a string, with conditions and an expiry"},
+    {"setnx", cmd_setnx, 3, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key value", "1.0.0", "O(1)", "Set a string unless the key exists"},
+    {"setex", cmd_setex, 4, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key seconds value", "2.0.0", "O(1)", "Set a string that expires after seconds"},
+    {"psetex", cmd_psetex, 4, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1,
+     "key milliseconds value", "2.6.0", "O(1)", "Set a string that expires after milliseconds"},
+    {"getset", cmd_getset, 3, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1, "key value", "1.0.0", "O(1)", "Set a string and return the old one"},
+    {"getdel", cmd_getdel, 2, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1, "key", "6.2.0", "O(1)", "Return a string and delete its key"},
+    {"getex", cmd_getex, -2, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1,
+     "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
+     "6.2.0", "O(1)", "Get a string and set when it expires"},
+    {"mget", cmd_mget, -2, COMMAND_READ, 1, -1, 1, "key [key ...]", "1.0.0", "O(N) for N keys", "Get the strings at many keys"},
+    {"mset", cmd_mset, -3, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 2, "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings at once"},
+    {"msetnx", cmd_msetnx, -3, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 2,
+     "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings unless one of the keys exists"},
+    {"append", cmd_append, 3, COMMAND_WRITE, 1, 1, 1, "key value", "2.0.0", "O(N) for the new length", "Append to a string"},
+    {"strlen", cmd_strlen, 2, COMMAND_READ, 1, 1, 1, "key", "2.2.0", "O(1)", "Get the length of a string"},
+    {"incr", cmd_incr, 2, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Add one to a counter"},
+    {"decr", cmd_decr, 2, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Subtract one from a counter"},
+    {"incrby", cmd_incrby, 3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key increment", "1.0.0", "O(1)", "Add an integer to a counter"},
+    {"decrby", cmd_decrby, 3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key decrement", "1.0.0", "O(1)", "Subtract an integer from a counter"},
+    {"incrbyfloat", cmd_incrbyfloat, 3, COMMAND_WRITE, 1, 1, 1, "key increment", "2.6.0", "O(1)", "Add a decimal number to a counter"},
+};
+COMMAND_TABLE(string_commands, "string", rows);
