@@ -1,19 +1,63 @@
 #!/bin/sh
-# Prints every include that points up (see the table of layers in README.md); exit 1 if any.
-bad=0
-check() { # folder, folders it must not include
-    for up in $2; do
-        grep -rn "#include \"$up/" "$1" && bad=1
-    done
+# Prints every include that the table below does not allow; exit 1 if there is one.
+#
+# A room is a folder, without the folders in it. Its line says what its files may include besides each other:
+#     net/script     that room
+#     lattice/       that room and all rooms in it
+#     net/reply.h    that header alone
+# A room can only use rooms that stand above it, so rooms form no circle. Single headers are the exceptions, each by its name.
+rooms() {
+    cat <<'END'
+core:
+
+lattice: core
+
+gossip: core lattice/
+
+persist: core lattice/
+persist/store: core
+persist/disk: core lattice/ persist
+persist/archive: core lattice/ persist persist/store
+persist/inspect: core lattice/ persist/
+
+net/script: core lattice/ net/reply.h
+net/clients: core lattice/ gossip/ persist/disk net/script net/node.h net/options.h net/reply.h
+
+net/commands/engine: core lattice/ gossip/ persist/disk net/script net/clients net/node.h net/options.h net/reply.h
+net/commands/rdb: core lattice/ net/commands/engine
+net/commands/types: core lattice/ gossip/ net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
+net/commands/admin: core lattice/ gossip/ persist/ net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
+
+net/server: core persist/disk net/clients net/commands/engine
+net/resp: core net/clients net/server
+net/memcached: core net/clients net/commands/ net/server
+net/peers: core net/node.h
+net/http: core lattice/ gossip/ persist/ net/clients net/commands/engine net/metrics.h net/options.h
+net: core lattice/ gossip/ persist/ net/
+
+sim: core lattice/ gossip/ persist/ net/
+END
 }
-check core "lattice gossip persist net sim test"
-check lattice "gossip persist net sim test"
-check gossip "persist net sim test"
-check persist "gossip net sim test"
-check net "sim test"
-# Within net: commands see clients, the server runs commands, a protocol is on top.
-check net/script "net/clients net/commands net/server net/resp net/memcached net/peers net/http"
-check net/clients "net/commands net/server net/resp net/memcached net/peers net/http"
-check net/commands "net/server net/resp net/memcached net/peers net/http"
-check net/server "net/resp net/memcached net/peers net/http"
-exit $bad
+
+# shellcheck disable=SC2046 # no source has a space in its name
+rooms | awk '
+function folder(path) { sub("/[^/]*$", "", path); return path }
+function fail(text) { print text; bad = 1 }
+function allowed(room, header,    count, uses, i, other) {
+    other = folder(header)
+    if (other == room) return 1
+    count = split(may[room], uses, " ")
+    for (i = 1; i <= count; i++) {
+        if (uses[i] == header) return 1
+        if ((other in place) && place[other] < place[room] && (uses[i] == other || (uses[i] ~ "/$" && index(header, uses[i]) == 1))) return 1
+    }
+    return 0
+}
+NR == FNR { if (split($0, sides, ":") == 2) { place[sides[1]] = NR; may[sides[1]] = sides[2] } next }
+FNR == 1 { room = folder(FILENAME); if (!(room in place)) fail(FILENAME ": the room " room " needs a line in test/layers.sh") }
+/^ *# *include "/ && (room in place) {
+    split($0, parts, "\"")
+    if (!allowed(room, parts[2])) fail(FILENAME ":" FNR ": " room " must not include " parts[2] " (test/layers.sh)")
+}
+END { exit bad }
+' - $(find core lattice gossip persist net sim -name '*.[ch]' | sort)
