@@ -43,12 +43,13 @@ NNG_LIBS = $(addprefix -l:,libnng.a libmbedtls.a libmbedx509.a libmbedcrypto.a) 
 NNG_LDFLAGS = $(if $(wildcard $(NNG)/done),$(addprefix -L,$(dir $(wildcard $(NNG)/usr/lib/*/libnng.a))))
 
 obj     = $(patsubst %.c,$(BUILD)/obj/%.o,$(1))
-CORE    := $(wildcard core/*.c)
-LATTICE := $(CORE) $(wildcard lattice/*.c lattice/*/*.c)
-GOSSIP  := $(LATTICE) $(wildcard gossip/*.c gossip/*/*.c)
-PERSIST := $(LATTICE) $(filter-out persist/inspect/%,$(wildcard persist/*.c persist/*/*.c))
-INSPECT := $(wildcard persist/inspect/*.c)
-NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main.c,$(wildcard net/*.c net/*/*.c net/*/*/*.c)))
+sources = $(sort $(shell find $(1) -name '*.c'))
+CORE    := $(call sources,core)
+LATTICE := $(CORE) $(call sources,lattice)
+GOSSIP  := $(LATTICE) $(call sources,gossip)
+PERSIST := $(LATTICE) $(filter-out persist/inspect/%,$(call sources,persist))
+INSPECT := $(call sources,persist/inspect)
+NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main.c,$(call sources,net)))
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(findstring clang,$(CC)),,-flto=auto)
@@ -61,10 +62,10 @@ PERSIST_TESTS := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/persist_*.c))
 NET_TESTS     := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/net_*.c))
 SIM_TESTS     := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/sim_*.c))
 # The simulator is the node without the files that touch the operating system.
-OS_FILES := $(wildcard $(foreach kind,posix epoll nng s3 mhd,*/*_$(kind).c */*/*_$(kind).c)) net/peers/libc_compat.c
+OS_FILES := $(filter %_posix.c %_epoll.c %_nng.c %_s3.c %_mhd.c,$(NODE) $(call sources,sim)) net/peers/libc_compat.c
 SANS_IO := $(filter-out $(OS_FILES),$(NODE))
-MAELSTROM := $(SANS_IO) $(wildcard sim/maelstrom*.c) core/os_posix.c core/clock_posix.c core/file_posix.c
-SIM     := $(SANS_IO) $(filter-out sim/maelstrom%,$(wildcard sim/*.c))
+MAELSTROM := $(SANS_IO) $(call sources,sim/maelstrom) core/os_posix.c core/clock_posix.c core/file_posix.c
+SIM     := $(SANS_IO) $(filter-out sim/maelstrom/%,$(call sources,sim))
 TESTS   := $(CORE_TESTS) $(LATTICE_TESTS) $(GOSSIP_TESTS) $(PERSIST_TESTS) $(NET_TESTS) $(SIM_TESTS)
 
 # Fuzzing: the same sources by clang, with libFuzzer, in a folder of their own. One target a file.
@@ -283,7 +284,7 @@ $(LATTICE_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(LATTICE))
 $(GOSSIP_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(GOSSIP))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
-$(PERSIST_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST) sim/disk.c sim/memory.c sim/store.c)
+$(PERSIST_TESTS): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST) $(call sources,sim/devices))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(CURL_LIBS) $(LDLIBS)
 $(STORE_CLIENT): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(PERSIST))
@@ -323,7 +324,7 @@ $(FUZZ)/obj/%.o: %.c
 	@mkdir -p $(@D)
 	$(call run,$(FUZZ_CC) $<)$(FUZZ_CC) $(filter-out $(SANFLAGS),$(CFLAGS)) $(FUZZ_SAN) -fsanitize=fuzzer-no-link $(PKG_CFLAGS) -c $< -o $@
 
-$(FUZZ)/maelstrom: $(patsubst %.c,$(FUZZ)/obj/%.o,$(filter-out $(OS_FILES),$(wildcard sim/maelstrom*.c)))
+$(FUZZ)/maelstrom: $(patsubst %.c,$(FUZZ)/obj/%.o,$(filter-out $(OS_FILES),$(call sources,sim/maelstrom)))
 $(FUZZ)/maelstrom: LDLIBS += $(JSON_LIBS)
 $(FUZZ_BINARIES): $(FUZZ)/%: $(FUZZ)/obj/test/fuzz/%.o $(patsubst %.c,$(FUZZ)/obj/%.o,$(FUZZ_SOURCES))
 	$(call run,link $@)$(FUZZ_CC) $(FUZZ_SAN) -fsanitize=fuzzer -pthread $^ -o $@ $(filter-out $(MALLOC),$(LDLIBS))

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_SIM_COMMAND_LINE_H
 #define ANNEAL_SIM_COMMAND_LINE_H
 
-#include "sim/swarm.h"
+#include "sim/world/swarm.h"
 
 struct command_line {
     uint64_t seed, seeds;

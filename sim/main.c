@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "sim/command_line.h"
-#include "sim/run.h"
+#include "sim/judges/run.h"
 
 /* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240

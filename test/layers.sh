@@ -35,7 +35,11 @@ net/peers: core net/node.h
 net/http: core lattice/ gossip/ persist/ net/clients net/commands/engine net/metrics.h net/options.h
 net: core lattice/ gossip/ persist/ net/
 
-sim: core lattice/ gossip/ persist/ net/
+sim/devices: core persist/store
+sim/world: core lattice/ gossip/ persist/ net sim/devices
+sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/world
+sim/maelstrom: core lattice/ gossip/ net/
+sim: core sim/world sim/judges
 END
 }
 

@@ -1,5 +1,5 @@
 /* An object store holds named byte strings that outlive the machines: a directory (dir_posix.c), an S3 bucket
- * (store_s3.c), or a simulated store (sim/store.c). All of them are used through `struct store`.
+ * (store_s3.c), or a simulated store (sim/devices/store.c). All of them are used through `struct store`.
  *
  * The caller fills a request and submits it. The driver works on it and puts the answered request into a queue, which
  * the caller polls:

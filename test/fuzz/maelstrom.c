@@ -4,7 +4,7 @@
  * input := kind, step*
  * step  := what and to whom, details */
 #include "core/mem.h"
-#include "sim/maelstrom_state.h"
+#include "sim/maelstrom/maelstrom_state.h"
 #include "test/fuzz/fuzz.h"
 
 enum { SITES = 2, STEPS_MAX = 200, MAIL_BYTES_MAX = 1 << 20 };

@@ -16,7 +16,7 @@
 #include "persist/archive/archive.h"
 #include "persist/archive/layout.h"
 #include "persist/replay.h"
-#include "sim/store.h"
+#include "sim/devices/store.h"
 
 enum { SHARDS = 3, KEYS = 12, NODES = 3 };
 #define KEY_A "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff\n"

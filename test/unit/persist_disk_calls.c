@@ -12,7 +12,7 @@
 #include "persist/disk/keeper.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/replay.h"
-#include "sim/disk.h"
+#include "sim/devices/disk.h"
 #include "test/unit/open_files.h"
 #include "test/unit/persist_story.h"
 

@@ -15,7 +15,7 @@
 #include "core/mem.h"
 #include "persist/crc32c.h"
 #include "persist/disk/journal.h"
-#include "sim/disk.h"
+#include "sim/devices/disk.h"
 
 struct seen {
     uint32_t count, next;

@@ -26,7 +26,7 @@
 #include "persist/disk/keeper.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/replay.h"
-#include "sim/disk.h"
+#include "sim/devices/disk.h"
 #include "test/unit/exchange.h"
 #include "test/unit/later_type.h"
 

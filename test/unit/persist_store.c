@@ -16,7 +16,7 @@
 #include "core/mem.h"
 #include "persist/store/options.h"
 #include "persist_wait.h"
-#include "sim/store.h"
+#include "sim/devices/store.h"
 
 static const struct config_option option_table[] = {
 #define X(name, symbol, kind, flags, initial, least, most, choices, help) {name, kind, flags, initial, least, most, choices, help},

@@ -10,8 +10,8 @@
 #include "net/node.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
-#include "sim/disk.h"
-#include "sim/store.h"
+#include "sim/devices/disk.h"
+#include "sim/devices/store.h"
 
 enum { SHARDS = 4, FRAMES = 256, WRITES = 200 };
 

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "sim/store.h"
+#include "sim/devices/store.h"
 
 enum { CLIENTS = 3, KEYS = 6, ONCE = 3, VALUES = 63, IN_FLIGHT = 6 };
 enum { STEPS = 600, BURST = 50, RATE = BUCKET_RATE_ALL * 3 / 10, DEADLINE_MS = 2000 };

@@ -1,0 +1,236 @@
+/* Runs the applications: sliding sessions, rate limiters, settings, and clients that wait for expiries.
+ *
+ * Each key has a story (story.h). A client visits a key on some node: the judge looks at what the node shows, and then the client does
+ * something. When all faults are over, every key is judged on every node.
+ *
+ * The README lets a write be lost with its node, and lets the others go on without a member that was declared gone. A story with such a
+ * write is excused: its key may lack something, or end early. A rate limiter must keep its expiry even then. */
+#include <stdio.h>
+
+#include "lattice/level.h"
+#include "sim/judges/story.h"
+
+#define STORIES_MAX 1024u
+#define OPEN_STORIES 3u /* of each application; few, so that clients meet */
+#define TICK_US INT64_C(100000)
+#define SWEEP_MS INT64_C(10000) /* an expired key must give its memory back within this time */
+#define MEMBERS_MAX ((size_t)4 * WORLD_NODES_MAX)
+
+static const struct {
+    const char *prefix;
+    void (*judge)(const struct visit *v), (*acts)(const struct visit *v);
+} APP_TABLE[APPS] = {[APP_SESSION] = {"sess", session_judge, session_acts},
+                     [APP_LIMITER] = {"limit", limiter_judge, limiter_acts},
+                     [APP_SETTING] = {"conf", setting_judge, setting_acts}};
+
+struct apps {
+    struct story *stories[STORIES_MAX], *open[APPS][OPEN_STORIES];
+    uint32_t count;
+    struct visit flushing[STORIES_MAX];
+    struct member {
+        struct replica_id self;
+        uint64_t given_up; /* how often */
+        bool outcast;      /* it was declared gone or has left, and not all nodes have taken it back yet */
+        bool returns;      /* it has started again since */
+    } members[WORLD_NODES_MAX];
+    int64_t next_tick_us;
+    struct notices *notices;
+};
+
+void apps_open(struct run *r) {
+    if (!r->swarm.apps) return;
+    r->apps = mem_zero(1, sizeof *r->apps);
+    r->apps->notices = notices_new();
+}
+
+void apps_close(struct run *r) {
+    if (!r->apps) return;
+    for (uint32_t i = 0; i < r->apps->count; i++) mem_free(r->apps->stories[i]);
+    mem_free(r->apps->notices);
+    mem_free(r->apps);
+}
+
+/* ----------------------------------------------------------------- excuses */
+
+static void excuse(struct run *r, struct story *s) {
+    r->app_counts.excused += !s->excused;
+    s->excused = true;
+}
+
+static bool holds(struct run *r, const struct story *s, const struct deed *d, uint32_t index) {
+    return !r->apps->members[index].outcast && deed_is_at(r, s, d, index);
+}
+
+/* The node has started again, or the others have given it up. Its deeds are safe if it still has them, or if all others have. */
+static void review(struct run *r, struct story *s, uint32_t index) {
+    uint32_t nodes = world_node_count(r->world);
+    for (uint32_t i = 0; i < s->count && !s->excused; i++) {
+        struct deed *d = &s->deeds[i];
+        uint32_t holders = 0;
+        if ((d->node != index && !d->orphan) || holds(r, s, d, index)) continue;
+        for (uint32_t other = 0; other < nodes; other++) holders += holds(r, s, d, other);
+        if (!holders || (!d->orphan && holders < nodes - 1)) excuse(r, s);
+        d->orphan = true;
+    }
+}
+
+static bool is_taken_back(struct run *r, uint32_t index) {
+    struct member_info info[MEMBERS_MAX];
+    for (uint32_t other = 0; other < world_node_count(r->world); other++) {
+        size_t count = world_node(r->world, other) ? world_members(r->world, other, info, MEMBERS_MAX) : 0;
+        bool is_up = other == index;
+        for (size_t k = 0; k < count && k < MEMBERS_MAX; k++)
+            is_up = is_up || (info[k].status == MEMBER_UP && replica_id_compare(info[k].id, r->apps->members[index].self) == 0);
+        if (!is_up) return false;
+    }
+    return true;
+}
+
+static void follow_member(struct run *r, uint32_t index) {
+    struct apps *a = r->apps;
+    struct member *m = &a->members[index];
+    const struct node *node = world_node(r->world, index);
+    bool given_up = world_times_given_up(r->world, index) != m->given_up;
+    bool is_new = node && replica_id_compare(self_of(node), m->self) != 0;
+    m->given_up = world_times_given_up(r->world, index);
+    m->outcast = m->outcast || given_up;
+    if (is_new) m->self = self_of(node);
+    for (uint32_t i = 0; i < a->count && (given_up || is_new); i++) review(r, a->stories[i], index);
+    if (m->outcast && is_new) m->returns = true;
+    if (given_up && !is_new) m->returns = false;
+    if (m->outcast && m->returns && node && is_taken_back(r, index)) m->outcast = false;
+}
+
+/* A node that has heard no other goes by its own clock. If that is ahead, nothing is promised of the keys that it has. */
+static void follow_clock(struct run *r, uint32_t index) {
+    const struct node *node = world_node(r->world, index);
+    if (!node || gossip_time_from(node->gossip) != TIME_OWN || node_now(node).wall_ms <= world_time_ms(r->world) + CLOCKS_AGREE_MS) return;
+    for (uint32_t i = 0; i < r->apps->count; i++) {
+        struct story *s = r->apps->stories[i];
+        if (!s->excused && visit_of(r, index, s).here) excuse(r, s);
+    }
+}
+
+void apps_tick(struct run *r) {
+    struct apps *a = r->apps;
+    if (!a) return;
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        follow_member(r, i);
+        follow_clock(r, i);
+    }
+    if (world_now_us(r->world) < a->next_tick_us) return;
+    a->next_tick_us = world_now_us(r->world) + TICK_US;
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        if (!world_node(r->world, i) || world_stands_still(r->world, i)) continue;
+        client_expires(r, i);
+        notices_judge(r, a->notices, i);
+    }
+}
+
+/* ----------------------------------------------------------------- clients */
+
+/* Long enough for some visits, and short enough to pass during a fault. */
+static int64_t any_life_ms(struct run *r) {
+    int64_t between_visits_us = r->swarm.pause_us / 2 * 4 * OPEN_STORIES * 100 / r->swarm.apps;
+    int64_t life_ms = 20 + between_visits_us * (2 + (int64_t)rng_below(world_rng(r->world), 12)) / 1000;
+    return (life_ms < 10000 ? life_ms : 10000) + margin_ms(r);
+}
+
+static struct story *story_new(struct run *r, uint32_t index, enum app app) {
+    struct story *s = mem_zero(1, sizeof *s);
+    r->apps->stories[r->apps->count++] = s;
+    s->app = app;
+    (void)snprintf(s->key, sizeof s->key, "%s:%u", APP_TABLE[app].prefix, r->apps->count);
+    s->shard = node_shard_of(world_node(r->world, index), bytes_str(s->key));
+    s->shape = items_shape(r);
+    s->life_ms = app == APP_LIMITER && rng_percent(world_rng(r->world), 30) ? LONG_MS : any_life_ms(r);
+    return s;
+}
+
+static bool makes_promises(const struct node *node) {
+    for (uint32_t s = 0; s < node->shard_count; s++)
+        if (shard_level(node->shards[s]) < LEVEL_LIFETIMES) return false;
+    return true;
+}
+
+void apps_act(struct run *r, uint32_t index) {
+    struct apps *a = r->apps;
+    struct rng *rng = world_rng(r->world);
+    struct visit v;
+    if (!world_node(r->world, index) || !makes_promises(world_node(r->world, index))) return;
+    enum app app = (enum app)rng_below(rng, APPS + 1);
+    if (app == APPS) {
+        notices_act(r, a->notices, index, any_life_ms(r));
+        return;
+    }
+    struct story **open = &a->open[app][rng_below(rng, OPEN_STORIES)];
+    if (!*open || (*open)->closed || (*open)->count >= DEEDS_MAX - 5) *open = a->count < STORIES_MAX ? story_new(r, index, app) : NULL;
+    if (!*open || !visit_begin(r, index, *open, &v)) return;
+    APP_TABLE[app].judge(&v);
+    if (r->failed || !world_node(r->world, index)) return;
+    uint32_t before = v.story->count;
+    APP_TABLE[app].acts(&v);
+    if (a->members[index].outcast && v.story->count > before) excuse(r, v.story);
+}
+
+void apps_flush_begins(struct run *r, uint32_t index) {
+    for (uint32_t i = 0; r->apps && i < r->apps->count; i++) r->apps->flushing[i] = visit_of(r, index, r->apps->stories[i]);
+}
+
+void apps_flush_ends(struct run *r) {
+    if (!r->apps) return;
+    notices_forget(r->apps->notices);
+    for (uint32_t i = 0; i < r->apps->count; i++) {
+        const struct visit *v = &r->apps->flushing[i];
+        if (v->here) visit_wrote(v, DEED_DELETE, ABSENT);
+    }
+}
+
+/* ----------------------------------------------------------------- the end */
+
+bool hears_all_members(struct run *r, uint32_t index) {
+    struct member_info info[MEMBERS_MAX];
+    size_t count = world_members(r->world, index, info, MEMBERS_MAX);
+    for (size_t k = 1; k < count && k < MEMBERS_MAX; k++)
+        if (info[k].status != MEMBER_UP && info[k].status != MEMBER_LEFT && info[k].status != MEMBER_GONE) return false;
+    return count <= MEMBERS_MAX;
+}
+
+/* Reads the shards as of long ago, which also shows the keys that have expired since. */
+static void check_swept(struct run *r, uint32_t index) {
+    const struct node *node = world_node(r->world, index);
+    int64_t before_ms = world_time_ms(r->world) - SWEEP_MS;
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        struct keys_at at = {0};
+        shard_lock(node->shards[s]);
+        for (const struct key *key; (key = shard_key_next(node->shards[s], &at, -1));)
+            if (key_expiry(key) < before_ms)
+                run_fail(r, index, "%.*s has expired, and still takes memory after all members were heard for %d s", (int)key_name(key).len,
+                         key_name(key).data, (int)(SWEEP_MS / 1000));
+        shard_unlock(node->shards[s]);
+    }
+    r->app_counts.swept++;
+}
+
+void apps_settle(struct run *r) {
+    bool heard = true;
+    for (int64_t us = 0; us < SWEEP_MS * 1000 && !r->failed; us += TICK_US) {
+        apps_tick(r);
+        world_run(r->world, world_now_us(r->world) + TICK_US);
+        for (uint32_t i = 0; i < world_node_count(r->world) && us % 1000000 == 0; i++)
+            heard = heard && world_node(r->world, i) && hears_all_members(r, i);
+    }
+    for (uint32_t i = 0; i < world_node_count(r->world) && heard && !r->failed; i++)
+        if (world_node(r->world, i)) check_swept(r, i);
+}
+
+void apps_judge(struct run *r) {
+    for (uint32_t index = 0; index < world_node_count(r->world); index++) follow_member(r, index);
+    for (uint32_t index = 0; index < world_node_count(r->world); index++)
+        for (uint32_t i = 0; i < r->apps->count && !r->failed; i++) {
+            struct visit v;
+            if (!visit_begin(r, index, r->apps->stories[i], &v)) continue;
+            v.healed = true;
+            APP_TABLE[v.story->app].judge(&v);
+        }
+}

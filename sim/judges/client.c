@@ -1,0 +1,451 @@
+/* Simulated clients. They send RESP in fragments to the server's own sessions, and check that WAIT counts no peer too many. */
+#include <assert.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "net/commands/engine/command.h"
+#include "net/options.h"
+#include "persist/disk/keeper.h"
+#include "sim/judges/run.h"
+
+/* A command that a client sends to a node. */
+struct request {
+    struct run *r;
+    uint32_t index; /* of the node */
+    bool waiter;    /* use the session that sends WAIT */
+    bool settles;   /* commit the log after the command, as the server does before it sends replies */
+    bool promised;  /* result: the commit succeeded, so the node must keep its writes */
+};
+
+static void set_option(struct config *config, const char *name, const char *value) {
+    size_t failed;
+    struct buf why = {0};
+    enum status status = config_set(config, &(struct config_pair){bytes_str(name), bytes_str(value)}, 1, &failed, &why);
+    assert(status == STATUS_OK);
+}
+
+void client_sets(struct client *c, const char *name, const char *value) { set_option(c->config, name, value); }
+
+static void limit(struct config *config, int64_t bytes, uint64_t policy) {
+    static const char *const policies[] = {"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl"};
+    char text[24];
+    snprintf(text, sizeof text, "%lld", (long long)bytes);
+    set_option(config, "maxmemory", text);
+    set_option(config, "maxmemory-policy", policies[policy % 4]);
+    set_option(config, "evicted-reads-ms", "0");
+}
+
+static void open_clients(void *arg) {
+    const struct request *q = arg;
+    client_up(q->r, q->index);
+}
+
+/* DEL of the keys r0, r1 ... is a REVOKE. */
+static void make_deletes_final(struct config *config) {
+    char text[24];
+    snprintf(text, sizeof text, "r %d", SIM_FINAL_SECONDS);
+    set_option(config, "final-deletes", text);
+}
+
+void client_limit(struct run *r, uint32_t index, int64_t bytes) {
+    struct client *c = &r->clients[index];
+    struct request q = {.r = r, .index = index};
+    if (!world_enter(r->world, index, open_clients, &q)) return;
+    limit(c->config, bytes, r->seed + index);
+    host_set_room(&c->host);
+}
+
+/* Limits the memory of a node once it hears another one. Before that, it deletes for good what does not fit, and the model would not know. */
+static void limit_soon(struct run *r, uint32_t index) {
+    struct client *c = &r->clients[index];
+    struct member_info info[2];
+    if (r->checking || c->limited || !c->session || world_members(r->world, index, info, 2) < 2) return;
+    if (!info[1].connected || info[1].status != MEMBER_UP) return;
+    client_limit(r, index, r->swarm.rooms);
+    c->limited = true;
+}
+
+/* For keys of traveller.c. */
+static void ask_peers(struct client *c) {
+    set_option(c->config, "ask-peers", "v 50");
+    host_set_asks(&c->host);
+}
+
+void client_up(struct run *r, uint32_t index) {
+    struct client *c = &r->clients[index];
+    if (c->session) return;
+    c->config = config_new(option_table, OPTION_COUNT);
+    world_node(r->world, index)->room.all_sizes = r->seed % 2;
+    host_init(&c->host, world_node(r->world, index), c->config, NULL);
+    if (r->swarm.revokes) make_deletes_final(c->config);
+    if (r->swarm.travels) ask_peers(c);
+    worker_init(&c->worker, &c->host);
+    c->session = session_new(&c->worker, 1, "sim:1", "sim:2", true, &c->reply);
+    c->waiter = session_new(&c->worker, 2, "sim:3", "sim:2", true, &c->wait_reply);
+    c->cacher = session_new(&c->worker, 3, "sim:4", "sim:2", true, &c->cache_reply);
+    c->cacher->owner = c;
+    c->cache_resp = resp_client_new(c->cacher);
+    c->listener = session_new(&c->worker, 4, "sim:5", "sim:2", true, &c->listener_reply);
+    c->listener->owner = c;
+    c->listener_resp = resp_client_new(c->listener);
+    c->session_resp = resp_client_new(c->session);
+    c->waiter_resp = resp_client_new(c->waiter);
+}
+
+static void on_message(void *session, struct bytes message) {
+    struct client *c = ((struct session *)session)->owner;
+    if (session == c->listener) posts_hear(c, message);
+    else if (session == c->noticer) notices_hear(c, message);
+    else cache_hears(c, message);
+}
+
+void client_hears(struct client *c) {
+    static const struct outbox_receiver receiver = {.message = on_message};
+    outboxes_deliver(&c->worker.outboxes, &receiver);
+}
+
+static void client_free(struct client *c) {
+    if (c->noticer) {
+        resp_client_free(c->noticer_resp);
+        session_free(c->noticer);
+        buf_fini(&c->noticer_reply);
+    }
+    if (c->session) {
+        resp_client_free(c->session_resp);
+        resp_client_free(c->waiter_resp);
+        resp_client_free(c->cache_resp);
+        resp_client_free(c->listener_resp);
+        session_free(c->cacher);
+        session_free(c->listener);
+        session_free(c->session);
+        session_free(c->waiter);
+        worker_fini(&c->worker);
+        host_fini(&c->host);
+        config_free(c->config);
+    }
+    buf_fini(&c->query);
+    buf_fini(&c->reply);
+    buf_fini(&c->wait_query);
+    buf_fini(&c->wait_reply);
+    buf_fini(&c->cache_reply);
+    buf_fini(&c->listener_reply);
+    for (int key = 0; key < MODEL_KEYS; key++) buf_fini(&c->copies[key]);
+}
+
+void client_lost(struct run *r, uint32_t index, bool died) {
+    struct client *c = &r->clients[index];
+    if (!died) client_free(c);
+    mem_free(c->wait_marks);
+    *c = (struct client){0};
+}
+
+static void put_command(struct buf *query, int argc, const char *const *argv) {
+    resp_array(query, (size_t)argc);
+    for (int i = 0; i < argc; i++) resp_bulk(query, bytes_str(argv[i]));
+}
+
+static bool take(struct resp_client *c, struct buf *query, struct buf *reply) {
+    struct bytes left = buf_bytes(query);
+    bool stays = resp_client_data(c, &left, reply);
+    buf_drop_front(query, query->len - left.len);
+    return stays;
+}
+
+/* Passes a command to the session in up to three fragments. There must be no reply before the last one. */
+static void feed(struct run *r, struct resp_client *c, struct buf *query, struct bytes whole, struct buf *reply) {
+    struct rng *rng = world_rng(r->world);
+    size_t at = 0, before = reply->len;
+    for (uint64_t cuts = rng_below(rng, 3); cuts > 0; cuts--) {
+        size_t to = at + (size_t)rng_below(rng, whole.len - at);
+        buf_put(query, whole.data + at, to - at);
+        take(c, query, reply);
+        assert(reply->len == before);
+        at = to;
+    }
+    buf_put(query, whole.data + at, whole.len - at);
+    bool stays = take(c, query, reply);
+    assert(stays);
+    assert(query->len == 0);
+}
+
+/* Commits the disk log, as the server does after a batch of commands and before it sends their replies. It does so after reads as well,
+ * because a batch may have a read and another client's write. True: the node must keep what it has written. */
+static bool settle(struct node *node, struct worker *w) {
+    if (!node->keeper) return false;
+    return (w->unsettled ? worker_commit(w) : keeper_commit(node->keeper)) == STATUS_OK;
+}
+
+static void serve(void *arg) {
+    struct request *q = arg;
+    struct client *c = &q->r->clients[q->index];
+    client_up(q->r, q->index);
+    struct resp_client *resp = q->waiter ? c->waiter_resp : c->session_resp;
+    struct buf *query = q->waiter ? &c->wait_query : &c->query, *reply = q->waiter ? &c->wait_reply : &c->reply;
+    reply->len = 0;
+    feed(q->r, resp, query, buf_bytes(&q->r->whole), reply);
+    struct node *node = world_node(q->r->world, q->index);
+    if (q->settles) q->promised = settle(node, &c->worker);
+    if (q->r->swarm.writers) worker_flush(&c->worker);
+}
+
+/* For --verbose: prints the command and its reply. Long ones are cut off. */
+static void say(const struct request *q, int argc, const char *const *argv, bool served) {
+    const struct client *c = &q->r->clients[q->index];
+    struct bytes reply = served ? buf_bytes(q->waiter ? &c->wait_reply : &c->reply) : bytes_str("no answer");
+    printf("%10lld n%u client", (long long)world_now_us(q->r->world), q->index);
+    for (int i = 0; i < argc && i < 6; i++) printf(" %s", argv[i]);
+    printf("%s ->", argc > 6 ? " ..." : "");
+    for (size_t i = 0; i < reply.len && i < 60; i++) putchar(reply.data[i] < ' ' ? ' ' : reply.data[i]);
+    printf("\n");
+}
+
+/* False: the node is down, or died while it handled the command. */
+static bool request(struct request q, int argc, const char *const *argv) {
+    struct run *r = q.r;
+    const struct node *node = world_node(r->world, q.index);
+    if (!node) return false;
+    r->whole.len = 0;
+    put_command(&r->whole, argc, argv);
+    bool served = world_enter(r->world, q.index, serve, &q);
+    if (r->verbose && !r->checking) say(&q, argc, argv, served);
+    if (served && q.promised) promise_made(r, q.index);
+    note_issued(r, node);
+    return served;
+}
+
+bool was_lost(struct bytes reply) { return reply.len > 5 && !memcmp(reply.data, "-LOST", 5); }
+bool was_in_doubt(struct bytes reply) { return reply.len > 8 && !memcmp(reply.data, "-MISCONF", 8); }
+
+bool was_missing(struct bytes reply) { return reply.len > 9 && !memcmp(reply.data, "-TRYAGAIN", 9); }
+
+/* True if the command names a key whose value is evicted on the node. The server would keep the client waiting. Here the value is only asked for,
+ * and a later command will find it. */
+static bool misses(struct run *r, uint32_t index, int argc, const char *const *argv) {
+    struct node *node = world_node(r->world, index);
+    struct bytes name = bytes_str(argv[0]);
+    const struct command *c = command_find(&name, 1);
+    bool any = false, blind = c && c->flags & COMMAND_BLIND;
+    for (int i = 1; i < argc && node && (!blind || c->flags & COMMAND_READ); i++) {
+        struct key_ref ref;
+        int64_t expiry;
+        uint32_t shard = node_locate(node, bytes_str(argv[i]), &ref);
+        shard_lock(node->shards[shard]);
+        bool evicted = !blind && shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
+        evicted = evicted || shard_expiry_is_unsure(node->shards[shard], ref);
+        shard_unlock(node->shards[shard]);
+        if (evicted) gossip_fetch(node->gossip, shard, ref.hash, node_now(node).mono_us);
+        any = any || evicted;
+    }
+    return any;
+}
+
+struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv) {
+    if (r->swarm.rooms && index && world_node(r->world, index)) limit_soon(r, index);
+    if (r->swarm.rooms && misses(r, index, argc, argv)) {
+        r->counts.missed++;
+        return bytes_str("-TRYAGAIN evicted\r\n");
+    }
+    bool served = request((struct request){r, index, .settles = true}, argc, argv);
+    struct bytes reply = served ? buf_bytes(&r->clients[index].reply) : bytes_str("-LOST\r\n");
+    assert(reply.len > 0);
+    world_trace_add(r->world, reply);
+    *(r->checking ? &r->counts.questions : &r->counts.commands) += served;
+    return reply;
+}
+
+static void expire(void *arg) {
+    struct request *q = arg;
+    struct client *c = &q->r->clients[q->index]; /* before its first command there is no worker */
+    q->r->counts.expired += c->session ? worker_expire(&c->worker) : node_expire(world_node(q->r->world, q->index), 0, 1);
+}
+
+void client_expires(struct run *r, uint32_t index) {
+    const struct node *node = world_node(r->world, index);
+    struct request q = {r, index, false, false, false};
+    lifetimes_left_to(r, index);
+    world_enter(r->world, index, expire, &q);
+    note_issued(r, node);
+}
+
+static void lock_shards(void *node) {
+    for (uint32_t s = 0; s < ((struct node *)node)->shard_count; s++) {
+        node_lock(node, s);
+        node_unlock(node, s);
+    }
+}
+
+void client_touches(struct run *r, uint32_t index) {
+    struct node *node = world_node(r->world, index);
+    if (!node) return;
+    world_enter(r->world, index, lock_shards, node);
+    note_issued(r, node);
+}
+
+/* -------------------------------------------------------------------- WAIT */
+
+static bool has_marked(const struct client *c, const struct node *node) {
+    for (uint32_t s = 0; s < node->shard_count; s++)
+        if (applied_of(node, s, c->wait_self) < c->wait_marks[s]) return false;
+    return true;
+}
+
+/* WAIT may count a peer that has applied the write, or that has restarted since and may have had it. A node that came back under another id
+ * may be counted twice for a while: as itself, and as the member that it was. */
+static void judge_wait(struct run *r, uint32_t index, uint32_t claimed) {
+    struct client *c = &r->clients[index];
+    uint32_t could = 0;
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        struct node *node = world_node(r->world, i);
+        bool same = node && gossip_self(node->gossip).incarnation == c->wait_others[i];
+        if (i != index) could += !same || has_marked(c, node);
+        could += world_others_before(r->world, i);
+    }
+    r->counts.waits++;
+    if (claimed > could) run_fail(r, index, "WAIT counts %u peers, but only %u can have applied the write", claimed, could);
+}
+
+static void answered(struct run *r, uint32_t index) {
+    struct client *c = &r->clients[index];
+    world_trace_add(r->world, buf_bytes(&c->wait_reply));
+    if (c->pops) {
+        assert(c->wait_reply.len);
+        c->pops = false;
+        r->counts.awaited++;
+        if (r->swarm.jobs) jobs_hear(r, buf_bytes(&c->wait_reply));
+        return;
+    }
+    if (c->travels) {
+        c->travels = false;
+        traveller_hears(r, index, buf_bytes(&c->wait_reply));
+        return;
+    }
+    assert(c->wait_reply.len && c->wait_reply.data[0] == ':');
+    buf_put_byte(&c->wait_reply, 0);
+    judge_wait(r, index, (uint32_t)atoi((const char *)c->wait_reply.data + 1));
+    mem_free(c->wait_marks);
+    c->wait_marks = NULL;
+}
+
+static void take_marks(struct run *r, struct client *c, struct node *node) {
+    c->wait_self = gossip_self(node->gossip);
+    c->wait_marks = mem_zero(node->shard_count, sizeof *c->wait_marks);
+    for (uint32_t s = 0; s < node->shard_count; s++)
+        if (c->waiter->wrote && c->waiter->wrote[s / 64] >> (s % 64) & 1) c->wait_marks[s] = shard_own(node->shards[s]);
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        struct node *other = world_node(r->world, i);
+        c->wait_others[i] = other ? gossip_self(other->gossip).incarnation : 0;
+    }
+}
+
+static void be_up(void *arg) {
+    const struct request *q = arg;
+    client_up(q->r, q->index);
+}
+
+void client_wait(struct run *r, uint32_t index) {
+    struct rng *rng = world_rng(r->world);
+    struct client *c = &r->clients[index];
+    char key[16], peers[16], timeout[16];
+    struct request q = {r, index, .waiter = true, .settles = true};
+    if (!world_enter(r->world, index, be_up, &q) || c->waiter->parked) return;
+    name_key(key, sizeof key, 'w', rng_below(rng, 4));
+    snprintf(peers, sizeof peers, "%u", 1 + (unsigned)rng_below(rng, world_node_count(r->world)));
+    snprintf(timeout, sizeof timeout, "%u", 1 + (unsigned)rng_below(rng, 3000));
+    if (!request(q, 3, (const char *[]){"SET", key, "1"})) return;
+    if (c->wait_reply.data[0] != '+') return; /* WAIT would be about an earlier write, and peers that had it may have restarted since */
+    take_marks(r, c, world_node(r->world, index));
+    q.settles = false;
+    if (!request(q, 3, (const char *[]){"WAIT", peers, timeout})) return;
+    r->counts.parked += c->waiter->parked;
+    if (!c->waiter->parked) answered(r, index);
+}
+
+/* Waits for an item, as a worker does that takes jobs. The items that it gets are not checked. The lists must be equal on all nodes afterwards. */
+void client_pop(struct run *r, uint32_t index) {
+    static const char *const commands[][11] = {
+        {"BLPOP", "l0", "l1", "0.5"}, {"BLMOVE", "l1", "l2", "LEFT", "RIGHT", "2"}, {"BRPOP", "l2", "l0", "5"},
+        {"XREADGROUP", "GROUP", "workers", "waiter", "BLOCK", "3000", "STREAMS", "j0", ">"},
+        {"XREADGROUP", "GROUP", "workers", "waiter", "COUNT", "2", "BLOCK", "500", "STREAMS", "j1", ">"}};
+    struct client *c = &r->clients[index];
+    struct request q = {r, index, .waiter = true, .settles = true};
+    const char *const *argv = commands[rng_below(world_rng(r->world), r->swarm.jobs ? 5 : 3)];
+    int argc = 0;
+    while (argc < 11 && argv[argc]) argc++;
+    if (!world_enter(r->world, index, be_up, &q) || c->waiter->parked) return;
+    c->pops = true;
+    if (request(q, argc, argv) && !c->waiter->parked) answered(r, index);
+}
+
+bool client_travels(struct run *r, uint32_t index, int argc, const char *const *argv) {
+    struct client *c = &r->clients[index];
+    struct request q = {r, index, .waiter = true};
+    if (!world_enter(r->world, index, be_up, &q) || c->waiter->parked) return false;
+    c->travels = true;
+    if (!request(q, argc, argv)) return false;
+    if (!c->waiter->parked) answered(r, index);
+    return true;
+}
+
+static void retry(void *arg) {
+    struct request *q = arg;
+    struct client *c = &q->r->clients[q->index];
+    if (!request_retry(c->waiter, &c->wait_reply) || !c->pops) return;
+    q->promised = settle(world_node(q->r->world, q->index), &c->worker);
+    if (q->r->swarm.writers) worker_flush(&c->worker);
+}
+
+void clients_retry(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        const struct client *c = &r->clients[i];
+        struct request q = {r, i, .waiter = true};
+        bool waits = world_node(r->world, i) && c->waiter && c->waiter->parked;
+        const struct node *node = world_node(r->world, i);
+        bool served = waits && world_enter(r->world, i, retry, &q);
+        if (served && q.promised) promise_made(r, i);
+        if (waits) note_issued(r, node);
+        if (served && !c->waiter->parked) answered(r, i);
+    }
+}
+
+/* ----------------------------------------------------------------- replies */
+
+bool next_text(struct bytes *reply, char *out, size_t size) {
+    while (reply->len) {
+        const char *end = memchr(reply->data, '\r', reply->len);
+        assert(end);
+        size_t line = (size_t)(end - (const char *)reply->data);
+        char kind = (char)reply->data[0];
+        long long number = atoll((const char *)reply->data + 1);
+        const char *text = (const char *)reply->data + 1;
+        size_t len = line - 1, used = line + 2;
+        if (kind == '$' && number >= 0) {
+            text = end + 2;
+            len = (size_t)number;
+            used += len + 2;
+        }
+        *reply = bytes_of(reply->data + used, reply->len - used);
+        if (kind == '*' || (kind == '$' && number < 0)) continue;
+        snprintf(out, size, "%.*s", (int)len, text);
+        return true;
+    }
+    return false;
+}
+
+void name_key(char *out, size_t size, char space, uint64_t number) {
+    snprintf(out, size, "%c%llu", space, (unsigned long long)number);
+}
+
+int words_to_read(const char *type, const char *key, const char *argv[5]) {
+    static const struct {
+        const char *type, *command, *rest[3];
+    } reads[] = {{"string", "GET", {0}}, {"set", "SMEMBERS", {0}}, {"hash", "HGETALL", {0}}, {"zset", "ZRANGE", {"0", "-1", "WITHSCORES"}},
+                 {"list", "LRANGE", {"0", "-1"}}, {"stream", "XRANGE", {"-", "+"}}};
+    int argc = 0;
+    for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+        if (strcmp(type, reads[i].type) != 0) continue;
+        argv[argc++] = reads[i].command;
+        argv[argc++] = key;
+        while (argc < 5 && reads[i].rest[argc - 2]) argv[argc] = reads[i].rest[argc - 2], argc++;
+    }
+    return argc;
+}

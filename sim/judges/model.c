@@ -1,0 +1,396 @@
+#include "sim/judges/model.h"
+
+#include <stdio.h>
+
+#include "core/mem.h"
+
+/* A list of writes, by their number in model.ops, in order. `slot` is the element that a write is about, as a bit, and `takes` has the
+ * bits of all elements that it may remove. Most pairs of writes have no bit in common, and are skipped quickly. */
+struct numbers {
+    struct numbered {
+        uint32_t number, slot, takes;
+    } *at;
+    size_t count, cap;
+};
+
+struct origin {
+    uint64_t node, incarnation;
+};
+
+struct model {
+    struct origin *origins;
+    uint32_t origin_count;
+    struct model_op *ops;
+    /* By write: another write that removed it in an earlier question. It is tried first, since the answer is often the same. 0: none. */
+    uint32_t *gone_by;
+    size_t count, cap;
+    struct numbers of_key[MODEL_KEYS + 1]; /* by key: the writes to it, and all FLUSHALLs. The last list has all writes */
+};
+
+struct model *model_new(void) { return mem_zero(1, sizeof(struct model)); }
+
+void model_free(struct model *m) {
+    for (size_t i = 0; i < m->count; i++) {
+        mem_free(m->ops[i].had);
+        mem_free(m->ops[i].removed);
+        mem_free(m->ops[i].dead);
+    }
+    for (size_t k = 0; k <= MODEL_KEYS; k++) mem_free(m->of_key[k].at);
+    mem_free(m->origins);
+    mem_free(m->ops);
+    mem_free(m->gone_by);
+    mem_free(m);
+}
+
+static void numbers_add(struct numbers *n, struct numbered write) {
+    if (n->count == n->cap) n->at = mem_realloc(n->at, (n->cap = n->cap ? n->cap * 2 : 64) * sizeof *n->at);
+    n->at[n->count++] = write;
+}
+
+/* The place of the first write after `number`. */
+static size_t numbers_after(const struct numbers *n, size_t number) {
+    size_t low = 0, high = n->count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (n->at[middle].number > number) high = middle;
+        else low = middle + 1;
+    }
+    return low;
+}
+
+/* Searches from the end, because the newest origins are asked for most. */
+static uint32_t origin_of(struct model *m, const struct model_seen *at) {
+    for (uint32_t i = m->origin_count; i > 0; i--)
+        if (m->origins[i - 1].incarnation == at->incarnation && m->origins[i - 1].node == at->node) return i - 1;
+    m->origins = mem_realloc(m->origins, (m->origin_count + 1) * sizeof *m->origins);
+    m->origins[m->origin_count] = (struct origin){at->node, at->incarnation};
+    return m->origin_count++;
+}
+
+static uint64_t *by_origin(struct model *m, const struct model_seen *seen, uint32_t seen_count, uint32_t *count) {
+    uint64_t *upto = mem_zero((size_t)m->origin_count + seen_count + 1, sizeof *upto);
+    for (uint32_t i = 0; i < seen_count; i++) upto[origin_of(m, &seen[i])] = seen[i].counter;
+    *count = m->origin_count;
+    return upto;
+}
+
+struct model_cut model_cut(struct model *m, uint32_t shard, const struct model_seen *seen, uint32_t count) {
+    struct model_cut cut = {.shard = shard};
+    cut.upto = by_origin(m, seen, count, &cut.count);
+    return cut;
+}
+
+void model_cut_fini(struct model_cut *cut) { mem_free(cut->upto); }
+
+static bool covers(const uint64_t *upto, uint32_t count, const struct model_op *op) {
+    return op->origin < count && upto[op->origin] >= op->at.counter;
+}
+
+static bool in_cut(const struct model_op *op, const struct model_cut *cut) { return op->shard == cut->shard && covers(cut->upto, cut->count, op); }
+static bool had(const struct model_op *b, const struct model_op *a) { return covers(b->had, b->had_count, a); }
+
+static const struct {
+    const char *name;
+    enum model_type type;
+    bool takes_away, adds_up; /* it only removes; concurrent ones are added up */
+} KINDS[MODEL_KINDS] = {
+    [MODEL_SET] = {"SET", MODEL_STRING, false, false},   [MODEL_INCR] = {"INCR", MODEL_STRING, false, true},
+    [MODEL_DEL] = {"DEL", MODEL_ANY, true, false},       [MODEL_SADD] = {"SADD", MODEL_MEMBERS, false, false},
+    [MODEL_SREM] = {"SREM", MODEL_MEMBERS, true, false}, [MODEL_HSET] = {"HSET", MODEL_HASH, false, false},
+    [MODEL_HDEL] = {"HDEL", MODEL_HASH, true, false},    [MODEL_HINCR] = {"HINCR", MODEL_HASH, false, true},
+    [MODEL_ZADD] = {"ZADD", MODEL_ZSET, false, false},   [MODEL_ZREM] = {"ZREM", MODEL_ZSET, true, false},
+    [MODEL_ZINCR] = {"ZINCR", MODEL_ZSET, false, true},
+};
+
+enum model_type model_type_of(enum model_kind kind) { return KINDS[kind].type; }
+bool model_takes_away(enum model_kind kind) { return KINDS[kind].takes_away; }
+
+static bool is_of_field(enum model_kind kind) { return kind >= MODEL_SADD; }
+
+/* Does b remove what a wrote, if b's node showed that? */
+static bool removes(const struct model_op *b, const struct model_op *a) {
+    if (b->key != a->key && b->key != MODEL_KEYS) return false;
+    switch (b->kind) {
+    case MODEL_DEL:
+    case MODEL_SET: return true;
+    case MODEL_INCR: return false;
+    default: /* SADD and ZADD also remove older writes of their member, which stays because of the new one */
+        return !KINDS[b->kind].adds_up && !KINDS[a->kind].takes_away && KINDS[a->kind].type == KINDS[b->kind].type && a->field == b->field;
+    }
+}
+
+/* The element that a write is about, as a bit: one for the string, and one for each member or field of each other type. */
+static uint32_t slot_of(enum model_kind kind, uint32_t field) {
+    if (!is_of_field(kind)) return 1;
+    uint32_t before = KINDS[kind].type == MODEL_MEMBERS ? 0 : KINDS[kind].type == MODEL_HASH ? 1 : 2;
+    return 1u << (1 + field + before * MODEL_FIELDS);
+}
+
+/* The elements of its key that b may remove, as bits. `removes` has the exact rule. */
+static uint32_t slots_taken(const struct model_op *b) {
+    if (b->kind == MODEL_DEL || b->kind == MODEL_SET) return UINT32_MAX;
+    return KINDS[b->kind].adds_up ? 0 : slot_of(b->kind, b->field);
+}
+
+enum life { GONE, OPEN, LIVES }; /* OPEN: may be there or not, see model.h */
+
+static bool has_number(const uint32_t *numbers, uint32_t count, size_t number) {
+    uint32_t low = 0, high = count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (numbers[middle] < number) low = middle + 1;
+        else high = middle;
+    }
+    return low < count && numbers[low] == number;
+}
+
+static bool took(const struct model_op *b, size_t number) { return has_number(b->removed, b->removed_count, number); }
+static bool took_dead(const struct model_op *b, size_t number) { return has_number(b->dead, b->dead_count, number); }
+
+/* Does the cut have a later write whose node had seen b? */
+static bool was_seen(const struct model *m, const struct model_cut *cut, const struct model_op *b) {
+    for (size_t i = (size_t)(b - m->ops) + 1; i < m->count; i++)
+        if (in_cut(&m->ops[i], cut) && had(&m->ops[i], b)) return true;
+    return false;
+}
+
+/* Is a an increment by the cut's own node? If that node was declared gone, it may come back with increments that the others have reset
+ * and forgotten. Until it learns that it was declared gone, it goes on adding to them. */
+static bool is_brought_back(const struct model_op *a, const struct model_cut *cut) { return KINDS[a->kind].adds_up && a->at.node == cut->node; }
+
+/* Did b's node know of the reset c, from a write that the cut lacks? That is c itself, or a later write to the key, which may repeat the reset. */
+static bool knew_of_reset(const struct model *m, const struct model_cut *cut, const struct model_op *b, const struct numbers *later, size_t place_of_c) {
+    const struct model_op *c = &m->ops[later->at[place_of_c].number];
+    for (size_t k = place_of_c; k < later->count; k++) {
+        const struct model_op *x = &m->ops[later->at[k].number];
+        if (x->shard == b->shard && (x == c || (x->lost && had(x, c))) && !in_cut(x, cut) && had(b, x)) return true;
+    }
+    return false;
+}
+
+/* b removed an increment that had been reset before. Was that earlier reset lost by a node, and is it missing in the cut? */
+static bool lacks_reset(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
+    const struct numbers *later = &m->of_key[m->ops[number].key];
+    for (size_t k = numbers_after(later, number); k < later->count; k++) {
+        const struct model_op *c = &m->ops[later->at[k].number];
+        if (c->lost && c->shard == b->shard && took(c, number) && !in_cut(c, cut) && knew_of_reset(m, cut, b, later, k)) return true;
+    }
+    return false;
+}
+
+/* Is the write surely gone because b removed it? Not if b removed an increment that had been reset before, and the node may not know of
+ * that earlier reset. */
+static bool is_gone_by(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
+    if (!in_cut(b, cut) || !took(b, number)) return false;
+    if (cut->behind && is_brought_back(&m->ops[number], cut)) return false;
+    return !took_dead(b, number) || !(cut->behind || lacks_reset(m, cut, b, number));
+}
+
+static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {
+    const struct model_op *a = &m->ops[number];
+    enum life life = LIVES;
+    if (!in_cut(a, cut)) return GONE;
+    uint32_t taker = m->gone_by[number], slot = slot_of(a->kind, a->field);
+    if (taker && !cut->behind && in_cut(&m->ops[taker], cut)) return GONE; /* is_gone_by would say the same, but later */
+    const struct numbers *later = &m->of_key[a->key];
+    for (size_t k = numbers_after(later, number); k < later->count; k++) {
+        if (!(later->at[k].takes & slot)) continue;
+        const struct model_op *b = &m->ops[later->at[k].number];
+        if (b->shard != a->shard || !removes(b, a)) continue;
+        if (is_gone_by(m, cut, b, number)) {
+            if (!took_dead(b, number)) m->gone_by[number] = later->at[k].number;
+            return GONE;
+        }
+        /* A delta has its elements as they are when it is sent. What b had removed by then is missing before b is in the cut. */
+        if (took(b, number)) life = OPEN;
+        if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;
+    }
+    return life;
+}
+
+static struct model_cut before_of(const struct model_op *b) { return (struct model_cut){.shard = b->shard, .upto = b->had, .count = b->had_count}; }
+
+static bool takes(const struct model *m, const struct model_op *b, size_t number) {
+    const struct model_op *a = &m->ops[number];
+    struct model_cut before = before_of(b);
+    if (a->shard != b->shard || !removes(b, a) || !had(b, a)) return false;
+    /* A replica's new write to an element always replaces its own older ones. But a SET writes only the string, no field or member. */
+    bool own = a->at.node == b->at.node && a->at.incarnation == b->at.incarnation &&
+               !(b->kind == MODEL_SET && is_of_field(a->kind));
+    return own || KINDS[a->kind].adds_up || b->key == MODEL_KEYS || life(m, &before, number) == LIVES;
+}
+
+/* Is the write an increment that had been reset before b removed it? */
+static bool finds_reset(const struct model *m, const struct model_op *b, size_t number) {
+    struct model_cut before = before_of(b);
+    return KINDS[m->ops[number].kind].adds_up && life(m, &before, number) != LIVES;
+}
+
+void model_add(struct model *m, struct model_op op) {
+    op.had = by_origin(m, op.seen, op.seen_count, &op.had_count);
+    op.origin = origin_of(m, &op.at);
+    op.seen = NULL; /* it belongs to the caller */
+    const struct numbers *before = &m->of_key[op.key];
+    op.removed = mem_alloc((before->count + 1) * sizeof *op.removed);
+    op.dead = mem_alloc((before->count + 1) * sizeof *op.dead);
+    op.removed_count = op.dead_count = 0;
+    for (size_t k = 0; k < before->count; k++) {
+        uint32_t number = before->at[k].number;
+        if (!(before->at[k].slot & slots_taken(&op)) || !takes(m, &op, number)) continue;
+        op.removed[op.removed_count++] = number;
+        if (finds_reset(m, &op, number)) op.dead[op.dead_count++] = number;
+    }
+    op.removed = mem_realloc(op.removed, (op.removed_count + 1) * sizeof *op.removed);
+    op.dead = mem_realloc(op.dead, (op.dead_count + 1) * sizeof *op.dead);
+    if (m->count == m->cap) {
+        m->cap = m->cap ? m->cap * 2 : 256;
+        m->ops = mem_realloc(m->ops, m->cap * sizeof *m->ops);
+        m->gone_by = mem_realloc(m->gone_by, m->cap * sizeof *m->gone_by);
+    }
+    m->gone_by[m->count] = 0;
+    struct numbered write = {(uint32_t)m->count, slot_of(op.kind, op.field), slots_taken(&op)};
+    for (uint32_t k = 0; k <= MODEL_KEYS; k++)
+        if (op.key == MODEL_KEYS || op.key == k || k == MODEL_KEYS) numbers_add(&m->of_key[k], write);
+    m->ops[m->count++] = op;
+}
+
+void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_t count) {
+    uint32_t origin = origin_of(m, &upto);
+    for (size_t i = 0; i < m->count; i++) {
+        struct model_op *op = &m->ops[i];
+        if (op->shard == shard && op->origin == origin && op->at.counter > count && op->at.counter <= upto.counter) op->lost = true;
+    }
+}
+
+static bool is_claimed(const struct model_op *a, const struct model_seen *claims, uint32_t count) {
+    for (uint32_t i = 0; i < count; i++)
+        if (claims[i].counter == a->at.counter && claims[i].incarnation == a->at.incarnation && claims[i].node == a->at.node) return true;
+    return false;
+}
+
+static bool was_removed(const struct model *m, size_t number) {
+    const struct model_op *a = &m->ops[number];
+    const struct numbers *later = &m->of_key[a->key];
+    for (size_t k = numbers_after(later, number); k < later->count; k++) {
+        const struct model_op *b = &m->ops[later->at[k].number];
+        if (b->shard == a->shard && removes(b, a) && had(b, a)) return true;
+    }
+    return false;
+}
+
+const struct model_op *model_unfounded(struct model *m, const struct model_cut *cut, const struct model_seen *claims, uint32_t count,
+                                       const struct model_cut *claimed_upto) {
+    for (size_t i = 0; i < m->count; i++) {
+        const struct model_op *a = &m->ops[i];
+        if (a->shard != cut->shard || in_cut(a, cut)) continue;
+        if ((in_cut(a, claimed_upto) || is_claimed(a, claims, count)) && !was_removed(m, i)) return a;
+    }
+    return NULL;
+}
+
+#define OPEN_MAX 10 /* with more open increments, any value is allowed */
+
+/* The values that a string, a field or a score may have: one of `bases`, plus `sum`, plus any of the `open` increments. */
+struct known {
+    int64_t bases[64], open[64], sum;
+    uint32_t base_count, open_count;
+    bool has, must; /* it may be there; it must be there */
+};
+
+static struct known known_of(const struct model *m, const struct model_cut *cut, uint32_t key, enum model_kind set,
+                             enum model_kind incr, uint32_t field) {
+    struct known k = {0};
+    bool base_must = false;
+    for (size_t n = 0; n < m->of_key[key].count; n++) {
+        if (m->of_key[key].at[n].slot != slot_of(set, field)) continue;
+        size_t i = m->of_key[key].at[n].number;
+        const struct model_op *a = &m->ops[i];
+        if (a->key != key || a->field != field || (a->kind != set && a->kind != incr)) continue;
+        enum life l = life(m, cut, i);
+        if (l == GONE) continue;
+        k.has = true;
+        k.must = k.must || l == LIVES;
+        if (a->kind == set) {
+            base_must = base_must || l == LIVES;
+            if (k.base_count < 64) k.bases[k.base_count++] = a->value;
+        } else if (l == LIVES) {
+            k.sum += a->value;
+        } else if (k.open_count < 64) {
+            k.open[k.open_count++] = a->value;
+        }
+    }
+    if (!base_must) k.bases[k.base_count < 64 ? k.base_count++ : 63] = 0;
+    return k;
+}
+
+static bool is_value(const struct known *k, int64_t value) {
+    if (k->open_count > OPEN_MAX) return true;
+    for (uint32_t subset = 0; subset < 1u << k->open_count; subset++) {
+        int64_t sum = k->sum;
+        for (uint32_t i = 0; i < k->open_count; i++)
+            if (subset >> i & 1) sum += k->open[i];
+        for (uint32_t i = 0; i < k->base_count; i++)
+            if (k->bases[i] + sum == value) return true;
+    }
+    return false;
+}
+
+static enum life life_of_member(const struct model *m, const struct model_cut *cut, uint32_t key, uint32_t field) {
+    enum life best = GONE;
+    for (size_t n = 0; n < m->of_key[key].count; n++) {
+        if (m->of_key[key].at[n].slot != slot_of(MODEL_SADD, field)) continue;
+        size_t i = m->of_key[key].at[n].number;
+        const struct model_op *a = &m->ops[i];
+        if (a->kind != MODEL_SADD || a->key != key || a->field != field) continue;
+        enum life l = life(m, cut, i);
+        if (l > best) best = l;
+    }
+    return best;
+}
+
+bool model_allows_absent(const struct model *m, const struct model_cut *cut, uint32_t key) {
+    for (size_t n = 0; n < m->of_key[key].count; n++) {
+        size_t i = m->of_key[key].at[n].number;
+        if (!KINDS[m->ops[i].kind].takes_away && m->ops[i].key == key && life(m, cut, i) == LIVES) return false;
+    }
+    return true;
+}
+
+bool model_allows_string(const struct model *m, const struct model_cut *cut, uint32_t key, int64_t value) {
+    struct known k = known_of(m, cut, key, MODEL_SET, MODEL_INCR, 0);
+    return k.has && is_value(&k, value);
+}
+
+bool model_allows_set(const struct model *m, const struct model_cut *cut, uint32_t key, uint32_t members) {
+    for (uint32_t f = 0; f < MODEL_FIELDS; f++) {
+        enum life l = life_of_member(m, cut, key, f);
+        if (l != OPEN && (l == LIVES) != (members >> f & 1)) return false;
+    }
+    return members != 0;
+}
+
+bool model_allows_values(const struct model *m, const struct model_cut *cut, uint32_t key, enum model_type type, uint32_t fields,
+                         const int64_t values[MODEL_FIELDS]) {
+    bool hash = type == MODEL_HASH;
+    for (uint32_t f = 0; f < MODEL_FIELDS; f++) {
+        struct known k = known_of(m, cut, key, hash ? MODEL_HSET : MODEL_ZADD, hash ? MODEL_HINCR : MODEL_ZINCR, f);
+        bool shown = fields >> f & 1;
+        if (shown ? !k.has || !is_value(&k, values[f]) : k.must) return false;
+    }
+    return fields != 0;
+}
+
+void model_explain(const struct model *m, const struct model_cut *cut, uint32_t key) {
+    for (size_t i = 0; i < m->count; i++) {
+        const struct model_op *a = &m->ops[i];
+        if ((a->key != key && a->key != MODEL_KEYS) || !in_cut(a, cut)) continue;
+        printf("  %s%s key %u field %u value %lld by n%llu/%llx:%llu having seen", (const char *[]){"  ", "? ", "* "}[life(m, cut, i)],
+               KINDS[a->kind].name, a->key, a->field, (long long)a->value, (unsigned long long)a->at.node - 1,
+               (unsigned long long)a->at.incarnation >> 48, (unsigned long long)a->at.counter);
+        for (uint32_t k = 0; k < a->had_count; k++)
+            if (a->had[k])
+                printf(" n%llu/%llx:%llu", (unsigned long long)m->origins[k].node - 1, (unsigned long long)m->origins[k].incarnation >> 48,
+                       (unsigned long long)a->had[k]);
+        printf("\n");
+    }
+}

@@ -1,0 +1,69 @@
+/* Sliding sessions. A client makes one with a time to live, and clients on all nodes change and prolong it while their node shows it.
+ *
+ * The promise: a session that was prolonged in time on any node is there, whole, on each node that has heard of all this. It ends when
+ * the last prolongation says; of concurrent ones, the latest. */
+#include <stdio.h>
+
+#include "sim/judges/story.h"
+
+/* Had a node that is up not heard of a prolongation when the expiry before it passed? */
+static bool is_overdue_somewhere(const struct visit *v) {
+    const struct story *s = v->story;
+    for (uint32_t index = 0; index < world_node_count(v->r->world); index++) {
+        if (!world_node(v->r->world, index)) continue;
+        uint64_t here = visit_of(v->r, index, v->story).here;
+        if (here && latest_of(s, here) < v->now_ms) return true;
+    }
+    return false;
+}
+
+void session_judge(const struct visit *v) {
+    struct story *s = v->story;
+    uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM);
+    bool shown = v->until_ms != ABSENT;
+    if (shown && is_overdue_somewhere(v)) s->was_overdue = true;
+    items_judge(v);
+    if (!v->informed || !terms) return;
+    if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
+    if (deeds_of(s, DEED_DELETE)) return;
+    int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
+    /* A string that is written after a PERSIST is a value without an expiry, which need not end by a concurrent EXPIRE. */
+    bool may_stay = items_are_string(s) && latest_of(s, deeds_of(s, DEED_CHANGE)) == NEVER;
+    if (shown && v->until_ms != asked_ms && !(may_stay && v->until_ms == NEVER))
+        visit_fails(v, "has another expiry than was asked for last");
+    v->r->app_counts.prolonged += shown && s->deeds[0].until_ms < v->now_ms;
+    v->r->app_counts.outlived += shown && s->was_overdue;
+    v->r->app_counts.sessions_ended += !shown;
+}
+
+static void prolong(const struct visit *v, int64_t life_ms) {
+    const char *key = v->story->key;
+    uint64_t how = rng_below(world_rng(v->r->world), items_are_string(v->story) ? 3 : 2);
+    char life[24];
+    if (how == 0) life_ms = (life_ms + 999) / 1000 * 1000;
+    (void)snprintf(life, sizeof life, "%lld", (long long)(how == 0 ? life_ms / 1000 : life_ms));
+    struct bytes reply = how == 2 ? client_ask(v->r, v->index, 4, (const char *[]){"GETEX", key, "PX", life})
+                                  : client_ask(v->r, v->index, 3, (const char *[]){how == 0 ? "EXPIRE" : "PEXPIRE", key, life});
+    visit_did(v, DEED_TERM, v->from_ms + life_ms, reply);
+}
+
+void session_acts(const struct visit *v) {
+    struct story *s = v->story;
+    uint64_t what = rng_below(world_rng(v->r->world), 100);
+    if (!s->count) {
+        items_make(v, s->life_ms);
+    } else if (v->until_ms <= v->now_ms + margin_ms(v->r)) {
+        s->closed = latest_of(s, UINT64_MAX) < v->now_ms || v->informed;
+    } else if (what < 3 || s->count >= DEEDS_MAX - 10) { /* "remember me": this session is still there when the faults are over */
+        prolong(v, LONG_MS);
+        s->closed = true;
+    } else if (what < 5) {
+        visit_did(v, DEED_TERM, NEVER, client_ask(v->r, v->index, 2, (const char *[]){"PERSIST", s->key}));
+    } else if (what < 6) {
+        visit_did(v, DEED_DELETE, ABSENT, client_ask(v->r, v->index, 2, (const char *[]){"DEL", s->key}));
+    } else if (what < 35) {
+        items_add(v);
+    } else {
+        prolong(v, s->life_ms);
+    }
+}

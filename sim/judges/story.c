@@ -1,0 +1,124 @@
+#include "sim/judges/story.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+bool clocks_are_right(const struct run *r) { return !r->swarm.skew_ms && !r->swarm.drift; }
+
+int64_t margin_ms(const struct run *r) { return clocks_are_right(r) ? 0 : 2 * CLOCKS_AGREE_MS; }
+
+bool knows_the_time(struct run *r, uint32_t index) {
+    const struct node *node = world_node(r->world, index);
+    int64_t right_ms = world_time_ms(r->world);
+    return node && llabs(node_now(node).wall_ms - right_ms) <= CLOCKS_AGREE_MS &&
+           llabs(gossip_later_ms(node->gossip, world_now_us(r->world)) - right_ms) <= CLOCKS_AGREE_MS;
+}
+
+bool deed_is_at(struct run *r, const struct story *s, const struct deed *d, uint32_t index) {
+    const struct node *node = world_node(r->world, index);
+    return node && applied_of(node, s->shard, d->by) >= d->counter;
+}
+
+uint64_t deeds_of(const struct story *s, unsigned kinds) {
+    uint64_t deeds = 0;
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->deeds[i].kind & kinds) deeds |= deed_bit(i);
+    return deeds;
+}
+
+uint64_t seen_by(const struct story *s, uint64_t deeds) {
+    uint64_t seen = 0;
+    for (uint32_t i = 0; i < s->count; i++)
+        if (deeds & deed_bit(i)) seen |= s->deeds[i].saw;
+    return seen;
+}
+
+int64_t latest_of(const struct story *s, uint64_t deeds) {
+    int64_t latest = ABSENT;
+    for (uint32_t i = 0; i < s->count; i++)
+        if (deeds & deed_bit(i) && s->deeds[i].until_ms > latest) latest = s->deeds[i].until_ms;
+    return latest;
+}
+
+struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
+    const struct node *node = world_node(r->world, index);
+    struct visit v = {.r = r, .index = index, .story = s, .now_ms = node_now(node).wall_ms, .own = shard_own(node->shards[s->shard])};
+    v.node = node;
+    v.from_ms = gossip_later_ms(node->gossip, world_now_us(r->world));
+    for (uint32_t i = 0; i < s->count; i++)
+        if (deed_is_at(r, s, &s->deeds[i], index)) v.here |= deed_bit(i);
+    v.informed = !s->excused && v.here == deed_bit(s->count) - 1;
+    return v;
+}
+
+bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *out) {
+    char text[24];
+    if (!knows_the_time(r, index)) return false;
+    struct bytes reply = client_ask(r, index, 2, (const char *[]){"PEXPIRETIME", s->key});
+    if (reply.data[0] != ':' || !next_text(&reply, text, sizeof text)) return false;
+    int64_t until_ms = strtoll(text, NULL, 10);
+    *out = visit_of(r, index, s);
+    out->until_ms = until_ms == -2 ? ABSENT : until_ms == -1 ? NEVER : until_ms;
+    return true;
+}
+
+/* A node takes writes whatever happens to the others. Only its own disk or memory is a reason not to. */
+static bool may_refuse(const struct visit *v, struct bytes reply) {
+    const struct swarm *s = &v->r->swarm;
+    return was_lost(reply) || (s->disks && (s->fulls || s->disk_fails)) || (s->rooms && v->index);
+}
+
+bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms) {
+    struct run *r = v->r;
+    struct story *s = v->story;
+    const struct node *node = v->node;
+    uint64_t own = shard_own(node->shards[s->shard]);
+    if (own == v->own) return false;
+    if (s->count == DEEDS_MAX) { /* only a flush comes so late */
+        s->excused = true;
+        return true;
+    }
+    s->deeds[s->count++] = (struct deed){.kind = kind,
+                                         .until_ms = until_ms,
+                                         .at_ms = world_time_ms(r->world),
+                                         .saw = v->here,
+                                         .node = v->index,
+                                         .by = self_of(node),
+                                         .counter = own};
+    return true;
+}
+
+void visit_did(const struct visit *v, enum deed_kind kind, int64_t until_ms, struct bytes reply) {
+    bool refused = reply.data[0] == '-', wrote = visit_wrote(v, kind, until_ms);
+    if (refused && !may_refuse(v, reply))
+        run_fail(v->r, v->index, "a write to %s was refused: %.*s", v->story->key, (int)reply.len, reply.data);
+    if (refused && wrote) v->story->excused = true; /* it may have been done in part */
+    v->r->app_counts.taken += wrote && !refused;
+}
+
+/* In simulated milliseconds, as --verbose counts. */
+static long long run_ms(const struct run *r, int64_t ms) { return ms - world_time_ms(r->world) + world_now_us(r->world) / 1000; }
+
+static void print_time(const struct run *r, int64_t ms) {
+    if (ms == NEVER || ms == ABSENT) printf("%s", ms == NEVER ? "for ever" : "absent");
+    if (ms != NEVER && ms != ABSENT) printf("until %lld", run_ms(r, ms));
+}
+
+void visit_fails(const struct visit *v, const char *what) {
+    static const char *const names[] = {
+        [DEED_MAKE] = "made", [DEED_CHANGE] = "changed", [DEED_TERM] = "prolonged", [DEED_DELETE] = "deleted"};
+    const struct story *s = v->story;
+    struct run *r = v->r;
+    if (r->failed) return;
+    run_fail(r, v->index, "%s %s", s->key, what);
+    printf("  shape %u, shown: ", s->shape);
+    print_time(r, v->until_ms);
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct deed *d = &s->deeds[i];
+        printf("\n  %c %2u at %lld ms %s by n%u/%llx:%llu having seen %llx, ", v->here & deed_bit(i) ? '*' : ' ', i, run_ms(r, d->at_ms),
+               names[d->kind], d->node, (unsigned long long)d->by.incarnation >> 48, (unsigned long long)d->counter,
+               (unsigned long long)d->saw);
+        print_time(r, d->until_ms);
+    }
+    printf("\n");
+}

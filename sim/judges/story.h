@@ -1,0 +1,101 @@
+/* The story of a key: what the clients of an application have asked for, and what each of them could know.
+ *
+ * The judges of the applications (apps.c) compare a story with what a node shows. They know the promises of the README, and nothing of
+ * how the nodes keep them. Times are Unix times in milliseconds. */
+#ifndef ANNEAL_SIM_STORY_H
+#define ANNEAL_SIM_STORY_H
+
+#include "sim/judges/run.h"
+
+#define DEEDS_MAX 60u /* sets of deeds are bits, and a counter adds up one bit for each */
+#define NEVER INT64_MAX
+#define ABSENT INT64_MIN
+#define LONG_MS INT64_C(900000) /* a time to live that outlasts the run */
+#define CLOCKS_AGREE_MS INT64_C(1000)
+
+enum deed_kind {
+    DEED_MAKE = 1,   /* writes a key anew, and says when it ends, if ever */
+    DEED_CHANGE = 2, /* writes to a key that is there, and leaves its expiry alone */
+    DEED_TERM = 4,   /* gives a key that is there another expiry, or none */
+    DEED_DELETE = 8, /* DEL, FLUSHDB or FLUSHALL */
+};
+
+struct deed {
+    enum deed_kind kind;
+    int64_t until_ms; /* the expiry that it asked for; of a change, the one that its client saw */
+    int64_t at_ms;    /* by a right clock */
+    uint64_t saw;     /* the earlier deeds that its node had applied */
+    uint32_t node;
+    struct replica_id by;
+    uint64_t counter; /* its last mutation */
+    bool orphan;      /* its own node has lost it, at a time when all others had it */
+};
+
+enum app { APP_SESSION, APP_LIMITER, APP_SETTING, APPS };
+
+struct story {
+    enum app app;
+    char key[24];
+    uint32_t shard;
+    unsigned shape; /* see items.c */
+    bool has_base;  /* a counter that was made by SET */
+    int64_t life_ms;
+    /* The README allows that something of the key is lost. It must still end, but need not be there before. */
+    bool excused;
+    bool closed;      /* its clients have gone */
+    bool was_overdue; /* a node showed it while another one only knew of an expiry that had passed */
+    uint32_t count;
+    struct deed deeds[DEEDS_MAX];
+};
+
+/* A client's visit to a key on one node. No time passes meanwhile. */
+struct visit {
+    struct run *r;
+    uint32_t index;
+    const struct node *node; /* stays valid if the node dies during the visit */
+    struct story *story;
+    uint64_t here;    /* the deeds that the node has applied */
+    bool informed;    /* these are all, and the story is not excused */
+    bool healed;      /* all faults are over, and all nodes agree */
+    int64_t now_ms;   /* the node's time */
+    int64_t from_ms;  /* the time from which it counts a time to live */
+    int64_t until_ms; /* the expiry that it shows: a time, NEVER or ABSENT */
+    uint64_t own;     /* its last mutation */
+};
+
+static inline uint64_t deed_bit(uint32_t number) { return UINT64_C(1) << number; }
+
+/* story.c */
+bool clocks_are_right(const struct run *r);
+bool knows_the_time(struct run *r, uint32_t index); /* the node is up, and agrees with a right clock */
+int64_t margin_ms(const struct run *r);             /* by so much two nodes that know the time may differ about an expiry */
+bool deed_is_at(struct run *r, const struct story *s, const struct deed *d, uint32_t index);
+uint64_t deeds_of(const struct story *s, unsigned kinds);
+uint64_t seen_by(const struct story *s, uint64_t deeds);  /* all that any of these deeds saw */
+int64_t latest_of(const struct story *s, uint64_t deeds); /* the latest until_ms; ABSENT if there are no deeds */
+/* Notes the state of the node. visit_begin also asks it for the key's expiry. False: it does not say, or does not know the time. */
+struct visit visit_of(struct run *r, uint32_t index, struct story *s);
+bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *out);
+/* Adds a deed to the story if the node has written since the visit began, and says so. */
+bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms);
+/* visit_wrote for a command with this reply. A refusal without a reason fails the run. */
+void visit_did(const struct visit *v, enum deed_kind kind, int64_t until_ms, struct bytes reply);
+/* Fails the run, and prints the story. */
+void visit_fails(const struct visit *v, const char *what);
+
+/* items.c: keys to which each deed adds an item */
+unsigned items_shape(struct run *r);
+bool items_are_string(const struct story *s);
+void items_make(const struct visit *v, int64_t life_ms);
+void items_add(const struct visit *v);
+void items_judge(const struct visit *v);
+
+/* sessions.c, limiters.c, settings.c: the judge looks at the key, and then a client uses it */
+void session_judge(const struct visit *v);
+void session_acts(const struct visit *v);
+void limiter_judge(const struct visit *v);
+void limiter_acts(const struct visit *v);
+void setting_judge(const struct visit *v);
+void setting_acts(const struct visit *v);
+
+#endif

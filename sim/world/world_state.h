@@ -1,0 +1,136 @@
+/* The state of the simulated world. Only world.c, world_disk.c, world_store.c, links.c and faults.c include this header. */
+#ifndef ANNEAL_SIM_WORLD_STATE_H
+#define ANNEAL_SIM_WORLD_STATE_H
+
+#include "persist/disk/keeper.h"
+#include "persist/store/store.h"
+#include "sim/devices/disk.h"
+#include "sim/devices/memory.h"
+#include "sim/world/world.h"
+
+#define MINUTE_US INT64_C(60000000)
+
+enum event_kind { EVENT_TICK, EVENT_CONNECT, EVENT_DISCONNECT, EVENT_ARRIVE, EVENT_SENT, EVENT_START, EVENT_FAULT, EVENT_KEEPER, EVENT_ROOM,
+                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH };
+
+struct event {
+    int64_t at_us;
+    uint64_t seq;
+    enum event_kind kind;
+    uint32_t node, from; /* from: the sender; for SENT, the size of the frame; for CRASH, how long the node is down */
+    uint64_t life, generation; /* the event is dropped if the node has restarted since, or the link was lost */
+    int link;
+    struct buf *frame;
+};
+
+struct link {
+    int target; /* -1: not dialled */
+    uint32_t port;
+    uint64_t generation, target_life;
+    bool connected, broadcasts;
+    uint32_t frames;
+    uint64_t bytes;
+    int64_t last_us, last_broadcast_us; /* when the last frame arrives, by `send` and by `broadcast`: each keeps its own order */
+};
+
+struct sim_node {
+    struct world *world;
+    uint32_t index;
+    struct node *node; /* NULL: down */
+    uint64_t life;     /* changes whenever the node starts or ends */
+    int64_t skew_ms, drift; /* errors of its clock; drift is in 1/1000 */
+    int64_t stopped_until_us;
+    int64_t slow_us; /* frames to this node are late by up to this time */
+    int64_t tick_at_us;
+    uint64_t id;
+    uint32_t port; /* its present port; port 1 always leads to the node, like a DNS name */
+    char address[32];
+    char join[32], region[16];
+    struct link links[GOSSIP_LINKS];
+    struct disk_sim *disk; /* NULL: the node has no disk */
+    struct keeper *keeper; /* NULL while the node is down */
+    uint64_t incarnation;  /* the one that it recovered from disk; 0: there was none */
+    uint64_t rooms;        /* how often the disk was full */
+    enum status failure;   /* the keeper's, after its last step */
+    uint64_t saves;
+    bool lost_power, rotten, is_void;
+    bool given_up, ended_alive; /* see world_was_ended_alive */
+    uint64_t times_given_up;
+    bool dark_power;       /* if the disk ends the process, the machine stops as well */
+    bool lost_doubted;     /* see world.h */
+    struct memory *memory; /* the memory of its process; NULL: it never runs out */
+    const uint64_t *only;  /* memory runs out only in code whose ends this counter counts; NULL: in any code */
+    bool dead;             /* the process ended in the middle of its code, and world_clear_up has not been called since */
+    struct store store;      /* submit is NULL if there is no object store */
+    struct archive *archive; /* NULL while the node is down */
+    int64_t archive_at_us;
+    bool loading;            /* the node still reads the object store, and does nothing else */
+};
+
+struct world {
+    struct rng rng;
+    struct rng rare; /* for faults that were added later, so that old seeds without them still run the same way */
+    const struct swarm *swarm;
+    bool hostile; /* faults happen */
+    int64_t now_us;
+    uint64_t seq;
+    struct event *heap;
+    size_t count, cap;
+    struct sim_node nodes[WORLD_NODES_MAX];
+    uint32_t node_count, dead_count;
+    uint32_t wrong_clock; /* if lifetimes of keys are checked: the only node whose clock is wrong */
+    bool cut[WORLD_NODES_MAX][WORLD_NODES_MAX]; /* [from][to] */
+    struct world_stats stats;
+    uint64_t trace;
+    bool verbose;
+    struct world_ports ports;
+    struct bucket_sim *bucket; /* the object store that all nodes share; NULL: there is none */
+    bool store_out;
+};
+
+/* world.c */
+void event_push(struct world *w, struct event event);
+int64_t world_between(struct world *w, int64_t least, int64_t most); /* a random number */
+void node_start(struct sim_node *n);
+void node_is_up(struct sim_node *n);
+void node_step(struct sim_node *n, struct gossip_event event);
+/* Runs code of the node's process. False: the process ended inside it. If its memory ran out, that is counted in `ends`. */
+bool node_runs(struct sim_node *n, uint64_t *ends, void (*code)(void *arg), void *arg);
+
+/* world_disk.c. False: the node cannot start. */
+bool node_recover(struct sim_node *n);
+void node_forget_disk(struct sim_node *n, bool power); /* call it before the node is freed. power: the machine stops too */
+void node_throw_disk_away(struct sim_node *n);
+void disk_counts(const struct disk_sim *disk, struct disk_stats *sum);
+void node_forget_all(struct sim_node *n);              /* the process ended in the middle of its code */
+bool node_is_dark(const struct sim_node *n);           /* the disk has ended the process */
+void node_keeps(struct sim_node *n);                   /* runs a step of the keeper */
+void node_recovered_step(struct sim_node *n);          /* call it after each step of gossip */
+void disk_fills(struct world *w, struct sim_node *n);
+void disk_has_room(struct sim_node *n, uint64_t times);
+void disk_heals(struct sim_node *n);
+
+/* world_store.c */
+void world_store_open(struct world *w, uint64_t seed);
+void world_store_close(struct world *w);
+void store_faults(struct world *w);
+void store_goes_out(struct world *w);
+void store_is_back(struct world *w);
+void node_open_archive(struct sim_node *n);
+void node_forget_archive(struct sim_node *n, bool whole); /* before the node is freed. whole: it ended in good order */
+void node_archives(struct sim_node *n);                   /* runs a step of the archive */
+
+/* links.c: the port by which gossip sends frames, and their way to the peer. */
+struct transport_port links_port(struct sim_node *n);
+void links_clear(struct sim_node *n); /* a starting node has no connections */
+void links_lose(struct world *w, uint32_t target);
+void link_connect(struct sim_node *n, int link);
+void link_disconnect(struct sim_node *n, int link);
+void link_sent(struct sim_node *n, const struct event *e);
+void link_arrive(struct world *w, const struct event *e);
+
+/* faults.c */
+void clock_goes_wrong(struct world *w, struct sim_node *n);
+void fault_happens(struct world *w);
+
+#endif
