@@ -35,7 +35,7 @@ net/peers: core net/node.h
 net/http: core lattice/ gossip/ persist/ net/clients net/commands/engine net/metrics.h net/options.h
 net: core lattice/ gossip/ persist/ net/
 
-sim/devices: core persist/store
+sim/devices: core persist/disk persist/store
 sim/world: core lattice/ gossip/ persist/ net sim/devices
 sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/world
 sim/maelstrom: core lattice/ gossip/ net/
