@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <stdio.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 struct gossip *gossip_new(const struct gossip_config *config) {
     assert(config->shard_count > 0);

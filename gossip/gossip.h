@@ -23,7 +23,7 @@
 
 #include "core/metric.h"
 #include "core/port.h"
-#include "gossip/seal.h"
+#include "gossip/members/seal.h"
 #include "lattice/level.h"
 #include "lattice/shard.h"
 

@@ -5,7 +5,7 @@
  * key is back, whole.
  *
  * Each held key has a ticket, and gets a new one when it changes. Gossip asks for all tickets so far, finds out that no member can have
- * prolonged these keys (gossip/expired.c), and confirms them.
+ * prolonged these keys (gossip/replication/expired.c), and confirms them.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_HELD_H

@@ -12,7 +12,10 @@ core:
 
 lattice: core
 
-gossip: core lattice/
+gossip/members: core lattice/ gossip/gossip.h gossip/replication/expired.h
+gossip/replication: core lattice/ gossip/members gossip/gossip.h
+gossip/services: core lattice/ gossip/members gossip/replication
+gossip: core lattice/ gossip/
 
 persist: core lattice/
 persist/store: core

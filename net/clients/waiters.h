@@ -5,7 +5,7 @@
  * the queue. When a client leaves the queue and the key still has items, the next one is woken. So clients are served in the order in which
  * they began to wait.
  *
- * If clients of several nodes wait for a key, an item wakes those of one node first. The others let some time pass (gossip/awaited.c).
+ * If clients of several nodes wait for a key, an item wakes those of one node first. The others let some time pass (gossip/services/awaited.c).
  *
  * XREAD takes nothing. So an entry of a stream wakes all clients that wait for it, on all nodes. XREADGROUP takes entries from its group, so there
  * is a queue for each group. An entry wakes the first client of each.

@@ -90,7 +90,7 @@ static struct peers *open_one(void) {
     return p;
 }
 
-/* --- one PUB socket for all, and a window, as in gossip/window.c --- */
+/* --- one PUB socket for all, and a window, as in gossip/members/window.c --- */
 
 #define WINDOW_FRAMES 224
 

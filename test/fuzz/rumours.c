@@ -2,7 +2,7 @@
 
 #include <zstd.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 enum { WHO = NET_NODES + 3, MANY = 5 };
 
@@ -101,7 +101,7 @@ static void put_digest(struct rumour *r) {
     if (some(r)) put_vector(r);
 }
 
-/* A message that a relay passes on: a part (gossip/transfer.c) behind its length, compressed. Its bytes are random. */
+/* A message that a relay passes on: a part (gossip/members/transfer.c) behind its length, compressed. Its bytes are random. */
 static void put_bundle(struct rumour *r) {
     uint8_t parts[64] = {0}, packed[128];
     unsigned len = input_below(r->in, sizeof parts - 3);

@@ -1,7 +1,7 @@
 /* Fuzzes texts that operators write: configuration files, single settings, key files. A file is read, written, and read again.
  *
  * input := what, text */
-#include "gossip/seal.h"
+#include "gossip/members/seal.h"
 #include "net/options.h"
 #include "test/fuzz/fuzz.h"
 

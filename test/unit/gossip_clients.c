@@ -1,5 +1,5 @@
 /* Messages that a node sends to peers for its clients: missing keys, subscribers, published messages, and keys that clients wait for
- * (gossip/asks.c, census.c, posts.c, awaited.c). */
+ * (gossip/services/asks.c, census.c, posts.c, awaited.c). */
 #include "gossip_puppets.h"
 
 /* Members 1 to 3 can answer. Of three more, one is suspect, one has no connection, and one has left. */

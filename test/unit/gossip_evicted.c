@@ -1,4 +1,4 @@
-/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/fetch.c). */
+/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c). */
 #include "lattice/shard_state.h" /* to see which writes a shard believes to be elsewhere */
 
 #include "gossip_puppets.h"

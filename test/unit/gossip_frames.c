@@ -1,4 +1,4 @@
-/* How messages travel (gossip/transfer.c, window.c, relay.c): parts, outboxes, confirmed broadcasts, bundles between regions, and what is refused. */
+/* How messages travel (gossip/members/transfer.c, window.c, relay.c): parts, outboxes, confirmed broadcasts, bundles between regions, and what is refused. */
 #include "test/unit/gossip_played.h"
 
 static void send_filler(int to, size_t len) { transfer_send(g, member_of_node(g, (uint64_t)to), filler(len)); }

@@ -1,4 +1,4 @@
-/* Format levels (gossip/levels.c), and nodes that cannot speak with each other (foreign.c). */
+/* Format levels (gossip/members/levels.c), and nodes that cannot speak with each other (foreign.c). */
 #include "test/unit/gossip_played.h"
 
 enum { C0AE976 = 1, FIRST = 2, SECOND = 3, FUTURE = 4 };                /* versions of frames */

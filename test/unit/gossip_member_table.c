@@ -1,4 +1,4 @@
-/* The table of members, message by message: who is dialled and when, who is told what, what is logged and saved (gossip/members.c, absent.c). */
+/* The table of members, message by message: who is dialled and when, who is told what, what is logged and saved (gossip/members/members.c, absent.c). */
 #include "gossip_puppets.h"
 
 #define IS(node, status) "member 000000000000000" #node " at n" #node " is " status

@@ -1,4 +1,4 @@
-/* Digests, pulls, audits and stability (gossip/agree.c): which messages a node sends, to whom, and when. */
+/* Digests, pulls, audits and stability (gossip/replication/agree.c): which messages a node sends, to whom, and when. */
 #include "test/unit/gossip_played.h"
 
 static uint64_t in_store;

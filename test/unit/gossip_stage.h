@@ -16,7 +16,7 @@
 #include <cmocka.h>
 
 #include "core/big_endian.h"
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/texts.h"
 
@@ -26,7 +26,7 @@
 #define PART_HEADER 32u
 #define SENT(kind) (1u << MESSAGE_##kind)
 
-/* Flags of a record of a member (gossip/members.c), and of a digest (gossip/agree.c). */
+/* Flags of a record of a member (gossip/members/members.c), and of a digest (gossip/replication/agree.c). */
 enum { LEFT = 1, GONE = 2, RECOVERED = 4, ABSENT = 8 };
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64 };
 

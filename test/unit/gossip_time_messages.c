@@ -1,4 +1,4 @@
-/* The cluster's time to the millisecond: which clocks count, what is passed on, and what is logged (gossip/time.c). */
+/* The cluster's time to the millisecond: which clocks count, what is passed on, and what is logged (gossip/members/time.c). */
 #include "gossip_puppets.h"
 
 #define WALL_MS_MAX (INT64_C(1) << 46)

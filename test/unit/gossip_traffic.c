@@ -1,5 +1,5 @@
 /* Messages between two nodes, and when they are sent: confirmations, long messages, questions, audits, and the numbers that operators see. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 #include "test/unit/gossip_pair.h"
 
 static struct side a, b;

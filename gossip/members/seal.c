@@ -1,4 +1,4 @@
-#include "gossip/seal.h"
+#include "gossip/members/seal.h"
 
 #include <assert.h>
 #include <sodium.h>

@@ -12,7 +12,7 @@
 #include <assert.h>
 
 #include "core/big_endian.h"
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define PART_HEADER 32u
 #define PARTS_A_TURN 8u /* of a long message; then new writes are sent, however fast the link is */

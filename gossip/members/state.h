@@ -11,7 +11,7 @@
 
 #include "core/mem.h"
 #include "core/rng.h"
-#include "gossip/expired.h"
+#include "gossip/replication/expired.h"
 #include "gossip/gossip.h"
 
 #define MEMBERS_MAX 200 /* present members */

@@ -10,7 +10,7 @@
  * client waits for a limited time only.
  *
  * `lock` guards the questions. It is taken last, so shards may be locked. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 struct question {
     struct question *next;

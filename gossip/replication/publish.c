@@ -9,7 +9,7 @@
  *
  * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 #include "lattice/feed.h"
 #include "lattice/purges.h"
 

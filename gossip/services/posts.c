@@ -9,7 +9,7 @@
  * The queue is bounded. It grows while peers take no broadcasts (window.c), and when it is full, further messages are dropped.
  *
  * `posts.lock` guards the queue. It is taken last, so shards may be locked. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define WAITING_BYTES_MAX (UINT64_C(16) << 20)
 #define BATCH_BYTES (UINT64_C(64) << 10)

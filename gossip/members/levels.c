@@ -12,7 +12,7 @@
  *   NEW       nothing that it knows is older than its members
  *
  * A node that is NEW, and has heard that of all members, founds the cluster at the highest level. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u

@@ -7,7 +7,7 @@
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
  *
  * After join_patience_ms the node takes what it has, unless it is stranded (foreign.c). */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define ALONE_MS 3000
 

@@ -17,7 +17,7 @@
  * A node still knows which points it has reached after the other node has ended. A digest with whole vectors also says which points its sender has reached. Whoever has
  * all that the sender has, has reached these as well. So nodes that start later know about nodes that ended before. A token is lost only if its node
  * has died before it sent another digest, which it does at every heartbeat. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define PATIENCE_MS 5 /* besides four round trips; then the question or the answer was lost */
 

@@ -1,6 +1,6 @@
-#include "gossip/expired.h"
+#include "gossip/replication/expired.h"
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define TICK_MS 100
 #define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */

@@ -17,7 +17,7 @@
  * The relay to a region is the first node, by id, that hears a node there. Every node says in its digests which regions it does not hear. So all
  * agree on the relay soon, and another node takes over if it stops, or if only its own way to that region is cut. */
 #include "core/compress.h"
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define BUNDLE_BYTES (192u << 10)    /* a bundle is sent at once when it has so many */
 #define BUNDLE_BYTES_MAX (16u << 20) /* longer ones are refused */

@@ -12,7 +12,7 @@
  * what it lacks. As soon as it has confirmed enough, the sender waits for it again.
  *
  *   TAKEN := number of the last broadcast frame that came from the receiver of this message; digests have it as well */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define WINDOW_BYTES (UINT64_C(8) << 20)
 #define PATIENCE_MS_LEAST 20

@@ -19,7 +19,7 @@
  * `waits` is how many of the sender's own writes are not in the object store yet. A write is stable only when it is stored, too. */
 #include <assert.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
  * never got the values (fetch.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.h). */

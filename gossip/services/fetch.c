@@ -20,7 +20,7 @@
  * `lock` guards the table of fetches. It is taken last, so shards may be locked. */
 #include <assert.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define TRIES 8u          /* members that are asked for one key */
 #define FETCHES_MAX 4096u /* at one time */

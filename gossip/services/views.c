@@ -5,7 +5,7 @@
  *
  * A node asks only while somebody looks: gossip_look says so, and holds for LOOKED_MS. The more members there are, the more seldom it
  * asks, so that a node gets about ANSWERS_A_SECOND. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define LOOKED_MS 5000
 #define ANSWERS_A_SECOND 50

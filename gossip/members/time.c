@@ -27,7 +27,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define WINDOW_MS 4000            /* the largest offset of the last two such windows is used */
 #define SILENT_MS 20000           /* if a member was silent for this long, its clock is taken from others */

@@ -19,7 +19,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 /* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. */
 enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAGS_ALL = 15 };

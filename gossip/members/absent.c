@@ -14,7 +14,7 @@
  * others who lives. Members that have left or are gone are not dialled. They become present when they send something. */
 #include <assert.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 /* ------------------------------------------------------------ by node id */
 

@@ -5,7 +5,7 @@
  *
  * Subscribers come and go often, so it would cost much to tell all nodes of each. Instead, a node asks when a client wants to know. An
  * answer may be lost, so the client waits for a limited time only. */
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define CHANNELS_BYTES_MAX (UINT64_C(1) << 20)
 

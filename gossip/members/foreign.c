@@ -9,7 +9,7 @@
  * the cluster refuses it, which has the same effect. */
 #include <stdio.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 /* What a table of members says about its sender. */
 struct card {

@@ -17,7 +17,7 @@
  * `lock` guards all of this. It is taken last, so shards may be locked. */
 #include <stdlib.h>
 
-#include "gossip/state.h"
+#include "gossip/members/state.h"
 
 #define KEYS_MAX 256u
 #define SEND_MS 100
