@@ -24,7 +24,7 @@
 #include "core/metric.h"
 #include "core/port.h"
 #include "gossip/members/seal.h"
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 #include "lattice/shard.h"
 
 #define GOSSIP_LINKS 256       /* connections that this node makes, to peers and to addresses of `join` */

@@ -7,7 +7,7 @@
 
 #include "core/patient.h"
 #include "lattice/shard_state.h"
-#include "lattice/unread.h"
+#include "lattice/cache/unread.h"
 
 /* --------------------------------------------------------------- life time */
 

@@ -13,12 +13,12 @@
 #include "core/rng.h"
 #include "core/status.h"
 #include "core/table.h"
-#include "lattice/database.h"
-#include "lattice/dot.h"
-#include "lattice/element.h"
-#include "lattice/hash.h"
-#include "lattice/type.h"
-#include "lattice/wire.h"
+#include "lattice/values/database.h"
+#include "lattice/values/dot.h"
+#include "lattice/values/element.h"
+#include "lattice/values/hash.h"
+#include "lattice/values/type.h"
+#include "lattice/values/wire.h"
 
 struct conflicts;
 struct purges;

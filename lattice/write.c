@@ -10,10 +10,10 @@
 #include <math.h>
 
 #include "core/hlc.h"
-#include "lattice/note.h"
-#include "lattice/position.h"
-#include "lattice/score.h"
-#include "lattice/units.h"
+#include "lattice/cache/note.h"
+#include "lattice/values/position.h"
+#include "lattice/values/score.h"
+#include "lattice/replication/units.h"
 
 /* ----------------------------------------------------------------- writing */
 

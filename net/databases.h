@@ -1,4 +1,4 @@
-/* Which stored database clients of this node select with a number (lattice/database.h).
+/* Which stored database clients of this node select with a number (lattice/values/database.h).
  *
  * Threads: any thread may read. The list changes only while the shard is locked that has it. */
 #ifndef ANNEAL_NET_DATABASES_H

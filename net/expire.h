@@ -1,4 +1,4 @@
-/* Removes the expired keys of a node, and bounds the memory of those that wait for a member (lattice/held.h).
+/* Removes the expired keys of a node, and bounds the memory of those that wait for a member (lattice/cache/held.h).
  *
  * While a member is not heard, expired keys may take an eighth of maxmemory, or without a limit a quarter of the live data and at least
  * 64 MB. Beyond this **budget** the oldest are removed early. A node that hears no majority is the one most likely to have missed a longer

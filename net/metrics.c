@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-#include "lattice/conflicts.h"
+#include "lattice/replication/conflicts.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"

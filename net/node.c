@@ -4,7 +4,7 @@
 #include <assert.h>
 
 #include "core/patient.h"
-#include "lattice/conflicts.h"
+#include "lattice/replication/conflicts.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 

@@ -9,7 +9,7 @@
 
 #include "core/port.h"
 #include "gossip/gossip.h"
-#include "lattice/purges.h"
+#include "lattice/cache/purges.h"
 #include "net/databases.h"
 #include "net/expire.h"
 #include "net/room.h"

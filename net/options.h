@@ -3,7 +3,7 @@
 #define ANNEAL_NET_OPTIONS_H
 
 #include "core/config.h"
-#include "lattice/hash.h"
+#include "lattice/values/hash.h"
 #include "persist/store/options.h"
 
 /* name, symbol, kind, flags, initial, least, most, choices, help. --help prints them in this order, under the headings of

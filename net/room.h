@@ -1,6 +1,6 @@
 /* Keeps the memory of a node below maxmemory: evicts keys by the policy.
  *
- * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/ghosts.h, gossip/services/fetch.c). If that frees
+ * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/storage/ghosts.h, gossip/services/fetch.c). If that frees
  * too little, what happens depends on the others:
  *
  *   no other members         the coldest keys are deleted, as in Redis

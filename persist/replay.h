@@ -12,7 +12,7 @@
 #ifndef ANNEAL_PERSIST_REPLAY_H
 #define ANNEAL_PERSIST_REPLAY_H
 
-#include "lattice/feed.h"
+#include "lattice/replication/feed.h"
 
 struct replay {
     struct shard *const *shards;

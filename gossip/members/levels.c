@@ -1,4 +1,4 @@
-/* The cluster's format level (lattice/level.h): how a node finds it, and how it rises.
+/* The cluster's format level (lattice/storage/level.h): how a node finds it, and how it rises.
  *
  * The version of a frame says at which level its sender is. A node that gets a frame of a higher level takes that level before it reads the frame.
  * So the level spreads with any message, and never falls. Each table of members also says the highest level that its sender knows, in bits of

@@ -17,7 +17,7 @@
 #include "core/bytes.h"
 #include "core/keyring.h"
 #include "core/status.h"
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 
 #define SEAL_OVERHEAD_BYTES (4 + 1 + 8 + 24 + 16)
 

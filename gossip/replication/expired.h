@@ -1,4 +1,4 @@
-/* Finds out when expired keys may be removed: once no member can have prolonged them (lattice/held.h).
+/* Finds out when expired keys may be removed: once no member can have prolonged them (lattice/cache/held.h).
  *
  * It works in rounds. A round begins when a shard holds expired keys, and notes the time and what these shards have applied. It ends
  * when every member has sent a digest of which three things are true:

@@ -7,11 +7,11 @@
  * connected, no delta is made: peers will see in the next digest what they lack, and pull it. The same happens if a delta is larger
  * than peers accept, such as four values of 400 MB.
  *
- * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/purges.h) is sent as AFTER, with the
+ * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/members/state.h"
-#include "lattice/feed.h"
-#include "lattice/purges.h"
+#include "lattice/replication/feed.h"
+#include "lattice/cache/purges.h"
 
 #define BATCH_BYTES (64u << 10)
 

@@ -1,4 +1,4 @@
-/* Gets back values that this node has evicted (lattice/ghosts.h), and tells its shards which values others have.
+/* Gets back values that this node has evicted (lattice/storage/ghosts.h), and tells its shards which values others have.
  *
  *   FETCH   := (shard + 1, key hash)* 0            the sender has evicted these keys, and a client wants them
  *   FETCHED := (shard + 1, key hash, key)* 0       what the asked node has of each; it may be nothing

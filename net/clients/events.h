@@ -52,7 +52,7 @@ struct events *events_new(struct host *host);
 void events_free(struct events *e);
 /* Call it when the option may have changed. No shard may be locked. */
 void events_choose(struct events *e);
-/* The stored name: see lattice/database.h. */
+/* The stored name: see lattice/values/database.h. */
 static inline struct bytes event_key(const struct key_event *event) { return bytes_of(event->name, event->name_len); }
 
 /* The changes that this thread has collected, the first one first. NULL: none. The shards are still locked. */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "core/mem.h"
-#include "lattice/hash.h"
+#include "lattice/values/hash.h"
 #include "net/clients/worker.h"
 
 /* Between two calls of hotkeys_cool. With more samples than MANY, the thread takes fewer from then on, and with fewer than FEW, more.

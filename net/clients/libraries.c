@@ -3,7 +3,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#include "lattice/hash.h"
+#include "lattice/values/hash.h"
 
 static uint64_t hash_of(struct bytes name) { return hash_content(name, 0); }
 static bool has_name(void *item, const void *name) { return bytes_equal(buf_bytes(&((struct function *)item)->name), *(const struct bytes *)name); }

@@ -1,9 +1,9 @@
-/* The names under which keys are stored that are not in database 0 (lattice/database.h). They are made when a command looks for its keys, and
+/* The names under which keys are stored that are not in database 0 (lattice/values/database.h). They are made when a command looks for its keys, and
  * stay until its client's turn ends. Used by the thread that runs the command. */
 #ifndef ANNEAL_NET_CLIENTS_NAMES_H
 #define ANNEAL_NET_CLIENTS_NAMES_H
 
-#include "lattice/database.h"
+#include "lattice/values/database.h"
 
 struct name;
 /* Starts as {0}. */

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <openssl/sha.h>
 
-#include "lattice/hash.h"
+#include "lattice/values/hash.h"
 #include "net/clients/counts.h"
 #include "net/clients/libraries.h"
 

@@ -1,6 +1,6 @@
 #include "net/http/report.h"
 
-#include "lattice/conflicts.h"
+#include "lattice/replication/conflicts.h"
 #include "net/clients/host.h"
 
 static uint64_t count_clients(struct host *h) {

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "lattice/conflicts.h"
+#include "lattice/replication/conflicts.h"
 #include "net/clients/hotkeys.h"
 #include "net/clients/host.h"
 #include "net/http/json.h"

@@ -19,7 +19,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "net/reply.h"
 #include "net/script/state.h"
 

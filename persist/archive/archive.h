@@ -128,7 +128,7 @@ void archive_dirty(struct archive *a, uint32_t shard);
  * store would get neither x nor, if the peer dies, y. Call with the shard's lock. */
 void archive_capture(struct archive *a, uint32_t shard);
 void archive_members(struct archive *a, struct bytes table);
-/* The format level (lattice/level.h) is about to rise. Objects have it from now on, and a segment is stored at once to say so. */
+/* The format level (lattice/storage/level.h) is about to rise. Objects have it from now on, and a segment is stored at once to say so. */
 void archive_raise(struct archive *a, unsigned level);
 /* The node has dropped its data, and writes as a new replica from now on. */
 void archive_reset(struct archive *a, struct replica_id self);

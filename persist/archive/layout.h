@@ -13,7 +13,7 @@
 #ifndef ANNEAL_PERSIST_ARCHIVE_LAYOUT_H
 #define ANNEAL_PERSIST_ARCHIVE_LAYOUT_H
 
-#include "lattice/wire.h"
+#include "lattice/values/wire.h"
 
 #define LAYOUT_KEY_BYTES 96
 #define LAYOUT_SHARDS_MAX 65536u

@@ -4,7 +4,7 @@
  *   object := "ANRO" version:1 kind:1 flags:2 cluster:8 nonce:16 head-length:4 body-length:8 plain-length:8 head-crc:4
  *             head body crc:4                                                       little-endian
  *
- * version     the format level (lattice/level.h) of its writer
+ * version     the format level (lattice/storage/level.h) of its writer
  * cluster     a hash of the cluster's name and its number of shards
  * nonce       a random number of this object. If the reply to an upload was lost, the writer compares it to see whose object it is
  * head-crc    CRC-32C of everything before it, and of the head; in every version of the format
@@ -23,7 +23,7 @@
 #include "core/bytes.h"
 #include "core/keyring.h"
 #include "core/status.h"
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 
 #define OBJECT_FIXED_BYTES 56u
 #define OBJECT_NONCE_AT 16u

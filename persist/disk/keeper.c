@@ -23,7 +23,7 @@
 
 #include "core/mem.h"
 #include "core/order.h"
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/replay.h"

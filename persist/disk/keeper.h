@@ -105,7 +105,7 @@ void keeper_changed(struct keeper *k, uint32_t shard);
 void keeper_members(struct keeper *k, struct bytes table);
 /* The table that was read at the start. Valid until the next keeper_members. */
 struct bytes keeper_members_found(const struct keeper *k);
-/* The format level (lattice/level.h) is about to rise. It is on the disk before any data of that level is, so older releases refuse the files. */
+/* The format level (lattice/storage/level.h) is about to rise. It is on the disk before any data of that level is, so older releases refuse the files. */
 void keeper_raise(struct keeper *k, unsigned level);
 /* The level of the files that were read, or that of the shards if it is higher. */
 unsigned keeper_level(struct keeper *k);

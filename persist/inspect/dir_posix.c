@@ -16,7 +16,7 @@
 #include "core/file_posix.h"
 #include "core/mem.h"
 #include "core/os_posix.h"
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 #include "persist/archive/layout.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"

@@ -7,7 +7,7 @@
  * write is excused: its key may lack something, or end early. A rate limiter must keep its expiry even then. */
 #include <stdio.h>
 
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 #include "sim/judges/story.h"
 
 #define STORIES_MAX 1024u

@@ -6,8 +6,8 @@
 #include "lattice/shard_state.h"
 #include "test/bench/keys.h"
 
-#if __has_include("lattice/level.h")
-#include "lattice/level.h"
+#if __has_include("lattice/storage/level.h")
+#include "lattice/storage/level.h"
 #else
 #define LEVEL_LIFETIMES 0
 #define shard_set_level(shard, level) ((void)0)

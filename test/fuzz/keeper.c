@@ -5,7 +5,7 @@
  * step  := what, argument [bytes] */
 #include <xxhash.h>
 
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper.h"
 #include "persist/disk/keeper_files.h"

@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <math.h>
 
-#include "lattice/fixed.h"
+#include "lattice/values/fixed.h"
 #include "test/fuzz/fuzz.h"
 
 #define TEXT_MAX 200

@@ -10,7 +10,7 @@
 #include <sanitizer/allocator_interface.h>
 
 #include "core/mem.h"
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "persist/archive/archive.h"
 #include "persist/archive/layout.h"
 #include "persist/archive/object.h"

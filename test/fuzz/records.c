@@ -2,7 +2,7 @@
  *
  * input := step*
  * step  := what, replica, argument */
-#include "lattice/records.h"
+#include "lattice/replication/records.h"
 
 #include "core/mem.h"
 #include "lattice/shard_state.h"

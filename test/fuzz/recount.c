@@ -1,7 +1,7 @@
 #include "test/fuzz/recount.h"
 
 #include "lattice/shard_state.h"
-#include "lattice/varint.h"
+#include "lattice/values/varint.h"
 #include "test/fuzz/fuzz.h"
 
 struct count {

@@ -5,7 +5,7 @@
  * input := shape step*
  * step  := what and who, argument */
 #include "core/mem.h"
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "lattice/shard_state.h"
 #include "test/fuzz/fuzz.h"
 #include "test/fuzz/recount.h"

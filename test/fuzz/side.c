@@ -1,6 +1,6 @@
 #include "test/fuzz/side.h"
 
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "test/fuzz/fuzz.h"
 #include "test/fuzz/recount.h"
 

@@ -7,7 +7,7 @@
 #define ANNEAL_TEST_GOSSIP_PLAYED_H
 
 #include "core/compress.h"
-#include "lattice/feed.h"
+#include "lattice/replication/feed.h"
 #include "test/unit/gossip_stage.h"
 
 #define PART (GOSSIP_FRAME_BYTES_MAX - SEAL_OVERHEAD_BYTES - PART_HEADER)

@@ -3,7 +3,7 @@
 #define ANNEAL_TEST_LATER_TYPE_H
 
 #include "core/mem.h"
-#include "lattice/units.h"
+#include "lattice/replication/units.h"
 
 #define LATER_TYPE KIND_LATER(40)
 

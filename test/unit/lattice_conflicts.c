@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "lattice/conflicts.h"
-#include "lattice/score.h"
+#include "lattice/replication/conflicts.h"
+#include "lattice/values/score.h"
 #include "lattice/shard.h"
 
 enum { A, B, ALL };

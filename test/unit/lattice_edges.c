@@ -9,7 +9,7 @@
 
 #include "lattice/recount.h"
 #include "lattice/shard_state.h"
-#include "lattice/unread.h"
+#include "lattice/cache/unread.h"
 
 static struct replicas *replicas;
 static struct shard *a, *b;

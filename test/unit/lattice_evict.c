@@ -1,4 +1,4 @@
-/* What happens to evicted values, step by step, between replicas A, B and C: a case for each rule of lattice/ghosts.h. Random runs with eviction are in
+/* What happens to evicted values, step by step, between replicas A, B and C: a case for each rule of lattice/storage/ghosts.h. Random runs with eviction are in
  * lattice_shard.c. */
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* A key lives as long as its clients have asked, whatever other nodes do meanwhile. Each story runs with deltas, and with pulls. */
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 #include "test/unit/exchange.h"
 #include "test/unit/lattice_nodes.h"
 

@@ -9,7 +9,7 @@
 
 #include "core/mem.h"
 #include "core/rng.h"
-#include "lattice/feed.h"
+#include "lattice/replication/feed.h"
 
 /* Replica A writes, and receives writes of B and C. Each reader of A's feed has a copy of the shard, made only from what it
  * read. */

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "lattice/fixed.h"
+#include "lattice/values/fixed.h"
 
 static void assert_shows(__int128 value, const char *text) {
     char out[FIXED_TEXT_MAX];

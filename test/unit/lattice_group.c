@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "lattice/group.h"
+#include "lattice/values/group.h"
 
 #define WRITERS 3u
 #define ENTRIES 12u

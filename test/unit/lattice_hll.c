@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "lattice/hll.h"
+#include "lattice/values/hll.h"
 
 static const struct hll_registers NOTHING;
 

@@ -1,9 +1,9 @@
 /* The small structures and encodings of lattice/ at their limits: the first and the last value that fits, and bytes that are cut short. */
 #include <math.h>
 
-#include "lattice/conflicts.h"
-#include "lattice/position.h"
-#include "lattice/unread.h"
+#include "lattice/replication/conflicts.h"
+#include "lattice/values/position.h"
+#include "lattice/cache/unread.h"
 #include "test/unit/lattice_nodes.h"
 
 #define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}

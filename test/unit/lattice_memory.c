@@ -1,5 +1,5 @@
 /* The memory of a shard: in which form keys are stored, what they are said to take, and which ones are evicted first. */
-#include "lattice/position.h"
+#include "lattice/values/position.h"
 #include "test/unit/lattice_nodes.h"
 
 /* ------------------------------------------------------------------- forms */

@@ -4,7 +4,7 @@
  *                                 #k the hash of a key   .f the hash of a field of a hash   STRING a kind   NAMED+LIVE flags   ONE a total of 1 */
 #include <ctype.h>
 
-#include "lattice/conflicts.h"
+#include "lattice/replication/conflicts.h"
 #include "test/unit/exchange.h"
 #include "test/unit/lattice_nodes.h"
 

@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lattice/note.h"
-#include "lattice/score.h"
-#include "lattice/units.h"
+#include "lattice/cache/note.h"
+#include "lattice/values/score.h"
+#include "lattice/replication/units.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/lattice_cast.h"
 #include "test/unit/texts.h"

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "lattice/packed.h"
+#include "lattice/storage/packed.h"
 
 static const struct bytes NAME = {(const uint8_t *)"name", 4};
 

@@ -9,7 +9,7 @@
 
 #include "core/mem.h"
 #include "core/rng.h"
-#include "lattice/position.h"
+#include "lattice/values/position.h"
 
 #define WRITERS 4u
 

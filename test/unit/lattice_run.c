@@ -11,8 +11,8 @@
 
 #include "core/rng.h"
 #include "lattice/recount.h"
-#include "lattice/run.h"
-#include "lattice/stream.h"
+#include "lattice/storage/run.h"
+#include "lattice/values/stream.h"
 #include "test/unit/exchange.h"
 
 /* --------------------------------------------------------------------- a run */

@@ -13,9 +13,9 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "lattice/score.h"
-#include "lattice/element.h"
-#include "lattice/note.h"
+#include "lattice/values/score.h"
+#include "lattice/values/element.h"
+#include "lattice/cache/note.h"
 #include "lattice/shard.h"
 #include "test/unit/exchange.h"
 

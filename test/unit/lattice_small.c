@@ -10,9 +10,9 @@
 
 #include "core/rng.h"
 #include "lattice/recount.h"
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "lattice/shard.h"
-#include "lattice/small.h"
+#include "lattice/storage/small.h"
 
 static const struct bytes KEY = {(const uint8_t *)"key", 3};
 

@@ -2,11 +2,11 @@
 #include <math.h>
 #include <stdio.h>
 
-#include "lattice/feed.h"
-#include "lattice/note.h"
+#include "lattice/replication/feed.h"
+#include "lattice/cache/note.h"
 #include "lattice/recount.h"
-#include "lattice/score.h"
-#include "lattice/unread.h"
+#include "lattice/values/score.h"
+#include "lattice/cache/unread.h"
 #include "test/unit/exchange.h"
 #include "test/unit/later_type.h"
 #include "test/unit/lattice_cast.h"

@@ -20,7 +20,7 @@
 #include <time.h>
 
 #include "core/mem.h"
-#include "lattice/level.h"
+#include "lattice/storage/level.h"
 #include "persist/disk/disk_posix.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper.h"

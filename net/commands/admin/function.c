@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "core/log.h"
-#include "lattice/hash.h"
+#include "lattice/values/hash.h"
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"

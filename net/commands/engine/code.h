@@ -1,5 +1,5 @@
 /* The scripts and libraries that all nodes know. They are the fields of a hash, node->code, which is replicated and stored like the data of
- * clients. Its name begins as those of settings do (lattice/database.h), so clients do not see it.
+ * clients. Its name begins as those of settings do (lattice/values/database.h), so clients do not see it.
  *
  * These functions lock the shard of this key, unless the call is part of a transaction, which has locked all shards. */
 #ifndef ANNEAL_NET_COMMANDS_CODE_H

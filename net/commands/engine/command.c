@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/traits.h"
 #include "net/options.h"

@@ -46,7 +46,7 @@ struct call {
     bool in_transaction;    /* EXEC runs it, or a script: it must not wait */
     bool in_script;
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
-    bool has_stored_names;  /* its keys are stored names already (lattice/database.h) */
+    bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
     uint8_t database;       /* the stored database of its keys */
     const uint8_t *first_key; /* the text of the first key if it is stored under another name, which first_ref has; or NULL */
     struct shard *shown;    /* instead of its own shard the node shows this one, with the key as another node has it (ask.c); NULL: it does not */
@@ -162,7 +162,7 @@ bool command_misses(struct call *call);
 /* Writes to revoked keys (revoke.c). command_is_refused returns true if the call is one, and appends its reply: nil or 0. The shards are locked. */
 static inline bool command_may_be_refused(const struct node *node) { return atomic_load_explicit(&node->memory.revoked, memory_order_relaxed); }
 bool command_is_refused(struct call *call);
-/* Removes the keys of the call that are purged (lattice/purges.h). The shards are locked. */
+/* Removes the keys of the call that are purged (lattice/cache/purges.h). The shards are locked. */
 void command_remove_purged(const struct call *call);
 /* For ask-peers. command_asks returns true if the command must wait until other nodes have said what they have of its key; it is parked then, and was
  * not run. The shards are locked. If they have something, it sets call->shown, which the caller frees after the command has run. */

@@ -1,4 +1,4 @@
-/* REVOKE, and writes to revoked keys (lattice/revoked.h).
+/* REVOKE, and writes to revoked keys (lattice/cache/revoked.h).
  *
  * A write to a revoked key is not run. It answers like one whose condition is false, such as SET with NX: 0 if its reply is a number, else nil.
  * Commands that only remove or read find no key. */

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_GROUP_CONTENT_H
 #define ANNEAL_NET_COMMANDS_GROUP_CONTENT_H
 
-#include "lattice/group.h"
+#include "lattice/values/group.h"
 
 struct group_content {
     struct consumer {

@@ -18,7 +18,7 @@ enum rdb_kind { RDB_STRING, RDB_LIST, RDB_SET, RDB_HASH, RDB_ZSET, RDB_STREAM };
 
 struct rdb_element {
     struct bytes name;  /* the string itself, an item, a member, a field, an id */
-    struct bytes value; /* of a field. For streams, names and values are those of lattice/stream.h; the state comes first, if it is there */
+    struct bytes value; /* of a field. For streams, names and values are those of lattice/values/stream.h; the state comes first, if it is there */
     double score;       /* of a member of a sorted set */
 };
 

@@ -8,7 +8,7 @@
  *   entry    := flags | difference of the first part of the id | of the second | fields | (field | value)* | parts so far
  *   entry    := flags | differences | value* | parts so far                        if it has the common fields */
 #include "core/mem.h"
-#include "lattice/stream.h"
+#include "lattice/values/stream.h"
 #include "net/commands/rdb/rdb_source.h"
 
 enum { ENTRY_REMOVED = 1, ENTRY_COMMON = 2 };

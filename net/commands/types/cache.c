@@ -1,4 +1,4 @@
-/* Tags (lattice/purges.h), and leases (cache.h). */
+/* Tags (lattice/cache/purges.h), and leases (cache.h). */
 #include "net/commands/types/cache.h"
 
 #include "net/clients/events.h"

@@ -1,5 +1,5 @@
 /* DUMP and RESTORE: values as bytes, to move them to another server and back (rdb.h). */
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/types/group.h"
 #include "net/commands/rdb/rdb.h"

@@ -1,10 +1,10 @@
-/* Consumer groups: what their commands share, XGROUP and XACK. lattice/group.h says how groups are merged. */
+/* Consumer groups: what their commands share, XGROUP and XACK. lattice/values/group.h says how groups are merged. */
 #include "net/commands/types/group.h"
 
 #include <ctype.h>
 
-#include "lattice/position.h"
-#include "lattice/unread.h"
+#include "lattice/values/position.h"
+#include "lattice/cache/unread.h"
 
 /* ------------------------------------------------------------------- reading */
 

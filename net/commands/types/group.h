@@ -1,4 +1,4 @@
-/* Shared by the commands of consumer groups. lattice/group.h says how groups are stored.
+/* Shared by the commands of consumer groups. lattice/values/group.h says how groups are stored.
  *
  * A command opens the stream (stream.h), then the group. After a write, both are to be opened again before they are read; names, hashes and
  * the position stay valid. */

@@ -1,12 +1,12 @@
 /* XREADGROUP: delivers each entry of a stream to one consumer of a group.
  *
- * What is new. A group has delivered, for each writer of entries, all that it wrote up to an id (lattice/group.h). All entries behind the
- * last delivered id are new. Below it there may be some of other nodes that arrived late. lattice/unread.h knows from which id on they may
+ * What is new. A group has delivered, for each writer of entries, all that it wrote up to an id (lattice/values/group.h). All entries behind the
+ * last delivered id are new. Below it there may be some of other nodes that arrived late. lattice/cache/unread.h knows from which id on they may
  * be, so the search begins there.
  *
  * Two nodes that read a group at the same moment may both deliver an entry. Clients that wait with BLOCK take turns, as those of BLPOP do
  * (clients/waiters.h), and take what was written on their node first. */
-#include "lattice/unread.h"
+#include "lattice/cache/unread.h"
 #include "net/clients/session.h"
 #include "net/clients/waiters.h"
 #include "net/commands/types/group.h"

@@ -1,11 +1,11 @@
-/* HyperLogLogs: PFADD, PFCOUNT, PFMERGE. They are strings, in the format of Redis (lattice/hll.h).
+/* HyperLogLogs: PFADD, PFCOUNT, PFMERGE. They are strings, in the format of Redis (lattice/values/hll.h).
  *
- * If two nodes add members at the same time, both count: concurrent HyperLogLogs are merged whenever the string is read (lattice/type.c).
+ * If two nodes add members at the same time, both count: concurrent HyperLogLogs are merged whenever the string is read (lattice/values/type.c).
  * Redis keeps the last count in the string. Here a read never writes. So each thread remembers what it has counted last, by a hash of the
  * string, which takes a twentieth of the time. */
 #include <math.h>
 
-#include "lattice/hash.h"
+#include "lattice/values/hash.h"
 #include "net/commands/engine/command.h"
 
 #define INDEX_BITS 14u

@@ -1,4 +1,4 @@
-/* Lists. An item is an element whose name is its position (lattice/position.h), so access by index takes O(log n).
+/* Lists. An item is an element whose name is its position (lattice/values/position.h), so access by index takes O(log n).
  *
  * Merging. Items that are pushed concurrently are all there afterwards, those of each node together. A pop removes the items that its node
  * knew. So if two nodes pop at the same moment, both may get the same item. LSET replaces an item at its place: if it is popped at the same

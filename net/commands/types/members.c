@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "lattice/score.h"
+#include "lattice/values/score.h"
 
 void members_fini(struct members *m) {
     mem_free(m->at);

@@ -2,7 +2,7 @@
  *
  * A copy gets the value that this node shows: a counter becomes a plain number, other types are copied element by element. The expiry is
  * copied, too, and so is the note. */
-#include "lattice/note.h"
+#include "lattice/cache/note.h"
 #include "net/commands/types/group.h"
 
 /* Copies names and values, since writing one key may move the other in memory. */

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_STREAM_H
 #define ANNEAL_NET_COMMANDS_STREAM_H
 
-#include "lattice/stream.h"
+#include "lattice/values/stream.h"
 #include "net/commands/engine/command.h"
 
 /* A stream as it is now. After a write, open it again. */

@@ -6,8 +6,8 @@
  * Ranges. A range by score or by name is turned into a range of ranks first: the index tells how many members are below its borders. */
 #include <math.h>
 
-#include "lattice/fixed.h"
-#include "lattice/score.h"
+#include "lattice/values/fixed.h"
+#include "lattice/values/score.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/take.h"

@@ -1,0 +1,156 @@
+#include "lattice/cache/held.h"
+
+#include "lattice/shard_state.h"
+
+#define SAMPLES 8U      /* elements by which the size of a large key is estimated */
+#define GHOST_BYTES 63U /* of a string with an expiry */
+
+struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {
+    const struct sorted *keys = &shard->held.keys;
+    return keys->count ? sorted_with(keys, sorted_find(keys, key_hash), key_hash) : NULL;
+}
+
+bool held_is_hidden(const struct shard *shard, uint64_t key_hash) {
+    const struct held_key *one = held_find(shard, key_hash);
+    return one && one->hidden;
+}
+
+static void count_hidden(struct hidden *counts, const struct held_key *one, uint64_t sign) {
+    __atomic_store_n(&counts->keys, counts->keys + sign * one->hidden, __ATOMIC_RELAXED);
+    __atomic_store_n(&counts->timed, counts->timed + sign * one->timed, __ATOMIC_RELAXED);
+}
+
+/* `sign` is 1 or -1. */
+static void count(struct shard *shard, const struct held_key *one, uint64_t sign) {
+    struct base *base = one->database ? base_find(shard, one->database) : NULL;
+    count_hidden(&shard->hidden, one, sign);
+    if (base) count_hidden(&base->hidden, one, sign);
+    shard->held.bytes += sign * one->bytes;
+    if (!shard->config.total) return;
+    atomic_fetch_add_explicit(&shard->config.total->held_keys, sign, memory_order_relaxed);
+    atomic_fetch_add_explicit(&shard->config.total->held_bytes, sign * one->bytes, memory_order_relaxed);
+}
+
+static bool is_hidden(const struct key *key, int64_t now_ms) { return key && key_live(key) && key_expiry(key) <= now_ms; }
+
+static void describe(struct held_key *one, const struct key *key, int64_t now_ms) {
+    uint64_t bytes = sizeof *one + sizeof(struct due) + (key ? key_mem_bytes(key, SAMPLES) : GHOST_BYTES);
+    one->bytes = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+    one->database = key ? (uint8_t)database_of(key_name(key)) : 0;
+    one->hidden = is_hidden(key, now_ms);
+    one->timed = one->hidden && lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
+}
+
+static void give_ticket(struct shard *shard, struct held_key *one) {
+    one->ticket = ++shard->held.ticket;
+    due_push(&shard->held.waiting, (struct due){one->ticket, one->key_hash});
+    __atomic_store_n(&shard->has_tickets, true, __ATOMIC_RELAXED);
+}
+
+void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
+    if (held_find(shard, key_hash)) return;
+    struct held_key one = {.key_hash = key_hash, .since_ms = now_ms};
+    describe(&one, key, now_ms);
+    if (one.hidden && shard->watched) watched_hidden(shard, key, key_hash);
+    give_ticket(shard, &one);
+    count(shard, &one, 1);
+    sorted_add(&shard->held.keys, &one, &shard->aside);
+    if (now_ms > shard->held.latest_ms) shard->held.latest_ms = now_ms;
+}
+
+static void release(struct shard *shard, const struct held_key *one, const struct key *key) {
+    struct held_keys *h = &shard->held;
+    uint64_t hash = one->key_hash;
+    bool is_back = one->hidden && key && key_live(key);
+    count(shard, one, UINT64_MAX);
+    if (is_back && shard->watched) watched_lives(shard, key, hash, true);
+    sorted_remove(&h->keys, sorted_find(&h->keys, hash), &shard->aside);
+    if (is_back && shard->watched) watched_shown(shard, key, hash);
+    if (h->keys.count) return;
+    due_fini(&h->waiting);
+    due_fini(&h->ripe);
+}
+
+void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    struct held_key *one = held_find(shard, key_hash);
+    bool touched = shard->held.touched;
+    shard->held.touched = false;
+    if (!one) return;
+    if (touched && one->ticket <= shard->held.asked) give_ticket(shard, one);
+    if (key && form_of(key) != FORM_LOOSE && lifetime_verdict(shard, key)) return; /* mend_merge_ends will change it again */
+    int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
+    int64_t now_ms = shard->expired_ms > one->since_ms ? shard->expired_ms : one->since_ms;
+    if (due_ms > now_ms || one->hidden != is_hidden(key, now_ms)) {
+        release(shard, one, key);
+        expiry_hint(shard, due_ms, key_hash);
+        return;
+    }
+    count(shard, one, UINT64_MAX);
+    describe(one, key, now_ms);
+    count(shard, one, 1);
+    if (due_ms > one->since_ms) one->since_ms = now_ms;
+    if (one->since_ms > shard->held.latest_ms) shard->held.latest_ms = one->since_ms;
+}
+
+void held_check_time(struct shard *shard, int64_t now_ms) {
+    struct held_keys *h = &shard->held;
+    struct buf later = {0};
+    if (now_ms >= h->latest_ms - STEP_BACK_MS) return;
+    h->latest_ms = now_ms;
+    struct sorted_at at = {0};
+    for (struct held_key *one; (one = sorted_next(&h->keys, &at)); at.at++) {
+        if (one->since_ms <= now_ms) continue;
+        one->since_ms = now_ms;
+        buf_put(&later, &one->key_hash, sizeof one->key_hash);
+    }
+    for (size_t i = 0; i < later.len; i += sizeof(uint64_t)) {
+        uint64_t hash;
+        memcpy(&hash, later.data + i, sizeof hash);
+        held_changed(shard, shard_key_by_hash(shard, hash), hash);
+    }
+    buf_fini(&later);
+}
+
+bool held_next(struct shard *shard, bool confirmed_only, uint64_t *key_hash) {
+    struct held_keys *h = &shard->held;
+    for (struct due due; due_pop(&h->waiting, confirmed_only && h->has_members ? h->confirmed : INT64_MAX, &due);) {
+        const struct held_key *one = held_find(shard, due.key_hash);
+        if (!one || one->ticket != due.at_ms) continue;
+        *key_hash = due.key_hash;
+        return true;
+    }
+    return false;
+}
+
+uint64_t held_queue_bytes(const struct held_keys *h) { return (h->waiting.cap + h->ripe.cap) * sizeof(struct due); }
+
+void held_fini(struct shard *shard) {
+    struct held_keys *h = &shard->held;
+    struct sorted_at at = {0};
+    for (const struct held_key *one; (one = sorted_next(&h->keys, &at)); at.at++) count(shard, one, UINT64_MAX);
+    sorted_fini(&h->keys, &shard->aside);
+    due_fini(&h->waiting);
+    due_fini(&h->ripe);
+    *h = HELD_EMPTY;
+}
+
+/* ------------------------------------------------------------------ for gossip */
+
+void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms) {
+    shard_assert_held(shard);
+    shard->held.has_members = has_members;
+    shard->held.doubt_ms = doubt_ms;
+}
+
+bool shard_has_tickets(const struct shard *shard) { return __atomic_load_n(&shard->has_tickets, __ATOMIC_RELAXED); }
+
+void shard_ask_tickets(struct shard *shard) {
+    shard_assert_held(shard);
+    shard->held.asked = shard->held.ticket;
+}
+
+void shard_confirm_tickets(struct shard *shard) {
+    shard_assert_held(shard);
+    shard->held.confirmed = shard->held.asked;
+    __atomic_store_n(&shard->has_tickets, shard->held.keys.count && shard->held.ticket > shard->held.confirmed, __ATOMIC_RELAXED);
+}

@@ -1,0 +1,69 @@
+/* Expired keys that wait for their removal.
+ *
+ * Example: node a hears nobody, and sess:1 expires there. Meanwhile b has prolonged it. If a removed the key now, b would lose it when
+ * they meet again. So a only **holds** it: clients are told that it has expired, and it is not counted. If the longer expiry arrives, the
+ * key is back, whole.
+ *
+ * Each held key has a ticket, and gets a new one when it changes. Gossip asks for all tickets so far, finds out that no member can have
+ * prolonged these keys (gossip/replication/expired.c), and confirms them.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_HELD_H
+#define ANNEAL_LATTICE_HELD_H
+
+#include "core/sorted.h"
+#include "lattice/cache/due.h"
+
+struct shard;
+struct key;
+
+struct held_key {
+    uint64_t key_hash;
+    int64_t ticket;
+    int64_t since_ms;
+    uint32_t bytes; /* of the key and of this entry */
+    uint8_t database;
+    bool hidden; /* it has a value that clients would see if it had not expired. Else only an expiry or a ghost is left */
+    bool timed;  /* it is hidden, and counted among the keys that expire */
+};
+
+/* Hidden keys of a shard or a database. Other threads read them without the lock. */
+struct hidden {
+    uint64_t keys, timed;
+};
+
+/* Part of a shard. Starts as HELD_EMPTY. */
+struct held_keys {
+    struct sorted keys;       /* struct held_key */
+    struct due_heap waiting;  /* (ticket, key) */
+    struct due_heap ripe;     /* (time, key): confirmed keys that another node is to remove first */
+    int64_t ticket;           /* the last one that was given */
+    int64_t asked, confirmed; /* tickets up to these */
+    int64_t latest_ms;        /* no key was held at a later time */
+    int64_t doubt_ms;         /* see shard_set_company */
+    uint64_t bytes;
+    bool touched;     /* an element has changed since held_changed was called last */
+    bool has_members; /* false: tickets need no confirmation */
+};
+#define HELD_EMPTY ((struct held_keys){.keys.width = sizeof(struct held_key)})
+
+struct held_key *held_find(const struct shard *shard, uint64_t key_hash); /* valid until another key is held or released */
+bool held_is_hidden(const struct shard *shard, uint64_t key_hash);
+/* The cluster's time makes small steps back all the time. A key of whose end clients have heard does not come back for that. */
+#define STEP_BACK_MS 1000
+static inline bool held_may_hide(const struct held_keys *h, int64_t now_ms) {
+    return now_ms < h->latest_ms && now_ms >= h->latest_ms - STEP_BACK_MS;
+}
+/* `key` is NULL if all of it is evicted. Does nothing if the key is held already. */
+void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms);
+/* Call it after a key has changed, if any key is held. A key that is no longer due is released. */
+void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash);
+/* Call it when the time is known, since it may have been set back. */
+void held_check_time(struct shard *shard, int64_t now_ms);
+static inline bool held_is_confirmed(const struct held_keys *h, int64_t ticket) { return !h->has_members || ticket <= h->confirmed; }
+/* Takes the key with the oldest ticket out of the queue; it is still held. False: there is none, or it is not confirmed. */
+bool held_next(struct shard *shard, bool confirmed_only, uint64_t *key_hash);
+uint64_t held_queue_bytes(const struct held_keys *h);
+void held_fini(struct shard *shard);
+
+#endif

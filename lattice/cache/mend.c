@@ -1,0 +1,256 @@
+#include "lattice/cache/mend.h"
+
+#include "lattice/replication/units.h"
+
+#define NO_TIME INT64_MIN
+#define CLOCKS_AGREE_MS 1000
+#define DOUBTS_KEPT 16U /* most merges need a place for a moment, so a few stay allocated */
+
+/* --------------------------------------------------------- writes of a key */
+
+/* Returns false to end the walk. */
+typedef bool write_visit(uint64_t clock, void *arg);
+
+static bool each_write_of(const struct element *e, write_visit *visit, void *arg) {
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (!visit(e->siblings[i].clock, arg)) return false;
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i]) && !visit(e->increments[i].clock, arg)) return false;
+    return true;
+}
+
+/* Visits the live writes of the value, without expiries and notes. False if `visit` has ended the walk. */
+static bool each_write(const struct key *key, write_visit *visit, void *arg) {
+    struct view view;
+    bool more = each_write_of(key_string_element(key, &view), visit, arg);
+    struct small_walk small = is_small(key) ? small_walk(key) : (struct small_walk){0};
+    for (const void *element; more && (element = small_next(&small));) more = each_write_of(small_view(key, element, &view), visit, arg);
+    for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next) {
+        struct part_walk walk = {.part = part};
+        for (const struct field *field; more && part_live(part) && (field = part_next(&walk));)
+            more = each_write_of(field_element(field, &view), visit, arg);
+    }
+    return more;
+}
+
+static bool find_begin(uint64_t clock, void *arg) {
+    int64_t *began_ms = arg;
+    if (clock & MARK_FIRST && clock_ms(clock) > *began_ms) *began_ms = clock_ms(clock);
+    return true;
+}
+
+/* When the key was begun last. NO_TIME: that write is no longer there. */
+static int64_t begin_of(const struct key *key) {
+    int64_t began_ms = NO_TIME;
+    each_write(key, find_begin, &began_ms);
+    return began_ms;
+}
+
+static bool is_untimed_after(uint64_t clock, void *ms) { return !(clock & MARK_TIMED) && clock_ms(clock) > *(const int64_t *)ms; }
+static bool is_timed_or_until(uint64_t clock, void *until) { return clock & MARK_TIMED || clock_of(clock) <= *(const uint64_t *)until; }
+static bool is_timed_or_from(uint64_t clock, void *ms) { return clock & MARK_TIMED || clock_ms(clock) >= *(const int64_t *)ms; }
+
+/* ------------------------------------------------------ what is left of before */
+
+/* True if no expiry of the key can have seen any of its writes. The walk nearly always ends at the first write. */
+static bool expiries_are_left_over(const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    int64_t written_ms = NO_TIME;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++)
+        if (clock_ms(expiry->siblings[i].clock) > written_ms) written_ms = clock_ms(expiry->siblings[i].clock);
+    return expiry->sibling_count && each_write(key, is_untimed_after, &written_ms) && begin_of(key) != NO_TIME;
+}
+
+/* An expiry whose clock is beyond its own time comes from a clock that was ahead, and tells nothing about the order of events. */
+static bool has_passed_at(const struct sibling *expiry, int64_t ms) {
+    int64_t at_ms = expiry_time(expiry->data);
+    return at_ms <= ms && (clock_ms(expiry->clock) < at_ms || marks_of(expiry->clock) == MARK_WEAK);
+}
+
+static bool any_has_passed_at(const struct key *key, int64_t ms) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    for (uint32_t i = 0; i < expiry->sibling_count; i++)
+        if (has_passed_at(&expiry->siblings[i], ms)) return true;
+    return false;
+}
+
+/* Returns when the key had expired before it was begun anew, or NO_TIME. An expiry that a merge has removed only tells that if all
+ * that is left from before is timed: otherwise it was prolonged, not removed with its key. */
+static int64_t end_of_old_life(const struct key *key, int64_t lost_ms, int64_t now_ms) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    bool lost = lost_ms != NO_TIME && lost_ms <= now_ms;
+    if (!lost && !any_has_passed_at(key, now_ms)) return NO_TIME;
+    int64_t began_ms = begin_of(key), end_ms = lost && each_write(key, is_timed_or_from, &lost_ms) ? lost_ms : NO_TIME;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
+        const struct sibling *one = &expiry->siblings[i];
+        if (clock_ms(one->clock) < began_ms && !has_passed_at(one, began_ms)) return NO_TIME;
+        if (has_passed_at(one, began_ms) && expiry_time(one->data) > end_ms) end_ms = expiry_time(one->data);
+    }
+    return end_ms <= began_ms && end_ms <= now_ms ? end_ms : NO_TIME;
+}
+
+/* -------------------------------------------------------------- during merges */
+
+static struct doubt *last_doubt(struct doubts *d, uint64_t key_hash) {
+    return d->count > d->sifted && d->items[d->count - 1].key_hash == key_hash ? &d->items[d->count - 1] : NULL;
+}
+
+static struct doubt *doubt(struct doubts *d, uint64_t key_hash) {
+    if (last_doubt(d, key_hash)) return &d->items[d->count - 1];
+    d->items = array_more(d->items, &d->count, &d->cap, sizeof *d->items);
+    d->items[d->count - 1] = (struct doubt){.key_hash = key_hash, .lost_ms = NO_TIME};
+    return &d->items[d->count - 1];
+}
+
+void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
+    struct doubt *one = doubt(&shard->doubts, key_hash);
+    if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
+}
+
+void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
+    bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
+    if (key && key_live(key) && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
+    mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
+    struct doubt *one = doubt(&shard->doubts, key_hash);
+    if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
+    one->lost_dot = expiry->dot;
+    one->lost_clock = expiry->clock;
+}
+
+/* The low bits of the clock of a tied or weak expiry are no time. */
+static uint64_t written_at(uint64_t clock) {
+    return marks_of(clock) == MARK_TIED || marks_of(clock) == MARK_WEAK ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
+}
+
+/* True if the lost expiry counted for all that is left. Example: a makes a key and gives it an expiry, b prolongs it, and c, which has
+ * only heard b, runs FLUSHALL. */
+static bool was_covered(const struct shard *shard, const struct key *key, const struct doubt *one) {
+    uint64_t clock = written_at(one->lost_clock);
+    if (!one->lost_dot.v || one->lost_ms == EXPIRY_NEVER) return false;
+    return (!key_has_expiry(key) || lifetime_verdict(shard, key) == VERDICT_NEVER) && each_write(key, is_timed_or_until, &clock) &&
+           lifetime_would_count(shard, key, &(struct sibling){.dot = one->lost_dot, .clock = one->lost_clock});
+}
+
+static bool needs_loose_form(const struct shard *shard, const struct key *key) {
+    return form_of(key) != FORM_LOOSE && lifetime_verdict(shard, key) != VERDICT_LATEST;
+}
+
+static bool may_lives_meet(const struct shard *shard, const struct handle *handle) {
+    int64_t began_ms = NO_TIME;
+    if (handle->field_hash == KIND_EXPIRY)
+        began_ms = clock_ms(shard->clock);
+    else
+        each_write_of(handle->element, find_begin, &began_ms);
+    return began_ms != NO_TIME && (any_has_passed_at(handle->key, began_ms) || expiries_are_left_over(handle->key));
+}
+
+/* An EXPIRE removes an expiry and then brings another, and a SET brings its expiry after the value. So most doubts end at once. */
+void mend_joined(struct shard *shard, const struct handle *handle) {
+    struct doubts *d = &shard->doubts;
+    if (!handle->key) return;
+    const struct doubt *last = last_doubt(d, handle->key_hash);
+    bool is_odd = needs_loose_form(shard, handle->key);
+    bool replaces = handle->field_hash == KIND_EXPIRY && form_of(handle->key) != FORM_LOOSE && !is_odd && handle->element->sibling_count &&
+                    marks_of(handle->element->siblings->clock) != MARK_WEAK;
+    if (replaces && last && !last->lives_meet && (last->lost_ms == NO_TIME || last->lost_ms > clock_ms(shard->clock))) d->count--;
+    if (key_has_expiry(handle->key) && may_lives_meet(shard, handle))
+        doubt(d, handle->key_hash)->lives_meet = true;
+    else if (is_odd)
+        doubt(d, handle->key_hash);
+}
+
+void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    struct doubts *d = &shard->doubts;
+    if (!key_live(key))
+        d->count -= last_doubt(d, key_hash) != NULL;
+    else if (needs_loose_form(shard, key))
+        doubt(d, key_hash);
+}
+
+static void loosen_if_needed(struct shard *shard, struct key *key, uint64_t hash) {
+    if (!needs_loose_form(shard, key)) return;
+    struct buf name = {0};
+    buf_put_bytes(&name, key_name(key));
+    key_shape(shard, key_loosen(shard, key, (struct key_ref){buf_bytes(&name), hash}), hash, true);
+    buf_fini(&name);
+}
+
+static bool may_need_write(const struct shard *shard, const struct key *key, const struct doubt *one) {
+    if (one->lives_meet || one->lost_ms == NO_TIME) return one->lives_meet;
+    return one->lost_ms <= clock_ms(shard->clock) || lifetime_lacks_expiry(shard, key) || was_covered(shard, key, one) ||
+           expiries_are_left_over(key);
+}
+
+static void shrink(struct doubts *d) {
+    if (d->count || d->cap <= DOUBTS_KEPT) return;
+    mem_free(d->items);
+    *d = (struct doubts){0};
+}
+
+void mend_merge_ends(struct shard *shard) {
+    struct doubts *d = &shard->doubts;
+    for (size_t i = d->sifted; i < d->count; i++) {
+        struct doubt one = d->items[i];
+        struct key *key = shard_key_by_hash(shard, one.key_hash);
+        if (!key || !key_live(key)) continue;
+        if (may_need_write(shard, key, &one)) d->items[d->sifted++] = one;
+        loosen_if_needed(shard, key, one.key_hash);
+    }
+    d->count = d->sifted;
+    shrink(d);
+}
+
+/* -------------------------------------------------------------------- mending */
+
+/* NULL if the key is not live, or not whole. A node that has all of it mends it. */
+static struct key *whole_key(struct shard *shard, uint64_t hash) {
+    struct key *key = shard_key_by_hash(shard, hash);
+    return key && key_live(key) && !shard_has_ghosts(shard, hash) ? key : NULL;
+}
+
+static int64_t weak_expiry(const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    int64_t latest_ms = NO_TIME;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
+        const struct sibling *one = &expiry->siblings[i];
+        if (marks_of(one->clock) == MARK_WEAK && expiry_time(one->data) > latest_ms) latest_ms = expiry_time(one->data);
+    }
+    return latest_ms;
+}
+
+/* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
+static bool begins_in_future(const struct key *key, int64_t now_ms) { return begin_of(key) > now_ms + CLOCKS_AGREE_MS; }
+
+static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
+    struct key *key = whole_key(shard, one->key_hash);
+    int64_t end_ms = key ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
+    if (end_ms != NO_TIME && begins_in_future(key, now_ms)) end_ms = NO_TIME;
+    if (end_ms != NO_TIME) key_clear_expired_part(shard, key, end_ms, now_ms);
+    key = whole_key(shard, one->key_hash);
+    if (!key) return;
+    bool lost = one->lost_ms != NO_TIME && end_ms == NO_TIME, weak = lost && lifetime_lacks_expiry(shard, key);
+    if (weak && weak_expiry(key) < one->lost_ms)
+        key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, now_ms, false), now_ms);
+    else if (lost && !weak && was_covered(shard, key, one))
+        key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, clock_ms(one->lost_clock), true), now_ms);
+    else if (expiries_are_left_over(key) && !begins_in_future(key, now_ms))
+        key_clear_expiry(shard, key, now_ms);
+    key = whole_key(shard, one->key_hash);
+    if (key) loosen_if_needed(shard, key, one->key_hash);
+}
+
+void mend_lifetimes(struct shard *shard, int64_t now_ms) {
+    struct doubts *d = &shard->doubts;
+    for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) mend(shard, &d->items[i], now_ms);
+    d->count = d->sifted = 0;
+    shrink(d);
+}
+
+void mend_fini(struct shard *shard) {
+    mem_free(shard->doubts.items);
+    shard->doubts = (struct doubts){0};
+}

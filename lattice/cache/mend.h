@@ -1,0 +1,46 @@
+/* Mends the lifetimes of keys after a merge, by writes of this node. As with revocations, merges need no rule of their own for that.
+ *
+ *   what a merge has left                                       what this node writes
+ *   timed writes whose expiry was removed, as by a DEL          that expiry again, as a weak one
+ *   older writes, which that DEL had not heard of               that expiry again, as a weak one that covers them
+ *   a key that was begun anew, beside writes that had expired   it removes those writes, and their expiry
+ *   a key that was begun anew, beside an EXPIRE of the old one  it removes that expiry
+ *
+ * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. shard_mend writes.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_MEND_H
+#define ANNEAL_LATTICE_MEND_H
+
+#include "lattice/values/element.h"
+
+struct shard;
+struct key;
+struct handle;
+
+/* Part of a shard. Starts as {0}. */
+struct doubts {
+    struct doubt {
+        uint64_t key_hash;
+        int64_t lost_ms;     /* the time of an expiry that a merge has removed; INT64_MIN: none was */
+        struct dot lost_dot; /* its dot and clock; {0} if it can only count for timed writes */
+        uint64_t lost_clock;
+        bool lives_meet; /* the key may have writes or expiries from before it was begun anew */
+    } * items;
+    size_t count, cap;
+    size_t sifted; /* the items before this one are from merges that have ended */
+};
+
+/* A merge calls these: when it has removed an expiry; when it has changed an element or removed something of a key, before that is
+ * settled; and when it ends. */
+void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
+/* Another node has sent the key as one that expires at this time, and it has no such expiry here. */
+void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
+void mend_joined(struct shard *shard, const struct handle *handle);
+void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
+void mend_merge_ends(struct shard *shard);
+
+void mend_lifetimes(struct shard *shard, int64_t now_ms);
+void mend_fini(struct shard *shard);
+
+#endif

@@ -1,0 +1,306 @@
+#include "lattice/cache/note.h"
+
+#include <assert.h>
+
+#include "core/big_endian.h"
+#include "core/hlc.h"
+#include "core/rng.h"
+#include "lattice/shard_state.h"
+
+enum field_number { FIELD_FLAGS = 1, FIELD_STALE, FIELD_TAGS, FIELD_LEASE };
+#define HEAD_BYTES 3u
+#define TAG_BYTES 16u
+#define LEASE_BYTES 33u
+#define NOTE_BYTES_MAX (3 * HEAD_BYTES + 4 + 8 + TAG_BYTES * NOTE_TAGS_MAX)
+
+/* ---------------------------------------------------------------- as bytes */
+
+static uint8_t *put_head(uint8_t *at, enum field_number number, size_t len) {
+    *at = (uint8_t)number;
+    put_big_endian(at + 1, len, 2);
+    return at + HEAD_BYTES;
+}
+
+static uint8_t *put_number(uint8_t *at, enum field_number number, uint64_t value, unsigned size) {
+    if (!value) return at;
+    put_big_endian(put_head(at, number, size), value, size);
+    return at + HEAD_BYTES + size;
+}
+
+static struct bytes encode(const struct note *note, uint8_t out[NOTE_BYTES_MAX]) {
+    uint8_t *at = put_number(out, FIELD_FLAGS, note->flags, 4);
+    at = put_number(at, FIELD_STALE, note->stale, 8);
+    if (note->tag_count) at = put_head(at, FIELD_TAGS, TAG_BYTES * note->tag_count);
+    for (uint32_t i = 0; i < note->tag_count; i++, at += TAG_BYTES) {
+        put_big_endian(at, note->tags[i].hash, 8);
+        put_big_endian(at + 8, note->tags[i].clock, 8);
+    }
+    return bytes_of(out, (size_t)(at - out));
+}
+
+/* Moves *text past its first field. False: there is none, or it is malformed. */
+static bool next_field(struct bytes *text, unsigned *number, struct bytes *field) {
+    if (text->len < HEAD_BYTES) return false;
+    size_t len = (size_t)take_big_endian(text->data + 1, 2);
+    if (text->len - HEAD_BYTES < len) return false;
+    *number = *text->data;
+    *field = bytes_of(text->data + HEAD_BYTES, len);
+    *text = bytes_of(field->data + len, text->len - HEAD_BYTES - len);
+    return true;
+}
+
+static uint64_t number_in(struct bytes field, unsigned size) { return field.len == size ? take_big_endian(field.data, size) : 0; }
+
+/* Adds what concurrent notes say. If they have too many tags together, the greatest are left out, on all nodes alike. */
+static void join(struct note *into, struct bytes text) {
+    unsigned number;
+    struct bytes field;
+    while (next_field(&text, &number, &field)) {
+        uint64_t flags = number == FIELD_FLAGS ? number_in(field, 4) : 0, stale = number == FIELD_STALE ? number_in(field, 8) : 0;
+        if (flags > into->flags) into->flags = (uint32_t)flags;
+        if (stale > into->stale) into->stale = stale;
+        for (size_t at = 0; number == FIELD_TAGS && at + TAG_BYTES <= field.len; at += TAG_BYTES) {
+            struct tag tag = {take_big_endian(field.data + at, 8), take_big_endian(field.data + at + 8, 8)};
+            if (note_add_tag(into, tag) || tag.hash > into->tags[NOTE_TAGS_MAX - 1].hash) continue;
+            into->tag_count--;
+            bool added = note_add_tag(into, tag);
+            assert(added);
+        }
+    }
+}
+
+/* -------------------------------------------------------------------- tags */
+
+static uint32_t place_of(const struct note *note, uint64_t hash) {
+    uint32_t at = 0;
+    while (at < note->tag_count && note->tags[at].hash < hash) at++;
+    return at;
+}
+
+bool note_has_tag(const struct note *note, uint64_t hash) {
+    uint32_t at = place_of(note, hash);
+    return at < note->tag_count && note->tags[at].hash == hash;
+}
+
+bool note_add_tag(struct note *note, struct tag tag) {
+    uint32_t at = place_of(note, tag.hash);
+    if (at < note->tag_count && note->tags[at].hash == tag.hash) {
+        if (tag.clock < note->tags[at].clock) note->tags[at] = tag;
+        return true;
+    }
+    if (note->tag_count == NOTE_TAGS_MAX) return false;
+    memmove(&note->tags[at + 1], &note->tags[at], (note->tag_count - at) * sizeof *note->tags);
+    note->tags[at] = tag;
+    note->tag_count++;
+    return true;
+}
+
+struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_ms) {
+    struct purge last = purges_of(shard->config.purges, shard_ref(shard, name).hash);
+    uint64_t clock = last.clock[PURGE_HARD] > last.clock[PURGE_SOFT] ? last.clock[PURGE_HARD] : last.clock[PURGE_SOFT];
+    return (struct tag){last.tag, hlc_tick(&clock, now_ms)};
+}
+
+struct purge note_purges(const struct shard *shard, const struct note *note) {
+    struct purge all = {0};
+    for (uint32_t i = 0; i < note->tag_count; i++) {
+        struct purge one = purges_of(shard->config.purges, note->tags[i].hash);
+        if (one.heard > all.heard) all.heard = one.heard;
+        for (enum purge_how how = 0; how < PURGE_HOWS; how++)
+            if (one.clock[how] >= note->tags[i].clock && one.clock[how] > all.clock[how]) all.clock[how] = one.clock[how];
+    }
+    return all;
+}
+
+static void saw_tags(struct shard *shard, const struct note *note) {
+    for (uint32_t i = 0; i < note->tag_count; i++) purges_saw_tag(shard, note->tags[i].hash, note->tags[i].clock);
+}
+
+void note_arrives(struct shard *shard, struct bytes text) {
+    struct note note;
+    note_clear(&note);
+    join(&note, text);
+    saw_tags(shard, &note);
+}
+
+/* --------------------------------------------------------- notes of a value */
+
+#define OLDEST_CLOCK 1u
+#define TAGS_HASH_BYTES 8u
+#define WRITER_BYTES 4u
+#define NAME_BYTES (8 + WRITER_BYTES)
+
+/* Bits that differ between replicas. */
+static uint32_t bits_of(struct replica_id writer) {
+    uint64_t state = writer.node ^ writer.incarnation * 0x9e3779b97f4a7c15u;
+    return (uint32_t)rng_mix(&state);
+}
+
+/* The name of the note of what clients see, and the clock that it gets. The clock makes older versions, which know no notes, never take the note for
+ * the key's newest type. */
+struct note_name {
+    uint64_t clock;
+    size_t len;
+    uint8_t text[NAME_BYTES + TAGS_HASH_BYTES];
+};
+
+static struct note_name name_of(const struct shard *shard, const struct key *key) {
+    struct view view;
+    struct note_name name = {.clock = OLDEST_CLOCK};
+    const struct sibling *newest = key_type(shard, key) == KEY_STRING ? element_newest(key_string_element(key, &view), shard->config.replicas) : NULL;
+    if (!newest) return name;
+    name.clock = clock_of(newest->clock);
+    name.len = NAME_BYTES;
+    put_big_endian(name.text, name.clock, 8);
+    put_big_endian(name.text + 8, bits_of(replicas_id(shard->config.replicas, dot_replica(newest->dot))), WRITER_BYTES);
+    return name;
+}
+
+/* There is seldom more than one note, so looking at all takes less time than a hash. */
+static struct field *find_note(const struct key *key, const struct note_name *name) {
+    struct part_walk walk = {.part = key_part(key, KIND_NOTE)};
+    for (struct field *field; walk.part && (field = part_next(&walk));)
+        if (bytes_equal(field_name(field), bytes_of(name->text, name->len))) return field;
+    return NULL;
+}
+
+static bool belongs_to(struct bytes note, const struct note_name *value) {
+    return (note.len == value->len || note.len == value->len + TAGS_HASH_BYTES) && bytes_equal(bytes_of(note.data, value->len), bytes_of(value->text, value->len));
+}
+
+bool shard_read_note(const struct shard *shard, const struct key *key, struct note *out) {
+    shard_assert_held(shard);
+    note_clear(out);
+    if (!key_part(key, KIND_NOTE)) return false;
+    struct note_name name = name_of(shard, key);
+    struct part_walk walk = {.part = key_part(key, KIND_NOTE)};
+    struct view view;
+    for (const struct field *field; (field = part_next(&walk));) {
+        const struct element *e = belongs_to(field_name(field), &name) ? field_element(field, &view) : NULL;
+        for (uint32_t i = 0; e && i < e->sibling_count; i++) join(out, bytes_of(e->siblings[i].data, e->siblings[i].len));
+    }
+    return out->flags || out->tag_count || out->stale;
+}
+
+static void write_named(struct shard *shard, struct key_ref ref, struct key *key, struct note_name name, const struct note *note, int64_t now_ms) {
+    uint8_t text[NOTE_BYTES_MAX];
+    if (note->tag_count) {
+        put_big_endian(name.text + name.len, hash_content(bytes_of(note->tags, note->tag_count * sizeof *note->tags), 0), TAGS_HASH_BYTES);
+        name.len += TAGS_HASH_BYTES;
+    }
+    write_note(shard, ref, key, bytes_of(name.text, name.len), encode(note, text), name.clock, now_ms);
+}
+
+void shard_write_note(struct shard *shard, struct key_ref ref, const struct note *note, int64_t now_ms) {
+    struct key *key = shard_peek(shard, ref, now_ms);
+    if (!key) return;
+    struct note_name name = name_of(shard, key);
+    if (!note->flags && !note->tag_count && !note->stale && !find_note(key, &name)) return;
+    write_named(shard, ref, key, name, note, now_ms);
+    saw_tags(shard, note);
+}
+
+/* The note names no write, not even at a string: it then counts for increments that outlive the string. */
+void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_key_by_ref(shard, ref);
+    struct note note;
+    if (shard_read_note(shard, key, &note) && note.tag_count) write_named(shard, ref, key, (struct note_name){.clock = OLDEST_CLOCK}, &note, now_ms);
+}
+
+/* ------------------------------------------------------------------- leases */
+
+static struct note_name name_of_lease(const struct shard *shard) {
+    struct note_name name = {.clock = OLDEST_CLOCK, .len = WRITER_BYTES};
+    put_big_endian(name.text, bits_of(replicas_id(shard->config.replicas, self_of(shard))), WRITER_BYTES);
+    return name;
+}
+
+static bool is_lease(const struct sibling *s, struct lease *out) {
+    struct bytes text = bytes_of(s->data, s->len), field;
+    unsigned number;
+    if (!next_field(&text, &number, &field) || number != FIELD_LEASE || field.len != LEASE_BYTES) return false;
+    *out = (struct lease){.version = take_big_endian(field.data, 8), .until_ms = (int64_t)take_big_endian(field.data + 8, 8),
+                          .heard = take_big_endian(field.data + 16, 8), .token = take_big_endian(field.data + 24, 8), .of_value = field.data[32]};
+    return true;
+}
+
+bool shard_read_lease(struct shard *shard, struct key_ref ref, int64_t now_ms, struct lease *out) {
+    shard_assert_held(shard);
+    const struct key *key = shard_key_by_ref(shard, ref);
+    if (!key || !key_part(key, KIND_NOTE) || key_expiry(key) <= now_ms) return false;
+    struct note_name name = name_of_lease(shard);
+    const struct field *field = find_note(key, &name);
+    struct view view;
+    const struct element *e = field ? field_element(field, &view) : NULL;
+    return e && e->sibling_count && is_lease(e->siblings, out) && out->until_ms > now_ms && out->of_value == key_live(key);
+}
+
+void shard_write_lease(struct shard *shard, struct key_ref ref, const struct lease *lease, int64_t now_ms) {
+    struct note_name name = name_of_lease(shard);
+    uint8_t text[HEAD_BYTES + LEASE_BYTES], *at = put_head(text, FIELD_LEASE, LEASE_BYTES);
+    put_big_endian(at, lease->version, 8);
+    put_big_endian(at + 8, (uint64_t)lease->until_ms, 8);
+    put_big_endian(at + 16, lease->heard, 8);
+    put_big_endian(at + 24, lease->token, 8);
+    at[32] = lease->of_value;
+    write_note(shard, ref, shard_peek(shard, ref, now_ms), bytes_of(name.text, name.len), bytes_of(text, sizeof text), name.clock, now_ms);
+}
+
+/* ------------------------------------------------------ notes without a value */
+
+struct left_notes {
+    int64_t until_ms;  /* when the last lease ends */
+    uint16_t other;    /* another replica that has written one of the notes; 0: none */
+    bool awaits_value; /* a note of another replica is no lease */
+};
+
+static struct left_notes left_at(const struct key *key, uint16_t self) {
+    struct part_walk walk = {.part = key_part(key, KIND_NOTE)};
+    struct left_notes left = {0};
+    struct view view;
+    for (const struct field *field; (field = part_next(&walk));) {
+        const struct element *e = field_element(field, &view);
+        for (uint32_t i = 0; i < e->sibling_count; i++) {
+            struct lease lease;
+            bool leases = is_lease(&e->siblings[i], &lease);
+            if (leases && lease.until_ms > left.until_ms) left.until_ms = lease.until_ms;
+            if (dot_replica(e->siblings[i].dot) == self) continue;
+            left.other = dot_replica(e->siblings[i].dot);
+            left.awaits_value = left.awaits_value || !leases;
+        }
+    }
+    return left;
+}
+
+int64_t notes_due(const struct key *key) { return left_at(key, 0).until_ms; }
+
+bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *origin) {
+    struct left_notes left = left_at(key, self_of(shard));
+    *origin = left.other ? left.other : self_of(shard);
+    return !left.awaits_value;
+}
+
+/* ----------------------------------------------------------------- versions */
+
+#define EPOCH_MS UINT64_C(1577836800000) /* the beginning of 2020, so that a version has room for the writer */
+
+/* The clock, and 8 bits of the writer. */
+static uint64_t version_of(uint64_t clock, struct replica_id writer) {
+    return (clock - (EPOCH_MS << 16)) << 8 | (bits_of(writer) & UINT8_MAX);
+}
+
+uint64_t shard_version(const struct shard *shard, const struct key *key, const struct note *note) {
+    shard_assert_held(shard);
+    struct view view;
+    const struct element *e = key_string_element(key, &view);
+    struct age age = shard_age(shard, e);
+    uint64_t version = version_of(age.clock, age.id);
+    if (note && note->stale > version) version = note->stale;
+    for (uint32_t i = 0; i < e->increment_count; i++) version += increment_live(&e->increments[i]) ? e->increments[i].n - e->increments[i].gen + 1 : 0;
+    uint64_t soft = note ? note_purges(shard, note).clock[PURGE_SOFT] : 0;
+    return soft ? version + 1 + soft % 65521 : version; /* a prime, so that all bits of the clock count */
+}
+
+uint64_t shard_new_version(struct shard *shard, int64_t now_ms) {
+    return version_of(shard_tick(shard, now_ms), replicas_id(shard->config.replicas, self_of(shard)));
+}

@@ -1,0 +1,213 @@
+#include "lattice/cache/revoked.h"
+
+#include "lattice/shard_state.h"
+
+/* A shard takes no more revocations than this from its clients. With 256 shards these are 4 million keys, and 500,000 that nobody knows: else a client
+ * that makes up names could fill the memory of all nodes. */
+#define REVOKED_MOST 16384u
+#define REVOKED_UNKNOWN_MOST 2048u
+
+#define ROUNDS 3u /* see revoked_stable */
+#define TIDY_MS 10000
+
+/* ------------------------------------------------------------------- the table */
+
+static bool is_of_key(void *item, const void *key_hash) { return ((const struct revocation *)item)->key_hash == *(const uint64_t *)key_hash; }
+
+struct revocation *revoked_find(const struct shard *shard, uint64_t key_hash) {
+    return table_find(&shard->revoked.table, key_hash, is_of_key, &key_hash);
+}
+
+static void count_total(const struct shard *shard, uint64_t more) {
+    if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->revoked, more, memory_order_relaxed);
+}
+
+static void forget(struct shard *shard, struct revocation *one) {
+    struct revoked *r = &shard->revoked;
+    r->waiting -= one->goes_at != 0;
+    r->unknown -= one->of_unknown;
+    table_remove(&r->table, one->key_hash, one, &shard->aside);
+    mem_give(&shard->aside, one, sizeof *one);
+    count_total(shard, (uint64_t)-1);
+}
+
+/* Returns the revocation, with an end that is not before until_ms. */
+static struct revocation *raise(struct shard *shard, uint64_t key_hash, uint64_t own_hash, int64_t until_ms) {
+    struct revoked *r = &shard->revoked;
+    struct revocation *one = revoked_find(shard, key_hash);
+    if (!one) {
+        one = mem_take(&shard->aside, sizeof *one);
+        *one = (struct revocation){.key_hash = key_hash, .own_hash = own_hash, .until_ms = until_ms};
+        table_insert(&r->table, key_hash, one, &shard->aside);
+        count_total(shard, 1);
+    }
+    if (until_ms <= one->until_ms) return one;
+    one->until_ms = until_ms;
+    r->waiting -= one->goes_at != 0;
+    one->goes_at = 0;
+    return one;
+}
+
+/* ------------------------------------------------------------ what is void */
+
+static void look_later(struct shard *shard, const struct revocation *one) {
+    struct revoked *r = &shard->revoked;
+    struct key_until *last = r->arrived_count ? &r->arrived[r->arrived_count - 1] : NULL;
+    if (last && last->key_hash == one->key_hash && last->until_ms == one->until_ms) return;
+    if (r->arrived_count == r->arrived_cap) {
+        r->arrived_cap = r->arrived_cap ? r->arrived_cap * 2 : 4;
+        r->arrived = mem_realloc(r->arrived, r->arrived_cap * sizeof *r->arrived);
+    }
+    r->arrived[r->arrived_count++] = (struct key_until){one->key_hash, one->until_ms};
+}
+
+void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) {
+    bool revokes = database_of(name) == DATABASE_REVOKED;
+    const struct key *key = revokes ? shard_key_by_ref(shard, (struct key_ref){name, key_hash}) : NULL;
+    if (revokes && (!key || key_expiry(key) == EXPIRY_NEVER)) return;
+    const struct revocation *one = revokes ? raise(shard, shard_ref(shard, database_shown(name)).hash, key_hash, key_expiry(key))
+                                           : revoked_find(shard, key_hash);
+    if (one && (!revokes || ghosts_count(&shard->ghosts) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
+}
+
+bool shard_has_void(const struct shard *shard) { return shard->revoked.arrived_count | shard->doubts.count; }
+
+static void remove_void(struct shard *shard, const struct key_until *at, int64_t now_ms, bool sure) {
+    struct key *key = shard_key_by_hash(shard, at->key_hash);
+    bool evicted = ghosts_count(&shard->ghosts) && ghosts_have(shard, at->key_hash);
+    if (!sure || now_ms >= at->until_ms) key_clear_before(shard, at->key_hash, (uint64_t)at->until_ms << 16, now_ms);
+    else if (evicted || (key && key_live(key))) key_clear_all(shard, key, at->key_hash, now_ms);
+}
+
+/* It does not matter whether the revocation is still there: each node that has got a void value removes it. */
+void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure) {
+    shard_assert_held(shard);
+    struct revoked *r = &shard->revoked;
+    for (size_t i = 0; i < r->arrived_count; i++) remove_void(shard, &r->arrived[i], now_ms, sure);
+    mem_free(r->arrived);
+    r->arrived = NULL;
+    r->arrived_count = r->arrived_cap = 0;
+    mend_lifetimes(shard, now_ms);
+}
+
+/* ---------------------------------------------------------------- for clients */
+
+int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash) {
+    shard_assert_held(shard);
+    const struct revocation *one = revoked_find(shard, key_hash);
+    return one ? one->until_ms : INT64_MIN;
+}
+
+enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    shard_assert_held(shard);
+    int64_t expiry;
+    if (revoked_find(shard, ref.hash)) return REVOCABLE;
+    if (shard->revoked.table.count >= REVOKED_MOST) return REVOKED_TOO_MANY;
+    bool known = shard->revoked.unknown < REVOKED_UNKNOWN_MOST || shard_find(shard, ref, now_ms) || shard_is_evicted(shard, ref, now_ms, &expiry);
+    return known ? REVOCABLE : REVOKED_TOO_MANY_UNKNOWN;
+}
+
+/* The name under which the revocation of a key is stored. */
+static struct key_ref name_revocation(const struct shard *shard, struct bytes key, struct buf *name) {
+    buf_put(name, DATABASE_HEAD, DATABASE_HEAD_BYTES - 1);
+    buf_put_byte(name, DATABASE_REVOKED);
+    buf_put_bytes(name, key);
+    return shard_ref(shard, buf_bytes(name));
+}
+
+bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct buf name = {0};
+    const struct revocation *before = revoked_find(shard, ref.hash);
+    int64_t ahead_ms = (int64_t)(shard->clock >> 16) - now_ms, had_ms = before ? before->until_ms : INT64_MIN;
+    bool existed = shard_delete(shard, ref, now_ms);
+    if (ahead_ms > 0) until_ms += ahead_ms; /* clocks of writes may be ahead of the time, and decide what is void */
+    if (until_ms > had_ms) {
+        struct key_ref own = name_revocation(shard, ref.name, &name);
+        key_write_expiry(shard, own, until_ms, now_ms);
+        struct revocation *one = raise(shard, ref.hash, own.hash, until_ms);
+        one->of_unknown = one->of_unknown || (!before && !existed);
+        shard->revoked.unknown += !before && !existed;
+    }
+    buf_fini(&name);
+    return existed;
+}
+
+/* ------------------------------------------------------------------- its end */
+
+/* Round 1 ends when all members have applied the revocation, and this node all that they wrote before. So no member makes a void write any more,
+ * and each has removed its own. Round 2 ends when all have applied that. One more is needed because the first may have begun before. */
+bool revoked_stays(struct shard *shard, const struct key *key) {
+    struct bytes name = key_name(key);
+    if (database_of(name) != DATABASE_REVOKED) return false;
+    struct revocation *one = raise(shard, shard_ref(shard, database_shown(name)).hash, key_hash(shard, key), key_expiry(key));
+    if (!one->goes_at) {
+        one->goes_at = shard->revoked.round + ROUNDS;
+        shard->revoked.waiting++;
+    }
+    return one->goes_at > shard->revoked.round;
+}
+
+void revoked_stable(struct shard *shard, const struct vclock *stable) {
+    struct revoked *r = &shard->revoked;
+    if (!r->waiting || !vclock_covers(stable, &r->round_at)) return;
+    r->round++;
+    vclock_fini(&r->round_at);
+    vclock_copy(&r->round_at, &shard->context.applied);
+}
+
+uint64_t revoked_keys(const struct shard *shard) {
+    const struct base *base = shard->bases ? base_find(shard, DATABASE_REVOKED) : NULL;
+    return base ? base->keys.count : 0;
+}
+
+void revoked_tidy(struct shard *shard, int64_t now_ms) {
+    struct revoked *r = &shard->revoked;
+    struct revocation *one, **over;
+    size_t at = 0, count = 0;
+    if (r->table.count <= revoked_keys(shard) || now_ms < r->look_ms) return;
+    r->look_ms = now_ms + TIDY_MS;
+    over = mem_alloc(r->table.count * sizeof *over);
+    while ((one = table_next(&r->table, &at)))
+        if (one->until_ms <= now_ms && !shard_key_by_hash(shard, one->own_hash)) over[count++] = one;
+    while (count) forget(shard, over[--count]);
+    mem_free(over);
+}
+
+/* ------------------------------------------------------------------ FLUSHALL */
+
+void revoked_copy(const struct shard *shard, struct buf *out) {
+    const struct base *base = shard->bases ? base_find(shard, DATABASE_REVOKED) : NULL;
+    const struct key *key;
+    for (size_t at = 0; base && (key = table_next(&base->keys, &at));) {
+        struct bytes name = key_name(key);
+        int64_t until_ms = key_expiry(key);
+        buf_put(out, &until_ms, sizeof until_ms);
+        buf_put(out, &name.len, sizeof name.len);
+        buf_put_bytes(out, name);
+    }
+}
+
+void revoked_write(struct shard *shard, struct buf *copy, int64_t now_ms) {
+    for (size_t at = 0; at < copy->len;) {
+        int64_t until_ms;
+        size_t len;
+        memcpy(&until_ms, copy->data + at, sizeof until_ms);
+        memcpy(&len, copy->data + at + sizeof until_ms, sizeof len);
+        at += sizeof until_ms + sizeof len;
+        key_write_expiry(shard, shard_ref(shard, bytes_of(copy->data + at, len)), until_ms, now_ms);
+        at += len;
+    }
+    buf_fini(copy);
+}
+
+void revoked_fini(struct shard *shard) {
+    struct revoked *r = &shard->revoked;
+    struct revocation *one;
+    for (size_t at = 0; (one = table_next(&r->table, &at));) mem_give(&shard->aside, one, sizeof *one);
+    count_total(shard, (uint64_t)0 - r->table.count);
+    table_fini(&r->table, &shard->aside);
+    mem_free(r->arrived);
+    vclock_fini(&r->round_at);
+    *r = (struct revoked){0};
+}

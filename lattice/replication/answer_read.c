@@ -1,0 +1,449 @@
+/* Reads answers to pulls, and merges them. An answer is parsed and checked completely before it changes anything.
+ *
+ * Merging has two steps. First it removes what the sender has removed: dots that the sender's context has, and that are not
+ * in the answer. Then it adds what is new. README.md ("Catching up") has the rules. */
+#include <stdlib.h>
+
+#include "lattice/replication/units.h"
+
+struct answer {
+    uint64_t scope, clock;
+    struct context context;
+    struct bytes mask;
+    struct record *records;
+    size_t record_count, record_cap;
+    void *names; /* of elements that the records name by hashes */
+    struct parsed parsed;
+    struct shard *gathered; /* the content of the earlier pieces, and then of this one; NULL: there were none */
+    struct dot *sent; /* the dots of all siblings in the answer, sorted */
+    struct entry {
+        uint64_t key_hash, field_hash, n;
+        uint16_t replica;
+    } *entries; /* the increments in the answer, sorted */
+    size_t sent_count, sent_cap, entry_count, entry_cap;
+    const struct shard_summary *asked;
+};
+
+/* Only pieces may say that an element was removed, or continue one. */
+static bool are_flags_of(uint64_t flags, uint64_t kind, bool in_pieces) {
+    if (kind == KIND_KEY) return in_pieces && flags == 0;
+    return flags == FLAG_NAMED || (in_pieces && (flags == 0 || flags == (FLAG_NAMED | FLAG_GOES_ON)));
+}
+
+static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind) {
+    struct unit u = {.field_hash = kind};
+    if (kind == KIND_KEY || !unit_read_name(shard, r, &u)) return false;
+    struct ghost *ghost = MORE(p, ghost);
+    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r)};
+    ghost->hash = wire_read_u64(r);
+    if (kind == KIND_EXPIRY) ghost->at_ms = (int64_t)wire_read_u64(r);
+    return !r->bad && dot_counter(ghost->dot) && ghost_takes_time(ghost->at_ms) && ghost_takes_dot(ghost->dot) && !dot_is_our_future(shard, ghost->dot);
+}
+
+static bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces) {
+    if (kind < KIND_KEY || !kind_exists(kind) || unit_only_adds(&(struct unit){.field_hash = kind})) return false;
+    uint64_t flags = wire_read_u64(r);
+    if (flags == FLAG_EVICTED) return read_ghost(shard, r, p, kind);
+    struct unit *u = MORE(p, unit);
+    *u = (struct unit){.field_hash = kind, .flags = flags};
+    if (!are_flags_of(u->flags, kind, in_pieces) || !unit_read_name(shard, r, u)) return false;
+    if (!u->flags) return true;
+    uint64_t count = wire_read_u64(r);
+    u->dots_at = (uint32_t)p->payload_count;
+    for (uint64_t i = 0; i < count && !r->bad; i++) {
+        struct dot dot = wire_read_dot(r);
+        if (r->bad || dot_is_our_future(shard, dot) || !unit_read_payload(r, p, dot, (enum kind)kind)) return false;
+    }
+    u->dots_count = (uint32_t)(p->payload_count - u->dots_at);
+    return !r->bad && unit_read_increments(shard, r, p, u);
+}
+
+/* A record must name an element or a key, and a write that the sender has applied. */
+static bool read_answer_record(const struct shard *shard, struct wire_reader *r, struct answer *a) {
+    struct record *record = MORE(a, record);
+    *record = (struct record){.dot = wire_read_dot(r)};
+    record->key_hash = wire_read_u64(r);
+    record->field_hash = wire_read_u64(r);
+    enum kind kind = kind_of(record->field_hash);
+    return !r->bad && kind != KIND_FLUSH && !kind_adds(kind) && (kind_has_field(kind) || record->field_hash == kind) &&
+           dot_counter(record->dot) <= vclock_get(&a->context.applied, dot_replica(record->dot)) && !dot_is_our_future(shard, record->dot);
+}
+
+static bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed *p, bool in_pieces) {
+    uint64_t kind;
+    while (!r->bad && (kind = wire_read_u64(r)) != 0)
+        if (!read_whole(shard, r, p, kind, in_pieces)) return false;
+    return !r->bad;
+}
+
+static bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
+    a->scope = wire_read_u64(r);
+    if (r->bad || a->scope > SCOPE_ALL || !wire_read_context(r, &a->context)) return false;
+    a->clock = wire_read_u64(r);
+    if (a->scope == SCOPE_CELLS) a->mask = wire_read_bytes(r);
+    if (r->bad || (a->scope == SCOPE_CELLS && a->mask.len != mask_bytes(&a->asked->refinement))) return false;
+    uint64_t records = wire_read_u64(r);
+    for (uint64_t i = 0; i < records && !r->bad; i++)
+        if (!read_answer_record(shard, r, a)) return false;
+    return read_wholes(shard, r, &a->parsed, a->gathered != NULL);
+}
+
+/* ------------------------------------------------------------ gathered pieces Pieces are collected in a shard that clients
+ * do not see. Each element there is as the sender described it last. */
+
+static bool is_any_increment(const struct increment *i, const void *arg) { return (void)i, (void)arg, true; }
+
+static void gathered_forget(struct shard *gathered, const struct unit *u) {
+    struct removal all = {dot_is_any, NULL, is_any_increment};
+    remove_from_unit(gathered, u, &all);
+}
+
+static void gathered_add(struct shard *gathered, struct parsed *p) {
+    void *names = units_find_names(gathered, p);
+    for (size_t i = 0; i < p->unit_count; i++) {
+        const struct unit *u = &p->units[i];
+        if (!(u->flags & FLAG_GOES_ON)) gathered_forget(gathered, u);
+        if (u->flags & FLAG_NAMED) unit_join(gathered, p, u);
+    }
+    mem_free(names);
+}
+
+static void note_sent(struct shard *gathered, struct handle *handle, void *arg) {
+    (void)gathered;
+    struct answer *a = arg;
+    const struct element *e = handle->element;
+    for (uint32_t i = 0; i < e->sibling_count; i++) {
+        a->sent = array_more(a->sent, &a->sent_count, &a->sent_cap, sizeof *a->sent);
+        a->sent[a->sent_count - 1] = e->siblings[i].dot;
+    }
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        a->entries = array_more(a->entries, &a->entry_count, &a->entry_cap, sizeof *a->entries);
+        a->entries[a->entry_count - 1] = (struct entry){handle->key_hash, handle->field_hash, e->increments[i].n, e->increments[i].replica};
+    }
+}
+
+static void add_gathered(struct shard *gathered, struct handle *handle, void *arg) {
+    (void)gathered;
+    struct shard *to = arg;
+    const struct element *e = handle->element;
+    struct parsed p = {.increments = e->increments};
+    struct unit u = {.flags = FLAG_NAMED, .key_hash = handle->key_hash, .field_hash = handle->field_hash, .key = key_name(handle->key),
+                     .dots_count = e->sibling_count, .increments_count = e->increment_count};
+    if (handle->field) u.field = field_name(handle->field);
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        *MORE(&p, payload) = (struct payload){e->siblings[i].dot, e->siblings[i].clock, bytes_of(e->siblings[i].data, e->siblings[i].len)};
+    unit_join(to, &p, &u);
+    mem_free(p.payloads);
+}
+
+static void reserve(struct shard *shard, unsigned database, size_t count) {
+    if (!count) return;
+    struct table *table = table_make(shard, database);
+    if (count > table->count) table_reserve(table, count, &shard->account);
+}
+
+/* Moves the content to the real shard. It goes key by key, so that little is in memory twice. */
+static void gathered_move(struct shard *gathered, struct shard *to) {
+    size_t count;
+    struct key **keys = keys_list(gathered, &count);
+    reserve(to, 0, gathered->keys.count);
+    for (const struct base *base = gathered->bases; base; base = base->next) reserve(to, base->database, base->keys.count);
+    while (count--) {
+        struct unit all = {.key_hash = key_hash(gathered, keys[count]), .field_hash = KIND_KEY};
+        key_each(gathered, keys[count], add_gathered, to);
+        gathered_forget(gathered, &all);
+    }
+    mem_free(keys);
+}
+
+enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, struct shard **gathered) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    bool good = read_wholes(shard, reader, &p, true) && !p.ghost_count; /* ghosts are in the last piece */
+    if (good) {
+        struct shard_config config = shard->config;
+        config.shared = false;
+        config.conflicts = NULL; /* they have not met yet */
+        if (!*gathered) *gathered = shard_new(shard->index, &config);
+        gathered_add(*gathered, &p);
+        shard->paths.pieces++;
+    }
+    parsed_fini(&p);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
+static int by_entry(const void *a, const void *b) {
+    const struct entry *x = a, *y = b;
+    if (x->key_hash != y->key_hash) return x->key_hash < y->key_hash ? -1 : 1;
+    if (x->field_hash != y->field_hash) return x->field_hash < y->field_hash ? -1 : 1;
+    return (x->replica > y->replica) - (x->replica < y->replica);
+}
+
+static void collect_parsed(struct answer *a) {
+    a->sent_count = a->parsed.payload_count;
+    a->entry_count = a->parsed.increment_count;
+    a->sent_cap = a->sent_count + 1;
+    a->sent = mem_alloc(a->sent_cap * sizeof *a->sent);
+    for (size_t i = 0; i < a->sent_count; i++) a->sent[i] = a->parsed.payloads[i].dot;
+    a->entries = mem_alloc((a->entry_count + 1) * sizeof *a->entries);
+    for (size_t i = 0; i < a->parsed.unit_count; i++) {
+        const struct unit *u = &a->parsed.units[i];
+        for (uint32_t k = u->increments_at; k < u->increments_at + u->increments_count; k++)
+            a->entries[k] = (struct entry){u->key_hash, element_of(u->field_hash), a->parsed.increments[k].n, a->parsed.increments[k].replica};
+    }
+}
+
+static void collect_sent(struct answer *a) {
+    struct key *key;
+    if (!a->gathered) collect_parsed(a);
+    for (struct keys_at at = {0}; a->gathered && (key = keys_next(a->gathered, &at));) key_each(a->gathered, key, note_sent, a);
+    for (size_t i = 0; i < a->parsed.ghost_count; i++) {
+        a->sent = array_more(a->sent, &a->sent_count, &a->sent_cap, sizeof *a->sent);
+        a->sent[a->sent_count - 1] = a->parsed.ghosts[i].dot;
+    }
+    if (a->sent_count) qsort(a->sent, a->sent_count, sizeof *a->sent, dot_compare);
+    if (a->entry_count) qsort(a->entries, a->entry_count, sizeof *a->entries, by_entry);
+}
+
+/* True if the sender has removed the write: its context has the dot, and the answer does not. */
+static bool is_unsent(struct dot dot, const void *arg) {
+    const struct answer *a = arg;
+    return context_has(&a->context, dot) && !(a->sent_count && bsearch(&dot, a->sent, a->sent_count, sizeof dot, dot_compare));
+}
+
+/* For cells that were equal when this node asked, and are not in the answer. What was here then, the sender has, too. What
+ * came since, and the sender had removed already, must go. */
+static bool is_learned_late(struct dot dot, const void *arg) {
+    const struct answer *a = arg;
+    return !context_has(&a->asked->context, dot) && is_unsent(dot, arg);
+}
+
+/* True if the sender has applied the increment, and has no entry for it, or one that was made later for the floor of an
+ * earlier reset. So the increment was reset, and the reset was forgotten, because all members that the sender knew had
+ * applied it. This node need not have been one of them. If the floor here is beyond what the sender has applied, it belongs
+ * to a reset that the sender does not know. Then the entry stays. */
+static bool is_forgotten(const struct increment *i, const void *arg) {
+    const struct removal_place *place = arg;
+    const struct answer *a = place->arg;
+    struct entry entry = {place->handle->key_hash, place->handle->field_hash, i->n, i->replica};
+    uint64_t theirs = vclock_get(&a->context.applied, i->replica);
+    if (!i->n || i->n > theirs || i->floor_n > theirs) return false;
+    const struct entry *sent = a->entry_count ? bsearch(&entry, a->entries, a->entry_count, sizeof entry, by_entry) : NULL;
+    return !sent || sent->n < i->n;
+}
+
+/* is_forgotten for cells that were equal: what was live here when this node asked, the sender has, too. */
+static bool is_forgotten_late(const struct increment *i, const void *arg) {
+    const struct answer *a = ((const struct removal_place *)arg)->arg;
+    return i->n > vclock_get(&a->asked->context.applied, i->replica) && is_forgotten(i, arg);
+}
+
+static void count_answer(struct shard *shard, const struct answer *a) {
+    struct shard_paths *p = &shard->paths;
+    p->answers_named += a->scope == SCOPE_NAMED;
+    p->answers_whole += a->scope == SCOPE_ALL;
+    p->answers_cells += a->scope == SCOPE_CELLS;
+    p->answers_finer += a->scope == SCOPE_CELLS && a->asked->refinement.bits;
+    p->answers_in_pieces += a->gathered != NULL;
+}
+
+static bool in_mask(const struct handle *handle, const void *arg) {
+    const struct answer *a = arg;
+    struct mask mask = {&a->asked->refinement, (uint8_t *)(uintptr_t)a->mask.data};
+    return mask_has(&mask, handle->key_hash, handle->field_hash);
+}
+static bool off_mask(const struct handle *handle, const void *arg) { return !in_mask(handle, arg); }
+
+struct scoped_removal {
+    struct removal *removal;
+    bool (*in_scope)(const struct handle *, const void *);
+    const void *scope;
+};
+
+static void remove_in_scope(struct shard *shard, struct handle *handle, void *arg) {
+    struct scoped_removal *j = arg;
+    if (!j->in_scope || j->in_scope(handle, j->scope)) remove_from_element(shard, handle, j->removal);
+}
+
+static bool ghost_in_scope(const struct ghost *ghost, const void *arg) {
+    const struct scoped_removal *j = arg;
+    struct handle handle;
+    handle_init(&handle, NULL, ghost->key_hash, ghost->field_hash);
+    return j->in_scope(&handle, j->scope);
+}
+
+void remove_from_shard(struct shard *shard, struct removal *removal,
+                        bool (*in_scope)(const struct handle *, const void *), const void *scope) {
+    struct scoped_removal j = {removal, in_scope, scope};
+    size_t count;
+    struct key **keys = keys_list(shard, &count);
+    while (count--) {
+        bool was_live = key_live(keys[count]);
+        uint64_t hash = key_hash(shard, keys[count]);
+        key_each(shard, keys[count], remove_in_scope, &j);
+        mend_removed(shard, keys[count], hash);
+        key_settle(shard, keys[count], hash, was_live);
+    }
+    mem_free(keys);
+    evicted_notes_may_be_removed(shard, ghosts_all(), removal);
+    ghosts_drop_all_if(shard, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
+}
+
+static void remove_unsent(struct shard *shard, struct answer *a) {
+    if (!shard_key_total(shard) && !ghosts_count(&shard->ghosts)) return;
+    collect_sent(a);
+    struct removal unsent = {is_unsent, a, is_forgotten}, late = {is_learned_late, a, is_forgotten_late};
+    if (a->scope == SCOPE_ALL) remove_from_shard(shard, &unsent, NULL, NULL);
+    if (a->scope == SCOPE_CELLS) {
+        remove_from_shard(shard, &unsent, in_mask, a);
+        uint64_t before = shard->elements;
+        remove_from_shard(shard, &late, off_mask, a);
+        shard->paths.learned_late += before - shard->elements;
+    }
+    a->names = records_find_names(shard, a->records, a->record_count);
+    for (size_t i = 0; i < a->record_count; i++) {
+        struct unit named = {.key_hash = a->records[i].key_hash, .field_hash = a->records[i].field_hash, .field = a->records[i].name};
+        remove_from_unit(shard, &named, &unsent);
+    }
+}
+
+/* True if adding the unit will make its key, if that does not exist yet. */
+static bool makes_key(const struct shard *shard, const struct parsed *p, const struct unit *u) {
+    struct increment made;
+    for (uint32_t i = 0; i < u->increments_count; i++) {
+        const struct increment *inc = &p->increments[u->increments_at + i];
+        if (increment_heard(NULL, inc, vclock_get(&shard->context.applied, inc->replica), &made)) return true;
+    }
+    return unit_has_new_dot(shard, p, u);
+}
+
+/* Makes room in the tables for the new keys. Units arrive in the order of their keys' hashes, so repeats are neighbours. */
+static void reserve_keys(struct shard *shard, const struct parsed *p) {
+    size_t counts[UINT8_MAX + 1] = {0}; /* for each database */
+    uint64_t last = 0;
+    for (size_t i = 0; i < p->unit_count; i++) {
+        const struct unit *u = &p->units[i];
+        if (u->key_hash == last || !makes_key(shard, p, u)) continue;
+        last = u->key_hash;
+        counts[database_of(u->key)]++;
+    }
+    for (unsigned database = 0; database <= UINT8_MAX; database++) reserve(shard, database, counts[database]);
+}
+
+static void add_parsed(struct shard *shard, const struct parsed *p) {
+    reserve_keys(shard, p);
+    for (size_t i = 0; i < p->unit_count; i++) unit_join(shard, p, &p->units[i]);
+}
+
+/* Values that the sender does not have either. They can come from another node. */
+static void add_ghosts(struct shard *shard, const struct parsed *p) {
+    for (size_t i = 0; i < p->ghost_count; i++) {
+        const struct ghost *ghost = &p->ghosts[i];
+        if (context_has(&shard->context, ghost->dot)) {
+            note_may_be_removed(shard, ghost->key_hash, ghost->field_hash, ghost->dot);
+            continue;
+        }
+        ghosts_learn(shard, ghost);
+        if (shard->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, ghost->key_hash);
+    }
+}
+
+static void log_answer(struct shard *shard, const struct answer *a) {
+    for (size_t i = 0; i < a->record_count && a->scope == SCOPE_NAMED; i++) {
+        struct dot dot = a->records[i].dot;
+        if (dot_counter(dot) > vclock_get(&shard->context.applied, dot_replica(dot))) shard_log_add(shard, &a->records[i]);
+    }
+    if (a->scope == SCOPE_NAMED) return;
+    /* the log has no records of these writes, so other nodes that pull them from here are compared by cells */
+    for (uint32_t i = 1; i < a->context.applied.count; i++) {
+        uint64_t counter = a->context.applied.counter[i];
+        if (counter > vclock_get(&shard->context.applied, (uint16_t)i)) vclock_raise(&shard->forgotten, (uint16_t)i, counter);
+    }
+}
+
+struct void_search {
+    struct shard *shard;
+    bool found;
+};
+
+static void look_for_void(struct shard *gathered, struct handle *handle, void *arg) {
+    (void)gathered;
+    struct void_search *search = arg;
+    for (uint32_t i = 0; i < handle->element->increment_count; i++)
+        if (misses_reset(search->shard, increment_misses_reset, handle->key_hash, handle->field_hash, &handle->element->increments[i])) search->found = true;
+}
+
+/* parsed_is_void for an answer that came in pieces. */
+static bool is_gathered_void(struct shard *shard, struct shard *gathered) {
+    struct void_search search = {shard, false};
+    struct key *key;
+    for (struct keys_at at = {0}; !search.found && (key = keys_next(gathered, &at));) key_each(gathered, key, look_for_void, &search);
+    return search.found;
+}
+
+enum status shard_read_key(struct shard *shard, struct wire_reader *reader) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    bool good = read_wholes(shard, reader, &p, false);
+    if (good) ghosts_fill(shard, &p);
+    parsed_fini(&p);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
+struct shard *shard_shown(struct shard *shard, struct wire_reader *reader) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    struct shard *shown = NULL;
+    if (read_wholes(shard, reader, &p, false)) {
+        struct shard_config config = shard->config;
+        config.shared = false;
+        config.conflicts = NULL;
+        config.total = NULL;
+        shown = shard_new(shard->index, &config);
+        context_copy(&shown->context, &shard->context); /* what is in it, and not here, was removed */
+        add_parsed(shown, &p);
+        mend_merge_ends(shown);
+    }
+    parsed_fini(&p);
+    return shown;
+}
+
+enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked, int64_t now_ms) {
+    return shard_read_last_piece(shard, reader, asked, NULL, now_ms);
+}
+
+enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked, struct shard *gathered,
+                                  int64_t now_ms) {
+    shard_assert_held(shard);
+    struct answer a = {.asked = asked, .gathered = gathered};
+    enum status status = STATUS_OK;
+    if (!parse_answer(shard, reader, &a) || context_claims_our_future(shard, &a.context)) {
+        status = STATUS_ERR_MALFORMED;
+        goto out;
+    }
+    if (gathered) gathered_add(gathered, &a.parsed);
+    if (asked->context.applied.count && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed, increment_misses_reset))) {
+        status = STATUS_ERR_STALE;
+        goto out;
+    }
+    count_answer(shard, &a);
+    remove_unsent(shard, &a);
+    if (gathered) gathered_move(gathered, shard);
+    else add_parsed(shard, &a.parsed);
+    add_ghosts(shard, &a.parsed);
+    remove_with_notes(shard);
+    mend_merge_ends(shard);
+    tables_trim(shard); /* room was made for keys that were removed before they came */
+    log_answer(shard, &a);
+    context_merge(&shard->context, &a.context);
+    context_merge_applied(&shard->context, &a.context);
+    shard_observe(shard, a.clock, now_ms);
+out:
+    context_fini(&a.context);
+    parsed_fini(&a.parsed);
+    mem_free(a.records);
+    mem_free(a.names);
+    mem_free(a.sent);
+    mem_free(a.entries);
+    return status;
+}

@@ -1,0 +1,365 @@
+/* Writes answers to pulls: all writes that the asker lacks, by any replica, whole or in pieces.
+ *
+ *   answer  := scope context clock records* units*
+ *   records := dot key-hash field-hash              what the receiver adds to its own log */
+#include <assert.h>
+#include <stdlib.h>
+
+#include "lattice/replication/units.h"
+
+static struct element_name name_of(const struct record *r) { return (struct element_name){r->key_hash, r->field_hash}; }
+
+static int by_element(const void *a, const void *b) {
+    const struct record *x = a, *y = b;
+    struct element_name this = name_of(x), other = name_of(y);
+    int order = element_name_compare(&this, &other);
+    return order ? order : x->dot.v < y->dot.v ? -1 : x->dot.v > y->dot.v;
+}
+
+/* Returns the log's records that the asker lacks. If a replica wrote an element several times, only the last one. */
+static struct record *records_beyond(const struct shard *shard, const struct vclock *asker, size_t *count) {
+    struct record *found = mem_alloc((shard->log.count + 1) * sizeof *found), record;
+    size_t n = 0, kept = 0;
+    for (struct records_at at = records_first(&shard->log); records_next(&at, &record);) {
+        if (dot_counter(record.dot) <= vclock_get(asker, dot_replica(record.dot))) continue;
+        record.field_hash = element_of(record.field_hash);
+        found[n++] = record;
+    }
+    qsort(found, n, sizeof *found, by_element);
+    for (size_t i = 0; i < n; i++) {
+        bool last = i + 1 == n || found[i + 1].key_hash != found[i].key_hash ||
+                    found[i + 1].field_hash != found[i].field_hash ||
+                    dot_replica(found[i + 1].dot) != dot_replica(found[i].dot);
+        if (last) found[kept++] = found[i];
+    }
+    *count = kept;
+    return found;
+}
+
+static bool has_floors(const struct element *e) {
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (e->increments[i].floor_n) return true;
+    return false;
+}
+
+struct answer_writer {
+    struct wire_writer *wire;
+    const struct mask *mask; /* SCOPE_CELLS: the cells that differ */
+    size_t end;              /* a message of this length is full: the rest goes into the next piece */
+    struct element_name at;  /* the last element that was written, in the order of element_name_compare */
+    struct buf *name;        /* its name, if it is in a list or stream, which are written in their own order; NULL: they are written by hashes, too */
+    uint32_t siblings;       /* if it has more siblings: how many of them were written */
+    bool again;              /* also write which elements were removed: an earlier piece may have them */
+    bool full;
+};
+
+/* False if the element must go into the next piece. Each piece has at least one element. */
+static bool has_room(struct answer_writer *a) {
+    a->full = a->full || a->wire->body.len >= a->end;
+    return !a->full;
+}
+
+/* How many siblings fit into this piece, from `from` on; at least one. */
+static uint32_t siblings_that_fit(const struct answer_writer *a, const struct element *e, uint32_t from) {
+    size_t len = a->wire->body.len;
+    uint32_t to = from;
+    while (to < e->sibling_count && (to == from || len < a->end)) len += e->siblings[to++].len;
+    return to - from;
+}
+
+/* < 0 if the element comes before the last one that was written. */
+static int compare_to_last(const struct answer_writer *a, const struct handle *handle) {
+    struct element_name name = {handle->key_hash, handle->field_hash};
+    enum kind kind = kind_of(name.field_hash);
+    bool neighbour = name.key_hash == a->at.key_hash && kind == kind_of(a->at.field_hash);
+    return neighbour && a->name && kind_has_runs(kind) ? bytes_compare(field_name(handle->field), buf_bytes(a->name)) : element_name_compare(&name, &a->at);
+}
+
+static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
+    (void)shard;
+    struct answer_writer *a = arg;
+    const struct element *e = handle->element;
+    struct element_name name = {handle->key_hash, handle->field_hash};
+    int order = compare_to_last(a, handle);
+    if (order < 0 || (order == 0 && !a->siblings)) return true;
+    if (!e->sibling_count && !e->increment_count) return true;
+    /* cells do not show whether the asker has the floors, so elements with floors are always sent */
+    if (a->mask && !has_floors(e) && !mask_has(a->mask, handle->key_hash, handle->field_hash)) return true;
+    if (!has_room(a)) return false;
+    uint32_t from = order == 0 && a->siblings < e->sibling_count ? a->siblings : 0, count = siblings_that_fit(a, e, from);
+    bool done = from + count == e->sibling_count;
+    wire_u64(a->wire, kind_of(handle->field_hash));
+    wire_u64(a->wire, FLAG_NAMED | (from ? FLAG_GOES_ON : 0u));
+    wire_element_name(a->wire, handle);
+    wire_u64(a->wire, count);
+    for (uint32_t i = from; i < from + count; i++) {
+        const struct sibling *s = &e->siblings[i];
+        wire_dot(a->wire, s->dot);
+        wire_u64(a->wire, s->clock);
+        wire_bytes(a->wire, bytes_of(s->data, s->len));
+    }
+    wire_increments(a->wire, done ? e : &(struct element){0});
+    a->at = name;
+    if (a->name && kind_has_runs(kind_of(name.field_hash))) a->name->len = 0, buf_put_bytes(a->name, field_name(handle->field));
+    a->siblings = done ? 0 : from + count;
+    a->full = !done;
+    return done;
+}
+
+/* Writes that an element, or everything of a key, was removed. An earlier piece may have had it. */
+static bool write_gone(struct answer_writer *a, const struct element_name *name) {
+    if (element_name_compare(name, &a->at) <= 0) return true;
+    if (!has_room(a)) return false;
+    wire_u64(a->wire, kind_of(name->field_hash));
+    wire_u64(a->wire, 0);
+    wire_element_hashes(a->wire, name->key_hash, name->field_hash);
+    a->at = *name;
+    a->siblings = 0;
+    return true;
+}
+
+static bool write_recorded(struct shard *shard, struct answer_writer *a, const struct record *r) {
+    struct key *key = shard_key_of(shard, r);
+    struct element_name name = name_of(r);
+    struct handle handle;
+    if (kind_of(r->field_hash) == KIND_KEY) {
+        if (a->again && !write_gone(a, &name)) return false;
+        return !key || key_each_from(shard, key, r->key_hash, &a->at, NULL, write_whole, a);
+    }
+    if (key && handle_find(shard, key, r->key_hash, r->field_hash, r->name, &handle) && (handle.element->sibling_count || handle.element->increment_count))
+        return write_whole(shard, &handle, a);
+    return !a->again || write_gone(a, &name);
+}
+
+static void write_ghost(struct wire_writer *w, const struct ghost *ghost) {
+    wire_u64(w, kind_of(ghost->field_hash));
+    wire_u64(w, FLAG_EVICTED);
+    wire_element_hashes(w, ghost->key_hash, ghost->field_hash);
+    wire_dot(w, ghost->dot);
+    wire_u64(w, ghost->hash);
+    if (ghost->field_hash == KIND_EXPIRY) wire_u64(w, (uint64_t)ghost->at_ms);
+}
+
+/* The receiver gets ghosts for values that are evicted here. They are in the last piece, so their list is as new as the context. */
+static void write_ghosts(const struct shard *shard, struct wire_writer *w, enum scope scope, const struct mask *mask, const struct record *records, size_t count) {
+    struct ghost ghost;
+    if (!ghosts_count(&shard->ghosts)) return;
+    for (size_t i = 0; i < count; i++)
+        for (struct ghost_walk walk = ghosts_of(shard, records[i].key_hash); ghosts_next(shard, &walk, &ghost);)
+            if (kind_of(records[i].field_hash) == KIND_KEY || ghost.field_hash == records[i].field_hash) write_ghost(w, &ghost);
+    for (struct ghost_walk walk = ghosts_all(); scope != SCOPE_NAMED && ghosts_next(shard, &walk, &ghost);)
+        if (scope == SCOPE_ALL || mask_has(mask, ghost.key_hash, ghost.field_hash)) write_ghost(w, &ghost);
+}
+
+static void write_named(struct shard *shard, struct answer_writer *a, struct record *records, size_t count) {
+    void *names = records_find_names(shard, records, count);
+    for (size_t i = 0; i < count; i++) {
+        if (i % LOOK_AHEAD == 0) shard_expect_keys(shard, &records[i], count - i < LOOK_AHEAD ? count - i : LOOK_AHEAD);
+        if (!write_recorded(shard, a, &records[i])) break;
+    }
+    mem_free(names);
+}
+
+/* ------------------------------------------------------- answers in pieces
+ * An answer that is too large for one message goes out in pieces. Each is made when the asker asks for it. The asker keeps the pieces
+ * apart from its shard until it has the last one.
+ *
+ * Elements change between two pieces, so the sender goes over its shard more than once. The first pass is over all that the asker lacks,
+ * the second over what was touched since the first began, and so on. A pass that fits into one piece is the last: now all that was sent
+ * is as the sender has it at this moment, and the whole is an answer like any other. Each pass may have larger pieces than the one
+ * before, so there is a last one however much is written meanwhile.
+ *
+ * The sender remembers nothing between two pieces. `struct rest` travels with each piece, and comes back with the pull for the next. */
+
+struct rest {
+    uint64_t scope;
+    uint64_t pass;          /* counted from 0 */
+    struct vclock first;    /* the last piece names all elements that were written after this */
+    struct vclock since;    /* after the first pass: sends what was written after this */
+    struct vclock until;    /* where the next pass continues: what was applied when this one began */
+    struct element_name at; /* as in struct answer_writer */
+    struct buf name;
+    uint32_t siblings;
+    uint64_t filled; /* evicted values that had come back when the first piece was written */
+    struct shard_refinement refinement;
+    struct mask mask;
+};
+
+static void rest_fini(struct rest *r) {
+    vclock_fini(&r->first);
+    vclock_fini(&r->since);
+    vclock_fini(&r->until);
+    buf_fini(&r->name);
+    mem_free(r->mask.bits);
+}
+
+static enum status rest_begin(struct shard *shard, const struct shard_summary *asker, struct rest *r) {
+    r->scope = answer_scope(shard, asker);
+    if (r->scope == SCOPE_CELLS && !asker->has_cells) return STATUS_ERR_GAP;
+    r->refinement = asker->refinement;
+    r->filled = shard->ghosts.filled;
+    if (r->scope == SCOPE_CELLS) r->mask = mask_new(shard, asker);
+    vclock_copy(&r->first, r->scope == SCOPE_NAMED ? &asker->context.applied : &shard->context.applied);
+    vclock_copy(&r->since, &r->first);
+    return STATUS_OK;
+}
+
+static void write_rest(const struct shard *shard, const struct rest *r, struct buf *out) {
+    struct wire_writer w;
+    wire_init(&w, shard->config.replicas);
+    wire_u64(&w, r->scope);
+    wire_u64(&w, r->pass);
+    wire_vclock(&w, &r->first);
+    wire_vclock(&w, &r->since);
+    wire_vclock(&w, &r->until);
+    wire_u64(&w, r->at.key_hash);
+    wire_u64(&w, r->at.field_hash);
+    wire_u64(&w, r->siblings);
+    wire_u64(&w, r->filled);
+    wire_u64(&w, r->refinement.bits);
+    wire_bytes(&w, bytes_of(r->refinement.cells, sizeof r->refinement.cells));
+    wire_bytes(&w, bytes_of(r->mask.bits, r->mask.bits ? mask_bytes(&r->refinement) : 0));
+    wire_bytes(&w, buf_bytes(&r->name));
+    wire_finish(&w, out);
+    wire_fini(&w);
+}
+
+static bool read_rest_mask(struct wire_reader *w, struct rest *r) {
+    uint64_t bits = wire_read_u64(w);
+    struct bytes cells = wire_read_bytes(w), mask = wire_read_bytes(w);
+    if (w->bad || bits > SHARD_FINE_BITS_MOST || cells.len != sizeof r->refinement.cells) return false;
+    r->refinement.bits = (uint8_t)bits;
+    memcpy(r->refinement.cells, cells.data, cells.len);
+    if (mask.len != (r->scope == SCOPE_CELLS ? mask_bytes(&r->refinement) : 0)) return false;
+    if (mask.len) r->mask.bits = memcpy(mem_alloc(mask.len), mask.data, mask.len);
+    return true;
+}
+
+static bool read_rest(const struct shard *shard, struct bytes bytes, struct rest *r) {
+    struct wire_reader w;
+    if (wire_open(&w, bytes, shard->config.replicas) != STATUS_OK) return false;
+    r->scope = wire_read_u64(&w);
+    r->pass = wire_read_u64(&w);
+    wire_read_vclock(&w, &r->first);
+    wire_read_vclock(&w, &r->since);
+    wire_read_vclock(&w, &r->until);
+    r->at.key_hash = wire_read_u64(&w);
+    r->at.field_hash = wire_read_u64(&w);
+    r->siblings = (uint32_t)wire_read_u64(&w);
+    r->filled = wire_read_u64(&w);
+    bool good = read_rest_mask(&w, r);
+    buf_put_bytes(&r->name, wire_read_bytes(&w));
+    good = good && !w.bad && r->scope <= SCOPE_ALL && element_of(r->at.field_hash) == r->at.field_hash;
+    wire_close(&w);
+    return good;
+}
+
+/* STATUS_ERR_GAP if the log no longer has all writes since the first piece. Then no vector says which ones are missing,
+ * because the asker may be ahead of this node in some replicas. The same if an evicted value came back meanwhile: the pieces so far do not
+ * have it, and the last one would not list its ghost. */
+static enum status rest_continue(const struct shard *shard, struct bytes bytes, struct rest *r) {
+    if (!read_rest(shard, bytes, r)) return STATUS_ERR_MALFORMED;
+    const struct vclock *forgotten = &shard->forgotten;
+    bool named = vclock_covers(&r->first, forgotten) && vclock_covers(&r->since, forgotten) && vclock_covers(&r->until, forgotten);
+    if (!vclock_covers(&shard->context.applied, &r->until)) return STATUS_ERR_GAP; /* the shard was reset */
+    if (r->filled != shard->ghosts.filled) return STATUS_ERR_GAP;
+    return named && !shard_flushed_since(shard, &r->until) ? STATUS_OK : STATUS_ERR_GAP;
+}
+
+static void write_records(struct wire_writer *w, const struct record *records, size_t count) {
+    wire_u64(w, count);
+    for (size_t i = 0; i < count; i++) {
+        wire_dot(w, records[i].dot);
+        wire_u64(w, records[i].key_hash);
+        wire_u64(w, records[i].field_hash);
+    }
+}
+
+/* Writes the beginning of an answer. `records` are those of this pass. If it is not the first one, the log is read again
+ * for all of them. */
+static void write_head(const struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
+    wire_u64(w, r->scope);
+    wire_context(w, &shard->context);
+    wire_u64(w, shard->clock);
+    if (r->mask.bits) wire_bytes(w, bytes_of(r->mask.bits, mask_bytes(&r->refinement)));
+    struct record *all = r->pass ? records_beyond(shard, &r->first, &count) : NULL;
+    write_records(w, all ? all : records, count);
+    mem_free(all);
+}
+
+/* After a piece: the same pass goes on, or the next one begins. */
+static void rest_move(struct rest *r, const struct answer_writer *a) {
+    r->at = a->at;
+    r->siblings = a->siblings;
+    if (a->full) return;
+    r->pass++;
+    r->at = (struct element_name){0};
+    vclock_fini(&r->since);
+    vclock_copy(&r->since, &r->until);
+}
+
+#define PIECE_BYTES_MOST ((size_t)1 << 29) /* with one more value, a piece must still fit into a message and into a log record */
+
+static size_t piece_end(size_t from, uint64_t pass, size_t bytes_max) {
+    if (bytes_max == SIZE_MAX) return SIZE_MAX;
+    for (; pass && bytes_max < PIECE_BYTES_MOST; pass--) bytes_max *= 2;
+    return from + (bytes_max < PIECE_BYTES_MOST ? bytes_max : PIECE_BYTES_MOST);
+}
+
+/* Writes one piece. False if it was the last one. */
+static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *r, size_t bytes_max) {
+    bool by_names = r->scope == SCOPE_NAMED || r->pass, begins = !r->at.key_hash && !r->at.field_hash;
+    size_t count = 0, head = w->body.len;
+    struct record *records = by_names ? records_beyond(shard, &r->since, &count) : NULL;
+    if (begins) {
+        vclock_fini(&r->until);
+        vclock_copy(&r->until, &shard->context.applied);
+        write_head(shard, w, r, records, count);
+    }
+    size_t units = w->body.len;
+    struct answer_writer a = {.wire = w, .mask = r->mask.bits && !r->pass ? &r->mask : NULL, .end = piece_end(units, r->pass, bytes_max),
+                              .at = r->at, .name = by_names ? NULL : &r->name, .siblings = r->siblings, .again = r->pass > 0};
+    if (by_names)
+        write_named(shard, &a, records, count);
+    else
+        shard_each_from(shard, &r->at, &r->name, write_whole, &a);
+    if (begins && !a.full) {
+        struct record *all = r->pass ? records_beyond(shard, &r->first, &count) : NULL;
+        write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, count);
+        mem_free(all);
+    }
+    mem_free(records);
+    wire_u64(w, 0); /* 0 ends the units: KIND_FLUSH is no element */
+    if (begins && !a.full) return false;
+    memmove(w->body.data + head, w->body.data + units, w->body.len - units);
+    w->body.len -= units - head;
+    rest_move(r, &a);
+    return true;
+}
+
+enum status shard_write_piece(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max) {
+    shard_assert_held(shard);
+    assert(bytes_max > 0);
+    struct rest r = {0};
+    enum status status = rest->len ? rest_continue(shard, buf_bytes(rest), &r) : rest_begin(shard, asker, &r);
+    r.mask.refinement = &r.refinement;
+    rest->len = 0;
+    if (status == STATUS_OK && write_pass(shard, w, &r, bytes_max)) write_rest(shard, &r, rest);
+    rest_fini(&r);
+    return status;
+}
+
+void shard_write_key(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
+    shard_assert_held(shard);
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    struct answer_writer a = {.wire = w, .end = SIZE_MAX};
+    if (key) key_each_from(shard, key, key_hash, &(struct element_name){0}, NULL, write_whole, &a);
+    wire_u64(w, 0);
+}
+
+enum status shard_write_answer(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker) {
+    struct buf rest = {0};
+    enum status status = shard_write_piece(shard, w, asker, &rest, SIZE_MAX);
+    assert(!rest.len);
+    return status;
+}

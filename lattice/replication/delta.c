@@ -1,0 +1,306 @@
+/* Deltas: own writes of a shard, as they are sent to peers.
+ *
+ *   delta := origin:hi lo clock units*           of the origin's writes (lo, hi]
+ *   unit  := n-lo kind flags name [clock value] [removed dots] [increments] [until]
+ *
+ * A delta is parsed and checked completely before it changes anything. So a malformed one leaves no trace. README.md ("The
+ * log, and deltas") says why each rule is needed. */
+#include <stdlib.h>
+
+#include "core/order.h"
+#include "lattice/replication/units.h"
+
+static bool has_newer_own(const struct element *e, uint16_t self, uint64_t n) {
+    for (uint32_t i = 0; i < e->sibling_count; i++) {
+        struct dot dot = e->siblings[i].dot;
+        if (dot_replica(dot) == self && dot_counter(dot) > n) return true;
+    }
+    return false;
+}
+
+struct delta_writer {
+    struct wire_writer *wire;
+    uint64_t lo, n;
+    uint16_t self;
+    uint64_t timed_key; /* the hash of the key whose expiry the last unit has told */
+    bool evicted; /* a value of these writes is not here any more */
+    uint64_t *removed_keys; /* hashes of keys that were deleted and still hold something; may repeat */
+    size_t removed_key_count, removed_key_cap;
+};
+
+static void write_reset_unit(struct shard *shard, struct handle *handle, void *arg) {
+    (void)shard;
+    struct delta_writer *d = arg;
+    if (!handle->element->increment_count) return;
+    wire_u64(d->wire, d->n - d->lo);
+    wire_u64(d->wire, kind_adding(kind_of(handle->field_hash)));
+    wire_u64(d->wire, FLAG_NAMED | FLAG_INCREMENTS);
+    wire_element_name(d->wire, handle);
+    wire_floors(d->wire, handle->element, d->self);
+}
+
+/* A removed element of a list or stream is named, too, because the receiver finds it by its name (runs.h). If the key's name is longer,
+ * hashes are sent. */
+#define SHORT_NAME 64u
+
+/* A write that began its key has its expiry in the same delta. */
+static bool tells_expiry(struct delta_writer *d, const struct record *record, const struct key *key, uint64_t clock) {
+    if (d->timed_key == record->key_hash || !(clock & MARK_TIMED) || record->field_hash == KIND_EXPIRY) return false;
+    if ((clock & MARK_FIRST && record->field_hash == KIND_STRING) || !key_has_expiry(key) || key_verdict(key) == VERDICT_NEVER) return false;
+    d->timed_key = record->key_hash;
+    return true;
+}
+
+static void write_unit(struct shard *shard, struct delta_writer *d, const struct record *record) {
+    enum kind kind = kind_of(record->field_hash);
+    struct key *key = kind == KIND_FLUSH ? NULL : shard_key_of(shard, record);
+    struct handle handle;
+    bool found = key && kind >= KIND_STRING && handle_find(shard, key, record->key_hash, record->field_hash, record->name, &handle);
+    bool named = found || (key && record->name.len && key_name(key).len <= SHORT_NAME);
+    bool adds = kind_adds(kind);
+    const struct increment *mine = found ? element_increment(handle.element, d->self) : NULL;
+    if (adds && (!mine || mine->n > d->n)) return;
+    const struct sibling *live = found && !adds ? element_find(handle.element, dot_make(d->self, d->n)) : NULL;
+    if (kind >= KIND_STRING && !adds && !live && ghosts_count(&shard->ghosts))
+        d->evicted = d->evicted || ghosts_have_dot(shard, record->key_hash, record->field_hash, dot_make(d->self, d->n));
+    uint32_t removed = record->removed_count;
+    if (found && !adds && !live && !removed && has_newer_own(handle.element, d->self, d->n)) return;
+    bool resets = found && !adds && handle.element->increment_count > 0;
+    bool until = (live || adds) && tells_expiry(d, record, key, live ? live->clock : mine->clock);
+    if (kind == KIND_KEY) d->timed_key = 0;
+
+    wire_u64(d->wire, d->n - d->lo);
+    wire_u64(d->wire, kind);
+    wire_u64(d->wire, (named ? FLAG_NAMED : 0u) | (live ? FLAG_LIVE : 0u) | (removed ? FLAG_REMOVED : 0u) |
+                          (adds || resets ? FLAG_INCREMENTS : 0u) | (until ? FLAG_UNTIL : 0u));
+    if (found)
+        wire_element_name(d->wire, &handle);
+    else if (named)
+        wire_bytes(d->wire, key_name(key)), wire_bytes(d->wire, record->name);
+    else
+        wire_element_hashes(d->wire, record->key_hash, record->field_hash);
+    if (live) {
+        wire_u64(d->wire, live->clock);
+        wire_bytes(d->wire, bytes_of(live->data, live->len));
+    }
+    if (removed) {
+        wire_u64(d->wire, removed);
+        for (uint32_t i = 0; i < removed; i++) wire_dot(d->wire, record_removed(record, i));
+    }
+    if (adds) {
+        wire_u64(d->wire, 1);
+        wire_increment(d->wire, mine);
+    }
+    if (resets) wire_floors(d->wire, handle.element, d->self);
+    if (until) wire_u64(d->wire, (uint64_t)key_expiry(key));
+    if (kind == KIND_KEY && key && key_may_count(key)) *MORE(d, removed_key) = record->key_hash;
+}
+
+/* Writes the resets of deleted keys, once for each key: it may have been deleted many times. */
+static void write_resets(struct shard *shard, struct delta_writer *d) {
+    if (!d->removed_key_count) return;
+    qsort(d->removed_keys, d->removed_key_count, sizeof *d->removed_keys, order_u64);
+    for (size_t i = 0; i < d->removed_key_count; i++)
+        if (i == 0 || d->removed_keys[i] != d->removed_keys[i - 1])
+            key_each(shard, shard_key_by_hash(shard, d->removed_keys[i]), write_reset_unit, d);
+    mem_free(d->removed_keys);
+}
+
+static void write_record(struct shard *shard, struct delta_writer *d, const struct record *record) {
+    d->n = dot_counter(record->dot);
+    if (!record->flush) {
+        write_unit(shard, d, record);
+        return;
+    }
+    wire_u64(d->wire, d->n - d->lo);
+    wire_u64(d->wire, KIND_FLUSH);
+    wire_u64(d->wire, 0);
+    wire_context(d->wire, &record->flush->seen);
+}
+
+/* Reads up to LOOK_AHEAD own records that belong to the delta. */
+static size_t next_own(struct records_at *at, const struct delta_writer *d, struct record records[LOOK_AHEAD]) {
+    size_t count = 0;
+    while (count < LOOK_AHEAD && records_next(at, &records[count]))
+        count += dot_replica(records[count].dot) == d->self && dot_counter(records[count].dot) > d->lo;
+    return count;
+}
+
+enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, uint64_t after,
+                              uint64_t *upto) {
+    shard_assert_held(shard);
+    uint16_t self = shard->config.self;
+    uint64_t hi = vclock_get(&shard->context.applied, self);
+    if (hi <= after) return STATUS_ERR_NOT_FOUND;
+    if (vclock_get(&shard->forgotten, self) > after) return STATUS_ERR_GAP;
+    wire_dot(writer, dot_make(self, hi));
+    wire_u64(writer, after);
+    wire_u64(writer, shard->clock);
+    struct delta_writer d = {.wire = writer, .lo = after, .self = self};
+    struct records_at at = records_own_beyond(&shard->log, after);
+    struct record records[LOOK_AHEAD];
+    bool fits = true;
+    for (size_t count; fits && (count = next_own(&at, &d, records));) {
+        if (count > 1) shard_expect_keys(shard, records, count);
+        for (size_t i = 0; i < count && fits; i++) {
+            write_record(shard, &d, &records[i]);
+            fits = wire_has_room(writer, 0);
+        }
+    }
+    write_resets(shard, &d);
+    if (d.evicted) return STATUS_ERR_GAP; /* receivers would take it for removed */
+    if (!wire_has_room(writer, 0)) return STATUS_ERR_TOO_LARGE;
+    wire_u64(writer, 0); /* 0 ends the units: no unit has n = lo */
+    *upto = hi;
+    records_mark(&shard->log, hi);
+    return STATUS_OK;
+}
+
+struct delta {
+    uint16_t origin;
+    uint64_t lo, hi, clock;
+    struct parsed parsed;
+};
+
+static bool read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past) {
+    struct unit *u = MORE(&d->parsed, unit);
+    *u = (struct unit){.n = d->lo + past};
+    uint64_t kind = wire_read_u64(r);
+    u->flags = wire_read_u64(r);
+    if (r->bad || !kind_exists(kind) || u->flags & ~(uint64_t)(FLAG_ALL | FLAG_UNTIL) || u->n > d->hi) return false;
+    u->field_hash = kind;
+    if (kind == KIND_FLUSH) {
+        u->flush = mem_zero(1, sizeof *u->flush);
+        return wire_read_context(r, &u->flush->seen) && !context_claims_our_future(shard, &u->flush->seen);
+    }
+    if (!unit_read_name(shard, r, u)) return false;
+    if (u->flags & (FLAG_LIVE | FLAG_INCREMENTS) && (!(u->flags & FLAG_NAMED) || kind == KIND_KEY)) return false;
+    if (u->flags & FLAG_LIVE && unit_only_adds(u)) return false;
+    if (u->flags & FLAG_LIVE) {
+        u->dots_at = (uint32_t)d->parsed.payload_count;
+        u->dots_count = 1;
+        if (!unit_read_payload(r, &d->parsed, dot_make(d->origin, u->n), (enum kind)kind)) return false;
+    }
+    if (u->flags & FLAG_REMOVED) {
+        uint64_t count = wire_read_u64(r);
+        u->removed_at = (uint32_t)d->parsed.removed_dot_count;
+        for (uint64_t i = 0; i < count && !r->bad; i++) {
+            struct dot dot = wire_read_dot(r);
+            if (dot_is_our_future(shard, dot)) return false;
+            *MORE(&d->parsed, removed_dot) = dot;
+        }
+        u->removed_count = (uint32_t)(d->parsed.removed_dot_count - u->removed_at);
+        if (u->removed_count > 1) qsort(d->parsed.removed_dots + u->removed_at, u->removed_count, sizeof(struct dot), dot_compare);
+    }
+    if (u->flags & FLAG_INCREMENTS && !unit_read_increments(shard, r, &d->parsed, u)) return false;
+    if (u->flags & FLAG_UNTIL) u->until_ms = (int64_t)wire_read_u64(r);
+    return !r->bad;
+}
+
+static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct delta *d) {
+    struct dot end = wire_read_dot(r);
+    d->origin = dot_replica(end);
+    d->hi = dot_counter(end);
+    d->lo = wire_read_u64(r);
+    d->clock = wire_read_u64(r);
+    if (r->bad || d->origin == 0 || d->lo >= d->hi || d->origin == shard->config.self) return false;
+    for (;;) {
+        uint64_t past = wire_read_u64(r);
+        if (r->bad) return false;
+        if (past == 0) return true;
+        if (!read_unit(shard, r, d, past)) return false;
+    }
+}
+
+struct superseded {
+    uint16_t origin;
+    uint64_t n;
+    const struct dot *removed; /* sorted */
+    uint32_t count;
+};
+
+static bool is_superseded(struct dot dot, const void *arg) {
+    const struct superseded *s = arg;
+    if (dot_replica(dot) == s->origin) return dot_counter(dot) < s->n;
+    return s->count && bsearch(&dot, s->removed, s->count, sizeof dot, dot_compare);
+}
+
+static void apply_flush(struct shard *shard, struct unit *u) {
+    struct removal removal = {dot_is_seen, &u->flush->seen, NULL};
+    if (shard->watched) watched_flush(shard, true);
+    remove_from_shard(shard, &removal, NULL, NULL);
+    if (shard->watched) watched_flush(shard, false);
+    context_merge(&shard->context, &u->flush->seen);
+    shard->paths.flushes_heard++;
+}
+
+static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *u) {
+    if (u->flush) {
+        apply_flush(shard, u);
+        return;
+    }
+    struct superseded s = {d->origin, u->n, u->removed_count ? d->parsed.removed_dots + u->removed_at : NULL, u->removed_count};
+    struct removal removal = {is_superseded, &s, NULL};
+    if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
+    unit_join(shard, &d->parsed, u);
+}
+
+/* Adds the write to this node's log, so that others can pull it from here. */
+static void log_unit(struct shard *shard, const struct delta *d, struct unit *u) {
+    struct record record = {.dot = dot_make(d->origin, u->n), .key_hash = u->key_hash,
+                            .field_hash = u->field_hash, .name = u->field, .flush = u->flush};
+    u->flush = NULL;
+    shard_log_add(shard, &record);
+}
+
+/* Adds all removed dots to the context at once. One by one would be slow, since each insertion moves the dots behind it. */
+static void add_removed(struct shard *shard, struct parsed *p) {
+    if (!p->removed_dot_count) return;
+    qsort(p->removed_dots, p->removed_dot_count, sizeof *p->removed_dots, dot_compare);
+    context_add_all(&shard->context, p->removed_dots, (uint32_t)p->removed_dot_count);
+}
+
+enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct delta d = {0};
+    enum status status = STATUS_OK;
+    if (!parse_delta(shard, reader, &d)) {
+        status = STATUS_ERR_MALFORMED;
+        goto out;
+    }
+    uint64_t applied = vclock_get(&shard->context.applied, d.origin);
+    bool gap = applied < d.lo;
+    if (gap) status = STATUS_ERR_GAP;
+    if (gap || applied >= d.hi) goto out;
+    /* The delta waited so long that its sender no longer counts. A doubt is enough to refuse it, since a pull then brings what members have. */
+    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d.parsed, increment_may_miss_reset)) {
+        status = STATUS_ERR_GAP;
+        goto out;
+    }
+    for (size_t i = 0; i < d.parsed.unit_count; i++) {
+        if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
+        apply_delta_unit(shard, &d, &d.parsed.units[i]);
+        if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
+    }
+    remove_with_notes(shard);
+    mend_merge_ends(shard);
+    add_removed(shard, &d.parsed);
+    context_apply(&shard->context, d.origin, d.hi);
+    shard_observe(shard, d.clock, now_ms);
+out:
+    parsed_fini(&d.parsed);
+    return status;
+}
+
+/* An empty shard reads it, since the other one is locked. */
+enum status shard_skip_delta(const struct shard *shard, struct wire_reader *reader) {
+    struct shard_config config = shard->config;
+    struct delta skipped = {0};
+    config.self = 0;
+    config.shared = false;
+    struct shard *empty = shard_new(shard->index, &config);
+    bool valid = parse_delta(empty, reader, &skipped);
+    parsed_fini(&skipped.parsed);
+    shard_free(empty);
+    return valid ? STATUS_OK : STATUS_ERR_MALFORMED;
+}

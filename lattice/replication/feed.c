@@ -1,0 +1,68 @@
+#include "lattice/replication/feed.h"
+
+#include "lattice/shard_state.h"
+
+#define LOG_SHARE 4u    /* a delta is kept for other readers if it takes at most this part of the log's limit */
+#define KEPT_BYTES 512u /* memory that is kept for the next delta */
+
+/* True if a reader is at this position and will ask for the writes after it. */
+static bool is_expected(const struct feed *f, uint64_t after) {
+    for (int i = 0; i < FEED_READERS; i++)
+        if (f->readers[i].reads && f->readers[i].position == after) return true;
+    return false;
+}
+
+static bool take_shared(struct shard *shard, uint64_t after, struct wire_writer *w) {
+    struct feed *f = &shard->feed;
+    if (!f->delta.bytes.len || f->after != after || f->upto != shard_own(shard)) return false;
+    if (!wire_has_room(w, f->delta.bytes.len)) return false;
+    return wire_put_part(w, &f->delta);
+}
+
+static enum status encode(struct shard *shard, uint64_t after, struct wire_writer *w) {
+    struct feed *f = &shard->feed;
+    size_t begun = wire_part_begin(w);
+    uint64_t upto;
+    wire_u64(w, shard->index + 1);
+    enum status status = shard_write_delta(shard, w, after, &upto);
+    if (status != STATUS_OK) {
+        w->body.len = begun;
+        return status;
+    }
+    shard->paths.deltas_encoded++;
+    if (!is_expected(f, after) || w->body.len - begun > shard->config.log_bytes_max / LOG_SHARE) return STATUS_OK;
+    wire_part_end(w, begun, &f->delta);
+    f->after = after;
+    f->upto = upto;
+    return STATUS_OK;
+}
+
+enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *w) {
+    shard_assert_held(shard);
+    struct feed *f = &shard->feed;
+    uint64_t after = *position, own = shard_own(shard);
+    *position = f->readers[reader].position = own; /* before is_expected, which then finds other readers only */
+    f->readers[reader].reads = true;
+    bool shared = take_shared(shard, after, w);
+    enum status status = shared ? STATUS_OK : encode(shard, after, w);
+    shard->paths.deltas_shared += shared;
+    if (f->delta.bytes.len && (f->upto != own || !is_expected(f, f->after))) wire_part_empty(&f->delta, KEPT_BYTES);
+    return status;
+}
+
+void feed_hold(struct shard *shard, enum feed_reader reader, uint64_t position) {
+    shard_assert_held(shard);
+    shard->feed.readers[reader] = (struct feed_place){.position = position, .holds = true};
+}
+
+uint64_t feed_read_by_all(const struct shard *shard) {
+    uint64_t least = UINT64_MAX;
+    for (int i = 0; i < FEED_READERS; i++)
+        if (shard->feed.readers[i].holds && shard->feed.readers[i].position < least) least = shard->feed.readers[i].position;
+    return least;
+}
+
+void feed_reset(struct shard *shard) {
+    wire_part_empty(&shard->feed.delta, 0);
+    for (int i = 0; i < FEED_READERS; i++) shard->feed.readers[i] = (struct feed_place){.holds = shard->feed.readers[i].holds};
+}

@@ -1,0 +1,330 @@
+/* How elements are sent and merged, for deltas and for answers to pulls. */
+#include "lattice/replication/units.h"
+
+#include <stdlib.h>
+
+#include "core/hlc.h"
+
+#define CLOCK_AHEAD_MS_MAX (5 * 60 * 1000)
+
+bool dot_is_our_future(const struct shard *shard, struct dot dot) {
+    uint16_t self = shard->config.self;
+    return dot_replica(dot) == self && dot_counter(dot) > vclock_get(&shard->context.applied, self);
+}
+
+bool context_claims_our_future(const struct shard *shard, const struct context *c) {
+    uint16_t self = shard->config.self;
+    bool claims = dot_is_our_future(shard, dot_make(self, vclock_get(&c->applied, self))) ||
+                  dot_is_our_future(shard, dot_make(self, vclock_get(&c->prefix, self)));
+    for (uint32_t i = 0; i < c->extra_count && !claims; i++) claims = dot_is_our_future(shard, c->extra[i]);
+    return claims;
+}
+
+void wire_increment(struct wire_writer *w, const struct increment *i) {
+    wire_dot(w, dot_make(i->replica, i->n));
+    wire_u64(w, i->gen);
+    wire_u64(w, i->clock);
+    wire_fixed(w, i->total);
+    wire_u64(w, i->floor_n);
+    wire_fixed(w, i->floor);
+}
+
+void wire_increments(struct wire_writer *w, const struct element *e) {
+    wire_u64(w, e->increment_count);
+    for (uint32_t i = 0; i < e->increment_count; i++) wire_increment(w, &e->increments[i]);
+}
+
+void wire_element_name(struct wire_writer *w, const struct handle *handle) {
+    wire_bytes(w, key_name(handle->key));
+    if (handle->field) wire_bytes(w, field_name(handle->field));
+}
+
+void wire_element_hashes(struct wire_writer *w, uint64_t key_hash, uint64_t field_hash) {
+    wire_u64(w, key_hash);
+    if (kind_has_field(kind_of(field_hash))) wire_u64(w, field_hash);
+}
+
+/* Writes what a reset changed: the floors, and this node's own entry. Increments of others are left out. A receiver that
+ * has not applied them yet would show them, and then drop them, because its vector does not cover them. */
+void wire_floors(struct wire_writer *w, const struct element *e, uint16_t self) {
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        count += e->increments[i].floor_n != 0 || e->increments[i].replica == self;
+    wire_u64(w, count);
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        struct increment inc = e->increments[i];
+        if (inc.replica != self) inc.n = inc.gen = inc.clock = 0, inc.total = 0;
+        if (inc.floor_n || inc.replica == self) wire_increment(w, &inc);
+    }
+}
+
+static int by_replica(const void *a, const void *b) {
+    const struct increment *x = a, *y = b;
+    return (x->replica > y->replica) - (x->replica < y->replica);
+}
+
+/* The entries arrive in the order of the sender's indexes. They are sorted by ours, so that each new one is appended to the
+ * element's array. */
+bool unit_read_increments(const struct shard *shard, struct wire_reader *r, struct parsed *p, struct unit *u) {
+    uint64_t count = wire_read_u64(r);
+    if (count > UINT16_MAX || (count && !kind_may_count(kind_of(u->field_hash)))) return false;
+    u->increments_at = (uint32_t)p->increment_count;
+    u->increments_count = (uint32_t)count;
+    for (uint64_t i = 0; i < count && !r->bad; i++) {
+        struct dot dot = wire_read_dot(r);
+        struct increment *inc = MORE(p, increment);
+        *inc = (struct increment){.replica = dot_replica(dot), .n = dot_counter(dot)};
+        inc->gen = wire_read_u64(r);
+        inc->clock = wire_read_u64(r);
+        inc->total = wire_read_fixed(r);
+        inc->floor_n = wire_read_u64(r);
+        inc->floor = wire_read_fixed(r);
+        if (inc->gen > inc->n || inc->replica == 0 || dot_is_our_future(shard, dot)) return false;
+    }
+    if (u->increments_count > 1 && !r->bad)
+        qsort(p->increments + u->increments_at, u->increments_count, sizeof *p->increments, by_replica);
+    return !r->bad;
+}
+
+bool unit_read_name(const struct shard *shard, struct wire_reader *r, struct unit *u) {
+    enum kind kind = kind_of(u->field_hash);
+    if (u->flags & FLAG_NAMED) {
+        u->key = wire_read_bytes(r);
+        u->key_hash = hash_key(&shard->config.seed, u->key);
+        if (kind_has_field(kind)) u->field = wire_read_bytes(r);
+        u->field_hash = shard_field_hash(shard, kind, u->field);
+    } else {
+        u->key_hash = wire_read_u64(r);
+        if (kind_has_field(kind)) u->field_hash = wire_read_u64(r);
+        if (kind_of(u->field_hash) != kind) return false;
+    }
+    return !r->bad;
+}
+
+bool unit_read_payload(struct wire_reader *r, struct parsed *p, struct dot dot, enum kind kind) {
+    struct payload *payload = MORE(p, payload);
+    *payload = (struct payload){.dot = dot};
+    payload->clock = wire_read_u64(r);
+    payload->value = wire_read_bytes(r);
+    if (kind == KIND_EXPIRY && payload->value.len != EXPIRY_BYTES) return false;
+    return !r->bad && dot_counter(dot) != 0;
+}
+
+/* These keys may not be in the CPU's caches. */
+void shard_expect_keys(const struct shard *shard, const struct record *records, size_t count) {
+    for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
+        for (size_t i = 0; i < count; i++) shard_hint(shard, records[i].key_hash, step);
+}
+
+struct doubted_note {
+    struct element_name name;
+    struct dot dot;
+};
+
+void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
+    if (kind_of(field_hash) != KIND_NOTE) return;
+    struct doubted_note note = {{key_hash, field_hash}, dot};
+    buf_put(&shard->doubted_notes, &note, sizeof note);
+}
+
+void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk ghosts, const struct removal *removal) {
+    for (struct ghost ghost; ghosts_next(shard, &ghosts, &ghost);)
+        if (kind_of(ghost.field_hash) == KIND_NOTE && removal->gone(ghost.dot, removal->arg)) note_may_be_removed(shard, ghost.key_hash, ghost.field_hash, ghost.dot);
+}
+
+static bool is_earlier_write(struct dot dot, const void *of_same_replica) {
+    const struct dot *later = of_same_replica;
+    return dot_replica(dot) == dot_replica(*later) && dot_counter(dot) < dot_counter(*later);
+}
+
+static bool is_or_replaces(struct dot dot, struct dot note) { return dot.v == note.v || is_earlier_write(note, &dot); }
+
+static bool note_stays(struct shard *shard, const struct doubted_note *note) {
+    struct key *key = shard_key_by_hash(shard, note->name.key_hash);
+    struct handle handle;
+    struct ghost ghost;
+    bool found = key && handle_find(shard, key, note->name.key_hash, note->name.field_hash, IN_NO_RUN, &handle);
+    for (uint32_t i = 0; found && i < handle.element->sibling_count; i++)
+        if (is_or_replaces(handle.element->siblings[i].dot, note->dot)) return true;
+    for (struct ghost_walk w = ghosts_of(shard, note->name.key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == note->name.field_hash && is_or_replaces(ghost.dot, note->dot)) return true;
+    return false;
+}
+
+void remove_with_notes(struct shard *shard) {
+    struct doubted_note note;
+    for (size_t at = 0; at < shard->doubted_notes.len; at += sizeof note) { /* the removals may add older notes */
+        memcpy(&note, shard->doubted_notes.data + at, sizeof note);
+        if (note_stays(shard, &note)) continue;
+        remove_from_unit(shard, &(struct unit){.key_hash = note.name.key_hash, .field_hash = KIND_KEY}, &(struct removal){is_earlier_write, &note.dot, NULL});
+    }
+    buf_fini(&shard->doubted_notes);
+}
+
+void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
+    const struct removal *removal = arg;
+    bool counts = removal->increment_gone && handle->element->increment_count;
+    if (!handle->element->sibling_count && !counts) return;
+    for (uint32_t i = 0; kind_of(handle->field_hash) == KIND_NOTE && i < handle->element->sibling_count; i++) {
+        struct dot dot = handle->element->siblings[i].dot;
+        if (removal->gone(dot, removal->arg)) note_may_be_removed(shard, handle->key_hash, handle->field_hash, dot);
+    }
+    for (uint32_t i = 0; handle->field_hash == KIND_EXPIRY && i < handle->element->sibling_count; i++) {
+        const struct sibling *expiry = &handle->element->siblings[i];
+        if (removal->gone(expiry->dot, removal->arg)) mend_expiry_lost(shard, handle->key, handle->key_hash, expiry);
+    }
+    handle_begin_change(shard, handle);
+    handle_drop_if(shard, handle, removal->gone, removal->arg);
+    if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});
+    handle_end_change(shard, handle);
+}
+
+void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal) {
+    if (ghosts_count(&shard->ghosts) && (u->field_hash == KIND_KEY || kind_of(u->field_hash) == KIND_NOTE))
+        evicted_notes_may_be_removed(shard, ghosts_of(shard, u->key_hash), removal);
+    ghosts_drop_if(shard, u->key_hash, u->field_hash, removal->gone, removal->arg);
+    struct key *key = shard_key_by_hash(shard, u->key_hash);
+    if (!key) return;
+    bool was_live = key_live(key);
+    struct handle handle;
+    if (kind_of(u->field_hash) == KIND_KEY) {
+        key_each(shard, key, remove_from_element, removal);
+        mend_removed(shard, key, u->key_hash);
+        key_settle(shard, key, u->key_hash, was_live);
+        shard_tell_gone(shard, u->key_hash);
+    } else if (handle_find(shard, key, u->key_hash, u->field_hash, u->field, &handle)) {
+        remove_from_element(shard, &handle, removal);
+        mend_removed(shard, key, u->key_hash);
+        handle_settle(shard, &handle, was_live);
+    }
+}
+
+static void seek_name(struct sought **all, size_t *count, size_t *cap, uint64_t key_hash, uint64_t field_hash, struct bytes *name) {
+    if (name->data || !kind_has_runs(kind_of(field_hash))) return;
+    *all = array_more(*all, count, cap, sizeof **all);
+    (*all)[*count - 1] = (struct sought){{key_hash, field_hash}, name};
+}
+
+void *records_find_names(const struct shard *shard, struct record *records, size_t count) {
+    struct sought *all = NULL;
+    size_t wanted = 0, cap = 0;
+    for (size_t i = 0; i < count; i++) seek_name(&all, &wanted, &cap, records[i].key_hash, records[i].field_hash, &records[i].name);
+    void *names = names_find(shard, all, wanted);
+    mem_free(all);
+    return names;
+}
+
+void *units_find_names(const struct shard *shard, struct parsed *p) {
+    struct sought *all = NULL;
+    size_t wanted = 0, cap = 0;
+    for (size_t i = 0; i < p->unit_count; i++) seek_name(&all, &wanted, &cap, p->units[i].key_hash, p->units[i].field_hash, &p->units[i].field);
+    void *names = names_find(shard, all, wanted);
+    mem_free(all);
+    return names;
+}
+
+bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const struct unit *u) {
+    for (uint32_t i = 0; i < u->dots_count; i++)
+        if (!context_has(&shard->context, p->payloads[u->dots_at + i].dot)) return true;
+    return false;
+}
+
+void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    bool is_note = kind_of(u->field_hash) == KIND_NOTE, is_purge = database_has_head(u->key) && bytes_equal(u->key, bytes_str(PURGES_KEY));
+    for (uint32_t i = 0; is_note && i < u->dots_count; i++) note_arrives(shard, p->payloads[u->dots_at + i].value);
+    for (uint32_t i = 0; is_purge && i < u->dots_count; i++) purges_field_arrives(shard, u->field, p->payloads[u->dots_at + i].value);
+    if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
+}
+
+/* An expiry arrives that was removed here. Writes that come with it may have survived that removal. */
+static void note_removed_expiry(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    if (u->field_hash != KIND_EXPIRY || !u->dots_count) return;
+    const struct key *key = shard_key_by_hash(shard, u->key_hash);
+    for (uint32_t i = 0; !(key && key_has_expiry(key)) && i < u->dots_count; i++) {
+        const struct payload *one = &p->payloads[u->dots_at + i];
+        mend_expiry_lost(shard, key, u->key_hash, &(struct sibling){one->dot, one->clock, (uint8_t *)(uintptr_t)one->value.data, EXPIRY_BYTES});
+    }
+}
+
+void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    for (uint32_t i = 0; kind_of(u->field_hash) == KIND_NOTE && i < u->dots_count; i++) {
+        struct dot dot = p->payloads[u->dots_at + i].dot;
+        if (context_has(&shard->context, dot)) note_may_be_removed(shard, u->key_hash, u->field_hash, dot);
+    }
+    if (!u->increments_count && !unit_has_new_dot(shard, p, u)) {
+        note_removed_expiry(shard, p, u);
+        return;
+    }
+    struct handle handle;
+    struct key_ref ref = {u->key, u->key_hash};
+    struct key *key = shard_key_by_ref(shard, ref);
+    handle_make(shard, ref, key, u->field_hash, u->field, &handle);
+    bool was_live = handle.key && key_live(handle.key), made = !key;
+    handle_begin_change(shard, &handle);
+    for (uint32_t i = 0; i < u->dots_count; i++) {
+        const struct payload *payload = &p->payloads[u->dots_at + i];
+        /* an answer may have an element twice: by its key, and by itself */
+        if (context_has(&shard->context, payload->dot) || element_find(handle.element, payload->dot)) continue;
+        handle_add(shard, &handle, payload->dot, payload->clock, payload->value);
+    }
+    for (uint32_t i = 0; i < u->increments_count; i++) handle_join_increment(shard, &handle, &p->increments[u->increments_at + i]);
+    handle_end_change(shard, &handle);
+    if (handle.element->sibling_count > 1 && u->dots_count) conflict_met(shard, &handle);
+    mend_joined(shard, &handle);
+    if (u->flags & FLAG_UNTIL && handle.key && !key_has_expiry(handle.key)) mend_expiry_missed(shard, u->key_hash, u->until_ms);
+    handle_settle(shard, &handle, was_live);
+    if (made) ghosts_note_partial(shard, u->key_hash);
+    unit_arrived(shard, p, u);
+}
+
+void units_expect(const struct shard *shard, const struct parsed *p, size_t from) {
+    size_t to = p->unit_count - from < LOOK_AHEAD ? p->unit_count : from + LOOK_AHEAD;
+    for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
+        for (size_t i = from; i < to; i++) shard_hint(shard, p->units[i].key_hash, step);
+}
+
+bool dot_is_seen(struct dot dot, const void *arg) { return context_has(arg, dot); }
+bool dot_is_any(struct dot dot, const void *arg) { return (void)dot, (void)arg, true; }
+
+void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms) {
+    hlc_observe(&shard->clock, clock, now_ms, CLOCK_AHEAD_MS_MAX);
+}
+
+static void flush_free(struct flush *flush) {
+    if (flush) context_fini(&flush->seen);
+    mem_free(flush);
+}
+
+void parsed_fini(struct parsed *p) {
+    for (size_t i = 0; i < p->unit_count; i++) flush_free(p->units[i].flush);
+    mem_free(p->units);
+    mem_free(p->payloads);
+    mem_free(p->removed_dots);
+    mem_free(p->increments);
+    mem_free(p->ghosts);
+}
+
+void *array_more(void *items, size_t *count, size_t *cap, size_t size) {
+    if (*count == *cap) {
+        *cap = *cap ? *cap * 2 : 16;
+        items = mem_realloc(items, *cap * size);
+    }
+    ++*count;
+    return items;
+}
+
+bool misses_reset(struct shard *shard, reset_check *misses, uint64_t key_hash, uint64_t field_hash, const struct increment *from) {
+    uint64_t applied = vclock_get(&shard->context.applied, from->replica);
+    if (!misses(NULL, from, applied)) return false;
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    struct handle handle;
+    bool found = key && handle_find(shard, key, key_hash, field_hash, IN_NO_RUN, &handle);
+    return misses(found ? element_increment(handle.element, from->replica) : NULL, from, applied);
+}
+
+bool parsed_is_void(struct shard *shard, const struct parsed *p, reset_check *misses) {
+    for (size_t i = 0; i < p->unit_count; i++)
+        for (uint32_t k = 0; k < p->units[i].increments_count; k++)
+            if (misses_reset(shard, misses, p->units[i].key_hash, p->units[i].field_hash, &p->increments[p->units[i].increments_at + k])) return true;
+    return false;
+}

@@ -1,0 +1,201 @@
+#include "lattice/storage/ghosts.h"
+
+#include <assert.h>
+#include <string.h>
+
+#include "lattice/shard_state.h"
+
+/* The time of an expiry stands where others have their field's hash, above the kind. */
+#define TIME_BITS 60u
+#define TIME_NEVER ((UINT64_C(1) << TIME_BITS) - 1)
+
+bool ghost_takes_time(int64_t at_ms) { return at_ms == EXPIRY_NEVER || (at_ms >= 0 && (uint64_t)at_ms < TIME_NEVER); }
+
+static uint64_t word_of(const struct ghost *g) {
+    if (g->field_hash != KIND_EXPIRY) return g->field_hash;
+    return (g->at_ms == EXPIRY_NEVER ? TIME_NEVER : (uint64_t)g->at_ms) << 3 | KIND_EXPIRY;
+}
+
+static struct ghost ghost_from(const void *record, bool others) {
+    uint64_t words[4];
+    if (!others) {
+        memcpy(words, record, 24);
+        return (struct ghost){.key_hash = words[0], .field_hash = KIND_STRING, .dot.v = words[1] & ~GHOST_LEARNED, .hash = words[2],
+                              .learned = words[1] & GHOST_LEARNED};
+    }
+    memcpy(words, record, 32);
+    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot.v = words[2] & ~GHOST_LEARNED, .hash = words[3],
+                      .learned = words[2] & GHOST_LEARNED};
+    if (kind_of(words[1]) != KIND_EXPIRY) return g;
+    g.field_hash = KIND_EXPIRY;
+    g.at_ms = words[1] >> 3 == TIME_NEVER ? EXPIRY_NEVER : (int64_t)(words[1] >> 3);
+    return g;
+}
+
+/* ------------------------------------------------------------------ walking */
+
+struct ghost_walk ghosts_of(const struct shard *shard, uint64_t key_hash) {
+    return (struct ghost_walk){.key_hash = key_hash, .of_key = true, .at = sorted_find(&shard->ghosts.strings, key_hash)};
+}
+
+struct ghost_walk ghosts_all(void) { return (struct ghost_walk){0}; }
+
+bool ghosts_next(const struct shard *shard, struct ghost_walk *w, struct ghost *out) {
+    const struct ghosts *g = &shard->ghosts;
+    for (;;) {
+        const struct sorted *from = w->others ? &g->others : &g->strings;
+        const void *record = w->of_key ? sorted_with(from, w->at, w->key_hash) : sorted_next(from, &w->at);
+        if (record) {
+            *out = ghost_from(record, w->others);
+            w->at.at++;
+            return true;
+        }
+        if (w->others) return false;
+        w->others = true;
+        w->at = w->of_key ? sorted_find(&g->others, w->key_hash) : (struct sorted_at){0};
+    }
+}
+
+bool ghosts_have(const struct shard *shard, uint64_t key_hash) {
+    const struct ghosts *g = &shard->ghosts;
+    return sorted_with(&g->strings, sorted_find(&g->strings, key_hash), key_hash) || sorted_with(&g->others, sorted_find(&g->others, key_hash), key_hash);
+}
+
+bool ghosts_have_value(const struct shard *shard, uint64_t key_hash) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash != KIND_EXPIRY && kind_of(ghost.field_hash) != KIND_NOTE) return true;
+    return false;
+}
+
+bool ghosts_have_dot(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.dot.v == dot.v && ghost.field_hash == field_hash) return true;
+    return false;
+}
+
+int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint16_t *origin) {
+    int64_t latest = INT64_MIN;
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
+        if (ghost.field_hash != KIND_EXPIRY || ghost.at_ms <= latest) continue;
+        latest = ghost.at_ms;
+        *origin = dot_replica(ghost.dot);
+    }
+    return latest;
+}
+
+/* ----------------------------------------------------------------- changing */
+
+static uint64_t *cell_of(struct shard *shard, const struct ghost *g) { return &shard->cells[cell_index(g->key_hash, g->field_hash)]; }
+
+static void count_learned(struct ghosts *g, uint64_t more) { __atomic_store_n(&g->learned, g->learned + more, __ATOMIC_RELAXED); }
+
+void ghosts_add(struct shard *shard, const struct ghost *g) {
+    uint64_t dot = g->dot.v | (g->learned ? GHOST_LEARNED : 0), words[4] = {g->key_hash, dot, g->hash};
+    bool others = g->field_hash != KIND_STRING;
+    if (others) words[1] = word_of(g), words[2] = dot, words[3] = g->hash;
+    if (g->learned) count_learned(&shard->ghosts, 1);
+    sorted_add(others ? &shard->ghosts.others : &shard->ghosts.strings, words, &shard->aside);
+    shard->ghosts.timed += g->field_hash == KIND_EXPIRY;
+    *cell_of(shard, g) += g->hash;
+    if (!shard->config.total) return;
+    atomic_store_explicit(&shard->config.total->evicts, true, memory_order_relaxed);
+    atomic_fetch_add_explicit(&shard->config.total->ghosts, 1, memory_order_relaxed);
+}
+
+static void remove_one(struct shard *shard, const struct ghost *g) {
+    bool others = g->field_hash != KIND_STRING;
+    struct sorted *from = others ? &shard->ghosts.others : &shard->ghosts.strings;
+    struct sorted_at at = sorted_find(from, g->key_hash);
+    for (const void *record; (record = sorted_with(from, at, g->key_hash)); at.at++) {
+        struct ghost here = ghost_from(record, others);
+        if (here.dot.v != g->dot.v || here.field_hash != g->field_hash) continue;
+        sorted_remove(from, at, &shard->aside);
+        shard->ghosts.timed -= g->field_hash == KIND_EXPIRY;
+        if (here.learned) count_learned(&shard->ghosts, (uint64_t)-1);
+        *cell_of(shard, g) -= g->hash;
+        if (shard->config.total) atomic_fetch_sub_explicit(&shard->config.total->ghosts, 1, memory_order_relaxed);
+        return;
+    }
+    assert(false);
+}
+
+static void forget_partial(struct shard *shard, uint64_t key_hash) {
+    struct sorted *partial = &shard->ghosts.partial;
+    struct sorted_at at = sorted_find(partial, key_hash);
+    if (sorted_with(partial, at, key_hash) && !ghosts_have(shard, key_hash)) sorted_remove(partial, at, &shard->aside);
+}
+
+struct found {
+    struct ghost *ghosts;
+    size_t count, cap;
+};
+
+void ghosts_drop_one(struct shard *shard, const struct ghost *ghost) {
+    remove_one(shard, ghost);
+    if (shard->ghosts.partial.count) forget_partial(shard, ghost->key_hash);
+}
+
+static void remove_found(struct shard *shard, const struct found *f) {
+    for (size_t i = 0; i < f->count; i++) ghosts_drop_one(shard, &f->ghosts[i]);
+    mem_free(f->ghosts);
+}
+
+static void find_more(struct found *f, const struct ghost *ghost) {
+    if (f->count == f->cap) f->ghosts = mem_realloc(f->ghosts, (f->cap = f->cap ? f->cap * 2 : 4) * sizeof *f->ghosts);
+    f->ghosts[f->count++] = *ghost;
+}
+
+size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg) {
+    struct found found = {0};
+    struct ghost ghost;
+    uint64_t element = element_of(field_hash);
+    if (!ghosts_count(&shard->ghosts)) return 0;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if ((kind_of(field_hash) == KIND_KEY || ghost.field_hash == element) && gone(ghost.dot, arg)) find_more(&found, &ghost);
+    remove_found(shard, &found);
+    return found.count;
+}
+
+void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
+                        bool (*gone)(struct dot dot, const void *arg), const void *arg) {
+    struct found found = {0};
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
+        if ((!in_scope || in_scope(&ghost, scope)) && gone(ghost.dot, arg)) find_more(&found, &ghost);
+    remove_found(shard, &found);
+}
+
+void ghosts_note_partial(struct shard *shard, uint64_t key_hash) {
+    if (!ghosts_count(&shard->ghosts) || key_is_partial(&shard->ghosts, key_hash) || !ghosts_have(shard, key_hash)) return;
+    sorted_add(&shard->ghosts.partial, &key_hash, &shard->aside);
+}
+
+static bool is_here(struct shard *shard, const struct ghost *ghost) {
+    struct handle handle;
+    if (ghosts_have_dot(shard, ghost->key_hash, ghost->field_hash, ghost->dot)) return true;
+    struct key *key = shard_key_by_hash(shard, ghost->key_hash);
+    return key && handle_find(shard, key, ghost->key_hash, ghost->field_hash, (struct bytes){0}, &handle) && element_find(handle.element, ghost->dot);
+}
+
+void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
+    struct ghost learned = *ghost;
+    if (is_here(shard, ghost)) return;
+    learned.learned = true;
+    ghosts_add(shard, &learned);
+    if (ghost->field_hash == KIND_EXPIRY) expiry_hint(shard, ghost->at_ms, ghost->key_hash);
+    const struct key *key = shard_key_by_hash(shard, ghost->key_hash);
+    if (key) ghosts_note_partial(shard, ghost->key_hash);
+    shard->held.touched = true;
+    held_changed(shard, key, ghost->key_hash);
+}
+
+void ghosts_fini(struct shard *shard) {
+    if (shard->config.total) atomic_fetch_sub_explicit(&shard->config.total->ghosts, ghosts_count(&shard->ghosts), memory_order_relaxed);
+    sorted_fini(&shard->ghosts.strings, &shard->aside);
+    sorted_fini(&shard->ghosts.others, &shard->aside);
+    sorted_fini(&shard->ghosts.partial, &shard->aside);
+    shard->ghosts = GHOSTS_EMPTY;
+}

@@ -1,0 +1,442 @@
+/* Finds and changes one element, whatever form it is stored in.
+ *
+ * Every change stands between handle_begin_change and handle_end_change. The first one takes the element out of all sums
+ * and counts, the second one adds it again as it is then. */
+#include <assert.h>
+
+#include "lattice/shard_state.h"
+#include "lattice/cache/unread.h"
+
+/* ------------------------------------------------------------------- handles */
+
+static bool in_small(const struct handle *handle) { return handle->key && is_small(handle->key); }
+
+void handle_refresh(struct handle *handle) {
+    enum kind kind = kind_of(handle->field_hash);
+    const void *packed = NULL;
+    handle->loose = NULL;
+    if (handle->field && in_small(handle)) {
+        handle->element = small_view(handle->key, handle->field, &handle->view);
+        return;
+    }
+    if (handle->field && is_in_run(handle->field)) {
+        handle->element = field_element(handle->field, &handle->view);
+        return;
+    }
+    if (kind_has_field(kind) && handle->field && form_of(handle->field) == FORM_LOOSE)
+        handle->loose = &handle->field->element;
+    else if (kind_has_field(kind))
+        packed = handle->field;
+    else if (handle->key && form_of(handle->key) == FORM_LOOSE)
+        handle->loose = kind == KIND_STRING ? &handle->key->string : &handle->key->expiry;
+    else
+        packed = handle->key;
+    handle->element = handle->loose ? handle->loose : &handle->view.element;
+    if (!handle->loose && !packed) handle->view.element = (struct element){0};
+    if (packed && kind == KIND_EXPIRY) packed_view_expiry(packed, &handle->view);
+    else if (packed && is_small(packed)) handle->view.element = (struct element){0};
+    else if (packed) packed_view(packed, &handle->view);
+}
+
+void handle_init(struct handle *handle, struct key *key, uint64_t key_hash, uint64_t field_hash) {
+    handle->key = key;
+    handle->field = NULL;
+    handle->key_hash = key_hash;
+    handle->field_hash = field_hash;
+    handle->rank = RANK_UNKNOWN;
+    handle->key_name = handle->field_name = (struct bytes){0};
+}
+
+/* Looks for the element in the runs of a list or stream. */
+static struct field *find_in_runs(const struct shard *shard, const struct key *key, uint64_t hash, struct bytes name, struct in_run *out) {
+    const struct part *part = kind_has_runs(kind_of(hash)) ? key_part(key, kind_of(hash)) : NULL;
+    if (!part) return NULL;
+    return (name.data ? runs_find(part, name, out) : runs_find_hash(shard, part, hash, out)) ? (struct field *)out : NULL;
+}
+
+bool handle_find(struct shard *shard, struct key *key, uint64_t hash, uint64_t field, struct bytes name, struct handle *out) {
+    struct hash_ref ref = {shard, element_of(field)};
+    enum kind kind = kind_of(ref.hash);
+    assert(kind >= KIND_STRING);
+    handle_init(out, key, hash, ref.hash);
+    if (kind == KIND_EXPIRY && !key_has_expiry(key)) return false;
+    if (kind_has_field(kind)) {
+        out->field = is_small(key) ? small_by_hash(shard, key, ref.hash) : table_find(key_fields(key, kind), ref.hash, field_has_hash, &ref);
+        if (!out->field && !is_small(key)) out->field = find_in_runs(shard, key, ref.hash, name, &out->in);
+        if (!out->field) return false;
+    }
+    handle_refresh(out);
+    return true;
+}
+
+/* True if the key's present form may have room for such an element, so that it need not get the loose form first. */
+static bool has_place(const struct key *key, enum kind kind) {
+    if (kind == KIND_NOTE) return false;
+    if (!kind_has_field(kind)) return kind == KIND_EXPIRY || !key || !is_small(key);
+    return !key || (is_small(key) && small_kind(key) == kind);
+}
+
+static void prepare(struct shard *shard, struct key_ref ref, struct key *key, uint64_t hash, struct bytes name, struct handle *out) {
+    handle_init(out, has_place(key, kind_of(hash)) ? key : key_loosen(shard, key, ref), ref.hash, hash);
+    out->key_name = ref.name;
+    out->field_name = name;
+}
+
+void handle_make_new(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field, struct bytes name, struct handle *out) {
+    prepare(shard, ref, key, field, name, out);
+    handle_refresh(out);
+}
+
+void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field, struct bytes name,
+               struct handle *out) {
+    uint64_t hash = element_of(field);
+    enum kind kind = kind_of(hash);
+    prepare(shard, ref, key, hash, name, out);
+    if (kind_has_field(kind) && out->key)
+        out->field = is_small(out->key) ? small_find(out->key, name) : table_find(key_fields(out->key, kind), hash, field_is_named, &name);
+    if (kind_has_field(kind) && out->key && !out->field && !is_small(out->key) && find_in_runs(shard, out->key, hash, name.len ? name : IN_NO_RUN, &out->in)) {
+        struct part *part = key_part(out->key, kind); /* the element may need more room than a run has */
+        out->field = runs_take_out(shard, part, &out->in, hash);
+        runs_join_order(shard, part, out->field);
+    }
+    handle_refresh(out);
+}
+
+static void *packed_of(const struct handle *handle) { return handle->field ? (void *)handle->field : handle->key; }
+
+void handle_drop_if(struct shard *shard, struct handle *handle, bool (*gone)(struct dot dot, const void *arg), const void *arg) {
+    if (handle->loose) {
+        element_drop_if(handle->loose, gone, arg, &shard->account);
+        return;
+    }
+    if (!handle->element->sibling_count || !gone(handle->element->siblings[0].dot, arg)) return;
+    if (handle->field_hash == KIND_EXPIRY) packed_drop_expiry(handle->key);
+    else if (in_small(handle)) small_drop(handle->key, handle->field);
+    else if (handle->field && is_in_run(handle->field)) run_drop(((struct in_run *)handle->field)->run, ((struct in_run *)handle->field)->place);
+    else packed_drop_write(packed_of(handle));
+    handle->view.element.sibling_count = 0;
+}
+
+void handle_reset_increments(struct handle *handle) {
+    if (handle->loose) {
+        element_reset_increments(handle->loose);
+    } else if (handle->element->increment_count) {
+        packed_reset(packed_of(handle));
+        handle_refresh(handle);
+    }
+}
+
+void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg), const void *arg) {
+    if (handle->loose) {
+        element_drop_increments_if(handle->loose, gone, arg, &shard->account);
+    } else if (handle->element->increment_count) {
+        packed_drop_counts_if(packed_of(handle), gone, arg);
+        handle_refresh(handle);
+    }
+}
+
+static void key_moved(struct shard *shard, struct handle *handle, void *to) {
+    if (!handle->key) table_insert(table_make(shard, database_of(key_name(to))), handle->key_hash, to, &shard->account);
+    else if (to != handle->key) table_replace(shard_table(shard, key_name(to)), handle->key_hash, handle->key, to);
+    handle->key = to;
+}
+
+/* The element before which this one belongs in the order. If the type has no order, it stays where it was. */
+static const void *place_in_small(const struct shard *shard, const struct handle *handle, const struct element *e) {
+    enum kind kind = kind_of(handle->field_hash);
+    if (!kind_has_order(kind)) return handle->field;
+    const struct ranked *order = small_order(handle->key);
+    uint64_t rank = order_rank(shard, kind, order, e, handle->field_name);
+    return rank < order->count ? ranked_at(order, rank) : NULL;
+}
+
+/* Stores the element in a small collection. False if it does not fit. */
+static bool put_small(struct shard *shard, struct handle *handle, const struct element *e) {
+    const struct sibling *s = e->siblings;
+    struct small_write write = {handle->field_name, bytes_of(s->data, s->len), handle->field_hash, s->dot, s->clock};
+    void *small = handle->key;
+    if (!small_takes(small, handle->field, &write)) return false;
+    if (small)
+        handle->field = small_put(&small, handle->field, place_in_small(shard, handle, e), &write, &shard->account);
+    else
+        handle->field = small_first(small = small_new(handle->key_name, NULL, kind_of(handle->field_hash), &write, &shard->account));
+    key_moved(shard, handle, small);
+    handle->view.one = (struct sibling){s->dot, s->clock, (uint8_t *)(uintptr_t)small_value(handle->field).data, s->len};
+    handle->view.element = (struct element){.siblings = &handle->view.one, .sibling_count = 1};
+    return true;
+}
+
+static bool has_loose_key(const struct handle *handle) { return handle->key && form_of(handle->key) == FORM_LOOSE; }
+
+/* Makes a field of an element that is being changed, and that is in a run. */
+static void leave_run(struct shard *shard, struct handle *handle) {
+    handle->field = runs_take_out(shard, key_part(handle->key, kind_of(handle->field_hash)), (struct in_run *)handle->field, handle->field_hash);
+}
+
+/* Gives an element that is being changed a place of its own, outside of small collections and runs. */
+static void stand_alone(struct shard *shard, struct handle *handle) {
+    enum kind kind = kind_of(handle->field_hash);
+    if (!has_loose_key(handle)) {
+        handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
+        handle->field = table_find(key_fields(handle->key, kind), handle->field_hash, field_is_named, &handle->field_name);
+        struct part *part = key_part(handle->key, kind);
+        if (handle->field && kind_has_order(kind)) part_leave_order(shard, part, handle->field);
+        if (!handle->field) handle->field = find_in_runs(shard, handle->key, handle->field_hash, handle->field_name, &handle->in);
+        if (handle->field) part->live -= !handle->was_live; /* it is new, and handle_end_change will count it */
+        if (handle->field) part->timed += (uint32_t)handle->was_timed - element_is_timed(field_element(handle->field, &handle->view));
+    }
+    if (handle->field && is_in_run(handle->field)) leave_run(shard, handle);
+    handle_refresh(handle);
+}
+
+/* Adds a new element to a run. False if it does not fit. */
+static bool put_in_run(struct shard *shard, struct handle *handle, const struct element *e) {
+    enum kind kind = kind_of(handle->field_hash);
+    const struct sibling *s = e->siblings;
+    if (handle->field || !kind_has_runs(kind) || !e->sibling_count || e->increment_count || !run_takes(handle->field_name, s->len)) return false;
+    struct run_write write = {handle->field_name, bytes_of(s->data, s->len), s->dot, s->clock};
+    runs_add(shard, part_make(shard, handle->key, kind), handle->rank, &write, &handle->in);
+    handle->field = (struct field *)&handle->in;
+    handle->view.one = (struct sibling){s->dot, s->clock, (uint8_t *)(uintptr_t)run_value(handle->in.run, handle->in.place).data, s->len};
+    handle->view.element = (struct element){.siblings = &handle->view.one, .sibling_count = 1};
+    handle->element = &handle->view.element;
+    return true;
+}
+
+static void put_packed(struct shard *shard, struct handle *handle, const struct element *e, const struct element *expiry) {
+    enum kind kind = kind_of(handle->field_hash);
+    bool is_field = kind_has_field(kind);
+    uint64_t hash = is_field ? handle->field_hash : handle->key_hash;
+    struct bytes name = is_field ? handle->field_name : handle->key_name;
+    void *old = is_field ? (void *)handle->field : handle->key, *item = old;
+    struct table *table = is_field ? &part_make(shard, handle->key, kind)->elements : old ? shard_table(shard, name) : table_make(shard, database_of(name));
+    if (!old)
+        table_insert(table, hash, item = packed_new(name, e, expiry, &shard->account), &shard->account);
+    else if (!packed_renew(&item, name, e, expiry, &shard->account))
+        table_replace(table, hash, old, item);
+    if (is_field)
+        handle->field = item;
+    else
+        handle->key = item;
+    handle_refresh(handle);
+}
+
+/* Stores the new content of an element that is not loose, in the smallest form that has room for it. A packed key also has
+ * its expiry, or its string, which stays as it is. */
+static void put_compact(struct shard *shard, struct handle *handle, const struct element *e) {
+    struct view view;
+    static const struct element nothing;
+    if (kind_has_field(kind_of(handle->field_hash))) {
+        if (!has_loose_key(handle) && put_small(shard, handle, e)) return;
+        if (!has_loose_key(handle)) stand_alone(shard, handle);
+        if (!put_in_run(shard, handle, e)) put_packed(shard, handle, e, NULL);
+    } else if (in_small(handle)) {
+        struct key *old = handle->key;
+        key_moved(shard, handle, small_copy(old, e, &shard->account));
+        key_free(shard, old);
+        handle_refresh(handle);
+    } else if (handle->field_hash == KIND_EXPIRY) {
+        put_packed(shard, handle, handle->key ? key_string_element(handle->key, &view) : &nothing, e);
+    } else {
+        put_packed(shard, handle, e, handle->key ? key_expiry_element(handle->key, &view) : NULL);
+    }
+}
+
+static struct element *handle_loosen(struct shard *shard, struct handle *handle) {
+    enum kind kind = kind_of(handle->field_hash);
+    if (handle->loose) return handle->loose;
+    if (kind_has_field(kind)) {
+        stand_alone(shard, handle);
+        handle->field = field_loosen(shard, &part_make(shard, handle->key, kind)->elements, handle->field, handle->field_hash, handle->field_name);
+    } else {
+        handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
+    }
+    handle_refresh(handle);
+    return handle->loose;
+}
+
+void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value) {
+    if (handle->loose || handle->element->sibling_count) {
+        element_add(handle_loosen(shard, handle), dot, clock, value, &shard->account);
+        return;
+    }
+    struct sibling one = {dot, clock, (uint8_t *)(uintptr_t)value.data, (uint32_t)value.len};
+    struct element with = *handle->element;
+    with.siblings = &one;
+    with.sibling_count = 1;
+    put_compact(shard, handle, &with);
+}
+
+static void put_increment(struct shard *shard, struct handle *handle, const struct increment *i) {
+    if (kind_has_field(kind_of(handle->field_hash))) stand_alone(shard, handle);
+    bool room = handle->element->increment_count < PACKED_COUNTS_MAX || element_increment(handle->element, i->replica);
+    if (handle->loose || !room || !packed_takes_count(i)) {
+        element_put_increment(handle_loosen(shard, handle), i, &shard->account);
+        return;
+    }
+    struct element with = *handle->element;
+    with.increments = handle->view.counts;
+    element_place_increment(&with, i);
+    put_compact(shard, handle, &with);
+}
+
+void handle_join_increment(struct shard *shard, struct handle *handle, const struct increment *from) {
+    /* not the whole context: it includes writes that a FLUSHALL saw, and whose floors are still to come */
+    uint64_t applied = vclock_get(&shard->context.applied, from->replica);
+    struct increment joined;
+    if (increment_heard(element_increment(handle->element, from->replica), from, applied, &joined)) put_increment(shard, handle, &joined);
+}
+
+void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, uint64_t clock, __int128 by) {
+    const struct increment *mine = element_increment(handle->element, shard->config.self);
+    struct increment next = mine ? *mine : (struct increment){.replica = shard->config.self};
+    increment_increase(&next, n, clock, by);
+    put_increment(shard, handle, &next);
+}
+
+void handle_settle(struct shard *shard, struct handle *handle, bool key_was_live) {
+    if (handle->field && !in_small(handle)) field_settle(shard, handle->key, handle->field, handle->field_hash);
+    if (handle->key) key_shape(shard, handle->key, handle->key_hash, key_was_live);
+}
+
+static uint64_t *cell_of(struct shard *shard, const struct handle *handle) {
+    return &shard->cells[cell_index(handle->key_hash, handle->field_hash)];
+}
+
+uint64_t handle_hash(const struct shard *shard, const struct handle *handle) {
+    if (!handle->element->sibling_count && !handle->element->increment_count) return 0;
+    return element_hash(handle->element, shard->config.replicas, handle->key_hash, handle->field_hash);
+}
+
+/* ------------------------------------------------------------ changes */
+
+#define PUT_OFF_BYTES 1024u /* hashing a string of this length takes 100 ns */
+
+static bool is_put_off(const struct shard *shard, const struct handle *handle) {
+    return shard->put_off.key_hash == handle->key_hash && shard->put_off.field_hash == handle->field_hash;
+}
+
+const uint64_t *shard_cells(const struct shard *shard) {
+    struct element_name *name = (struct element_name *)(uintptr_t)&shard->put_off;
+    struct handle handle;
+    if (!name->field_hash) return shard->cells;
+    handle_init(&handle, shard_key_by_hash(shard, name->key_hash), name->key_hash, name->field_hash);
+    handle_refresh(&handle);
+    *name = (struct element_name){0};
+    *cell_of((struct shard *)(uintptr_t)shard, &handle) += handle_hash(shard, &handle);
+    return shard->cells;
+}
+
+/* Returns the element's hash, or 0 if it is added to its cell later. Clients that watch keys compare hashes, so while there are such clients the hash is computed at once. */
+static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle) {
+    const struct element *e = handle->element;
+    if (handle->field_hash != KIND_STRING || !e->sibling_count || e->siblings->len < PUT_OFF_BYTES || shard->watched) return handle_hash(shard, handle);
+    shard_cells(shard);
+    shard->put_off = (struct element_name){handle->key_hash, handle->field_hash};
+    return 0;
+}
+
+void handle_begin_change(struct shard *shard, struct handle *handle) {
+    handle->was_live = element_live(handle->element);
+    handle->was_timed = handle->field && element_is_timed(handle->element);
+    handle->was_expiring = handle->element->sibling_count > 0;
+    handle->was_due = handle->field_hash == KIND_EXPIRY ? expiry_latest(handle->element) : EXPIRY_NEVER;
+    if (shard->watched) shard_cells(shard);
+    handle->was_hash = is_put_off(shard, handle) ? 0 : handle_hash(shard, handle);
+    if (is_put_off(shard, handle)) shard->put_off = (struct element_name){0};
+    *cell_of(shard, handle) -= handle->was_hash;
+    ages_begin_change(shard, handle);
+    if (handle->field && handle->was_live && kind_has_order(kind_of(handle->field_hash)) && !in_small(handle) && !is_in_run(handle->field))
+        part_leave_order(shard, key_part(handle->key, kind_of(handle->field_hash)), handle->field);
+}
+
+/* Clients wait for entries and items. Parts of consumer groups, and notes, wake none of them. */
+static void tell_listener(const struct shard *shard, const struct handle *handle) {
+    if (kind_of(handle->field_hash) == KIND_GROUP || kind_of(handle->field_hash) == KIND_NOTE) return;
+    const struct sibling *newest = element_newest(handle->element, shard->config.replicas);
+    uint16_t writer = newest ? dot_replica(newest->dot) : handle->element->increments->replica;
+    shard->listener->added(shard->listener->arg, handle->key_hash, type_of_kind(kind_of(handle->field_hash)), writer);
+}
+
+void handle_end_change(struct shard *shard, struct handle *handle) {
+    forget_later(shard, handle);
+    uint64_t hash = hash_or_put_off(shard, handle);
+    *cell_of(shard, handle) += hash;
+    if (shard->watched && hash != handle->was_hash) watched_changed(shard, handle, hash - handle->was_hash);
+    shard->held.touched = true;
+    if (handle->field_hash == KIND_EXPIRY) expiry_end_change(shard, handle);
+    bool live = element_live(handle->element);
+    shard->elements += (uint64_t)live - (uint64_t)handle->was_live;
+    if (!handle->field) return;
+    ages_end_change(shard, handle);
+    if (shard->listener && live) tell_listener(shard, handle);
+    if (shard->unread && live && kind_of(handle->field_hash) == KIND_ENTRY) unread_added(shard, handle->key_hash, field_name(handle->field));
+    if (in_small(handle)) return;
+    struct part *part = key_part(handle->key, kind_of(handle->field_hash));
+    part->timed += (uint32_t)element_is_timed(handle->element) - handle->was_timed;
+    if (live && !handle->was_live) part->live++;
+    if (!live && handle->was_live) {
+        assert(part->live > 0);
+        part->live--;
+    }
+    if (live && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
+}
+
+static void each_small(struct shard *shard, struct key *key, uint64_t hash, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
+    struct small_walk walk = small_walk(key);
+    enum kind kind = small_kind(key);
+    for (struct field *field; (field = small_next(&walk));) {
+        struct handle handle;
+        handle_field(shard, key, hash, kind, field, &handle);
+        visit(shard, &handle, arg);
+    }
+}
+
+struct bytes handle_field(const struct shard *shard, struct key *key, uint64_t hash, enum kind kind, struct field *field, struct handle *out) {
+    struct in_run *in = (struct in_run *)field;
+    if (!is_in_run(field)) {
+        handle_init(out, key, hash, field_hash(shard, field, kind));
+        out->field = field;
+        handle_refresh(out);
+        return field_name(field);
+    }
+    struct run_write w = run_read(in->run, in->place, in->name); /* its name and its write at once */
+    handle_init(out, key, hash, shard_field_hash(shard, kind, w.name));
+    out->field = field;
+    out->loose = NULL;
+    out->element = &out->view.element;
+    out->view.element = (struct element){.siblings = &out->view.one, .sibling_count = 1};
+    out->view.one = (struct sibling){w.dot, w.clock, (uint8_t *)(uintptr_t)w.value.data, (uint32_t)w.value.len};
+    return w.name;
+}
+
+static void each_field(struct shard *shard, struct key *key, uint64_t hash, const struct part *part, bool live_only,
+                       void (*visit)(struct shard *, struct handle *, void *), void *arg) {
+    struct part_walk walk = {.part = part};
+    for (struct field *field; (field = part_next(&walk));) {
+        if (live_only && !field_live(field)) continue;
+        struct handle handle;
+        handle_field(shard, key, hash, part->kind, field, &handle);
+        visit(shard, &handle, arg);
+    }
+}
+
+/* Dead elements may be many, and computing a field's hash takes longer than looking whether it is live. */
+static void each_element(struct shard *shard, struct key *key, bool live_only, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
+    uint64_t hash = key_hash(shard, key);
+    struct handle handle;
+    if (handle_find(shard, key, hash, KIND_STRING, (struct bytes){0}, &handle)) visit(shard, &handle, arg);
+    if (handle_find(shard, key, hash, KIND_EXPIRY, (struct bytes){0}, &handle)) visit(shard, &handle, arg);
+    if (is_small(key)) each_small(shard, key, hash, visit, arg);
+    for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
+        each_field(shard, key, hash, part, live_only, visit, arg);
+}
+
+void key_each(struct shard *shard, struct key *key,
+              void (*visit)(struct shard *, struct handle *, void *), void *arg) {
+    each_element(shard, key, false, visit, arg);
+}
+
+void key_each_live(struct shard *shard, struct key *key, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
+    each_element(shard, key, true, visit, arg);
+}

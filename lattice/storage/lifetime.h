@@ -1,0 +1,57 @@
+/* Decides when a key ends, from its expiries and the marks of its writes (marks.h). The result depends on the content alone, so nodes
+ * with equal writes agree.
+ *
+ * Most keys end at their latest expiry, or never if they have none. Concurrent writes make three exceptions:
+ *
+ *   SET k x EX 9  and a later  SET k y      An expiry belongs to its value. The loser's expiry does not count.
+ *   INCR k        and          DEL k        If the key had an expiry, DEL has removed that, too. A key with only timed writes and no
+ *                                           expiry is an **orphan**, and absent. mend.c then writes the old expiry again, as a weak one.
+ *   a weak expiry and          SADD k a     A weak expiry counts only while all writes are timed; of a string, the winner.
+ *
+ * Such a key has the loose form, and a **verdict** that says which expiry counts. So reads of other keys never look at marks.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_LIFETIME_H
+#define ANNEAL_LATTICE_LIFETIME_H
+
+#include "lattice/values/element.h"
+#include "lattice/values/marks.h"
+
+struct shard;
+struct key;
+
+enum verdict {
+    VERDICT_LATEST, /* the latest expiry counts, if there is one */
+    VERDICT_NEVER,  /* none of the expiries counts */
+    VERDICT_ORPHAN,
+    VERDICT_SIBLING, /* plus n: the sibling n of the expiry counts */
+};
+#define EXPIRY_OF_ORPHAN 0
+
+uint16_t lifetime_verdict(const struct shard *shard, const struct key *key);
+int64_t lifetime_end(const struct key *key, uint16_t verdict);
+/* True if the key is live, its value is timed, and it has no expiry that was meant for that, except weak ones. */
+bool lifetime_lacks_expiry(const struct shard *shard, const struct key *key);
+/* True if the expiry, which need not be there, is meant for the value that the key has. */
+bool lifetime_would_count(const struct shard *shard, const struct key *key, const struct sibling *expiry);
+/* True if the live key has several expiries, and one of them was meant for another value. */
+bool lifetime_has_losers(const struct shard *shard, const struct key *key);
+/* The clock, with its mark, for an expiry that a client gives to this visible key now. */
+uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key);
+/* The same for a weak one. If it `covers` the key, it also counts for the writes that are not timed. */
+uint64_t lifetime_weak_clock(const struct shard *shard, const struct key *key, int64_t written_ms, bool covers);
+
+/* True if the element is live, and all its live writes were made under an expiry. */
+static inline bool element_is_timed(const struct element *e) {
+    bool any = e->sibling_count > 0;
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (!(e->siblings[i].clock & MARK_TIMED)) return false;
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        if (!increment_live(&e->increments[i])) continue;
+        if (!(e->increments[i].clock & MARK_TIMED)) return false;
+        any = true;
+    }
+    return any;
+}
+
+#endif

@@ -1,0 +1,108 @@
+/* The packed form of a key or a field: name, value and expiry in a single allocation. Most keys and fields have it. It has
+ * room for one write, the increments of up to 8 replicas, and, for a key, one expiry. Example: after SET k v, the key takes
+ * 15 bytes more than name and value.
+ *
+ *   packed := form | name length | name | expiry | write | counts          the form says which of the last three are there
+ *   expiry := time (8) | replica | counter | lead | tick       its clock was `lead` milliseconds before the time; `tick` is clock_rest
+ *   write  := value length | dot | value
+ *   counts := length of what follows | count+
+ *   count  := dot | gen | total | floor_n | floor                one replica's entry: its n is the dot's counter. No floor if floor_n is 0
+ *   dot    := replica | counter | clock (8)
+ *
+ * Lengths, replicas, counters, lead, tick, gen and floor_n are varints. Totals and floors take 8 to 16 bytes. An expiry
+ * takes about 16 bytes, a count about 23. Concurrent writes and counters of more replicas need the loose form (shard_state.h).
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_PACKED_H
+#define ANNEAL_LATTICE_PACKED_H
+
+#include <assert.h>
+#include <endian.h>
+
+#include "lattice/values/element.h"
+#include "lattice/values/varint.h"
+
+#define PACKED_COUNTS_MAX 8u
+
+/* The first byte of a key or field. What is removed keeps its bytes for the moment: the item is rewritten without them
+ * after the last change. */
+enum form {
+    FORM_LOOSE = 0,
+    FORM_PACKED = 1, /* clear: a small collection, or an element of one (small.h) */
+    FORM_TIMED = 2,   /* there are bytes for an expiry, */
+    FORM_EXPIRY = 4,  /* and it is valid */
+    FORM_WRITTEN = 8, /* there are bytes for a write, */
+    FORM_WRITE = 16,  /* and it is valid */
+    FORM_COUNTED = 32, /* there are bytes for counts, */
+    FORM_COUNT = 64,   /* and some are live. If this is clear, all are reset: read floor_n as n, and floor as total */
+    FORM_HOLES = 128,  /* some counts were removed: their replica is 0 */
+};
+
+/* The first byte of a key or field in any form. */
+static inline unsigned form_of(const void *item) { return *(const uint8_t *)item; }
+
+#define EXPIRY_BYTES 8 /* the value of an expiry: big-endian milliseconds */
+static inline int64_t expiry_time(const uint8_t at[EXPIRY_BYTES]) {
+    uint64_t big_endian;
+    memcpy(&big_endian, at, sizeof big_endian);
+    return (int64_t)be64toh(big_endian);
+}
+
+/* form_of and the next five functions work for small collections as well. */
+static inline struct bytes packed_name(const void *packed) {
+    const uint8_t *at = (const uint8_t *)packed + 1;
+    assert(form_of(packed) != FORM_LOOSE);
+    size_t len = varint_take(&at);
+    return bytes_of(at, len);
+}
+const uint8_t *packed_skip_expiry(const uint8_t *at);
+/* The part behind the name and the expiry. */
+static inline const uint8_t *packed_content(const void *packed) {
+    struct bytes name = packed_name(packed);
+    return form_of(packed) & FORM_TIMED ? packed_skip_expiry(name.data + name.len) : name.data + name.len;
+}
+/* how many bytes form, name and expiry take; `expiry` may be NULL */
+size_t packed_head_size(struct bytes name, const struct element *expiry);
+/* writes form, name and expiry; returns where the content goes */
+uint8_t *packed_put_head(uint8_t *packed, unsigned form, struct bytes name, const struct element *expiry);
+
+struct dot packed_dot(const void *packed); /* the dot of its write or of its first count, even if removed; 0 if it never had one */
+size_t packed_size(const void *packed);
+static inline bool packed_live(const void *packed) { return form_of(packed) & (FORM_WRITE | FORM_COUNT); }
+bool packed_empty(const void *packed); /* all was removed, so the owner of the table should free it */
+static inline bool packed_has_slack(const void *packed) {
+    unsigned form = form_of(packed), places = form & (FORM_TIMED | FORM_WRITTEN);
+    return form & FORM_HOLES || places << 1 != (form & (FORM_EXPIRY | FORM_WRITE));
+}
+const uint8_t *packed_expiry(const void *packed); /* points to the time, EXPIRY_BYTES; NULL if there is none */
+
+/* False for an entry with a floor but no floor_n, which the packed form cannot store. This code makes none; a peer could
+ * send one. */
+static inline bool packed_takes_count(const struct increment *i) { return i->floor_n || !i->floor; }
+/* True if the packed form has room for the element. An expiry fits if it has one sibling. */
+bool packed_takes(const struct element *e);
+/* `expiry` may be NULL. */
+void *packed_new(struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
+/* Replaces the content of *packed. True if its size stayed the same, so that it was written in place; else *packed is a new
+ * allocation. `name` must be the name that it has. A value may point into *packed only if it is the one that lies there, and
+ * the expiry does not change. */
+bool packed_renew(void **packed, struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
+void packed_free(void *packed, struct mem_account *account);
+
+/* Remove the expiry, remove the write, reset all counts, remove some counts. The item stays where it is. */
+void packed_drop_expiry(void *packed);
+void packed_drop_write(void *packed);
+void packed_reset(void *packed);
+void packed_drop_counts_if(void *packed, bool (*gone)(const struct increment *i, const void *arg), const void *arg);
+
+/* Shows a packed element as a struct element, for reading. The caller puts it on the stack, and need not initialise it. It
+ * must not be copied or moved, because `element` points into it. */
+struct view {
+    struct element element;
+    struct sibling one;
+    struct increment counts[PACKED_COUNTS_MAX];
+};
+const struct element *packed_view(const void *packed, struct view *view);
+const struct element *packed_view_expiry(const void *packed, struct view *view);
+
+#endif

@@ -1,0 +1,240 @@
+/* Reads for clients. They hide expired keys and removed elements. */
+
+#include "lattice/values/score.h"
+#include "lattice/shard_state.h"
+
+/* ----------------------------------------------------------------- reading */
+
+int64_t key_expiry(const struct key *key) {
+    if (form_of(key) != FORM_LOOSE) {
+        const uint8_t *at = packed_expiry(key);
+        return at ? expiry_time(at) : EXPIRY_NEVER;
+    }
+    return key->verdict ? lifetime_end(key, key->verdict) : expiry_latest(&key->expiry);
+}
+
+struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct key *key = shard_key_by_ref(shard, ref);
+    if (!key || !key_visible(key, now_ms) || key_is_partial(&shard->ghosts, ref.hash)) return NULL;
+    return held_may_hide(&shard->held, now_ms) && held_is_hidden(shard, ref.hash) ? NULL : key;
+}
+
+struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_peek(shard, ref, now_ms);
+    if (key) key_used(shard, key, ref.hash);
+    return key;
+}
+
+bool key_is_counter(const struct key *key) {
+    struct view view;
+    return element_has_increments(key_string_element(key, &view));
+}
+
+struct bytes key_string(const struct shard *shard, const struct key *key, struct scratch *scratch) {
+    shard_assert_held(shard);
+    struct view view;
+    return type_table[KEY_STRING].read(key_string_element(key, &view), shard->config.replicas, scratch);
+}
+
+struct bytes field_value(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch) {
+    shard_assert_held(shard);
+    const struct in_run *in = (const struct in_run *)field;
+    struct view view;
+    if (!type_table[type].read) return (struct bytes){0};
+    if (is_in_run(field)) return run_value(in->run, in->place); /* there is only one write, and it is read as it is */
+    return type_table[type].read(field_element(field, &view), shard->config.replicas, scratch);
+}
+
+struct bytes field_text(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch) {
+    struct scratch value;
+    struct bytes read = field_value(shard, type, field, type_table[type].print ? &value : scratch);
+    return type_table[type].print ? type_table[type].print(read, scratch) : read;
+}
+
+double field_score(const struct shard *shard, const struct field *field) {
+    shard_assert_held(shard);
+    struct view view;
+    return score_of(field_element(field, &view), shard->config.replicas);
+}
+
+/* True if the key is a small collection of this type. */
+static bool is_small_of(const struct key *key, enum key_type type) { return is_small(key) && small_kind(key) == type_kind(type); }
+
+/* In Redis 7.0 only hashes and sorted sets are ever a listpack. */
+const char *key_encoding(const struct key *key, enum key_type type) {
+    return (type == KEY_HASH || type == KEY_ZSET) && is_small_of(key, type) ? "listpack" : type_table[type].encoding;
+}
+
+uint64_t key_field_count(const struct key *key, enum key_type type) {
+    if (is_small_of(key, type)) return small_count(key);
+    const struct part *part = key_part(key, type_kind(type));
+    return part ? part->live : 0;
+}
+
+struct field *key_field(const struct shard *shard, const struct key *key, enum key_type type, struct bytes name) {
+    shard_assert_held(shard);
+    if (is_small_of(key, type)) return small_find(key, name);
+    uint64_t hash = shard_field_hash(shard, type_kind(type), name);
+    struct field *field = table_find(key_fields(key, type_kind(type)), hash, field_is_named, &name);
+    if (!field && kind_has_runs(type_kind(type))) return order_find(key_order(key, type), name);
+    return field && field_live(field) ? field : NULL;
+}
+
+struct dot key_field_dot(const struct shard *shard, const struct key *key, const struct field *field) {
+    shard_assert_held(shard);
+    struct view view;
+    const struct element *e = is_small(key) ? small_view(key, field, &view) : field_element(field, &view);
+    const struct sibling *newest = element_newest(e, shard->config.replicas);
+    return newest ? newest->dot : (struct dot){0};
+}
+
+uint64_t key_field_rank(const struct shard *shard, const struct key *key, enum key_type type, const struct field *field) {
+    shard_assert_held(shard);
+    struct view view;
+    if (!is_small(key)) return part_rank(shard, key_part(key, type_kind(type)), field);
+    return order_rank(shard, type_kind(type), small_order(key), field_element(field, &view), field_name(field));
+}
+
+const struct ranked *key_order(const struct key *key, enum key_type type) {
+    static const struct ranked nothing;
+    if (is_small_of(key, type)) return small_order(key);
+    const struct part *part = key_part(key, type_kind(type));
+    return part ? part->order : &nothing;
+}
+
+uint64_t key_fields_below(const struct key *key, enum key_type type, struct bytes name) { return order_below(key_order(key, type), name); }
+
+/* *at has two offsets into the key: of the next element, and of the end. */
+static struct field *small_at(const struct key *key, size_t *at) {
+    const uint8_t *from = (const uint8_t *)key;
+    struct small_walk walk = *at ? (struct small_walk){from + (*at & UINT32_MAX), from + (*at >> 32)} : small_walk(key);
+    struct field *field = small_next(&walk);
+    *at = (size_t)(walk.end - from) << 32 | (size_t)(walk.at - from);
+    return field;
+}
+
+struct field *key_field_next(const struct key *key, enum key_type type, size_t *at) {
+    struct field *field;
+    if (is_small_of(key, type)) return small_at(key, at);
+    if (kind_has_runs(type_kind(type))) return *at < key_order(key, type)->count ? order_at(key_order(key, type), (*at)++) : NULL;
+    while ((field = table_next(key_fields(key, type_kind(type)), at)))
+        if (field_live(field)) return field;
+    return NULL;
+}
+
+/* The counts change meanwhile, so for a moment the others may seem to have more than there are. */
+static uint64_t without(uint64_t all, uint64_t others) { return all > others ? all - others : 0; }
+static uint64_t shown(const uint64_t *all, const uint64_t *hidden) {
+    return without(__atomic_load_n(all, __ATOMIC_RELAXED), __atomic_load_n(hidden, __ATOMIC_RELAXED));
+}
+
+uint64_t shard_key_count(const struct shard *shard) { return shown(&shard->live, &shard->hidden.keys); }
+uint64_t shard_expiring_count(const struct shard *shard) { return shown(&shard->timed, &shard->hidden.timed); }
+
+struct database_counts shard_database_counts(const struct shard *shard, unsigned database) {
+    struct database_counts others = {0};
+    for (const struct base *base = __atomic_load_n(&shard->bases, __ATOMIC_ACQUIRE); base; base = base->next) {
+        struct database_counts counts = {shown(&base->live, &base->hidden.keys), shown(&base->timed, &base->hidden.timed)};
+        if (base->database == database) return counts;
+        others.keys += counts.keys;
+        others.expiring += counts.expiring;
+    }
+    if (database) return (struct database_counts){0};
+    return (struct database_counts){without(shard_key_count(shard), others.keys), without(shard_expiring_count(shard), others.expiring)};
+}
+
+static const struct table *keys_of(const struct shard *shard, unsigned database) {
+    static const struct table none;
+    const struct base *base = database ? base_find(shard, database) : NULL;
+    return !database ? &shard->keys : base ? &base->keys : &none;
+}
+
+/* True if KEYS, SCAN and RANDOMKEY show the key. */
+static bool is_listed(const struct shard *shard, const struct key *key, int64_t now_ms) { return key_visible(key, now_ms) && !key_is_purged(shard, key); }
+
+static struct key *next_listed(const struct shard *shard, const struct table *table, size_t *at, int64_t now_ms) {
+    struct key *key;
+    while ((key = table_next(table, at)))
+        if (is_listed(shard, key, now_ms)) return key;
+    return NULL;
+}
+
+#define RANDOM_TRIES 32
+
+struct key *shard_key_random(struct shard *shard, unsigned database, struct rng *rng, int64_t now_ms) {
+    shard_assert_held(shard);
+    const struct table *table = keys_of(shard, database);
+    for (int i = 0; i < RANDOM_TRIES; i++) {
+        struct key *key = table_random(table, rng);
+        if (key && is_listed(shard, key, now_ms)) return key;
+    }
+    size_t at = table->count ? (size_t)rng_below(rng, table_end(table)) : 0;
+    struct key *key = next_listed(shard, table, &at, now_ms);
+    at = 0;
+    return key ? key : next_listed(shard, table, &at, now_ms);
+}
+
+struct key *shard_key_next(struct shard *shard, struct keys_at *at, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct key *key;
+    while ((key = keys_next(shard, at)))
+        if (is_listed(shard, key, now_ms)) return key;
+    return NULL;
+}
+
+struct field *key_field_random(const struct key *key, enum key_type type, struct rng *rng) {
+    if (is_small_of(key, type)) return ranked_at(small_order(key), rng_below(rng, small_count(key)));
+    const struct table *table = key_fields(key, type_kind(type));
+    for (int i = 0; i < RANDOM_TRIES; i++) {
+        struct field *field = table_random(table, rng);
+        if (field && field_live(field)) return field;
+    }
+    size_t at = table->count ? (size_t)rng_below(rng, table_end(table)) : 0;
+    struct field *field = key_field_next(key, type, &at);
+    at = 0;
+    return field ? field : key_field_next(key, type, &at);
+}
+
+struct key_visit {
+    const struct shard *shard;
+    void (*visit)(struct key *key, void *arg);
+    void *arg;
+    int64_t now_ms;
+};
+
+static void visit_visible(void *item, void *arg) {
+    const struct key_visit *v = arg;
+    if (is_listed(v->shard, item, v->now_ms)) v->visit(item, v->arg);
+}
+
+uint32_t shard_key_scan(struct shard *shard, unsigned database, uint32_t cursor, size_t want, int64_t now_ms,
+                        void (*visit)(struct key *key, void *arg), void *arg) {
+    shard_assert_held(shard);
+    struct key_visit v = {shard, visit, arg, now_ms};
+    return table_scan(keys_of(shard, database), cursor, want, visit_visible, &v);
+}
+
+struct field_visit {
+    void (*visit)(struct field *field, void *arg);
+    void *arg;
+};
+
+static void visit_live(void *item, void *arg) {
+    const struct field_visit *v = arg;
+    struct field *field = item;
+    if (field_live(field)) v->visit(field, v->arg);
+}
+
+uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum key_type type, uint32_t cursor, size_t want,
+                        void (*visit)(struct field *field, void *arg), void *arg) {
+    struct field_visit v = {visit, arg};
+    if (is_small_of(key, type)) {
+        struct small_walk walk = small_walk(key);
+        /* The key may have become small since the scan began. Elements before the cursor were visited then. */
+        for (struct field *field; (field = small_next(&walk));)
+            if (!cursor || table_tag(field_hash(shard, field, type_kind(type))) >= cursor) visit(field, arg);
+        return TABLE_TAGS;
+    }
+    return table_scan(key_fields(key, type_kind(type)), cursor, want, visit_live, &v);
+}

@@ -1,0 +1,107 @@
+/* A small hash, set or sorted set in a single allocation, such as a session or a cart. It begins like a packed key
+ * (packed.h); its elements are where that has the string's value.
+ *
+ *   small   := form | name length | name | expiry | bytes of elements (2) | count | kind | element* | base
+ *   base    := replica | counter | clock (8)                      of one write
+ *   element := 2 * (name length + 1) | size of the element | high byte of the field's hash | name | value | stamp
+ *   stamp   := 0 to 63: the dot's counter is so much greater than the base's; replica and clock are equal
+ *              or n bytes that say how dot and clock differ from the base's, and then 64 + n
+ *              128 is added if the element was removed. It keeps its bytes until the last change is done
+ *
+ * Example: HSET k f 1 g 2 writes two elements with one clock and consecutive counters. So each takes 4 bytes more than its
+ * name and value. Elements of later writes take about 8 bytes more. When a command has written all elements anew, its first
+ * write becomes the base.
+ *
+ * Each element has one write and no increments. A key that needs more changes to the loose form: after concurrent writes,
+ * HINCRBY, long values, or with many elements.
+ *
+ * A pointer to an element points into the collection. Its first byte is even and not 0, which tells it from packed and
+ * loose fields. If the type has an order, the elements are stored in that order.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_SMALL_H
+#define ANNEAL_LATTICE_SMALL_H
+
+#include "lattice/storage/packed.h"
+#include "lattice/values/type.h"
+
+#define SMALL_COUNT_MAX 32u /* elements; a search reads all of them */
+#define SMALL_BYTES_MAX 1024u
+#define SMALL_NAME_MAX 126u
+#define SMALL_ELEMENT_MAX 224u /* bytes of name and value */
+
+/* For a key: true if it is a small collection. For a field: true if it is in one. */
+static inline bool is_small(const void *item) { return form_of(item) && !(form_of(item) & FORM_PACKED); }
+
+#define SMALL_COUNT_AT 2 /* offsets in packed_content */
+#define SMALL_KIND_AT 3
+static inline uint32_t small_count(const void *small) { return packed_content(small)[SMALL_COUNT_AT]; } /* without removed ones */
+static inline enum kind small_kind(const void *small) { /* all elements are of this kind */
+    const uint8_t *at = packed_content(small) + SMALL_KIND_AT;
+    return (enum kind)varint_take(&at);
+}
+size_t small_size(const void *small);
+void small_free(void *small, struct mem_account *account);
+
+/* ---------------------------------------------------------------- elements */
+
+enum small_stamp { STAMP_LONG = 64, STAMP_GONE = 128 };
+
+static inline size_t small_element_size(const void *element) { return ((const uint8_t *)element)[1]; }
+static inline struct bytes small_name(const void *element) { return bytes_of((const uint8_t *)element + 3, *(const uint8_t *)element / 2u - 1); }
+/* The last byte of the stamp. It says how many bytes are before it. */
+static inline const uint8_t *small_stamp(const void *element) { return (const uint8_t *)element + small_element_size(element) - 1; }
+static inline struct bytes small_value(const void *element) {
+    struct bytes name = small_name(element);
+    const uint8_t *from = name.data + name.len, *stamp = small_stamp(element);
+    return bytes_of(from, (size_t)(stamp - from) - (*stamp & STAMP_LONG ? *stamp & (STAMP_LONG - 1u) : 0));
+}
+static inline bool small_live(const void *element) { return !(*small_stamp(element) & STAMP_GONE); }
+static inline bool small_may_have_hash(const void *element, uint64_t hash) { return ((const uint8_t *)element)[2] == hash >> 56; }
+
+/* Goes through the elements, without removed ones. The caller may remove them on the way. */
+struct small_walk {
+    const uint8_t *at, *end;
+};
+static inline struct small_walk small_walk(const void *small) {
+    const uint8_t *bytes = packed_content(small), *at = bytes + SMALL_KIND_AT;
+    varint_take(&at);
+    return (struct small_walk){at, at + (bytes[0] | (size_t)bytes[1] << 8)};
+}
+static inline void *small_next(struct small_walk *walk) {
+    while (walk->at < walk->end) {
+        const uint8_t *element = walk->at;
+        walk->at += small_element_size(element);
+        if (small_live(element)) return (void *)(uintptr_t)element;
+    }
+    return NULL;
+}
+static inline void *small_first(const void *small) {
+    struct small_walk walk = small_walk(small);
+    return small_next(&walk);
+}
+void *small_find(const void *small, struct bytes name); /* NULL if there is none */
+/* Shows the element as a struct element. If `small` is NULL, it has no dot and no clock. */
+const struct element *small_view(const void *small, const void *element, struct view *view);
+
+/* ----------------------------------------------------------------- changes */
+
+struct small_write {
+    struct bytes name, value;
+    uint64_t hash; /* the field's hash */
+    struct dot dot;
+    uint64_t clock;
+};
+
+/* True if there is room for the write. It replaces `old`, which may be NULL. `small` is NULL for a new collection. */
+bool small_takes(const void *small, const void *old, const struct small_write *write);
+/* `expiry` may be NULL. */
+void *small_new(struct bytes key_name, const struct element *expiry, enum kind kind, const struct small_write *write, struct mem_account *account);
+/* Inserts an element before `before`, or at the end if that is NULL, and returns it. `old` is a removed element whose bytes
+ * are reused, or NULL. *small may become a new allocation. */
+void *small_put(void **small, void *old, const void *before, const struct small_write *write, struct mem_account *account);
+void small_drop(void *small, void *element); /* the collection stays where it is */
+/* Copies the collection without removed elements, and with this expiry, which may be the one of `small`. */
+void *small_copy(const void *small, const struct element *expiry, struct mem_account *account);
+
+#endif

@@ -1,0 +1,61 @@
+#include "lattice/values/score.h"
+
+#include <assert.h>
+#include <endian.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define WHOLE_MAX ((double)(INT64_C(1) << 53)) /* beyond it a double has gaps */
+
+struct bytes score_pack(double score, void *to) {
+    assert(!isnan(score));
+    bool whole = fabs(score) <= WHOLE_MAX && score == (double)(int64_t)score;
+    uint64_t bits;
+    size_t len = sizeof bits;
+    if (whole) {
+        int64_t number = (int64_t)score;
+        for (len = 0; len < 7 && number != (len ? (int64_t)((uint64_t)number << (64 - 8 * len)) >> (64 - 8 * len) : 0);) len++;
+        bits = (uint64_t)number;
+    } else {
+        memcpy(&bits, &score, sizeof bits);
+    }
+    bits = htole64(bits);
+    memcpy(to, &bits, len);
+    return bytes_of(to, len);
+}
+
+double score_unpack(struct bytes packed) {
+    uint64_t bits = 0;
+    double score;
+    if (packed.len == 0 || packed.len > sizeof bits) return 0;
+    memcpy(&bits, packed.data, packed.len);
+    bits = le64toh(bits);
+    if (packed.len < sizeof bits) return (double)((int64_t)(bits << (64 - 8 * packed.len)) >> (64 - 8 * packed.len));
+    memcpy(&score, &bits, sizeof score);
+    return isnan(score) ? 0 : score;
+}
+
+size_t score_print(double score, char *out) {
+    char text[SCORE_TEXT_MAX];
+    int64_t whole = fabs(score) <= WHOLE_MAX ? (int64_t)score : 0;
+    if (score == (double)whole) return bytes_from_i64(whole, out);
+    int len = isinf(score) ? snprintf(text, sizeof text, score > 0 ? "inf" : "-inf") : snprintf(text, sizeof text, "%.17g", score);
+    memcpy(out, text, (size_t)len);
+    return (size_t)len;
+}
+
+/* A sum with decimals is converted through its text, which rounds alike on every machine. */
+static double sum_as_double(__int128 sum) {
+    int64_t whole;
+    char text[FIXED_TEXT_MAX + 1];
+    if (fixed_to_i64(sum, &whole)) return (double)whole;
+    text[fixed_print(sum, text)] = 0;
+    return strtod(text, NULL);
+}
+
+double score_of(const struct element *e, const struct replicas *replicas) {
+    const struct sibling *base = element_newest(e, replicas);
+    double score = base ? score_unpack(bytes_of(base->data, base->len)) : 0;
+    return element_has_increments(e) ? score + sum_as_double(element_sum(e)) : score;
+}
