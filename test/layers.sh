@@ -10,7 +10,11 @@ rooms() {
     cat <<'END'
 core:
 
-lattice: core
+lattice/values: core
+lattice/storage: core lattice/values lattice/shard.h lattice/shard_state.h lattice/recount.h lattice/replication/records.h lattice/cache/unread.h
+lattice/replication: core lattice/ lattice/shard.h lattice/shard_state.h
+lattice/cache: core lattice/ lattice/shard.h lattice/shard_state.h
+lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h gossip/replication/expired.h
 gossip/replication: core lattice/ gossip/members gossip/gossip.h
