@@ -217,12 +217,13 @@ commands: $(BUILD)/anneal-server ## write the list of commands, net/commands/COM
 metrics: $(BUILD)/anneal-server ## write the list of metrics, net/METRICS.md
 	@$< --metrics >net/METRICS.md
 
-lint: ## includes that point upwards, and planted faults whose text is no longer in the sources
+lint: deps ## directions between rooms, texts of planted faults, and linters on new files; QUICK=1 leaves clang-tidy out
 	@sh test/layers.sh
 	@$(PYTHON) -B test/faults/plant.py
+	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) -- -std=gnu17 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
 
-format: ## lay the sources out by .clang-format (needs clang-format)
-	@clang-format -i $(wildcard */*.[ch] */*/*.[ch])
+format: ## lay the C files out by .clang-format, except those of test/lint/older.txt
+	@$(PYTHON) -B test/lint/run.py --format
 
 install: all ## into PREFIX (/usr/local)
 	install -D -m 755 $(BUILD)/anneal-server $(DESTDIR)$(PREFIX)/bin/anneal-server

@@ -33,7 +33,7 @@ THREADS = "BUILD=build/thread SAN=thread"
 
 QUICK = [
     ("build", 35, f"{MAKE} all"),
-    ("lint", 1, f"{MAKE} lint"),
+    ("lint", 5, f"{MAKE} lint QUICK=1"),
     ("unit tests", 30, f"{MAKE} unit"),
     ("kept seeds", 9, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
     ("simulator", 35, f"{SEEDS} 1 {FEW} 1000 {FEW}"),
@@ -41,6 +41,7 @@ QUICK = [
     ("integration", 50, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3' test/integration test/stress test/lives"),  # most wait
 ]
 REST = [
+    ("clang-tidy", 60, f"{MAKE} lint"),
     ("earlier releases", 110, f"{MAKE} releases"),
     ("lives", 90, f"{PYTHON} test/lives/run.py --seeds 6 --jobs {3 if SAN else 6}"),
     ("S3", 90, f"{MAKE} test-deps && {PYTEST} -n 3 --dist loadfile -m s3 test/integration"),

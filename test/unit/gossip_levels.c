@@ -104,7 +104,8 @@ STORY(writes_of_a_process_that_is_no_member_show_an_older_cluster) {
     struct wire_reader r;
     starts_empty("");
     assert_int_equal(wire_open(&r, a_write_of('x', 0), config.replicas), STATUS_OK);
-    assert_true(wire_read_u64(&r) == MESSAGE_DELTAS && wire_read_u64(&r) == 1);
+    assert_int_equal(wire_read_u64(&r), MESSAGE_DELTAS);
+    assert_int_equal(wire_read_u64(&r), 1);
     assert_int_equal(shard_read_delta(shard_of('m', 0), &r, true_ms()), STATUS_OK);
     wire_close(&r);
     gossip_shard_changed(g, 0);
