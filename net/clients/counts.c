@@ -148,7 +148,10 @@ struct error_code {
 
 void count_error_code(struct host_counts *c, struct bytes error) {
     char code[CODE_BYTES_MAX + 1] = {0};
-    for (size_t i = 0; i < CODE_BYTES_MAX && i + 1 < error.len && error.data[i + 1] > ' '; i++) code[i] = (char)error.data[i + 1];
+    for (size_t i = 0; i < CODE_BYTES_MAX && i + 1 < error.len && error.data[i + 1] > ' '; i++) {
+        uint8_t byte = error.data[i + 1]; /* a script may have chosen it, and it becomes part of a field's name in INFO */
+        code[i] = (char)(byte == ':' || byte == '#' || byte > '~' ? '_' : byte);
+    }
     pthread_mutex_lock(&c->lock);
     struct error_code **at = &c->errors;
     while (*at && strcmp((*at)->code, code) < 0) at = &(*at)->next;

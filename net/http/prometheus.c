@@ -5,6 +5,7 @@
 #include "core/metric.h"
 #include "net/clients/host.h"
 #include "net/commands/engine/command.h"
+#include "net/http/json.h"
 #include "net/metrics.h"
 
 /* The figures of each peer. The labels say which one it is. */
@@ -57,20 +58,25 @@ static void put_name(const char *prefix, const struct metric *m, struct buf *out
     if (m->type == METRIC_TEXT) buf_put_str(out, "_info");
 }
 
-/* In label values " is escaped, too. */
-static void put_text(const char *text, bool quoted, struct buf *out) {
-    for (; *text; text++) {
-        if (*text == '\n') buf_put_str(out, "\\n");
-        else if (*text == '\\' || (quoted && *text == '"')) buf_printf(out, "\\%c", *text);
-        else buf_put_byte(out, (uint8_t)*text);
-    }
+/* Every label is written here. `before` ends with { or a comma. Prometheus drops a whole scrape for a bare quote or for
+ * malformed UTF-8. json_put_text leaves neither, and uses only the escapes that Prometheus knows. */
+static void put_label(const char *before, const char *name, const char *value, struct buf *out) {
+    buf_printf(out, "%s%s=", before, name);
+    json_put_text(bytes_str(value), out);
+}
+
+/* name{label="value"} count */
+static void put_count(const char *name, const char *label, const char *value, uint64_t count, struct buf *out) {
+    buf_put_str(out, name);
+    put_label("{", label, value, out);
+    buf_printf(out, "} %llu\n", (unsigned long long)count);
 }
 
 static void put_head(const char *prefix, const struct metric *m, struct buf *out) {
     buf_put_str(out, "# HELP ");
     put_name(prefix, m, out);
     buf_put_byte(out, ' ');
-    put_text(m->help, false, out);
+    buf_put_str(out, m->help); /* our own text, which has no backslash and no line end */
     buf_put_str(out, "\n# TYPE ");
     put_name(prefix, m, out);
     buf_printf(out, " %s\n", m->type == METRIC_COUNTER ? "counter" : "gauge");
@@ -97,9 +103,7 @@ static void put_metric(void *arg, const char *prefix, const struct metric *m, co
     put_head(prefix, m, out);
     put_name(prefix, m, out);
     if (m->type == METRIC_TEXT) {
-        buf_put_str(out, "{value=\"");
-        put_text((const char *)values + m->offset, true, out);
-        buf_put_str(out, "\"} 1\n");
+        put_count("", "value", (const char *)values + m->offset, 1, out);
         return;
     }
     buf_put_byte(out, ' ');
@@ -115,11 +119,12 @@ static void put_peer_metric(const struct metric *row, const struct member_info *
         if (!is_expected(&members[i])) continue;
         struct peer_values values = values_of(&members[i]);
         put_name(peer_metrics.prefix, row, out);
-        buf_printf(out, "{node=\"%016llx\",address=\"", (unsigned long long)members[i].id.node);
-        put_text(members[i].address, true, out);
-        buf_put_str(out, "\",region=\"");
-        put_text(members[i].region, true, out);
-        buf_put_str(out, "\"} ");
+        char node[17];
+        snprintf(node, sizeof node, "%016llx", (unsigned long long)members[i].id.node);
+        put_label("{", "node", node, out);
+        put_label(",", "address", members[i].address, out);
+        put_label(",", "region", members[i].region, out);
+        buf_put_str(out, "} ");
         put_value(row, &values, out);
         buf_put_byte(out, '\n');
     }
@@ -130,8 +135,10 @@ static void put_databases(const struct database_counts *databases, struct buf *o
     struct buf keys = {0}, expiring = {0};
     for (unsigned i = 0; i < DATABASES_MAX; i++) {
         if (i && !databases[i].keys) continue;
-        buf_printf(&keys, "anneal_db_keys{db=\"%u\"} %llu\n", i, (unsigned long long)databases[i].keys);
-        buf_printf(&expiring, "anneal_db_expiring_keys{db=\"%u\"} %llu\n", i, (unsigned long long)databases[i].expiring);
+        char db[12];
+        snprintf(db, sizeof db, "%u", i);
+        put_count("anneal_db_keys", "db", db, databases[i].keys, &keys);
+        put_count("anneal_db_expiring_keys", "db", db, databases[i].expiring, &expiring);
     }
     buf_put_str(out, "# HELP anneal_db_keys keys in the database\n# TYPE anneal_db_keys gauge\n");
     buf_put_bytes(out, buf_bytes(&keys));
@@ -158,18 +165,20 @@ static void put_histogram(const char *name, const struct command_totals *t, stru
     uint64_t calls = 0;
     for (unsigned i = 0; i < LATENCY_BUCKETS; i++) {
         uint64_t us = latency_bucket_us(i);
+        char end[32] = "+Inf";
         calls += t->took[i];
-        if (i + 1 < LATENCY_BUCKETS && (us & (us - 1)) == 0)
-            buf_printf(out, "anneal_command_seconds_bucket{command=\"%s\",le=\"%.6f\"} %llu\n", name, (double)us / 1e6, (unsigned long long)calls);
+        if (i + 1 < LATENCY_BUCKETS && us & (us - 1)) continue;
+        if (i + 1 < LATENCY_BUCKETS) snprintf(end, sizeof end, "%.6f", (double)us / 1e6);
+        put_label("anneal_command_seconds_bucket{", "command", name, out);
+        put_label(",", "le", end, out);
+        buf_printf(out, "} %llu\n", (unsigned long long)calls);
     }
-    buf_printf(out, "anneal_command_seconds_bucket{command=\"%s\",le=\"+Inf\"} %llu\nanneal_command_seconds_sum{command=\"%s\"} %.6f\n"
-                    "anneal_command_seconds_count{command=\"%s\"} %llu\n",
-               name, (unsigned long long)calls, name, (double)t->us / 1e6, name, (unsigned long long)calls);
+    put_label("anneal_command_seconds_sum{", "command", name, out);
+    buf_printf(out, "} %.6f\n", (double)t->us / 1e6);
+    put_count("anneal_command_seconds_count", "command", name, calls, out);
 }
 
-static void put_error_code(void *out, const char *code, uint64_t count) {
-    buf_printf(out, "anneal_errors_total{code=\"%s\"} %llu\n", code, (unsigned long long)count);
-}
+static void put_error_code(void *out, const char *code, uint64_t count) { put_count("anneal_errors_total", "code", code, count, out); }
 
 static void put_commands(struct host *h, struct buf *out) {
     struct buf lines[sizeof command_counts / sizeof *command_counts] = {0}, histograms = {0};
@@ -180,7 +189,7 @@ static void put_commands(struct host *h, struct buf *out) {
         for (size_t k = 0; k < sizeof lines / sizeof *lines; k++) {
             uint64_t count;
             memcpy(&count, (const char *)t + command_counts[k].offset, sizeof count);
-            buf_printf(&lines[k], "%s{command=\"%s\"} %llu\n", command_counts[k].name, name, (unsigned long long)count);
+            put_count(command_counts[k].name, "command", name, count, &lines[k]);
         }
         if (t->timed) put_histogram(name, t, &histograms);
     }

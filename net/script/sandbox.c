@@ -218,9 +218,11 @@ static int base_xpcall(lua_State *L) {
 static int string_rep(lua_State *L) {
     size_t len;
     const char *text = luaL_checklstring(L, 1, &len);
+    int left = len ? luaL_checkint(L, 2) : 0;
+    if (left > 0 && len * (size_t)left > vm_of(L)->memory_max) lua_newuserdata(L, len * (size_t)left); /* raises Lua's error for memory */
     luaL_Buffer all;
     luaL_buffinit(L, &all);
-    for (int left = len ? luaL_checkint(L, 2) : 0; left > 0; left--) {
+    for (; left > 0; left--) {
         luaL_addlstring(&all, text, len);
         vm_step(L);
     }
