@@ -163,8 +163,10 @@ static void look_for_unshared(struct shard *shard, struct handle *handle, void *
     uint64_t there = vclock_get(&shard->elsewhere, self_of(shard));
     const struct element *e = handle->element;
     const struct increment *mine = element_increment(e, self_of(shard));
-    for (uint32_t i = 0; i < e->sibling_count; i++)
+    for (uint32_t i = 0; i < e->sibling_count; i++) {
+        if (handle->field_hash == KIND_EXPIRY && marks_of(e->siblings[i].clock) == MARK_WEAK) continue; /* no client wrote it */
         if (dot_replica(e->siblings[i].dot) == self_of(shard) && dot_counter(e->siblings[i].dot) > there) *(bool *)found = true;
+    }
     if (mine && mine->n > there) *(bool *)found = true;
 }
 

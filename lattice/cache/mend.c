@@ -9,13 +9,19 @@
 /* --------------------------------------------------------- writes of a key */
 
 /* Returns false to end the walk. */
-typedef bool write_visit(uint64_t clock, void *arg);
+struct write {
+    struct dot dot;
+    uint64_t clock;
+};
+typedef bool write_visit(struct write write, void *arg);
 
 static bool each_write_of(const struct element *e, write_visit *visit, void *arg) {
     for (uint32_t i = 0; i < e->sibling_count; i++)
-        if (!visit(e->siblings[i].clock, arg)) return false;
-    for (uint32_t i = 0; i < e->increment_count; i++)
-        if (increment_live(&e->increments[i]) && !visit(e->increments[i].clock, arg)) return false;
+        if (!visit((struct write){e->siblings[i].dot, e->siblings[i].clock}, arg)) return false;
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        const struct increment *one = &e->increments[i];
+        if (increment_live(one) && !visit((struct write){dot_make(one->replica, one->gen), one->clock}, arg)) return false;
+    }
     return true;
 }
 
@@ -33,9 +39,9 @@ static bool each_write(const struct key *key, write_visit *visit, void *arg) {
     return more;
 }
 
-static bool find_begin(uint64_t clock, void *arg) {
+static bool find_begin(struct write w, void *arg) {
     int64_t *began_ms = arg;
-    if (clock & MARK_FIRST && clock_ms(clock) > *began_ms) *began_ms = clock_ms(clock);
+    if (w.clock & MARK_FIRST && clock_ms(w.clock) > *began_ms) *began_ms = clock_ms(w.clock);
     return true;
 }
 
@@ -46,9 +52,29 @@ static int64_t begin_of(const struct key *key) {
     return began_ms;
 }
 
-static bool is_untimed_after(uint64_t clock, void *ms) { return !(clock & MARK_TIMED) && clock_ms(clock) > *(const int64_t *)ms; }
-static bool is_timed_or_until(uint64_t clock, void *until) { return clock & MARK_TIMED || clock_of(clock) <= *(const uint64_t *)until; }
-static bool is_timed_or_from(uint64_t clock, void *ms) { return clock & MARK_TIMED || clock_ms(clock) >= *(const int64_t *)ms; }
+static bool is_untimed_after(struct write w, void *ms) { return !(w.clock & MARK_TIMED) && clock_ms(w.clock) > *(const int64_t *)ms; }
+static bool is_timed_or_until(struct write w, void *until) { return w.clock & MARK_TIMED || clock_of(w.clock) <= *(const uint64_t *)until; }
+static bool is_timed_or_from(struct write w, void *ms) { return w.clock & MARK_TIMED || clock_ms(w.clock) >= *(const int64_t *)ms; }
+
+static bool is_later(struct write w, void *clock) { return clock_of(w.clock) > *(const uint64_t *)clock; }
+
+static bool take_first(struct write w, void *clock) {
+    *(uint64_t *)clock = clock_of(w.clock);
+    return false;
+}
+
+/* During a merge, the context has the writes from before it. */
+struct known {
+    const struct context *context;
+    uint64_t clock; /* of the latest write that is not timed */
+};
+
+static bool is_timed_or_known(struct write w, void *arg) {
+    struct known *known = arg;
+    if (w.clock & MARK_TIMED) return true;
+    if (clock_of(w.clock) > known->clock) known->clock = clock_of(w.clock);
+    return context_has(known->context, w.dot);
+}
 
 /* ------------------------------------------------------ what is left of before */
 
@@ -110,6 +136,11 @@ void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
     if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
 }
 
+/* The low bits of the clock of a tied or weak expiry are no time. */
+static uint64_t written_at(uint64_t clock) {
+    return marks_of(clock) == MARK_TIED || marks_of(clock) == MARK_WEAK ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
+}
+
 void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
     bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
     if (key && key_live(key) && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
@@ -118,17 +149,13 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
     one->lost_dot = expiry->dot;
     one->lost_clock = expiry->clock;
-}
-
-/* The low bits of the clock of a tied or weak expiry are no time. */
-static uint64_t written_at(uint64_t clock) {
-    return marks_of(clock) == MARK_TIED || marks_of(clock) == MARK_WEAK ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
+    one->covered = written_at(expiry->clock);
 }
 
 /* True if the lost expiry counted for all that is left. Example: a makes a key and gives it an expiry, b prolongs it, and c, which has
  * only heard b, runs FLUSHALL. */
 static bool was_covered(const struct shard *shard, const struct key *key, const struct doubt *one) {
-    uint64_t clock = written_at(one->lost_clock);
+    uint64_t clock = one->covered;
     if (!one->lost_dot.v || one->lost_ms == EXPIRY_NEVER) return false;
     return (!key_has_expiry(key) || lifetime_verdict(shard, key) == VERDICT_NEVER) && each_write(key, is_timed_or_until, &clock) &&
            lifetime_would_count(shard, key, &(struct sibling){.dot = one->lost_dot, .clock = one->lost_clock});
@@ -190,12 +217,23 @@ static void shrink(struct doubts *d) {
     *d = (struct doubts){0};
 }
 
+/* A weak expiry in place of the lost one shows that another node has heard of a DEL, which is still to come here. Until then, the lost
+ * expiry also covers the younger writes that were here under it. */
+static void note_survivors(const struct shard *shard, const struct key *key, struct doubt *one) {
+    struct known known = {&shard->context, one->covered};
+    each_write(key, take_first, &one->survivor);
+    if (one->lost_dot.v && key_has_expiry(key) && lifetime_verdict(shard, key) == VERDICT_NEVER &&
+        each_write(key, is_timed_or_known, &known))
+        one->covered = known.clock;
+}
+
 void mend_merge_ends(struct shard *shard) {
     struct doubts *d = &shard->doubts;
     for (size_t i = d->sifted; i < d->count; i++) {
         struct doubt one = d->items[i];
         struct key *key = shard_key_by_hash(shard, one.key_hash);
         if (!key || !key_live(key)) continue;
+        if (one.lost_ms != NO_TIME) note_survivors(shard, key, &one);
         if (may_need_write(shard, key, &one)) d->items[d->sifted++] = one;
         loosen_if_needed(shard, key, one.key_hash);
     }
@@ -232,7 +270,9 @@ static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     if (end_ms != NO_TIME) key_clear_expired_part(shard, key, end_ms, now_ms);
     key = whole_key(shard, one->key_hash);
     if (!key) return;
-    bool lost = one->lost_ms != NO_TIME && end_ms == NO_TIME, weak = lost && lifetime_lacks_expiry(shard, key);
+    uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
+    bool lost = one->lost_ms != NO_TIME && end_ms == NO_TIME && !each_write(key, is_later, &survivor);
+    bool weak = lost && lifetime_lacks_expiry(shard, key);
     if (weak && weak_expiry(key) < one->lost_ms)
         key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, now_ms, false), now_ms);
     else if (lost && !weak && was_covered(shard, key, one))

@@ -25,7 +25,9 @@ struct doubts {
         int64_t lost_ms;     /* the time of an expiry that a merge has removed; INT64_MIN: none was */
         struct dot lost_dot; /* its dot and clock; {0} if it can only count for timed writes */
         uint64_t lost_clock;
-        bool lives_meet; /* the key may have writes or expiries from before it was begun anew */
+        uint64_t covered;  /* it counted for the writes up to this clock */
+        uint64_t survivor; /* the clock of one write that was left then */
+        bool lives_meet;   /* the key may have writes or expiries from before it was begun anew */
     } * items;
     size_t count, cap;
     size_t sifted; /* the items before this one are from merges that have ended */

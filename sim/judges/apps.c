@@ -13,7 +13,6 @@
 #define STORIES_MAX 1024u
 #define OPEN_STORIES 3u /* of each application; few, so that clients meet */
 #define TICK_US INT64_C(100000)
-#define SWEEP_MS INT64_C(10000) /* an expired key must give its memory back within this time */
 #define MEMBERS_MAX ((size_t)4 * WORLD_NODES_MAX)
 
 static const struct {
@@ -196,17 +195,22 @@ bool hears_all_members(struct run *r, uint32_t index) {
     return count <= MEMBERS_MAX;
 }
 
+/* An expired key must give its memory back within this time: some seconds, and some messages there and back. */
+static int64_t sweep_ms(const struct run *r) {
+    return 10000 + 16 * (r->swarm.latency_us + (r->swarm.regions ? r->swarm.far_us : 0)) / 1000;
+}
+
 /* Reads the shards as of long ago, which also shows the keys that have expired since. */
 static void check_swept(struct run *r, uint32_t index) {
     const struct node *node = world_node(r->world, index);
-    int64_t before_ms = world_time_ms(r->world) - SWEEP_MS;
+    int64_t before_ms = world_time_ms(r->world) - sweep_ms(r);
     for (uint32_t s = 0; s < node->shard_count; s++) {
         struct keys_at at = {0};
         shard_lock(node->shards[s]);
         for (const struct key *key; (key = shard_key_next(node->shards[s], &at, -1));)
             if (key_expiry(key) < before_ms)
                 run_fail(r, index, "%.*s has expired, and still takes memory after all members were heard for %d s", (int)key_name(key).len,
-                         key_name(key).data, (int)(SWEEP_MS / 1000));
+                         key_name(key).data, (int)(sweep_ms(r) / 1000));
         shard_unlock(node->shards[s]);
     }
     r->app_counts.swept++;
@@ -214,7 +218,7 @@ static void check_swept(struct run *r, uint32_t index) {
 
 void apps_settle(struct run *r) {
     bool heard = true;
-    for (int64_t us = 0; us < SWEEP_MS * 1000 && !r->failed; us += TICK_US) {
+    for (int64_t us = 0; us < sweep_ms(r) * 1000 && !r->failed; us += TICK_US) {
         apps_tick(r);
         world_run(r->world, world_now_us(r->world) + TICK_US);
         for (uint32_t i = 0; i < world_node_count(r->world) && us % 1000000 == 0; i++)
