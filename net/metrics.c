@@ -188,7 +188,7 @@ static void take_clients(struct host *h, struct snapshot *s) {
     pthread_mutex_lock(&h->lock);
     s->connected_clients = (int64_t)h->session_count;
     for (const struct session *one = h->sessions; one; one = one->next) {
-        uint64_t watching = atomic_load_explicit(&one->watching, memory_order_relaxed);
+        uint64_t watching = atomic_load_explicit(&one->shown.watching, memory_order_relaxed);
         s->watching_clients += watching > 0;
         s->total_watched_keys += (int64_t)watching;
     }

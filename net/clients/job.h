@@ -1,5 +1,5 @@
 /* Work that may take long, in a thread of its own, so that it holds up no other client. The session that wants it is parked meanwhile
- * (session.h). If its client disconnects, the work goes on.
+ * (wait.h). If its client disconnects, the work goes on.
  *
  * Counted by reference: the session has one, and the thread. */
 #ifndef ANNEAL_NET_CLIENTS_JOB_H

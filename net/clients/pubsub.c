@@ -136,7 +136,7 @@ bool pubsub_subscribe(struct session *s, enum subject subject, struct bytes name
     if (*latest) (*latest)->prev_own = one;
     *latest = one;
     table_insert(&s->subscriber->of[subject].table, topic->hash, one, &s->subscriber->account);
-    atomic_fetch_add(&s->subscribed[subject], 1);
+    atomic_fetch_add(&s->shown.subscribed[subject], 1);
     return true;
 }
 
@@ -159,7 +159,7 @@ static void drop(struct session *s, enum subject subject, struct subscription *o
     *(one->prev_own ? &one->prev_own->next_own : &of->of[subject].latest) = one->next_own;
     if (one->next_own) one->next_own->prev_own = one->prev_own;
     leave_topic(s->host->channels, subject, one);
-    atomic_fetch_sub(&s->subscribed[subject], 1);
+    atomic_fetch_sub(&s->shown.subscribed[subject], 1);
     mem_free(one);
 }
 
@@ -203,7 +203,7 @@ struct bytes pubsub_latest(const struct session *s, enum subject subject) {
 
 bool pubsub_is_subscribed(const struct session *s) {
     for (enum subject subject = 0; subject < SUBJECTS; subject++)
-        if (atomic_load_explicit(&s->subscribed[subject], memory_order_relaxed)) return true;
+        if (atomic_load_explicit(&s->shown.subscribed[subject], memory_order_relaxed)) return true;
     return false;
 }
 

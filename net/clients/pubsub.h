@@ -14,7 +14,7 @@
 #include "gossip/gossip.h"
 
 enum subject { SUBJECT_CHANNEL, SUBJECT_PATTERN, SUBJECT_SHARD_CHANNEL };
-#define SUBJECTS 3 /* also the length of session->subscribed */
+#define SUBJECTS 3 /* also the length of session->shown.subscribed */
 
 struct host;
 struct session;

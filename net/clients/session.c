@@ -3,9 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 
-#include "net/clients/job.h"
 #include "net/clients/tracking.h"
-#include "net/clients/waiters.h"
 #include "net/options.h"
 #include "net/reply.h"
 
@@ -28,8 +26,8 @@ struct session *session_new(struct worker *worker, uint64_t id, const char *peer
     bool has_password = host_has_password(host);
     s->authenticated = !has_password;
     s->since_us = s->vouched_us = node_now(host->node).mono_us;
-    atomic_store(&s->queued, -1);
-    atomic_store(&s->redirect, -1);
+    atomic_store(&s->shown.queued, -1);
+    atomic_store(&s->shown.redirect, -1);
     atomic_store(&s->active_us, s->since_us);
     atomic_fetch_add(&host->total_connections_received, 1);
     if (!local && !has_password && config_bool(host->config, OPTION_PROTECTED_MODE)) {
@@ -46,30 +44,9 @@ struct session *session_new(struct worker *worker, uint64_t id, const char *peer
     return s;
 }
 
-void session_unpark(struct session *s) {
-    atomic_store(&s->blocked, BLOCKED_NOT);
-    waiters_leave(s);
-    if (s->waiting_argv) worker_drop_ready(s->worker, s); /* CLIENT UNBLOCK may have woken it */
-    if (s->waiting_argv) atomic_fetch_sub(&s->host->parked, 1);
-    buf_fini(&s->waiting);
-    mem_free(s->waiting_argv);
-    job_drop(s->job);
-    s->job = NULL;
-    mem_free(s->marks);
-    if (s->census) gossip_census_free(s->host->node->gossip, s->census);
-    s->census = NULL;
-    if (s->question) gossip_ask_end(s->host->node->gossip, s->question);
-    s->question = NULL;
-    s->waiting_argv = NULL;
-    s->marks = NULL;
-    s->waiting_argc = s->mark_count = 0;
-    s->fetch_until_us = 0;
-    s->parked = s->waits = false;
-}
-
 void session_free(struct session *s) {
     struct host *h = s->host;
-    assert(!s->listed);
+    assert(!s->unsettled.listed);
     pthread_mutex_lock(&h->lock);
     if (s->prev) s->prev->next = s->next;
     else h->sessions = s->next;
@@ -81,10 +58,10 @@ void session_free(struct session *s) {
     pubsub_free(s);
     outbox_close(s->outbox);
     outbox_drop(s->outbox);
-    session_unpark(s);
+    wait_end(s);
     transaction_discard(s);
     buf_fini(&s->name);
-    buf_fini(&s->unsettled);
+    buf_fini(&s->unsettled.places);
     buf_fini(&s->seen);
     matcher_drop(s->final_keys);
     matcher_drop(s->asked_keys);
@@ -93,26 +70,10 @@ void session_free(struct session *s) {
     mem_free(s);
 }
 
-/* ----------------------------------------------------------------- parking */
-
-void session_wait_with(struct session *s, const struct bytes *argv, size_t argc) {
-    if (s->waiting_argv == argv) return;
-    atomic_fetch_add(&s->host->parked, 1);
-    size_t total = 0;
-    for (size_t i = 0; i < argc; i++) total += argv[i].len;
-    buf_reserve(&s->waiting, total + 1);
-    s->waiting_argv = mem_alloc(argc * sizeof *s->waiting_argv);
-    s->waiting_argc = argc;
-    for (size_t i = 0; i < argc; i++) {
-        s->waiting_argv[i] = bytes_of(s->waiting.data + s->waiting.len, argv[i].len);
-        buf_put_bytes(&s->waiting, argv[i]);
-    }
-}
-
 /* ------------------------------------------------------------------ writes */
 
 void session_wrote(struct session *s, uint32_t shard) {
-    s->writes = true;
+    s->unsettled.writes = true;
     if (!s->wrote) s->wrote = mem_zero((s->host->node->shard_count + 63) / 64, sizeof *s->wrote);
     s->wrote[shard / 64] |= UINT64_C(1) << (shard % 64);
 }
@@ -122,9 +83,9 @@ struct unsettled {
 };
 
 void session_unsettled(struct session *s, struct buf *out, size_t from, size_t to) {
-    if (s->writes && s->host->node->keeper && to > from) buf_put(&s->unsettled, &(struct unsettled){from, to}, sizeof(struct unsettled));
-    s->replies = out;
-    s->writes = false;
+    if (s->unsettled.writes && s->host->node->keeper && to > from) buf_put(&s->unsettled.places, &(struct unsettled){from, to}, sizeof(struct unsettled));
+    s->unsettled.replies = out;
+    s->unsettled.writes = false;
 }
 
 void session_reply_misconf(struct buf *out, enum status failure) {
@@ -135,12 +96,12 @@ void session_reply_misconf(struct buf *out, enum status failure) {
 
 /* Replaces replies by an error, the last one first, since this moves everything behind it. */
 static void refuse_unsettled(const struct session *s, enum status failure) {
-    struct buf error = {0}, tail = {0}, *out = s->replies;
+    struct buf error = {0}, tail = {0}, *out = s->unsettled.replies;
     session_reply_misconf(&error, failure);
     if (s->reword_error) s->reword_error(&error, 0);
-    for (size_t at = s->unsettled.len; at > 0; at -= sizeof(struct unsettled)) {
+    for (size_t at = s->unsettled.places.len; at > 0; at -= sizeof(struct unsettled)) {
         struct unsettled u;
-        memcpy(&u, s->unsettled.data + at - sizeof u, sizeof u);
+        memcpy(&u, s->unsettled.places.data + at - sizeof u, sizeof u);
         tail.len = 0;
         buf_put(&tail, out->data + u.to, out->len - u.to);
         out->len = u.from;
@@ -153,5 +114,5 @@ static void refuse_unsettled(const struct session *s, enum status failure) {
 
 void session_settled(struct session *s, enum status failure) {
     if (failure != STATUS_OK) refuse_unsettled(s, failure);
-    s->unsettled.len = 0;
+    s->unsettled.places.len = 0;
 }

@@ -1,29 +1,14 @@
 /* One client, in any protocol: its name and address, whether it gave the password, and the command that it waits for. Commands see
- * their client through this struct. server/request.h runs the requests. Sans-I/O.
- *
- * Parking. Some commands must wait: WAIT, DEBUG SLEEP, and all commands during CLIENT PAUSE. They do not block their thread. Instead the
- * session is parked: it runs no other request, and the handler of the command is called again whenever it may be able to go on. The
- * handler of a command that can wait looks like this:
- *
- *     if (!session->waits) {
- *         check the arguments, and note in the session what to wait for        (only in the first call)
- *     }
- *     if (it has happened || now >= session->deadline_us) append the reply
- *     else call_park(call, deadline_us)
- *
- * The handler gets a copy of its arguments. It must append exactly one reply, in the call that does not park. Its keys are locked in every
- * call. CLIENT PAUSE does not delay a command that has begun. A parked session may be freed, with everything that its command noted in it. */
+ * their client through this struct. server/request.h runs the requests. Sans-I/O. */
 #ifndef ANNEAL_NET_CLIENTS_SESSION_H
 #define ANNEAL_NET_CLIENTS_SESSION_H
 
 #include "net/clients/names.h"
 #include "net/clients/pubsub.h"
 #include "net/clients/transaction.h"
+#include "net/clients/wait.h"
 #include "net/clients/worker.h"
 
-/* Whether the client waits in a command such as BLPOP or WAIT, and whether CLIENT UNBLOCK has ended that. Another thread may change BLOCKED into
- * one of the last two. Then the command is called again, as if its time were over, or is replaced by an error. */
-enum blocked { BLOCKED_NOT, BLOCKED, UNBLOCKED_BY_TIMEOUT, UNBLOCKED_BY_ERROR };
 enum reply_mode { REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIPPING };
 
 struct command;
@@ -53,10 +38,12 @@ struct session {
     /* Turns the error that begins at out[at], which is in RESP, into one of the client's protocol. NULL: the client speaks RESP. */
     void (*reword_error)(struct buf *out, size_t at);
     struct counts *counts; /* of the worker's thread */
-    bool times_all; /* SLOWLOG wants to know how long each command took */
-    bool is_seen; /* clients that run MONITOR are told of each command */
-    bool follows_all; /* one of these two, so the clock is read before and after each command */
-    int64_t timed_us; /* when it was read last for that */
+    struct {
+        bool times_all;   /* SLOWLOG wants to know how long each command took */
+        bool is_seen;     /* clients that run MONITOR are told of each command */
+        bool follows_all; /* one of these two, so the clock is read before and after each command */
+        int64_t timed_us; /* when it was read last for that */
+    } timing;
     enum reply_mode reply_mode;
     struct buf name;
     int64_t since_us;
@@ -68,45 +55,24 @@ struct session {
     int64_t vouched_us; /* the node can still tell what this client has written and read since then (ANNEAL TOKEN) */
     /* One bit for each shard that this client has written to. WAIT waits for these. NULL: none yet. */
     uint64_t *wrote;
-    /* Replies to writes that are not in the disk log yet. `unsettled` has their places in `replies`, as pairs (from, to). */
-    struct buf unsettled, *replies;
-    struct session *next_unsettled; /* in its worker's list, while `listed` */
-    bool listed;
-    bool writes; /* the current command has written */
+    struct { /* replies to writes that are not in the disk log yet */
+        struct buf places, *replies; /* pairs (from, to) in `replies` */
+        struct session *next;        /* in its worker's list, while `listed` */
+        bool listed;
+        bool writes; /* the current command has written */
+    } unsettled;
     struct transaction *transaction; /* after MULTI or WATCH; else NULL */
     struct tracking *tracking; /* after CLIENT TRACKING; else NULL */
     struct subscriber *subscriber; /* after SUBSCRIBE; else NULL */
-    /* Other threads read these: how many commands wait for EXEC, or -1; how many keys are watched; the memory for both. */
-    _Atomic int64_t queued;
-    _Atomic uint64_t watching, queued_bytes;
-    _Atomic uint64_t subscribed[SUBJECTS]; /* how many channels, patterns and shard channels */
-    _Atomic int64_t redirect; /* the client that gets its messages of CLIENT TRACKING; 0: itself; -1: it tracks no keys */
-    struct {
-        _Atomic uint64_t requests, requests_free, replies, memory;
-    } bytes; /* that wait in the buffers of its connection */
-    /* The rest is for a parked session: its command, with a copy of the arguments. */
-    bool parked;
-    _Atomic int blocked; /* enum blocked */
-    bool waits;          /* the handler has been called at least once */
-    int64_t deadline_us; /* of the monotonic clock; INT64_MAX for none */
-    int64_t fetch_until_us; /* its keys are evicted, and their values may come until then; 0: they are not (commands/evicted.c) */
-    struct buf waiting;
-    struct bytes *waiting_argv;
-    size_t waiting_argc;
-    struct job *job;           /* for EVAL and its kin: the script that runs in a thread of its own; else NULL */
-    uint64_t save_number;      /* for SAVE: the checkpoint that it waits for */
-    struct gossip_mark *marks; /* for WAIT: the writes that peers must have */
-    size_t mark_count;
-    struct question *question; /* for reads that ask other nodes (commands/ask.c), */
-    int64_t ask_until_us;      /* and until when they do */
+    struct { /* for CLIENT LIST and INFO, which other threads run */
+        _Atomic int64_t queued;                  /* how many commands wait for EXEC, or -1 */
+        _Atomic uint64_t watching, queued_bytes; /* how many keys are watched; the memory for both */
+        _Atomic uint64_t subscribed[SUBJECTS];   /* how many channels, patterns and shard channels */
+        _Atomic int64_t redirect; /* the client that gets its messages of CLIENT TRACKING; 0: itself; -1: it tracks no keys */
+        _Atomic uint64_t requests, requests_free, replies, memory; /* bytes that wait in the buffers of its connection */
+    } shown;
+    struct wait wait;
     struct matcher *final_keys, *asked_keys; /* its references to the rules of final-deletes and ask-peers (config_matcher) */
-    struct census *census;     /* for PUBSUB NUMSUB: the question to other nodes */
-    struct waiter **waiters; /* for BLPOP and its kin: its places in the queues of keys (waiters.h) */
-    size_t waiter_count;
-    unsigned waits_in;     /* the stored database of these keys */
-    int64_t retry_us; /* when its command must be called again at the latest */
-    bool ready; /* in its worker's list of sessions that may find an item; guarded by ready_lock */
-    struct session *next_ready;
     struct session *next, *prev; /* in the host's list */
     atomic_bool monitors; /* after MONITOR */
     struct session *next_monitor;
@@ -121,11 +87,6 @@ void session_free(struct session *s);
 static inline unsigned session_database(const struct session *s) {
     return databases_stored(&s->host->node->databases, atomic_load_explicit(&s->database, memory_order_relaxed));
 }
-
-/* Copies the arguments of a command that must wait, since their buffer will be reused. Does nothing if they are the copy already. */
-void session_wait_with(struct session *s, const struct bytes *argv, size_t argc);
-/* Frees the copy: the command has replied. */
-void session_unpark(struct session *s);
 
 /* Notes that the client has written to a shard. */
 void session_wrote(struct session *s, uint32_t shard);

@@ -283,7 +283,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
     if (!atomic_load(&t->clients)) listen(t, true);
     pthread_mutex_lock(&t->lock);
     choose(s->tracking, choice, to, prefixes, count);
-    atomic_store(&s->redirect, (int64_t)choice->redirect);
+    atomic_store(&s->shown.redirect, (int64_t)choice->redirect);
     if (!s->tracking->on) {
         atomic_fetch_add(&t->clients, 1);
         atomic_fetch_add(&t->broadcasts, choice->bcast);
@@ -304,7 +304,7 @@ void tracking_off(struct session *s) {
     for (size_t i = 0; i < one->prefix_count; i++) mem_free((void *)(uintptr_t)one->prefixes[i].data);
     one->prefix_count = 0;
     one->except = one->broken = false;
-    atomic_store(&s->redirect, -1);
+    atomic_store(&s->shown.redirect, -1);
     pthread_mutex_unlock(&t->lock);
     if (atomic_fetch_sub(&t->clients, 1) == 1) listen(t, false);
     pthread_mutex_unlock(&t->switching);

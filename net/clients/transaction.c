@@ -12,9 +12,9 @@ static struct transaction *transaction_of(struct session *s) {
 /* Other threads read these numbers for CLIENT LIST. */
 static void show(struct session *s) {
     const struct transaction *t = s->transaction;
-    atomic_store_explicit(&s->queued, transaction_is_open(t) ? (int64_t)t->count : -1, memory_order_relaxed);
-    atomic_store_explicit(&s->watching, t ? t->watch_count : 0, memory_order_relaxed);
-    atomic_store_explicit(&s->queued_bytes, t ? t->bytes : 0, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.queued, transaction_is_open(t) ? (int64_t)t->count : -1, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.watching, t ? t->watch_count : 0, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.queued_bytes, t ? t->bytes : 0, memory_order_relaxed);
 }
 
 void transaction_open(struct session *s) {

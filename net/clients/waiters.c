@@ -28,6 +28,13 @@ struct awaited {
     } queues[KEY_TYPES];
 };
 
+/* The state of a session that waits for items. */
+struct places {
+    struct waiter **of;
+    size_t count;
+    unsigned database; /* the stored database of the keys */
+};
+
 struct waiters {
     struct host *host;
     uint32_t shard_count;
@@ -133,18 +140,19 @@ static struct awaited *find_or_add_group(struct awaited *key, uint64_t group) {
 
 void waiters_join(struct session *s, uint32_t shard, struct key_ref ref, enum key_type type, uint64_t group) {
     struct of_shard *of = &s->host->waiters->shards[shard];
+    struct places *p = wait_state(s, &WAIT_FOR_ITEMS);
     struct awaited *key = find_or_add_group(find_or_add(of, ref.hash), group);
     struct queue *queue = &key->queues[type];
     if (!key->count) gossip_await(of->node->gossip, told_hash(key), true, mono_us(of->node));
     struct waiter *w = mem_alloc(sizeof *w + ref.name.len);
     *w = (struct waiter){.prev = queue->last, .key = key, .session = s, .ref = {bytes_of(w->name, ref.name.len), ref.hash}, .shard = shard, .type = type};
     if (ref.name.len) memcpy(w->name, ref.name.data, ref.name.len);
-    s->waits_in = database_of(ref.name);
+    p->database = database_of(ref.name);
     *(queue->last ? &queue->last->next : &queue->first) = w;
     queue->last = w;
     key->count++;
-    s->waiters = mem_realloc(s->waiters, (s->waiter_count + 1) * sizeof *s->waiters);
-    s->waiters[s->waiter_count++] = w;
+    p->of = mem_realloc(p->of, (p->count + 1) * sizeof *p->of);
+    p->of[p->count++] = w;
 }
 
 int64_t waiters_turn_us(const struct session *s, uint32_t shard, uint64_t key_hash, enum key_type type, uint64_t group) {
@@ -199,18 +207,32 @@ static void leave(struct waiters *all, struct waiter *w) {
     }
 }
 
-void waiters_leave(struct session *s) {
+/* Takes the session out of all queues, and wakes the next sessions if there are items for them. */
+static void leave_all(struct session *s, void *state) {
+    struct places *p = state;
     struct waiters *all = s->host->waiters;
-    for (size_t i = 0; i < s->waiter_count; i++) {
-        struct waiter *w = s->waiters[i];
+    for (size_t i = 0; i < p->count; i++) {
+        struct waiter *w = p->of[i];
         struct shard *shard = all->host->node->shards[w->shard];
         shard_lock(shard);
         leave(all, w);
         shard_unlock(shard);
         mem_free(w);
     }
-    if (s->waiter_count) worker_drop_ready(s->worker, s);
-    mem_free(s->waiters);
-    s->waiters = NULL;
-    s->waiter_count = 0;
+    worker_drop_ready(s->worker, s);
+    mem_free(p->of);
+    *p = (struct places){0};
+}
+
+/* After SWAPDB the session waits for other keys. */
+static void follow_database(struct session *s, void *state) {
+    if (((struct places *)state)->database != session_database(s)) leave_all(s, state);
+}
+
+const struct wait_reason WAIT_FOR_ITEMS = {
+    .name = "items", .state_bytes = sizeof(struct places), .in_handler = true, .is_told = true, .wake = follow_database, .cancel = leave_all};
+
+bool waiters_have(const struct session *s) {
+    const struct places *p = wait_state(s, &WAIT_FOR_ITEMS);
+    return p && p->count;
 }

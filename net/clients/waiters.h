@@ -1,7 +1,7 @@
 /* Clients that wait for items in keys, as BLPOP and BZPOPMIN do.
  *
  * Each key that clients wait for has a queue for each type. A write that adds an element to such a key, by a client or by a peer, wakes the
- * first client in the queue. Its thread calls the handler of its command again (session.h). That takes an item only if it is still first in
+ * first client in the queue. Its thread calls the handler of its command again (wait.h). That takes an item only if it is still first in
  * the queue. When a client leaves the queue and the key still has items, the next one is woken. So clients are served in the order in which
  * they began to wait.
  *
@@ -17,6 +17,7 @@
 #define ANNEAL_NET_CLIENTS_WAITERS_H
 
 #include "lattice/shard.h"
+#include "net/clients/wait.h"
 
 struct host;
 struct session;
@@ -25,15 +26,15 @@ struct waiters; /* all queues of a node */
 struct waiters *waiters_new(struct host *host);
 void waiters_free(struct waiters *w); /* nobody waits any more */
 
-/* Puts the session at the end of a key's queue. The shard is locked. `group`: the hash of a group of a stream, which has a queue of its own,
- * or 0. */
+extern const struct wait_reason WAIT_FOR_ITEMS;
+bool waiters_have(const struct session *s); /* the session is in a queue */
+/* Puts a session that is parked for WAIT_FOR_ITEMS at the end of a key's queue. The shard is locked. `group`: the hash of a group of a stream,
+ * which has a queue of its own, or 0. */
 void waiters_join(struct session *s, uint32_t shard, struct key_ref ref, enum key_type type, uint64_t group);
 /* Returns the time from which the session may take an item of the key: 0, or later if clients of other nodes come first (gossip_turn_us).
  * INT64_MAX: another session of this node is before this one, which need not be in the queue. The shard is locked. */
 int64_t waiters_turn_us(const struct session *s, uint32_t shard, uint64_t key_hash, enum key_type type, uint64_t group);
 /* Wakes all sessions, since SWAPDB may have given them other keys to wait for. No shard is locked. */
 void waiters_wake(struct waiters *w);
-/* Takes the session out of all queues, and wakes the next sessions if there are items for them. No shard is locked. */
-void waiters_leave(struct session *s);
 
 #endif

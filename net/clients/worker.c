@@ -36,9 +36,9 @@ void worker_split(struct session *s) {
     pthread_mutex_init(&own->ready_lock, NULL);
     hotkeys_init(&own->hotkeys, 0);
     usual->interpreter = interpreter_borrow(s->host->scripts);
-    while (s->listed && *at != s) at = &(*at)->next_unsettled;
-    if (s->listed) *at = s->next_unsettled;
-    s->listed = false;
+    while (s->unsettled.listed && *at != s) at = &(*at)->unsettled.next;
+    if (s->unsettled.listed) *at = s->unsettled.next;
+    s->unsettled.listed = false;
     outbox_pause(s->outbox, true);
     s->counts = interpreter_counts(own->interpreter, s->host);
     s->worker = own;
@@ -50,8 +50,8 @@ void worker_rejoin(struct worker *usual, struct session *s) {
     usual->interpreter = own->interpreter;
     s->worker = usual;
     s->counts = usual->counts;
-    s->listed = false;
-    if (s->unsettled.len) worker_add_unsettled(usual, s);
+    s->unsettled.listed = false;
+    if (s->unsettled.places.len) worker_add_unsettled(usual, s);
     outbox_pause(s->outbox, false);
     hotkeys_fini(&own->hotkeys);
     pthread_mutex_destroy(&own->ready_lock);
@@ -62,12 +62,12 @@ void worker_rejoin(struct worker *usual, struct session *s) {
 
 void worker_add_ready(struct worker *w, struct session *s) {
     pthread_mutex_lock(&w->ready_lock);
-    bool added = !s->ready;
+    bool added = !s->wait.ready;
     if (added) {
-        *(w->ready ? &w->last_ready->next_ready : &w->ready) = s;
+        *(w->ready ? &w->last_ready->wait.next_ready : &w->ready) = s;
         w->last_ready = s;
-        s->next_ready = NULL;
-        s->ready = true;
+        s->wait.next_ready = NULL;
+        s->wait.ready = true;
     }
     pthread_mutex_unlock(&w->ready_lock);
     if (added && w->outboxes.wake) w->outboxes.wake(w->outboxes.arg);
@@ -77,8 +77,8 @@ struct session *worker_next_ready(struct worker *w) {
     pthread_mutex_lock(&w->ready_lock);
     struct session *s = w->ready;
     if (s) {
-        w->ready = s->next_ready;
-        s->ready = false;
+        w->ready = s->wait.next_ready;
+        s->wait.ready = false;
     }
     pthread_mutex_unlock(&w->ready_lock);
     return s;
@@ -87,19 +87,19 @@ struct session *worker_next_ready(struct worker *w) {
 void worker_drop_ready(struct worker *w, struct session *s) {
     pthread_mutex_lock(&w->ready_lock);
     struct session *before = NULL;
-    for (struct session *at = s->ready ? w->ready : s; at != s; at = at->next_ready) before = at;
-    if (s->ready) *(before ? &before->next_ready : &w->ready) = s->next_ready;
-    if (s->ready && !s->next_ready) w->last_ready = before;
-    s->ready = false;
+    for (struct session *at = s->wait.ready ? w->ready : s; at != s; at = at->wait.next_ready) before = at;
+    if (s->wait.ready) *(before ? &before->wait.next_ready : &w->ready) = s->wait.next_ready;
+    if (s->wait.ready && !s->wait.next_ready) w->last_ready = before;
+    s->wait.ready = false;
     pthread_mutex_unlock(&w->ready_lock);
 }
 
 /* ------------------------------------------------------------------ writes */
 
 void worker_add_unsettled(struct worker *w, struct session *s) {
-    if (s->listed) return;
-    s->listed = true;
-    s->next_unsettled = w->unsettled;
+    if (s->unsettled.listed) return;
+    s->unsettled.listed = true;
+    s->unsettled.next = w->unsettled;
     w->unsettled = s;
 }
 
@@ -111,8 +111,8 @@ enum status worker_commit(struct worker *w) {
     if (timed) latency_took(w->host, LATENCY_AOF_WRITE, node_now(w->host->node).mono_us - began_us);
     while (w->unsettled) {
         struct session *s = w->unsettled;
-        w->unsettled = s->next_unsettled;
-        s->listed = false;
+        w->unsettled = s->unsettled.next;
+        s->unsettled.listed = false;
         session_settled(s, status);
     }
     return status;

@@ -6,7 +6,7 @@
  *     worker_expire(w)   about every 100 ms: removes expired keys. Each thread does so for its share of the shards
  *     worker_tick(w)     then, too: shows that the thread is alive, and lets its hot keys cool down
  *     outboxes_deliver(&w->outboxes, ...)   after outboxes.wake was called
- *     worker_next_ready(w)   then, too, until it returns NULL: the next session that waits for items in keys, and may find one. Pass it to
+ *     worker_next_ready(w)   then, too, until it returns NULL: the next session that waits (wait.h), and was told that it may go on. Pass it to
  *                        request_retry
  *
  * Sans-I/O: the simulator calls the same functions. */

@@ -68,7 +68,7 @@ static bool begins(struct bytes text, const char *with) { return text.len >= str
 /* A client that speaks RESP2 can have the messages of another one's CLIENT TRACKING (REDIRECT), in the form of messages of a channel. */
 static void put_invalidation(const struct session *s, struct bytes message, struct buf *out) {
     static const char HEAD[] = ">2\r\n$10\r\ninvalidate\r\n", NONE[] = "_\r\n";
-    bool redirected = pubsub_is_subscribed(s) && atomic_load_explicit(&s->redirect, memory_order_relaxed) != 0;
+    bool redirected = pubsub_is_subscribed(s) && atomic_load_explicit(&s->shown.redirect, memory_order_relaxed) != 0;
     if (!redirected || !begins(message, HEAD)) return;
     struct bytes keys = bytes_of(message.data + strlen(HEAD), message.len - strlen(HEAD));
     buf_put_str(out, "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n");

@@ -17,13 +17,13 @@ struct client {
     struct client *next_parked, **parked_at; /* parked_at points to the pointer that leads to this client; NULL: it is in no list */
 };
 
-/* Clients whose session is parked (session.h) are in a list of their thread. Only that thread uses the lists. */
+/* Clients whose session is parked (wait.h) are in a list of their thread. Only that thread uses the lists. */
 struct thread {
     struct clients *clients;
     int index;
     struct worker worker;
     struct client *parked;  /* each of them is tried again whenever the thread is woken */
-    struct client *waiting; /* they wait for items in keys (waiters.h), and are tried again when there is one for them, or at their deadline */
+    struct client *waiting; /* their reason is_told: they are tried again when they are ready, or due */
 };
 
 struct clients {
@@ -73,7 +73,7 @@ static void set_limit(struct client *client) {
 }
 
 static void list_add(struct client *client) {
-    struct client **list = client->session->waiter_count ? &client->thread->waiting : &client->thread->parked;
+    struct client **list = client->session->wait.reason->is_told ? &client->thread->waiting : &client->thread->parked;
     client->next_parked = *list;
     client->parked_at = list;
     if (*list) (*list)->parked_at = &client->next_parked;
@@ -129,11 +129,9 @@ static void *on_open(void *app, struct connection *connection) {
     return client;
 }
 
-static int64_t due_us(const struct session *s) { return s->waiter_count ? s->retry_us : s->deadline_us; }
-
 /* Makes the next tick come when the client's command must be called again, since the usual one may be 100 ms later. */
 static void tick_when_due(struct client *client) {
-    int64_t left_us = due_us(client->session) - node_now(client->session->host->node).mono_us;
+    int64_t left_us = client->session->wait.due_us - node_now(client->session->host->node).mono_us;
     connection_tick_within(client->connection, left_us > 0 ? left_us / 1000 + 1 : 0);
 }
 
@@ -144,9 +142,9 @@ static bool on_data(void *session, struct connection *connection, struct bytes *
     set_limit(client);
     connection_keeps(connection, client->session->transaction ? client->session->transaction->bytes : 0);
     if (client->session->yields) connection_yield(connection);
-    if (stays && client->session->parked) {
+    if (stays && client->session->wait.parked) {
         connection_pause(connection);
-        if (client->session->waiter_count) connection_close_with_client(connection);
+        if (client->session->wait.reason->is_told) connection_close_with_client(connection);
         list_add(client);
         tick_when_due(client);
     }
@@ -182,10 +180,10 @@ static bool retry(struct client *client) {
 /* For CLIENT LIST, which other threads run. */
 static void on_counted(void *session, const struct connection_bytes *bytes) {
     struct session *s = ((struct client *)session)->session;
-    atomic_store_explicit(&s->bytes.requests, bytes->requests, memory_order_relaxed);
-    atomic_store_explicit(&s->bytes.requests_free, bytes->requests_free, memory_order_relaxed);
-    atomic_store_explicit(&s->bytes.replies, bytes->replies, memory_order_relaxed);
-    atomic_store_explicit(&s->bytes.memory, bytes->memory, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.requests, bytes->requests, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.requests_free, bytes->requests_free, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.replies, bytes->replies, memory_order_relaxed);
+    atomic_store_explicit(&s->shown.memory, bytes->memory, memory_order_relaxed);
 }
 
 static void retry_parked(struct thread *t) {
@@ -209,7 +207,7 @@ static void end_waiting(struct thread *t) {
     int64_t now_us = t->waiting ? node_now(t->clients->host->node).mono_us : 0;
     for (struct client *client = t->waiting; client; client = next) {
         next = client->next_parked;
-        if (due_us(client->session) <= now_us) retry(client);
+        if (client->session->wait.due_us <= now_us) retry(client);
         else tick_when_due(client);
     }
 }

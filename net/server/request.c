@@ -1,10 +1,8 @@
 #include "net/server/request.h"
 
-#include <assert.h>
 #include <stdio.h>
 
 #include "net/clients/tracking.h"
-#include "net/clients/waiters.h"
 #include "net/commands/engine/timed.h"
 #include "persist/disk/keeper.h"
 
@@ -22,15 +20,11 @@ static unsigned flags_of(const struct session *s, const struct command *c) {
 static bool is_held(const struct session *s, const struct command *c, int64_t now_us) {
     const struct host *h = s->host;
     if (atomic_load_explicit(&h->paused_until_us, memory_order_relaxed) <= now_us) return false;
-    if (s->waits || c->flags & COMMAND_ALWAYS) return false;
+    if (s->wait.begun || c->flags & COMMAND_ALWAYS) return false;
     return atomic_load(&h->paused_all) || flags_of(s, c) & COMMAND_WRITE;
 }
 
-static void hold(struct session *s, const struct call *call) {
-    s->parked = true;
-    s->deadline_us = atomic_load(&s->host->paused_until_us);
-    session_wait_with(s, call->argv, call->argc);
-}
+static const struct wait_reason PAUSE = {.name = "client pause"};
 
 /* CLIENT REPLY does not hold back messages, and the replies to SUBSCRIBE and its kin count as such. */
 static bool is_message(const struct session *s, const struct buf *out, size_t at) {
@@ -81,7 +75,7 @@ static void reply_only_listening(struct call *call) {
 
 /* True if the command may need more memory, and the data take more than maxmemory. Commands that wait for EXEC need memory, too. */
 static bool lacks_memory(const struct session *s, unsigned flags) {
-    if (s->waits) return false; /* the command has begun */
+    if (s->wait.begun) return false; /* the command has begun */
     if (!(flags & COMMAND_ADDS) && (!transaction_is_open(s->transaction) || flags & COMMAND_AT_ONCE)) return false;
     return atomic_load_explicit(&s->host->node->room.most, memory_order_relaxed) && !room_make(s->host->node);
 }
@@ -183,18 +177,17 @@ static void run(struct session *s, struct call *call, struct now now) {
     call->database = (uint8_t)session_database(s);
     if (call->database && call->database != database_of(call->first_ref.name)) call->first_ref = (struct key_ref){0}; /* SELECT came in between */
     atomic_store_explicit(&s->last, c, memory_order_relaxed);
-    s->parked = false;
     if (!may_run(s, call))
         refuse_transaction(s, call, before);
     else if (is_held(s, c, now.mono_us))
-        hold(s, call);
+        call_park(call, &PAUSE, atomic_load(&h->paused_until_us));
     else if (transaction_is_open(s->transaction) && !(c->flags & COMMAND_AT_ONCE))
         queue(s, call);
     else
         command_timed(s, call, before, command_call);
     if (s->tracking) end_caching(s, c);
     if (hotkeys_due(&s->worker->hotkeys)) sample_keys(s, call, before);
-    if (!s->parked) count_reply(s, out, before);
+    if (!s->wait.parked) count_reply(s, out, before);
     session_unsettled(s, out, before, out->len);
 }
 
@@ -217,9 +210,9 @@ static void look_at_clock(struct turn *turn) {
     turn->now = node_now(s->host->node);
     if (!turn->commands) turn->end_us = turn->now.mono_us + TURN_US;
     s->yields = turn->now.mono_us >= turn->end_us;
-    s->times_all = command_times_all(s->host);
-    s->is_seen = monitors_watch(&s->host->monitors);
-    s->follows_all = s->times_all || s->is_seen;
+    s->timing.times_all = command_times_all(s->host);
+    s->timing.is_seen = monitors_watch(&s->host->monitors);
+    s->timing.follows_all = s->timing.times_all || s->timing.is_seen;
 }
 
 void request_run(struct turn *turn, struct call *call) {
@@ -244,27 +237,23 @@ void turn_end(struct turn *turn) {
     if (s->names.newest) names_forget(&s->names, NULL);
     if (turn->commands) atomic_fetch_add_explicit(&s->host->total_commands_processed, turn->commands, memory_order_relaxed);
     s->slow = s->yields && turn->commands < SLOW_COMMANDS;
-    if (s->unsettled.len) worker_add_unsettled(s->worker, s);
+    if (s->unsettled.places.len) worker_add_unsettled(s->worker, s);
 }
 
 bool request_retry(struct session *s, struct buf *out) {
-    assert(s->parked);
-    int blocked = atomic_load(&s->blocked);
-    if (blocked == UNBLOCKED_BY_ERROR) {
+    if (!wait_wake(s)) {
         size_t before = out->len;
         resp_error(out, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
         count_reply(s, out, before);
-        session_unpark(s);
+        wait_end(s);
         return true;
     }
-    if (blocked == UNBLOCKED_BY_TIMEOUT) s->deadline_us = 0;
     serve(s);
-    if (s->waiter_count && s->waits_in != session_database(s)) waiters_leave(s); /* after SWAPDB it waits for other keys */
-    run(s, &(struct call){.command = s->last, .argv = s->waiting_argv, .argc = s->waiting_argc, .out = out}, node_now(s->host->node));
+    run(s, &(struct call){.command = s->last, .argv = s->wait.argv, .argc = s->wait.argc, .out = out}, node_now(s->host->node));
     serve(NULL);
     names_forget(&s->names, NULL);
-    if (s->unsettled.len) worker_add_unsettled(s->worker, s);
-    if (s->parked) return false;
-    session_unpark(s);
+    if (s->unsettled.places.len) worker_add_unsettled(s->worker, s);
+    if (s->wait.parked) return false;
+    wait_end(s);
     return true;
 }

@@ -10,10 +10,10 @@
  * A turn ends
  * - when the client has had enough replies (session->turn_over),
  * - when it has taken TURN_US; session->yields is then true, and the other clients come first,
- * - when a command has to wait, as WAIT does: the session is then parked (session.h),
+ * - when a command has to wait, as WAIT does: the session is then parked (clients/wait.h),
  * - when the connection is about to close.
  *
- * Call request_retry for a parked session at its deadline_us, and whenever it may be able to go on. It returns true once the command has
+ * Call request_retry for a parked session at its wait.due_us, and whenever it may be able to go on. It returns true once the command has
  * replied. */
 #ifndef ANNEAL_NET_SERVER_REQUEST_H
 #define ANNEAL_NET_SERVER_REQUEST_H
@@ -34,7 +34,7 @@ struct turn {
 void turn_begin(struct turn *turn, struct session *s, struct buf *out);
 static inline bool turn_goes_on(const struct turn *turn) {
     const struct session *s = turn->session;
-    return !s->closing && !s->parked && !s->yields && !(s->turn_over && s->turn_over(s->turn_over_arg));
+    return !s->closing && !s->wait.parked && !s->yields && !(s->turn_over && s->turn_over(s->turn_over_arg));
 }
 /* Appends the reply to out, or parks the session. The caller sets argv and argc, and may set first_ref and first_shard (pipeline.h).
  * Unless it sets the command, too, argv[0] names one of Redis. */

@@ -347,7 +347,7 @@ void client_wait(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
     char key[16], peers[16], timeout[16];
     struct request q = {r, index, .waiter = true, .settles = true};
-    if (!world_enter(r->world, index, be_up, &q) || c->waiter->parked) return;
+    if (!world_enter(r->world, index, be_up, &q) || c->waiter->wait.parked) return;
     name_key(key, sizeof key, 'w', rng_below(rng, 4));
     snprintf(peers, sizeof peers, "%u", 1 + (unsigned)rng_below(rng, world_node_count(r->world)));
     snprintf(timeout, sizeof timeout, "%u", 1 + (unsigned)rng_below(rng, 3000));
@@ -356,8 +356,8 @@ void client_wait(struct run *r, uint32_t index) {
     take_marks(r, c, world_node(r->world, index));
     q.settles = false;
     if (!request(q, 3, (const char *[]){"WAIT", peers, timeout})) return;
-    r->counts.parked += c->waiter->parked;
-    if (!c->waiter->parked) answered(r, index);
+    r->counts.parked += c->waiter->wait.parked;
+    if (!c->waiter->wait.parked) answered(r, index);
 }
 
 /* Waits for an item, as a worker does that takes jobs. The items that it gets are not checked. The lists must be equal on all nodes afterwards. */
@@ -371,18 +371,18 @@ void client_pop(struct run *r, uint32_t index) {
     const char *const *argv = commands[rng_below(world_rng(r->world), r->swarm.jobs ? 5 : 3)];
     int argc = 0;
     while (argc < 11 && argv[argc]) argc++;
-    if (!world_enter(r->world, index, be_up, &q) || c->waiter->parked) return;
+    if (!world_enter(r->world, index, be_up, &q) || c->waiter->wait.parked) return;
     c->pops = true;
-    if (request(q, argc, argv) && !c->waiter->parked) answered(r, index);
+    if (request(q, argc, argv) && !c->waiter->wait.parked) answered(r, index);
 }
 
 bool client_travels(struct run *r, uint32_t index, int argc, const char *const *argv) {
     struct client *c = &r->clients[index];
     struct request q = {r, index, .waiter = true};
-    if (!world_enter(r->world, index, be_up, &q) || c->waiter->parked) return false;
+    if (!world_enter(r->world, index, be_up, &q) || c->waiter->wait.parked) return false;
     c->travels = true;
     if (!request(q, argc, argv)) return false;
-    if (!c->waiter->parked) answered(r, index);
+    if (!c->waiter->wait.parked) answered(r, index);
     return true;
 }
 
@@ -398,12 +398,12 @@ void clients_retry(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         const struct client *c = &r->clients[i];
         struct request q = {r, i, .waiter = true};
-        bool waits = world_node(r->world, i) && c->waiter && c->waiter->parked;
+        bool waits = world_node(r->world, i) && c->waiter && c->waiter->wait.parked;
         const struct node *node = world_node(r->world, i);
         bool served = waits && world_enter(r->world, i, retry, &q);
         if (served && q.promised) promise_made(r, i);
         if (waits) note_issued(r, node);
-        if (served && !c->waiter->parked) answered(r, i);
+        if (served && !c->waiter->wait.parked) answered(r, i);
     }
 }
 

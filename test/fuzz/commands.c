@@ -98,7 +98,7 @@ static void put_command(struct input *in, const struct command *c, struct buf *q
 /* Moves the clock to the end of a wait. A client that waits for ever is disconnected, which also ends a CLIENT PAUSE of it. */
 static void wait_for(struct client *c) {
     struct fuzz_clock *clock = &c->host->clock;
-    int64_t us = c->session->deadline_us - clock->mono_us;
+    int64_t us = c->session->wait.deadline_us - clock->mono_us;
     CHECK(c->out.len == 0);
     if (us <= INT64_C(3600000000)) {
         if (us > 0) fuzz_clock_move(clock, (us + 999) / 1000);
@@ -116,7 +116,7 @@ static void run(struct client *c, struct input *in, const struct command *comman
     enum reply_mode mode = c->session->reply_mode;
     fuzz_show("->", buf_bytes(&c->query));
     struct bytes left = buf_bytes(&c->query);
-    bool stays = resp_client_data(c->resp, &left, &c->out), waited = c->session->parked;
+    bool stays = resp_client_data(c->resp, &left, &c->out), waited = c->session->wait.parked;
     CHECK(left.len == 0 || c->session->closing); /* after RESET the client is not logged in, and its requests must be shorter */
     if (waited) wait_for(c);
     fuzz_show("<-", buf_bytes(&c->out));

@@ -39,7 +39,7 @@ static void talk(struct client *c, struct bytes bytes) {
     if (c->over) return;
     buf_put_bytes(&c->query, bytes);
     fuzz_show("->", bytes);
-    if (c->session->parked && !request_retry(c->session, &c->out)) return;
+    if (c->session->wait.parked && !request_retry(c->session, &c->out)) return;
     struct bytes left = buf_bytes(&c->query);
     c->over = !resp_client_data(c->resp, &left, &c->out);
     CHECK(left.len <= c->query.len);

@@ -216,7 +216,7 @@ static void options_hold_from_the_start(void **state) {
     assert_true(p->host.run_id[0] == 1 && p->host.run_id[1] == 1 && !p->host.port);
     talk(&a, "DEBUG SLEEP 0; DEBUG OBJECT k; DEBUG GOSSIP PAUSE", "-ERR DEBUG command not... -ERR DEBUG command not... -ERR DEBUG command not... server.");
     talk(&a, "WATCH k", "+OK");
-    p->host.limits.query_bytes_max = 2 * a.session->queued_bytes;
+    p->host.limits.query_bytes_max = 2 * a.session->shown.queued_bytes;
     talk(&a, "WATCH l; WATCH m; UNWATCH; WATCH m", "+OK -ERR the watched keys would exceed client-query-buffer-limit +OK +OK");
 }
 

@@ -215,7 +215,7 @@ static void an_item_is_left_to_clients_of_its_own_node_for_a_moment(void **state
         pass_ms(0);
         assert_ptr_equal(worker_next_ready(&p->worker), a.session);
         talk(&a, "", "");
-        assert_in_range(a.session->retry_us, mono_us + 1, mono_us + 1000000);
+        assert_in_range(a.session->wait.due_us, mono_us + 1, mono_us + 1000000);
         answer(&b, rows[i][1]); /* an item of this node ends the moment */
         talk(&a, "", rows[i][2]);
         talk(&d, "", rows[i][2]);

@@ -75,8 +75,8 @@ static void takes(const char *line, int first, int last) {
 static bool retries(void) { return request_retry(worker.session, &worker.out); }
 
 static void looks_again_in(int64_t us) {
-    assert_true(worker.session->parked);
-    assert_int_equal(worker.session->retry_us, mono_us + us);
+    assert_true(worker.session->wait.parked);
+    assert_int_equal(worker.session->wait.due_us, mono_us + us);
 }
 
 static uint64_t hash_of(const char *name) { return shard_ref(here->node->shards[0], bytes_str(name)).hash; }

@@ -687,10 +687,10 @@ TEST(client_list_shows_what_waits_for_a_client) {
     stop_reading(a);
     say(a, "PING\nGET");
     assert_int_equal(s->fd, a.far);
-    assert_int_equal(s->bytes.requests, 3);
-    assert_int_equal(s->bytes.replies, 7);
-    assert_int_equal(s->bytes.memory, clients_buffer_bytes(clients));
-    assert_in_range(s->bytes.requests_free, 1, s->bytes.memory - 10);
+    assert_int_equal(s->shown.requests, 3);
+    assert_int_equal(s->shown.replies, 7);
+    assert_int_equal(s->shown.memory, clients_buffer_bytes(clients));
+    assert_in_range(s->shown.requests_free, 1, s->shown.memory - 10);
     end();
 }
 
@@ -797,7 +797,7 @@ TEST(few_replies_wait_for_a_client_without_the_password) {
     struct caller a = client_says("", "");
     stop_reading(a);
     say(a, lines);
-    assert_in_range(home->host.sessions->bytes.replies, 65537, 65600);
+    assert_in_range(home->host.sessions->shown.replies, 65537, 65600);
     end();
 }
 

@@ -115,7 +115,7 @@ __attribute__((format(printf, 2, 3))) static inline const char *ask(struct home 
         h->client = resp_client_new(h->session = session_new(&h->worker, 1000, "127.0.0.1:4000", "127.0.0.1:6379", true, &h->out));
     }
     h->out.len = 0;
-    for (struct bytes left = bytes_str(strcat(lines, "\n")); left.len && !h->session->parked;) assert_true(resp_client_data(h->client, &left, &h->out));
+    for (struct bytes left = bytes_str(strcat(lines, "\n")); left.len && !h->session->wait.parked;) assert_true(resp_client_data(h->client, &left, &h->out));
     (void)!worker_commit(&h->worker);
     worker_flush(&h->worker);
     buf_put_byte(&h->out, 0);

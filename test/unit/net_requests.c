@@ -107,7 +107,7 @@ TEST(a_waiting_command_ends_in_its_protocol_even_if_the_node_is_full) {
     assert_string_equal(retried(), "_\r\n");
     assert_null(a->session->names.newest);
     ask(a, "BLPOP l 0");
-    a->session->blocked = UNBLOCKED_BY_ERROR;
+    assert_true(wait_unblock(a->session, true));
     assert_like(retried(), "-UNBLOCKED ~");
     assert_int_equal(info(a, "total_error_replies"), 1);
     close_home(a);

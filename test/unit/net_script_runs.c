@@ -175,7 +175,7 @@ static void a_script_runs_in_a_job_until_it_was_quick(void **state) {
     talk(&a, sets, "");
     talk(&a, "", "");
     talk(&b, "EVAL 'return 1' 0", "");
-    assert_int_equal(b.session->deadline_us, mono_us + 10000);
+    assert_int_equal(b.session->wait.deadline_us, mono_us + 10000);
     mono_us += 7000;
     resp_speak(false);
     do_job();
@@ -251,13 +251,13 @@ static void others_wait_and_kill_the_function(void) {
          "+OK +QUEUED +QUEUED -EXECABORT Transaction discarded because of: " SCRIPTS_BUSY_FUNCTION " -ERR EXEC without MULTI");
     talk(&b, "SCRIPT KILL; FUNCTION KILL", "-" SCRIPTS_BUSY_FUNCTION " +OK");
     talk(&c, "", "");
-    assert_int_equal(c.session->retry_us, mono_us + 10000);
+    assert_int_equal(c.session->wait.due_us, mono_us + 10000);
 }
 
 static void a_transaction_waits(void) {
     assert_true(p->node->slow_growing);
     talk(&b, "MULTI; INCR k; EXEC", "+OK +QUEUED");
-    assert_int_equal(b.session->queued, 1);
+    assert_int_equal(b.session->shown.queued, 1);
 }
 
 static void the_server_stops(void) {
@@ -360,7 +360,7 @@ static void a_client_with_a_worker_of_its_own_keeps_its_messages_and_writes(void
     worker_split(a.session);
     assert_true(a.session->worker->interpreter == usual && p->worker.interpreter != usual && a.session->counts != p->worker.counts);
     talk(&b, "PUBLISH s x", "+OK :1");
-    assert_true(a.out.len == strlen("+OK\r\n") && !c.session->listed && !a.session->listed);
+    assert_true(a.out.len == strlen("+OK\r\n") && !c.session->unsettled.listed && !a.session->unsettled.listed);
     assert_true(send(&a, "SET a 2\r\n"));
     worker_rejoin(&p->worker, a.session);
     assert_true(p->worker.interpreter == usual && a.session->counts == p->worker.counts);

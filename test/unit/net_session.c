@@ -250,8 +250,8 @@ static void a_sleep_holds_one_connection_until_its_deadline(void **state) {
     struct buf error = {0};
     assert_int_equal(config_load_text(p->config, "f", bytes_str("enable-debug-command local"), &error), STATUS_OK);
     says(&c, "PING\r\nDEBUG SLEEP 1.5\r\nPING\r\n", "+PONG\r\n");
-    assert_true(c.session->parked);
-    assert_int_equal(c.session->deadline_us, mono_us + 1500000);
+    assert_true(c.session->wait.parked);
+    assert_int_equal(c.session->wait.deadline_us, mono_us + 1500000);
     says(&other, "PING\r\n", "+PONG\r\n");
     memset(c.query.data, '#', c.query.cap); /* the copy is its own; what came behind is lost with this */
     mono_us += 1499999;
@@ -271,7 +271,7 @@ static void requests_behind_a_parked_command_follow_it(void **state) {
     struct place_to_be *p = open_place("");
     struct client c = connect(p);
     says(&c, "WAIT 1 50\r\nSET a 1\r\nGET a\r\n", "");
-    assert_int_equal(c.session->deadline_us, mono_us + 50000);
+    assert_int_equal(c.session->wait.deadline_us, mono_us + 50000);
     mono_us += 50000;
     retry(&c, true, ":0\r\n");
     says(&c, "", "+OK\r\n$1\r\n1\r\n");
@@ -289,7 +289,7 @@ static void wait_answers_at_once_what_it_can(void **state) {
     says(&c, "WAIT 1 -1\r\n", "-ERR timeout is negative\r\n");
     says(&c, "WAIT 1 9223372036854775807\r\n", "-ERR timeout is not an integer or out of range\r\n");
     says(&c, "SET a 1\r\nWAIT 1 0\r\n", "+OK\r\n");
-    assert_int_equal(c.session->deadline_us, INT64_MAX);
+    assert_int_equal(c.session->wait.deadline_us, INT64_MAX);
     mono_us += INT64_C(1000000000000);
     retry(&c, false, "");
     hang_up(&c); /* while parked: nothing leaks */
@@ -302,12 +302,12 @@ static void a_pause_holds_writes_or_all_but_what_may_end_it(void **state) {
     struct client boss = connect(p), c = connect_from(p, 2, "127.0.0.1:4001", true);
     says(&boss, "CLIENT PAUSE 100 WRITE\r\n", "+OK\r\n");
     says(&c, "GET a\r\nSET a\r\nSET a 1\r\nGET a\r\n", "$-1\r\n-ERR wrong number of arguments for 'set' command\r\n");
-    assert_int_equal(c.session->deadline_us, mono_us + 100000);
+    assert_int_equal(c.session->wait.deadline_us, mono_us + 100000);
     retry(&c, false, "");
     says(&boss, "CLIENT PAUSE 300 ALL\r\n", "+OK\r\n");
     mono_us += 100000;
     retry(&c, false, ""); /* the longer pause holds it now */
-    assert_int_equal(c.session->deadline_us, mono_us + 200000);
+    assert_int_equal(c.session->wait.deadline_us, mono_us + 200000);
     says(&boss, "CLIENT PAUSE 1 WRITE\r\nCLIENT ID\r\n", "+OK\r\n:1\r\n"); /* neither shortens it nor makes it milder */
     says(&boss, "PING\r\n", "");
     mono_us += 200000;
@@ -338,7 +338,7 @@ static void a_pause_does_not_stretch_a_wait(void **state) {
     retry(&during, false, "");
     mono_us += 50000;
     retry(&during, false, "");
-    assert_int_equal(during.session->deadline_us, mono_us + 50000);
+    assert_int_equal(during.session->wait.deadline_us, mono_us + 50000);
     mono_us += 50000;
     retry(&during, true, ":0\r\n");
     hang_up(&boss);

@@ -70,10 +70,10 @@ static struct buf last_answer;
 
 /* Lets a parked command try again, sends commands, and returns all replies and messages that the client has got. */
 static inline const char *answer(struct client *from, const char *commands) {
-    if (from->session->parked) request_retry(from->session, &from->out);
+    if (from->session->wait.parked) request_retry(from->session, &from->out);
     for (const char *at = commands; *at; at++) buf_put_bytes(&from->query, *at == ';' ? bytes_str("\r\n") : bytes_of(at, 1));
     if (*commands) buf_put_str(&from->query, "\r\n");
-    while (from->query.len && !from->session->parked && send(from, "") && from->session->yields) {}
+    while (from->query.len && !from->session->wait.parked && send(from, "") && from->session->yields) {}
     (void)worker_commit(from->session->worker);
     outboxes_deliver(&from->session->worker->outboxes, &(struct outbox_receiver){on_message, on_full});
     buf_put_byte(&from->out, 0);
@@ -90,7 +90,7 @@ static inline void talk(struct client *from, const char *commands, const char *w
 /* The command replies after exactly so many microseconds. */
 static inline void takes(struct client *from, const char *command, int64_t us, const char *want) {
     talk(from, command, "");
-    assert_int_equal(from->session->deadline_us, mono_us + us);
+    assert_int_equal(from->session->wait.deadline_us, mono_us + us);
     mono_us += us - 1;
     expect(command, answer(from, ""), "");
     mono_us++;

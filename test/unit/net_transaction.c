@@ -192,7 +192,7 @@ static void nothing_waits_in_exec(void **state) {
          "$34\r\n# Keyspace\r\ndb0:keys=1,expires=0\r\n\r\n$1\r\n1\r\n");
     says(&c, "RPUSH q a\r\nMULTI\r\nBLPOP q 0\r\nBLPOP q 0\r\nBZPOPMIN z 0\r\nEXEC\r\n",
          ":1\r\n" OK QUEUED QUEUED QUEUED "*3\r\n*2\r\n$1\r\nq\r\n$1\r\na\r\n*-1\r\n*-1\r\n");
-    assert_false(c.session->parked);
+    assert_false(c.session->wait.parked);
     hang_up(&c);
     close_place(p);
 }

@@ -61,7 +61,7 @@ static void sends(int who, const char *line) {
 static void waits(int who, const char *line) {
     sends(who, line);
     hears(who, "");
-    assert_true(clients[who].session->parked);
+    assert_true(clients[who].session->wait.parked);
 }
 
 /* What the thread does when it is woken. */
@@ -191,7 +191,7 @@ static void nothing_is_taken_during_a_pause(void **state) {
     hears(0, "");
     host_unpause(&host);
     wall_ms += 100;
-    assert_int_equal(clients[0].session->retry_us, wall_ms * 1000);
+    assert_int_equal(clients[0].session->wait.due_us, wall_ms * 1000);
     assert_true(request_retry(clients[0].session, &clients[0].out));
     hears(0, ITEM("k", "a"));
 }

@@ -7,30 +7,43 @@
 
 /* -------------------------------------------------------------------- WAIT */
 
-static bool take_mark(struct call *call, uint32_t index, void *incarnation) {
-    struct session *s = call->session;
-    s->marks[s->mark_count++] = (struct gossip_mark){index, shard_own(call->node->shards[index]), *(uint64_t *)incarnation};
+/* The writes that peers must have. */
+struct acks {
+    struct gossip_mark *marks;
+    size_t count;
+    uint64_t incarnation;
+};
+
+static void drop_marks(struct session *s, void *state) {
+    (void)s;
+    mem_free(((struct acks *)state)->marks);
+}
+
+static const struct wait_reason ACKS = {.name = "acks", .state_bytes = sizeof(struct acks), .in_handler = true, .cancel = drop_marks};
+
+static bool take_mark(struct call *call, uint32_t index, void *acks) {
+    struct acks *a = acks;
+    a->marks[a->count++] = (struct gossip_mark){index, shard_own(call->node->shards[index]), a->incarnation};
     return true;
 }
 
 /* Notes how many writes this node has made in each shard that the client has written to. A peer that has applied so many has all writes
  * of the client. */
-static void take_marks(struct call *call) {
+static void take_marks(struct call *call, struct acks *a) {
     struct session *s = call->session;
     size_t words = (call->node->shard_count + 63) / 64;
     /* Read before the counters. If the node starts over in between (gossip.h), peers never acknowledge these marks. */
-    uint64_t incarnation = gossip_self(call->node->gossip).incarnation;
-    s->marks = mem_alloc(call->node->shard_count * sizeof *s->marks);
-    s->mark_count = 0;
+    a->incarnation = gossip_self(call->node->gossip).incarnation;
+    a->marks = mem_alloc(call->node->shard_count * sizeof *a->marks);
     for (size_t w = 0; s->wrote && w < words; w++)
         for (uint64_t bits = s->wrote[w]; bits; bits &= bits - 1)
-            call_shard(call, (uint32_t)(w * 64) + (uint32_t)__builtin_ctzll(bits), take_mark, &incarnation);
+            call_shard(call, (uint32_t)(w * 64) + (uint32_t)__builtin_ctzll(bits), take_mark, a);
 }
 
 static void cmd_wait(struct call *call) {
     struct session *s = call->session;
     int64_t wanted, deadline_us, now_us = node_now(call->node).mono_us;
-    bool first = !s->waits;
+    struct acks first = {0}, *a = wait_state(s, &ACKS);
     if (!bytes_to_i64(call->argv[1], &wanted)) {
         reply_not_integer(call);
         return;
@@ -42,33 +55,34 @@ static void cmd_wait(struct call *call) {
         else reply_arity(call, call->command->name);
         return;
     }
-    if (first) take_marks(call);
-    uint32_t acked = gossip_count_acked(call->node->gossip, s->marks, s->mark_count, near);
+    if (!a) take_marks(call, a = &first);
+    uint32_t acked = gossip_count_acked(call->node->gossip, a->marks, a->count, near);
     if (acked >= wanted || now_us >= deadline_us) {
-        mem_free(s->marks);
-        s->marks = NULL;
+        mem_free(first.marks);
         resp_integer(call->out, acked);
         return;
     }
-    if (first) gossip_request_acks(call->node->gossip);
-    call_park(call, deadline_us);
+    if (a == &first) gossip_request_acks(call->node->gossip);
+    *(struct acks *)call_park(call, &ACKS, deadline_us) = *a;
 }
 
 /* ----------------------------------------------------------- TOKEN and AWAIT */
 
 #define SEEN_MS 1000 /* what was read of another node should come here much sooner */
 
+static const struct wait_reason TOKEN = {.name = "token", .in_handler = true};
+
 /* Returns true if this node has reached all that the client has seen of others (ask.c). It forgets the rest when the time is over. */
 static bool has_seen_only_ours(struct call *call, bool *over) {
     struct session *s = call->session;
     int64_t now_us = node_now(call->node).mono_us;
-    int64_t until_us = call->in_transaction ? now_us : s->waits ? s->deadline_us : now_us + SEEN_MS * 1000;
+    int64_t until_us = call->in_transaction ? now_us : s->wait.begun ? s->wait.deadline_us : now_us + SEEN_MS * 1000;
     const struct gossip_token *seen = (const struct gossip_token *)(const void *)s->seen.data;
     while (s->seen.len && gossip_reaches(call->node->gossip, &seen[s->seen.len / sizeof *seen - 1], until_us)) s->seen.len -= sizeof *seen;
     bool only = !s->seen.len;
     *over = now_us >= until_us;
     if (*over) s->seen.len = 0;
-    if (!only && !*over) call_park(call, until_us);
+    if (!only && !*over) call_park(call, &TOKEN, until_us);
     return only;
 }
 
@@ -118,7 +132,7 @@ static void anneal_await(struct call *call) {
     if (!call_deadline(call, call->argv[3], now_us, &deadline_us)) return;
     bool reached = gossip_reaches(call->node->gossip, &token, deadline_us);
     if (reached || now_us >= deadline_us) resp_integer(call->out, reached);
-    else call_park(call, deadline_us);
+    else call_park(call, &TOKEN, deadline_us);
 }
 
 /* ------------------------------------------------------------------ ANNEAL */

@@ -17,22 +17,23 @@ static void also_archive(struct call *call) {
     if (call->node->archive) archive_save(call->node->archive);
 }
 
+/* Its state is the number of the checkpoint. */
+static const struct wait_reason SAVE = {.name = "save", .state_bytes = sizeof(uint64_t), .in_handler = true};
+
 bool call_save(struct call *call, bool after) {
-    struct session *s = call->session;
+    const uint64_t *kept = wait_state(call->session, &SAVE);
     struct keeper *keeper = keeper_of(call);
     struct keeper_status status;
     if (!keeper) return false;
-    if (!s->waits) {
-        s->save_number = keeper_save(keeper, after);
-        also_archive(call);
-    }
-    if (!s->save_number) {
+    uint64_t number = kept ? *kept : keeper_save(keeper, after);
+    if (!kept) also_archive(call);
+    if (!number) {
         resp_error(call->out, "ERR Background save already in progress");
         return false;
     }
     keeper_status(keeper, &status);
-    if (status.saves < s->save_number) {
-        call_park(call, INT64_MAX);
+    if (status.saves < number) {
+        *(uint64_t *)call_park(call, &SAVE, INT64_MAX) = number;
         return false;
     }
     if (status.last_save == STATUS_OK) return true;
@@ -97,10 +98,11 @@ static bool read_waitaof(struct call *call, int64_t now_us, int64_t *replicas, i
 /* WAITAOF numlocal numreplicas timeout. Peers do not tell what they have synced to their disks. So a client that waits for replicas
  * waits until the timeout, and gets 0. */
 static void cmd_waitaof(struct call *call) {
+    static const struct wait_reason SYNCED = {.name = "waitaof", .in_handler = true};
     int64_t replicas, deadline_us, now_us = node_now(call->node).mono_us;
     if (!read_waitaof(call, now_us, &replicas, &deadline_us)) return;
     if (replicas && now_us < deadline_us) {
-        call_park(call, deadline_us);
+        call_park(call, &SYNCED, deadline_us);
         return;
     }
     bool synced = call->node->keeper && keeper_sync(call->node->keeper) == STATUS_OK;

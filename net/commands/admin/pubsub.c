@@ -15,8 +15,8 @@ static enum subject subject_of(const struct call *call) {
 
 /* How many subscriptions the client has. Channels and patterns count together, shard channels alone. */
 static int64_t count_of(const struct session *s, enum subject subject) {
-    if (subject == SUBJECT_SHARD_CHANNEL) return (int64_t)atomic_load(&s->subscribed[subject]);
-    return (int64_t)(atomic_load(&s->subscribed[SUBJECT_CHANNEL]) + atomic_load(&s->subscribed[SUBJECT_PATTERN]));
+    if (subject == SUBJECT_SHARD_CHANNEL) return (int64_t)atomic_load(&s->shown.subscribed[subject]);
+    return (int64_t)(atomic_load(&s->shown.subscribed[SUBJECT_CHANNEL]) + atomic_load(&s->shown.subscribed[SUBJECT_PATTERN]));
 }
 
 /* Each name has a reply of its own, which is a push message in RESP3. */
@@ -42,8 +42,8 @@ static void cmd_subscribe(struct call *call) {
 
 static void leave_all(struct call *call, enum subject subject) {
     struct session *s = call->session;
-    if (!atomic_load(&s->subscribed[subject])) confirm(call, subject, NULL);
-    while (atomic_load(&s->subscribed[subject])) {
+    if (!atomic_load(&s->shown.subscribed[subject])) confirm(call, subject, NULL);
+    while (atomic_load(&s->shown.subscribed[subject])) {
         struct buf name = {0};
         buf_put_bytes(&name, pubsub_latest(s, subject));
         struct bytes copy = buf_bytes(&name);
@@ -116,22 +116,26 @@ static void put_counts(struct call *call, enum subject subject, const uint64_t *
     }
 }
 
+static void end_census(struct session *s, void *state) { gossip_census_free(s->host->node->gossip, *(struct census **)state); }
+
+static const struct wait_reason CENSUS = {.name = "census", .state_bytes = sizeof(struct census *), .in_handler = true, .cancel = end_census};
+
 /* Asks the other nodes, and waits for their answers. */
 static void count_everywhere(struct call *call, enum subject subject) {
     struct session *s = call->session;
     struct gossip *g = call->node->gossip;
-    int64_t deadline_us = s->waits ? s->deadline_us : call->mono_us + COUNT_US;
-    if (!s->census && gossip_census(g, subject == SUBJECT_SHARD_CHANNEL, call->argv + 2, call->argc - 2, &s->census) != STATUS_OK) {
+    int64_t deadline_us = s->wait.begun ? s->wait.deadline_us : call->mono_us + COUNT_US;
+    struct census **kept = wait_state(s, &CENSUS), *census = kept ? *kept : NULL;
+    if (!kept && gossip_census(g, subject == SUBJECT_SHARD_CHANNEL, call->argv + 2, call->argc - 2, &census) != STATUS_OK) {
         resp_error(call->out, "ERR the names of the channels are longer than 1 MB, which is the most that nodes ask each other for");
         return;
     }
     uint64_t *elsewhere = mem_zero(call->argc - 2, sizeof *elsewhere);
-    if (gossip_census_ended(g, s->census, elsewhere) || call->mono_us >= deadline_us) {
-        gossip_census_free(g, s->census);
-        s->census = NULL;
+    if (gossip_census_ended(g, census, elsewhere) || call->mono_us >= deadline_us) {
+        if (!kept) gossip_census_free(g, census);
         put_counts(call, subject, elsewhere);
     } else {
-        call_park(call, deadline_us);
+        *(struct census **)call_park(call, &CENSUS, deadline_us) = census;
     }
     mem_free(elsewhere);
 }

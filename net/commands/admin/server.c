@@ -172,6 +172,7 @@ static bool may_debug(struct call *call) {
 
 /* DEBUG SLEEP parks this client only, while Redis stops all of them. */
 static void debug_sleep(struct call *call) {
+    static const struct wait_reason SLEEP = {.name = "debug sleep", .in_handler = true};
     struct session *s = call->session;
     char text[32] = {0}, *end = text;
     int64_t now_us = node_now(call->node).mono_us;
@@ -182,11 +183,11 @@ static void debug_sleep(struct call *call) {
         resp_error(call->out, "ERR value is not a valid float");
         return;
     }
-    int64_t deadline_us = s->waits ? s->deadline_us : now_us + (int64_t)(seconds * 1e6);
+    int64_t deadline_us = s->wait.begun ? s->wait.deadline_us : now_us + (int64_t)(seconds * 1e6);
     if (now_us >= deadline_us)
         resp_status(call->out, "OK");
     else
-        call_park(call, deadline_us);
+        call_park(call, &SLEEP, deadline_us);
 }
 
 static void debug_gossip(struct call *call) {

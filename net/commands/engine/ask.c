@@ -1,10 +1,10 @@
 /* Reads that ask other nodes (ask-peers).
  *
  * A command that reads one key, and does not find it here, asks other nodes for it, if the option says so for this key. Its client is parked until
- * one of them has answered, or until the time is over (session.h). Then the command runs as usual, but on a shard that shows the key as the other node
+ * one of them has answered, or until the time is over (clients/wait.h). Then the command runs as usual, but on a shard that shows the key as the other node
  * has it (shard_shown). This node's own shard does not change.
  *
- * The command is run from the beginning, since it has not been run yet, so `session->waits` stays false. In transactions and scripts nothing is
+ * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. In transactions and scripts nothing is
  * asked. */
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
@@ -41,6 +41,15 @@ static void show(struct call *call, struct shard *shard, struct bytes told, cons
     if (call->shown) note_seen(call->session, by);
 }
 
+struct asking {
+    struct question *question;
+    int64_t until_us;
+};
+
+static void end_asking(struct session *s, void *state) { gossip_ask_end(s->host->node->gossip, ((struct asking *)state)->question); }
+
+static const struct wait_reason PEERS = {.name = "ask-peers", .state_bytes = sizeof(struct asking), .cancel = end_asking};
+
 bool command_asks(struct call *call) {
     struct session *s = call->session;
     struct bytes told;
@@ -48,18 +57,17 @@ bool command_asks(struct call *call) {
     if (!s || call->in_transaction || !reads_one_key(call)) return false;
     struct place place = call_locate(call, call->argv[1]);
     if (is_here(call, &place) || place_is_revoked(call, &place)) return false;
-    if (!s->question) {
+    struct asking first, *a = wait_state(s, &PEERS);
+    if (!a) {
         int64_t patience_us = 1000 * matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), call->argv[1]);
         if (!patience_us) return false;
         uint32_t shard = call_shard_of(call, call->argv[1], &place.ref);
-        s->question = gossip_ask(call->node->gossip, shard, place.ref.hash, patience_us);
-        s->ask_until_us = call->mono_us + patience_us;
-    } else if (gossip_told(call->node->gossip, s->question, &told, &by) || call->mono_us >= s->ask_until_us) {
+        first = (struct asking){gossip_ask(call->node->gossip, shard, place.ref.hash, patience_us), call->mono_us + patience_us};
+        a = &first;
+    } else if (gossip_told(call->node->gossip, a->question, &told, &by) || call->mono_us >= a->until_us) {
         show(call, place.shard, told, &by);
         return false;
     }
-    s->parked = true;
-    s->deadline_us = s->ask_until_us;
-    session_wait_with(s, call->argv, call->argc);
+    *(struct asking *)call_park(call, &PEERS, a->until_us) = *a;
     return true;
 }

@@ -216,8 +216,9 @@ bool call_shard(struct call *call, uint32_t index, call_visit visit, void *arg);
 
 /* The rest is for handlers. Functions that return bool return false after they appended an error, unless they say otherwise. */
 
-/* Waits, see session.h. Not in a transaction. */
-void call_park(struct call *call, int64_t deadline_us);
+/* Waits, and returns the state of the reason: see clients/wait.h. Not in a transaction. */
+struct wait_reason;
+void *call_park(struct call *call, const struct wait_reason *reason, int64_t deadline_us);
 /* Reads the timeout of a command that waits, in milliseconds from its first call on. 0: no end. In a transaction the time is over at once,
  * so the command replies what it does after its timeout. */
 bool call_deadline(struct call *call, struct bytes timeout, int64_t now_us, int64_t *deadline_us);

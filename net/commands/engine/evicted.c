@@ -1,7 +1,7 @@
 /* Commands whose keys this node has evicted.
  *
  * Such a command asks other nodes for the values, and its client is parked until they are here, or until evicted-reads-ms have passed
- * (session.h). Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `session->waits` stays false.
+ * (clients/wait.h). Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `wait.begun` stays false.
  *
  * If the values do not come, a read takes the key to be absent. A write is refused, because it would store something that depends on the old
  * value. Commands with COMMAND_BLIND need no values, and run at once, unless only the evicted tags of a key could tell whether it is purged. */
@@ -50,13 +50,14 @@ static struct missing look_for_missing(const struct call *call, bool fetches, bo
     return missing;
 }
 
-static bool wait_for_values(struct session *s, const struct call *call) {
-    int64_t patience_ms = config_integer(s->host->config, OPTION_EVICTED_READS_MS);
-    if (!s->fetch_until_us) s->fetch_until_us = call->mono_us + patience_ms * 1000;
-    if (call->mono_us >= s->fetch_until_us) return false;
-    s->parked = true;
-    s->deadline_us = s->fetch_until_us;
-    session_wait_with(s, call->argv, call->argc);
+/* Its state is the time until which the values may come. */
+static const struct wait_reason VALUES = {.name = "evicted values", .state_bytes = sizeof(int64_t)};
+
+static bool wait_for_values(struct session *s, struct call *call) {
+    const int64_t *kept = wait_state(s, &VALUES);
+    int64_t until_us = kept ? *kept : call->mono_us + config_integer(s->host->config, OPTION_EVICTED_READS_MS) * 1000;
+    if (call->mono_us >= until_us) return false;
+    *(int64_t *)call_park(call, &VALUES, until_us) = until_us;
     return true;
 }
 
@@ -66,7 +67,7 @@ static bool may_fetch(const struct call *call) {
 
 bool command_awaits(struct call *call) {
     if (!may_fetch(call) || !look_for_missing(call, true, false).coming) return false;
-    return !call->session->waits && wait_for_values(call->session, call); /* a client that waits for items is woken when they come */
+    return !call->session->wait.begun && wait_for_values(call->session, call); /* a client that waits for items is woken when they come */
 }
 
 bool command_misses(struct call *call) {
@@ -89,5 +90,5 @@ bool transaction_awaits(struct call *exec, const struct transaction *t) {
 
 /* A script that has moved to another thread has begun. */
 bool script_awaits(struct call *call) {
-    return may_fetch(call) && !call->session->job && look_for_missing(call, true, true).coming && wait_for_values(call->session, call);
+    return may_fetch(call) && !call->session->wait.begun && look_for_missing(call, true, true).coming && wait_for_values(call->session, call);
 }

@@ -1,4 +1,4 @@
-/* Commands that wait, for example WAIT. session.h explains how. */
+/* Commands that wait, for example WAIT. clients/wait.h explains how. */
 #include <assert.h>
 #include <math.h>
 
@@ -9,15 +9,11 @@
 
 #define ASIDE_US 10000 /* a command that was set aside tries again after so long, if nothing wakes it before */
 
-void call_park(struct call *call, int64_t deadline_us) {
-    struct session *s = call->session;
-    assert(!s->parked);
+static const struct wait_reason SLOW_SCRIPT = {.name = "slow script"};
+
+void *call_park(struct call *call, const struct wait_reason *reason, int64_t deadline_us) {
     assert(!call->in_transaction);
-    int before = BLOCKED_NOT;
-    atomic_compare_exchange_strong(&s->blocked, &before, BLOCKED);
-    s->parked = s->waits = true;
-    s->deadline_us = deadline_us;
-    session_wait_with(s, call->argv, call->argc);
+    return wait_park(call->session, reason, deadline_us, call->argv, call->argc);
 }
 
 /* A client that already waits for items goes on waiting. */
@@ -26,14 +22,12 @@ bool command_set_aside(struct call *call) {
     bool function = false;
     int64_t now_us = call->node->clock.now(call->node->clock.self).mono_us, since_us = scripts_slow_since(s->host->scripts, &function);
     int64_t until_us = since_us + 1000 * config_integer(s->host->config, OPTION_BUSY_REPLY_THRESHOLD);
-    if (since_us && now_us >= until_us && !s->waits) {
+    if (since_us && now_us >= until_us && !s->wait.begun) {
         resp_error(call->out, function ? SCRIPTS_BUSY_FUNCTION : SCRIPTS_BUSY_SCRIPT);
         return false;
     }
-    s->parked = true;
-    if (s->waits) s->retry_us = now_us + ASIDE_US;
-    else s->deadline_us = since_us ? until_us : now_us + ASIDE_US; /* it has ended just now */
-    session_wait_with(s, call->argv, call->argc);
+    bool soon = s->wait.begun || !since_us; /* without since_us, the script has ended just now */
+    call_park(call, &SLOW_SCRIPT, soon ? now_us + ASIDE_US : until_us);
     return true;
 }
 
@@ -46,7 +40,7 @@ static bool set_deadline(struct call *call, int64_t timeout_ms, int64_t now_us, 
     if (call->in_transaction)
         *deadline_us = now_us;
     else
-        *deadline_us = call->session->waits ? call->session->deadline_us : timeout_ms ? now_us + timeout_ms * 1000 : INT64_MAX;
+        *deadline_us = call->session->wait.begun ? call->session->wait.deadline_us : timeout_ms ? now_us + timeout_ms * 1000 : INT64_MAX;
     return true;
 }
 

@@ -270,13 +270,19 @@ static struct script_job *job_new(const struct call *call) {
     return j;
 }
 
+static void leave_job(struct session *s, void *state) {
+    (void)s;
+    job_drop(&(*(struct script_job **)state)->job);
+}
+
+static const struct wait_reason JOB = {.name = "script job", .state_bytes = sizeof(struct script_job *), .in_handler = true, .cancel = leave_job};
+
 /* If there are too many threads already, the client tries again later. */
 static void begin_job(struct call *call) {
     struct session *s = call->session;
     struct script_job *j = job_new(call);
     if (s->host->ports.run(s->host->ports.arg, &j->job)) {
-        s->job = &j->job;
-        call_park(call, INT64_MAX);
+        *(struct script_job **)call_park(call, &JOB, INT64_MAX) = j;
     } else {
         job_drop(&j->job);
         command_set_aside(call);
@@ -285,14 +291,14 @@ static void begin_job(struct call *call) {
 
 bool call_collects(struct call *call) {
     struct session *s = call->session;
-    const struct script_job *j = (const struct script_job *)s->job;
+    struct script_job **kept = wait_state(s, &JOB), *j = kept ? *kept : NULL;
     if (!j) {
         bool must_wait = !s->background && !call->in_transaction && node_is_slow(call->node, call->node->code.shard);
         if (must_wait) command_set_aside(call);
         return must_wait;
     }
     if (!atomic_load(&j->job.done)) {
-        call_park(call, INT64_MAX);
+        call_park(call, &JOB, INT64_MAX);
         return true;
     }
     buf_put_bytes(call->out, buf_bytes(&j->out));

@@ -18,7 +18,7 @@ bool command_times_all(const struct host *h) {
     return slower_us >= 0 && slower_us < EXACT_US;
 }
 
-void command_begins(struct session *s) { s->timed_us = clock_us(s->host->node); }
+void command_begins(struct session *s) { s->timing.timed_us = clock_us(s->host->node); }
 
 static bool is_secret_option(struct bytes name) {
     for (size_t i = 0; i < OPTION_COUNT; i++)
@@ -83,13 +83,13 @@ void command_ended(struct call *call, bool quick) {
     struct session *s = call->session;
     bool is_exec = call->command->handler == command_exec; /* the commands of the transaction were timed one by one */
     int64_t slower_us = config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
-    int64_t began_us = s->timed_us > call->mono_us && !is_exec ? s->timed_us : call->mono_us;
-    s->timed_us = clock_us(s->host->node);
-    int64_t took_us = s->timed_us > began_us ? s->timed_us - began_us : 0;
+    int64_t began_us = s->timing.timed_us > call->mono_us && !is_exec ? s->timing.timed_us : call->mono_us;
+    s->timing.timed_us = clock_us(s->host->node);
+    int64_t took_us = s->timing.timed_us > began_us ? s->timing.timed_us - began_us : 0;
     count_time(s->counts, &s->counts->of[command_number(call->command)], (uint64_t)took_us, quick);
-    if (slower_us >= 0 && took_us >= slower_us && !is_exec && (!quick || s->times_all)) add(call, took_us);
+    if (slower_us >= 0 && took_us >= slower_us && !is_exec && (!quick || s->timing.times_all)) add(call, took_us);
     if (took_us >= 1000 && !is_exec) latency_took(s->host, quick ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, took_us);
-    if (s->is_seen) tell_monitors(call);
+    if (s->timing.is_seen) tell_monitors(call);
 }
 
 void command_erred(struct session *s, const struct command *c, struct bytes error, bool ran) {

@@ -10,10 +10,10 @@
  * the call is counted when it has replied. */
 static inline void command_timed(struct session *s, struct call *call, size_t before, void (*run)(struct call *call)) {
     struct command_count *count = &s->counts->of[command_number(call->command)];
-    bool timed = count_times_next(count) || s->follows_all;
+    bool timed = count_times_next(count) || s->timing.follows_all;
     if (timed) command_begins(s);
     run(call);
-    if (s->parked) return;
+    if (s->wait.parked) return;
     bool quick = command_was_quick(call, before);
     if (timed || !quick) command_ended(call, quick);
     count_up(&count->calls, 1);

@@ -26,7 +26,7 @@ struct reading {
 
 /* ----------------------------------------------------------------- arguments */
 
-static bool has_waited(const struct call *call) { return call->session && call->session->waiter_count; }
+static bool has_waited(const struct call *call) { return call->session && waiters_have(call->session); }
 
 /* Reads the options in front of the keys, in any order. Returns false after an error. */
 static bool read_options(struct call *call, struct reading *r) {

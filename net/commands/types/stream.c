@@ -11,6 +11,7 @@
 #include "lattice/values/position.h"
 #include "lattice/values/stream.h"
 #include "net/clients/session.h"
+#include "net/clients/waiters.h"
 #include "net/commands/types/group.h"
 #include "net/commands/types/take.h"
 
@@ -423,7 +424,7 @@ static bool read_streams(struct call *call, const struct bytes *keys, const stru
 /* Waits for entries. The copy of the arguments has numbers in place of $, which will be another id by then. */
 static void wait_for_entries(struct call *call, size_t first, const struct stream_id *after, size_t streams, int64_t deadline_us) {
     const struct bytes *given = call->argv;
-    if (call->session->waiter_count) { /* there is a copy already */
+    if (waiters_have(call->session)) { /* there is a copy already */
         wait_for_keys(call, KEY_STREAM, first, streams, deadline_us, deadline_us);
         return;
     }
@@ -474,7 +475,7 @@ static void cmd_xread(struct call *call) {
     }
     const struct bytes *keys = call->argv + at;
     struct stream_id *after = mem_alloc(streams * sizeof *after);
-    bool good = true, waited = call->session && call->session->waiter_count;
+    bool good = true, waited = call->session && waiters_have(call->session);
     for (size_t i = 0; good && i < streams; i++) {
         enum key_type type = waited ? call_place(call, keys[i]).type : KEY_NONE;
         if (type != KEY_NONE && type != KEY_STREAM) after[i] = ID_MAX; /* it got another type meanwhile, so there is nothing to read */

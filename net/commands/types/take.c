@@ -37,15 +37,15 @@ static int64_t turn_us(const struct call *call, size_t key, enum key_type type) 
 
 void wait_for_group(struct call *call, enum key_type type, uint64_t group, size_t first_key, size_t keys, int64_t deadline_us, int64_t retry_us) {
     struct session *s = call->session;
-    bool joins = !s->waiter_count;
-    call_park(call, deadline_us);
-    s->retry_us = retry_us;
+    bool joins = !waiters_have(s);
+    call_park(call, &WAIT_FOR_ITEMS, deadline_us);
+    s->wait.due_us = retry_us;
     for (size_t i = 0; joins && i < keys; i++) {
         struct key_ref ref;
-        uint32_t shard = call_shard_of(call, s->waiting_argv[first_key + i], &ref);
+        uint32_t shard = call_shard_of(call, s->wait.argv[first_key + i], &ref);
         waiters_join(s, shard, ref, type, group);
     }
-    if (joins && session_database(s) != call->database) s->retry_us = call->mono_us; /* SWAPDB came in between */
+    if (joins && session_database(s) != call->database) s->wait.due_us = call->mono_us; /* SWAPDB came in between */
 }
 
 void wait_for_keys(struct call *call, enum key_type type, size_t first_key, size_t keys, int64_t deadline_us, int64_t retry_us) {
@@ -57,7 +57,7 @@ void wait_for_keys(struct call *call, enum key_type type, size_t first_key, size
 /* CLIENT PAUSE does not hold back a command that waits already, so the command itself looks whether there is a pause. It asks again soon,
  * since CLIENT UNPAUSE may end it. */
 bool waits_in_pause(const struct call *call, int64_t *retry_us) {
-    bool paused = call->session->waiter_count && atomic_load(&call->session->host->paused_until_us) > call->mono_us;
+    bool paused = waiters_have(call->session) && atomic_load(&call->session->host->paused_until_us) > call->mono_us;
     if (paused && *retry_us > call->mono_us + PAUSE_US) *retry_us = call->mono_us + PAUSE_US;
     return paused;
 }
@@ -65,7 +65,7 @@ bool waits_in_pause(const struct call *call, int64_t *retry_us) {
 void take_or_wait(struct call *call, const struct taking *t) {
     int64_t deadline_us;
     if (!call_deadline_s(call, call->argv[t->timeout], call->mono_us, &deadline_us)) return;
-    bool waited = call->session->waiter_count, over = deadline_us <= call->mono_us;
+    bool waited = waiters_have(call->session), over = deadline_us <= call->mono_us;
     int64_t retry_us = deadline_us;
     size_t keys = t->take.keys;
     if (waits_in_pause(call, &retry_us)) keys = 0;

@@ -1,0 +1,98 @@
+#include "net/clients/wait.h"
+
+#include <assert.h>
+
+#include "net/clients/session.h"
+
+/* Another thread may change BLOCKED into one of the last two. */
+enum blocked { BLOCKED_NOT, BLOCKED, UNBLOCKED_BY_TIMEOUT, UNBLOCKED_BY_ERROR };
+
+struct kept_state {
+    struct kept_state *next;
+    const struct wait_reason *reason;
+    uint64_t state[];
+};
+
+void *wait_state(const struct session *s, const struct wait_reason *reason) {
+    for (struct kept_state *k = s->wait.states; k; k = k->next)
+        if (k->reason == reason) return k->state;
+    return NULL;
+}
+
+/* Adds zeroed memory that lasts until wait_end. */
+static void *keep(struct wait *w, const struct wait_reason *reason, size_t bytes) {
+    struct kept_state *k = mem_zero(1, sizeof *k + bytes);
+    k->reason = reason;
+    k->next = w->states;
+    w->states = k;
+    return k->state;
+}
+
+/* The buffer of the request will be reused. A handler may wait with other arguments than it got, as XREAD does for $. Its caller still reads
+ * the older copy then, so all copies stay until the end. */
+static void copy_arguments(struct wait *w, const struct bytes *argv, size_t argc) {
+    static const struct wait_reason COPY = {.name = "arguments"};
+    size_t total = argc * sizeof *argv;
+    for (size_t i = 0; i < argc; i++) total += argv[i].len;
+    w->argv = keep(w, &COPY, total + 1);
+    w->argc = argc;
+    uint8_t *at = (uint8_t *)(w->argv + argc);
+    for (size_t i = 0; i < argc; at += argv[i++].len) {
+        w->argv[i] = bytes_of(at, argv[i].len);
+        if (argv[i].len) memcpy(at, argv[i].data, argv[i].len);
+    }
+}
+
+void *wait_park(struct session *s, const struct wait_reason *reason, int64_t deadline_us, const struct bytes *argv, size_t argc) {
+    struct wait *w = &s->wait;
+    int before = BLOCKED_NOT;
+    assert(!w->parked);
+    if (!w->reason) atomic_fetch_add(&s->host->parked, 1);
+    if (argv != w->argv) copy_arguments(w, argv, argc);
+    if (reason->in_handler) atomic_compare_exchange_strong(&w->blocked, &before, BLOCKED);
+    if (reason->in_handler || !w->begun) {
+        w->reason = reason;
+        w->deadline_us = deadline_us;
+        w->begun = reason->in_handler;
+    }
+    w->due_us = deadline_us;
+    w->parked = true;
+    void *state = wait_state(s, reason);
+    return state ? state : keep(w, reason, reason->state_bytes);
+}
+
+bool wait_wake(struct session *s) {
+    struct wait *w = &s->wait;
+    int blocked = atomic_load(&w->blocked);
+    assert(w->parked);
+    if (blocked == UNBLOCKED_BY_ERROR) return false;
+    if (blocked == UNBLOCKED_BY_TIMEOUT) w->deadline_us = 0;
+    for (struct kept_state *k = w->states; k; k = k->next)
+        if (k->reason->wake) k->reason->wake(s, k->state);
+    w->parked = false;
+    return true;
+}
+
+void wait_end(struct session *s) {
+    struct wait *w = &s->wait;
+    if (!w->reason) return;
+    atomic_store(&w->blocked, BLOCKED_NOT);
+    for (struct kept_state *k; (k = w->states); mem_free(k)) {
+        w->states = k->next;
+        if (k->reason->cancel) k->reason->cancel(s, k->state);
+    }
+    worker_drop_ready(s->worker, s);
+    atomic_fetch_sub(&s->host->parked, 1);
+    w->argv = NULL;
+    w->reason = NULL;
+    w->parked = w->begun = false;
+}
+
+bool wait_unblock(struct session *s, bool error) {
+    int before = BLOCKED;
+    if (!atomic_compare_exchange_strong(&s->wait.blocked, &before, error ? UNBLOCKED_BY_ERROR : UNBLOCKED_BY_TIMEOUT)) return false;
+    worker_add_ready(s->worker, s);
+    return true;
+}
+
+bool wait_is_blocked(const struct session *s) { return atomic_load(&s->wait.blocked) != BLOCKED_NOT; }

@@ -1,0 +1,69 @@
+/* The one way for a client to wait. Sans-I/O.
+ *
+ * A command that must wait does not block its thread. Its session is parked: it runs no other request, and the command is tried again whenever
+ * it may be able to go on (request_retry). Each feature that makes clients wait declares a reason in its own file:
+ *
+ *     struct save { uint64_t number; };
+ *     static const struct wait_reason SAVE = {.name = "save", .state_bytes = sizeof(struct save), .in_handler = true};
+ *
+ *     struct save *kept = wait_state(s, &SAVE);                                  NULL in the first call
+ *     if (it has happened || now >= deadline_us) append the reply
+ *     else kept = call_park(call, &SAVE, deadline_us), and fill it in
+ *
+ * A command may wait for several reasons in turn: BLPOP for an evicted value, then for items, and meanwhile for a slow script. Each reason keeps
+ * its state until the command has replied or the session is freed.
+ *
+ * A handler that waits gets a copy of its arguments. It must append exactly one reply, in the call that does not park. Its keys are locked in every
+ * call. Only the session's thread calls these functions, except wait_unblock and wait_is_blocked. */
+#ifndef ANNEAL_NET_CLIENTS_WAIT_H
+#define ANNEAL_NET_CLIENTS_WAIT_H
+
+#include <stdatomic.h>
+
+#include "core/bytes.h"
+
+struct session;
+
+struct wait_reason {
+    const char *name;
+    size_t state_bytes;
+    /* The handler itself waits, so the command has begun: it is not admitted again, and CLIENT UNBLOCK can end it. For other reasons the command
+     * waits before its handler. */
+    bool in_handler;
+    /* worker_add_ready tells when the command can go on. It is tried only then and at due_us, and not whenever its thread is woken. */
+    bool is_told;
+    /* Both may be NULL, and are called with no shard locked. */
+    void (*wake)(struct session *s, void *state);   /* the command is about to be tried again */
+    void (*cancel)(struct session *s, void *state); /* the wait is over, with or without a reply: lets go of what the state holds */
+};
+
+struct wait {
+    bool parked;
+    bool begun;                       /* the handler has waited; reason and deadline_us then stay the handler's */
+    const struct wait_reason *reason; /* NULL: the present command has not waited */
+    int64_t deadline_us;              /* of the monotonic clock; INT64_MAX for none */
+    int64_t due_us;                   /* when the command must be tried again at the latest; a reason may bring it forward */
+    struct bytes *argv;               /* the copy of the arguments */
+    size_t argc;
+    struct kept_state *states;
+    _Atomic int blocked; /* see wait_unblock */
+    bool ready;          /* in its worker's list of ready sessions; guarded by ready_lock */
+    struct session *next_ready;
+};
+
+/* Parks the session, and copies the arguments unless they are the copy. Returns the reason's state, which is zero at first.
+ * If the command has begun, a reason that is not in_handler only says when to try again. */
+void *wait_park(struct session *s, const struct wait_reason *reason, int64_t deadline_us, const struct bytes *argv, size_t argc);
+/* Returns NULL if the present command has not waited for this reason. */
+void *wait_state(const struct session *s, const struct wait_reason *reason);
+/* Call this before the command is tried again. Returns false if CLIENT UNBLOCK wants an error in its place. */
+bool wait_wake(struct session *s);
+/* The command has replied, or its client is gone. */
+void wait_end(struct session *s);
+
+/* For CLIENT UNBLOCK, from any thread: a command that has begun is tried again as if its time were over, or is replaced by an error. Returns false
+ * if there is none. The session must not be freed meanwhile. */
+bool wait_unblock(struct session *s, bool error);
+bool wait_is_blocked(const struct session *s);
+
+#endif
