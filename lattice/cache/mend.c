@@ -143,7 +143,9 @@ static uint64_t written_at(uint64_t clock) {
 
 void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
     bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
-    if (key && key_live(key) && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
+    struct view view;
+    bool has_string = key && key_string_element(key, &view)->sibling_count;
+    if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(&shard->doubts, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
