@@ -20,7 +20,7 @@ struct history *history_new(struct host *h) {
 void history_free(struct history *history) { mem_free(history); }
 
 /* Commands that wait would show how long clients waited, not how fast the node is. */
-static bool is_timed(const struct command *c) { return !(c->flags & COMMAND_WAITS) && strcmp(c->name, "wait") != 0; }
+static bool is_timed(const struct command *c) { return !(c->flags & COMMAND_WAITS); }
 
 static void add_up(struct history *history) {
     struct command_totals *now = &history->now, *one = &history->one;

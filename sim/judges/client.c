@@ -224,7 +224,7 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
     struct node *node = world_node(r->world, index);
     struct bytes name = bytes_str(argv[0]);
     const struct command *c = command_find(&name, 1);
-    bool any = false, blind = c && c->flags & COMMAND_BLIND;
+    bool any = false, blind = c && (command_specs(c)->at->flags & (USE_BLIND | USE_EXISTS));
     for (int i = 1; i < argc && node && (!blind || c->flags & COMMAND_READ); i++) {
         struct key_ref ref;
         int64_t expiry;

@@ -60,9 +60,12 @@ static void hang_up(struct client *c) {
 /* ------------------------------------------------------------ the commands */
 
 static bool is_key(const struct command *c, int at) {
-    if (c->first_key < 0) return at == c->last_key || at > -c->first_key; /* KEYS_COUNTED */
-    if (!c->first_key || at < c->first_key || (c->last_key >= 0 && at > c->last_key)) return false;
-    return (at - c->first_key) % c->key_step == 0;
+    const struct key_specs *specs = command_specs(c);
+    for (const struct key_spec *s = specs->at; specs->any && s < specs->at + specs->count; s++) {
+        if (s->unknown || s->word.len || at < s->first + s->counted) continue;
+        if (s->counted || s->numbers[0] < 0 ? (at - s->first) % s->numbers[1] == 0 : at <= s->first + s->numbers[0]) return true;
+    }
+    return false;
 }
 
 /* "client|list" is sent as two words. */

@@ -1,7 +1,6 @@
 /* Commands about connections, users, options and commands, with all their errors. The texts are those of Redis 7.0, where it has the same error. */
 #include "net/clients/pubsub.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/traits.h"
 #include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"
 
@@ -281,14 +280,7 @@ static void commands_that_redis_lacks_are_described_too(void **state) {
     talk(&a, "COMMAND LIST x; COMMAND LIST FILTERBY x y", SYNTAX " " SYNTAX);
     talk(&a, "SLOWLOG HELP",
          "[+SLOWLOG <subcommand> [<arg> ...]. Subcommands are: +GET [count] -- Get the latest ... +LEN -- Count the slow commands that are kept +RESET...]");
-    struct command row = {.name = "new", .flags = COMMAND_WRITE, .first_key = KEYS_COUNTED(2), .last_key = 1};
-    traits_put_flags(&a.out, &row);
-    traits_put_keys(&a.out, &row);
-    talk(&a, "", "[+write +movablekeys] [[flags [+RW +access +update] " RANGE(1, 0, 1) "] [flags [+RO +access] ... [index :2]] find_keys [type keynum ...]]]");
-    row.last_key = 0;
-    traits_put_keys(&a.out, &row);
-    talk(&a, "",
-         "[[flags [+RW +access +update] begin_search [type index spec [index :2]] find_keys [type keynum spec [keynumidx :0 firstkey :1 keystep :1]]]]");
+    talk(&a, "COMMAND INFO revoke", "[[revoke :-4 [+write] :1 :-3 :1 [+@keyspace +@write +@slow] [] [[flags [+RW +access +update] " RANGE(1, -3, 1) "]] []]]");
 }
 
 static void the_keys_of_a_command_are_found(void **state) {

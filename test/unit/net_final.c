@@ -168,7 +168,7 @@ static void each_command_that_writes_keys_is_thought_of(void **state) {
     (void)state;
     for (size_t i = 0; i < command_count(); i++) {
         const struct command *one = command_at(i);
-        if (!(one->flags & COMMAND_WRITE) || one->flags & COMMAND_SCRIPT || !one->first_key) continue;
+        if (!(one->flags & COMMAND_WRITE) || one->flags & COMMAND_SCRIPT || !command_specs(one)->any) continue;
         bool known = !strcmp(command_group(one), "stream") || strstr(never_ending, text_of(" %s ", one->name)); /* an empty stream stays */
         for (size_t j = 0; j < COUNT(endings); j++)
             known = known || !strncmp(endings[j].command, text_of("%s ", one->name), strlen(one->name) + 1);

@@ -61,7 +61,7 @@ static void cmd_reset(struct call *call) {
     resp_status(call->out, "RESET");
 }
 
-void command_select(struct call *call) {
+static void cmd_select(struct call *call) {
     unsigned number;
     if (!call_database(call, call->argv[1], &number)) return;
     atomic_store_explicit(&call->session->database, number, memory_order_relaxed);
@@ -447,37 +447,45 @@ static void client_unpause(struct call *call) {
     resp_status(call->out, "OK");
 }
 
-#define CLIENT (COMMAND_ALWAYS | COMMAND_CLIENT)
-#define LOGIN (COMMAND_NO_AUTH | COMMAND_ALWAYS | COMMAND_CLIENT)
+#define CLIENT (COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_KEEPS_CACHING)
+#define LOGIN (COMMAND_NO_AUTH | COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"ping", cmd_ping, -1, COMMAND_READ | COMMAND_SUBSCRIBED, 0, 0, 0, "[message]", "1.0.0", "O(1)", "Answer PONG, or the message"},
-    {"echo", cmd_echo, 2, COMMAND_READ, 0, 0, 0, "message", "1.0.0", "O(1)", "Answer the message"},
-    {"quit", cmd_quit, -1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, 0, 0, 0, "", "1.0.0", "O(1)", "Close the connection"},
-    {"reset", cmd_reset, 1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, 0, 0, 0, "", "6.2.0", "O(1)", "Reset the connection to its initial state"},
-    {"hello", cmd_hello, -1, LOGIN, 0, 0, 0,
-     "[protover [AUTH username password] [SETNAME clientname]]", "6.0.0", "O(1)", "Choose the protocol, RESP2 or RESP3, and describe the server"},
-    {"auth", cmd_auth, -2, LOGIN, 0, 0, 0, "[username] password", "1.0.0", "O(1)", "Log in"},
-    {"select", command_select, 2, COMMAND_READ | COMMAND_LOADING | COMMAND_CLIENT, 0, 0, 0, "index", "1.0.0", "O(1)", "Select a database, whose keys are used from now on"},
-    {"client", NULL, -2, CLIENT | COMMAND_FAMILY, 0, 0, 0, "", "2.4.0", "Depends on subcommand.", "Manage connections"},
-    {"client|getname", client_getname, 2, CLIENT, 0, 0, 0, "", "2.6.9", "O(1)", "Get the name of this connection"},
-    {"client|id", client_id, 2, CLIENT, 0, 0, 0, "", "5.0.0", "O(1)", "Get the id of this connection"},
-    {"client|info", client_info, 2, CLIENT, 0, 0, 0, "", "6.2.0", "O(1)", "Describe this connection, as in LIST"},
-    {"client|kill", client_kill, -3, CLIENT, 0, 0, 0,
-     "(ip:port | [ID client-id] [TYPE (NORMAL | PUBSUB)] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME yes/no])",
-     "2.4.0", "O(N) for N connections", "Close connections"},
-    {"client|list", client_list, -2, CLIENT, 0, 0, 0,
+    {"ping", cmd_ping, -1, COMMAND_READ | COMMAND_SUBSCRIBED, NO_KEYS, "fast -readonly request_policy:all_shards response_policy:all_succeeded", "[message]",
+     "1.0.0", "O(1)", "Answer PONG, or the message"},
+    {"echo", cmd_echo, 2, COMMAND_READ, NO_KEYS, "loading stale fast -readonly", "message", "1.0.0", "O(1)", "Answer the message"},
+    {"quit", cmd_quit, -1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, NO_KEYS, "stale fast allow_busy", "", "1.0.0", "O(1)",
+     "Close the connection"},
+    {"reset", cmd_reset, 1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, NO_KEYS, "stale fast allow_busy", "", "6.2.0", "O(1)",
+     "Reset the connection to its initial state"},
+    {"hello", cmd_hello, -1, LOGIN, NO_KEYS, "stale fast allow_busy", "[protover [AUTH username password] [SETNAME clientname]]", "6.0.0",
+     "O(1)", "Choose the protocol, RESP2 or RESP3, and describe the server"},
+    {"auth", cmd_auth, -2, LOGIN, NO_KEYS, "stale fast allow_busy", "[username] password", "1.0.0", "O(1)", "Log in"},
+    {"select", cmd_select, 2, COMMAND_SELECTS | COMMAND_READ | COMMAND_LOADING | COMMAND_CLIENT, NO_KEYS, "stale fast -readonly", "index", "1.0.0", "O(1)",
+     "Select a database, whose keys are used from now on"},
+    {"client", NULL, -2, CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "2.4.0", "Depends on subcommand.", "Manage connections"},
+    {"client|getname", client_getname, 2, CLIENT, NO_KEYS, "stale", "", "2.6.9", "O(1)",
+     "Get the name of this connection"},
+    {"client|id", client_id, 2, CLIENT, NO_KEYS, "stale", "", "5.0.0", "O(1)", "Get the id of this connection"},
+    {"client|info", client_info, 2, CLIENT, NO_KEYS, "stale nondeterministic_output", "", "6.2.0", "O(1)",
+     "Describe this connection, as in LIST"},
+    {"client|kill", client_kill, -3, CLIENT, NO_KEYS, "admin stale",
+     "(ip:port | [ID client-id] [TYPE (NORMAL | PUBSUB)] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME yes/no])", "2.4.0", "O(N) for N connections",
+     "Close connections"},
+    {"client|list", client_list, -2, CLIENT, NO_KEYS, "admin stale nondeterministic_output",
      "[TYPE (NORMAL | PUBSUB) | ID client-id [client-id ...]]", "2.4.0", "O(N) for N connections", "List all connections, or some"},
-    {"client|no-evict", client_no_evict, 3, CLIENT, 0, 0, 0,
-     "(ON | OFF)", "7.0.0", "O(1)", "Keep this connection when maxmemory-clients is reached"},
-    {"client|pause", client_pause, -3, CLIENT, 0, 0, 0,
-     "timeout [WRITE | ALL]", "2.9.50", "O(1)", "Delay the commands of all clients for some milliseconds"},
-    {"client|reply", client_reply, 3, CLIENT | COMMAND_NO_MULTI, 0, 0, 0,
-     "(ON | OFF | SKIP)", "3.2.0", "O(1)", "Choose whether this connection gets replies"},
-    {"client|setname", client_setname, 3, CLIENT, 0, 0, 0, "connection-name", "2.6.9", "O(1)", "Name this connection"},
-    {"client|unblock", client_unblock, -3, CLIENT, 0, 0, 0,
-     "client-id [TIMEOUT | ERROR]", "5.0.0", "O(N) for N connections", "End the waiting of a client, as if its time were over, or with an error"},
-    {"client|unpause", client_unpause, 2, CLIENT, 0, 0, 0, "", "6.2.0", "O(N) for N connections", "End a pause"},
-    COMMAND_HELP("client"),
+    {"client|no-evict", client_no_evict, 3, CLIENT, NO_KEYS, "admin stale", "(ON | OFF)", "7.0.0", "O(1)",
+     "Keep this connection when maxmemory-clients is reached"},
+    {"client|pause", client_pause, -3, CLIENT, NO_KEYS, "admin stale", "timeout [WRITE | ALL]", "2.9.50", "O(1)",
+     "Delay the commands of all clients for some milliseconds"},
+    {"client|reply", client_reply, 3, CLIENT | COMMAND_NO_MULTI, NO_KEYS, "stale -no_multi", "(ON | OFF | SKIP)",
+     "3.2.0", "O(1)", "Choose whether this connection gets replies"},
+    {"client|setname", client_setname, 3, CLIENT, NO_KEYS, "stale", "connection-name", "2.6.9", "O(1)",
+     "Name this connection"},
+    {"client|unblock", client_unblock, -3, CLIENT, NO_KEYS, "admin stale", "client-id [TIMEOUT | ERROR]", "5.0.0",
+     "O(N) for N connections", "End the waiting of a client, as if its time were over, or with an error"},
+    {"client|unpause", client_unpause, 2, CLIENT, NO_KEYS, "admin stale", "", "6.2.0", "O(N) for N connections",
+     "End a pause"},
+    COMMAND_HELP("client", "stale"),
 };
 COMMAND_TABLE(connection_commands, "connection", rows);

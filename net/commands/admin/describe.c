@@ -76,27 +76,8 @@ static void command_info(struct call *call) {
 
 /* ------------------------------------------------------------- COMMAND DOCS */
 
-/* Commands that Redis advises against, since when, and what does the same. */
-static const struct outdated {
-    const char *name, *since, *instead;
-} outdated[] = {
-    {"brpoplpush", "6.2.0", "BLMOVE source destination RIGHT LEFT"}, {"cluster|slaves", "5.0.0", "CLUSTER REPLICAS"},
-    {"cluster|slots", "7.0.0", "CLUSTER SHARDS"}, {"georadius", "6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}, {"georadius_ro", "6.2.0", "GEOSEARCH"},
-    {"georadiusbymember", "6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}, {"georadiusbymember_ro", "6.2.0", "GEOSEARCH"}, {"getset", "6.2.0", "SET key value GET"},
-    {"hmset", "4.0.0", "HSET"}, {"rpoplpush", "6.2.0", "LMOVE source destination RIGHT LEFT"}, {"slaveof", "5.0.0", "REPLICAOF"},
-    {"substr", "2.0.0", "GETRANGE"}, {"zrangebylex", "6.2.0", "ZRANGE with BYLEX"}, {"zrangebyscore", "6.2.0", "ZRANGE with BYSCORE"},
-    {"zrevrange", "6.2.0", "ZRANGE with REV"}, {"zrevrangebylex", "6.2.0", "ZRANGE with REV and BYLEX"},
-    {"zrevrangebyscore", "6.2.0", "ZRANGE with REV and BYSCORE"},
-};
-
-static const struct outdated *outdated_of(const struct command *c) {
-    for (size_t i = 0; i < sizeof outdated / sizeof *outdated; i++)
-        if (strcmp(outdated[i].name, c->name) == 0) return &outdated[i];
-    return NULL;
-}
-
 static void put_docs(struct buf *out, const struct command *c) {
-    const struct outdated *old = outdated_of(c);
+    bool old = c->outdated.since;
     size_t at = 0, subcommands = c->flags & COMMAND_FAMILY ? count_in(c) : 0;
     size_t arguments = *c->syntax != 0, fields = (old ? 7u : 4u) + arguments + (subcommands > 0);
     resp_bulk(out, bytes_str(c->name));
@@ -109,8 +90,8 @@ static void put_docs(struct buf *out, const struct command *c) {
         resp_bulk(out, bytes_str("doc_flags"));
         resp_set(out, 1);
         resp_status(out, "deprecated");
-        put_text(out, "deprecated_since", old->since);
-        put_text(out, "replaced_by", old->instead);
+        put_text(out, "deprecated_since", c->outdated.since);
+        put_text(out, "replaced_by", c->outdated.instead);
     }
     if (arguments) {
         resp_bulk(out, bytes_str("arguments"));
@@ -159,17 +140,23 @@ static void command_list(struct call *call) {
 
 /* `flags`: each key comes with what the command does to it. */
 static void put_keys(struct call *call, const struct command *c, const struct bytes *argv, size_t argc, bool flags) {
-    size_t *at = mem_alloc((argc + 1) * sizeof *at), count = command_keys(c, argv, argc, at);
-    if (count)
-        resp_array(call->out, count);
-    else
-        resp_error(call->out, "ERR Invalid arguments specified for command");
-    for (size_t i = 0; i < count; i++) {
-        if (flags) resp_array(call->out, 2);
-        resp_bulk(call->out, argv[at[i]]);
-        if (flags) traits_put_key_flags(call->out, c, argv, argc, at[i]);
-    }
-    mem_free(at);
+    struct description d;
+    struct buf keys = {0};
+    size_t count = 0;
+    description_make(&(struct call){.node = call->node, .session = call->session, .command = c, .argv = argv, .argc = argc}, &d);
+    for (size_t spec = 0; spec < KEY_SPECS_MAX; spec++)
+        for (const struct key_use *use = d.at; use < d.at + d.count; use++) {
+            if (use->spec != spec || use->flags & (USE_PATTERN | USE_UNLISTED)) continue;
+            if (flags) resp_array(&keys, 2);
+            resp_bulk(&keys, argv[use->at]);
+            if (flags) traits_put_key_flags(&keys, use->flags);
+            count++;
+        }
+    if (count) resp_array(call->out, count);
+    else resp_error(call->out, "ERR Invalid arguments specified for command");
+    buf_put_bytes(call->out, buf_bytes(&keys));
+    buf_fini(&keys);
+    description_fini(&d);
 }
 
 static void get_keys(struct call *call, bool flags) {
@@ -178,7 +165,7 @@ static void get_keys(struct call *call, bool flags) {
     const struct command *c = command_find(argv, argc);
     if (!c)
         resp_error(call->out, "ERR Invalid command specified");
-    else if (!c->first_key)
+    else if (!command_specs(c)->any)
         resp_error(call->out, "ERR The command has no key arguments");
     else if (!command_arity_fits(c, argc))
         resp_error(call->out, "ERR Invalid number of arguments specified for command");
@@ -251,18 +238,19 @@ void command_list_markdown(struct buf *out) {
 #define DESCRIBE (COMMAND_READ | COMMAND_LOADING)
 
 static const struct command rows[] = {
-    {"command", command_all, -1, DESCRIBE | COMMAND_FAMILY, 0, 0, 0, "", "2.8.13", "O(N) for N commands", "Describe all commands"},
-    {"command|count", reply_count, 2, DESCRIBE, 0, 0, 0, "", "2.8.13", "O(1)", "Count the commands"},
-    {"command|docs", command_docs, -2, DESCRIBE, 0, 0, 0,
-     "[command-name [command-name ...]]", "7.0.0", "O(N) for N commands", "Document commands: arguments, summary, since when"},
-    {"command|getkeys", command_getkeys, -4, DESCRIBE, 0, 0, 0,
-     "command arg [arg ...]", "2.8.13", "O(N) for N arguments", "Find the keys in a whole command"},
-    {"command|getkeysandflags", command_getkeysandflags, -4, DESCRIBE, 0, 0, 0,
-     "command arg [arg ...]", "7.0.0", "O(N) for N arguments", "Find the keys in a whole command, and what it does to each"},
-    {"command|info", command_info, -2, DESCRIBE, 0, 0, 0,
-     "[command-name [command-name ...]]", "2.8.13", "O(N) for N commands", "Describe commands: arity, flags, keys"},
-    {"command|list", command_list, -2, DESCRIBE, 0, 0, 0,
+    {"command", command_all, -1, DESCRIBE | COMMAND_FAMILY, NO_KEYS, "stale -readonly @connection nondeterministic_output_order", "", "2.8.13",
+     "O(N) for N commands", "Describe all commands"},
+    {"command|count", reply_count, 2, DESCRIBE, NO_KEYS, "stale -readonly @connection", "", "2.8.13", "O(1)", "Count the commands"},
+    {"command|docs", command_docs, -2, DESCRIBE, NO_KEYS, "stale -readonly @connection nondeterministic_output_order", "[command-name [command-name ...]]",
+     "7.0.0", "O(N) for N commands", "Document commands: arguments, summary, since when"},
+    {"command|getkeys", command_getkeys, -4, DESCRIBE, NO_KEYS, "stale -readonly @connection", "command arg [arg ...]", "2.8.13", "O(N) for N arguments",
+     "Find the keys in a whole command"},
+    {"command|getkeysandflags", command_getkeysandflags, -4, DESCRIBE, NO_KEYS, "stale -readonly @connection", "command arg [arg ...]", "7.0.0",
+     "O(N) for N arguments", "Find the keys in a whole command, and what it does to each"},
+    {"command|info", command_info, -2, DESCRIBE, NO_KEYS, "stale -readonly @connection nondeterministic_output_order", "[command-name [command-name ...]]",
+     "2.8.13", "O(N) for N commands", "Describe commands: arity, flags, keys"},
+    {"command|list", command_list, -2, DESCRIBE, NO_KEYS, "stale -readonly @connection nondeterministic_output_order",
      "[FILTERBY (MODULE module-name | ACLCAT category | PATTERN pattern)]", "7.0.0", "O(N) for N commands", "List the names of commands"},
-    COMMAND_HELP("command"),
+    COMMAND_HELP("command", "stale @connection"),
 };
 COMMAND_TABLE(describe_commands, "server", rows);

@@ -347,27 +347,32 @@ static void function_restore(struct call *call) {
     buf_fini(&error);
 }
 
-#define RUNS (COMMAND_SCRIPT | COMMAND_CLIENT)
+#define RUNS (COMMAND_SCRIPT | COMMAND_CLIENT | COMMAND_NO_SCRIPT)
 #define READS (COMMAND_CLIENT | COMMAND_EVERY_SHARD)
-#define WRITES (READS | COMMAND_WRITE)
+#define WRITES (READS | COMMAND_WRITE | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"fcall", cmd_fcall, -3, RUNS, KEYS_COUNTED(2), 0, 0,
+    {"fcall", cmd_fcall, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function of a library"},
-    {"fcall_ro", cmd_fcall, -3, RUNS | COMMAND_READ, KEYS_COUNTED(2), 0, 0,
+    {"fcall_ro", cmd_fcall, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function that does not write"},
-    {"function", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, 0, 0, 0, "", "7.0.0", "Depends on subcommand.", "Load libraries of functions"},
-    {"function|delete", function_delete, 3, WRITES, 0, 0, 0, "library-name", "7.0.0", "O(1)", "Delete a library, on all nodes"},
-    {"function|dump", function_dump, 2, READS, 0, 0, 0, "", "7.0.0", "O(N) for N functions", "Get all libraries as bytes, for RESTORE"},
-    {"function|flush", function_flush, -2, WRITES, 0, 0, 0, "[ASYNC | SYNC]", "7.0.0", "O(N) for N functions", "Delete all libraries, on all nodes"},
-    {"function|kill", function_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS, 0, 0, 0,
-     "", "7.0.0", "O(1)", "Stop a slow function that has not written yet"},
-    {"function|list", function_list, -2, READS, 0, 0, 0,
-     "[LIBRARYNAME library-name-pattern] [WITHCODE]", "7.0.0", "O(N) for N functions", "List libraries and their functions"},
-    {"function|load", function_load, -3, WRITES, 0, 0, 0, "[REPLACE] function-code", "7.0.0", "O(1)", "Load a library, on all nodes"},
-    {"function|restore", function_restore, -3, WRITES, 0, 0, 0,
+    {"function", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "7.0.0", "Depends on subcommand.", "Load libraries of functions"},
+    {"function|delete", function_delete, 3, WRITES, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded", "library-name",
+     "7.0.0", "O(1)", "Delete a library, on all nodes"},
+    {"function|dump", function_dump, 2, READS | COMMAND_NO_SCRIPT, NO_KEYS, "", "", "7.0.0", "O(N) for N functions", "Get all libraries as bytes, for RESTORE"},
+    {"function|flush", function_flush, -2, WRITES, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded", "[ASYNC | SYNC]",
+     "7.0.0", "O(N) for N functions", "Delete all libraries, on all nodes"},
+    {"function|kill", function_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS | COMMAND_NO_SCRIPT, NO_KEYS,
+     "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "7.0.0", "O(1)", "Stop a slow function that has not written yet"},
+    {"function|list", function_list, -2, READS | COMMAND_NO_SCRIPT, NO_KEYS, "nondeterministic_output_order", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
+     "7.0.0", "O(N) for N functions", "List libraries and their functions"},
+    {"function|load", function_load, -3, WRITES | COMMAND_ADDS, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded",
+     "[REPLACE] function-code", "7.0.0", "O(1)", "Load a library, on all nodes"},
+    {"function|restore", function_restore, -3, WRITES | COMMAND_ADDS, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded",
      "serialized-value [FLUSH | APPEND | REPLACE]", "7.0.0", "O(N) for N functions", "Load the libraries that DUMP returned"},
-    {"function|stats", function_stats, 2, READS | COMMAND_ALWAYS, 0, 0, 0, "", "7.0.0", "O(1)", "Describe a slow function, and count all"},
-    COMMAND_HELP("function"),
+    {"function|stats", function_stats, 2, READS | COMMAND_ALWAYS | COMMAND_NO_SCRIPT, NO_KEYS,
+     "allow_busy -loading nondeterministic_output request_policy:all_shards response_policy:special", "", "7.0.0", "O(1)",
+     "Describe a slow function, and count all"},
+    COMMAND_HELP("function", "stale"),
 };
 COMMAND_TABLE(function_commands, "scripting", rows);

@@ -210,18 +210,25 @@ static void latency_histogram(struct call *call) {
     mem_free(totals);
 }
 
-#define LATENCY (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING)
+#define LATENCY (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"monitor", cmd_monitor, 1, LATENCY, 0, 0, 0, "", "1.0.0", "O(1)", "Get a line for each command that clients of this node run"},
-    {"latency", NULL, -2, LATENCY | COMMAND_FAMILY, 0, 0, 0, "", "2.8.13", "Depends on subcommand.", "See what took long, and when"},
-    {"latency|doctor", latency_doctor, 2, LATENCY, 0, 0, 0, "", "2.8.13", "O(1)", "Explain what took long"},
-    {"latency|graph", latency_graph, 3, LATENCY, 0, 0, 0, "event", "2.8.13", "O(1)", "Draw how long an event took, and when"},
-    {"latency|histogram", latency_histogram, -2, LATENCY, 0, 0, 0,
-     "[command [command ...]]", "7.0.0", "O(N) for N commands", "Get how many calls of a command took how many microseconds at most"},
-    {"latency|history", latency_history, 3, LATENCY, 0, 0, 0, "event", "2.8.13", "O(1)", "Get the times and milliseconds of an event"},
-    {"latency|latest", latency_latest, 2, LATENCY, 0, 0, 0, "", "2.8.13", "O(1)", "Get the last and the longest time of each event"},
-    {"latency|reset", latency_reset_command, -2, LATENCY, 0, 0, 0, "[event [event ...]]", "2.8.13", "O(1)", "Forget what took long"},
-    COMMAND_HELP("latency"),
+    {"monitor", cmd_monitor, 1, LATENCY, NO_KEYS, "stale", "", "1.0.0", "O(1)",
+     "Get a line for each command that clients of this node run"},
+    {"latency", NULL, -2, LATENCY | COMMAND_FAMILY, NO_KEYS, "", "", "2.8.13", "Depends on subcommand.", "See what took long, and when"},
+    {"latency|doctor", latency_doctor, 2, LATENCY, NO_KEYS,
+     "stale nondeterministic_output request_policy:all_nodes response_policy:special", "", "2.8.13", "O(1)", "Explain what took long"},
+    {"latency|graph", latency_graph, 3, LATENCY, NO_KEYS, "stale nondeterministic_output request_policy:all_nodes response_policy:special",
+     "event", "2.8.13", "O(1)", "Draw how long an event took, and when"},
+    {"latency|histogram", latency_histogram, -2, LATENCY, NO_KEYS,
+     "stale nondeterministic_output request_policy:all_nodes response_policy:special", "[command [command ...]]", "7.0.0", "O(N) for N commands",
+     "Get how many calls of a command took how many microseconds at most"},
+    {"latency|history", latency_history, 3, LATENCY, NO_KEYS,
+     "stale nondeterministic_output request_policy:all_nodes response_policy:special", "event", "2.8.13", "O(1)", "Get the times and milliseconds of an event"},
+    {"latency|latest", latency_latest, 2, LATENCY, NO_KEYS,
+     "stale nondeterministic_output request_policy:all_nodes response_policy:special", "", "2.8.13", "O(1)", "Get the last and the longest time of each event"},
+    {"latency|reset", latency_reset_command, -2, LATENCY, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
+     "[event [event ...]]", "2.8.13", "O(1)", "Forget what took long"},
+    COMMAND_HELP("latency", "stale"),
 };
 COMMAND_TABLE(latency_commands, "server", rows);

@@ -7,12 +7,6 @@
 #include "net/commands/engine/command.h"
 #include "core/glob.h"
 
-static enum subject subject_of(const struct call *call) {
-    const char *name = call->command->name;
-    if (*name == 'p') return SUBJECT_PATTERN;
-    return strcmp(name, "ssubscribe") == 0 || strcmp(name, "sunsubscribe") == 0 ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
-}
-
 /* How many subscriptions the client has. Channels and patterns count together, shard channels alone. */
 static int64_t count_of(const struct session *s, enum subject subject) {
     if (subject == SUBJECT_SHARD_CHANNEL) return (int64_t)atomic_load(&s->shown.subscribed[subject]);
@@ -28,8 +22,7 @@ static void confirm(struct call *call, enum subject subject, const struct bytes 
     resp_integer(call->out, count_of(call->session, subject));
 }
 
-static void cmd_subscribe(struct call *call) {
-    enum subject subject = subject_of(call);
+static void subscribe(struct call *call, enum subject subject) {
     if (subject == SUBJECT_SHARD_CHANNEL && call->in_transaction) {
         resp_error(call->out, "ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
         return;
@@ -53,8 +46,7 @@ static void leave_all(struct call *call, enum subject subject) {
     }
 }
 
-static void cmd_unsubscribe(struct call *call) {
-    enum subject subject = subject_of(call);
+static void unsubscribe(struct call *call, enum subject subject) {
     if (call->argc == 1) leave_all(call, subject);
     for (size_t i = 1; i < call->argc; i++) {
         pubsub_unsubscribe(call->session, subject, call->argv[i]);
@@ -62,14 +54,23 @@ static void cmd_unsubscribe(struct call *call) {
     }
 }
 
-static void cmd_publish(struct call *call) {
-    struct post post = {call->command->name[0] == 's', call->argv[1], call->argv[2]};
+static void cmd_subscribe(struct call *call) { subscribe(call, SUBJECT_CHANNEL); }
+static void cmd_psubscribe(struct call *call) { subscribe(call, SUBJECT_PATTERN); }
+static void cmd_ssubscribe(struct call *call) { subscribe(call, SUBJECT_SHARD_CHANNEL); }
+static void cmd_unsubscribe(struct call *call) { unsubscribe(call, SUBJECT_CHANNEL); }
+static void cmd_punsubscribe(struct call *call) { unsubscribe(call, SUBJECT_PATTERN); }
+static void cmd_sunsubscribe(struct call *call) { unsubscribe(call, SUBJECT_SHARD_CHANNEL); }
+
+static void publish(struct call *call, bool to_shard) {
+    struct post post = {to_shard, call->argv[1], call->argv[2]};
     uint64_t receivers;
     if (pubsub_publish(call->session->host, &post, &receivers) == STATUS_OK)
         resp_integer(call->out, (int64_t)receivers);
     else
         resp_error(call->out, "ERR channel and message are longer than 4 MB, which is the most that nodes send to each other");
 }
+static void cmd_publish(struct call *call) { publish(call, false); }
+static void cmd_spublish(struct call *call) { publish(call, true); }
 
 /* ------------------------------------------------------------------ PUBSUB */
 
@@ -153,36 +154,35 @@ static void pubsub_numpat(struct call *call) {
 }
 
 #define PUBSUB (COMMAND_PUBSUB | COMMAND_CLIENT | COMMAND_LOADING)
-#define SUBSCRIBE (PUBSUB | COMMAND_SUBSCRIBED)
+#define SUBSCRIBE (PUBSUB | COMMAND_SUBSCRIBED | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"subscribe", cmd_subscribe, -2, SUBSCRIBE, 0, 0, 0,
-     "channel [channel ...]", "2.0.0", "O(N) for N channels", "Get the messages that are published on channels, on any node"},
-    {"unsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, 0, 0, 0,
-     "[channel [channel ...]]", "2.0.0", "O(N) for N channels", "Get no more messages of these channels, or of all"},
-    {"psubscribe", cmd_subscribe, -2, SUBSCRIBE, 0, 0, 0,
-     "pattern [pattern ...]", "2.0.0", "O(N) for N patterns", "Get the messages of all channels that match patterns"},
-    {"punsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, 0, 0, 0,
-     "[pattern [pattern ...]]", "2.0.0", "O(N) for N patterns", "Get no more messages for these patterns, or for all"},
-    {"ssubscribe", cmd_subscribe, -2, SUBSCRIBE, 0, 0, 0,
-     "shardchannel [shardchannel ...]", "7.0.0", "O(N) for N channels", "Get the messages that are published with SPUBLISH"},
-    {"sunsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, 0, 0, 0,
-     "[shardchannel [shardchannel ...]]", "7.0.0", "O(N) for N channels", "Get no more messages of these shard channels, or of all"},
-    {"publish", cmd_publish, 3, PUBSUB, 0, 0, 0, "channel message", "2.0.0",
+    {"subscribe", cmd_subscribe, -2, SUBSCRIBE, NO_KEYS, "stale", "channel [channel ...]", "2.0.0", "O(N) for N channels",
+     "Get the messages that are published on channels, on any node"},
+    {"unsubscribe", cmd_unsubscribe, -1, SUBSCRIBE, NO_KEYS, "stale", "[channel [channel ...]]", "2.0.0", "O(N) for N channels",
+     "Get no more messages of these channels, or of all"},
+    {"psubscribe", cmd_psubscribe, -2, SUBSCRIBE, NO_KEYS, "stale", "pattern [pattern ...]", "2.0.0", "O(N) for N patterns",
+     "Get the messages of all channels that match patterns"},
+    {"punsubscribe", cmd_punsubscribe, -1, SUBSCRIBE, NO_KEYS, "stale", "[pattern [pattern ...]]", "2.0.0", "O(N) for N patterns",
+     "Get no more messages for these patterns, or for all"},
+    {"ssubscribe", cmd_ssubscribe, -2, SUBSCRIBE, USES("not_key 1:-1,1,0"), "stale", "shardchannel [shardchannel ...]", "7.0.0",
+     "O(N) for N channels", "Get the messages that are published with SPUBLISH"},
+    {"sunsubscribe", cmd_sunsubscribe, -1, SUBSCRIBE, USES("not_key 1:-1,1,0"), "stale", "[shardchannel [shardchannel ...]]", "7.0.0",
+     "O(N) for N channels", "Get no more messages of these shard channels, or of all"},
+    {"publish", cmd_publish, 3, PUBSUB | COMMAND_PUBLISHES, NO_KEYS, "stale fast", "channel message", "2.0.0",
      "O(N+M) for N subscribers on this node and M patterns", "Send a message to the subscribers on all nodes, and count those on this one"},
-    {"spublish", cmd_publish, 3, PUBSUB, 0, 0, 0,
-     "shardchannel message", "7.0.0", "O(N) for N subscribers on this node", "Do the same for the subscribers of SSUBSCRIBE"},
-    {"pubsub", NULL, -2, PUBSUB | COMMAND_FAMILY, 0, 0, 0, "", "2.8.0", "Depends on subcommand.", "Describe the subscriptions"},
-    {"pubsub|channels", pubsub_channels, -2, PUBSUB, 0, 0, 0,
-     "[pattern]", "2.8.0", "O(N) for N channels", "List the channels that have subscribers on this node"},
-    {"pubsub|numpat", pubsub_numpat, 2, PUBSUB, 0, 0, 0,
-     "", "2.8.0", "O(1)", "Count the patterns that clients of this node have subscribed to"},
-    {"pubsub|numsub", pubsub_numsub, -2, PUBSUB, 0, 0, 0,
-     "[channel [channel ...]]", "2.8.0", "O(N) for N channels", "Count the subscribers of channels on all nodes"},
-    {"pubsub|shardchannels", pubsub_shardchannels, -2, PUBSUB, 0, 0, 0,
-     "[pattern]", "7.0.0", "O(N) for N channels", "List the shard channels that have subscribers on this node"},
-    {"pubsub|shardnumsub", pubsub_shardnumsub, -2, PUBSUB, 0, 0, 0,
-     "[shardchannel [shardchannel ...]]", "7.0.0", "O(N) for N channels", "Count the subscribers of shard channels on all nodes"},
-    COMMAND_HELP("pubsub"),
+    {"spublish", cmd_spublish, 3, PUBSUB | COMMAND_PUBLISHES, USES("not_key 1"), "stale fast", "shardchannel message", "7.0.0",
+     "O(N) for N subscribers on this node", "Do the same for the subscribers of SSUBSCRIBE"},
+    {"pubsub", NULL, -2, PUBSUB | COMMAND_FAMILY, NO_KEYS, "", "", "2.8.0", "Depends on subcommand.", "Describe the subscriptions"},
+    {"pubsub|channels", pubsub_channels, -2, PUBSUB, NO_KEYS, "stale", "[pattern]", "2.8.0", "O(N) for N channels",
+     "List the channels that have subscribers on this node"},
+    {"pubsub|numpat", pubsub_numpat, 2, PUBSUB, NO_KEYS, "stale", "", "2.8.0", "O(1)", "Count the patterns that clients of this node have subscribed to"},
+    {"pubsub|numsub", pubsub_numsub, -2, PUBSUB, NO_KEYS, "stale", "[channel [channel ...]]", "2.8.0", "O(N) for N channels",
+     "Count the subscribers of channels on all nodes"},
+    {"pubsub|shardchannels", pubsub_shardchannels, -2, PUBSUB, NO_KEYS, "stale", "[pattern]", "7.0.0", "O(N) for N channels",
+     "List the shard channels that have subscribers on this node"},
+    {"pubsub|shardnumsub", pubsub_shardnumsub, -2, PUBSUB, NO_KEYS, "stale", "[shardchannel [shardchannel ...]]", "7.0.0", "O(N) for N channels",
+     "Count the subscribers of shard channels on all nodes"},
+    COMMAND_HELP("pubsub", "stale"),
 };
 COMMAND_TABLE(pubsub_commands, "pubsub", rows);

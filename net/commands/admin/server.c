@@ -217,30 +217,32 @@ static void debug_object(struct call *call) {
     resp_status(call->out, text);
 }
 
-#define CONFIG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING)
+#define CONFIG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT)
 #define DEBUG (COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT)
 
 static const struct command rows[] = {
-    {"info", cmd_info, -1, COMMAND_READ | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_ALONE, 0, 0, 0,
-     "[section [section ...]]", "1.0.0", "O(1)", "Describe the state of this node"},
-    {"time", cmd_time, 1, COMMAND_READ, 0, 0, 0, "", "2.6.0", "O(1)", "Get this node's clock, in seconds and microseconds"},
-    {"shutdown", cmd_shutdown, -1, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_MULTI, 0, 0, 0,
-     "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "1.0.0", "O(N) for N keys, if it saves", "Stop this node"},
-    {"config", NULL, -2, CONFIG | COMMAND_FAMILY, 0, 0, 0, "", "2.0.0", "Depends on subcommand.", "Read and change options"},
-    {"config|get", config_get, -3, CONFIG, 0, 0, 0,
-     "parameter [parameter ...]", "2.0.0", "O(N) for N options", "Get options that match patterns"},
-    {"config|resetstat", config_resetstat, 2, CONFIG, 0, 0, 0, "", "2.0.0", "O(1)", "Set the counters of INFO to zero"},
-    {"config|rewrite", config_rewrite_command, 2, CONFIG, 0, 0, 0,
-     "", "2.8.0", "O(1)", "Write the options to the file that the server was started with"},
-    {"config|set", config_set_command, -4, CONFIG | COMMAND_ALONE, 0, 0, 0,
+    {"info", cmd_info, -1, COMMAND_READ | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_ALONE, NO_KEYS,
+     "stale -readonly @dangerous nondeterministic_output request_policy:all_shards response_policy:special", "[section [section ...]]", "1.0.0", "O(1)",
+     "Describe the state of this node"},
+    {"time", cmd_time, 1, COMMAND_READ, NO_KEYS, "loading stale fast -readonly nondeterministic_output", "", "2.6.0", "O(1)",
+     "Get this node's clock, in seconds and microseconds"},
+    {"shutdown", cmd_shutdown, -1, COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT, NO_KEYS,
+     "stale allow_busy", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]", "1.0.0", "O(N) for N keys, if it saves", "Stop this node"},
+    {"config", NULL, -2, CONFIG | COMMAND_FAMILY, NO_KEYS, "", "", "2.0.0", "Depends on subcommand.", "Read and change options"},
+    {"config|get", config_get, -3, CONFIG, NO_KEYS, "stale", "parameter [parameter ...]", "2.0.0", "O(N) for N options",
+     "Get options that match patterns"},
+    {"config|resetstat", config_resetstat, 2, CONFIG, NO_KEYS, "stale", "", "2.0.0", "O(1)", "Set the counters of INFO to zero"},
+    {"config|rewrite", config_rewrite_command, 2, CONFIG, NO_KEYS, "stale", "", "2.8.0", "O(1)",
+     "Write the options to the file that the server was started with"},
+    {"config|set", config_set_command, -4, CONFIG | COMMAND_ALONE, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
      "parameter value [parameter value ...]", "2.0.0", "O(N) for N options", "Change options: all of them or none"},
-    COMMAND_HELP("config"),
-    {"debug", NULL, -2, DEBUG | COMMAND_FAMILY, 0, 0, 0, "", "1.0.0", "Depends on subcommand.", "Tools for tests"},
-    {"debug|gossip", debug_gossip, 3, DEBUG | COMMAND_ALONE, 0, 0, 0,
-     "(PAUSE | RESUME)", "1.0.0", "O(1)", "Stop and resume this node's gossip, in both directions"},
-    {"debug|object", debug_object, 3, DEBUG, 2, 2, 1, "key", "1.0.0", "O(1)", "Describe how a key is stored"},
-    {"debug|sleep", debug_sleep, 3, DEBUG | COMMAND_ALONE | COMMAND_NO_MULTI, 0, 0, 0,
-     "seconds", "1.0.0", "O(1)", "Delay this client, and no other"},
-    COMMAND_HELP("debug"),
+    COMMAND_HELP("config", "stale"),
+    {"debug", NULL, -2, DEBUG | COMMAND_FAMILY | COMMAND_NO_SCRIPT, NO_KEYS, "admin noscript loading stale", "", "1.0.0", "Depends on subcommand.",
+     "Tools for tests"},
+    {"debug|gossip", debug_gossip, 3, DEBUG | COMMAND_ALONE, NO_KEYS, "", "(PAUSE | RESUME)", "1.0.0", "O(1)",
+     "Stop and resume this node's gossip, in both directions"},
+    {"debug|object", debug_object, 3, DEBUG, USES("RO access 2"), "", "key", "1.0.0", "O(1)", "Describe how a key is stored"},
+    {"debug|sleep", debug_sleep, 3, DEBUG | COMMAND_ALONE | COMMAND_NO_MULTI, NO_KEYS, "", "seconds", "1.0.0", "O(1)", "Delay this client, and no other"},
+    COMMAND_HELP("debug", ""),
 };
 COMMAND_TABLE(server_commands, "server", rows);

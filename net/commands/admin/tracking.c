@@ -170,16 +170,17 @@ static void client_trackinginfo(struct call *call) {
     for (size_t i = 0; i < count; i++) resp_bulk(call->out, prefixes[i]);
 }
 
-#define CLIENT (COMMAND_ALWAYS | COMMAND_CLIENT)
+#define CLIENT (COMMAND_ALWAYS | COMMAND_CLIENT | COMMAND_NO_SCRIPT | COMMAND_KEEPS_CACHING)
 
 static const struct command rows[] = {
-    {"client|tracking", client_tracking, -3, CLIENT | COMMAND_ALONE, 0, 0, 0,
+    {"client|tracking", client_tracking, -3, CLIENT | COMMAND_ALONE, NO_KEYS, "stale",
      "(ON | OFF) [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "6.0.0",
      "O(1). Some options may introduce additional complexity.", "Get a message when a key changes that this client has read"},
-    {"client|caching", client_caching, 3, CLIENT, 0, 0, 0,
-     "(YES | NO)", "6.0.0", "O(1)", "Let the next command be tracked (OPTIN), or not (OPTOUT)"},
-    {"client|getredir", client_getredir, 2, CLIENT, 0, 0, 0,
-     "", "6.0.0", "O(1)", "Get the id of the client that gets the messages of CLIENT TRACKING"},
-    {"client|trackinginfo", client_trackinginfo, 2, CLIENT, 0, 0, 0, "", "6.2.0", "O(1)", "Describe what this client tracks"},
+    {"client|caching", client_caching, 3, CLIENT, NO_KEYS, "stale", "(YES | NO)", "6.0.0", "O(1)",
+     "Let the next command be tracked (OPTIN), or not (OPTOUT)"},
+    {"client|getredir", client_getredir, 2, CLIENT, NO_KEYS, "stale", "", "6.0.0", "O(1)",
+     "Get the id of the client that gets the messages of CLIENT TRACKING"},
+    {"client|trackinginfo", client_trackinginfo, 2, CLIENT, NO_KEYS, "stale", "", "6.2.0", "O(1)",
+     "Describe what this client tracks"},
 };
 COMMAND_TABLE(tracking_commands, "connection", rows);

@@ -7,14 +7,12 @@
  * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. In transactions and scripts nothing is
  * asked. */
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/commands/engine/steps.h"
 #include "net/options.h"
 
-#define NEVER_ASK (COMMAND_WRITE | COMMAND_WAITS | COMMAND_EVERY_SHARD | COMMAND_ALONE | COMMAND_PATTERNS | COMMAND_STREAMS | COMMAND_SCRIPT | COMMAND_STORES)
-
-static bool reads_one_key(const struct call *call) {
-    const struct command *c = call->command;
-    return c->flags & COMMAND_READ && !(c->flags & NEVER_ASK) && c->first_key == 1 && (c->last_key == 1 || call->argc == 2);
+static bool reads_one_key(const struct call *call, const struct description *d) {
+    bool plain = command_specs(call->command)->at->first == 1 && !call->command->describe; /* OBJECT and SORT_RO ask about more than the value */
+    return (call->command->flags & (COMMAND_READ | COMMAND_WAITS)) == COMMAND_READ && plain && d->count == 1 && d->at->at == 1;
 }
 
 static bool is_here(const struct call *call, const struct place *place) {
@@ -50,24 +48,24 @@ static void end_asking(struct session *s, void *state) { gossip_ask_end(s->host-
 
 static const struct wait_reason PEERS = {.name = "ask-peers", .state_bytes = sizeof(struct asking), .cancel = end_asking};
 
-bool command_asks(struct call *call) {
+enum verdict ask_prepare(struct call *call, const struct description *d) {
     struct session *s = call->session;
     struct bytes told;
     struct gossip_token by;
-    if (!s || call->in_transaction || !reads_one_key(call)) return false;
+    if (!s || call->in_transaction || !reads_one_key(call, d)) return GATE_RUN;
     struct place place = call_locate(call, call->argv[1]);
-    if (is_here(call, &place) || place_is_revoked(call, &place)) return false;
+    if (is_here(call, &place) || place_is_revoked(call, &place)) return GATE_RUN;
     struct asking first, *a = wait_state(s, &PEERS);
     if (!a) {
         int64_t patience_us = 1000 * matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), call->argv[1]);
-        if (!patience_us) return false;
+        if (!patience_us) return GATE_RUN;
         uint32_t shard = call_shard_of(call, call->argv[1], &place.ref);
         first = (struct asking){gossip_ask(call->node->gossip, shard, place.ref.hash, patience_us), call->mono_us + patience_us};
         a = &first;
     } else if (gossip_told(call->node->gossip, a->question, &told, &by) || call->mono_us >= a->until_us) {
         show(call, place.shard, told, &by);
-        return false;
+        return GATE_RUN;
     }
     *(struct asking *)call_park(call, &PEERS, a->until_us) = *a;
-    return true;
+    return GATE_WAIT;
 }

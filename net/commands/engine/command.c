@@ -10,7 +10,6 @@
 
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/traits.h"
 #include "net/options.h"
 
 /* Add the tables of a new file of commands here. */
@@ -61,7 +60,7 @@ static const struct command *add(const struct command *row, const char *group) {
     *c = *row;
     all[all_count].number = all_count;
     if (c->flags & COMMAND_READ && !(c->flags & COMMAND_QUICK)) c->flags |= COMMAND_LOOKS;
-    if (traits_has_flag(c, "denyoom")) c->flags |= COMMAND_ADDS;
+    key_specs_read(c->keys, &all[all_count].specs);
     groups[all_count++] = group;
     return c;
 }
@@ -132,51 +131,6 @@ const char *command_group(const struct command *c) { return groups[command_numbe
 
 bool command_is_subcommand(const struct command *c) { return strchr(c->name, '|') != NULL; }
 
-/* --------------------------------------------------------------------- keys */
-
-/* Returns 0 keys if the count is wrong. The handler then replies with an error. */
-static size_t counted_keys(const struct command *c, const struct bytes *argv, size_t argc, size_t *at) {
-    size_t counted = (size_t)-c->first_key, keys = 0;
-    int64_t count = 0;
-    if (argc <= counted || !bytes_to_i64(argv[counted], &count) || count < 1 || (uint64_t)count >= argc - counted) return 0;
-    if (c->last_key) at[keys++] = (size_t)c->last_key;
-    for (size_t i = 1; i <= (size_t)count; i++) at[keys++] = counted + i;
-    return keys;
-}
-
-/* Adds the keys that follow a word, such as STORE. If the word is repeated, the handler uses its last key, but all are locked. */
-static size_t keys_behind(const char *word, const struct command *c, const struct bytes *argv, size_t argc, size_t *at) {
-    size_t keys = 0;
-    for (size_t i = (size_t)-c->arity; i + 1 < argc; i++)
-        if (bytes_is(argv[i], word)) at[keys++] = i + 1;
-    return keys;
-}
-
-/* Behind the word STREAMS, there is an id for each key, after all keys. */
-static size_t keys_of_streams(const struct bytes *argv, size_t argc, size_t *at) {
-    size_t first = 1, keys = 0;
-    while (first < argc && !bytes_is(argv[first], "streams")) { /* a group may have this name, too */
-        bool valued = bytes_is(argv[first], "count") || bytes_is(argv[first], "block");
-        first += bytes_is(argv[first], "group") ? 3 : valued ? 2 : 1;
-    }
-    for (size_t half = argc > first ? (argc - first - 1) / 2 : 0; keys < half; keys++) at[keys] = first + 1 + keys;
-    return keys;
-}
-
-size_t command_keys(const struct command *c, const struct bytes *argv, size_t argc, size_t *at) {
-    size_t count = 0;
-    if (!c->first_key) return 0;
-    if (c->flags & COMMAND_STREAMS) return keys_of_streams(argv, argc, at);
-    if (c->first_key < 0) return counted_keys(c, argv, argc, at);
-    size_t last = c->last_key < 0 ? argc - (size_t)-c->last_key : (size_t)c->last_key;
-    for (size_t i = (size_t)c->first_key; i <= last && i < argc; i += (size_t)c->key_step) at[count++] = i;
-    if (c->flags & COMMAND_STORES) {
-        count += keys_behind("store", c, argv, argc, at + count);
-        count += keys_behind("storedist", c, argv, argc, at + count);
-    }
-    return count;
-}
-
 /* ----------------------------------------------------------------- checking */
 
 #define SHOWN_BYTES_MAX 128u /* of the name, and of all arguments together */
@@ -217,7 +171,9 @@ bool command_arity_fits(const struct command *c, size_t argc) {
 bool command_check(struct call *call) {
     const struct command *c = call->command;
     assert(call->argc > 0);
-    if (!c)
+    if (call->in_script && (!c || !command_arity_fits(c, call->argc)))
+        resp_error(call->out, c ? "ERR Wrong number of args calling Redis command from script" : "ERR Unknown Redis command called from script");
+    else if (!c)
         reply_not_found(call);
     else if (!command_arity_fits(c, call->argc))
         reply_arity(call, c->name);

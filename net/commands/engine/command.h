@@ -1,7 +1,7 @@
 /* The commands that clients can use, and how they are run, alone or in a group.
  *
  * Each file of commands ends with a table. A row describes a command: its name, its function (the handler), its arguments, its keys and
- * a line of help. Arity errors, HELP, COMMAND, the list in COMMANDS.md and the locks follow from it. command.c lists all tables.
+ * a line of help. Arity errors, HELP, COMMAND, COMMANDS.md, the locks and all that the gate does (gate.h) follow from it. command.c lists all tables.
  *
  * A subcommand has a row of its own, named "client|list". The row "client" has the flag COMMAND_FAMILY. If it has a handler, that one runs
  * when there is no subcommand.
@@ -9,11 +9,11 @@
  * Locks. Before a handler runs, the shards of its keys are locked, so a command is atomic on its node. The handler itself locks nothing.
  * Commands that use all keys, such as KEYS and FLUSHALL, have the flag COMMAND_EVERY_SHARD, and call call_each_shard. Alone, they lock
  * one shard at a time, so that other clients need not wait long. In a group, all shards are locked already. SORT finds some of its keys by
- * patterns, so it has all shards locked if it needs them (COMMAND_PATTERNS). A group of commands, such as a
+ * patterns, so it has all shards locked if it needs them. A group of commands, such as a
  * transaction, runs like this:
  *
  *     if (!command_lock(calls, count, &locks)) ...    locks all shards that the group needs, or none if a slow script has one
- *     for each: command_handle(&calls[i])
+ *     for each: gate_run_locked(&calls[i])
  *     command_unlock(calls, &locks)
  *
  * Calls with COMMAND_ALONE run after that, and lock nothing.
@@ -24,6 +24,7 @@
 
 #include "core/bytes.h"
 #include "net/clients/counts.h"
+#include "net/commands/engine/keys.h"
 #include "net/node.h"
 #include "net/reply.h"
 
@@ -45,11 +46,14 @@ struct call {
     bool holds_every_shard; /* command_lock has locked all shards for a group */
     bool in_transaction;    /* EXEC runs it, or a script: it must not wait */
     bool in_script;
+    bool reads_only, is_full; /* its script may not write, or may not begin to add data */
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
     bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
     uint8_t database;       /* the stored database of its keys */
     const uint8_t *first_key; /* the text of the first key if it is stored under another name, which first_ref has; or NULL */
     struct shard *shown;    /* instead of its own shard the node shows this one, with the key as another node has it (ask.c); NULL: it does not */
+    struct description *description; /* room for call_description, while the call is in the gate; else NULL */
+    struct finals *finals;  /* final.c's, while the handler runs */
     struct names *names;    /* for calls without a session, which has its own */
 };
 
@@ -66,40 +70,52 @@ enum command_flag {
     /* Cannot run while shards are locked, because it takes the lock of gossip or of the disk log, which must be taken before. So in a
      * transaction it runs after the other commands. */
     COMMAND_ALONE = 512,
-    COMMAND_STORES = 1 << 10,   /* behind its required arguments, the words STORE and STOREDIST are each followed by a key, too */
-    COMMAND_PATTERNS = 1 << 11, /* uses further keys if an argument behind the first key has a *; unless it has a tag, all shards are locked */
-    COMMAND_STREAMS = 1 << 12,  /* the keys follow the word STREAMS, as in XREAD */
-    COMMAND_WAITS = 1 << 13,    /* may wait for items in its keys */
+    COMMAND_NO_SCRIPT = 1 << 10, /* refused in scripts, as in Redis */
+    COMMAND_PUBLISHES = 1 << 11, /* reaches clients of all nodes, so it counts as a write in scripts */
+    COMMAND_NO_NUMBER = 1 << 12, /* its reply is no number: if its key is revoked, it answers nil instead of 0 */
+    COMMAND_WAITS = 1 << 13,    /* may wait, for items in its keys or for peers */
     COMMAND_NO_MULTI = 1 << 14, /* refused in a transaction */
     COMMAND_AT_ONCE = 1 << 15,  /* runs at once after MULTI, while other commands wait for EXEC */
     COMMAND_QUICK = 1 << 16,    /* takes a few microseconds, unless it has many or long arguments, or a long reply: slowlog.c */
     COMMAND_PUBSUB = 1 << 17,   /* pub/sub */
     COMMAND_SUBSCRIBED = 1 << 18, /* allowed while a client that speaks RESP2 is subscribed */
     COMMAND_SEES_REVOKED = 1 << 19, /* runs also if its key is revoked, and sees to that itself */
-    COMMAND_ADDS = 1 << 25,     /* may need more memory: refused while the data take more than maxmemory. command.c sets it, as Redis does */
-    COMMAND_BLIND = 1 << 27,    /* needs no values, but only to know whether its keys exist and when they expire; see evicted.c */
+    COMMAND_ADDS = 1 << 25,     /* may need more memory: refused while the data take more than maxmemory */
     COMMAND_SCRIPT = 1 << 21,     /* runs a script, which locks shards itself (holding.h). In a group, all shards are locked */
-    COMMAND_DATABASES = 1 << 22, /* uses its keys in another database, too, if an argument behind them is its number; then all shards are locked */
+    COMMAND_EXECUTES = 1 << 20,   /* EXEC: whether it may run depends on the commands that wait for it */
+    COMMAND_SELECTS = 1 << 22,    /* SELECT and SWAPDB: the commands behind them in a transaction use other keys */
+    COMMAND_SWAPS = 1 << 24,
+    COMMAND_KEEPS_CACHING = 1 << 26, /* CLIENT CACHING holds for the command behind it */
+    COMMAND_NO_KEYMISS = 1 << 27, /* does not want to read the value, so a missing key is no event */
     /* Its lookups are counted in keyspace_hits and keyspace_misses. Set it for writes that also read, such as GETDEL and SUNIONSTORE. command.c
      * sets it for reads, but not for quick ones, which look up one key in each call. */
     COMMAND_LOOKS = 1 << 23,
 };
 
-/* For first_key: argv[n] is the number of keys, which follow it, as in ZUNION. If last_key is not 0, that argument is a key, too. */
-#define KEYS_COUNTED(n) (-(n))
-
-/* {"set", cmd_set, -3, COMMAND_WRITE, 1, 1, 1, "key value [NX | XX]", "1.0.0", "O(1)", "Set a string"} */
+/* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
 struct command {
     const char *name; /* in lower case */
     void (*handler)(struct call *call);
     int arity; /* number of arguments as Redis counts them, with the name and the subcommand; -3: at least 3 */
     unsigned flags;
-    int first_key, last_key, key_step; /* indexes in argv; first_key 0: no keys; last_key -1: the last argument */
+    const char *keys;       /* keys.h */
+    const char *traits;     /* what COMMAND INFO says beyond what follows from the other fields: traits.h */
     const char *syntax;     /* the arguments, in the form that syntax.h explains */
     const char *since;      /* the first version of Redis that has it */
     const char *complexity;
     const char *summary;
+    /* The rest is optional. */
+    void (*describe)(const struct call *call, struct description *d); /* adds what depends on options. The arity is right; nothing else need be */
+    struct event_names events;
+    struct {
+        const char *since, *instead;
+    } outdated; /* Redis advises against the command */
 };
+/* With a designator in it, a row may leave out its last fields. */
+#define USES(specs) .keys = specs
+#define NO_KEYS USES("")
+#define TELLS(event) .events = {event, NULL, 0}
+#define TELLS_TAKING(event) .events = {event, NULL, TELL_TAKES}
 
 struct command_table {
     const char *group; /* "string" for `help @string` in redis-cli */
@@ -109,10 +125,9 @@ struct command_table {
 /* The last line of a file of commands. */
 #define COMMAND_TABLE(name, group, rows) const struct command_table name = {group, rows, sizeof rows / sizeof *rows}
 /* The row for the HELP of a family, such as "client". */
-#define COMMAND_HELP(family) \
-    {family "|help", command_help, 2, COMMAND_ALWAYS, 0, 0, 0, "", "5.0.0", "O(1)", "List these subcommands"}
+#define COMMAND_HELP(family, traits) \
+    {family "|help", command_help, 2, COMMAND_ALWAYS, NO_KEYS, traits, "", "5.0.0", "O(1)", "List these subcommands"}
 void command_help(struct call *call);
-void command_exec(struct call *call); /* EXEC: whether it may run depends on the commands that wait for it */
 
 /* How many keys clients wanted to read, and found or did not find: keyspace_hits and keyspace_misses. Any thread. */
 void command_lookups(struct host *h, uint64_t *hits, uint64_t *misses);
@@ -130,11 +145,11 @@ const char *command_group(const struct command *c);
 struct numbered_command {
     struct command command;
     size_t number;
+    struct key_specs specs;
 };
+static inline const struct key_specs *command_specs(const struct command *c) { return &((const struct numbered_command *)(const void *)c)->specs; }
 static inline size_t command_number(const struct command *c) { return ((const struct numbered_command *)(const void *)c)->number; }
 bool command_is_subcommand(const struct command *c);
-/* Stores the indexes of the keys in argv in at[], which has room for argc, and returns how many there are. The arity must be right. */
-size_t command_keys(const struct command *c, const struct bytes *argv, size_t argc, size_t *at);
 bool command_arity_fits(const struct command *c, size_t argc);
 /* Writes COMMANDS.md. */
 void command_list_markdown(struct buf *out);
@@ -152,42 +167,30 @@ struct command_locks {
 /* Locks the shards that the calls need. All calls are of one client on one node, and have passed command_check. Calls with COMMAND_ALONE are
  * left out. All writes get the same time, so that of two concurrent MSETs one wins all keys. */
 bool command_lock(struct call *calls, size_t count, struct command_locks *locks) MUST_CHECK; /* false: a slow script has one of the shards */
+bool command_lock_one(struct call *call, struct command_locks *locks) MUST_CHECK; /* for a call outside a group */
 void command_unlock(const struct call *calls, struct command_locks *locks);
-/* Values that this node has evicted. command_awaits returns true if the command must wait until other nodes have sent values that it needs; it is
- * parked then, and was not run. command_misses returns true if they do not come, and appends an error: the command would write something that
- * depends on them. A command that only reads takes such keys to be absent. The shards are locked. */
-static inline bool command_may_miss(const struct node *node) { return atomic_load_explicit(&node->memory.evicts, memory_order_relaxed); }
-bool command_awaits(struct call *call);
-bool command_misses(struct call *call);
-/* Writes to revoked keys (revoke.c). command_is_refused returns true if the call is one, and appends its reply: nil or 0. The shards are locked. */
-static inline bool command_may_be_refused(const struct node *node) { return atomic_load_explicit(&node->memory.revoked, memory_order_relaxed); }
-bool command_is_refused(struct call *call);
-/* Removes the keys of the call that are purged (lattice/cache/purges.h). The shards are locked. */
-void command_remove_purged(const struct call *call);
-/* For ask-peers. command_asks returns true if the command must wait until other nodes have said what they have of its key; it is parked then, and was
- * not run. The shards are locked. If they have something, it sets call->shown, which the caller frees after the command has run. */
-static inline bool command_may_ask(const struct node *node) { return atomic_load_explicit(&node->asks, memory_order_relaxed); }
-bool command_asks(struct call *call);
-/* For EXEC, before it locks anything: command_awaits for all commands of the transaction. */
-struct transaction;
-bool transaction_awaits(struct call *exec, const struct transaction *t);
-bool script_awaits(struct call *call); /* the same for the keys of a script, whose shards are not locked yet */
+
+/* Only while the call is in the gate. */
+static inline const struct description *call_description(const struct call *call) {
+    if (!call->description->made) description_make(call, call->description);
+    return call->description;
+}
+/* Returns the shard of a key, in whichever database it is, and computes its hash. */
+uint32_t use_shard(const struct call *call, const struct key_use *use, struct key_ref *ref);
+struct place use_locate(const struct call *call, const struct key_use *use); /* as call_locate */
+static inline bool node_has_revoked(const struct node *node) { return atomic_load_explicit(&node->memory.revoked, memory_order_relaxed); }
 
 /* For holding.c: chooses the shards that a call needs, without locking them. `in_script`: a script makes the call, so commands that use all keys
  * must have all shards. Call command_chosen when `locks` is not needed any more. */
 void command_choose(struct call *call, bool in_script, struct command_locks *locks);
 void command_chosen(struct command_locks *locks);
-/* Runs the handler. Notes which keys a client reads that caches them. The shards are locked. */
-void command_handle(struct call *call);
 /* A slow script has the keys that the call needs. Parks the client, whose command runs later. Returns false if the script runs for longer than
  * busy-reply-threshold: then the error BUSY was appended. */
 bool command_set_aside(struct call *call);
 /* For keyspace notifications: tells what the call has changed, and that a key which it wanted to read does not exist. */
-void command_notify(const struct call *call);
+void command_notify(const struct call *call, const struct event_names *names);
 void command_notify_plainly(const struct call *call); /* for changes that were not the purpose of the call */
 void command_missed(const struct call *call, struct bytes key);
-/* Locks the shards of one call, runs it, and unlocks them. */
-void command_call(struct call *call);
 /* For timed.h. command_ended notes how long the call took since command_begins, or since the clock was last read. If it was long, it adds the
  * call to SLOWLOG, unless the call is `quick` and only a sample of its kind is timed. Clients that run MONITOR are told of it. */
 void command_begins(struct session *s);
@@ -238,9 +241,9 @@ static inline struct bytes place_text(const struct place *place, struct scratch 
     return place->key ? key_string(place->shard, place->key, scratch) : (struct bytes){0};
 }
 struct place call_place(const struct call *call, struct bytes key);
-/* True if the key exists, here or evicted. For commands with COMMAND_BLIND. *expiry is when it expires; may be NULL. */
+/* True if the key exists, here or evicted. For keys with USE_EXISTS. *expiry is when it expires; may be NULL. */
 bool place_exists(const struct call *call, const struct place *place, int64_t *expiry);
-/* call_place for the destination of a command with COMMAND_DATABASES, which may be in another stored database. It counts as no hit or miss. */
+/* call_place for the destination of COPY and MOVE, which may be in another stored database. It counts as no hit or miss. */
 struct place call_place_in(const struct call *call, unsigned database, struct bytes key);
 /* Only finds the shard, for writes that need not know the old value: key stays NULL. */
 struct place call_locate(const struct call *call, struct bytes key);
@@ -259,9 +262,6 @@ bool call_database(struct call *call, struct bytes text, unsigned *out);
 bool call_is_database(const struct call *call, struct bytes text, unsigned *out);
 /* False: the text is no number of 32 bits. The error is `wrong`, or the usual one if that is NULL. */
 bool call_expects_int(struct call *call, struct bytes text, const char *wrong);
-/* SELECT and SWAPDB: the commands behind them in a transaction use other keys. */
-void command_select(struct call *call);
-void command_swapdb(struct call *call);
 
 /* The name under which a key is stored. It stays until the client's turn ends. */
 struct bytes call_new_name(const struct call *call, struct bytes key);

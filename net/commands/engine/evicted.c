@@ -4,24 +4,17 @@
  * (clients/wait.h). Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `wait.begun` stays false.
  *
  * If the values do not come, a read takes the key to be absent. A write is refused, because it would store something that depends on the old
- * value. Commands with COMMAND_BLIND need no values, and run at once, unless only the evicted tags of a key could tell whether it is purged. */
+ * value. A command that needs less than the value (keys.h) runs at once, unless only the evicted tags of a key could tell whether it is purged. */
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/commands/engine/steps.h"
 #include "net/options.h"
 
-/* True if the command depends on whether its keys exist, as EXISTS, SETNX and SET with XX do. */
-static bool asks_existence(const struct call *call) {
-    for (size_t i = 3; i < call->argc; i++)
-        if (bytes_is(call->argv[i], "nx") || bytes_is(call->argv[i], "xx")) return true;
-    return call->command->flags & COMMAND_READ || strstr(call->command->name, "setnx");
-}
-
-/* With the word GET or LEASE, SET needs the old value. */
-static bool needs_values(const struct call *call) {
-    if (!(call->command->flags & COMMAND_BLIND)) return true;
-    for (size_t i = 3; i < call->argc; i++)
-        if (bytes_is(call->argv[i], "get") || bytes_is(call->argv[i], "lease")) return true;
-    return false;
+/* A write that only asks whether the key exists goes by the expiry that is here. */
+static bool is_missing(const struct call *call, const struct key_use *use, struct shard *shard, struct key_ref ref) {
+    bool value = use_need(use) == NEEDS_VALUE;
+    int64_t expiry;
+    if (shard_is_evicted(shard, ref, call->now_ms, &expiry) && (value || shard_may_be_purged(shard, ref.hash))) return true;
+    return (value || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref);
 }
 
 struct missing {
@@ -29,24 +22,19 @@ struct missing {
 };
 
 /* `locks`: the shards are not locked yet. */
-static struct missing look_for_missing(const struct call *call, bool fetches, bool locks) {
+static struct missing look_for_missing(const struct call *call, const struct description *d, bool fetches, bool locks) {
     struct missing missing = {0};
-    bool values = needs_values(call), reads = values || call->command->flags & COMMAND_READ;
-    if (!reads && !(purges_heard(&call->node->purges) && asks_existence(call))) return missing;
-    size_t few[16], *at = call->argc < 16 ? few : mem_alloc((call->argc + 1) * sizeof *at), count = command_keys(call->command, call->argv, call->argc, at);
-    for (size_t i = 0; i < count; i++) {
+    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
         struct key_ref ref;
-        uint32_t index = call_shard_of(call, call->argv[at[i]], &ref);
+        if (use_need(use) == NEEDS_NOTHING) continue;
+        uint32_t index = use_shard(call, use, &ref);
         struct shard *shard = call->node->shards[index];
-        int64_t expiry;
         if (locks && !node_enter(call->node, index)) continue; /* a slow script has it; the command will wait for that first */
-        bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry) && (values || shard_may_be_purged(shard, ref.hash));
-        evicted = evicted || (reads && shard_expiry_is_unsure(shard, ref));
+        bool evicted = is_missing(call, use, shard, ref);
         if (locks) shard_unlock(shard);
         missing.any = missing.any || evicted;
         if (evicted && fetches && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us)) missing.coming = true;
     }
-    if (at != few) mem_free(at);
     return missing;
 }
 
@@ -65,30 +53,23 @@ static bool may_fetch(const struct call *call) {
     return call->session && !call->in_transaction && config_integer(call->session->host->config, OPTION_EVICTED_READS_MS);
 }
 
-bool command_awaits(struct call *call) {
-    if (!may_fetch(call) || !look_for_missing(call, true, false).coming) return false;
-    return !call->session->wait.begun && wait_for_values(call->session, call); /* a client that waits for items is woken when they come */
-}
-
-bool command_misses(struct call *call) {
-    if (!(call->command->flags & COMMAND_WRITE) || !look_for_missing(call, false, false).any) return false;
+enum verdict evicted_prepare(struct call *call, const struct description *d) {
+    struct missing missing = look_for_missing(call, d, may_fetch(call), false);
+    /* A client that waits for items is woken when they come. */
+    if (missing.coming && !call->session->wait.begun && wait_for_values(call->session, call)) return GATE_WAIT;
+    if (!missing.any || !(call->command->flags & COMMAND_WRITE)) return GATE_RUN;
     resp_error(call->out, "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written");
-    return true;
+    return GATE_REFUSE;
 }
 
-bool transaction_awaits(struct call *exec, const struct transaction *t) {
+enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count) {
     bool coming = false;
-    for (const struct queued *q = t->first; q && may_fetch(exec); q = q->next) {
-        struct call call = *exec;
-        call.command = q->command;
-        call.argv = q->argv;
-        call.argc = q->argc;
-        if (look_for_missing(&call, true, true).coming) coming = true;
+    if (!may_fetch(waiter) || waiter->session->wait.begun) return GATE_RUN; /* a script that has moved to another thread has begun */
+    for (const struct call *call = calls; call < calls + count; call++) {
+        struct description d;
+        description_make(call, &d);
+        if (look_for_missing(call, &d, true, true).coming) coming = true;
+        description_fini(&d);
     }
-    return coming && wait_for_values(exec->session, exec);
-}
-
-/* A script that has moved to another thread has begun. */
-bool script_awaits(struct call *call) {
-    return may_fetch(call) && !call->session->wait.begun && look_for_missing(call, true, true).coming && wait_for_values(call->session, call);
+    return coming && wait_for_values(waiter->session, waiter) ? GATE_WAIT : GATE_RUN;
 }

@@ -7,14 +7,6 @@
 #include "net/commands/engine/command.h"
 #include "net/options.h"
 
-/* Scripts end keys by the commands that they call. MOVE only puts a key into another database. */
-static inline bool final_concerns(const struct call *call) {
-    return (call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT | COMMAND_DATABASES)) == COMMAND_WRITE && call->session &&
-           config_integer(call->session->host->config, OPTION_FINAL_DELETES);
-}
-/* Runs the handler of a call that final_concerns, and revokes the keys that it ends. */
-void final_handle(struct call *call);
-
 /* For how long the key is revoked if a client ends it; 0: not at all. */
 int64_t call_final_ms(const struct call *call, struct bytes key);
 /* For DEL and its kin. Ask for all keys before the first one is deleted. False: too many keys are revoked. */

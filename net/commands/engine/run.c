@@ -1,13 +1,9 @@
-/* Runs commands: finds their keys, and locks the shards of these keys. */
+/* Finds the keys of commands in their shards, and locks these shards. */
 #include <assert.h>
-#include <sched.h>
 #include <stdlib.h>
 
-#include "net/clients/events.h"
 #include "net/clients/session.h"
-#include "net/clients/tracking.h"
-#include "net/commands/engine/final.h"
-#include "net/commands/engine/traits.h"
+#include "net/commands/engine/command.h"
 
 /* ------------------------------------------------------------------ locking */
 
@@ -25,7 +21,7 @@ static bool is_first_elsewhere(const struct call *call, struct bytes key) {
 
 /* Returns the shard of a call with one key. If it was computed before, for the prefetch, that is used. */
 static uint32_t shard_of_one(struct call *call) {
-    struct bytes key = call->argv[call->command->first_key];
+    struct bytes key = call->argv[command_specs(call->command)->only];
     if (is_first_elsewhere(call, key)) return call->first_shard;
     if (!is_first(call, key))
         call->first_shard = call_shard_of(call, key, &call->first_ref);
@@ -34,68 +30,60 @@ static uint32_t shard_of_one(struct call *call) {
 }
 
 static bool has_one_key(const struct call *call) {
-    const struct command *c = call->command;
-    return c->first_key && c->first_key == c->last_key && (size_t)c->first_key < call->argc && !(c->flags & (COMMAND_STORES | COMMAND_PATTERNS | COMMAND_DATABASES));
+    size_t only = command_specs(call->command)->only;
+    return only && only < call->argc;
 }
 
 /* A pattern of keys has a *. If it also has a tag in front of that, as {u1}:age_*, all its keys are in one shard. */
-static bool is_pattern(struct bytes text) { return text.len && memchr(text.data, '*', text.len); }
 static bool has_one_shard(struct bytes pattern) {
     struct bytes tag = hash_tag(pattern);
     return tag.len < pattern.len && tag.data + tag.len < (const uint8_t *)memchr(pattern.data, '*', pattern.len);
 }
 
-/* True if the command names another database. Until the shards are locked, SWAPDB may change which keys that means. */
-static bool names_database(const struct call *call) {
-    unsigned number;
-    for (size_t i = (size_t)call->command->last_key + 1; call->command->flags & COMMAND_DATABASES && i < call->argc; i++)
-        if (call_is_database(call, call->argv[i], &number)) return true;
-    return false;
-}
-
-/* True if a command of the group may use keys of any shard. */
-static bool uses_any_shard(const struct call *calls, size_t count) {
-    for (const struct call *call = calls; call < calls + count; call++) {
-        if (names_database(call)) return true;
-        for (size_t i = 2; call->command->flags & COMMAND_PATTERNS && i < call->argc; i++)
-            if (is_pattern(call->argv[i]) && !has_one_shard(call->argv[i])) return true;
-    }
-    return false;
-}
-
-static void add_shard(const struct call *call, struct bytes key, struct command_locks *locks) {
+/* False: the key may be in any shard. Until the shards are locked, SWAPDB may change which keys another database has. */
+static bool add_shard(const struct call *call, const struct key_use *use, struct command_locks *locks) {
     struct key_ref ref;
-    locks->index[locks->count++] = call_shard_of(call, key, &ref);
+    if (use->flags & USE_ELSEWHERE || (use->flags & USE_PATTERN && !has_one_shard(call->argv[use->at]))) return false;
+    locks->index[locks->count++] = use_shard(call, use, &ref);
+    return true;
 }
 
-static void add_shards(struct call *call, struct command_locks *locks) {
-    if (call->command->flags & COMMAND_ALONE) return;
+static bool add_shards(struct call *call, struct command_locks *locks) {
+    if (call->command->flags & COMMAND_ALONE || !command_specs(call->command)->any) return true;
     if (has_one_key(call)) {
         locks->index[locks->count++] = shard_of_one(call);
-        return;
+        return true;
     }
-    if (!call->command->first_key) return;
-    size_t *at = mem_alloc((call->argc + 1) * sizeof *at), keys = command_keys(call->command, call->argv, call->argc, at);
-    for (size_t i = 0; i < keys; i++) add_shard(call, call->argv[at[i]], locks);
-    for (size_t i = 2; call->command->flags & COMMAND_PATTERNS && i < call->argc; i++)
-        if (is_pattern(call->argv[i])) add_shard(call, call->argv[i], locks);
-    mem_free(at);
+    struct description own = {.made = false};
+    if (!call->description) description_make(call, &own);
+    const struct description *d = own.made ? &own : call_description(call);
+    bool known = true;
+    for (size_t i = 0; i < d->count && known; i++) known = add_shard(call, &d->at[i], locks);
+    description_fini(&own);
+    return known;
 }
 
 static void reserve(struct command_locks *locks, size_t count) {
     if (count > sizeof locks->few / sizeof *locks->few) locks->index = mem_alloc(count * sizeof *locks->index);
 }
 
-/* Locks are taken in the order of the shards, so that two commands never wait for each other. */
-static void choose_shards(struct call *calls, size_t count, struct command_locks *locks) {
+/* Locks are taken in the order of the shards, so that two commands never wait for each other. False: any shard may be needed. */
+static bool choose_shards(struct call *calls, size_t count, struct command_locks *locks) {
     size_t most = 0, chosen = 0;
-    for (size_t i = 0; i < count; i++) most += calls[i].command->first_key ? calls[i].argc : 0;
+    for (size_t i = 0; i < count; i++) most += command_specs(calls[i].command)->any ? calls[i].argc : 0;
     reserve(locks, most);
-    for (size_t i = 0; i < count; i++) add_shards(&calls[i], locks);
+    for (size_t i = 0; i < count; i++) {
+        if (add_shards(&calls[i], locks)) continue;
+        command_chosen(locks);
+        locks->index = locks->few;
+        locks->count = 0;
+        return false;
+    }
     qsort(locks->index, locks->count, sizeof *locks->index, by_index);
     for (size_t i = 0; i < locks->count; i++)
         if (i == 0 || locks->index[i] != locks->index[i - 1]) locks->index[chosen++] = locks->index[i];
     locks->count = chosen;
+    return true;
 }
 
 /* A command on the whole key space needs all shards. */
@@ -138,10 +126,8 @@ static inline void choose(struct call *calls, size_t count, bool group, unsigned
     locks->count = 0;
     if (!group && has_one_key(calls)) {
         locks->few[locks->count++] = shard_of_one(calls);
-    } else if ((group && flags & (COMMAND_EVERY_SHARD | COMMAND_SCRIPT)) || (flags & (COMMAND_PATTERNS | COMMAND_DATABASES) && uses_any_shard(calls, count))) {
-        choose_every_shard(calls, count, locks);
-    } else if (group || calls->command->first_key) {
-        choose_shards(calls, count, locks);
+    } else if (group || command_specs(calls->command)->any) {
+        if ((group && flags & (COMMAND_EVERY_SHARD | COMMAND_SCRIPT)) || !choose_shards(calls, count, locks)) choose_every_shard(calls, count, locks);
     }
 }
 
@@ -160,6 +146,7 @@ static inline bool lock(struct call *calls, size_t count, bool group, struct com
 }
 
 bool command_lock(struct call *calls, size_t count, struct command_locks *locks) { return lock(calls, count, true, locks); }
+bool command_lock_one(struct call *call, struct command_locks *locks) { return lock(call, 1, false, locks); }
 
 void command_choose(struct call *call, bool in_script, struct command_locks *locks) {
     choose(call, 1, in_script && !has_one_key(call), call->command->flags, locks);
@@ -172,13 +159,11 @@ static void unlock(const struct call *call, uint32_t shard) {
     if (node_unlock(call->node, shard) && call->session) session_wrote(call->session, shard);
 }
 
-static inline void unlock_all(const struct call *calls, struct command_locks *locks) {
+void command_unlock(const struct call *calls, struct command_locks *locks) {
     assert(locks->lock_count == lock_count_of(calls->node, locks)); /* no other thread has locked these shards meanwhile */
     for (size_t i = locks->count; i > 0; i--) unlock(calls, locks->index[i - 1]);
     command_chosen(locks);
 }
-
-void command_unlock(const struct call *calls, struct command_locks *locks) { unlock_all(calls, locks); }
 
 bool call_shard(struct call *call, uint32_t index, call_visit visit, void *arg) {
     if (!call->holds_every_shard) node_lock(call->node, index);
@@ -190,73 +175,6 @@ bool call_shard(struct call *call, uint32_t index, call_visit visit, void *arg) 
 void call_each_shard(struct call *call, uint32_t first, call_visit visit, void *arg) {
     bool more = true;
     for (uint32_t i = first; more && i < call->node->shard_count; i++) more = call_shard(call, i, visit, arg);
-}
-
-/* ------------------------------------------------------------------ running */
-
-static void note_reads(struct call *call) {
-    if (!(call->command->flags & COMMAND_READ) || !call->command->first_key || call->command->flags & COMMAND_SCRIPT) return;
-    size_t *at = mem_alloc((call->argc + 1) * sizeof *at), keys = command_keys(call->command, call->argv, call->argc, at);
-    for (size_t i = 0; i < keys; i++) {
-        struct key_ref ref;
-        uint32_t shard = call_shard_of(call, call->argv[at[i]], &ref);
-        tracking_read(call->session, shard, ref);
-    }
-    mem_free(at);
-}
-
-static inline void handle(struct call *call) {
-    if (command_may_miss(call->node) && command_misses(call)) return;
-    if (command_may_be_refused(call->node) && command_is_refused(call)) return;
-    if (purges_heard(&call->node->purges)) command_remove_purged(call);
-    if (final_concerns(call)) final_handle(call);
-    else call->command->handler(call);
-    if (events_collected && call->session) command_notify(call);
-    if (call->session && call->session->tracking) note_reads(call);
-}
-
-void command_handle(struct call *call) { handle(call); }
-
-/* Commands that use all keys lock one shard after the other, and would have to wait in the middle. */
-static bool needs_slow_shard(const struct call *call) {
-    return call->command->flags & COMMAND_EVERY_SHARD && !(call->command->flags & COMMAND_ALWAYS) && node_has_slow(call->node);
-}
-
-/* For nodes with ask-peers. */
-static __attribute__((noinline)) void handle_or_ask(struct call *call) {
-    if ((command_may_miss(call->node) && command_awaits(call)) || command_asks(call)) return;
-    handle(call);
-    if (call->shown) shard_free(call->shown);
-    call->shown = NULL;
-}
-
-void command_call(struct call *call) {
-    struct command_locks locks;
-    if (call->command->flags & COMMAND_SCRIPT) {
-        if (!command_may_miss(call->node) || !script_awaits(call)) call->command->handler(call);
-        return;
-    }
-    if (call->session && (needs_slow_shard(call) || !lock(call, 1, false, &locks))) {
-        command_set_aside(call);
-        return;
-    }
-    while (!call->session && !lock(call, 1, false, &locks)) sched_yield(); /* without a client, nobody could come back later */
-    if (command_may_ask(call->node)) handle_or_ask(call);
-    else if (!command_may_miss(call->node) || !command_awaits(call)) handle(call);
-    unlock_all(call, &locks);
-}
-
-/* Replies as a client that has not said HELLO 3 would get them. */
-void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out) {
-    const struct command *c = command_find(argv, argc);
-    struct now now = node_now(node);
-    struct names names = {0};
-    struct call call = {.node = node, .command = c, .argv = argv, .argc = argc, .out = out, .now_ms = now.wall_ms, .mono_us = now.mono_us, .names = &names};
-    size_t before = out->len;
-    resp_speak(false);
-    if (command_check(&call)) command_call(&call);
-    names_forget(&names, NULL);
-    assert(out->len > before);
 }
 
 int64_t call_later_ms(const struct call *call) { return gossip_later_ms(call->node->gossip, call->mono_us); }
@@ -284,12 +202,12 @@ void call_looked(const struct call *call, struct bytes key, bool found) {
 
 /* Of several keys, a command such as SUNIONSTORE only reads some. In a script, arguments that are equal are the same string. */
 static bool reads(const struct call *call, struct bytes key) {
-    const struct command *c = call->command;
     bool named = false;
-    if (c->flags & COMMAND_READ || (c->first_key == c->last_key && !(c->flags & COMMAND_STORES))) return true;
-    for (size_t at = 1; at < call->argc; at++) {
-        if (call->argv[at].data != key.data || call->argv[at].len != key.len) continue;
-        if (traits_reads_key(c, call->argv, call->argc, at)) return true;
+    if (call->command->flags & COMMAND_READ || command_specs(call->command)->only) return true;
+    const struct description *d = call_description(call);
+    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
+        if (call->argv[use->at].data != key.data || call->argv[use->at].len != key.len) continue;
+        if (use->flags & USE_ACCESS) return true;
         named = true;
     }
     return !named;
@@ -336,14 +254,31 @@ bool place_exists(const struct call *call, const struct place *place, int64_t *e
     return true;
 }
 
+static struct call call_in(const struct call *call, unsigned database) {
+    return (struct call){.node = call->node, .session = call->session, .names = call->names, .database = (uint8_t)database};
+}
+
 struct place call_place_in(const struct call *call, unsigned database, struct bytes key) {
-    struct call other = *call;
-    other.database = (uint8_t)database;
-    other.first_ref = (struct key_ref){0};
-    other.first_key = NULL;
+    struct call other = call_in(call, database);
     struct place place = call_locate(&other, key);
-    if (database != call->database) shard_remove_purged(place.shard, place.ref, call->now_ms);
-    call_place_again(&other, &place);
+    call_place_again(call, &place);
+    return place;
+}
+
+uint32_t use_shard(const struct call *call, const struct key_use *use, struct key_ref *ref) {
+    struct bytes key = call->argv[use->at];
+    if (use->flags & USE_ELSEWHERE) {
+        struct call other = call_in(call, databases_stored(&call->node->databases, use->database));
+        return call_shard_of(&other, key, ref);
+    }
+    *ref = call->first_ref;
+    return is_first(call, key) || is_first_elsewhere(call, key) ? call->first_shard : call_shard_of(call, key, ref);
+}
+
+struct place use_locate(const struct call *call, const struct key_use *use) {
+    struct place place = {0};
+    uint32_t index = use_shard(call, use, &place.ref);
+    place.shard = call->shown ? call->shown : call->node->shards[index];
     return place;
 }
 

@@ -7,10 +7,9 @@
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
+#include "net/commands/engine/gate.h"
 #include "net/commands/engine/holding.h"
-#include "net/commands/engine/traits.h"
 #include "net/options.h"
-#include "persist/disk/keeper.h"
 
 #define LOAD_US 500000 /* a library has so long to register its functions */
 
@@ -30,57 +29,19 @@ struct execution {
 
 /* ------------------------------------------------------- commands of a script */
 
-/* True for commands that Redis refuses in scripts, and for those that cannot run while shards are locked. */
-static bool is_refused(const struct command *c) {
-    const struct traits *t = command_traits(c);
-    return c->flags & (COMMAND_ALONE | COMMAND_SCRIPT | COMMAND_NO_MULTI) || (t && strstr(t->flags, "noscript"));
-}
-
-/* Most commands read or write keys, and do not wait. These need no search. */
-static bool is_allowed(const struct command *c) {
-    bool usual = c->first_key && c->flags & (COMMAND_READ | COMMAND_WRITE) && !(c->flags & (COMMAND_WAITS | COMMAND_ALONE | COMMAND_SCRIPT));
-    return usual || !is_refused(c);
-}
-
-/* PUBLISH and SPUBLISH reach clients of all nodes, so they count as writes. */
-static bool writes(const struct command *c) { return c->flags & COMMAND_WRITE || (c->flags & COMMAND_PUBSUB && strstr(c->name, "publish")); }
-
-/* Returns the error for a command that the script may not run, or NULL. */
-static const char *refusal(const struct execution *e, const struct command *c, size_t argc) {
-    if (!c) return "ERR Unknown Redis command called from script";
-    if (!command_arity_fits(c, argc) || !c->handler) return "ERR Wrong number of args calling Redis command from script";
-    if (!is_allowed(c)) return "ERR This Redis command is not allowed from script";
-    if (writes(c) && e->reads_only) return "ERR Write commands are not allowed from read-only scripts.";
-    return NULL;
-}
-
-/* After the disk log has failed, writes are refused. */
-static bool log_has_failed(const struct execution *e, const struct command *c, struct buf *reply) {
-    struct keeper *keeper = e->call->node->keeper;
-    enum status failure = keeper && c->flags & COMMAND_WRITE ? keeper_failure(keeper) : STATUS_OK;
-    if (failure != STATUS_OK) session_reply_misconf(reply, failure);
-    return failure != STATUS_OK;
-}
-
 static const char *call_command(void *arg, const struct bytes *argv, size_t argc, bool resp3, struct buf *reply) {
     struct execution *e = arg;
     const struct command *c = command_find(argv, argc);
-    const char *wrong = refusal(e, c, argc);
-    if (wrong) resp_error(reply, wrong);
-    if (wrong || log_has_failed(e, c, reply)) return NULL;
-    if (e->full && c->flags & COMMAND_ADDS && !e->holding.writes) {
-        resp_error(reply, "OOM command not allowed when used memory > 'maxmemory'.");
-        return NULL;
-    }
     struct session *s = e->call->session;
     const struct name *names = s->names.newest;
     struct call call = {.node = e->call->node, .command = c, .argv = argv, .argc = argc, .out = reply, .now_ms = e->call->now_ms,
                         .mono_us = e->call->mono_us, .session = s, .in_transaction = true, .in_script = true,
-                        .database = (uint8_t)session_database(s)};
+                        .database = (uint8_t)session_database(s), .reads_only = e->reads_only, .is_full = e->full && !e->holding.writes};
+    if (gate_admit(&call) != GATE_RUN) return NULL;
     e->held = holding_add(&e->holding, &call);
     if (e->held == HELD) {
         resp_speak(resp3);
-        command_handle(&call);
+        gate_run_locked(&call);
         resp_speak(s->resp3);
     }
     names_forget(&s->names, names);
@@ -198,11 +159,9 @@ static struct vm_run describe(struct execution *e) {
 
 /* Scripts that say which flags they have are refused as a whole. Others fail at the first write. */
 static bool may_run(struct call *call, const struct script_run *run) {
-    struct keeper *keeper = call->node->keeper;
     bool writes = run->declares && !(run->flags & SCRIPT_NO_WRITES);
-    enum status failure = keeper && writes ? keeper_failure(keeper) : STATUS_OK;
-    if (failure != STATUS_OK) session_reply_misconf(call->out, failure);
-    else if (writes && run->read_only) resp_error(call->out, "ERR Can not execute a script with write flag using *_ro command.");
+    if (writes && gate_disk_failed(call)) return false;
+    if (writes && run->read_only) resp_error(call->out, "ERR Can not execute a script with write flag using *_ro command.");
     else return true;
     return false;
 }
@@ -425,7 +384,7 @@ static struct compiled *compile(struct call *call, struct bytes body) {
 /* --------------------------------------------------------------------- EVAL */
 
 static void run_compiled(struct call *call, struct compiled *c) {
-    bool read_only = call->command->name[strlen(call->command->name) - 1] == 'o'; /* EVAL_RO, EVALSHA_RO */
+    bool read_only = call->command->flags & COMMAND_READ; /* EVAL_RO, EVALSHA_RO */
     call_script(call, &(struct script_run){.vm = scripts_vm(call), .function = c->function, .name = c->script->sha, .flags = c->flags,
                                            .declares = c->declares, .read_only = read_only, .writes = &c->writes, .hash = c->script->hash});
 }
@@ -558,27 +517,30 @@ void call_kill(struct call *call, bool function) {
 
 static void script_kill(struct call *call) { call_kill(call, false); }
 
-#define RUNS (COMMAND_SCRIPT | COMMAND_CLIENT)
-#define ADMINISTERS (COMMAND_CLIENT | COMMAND_EVERY_SHARD)
+#define RUNS (COMMAND_SCRIPT | COMMAND_CLIENT | COMMAND_NO_SCRIPT)
+#define ADMINISTERS (COMMAND_CLIENT | COMMAND_EVERY_SHARD | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"eval", cmd_eval, -3, RUNS, KEYS_COUNTED(2), 0, 0,
+    {"eval", cmd_eval, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "script numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a Lua script"},
-    {"evalsha", cmd_evalsha, -3, RUNS, KEYS_COUNTED(2), 0, 0,
+    {"evalsha", cmd_evalsha, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "sha1 numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a script that the node knows, by its SHA1"},
-    {"eval_ro", cmd_eval, -3, RUNS | COMMAND_READ, KEYS_COUNTED(2), 0, 0,
+    {"eval_ro", cmd_eval, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "script numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a Lua script that may not write"},
-    {"evalsha_ro", cmd_evalsha, -3, RUNS | COMMAND_READ, KEYS_COUNTED(2), 0, 0,
+    {"evalsha_ro", cmd_evalsha, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "sha1 numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a known script that may not write"},
-    {"script", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, 0, 0, 0, "", "2.6.0", "Depends on subcommand.", "Load scripts, and stop them"},
-    {"script|debug", script_debug, 3, COMMAND_CLIENT, 0, 0, 0, "(YES | SYNC | NO)", "3.2.0", "O(1)", "Always an error: there is no debugger"},
-    {"script|exists", script_exists, -3, ADMINISTERS, 0, 0, 0, "sha1 [sha1 ...]", "2.6.0", "O(N) for N scripts", "Check which scripts are known"},
-    {"script|flush", script_flush, -2, ADMINISTERS | COMMAND_WRITE, 0, 0, 0,
-     "[ASYNC | SYNC]", "2.6.0", "O(N) for N scripts", "Forget all scripts, on all nodes"},
-    {"script|kill", script_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS, 0, 0, 0,
-     "", "2.6.0", "O(1)", "Stop a slow script that has not written yet"},
-    {"script|load", script_load, 3, ADMINISTERS | COMMAND_WRITE, 0, 0, 0,
-     "script", "2.6.0", "O(N) for N bytes", "Let all nodes know a script, and return its SHA1"},
-    COMMAND_HELP("script"),
+    {"script", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "2.6.0", "Depends on subcommand.", "Load scripts, and stop them"},
+    {"script|debug", script_debug, 3, COMMAND_CLIENT | COMMAND_NO_SCRIPT, NO_KEYS, "", "(YES | SYNC | NO)", "3.2.0", "O(1)",
+     "Always an error: there is no debugger"},
+    {"script|exists", script_exists, -3, ADMINISTERS, NO_KEYS, "request_policy:all_shards response_policy:agg_logical_and",
+     "sha1 [sha1 ...]", "2.6.0", "O(N) for N scripts", "Check which scripts are known"},
+    {"script|flush", script_flush, -2, ADMINISTERS | COMMAND_WRITE, NO_KEYS,
+     "-write request_policy:all_nodes response_policy:all_succeeded", "[ASYNC | SYNC]", "2.6.0", "O(N) for N scripts", "Forget all scripts, on all nodes"},
+    {"script|kill", script_kill, 2, COMMAND_CLIENT | COMMAND_ALWAYS | COMMAND_NO_SCRIPT, NO_KEYS,
+     "allow_busy -loading request_policy:all_shards response_policy:one_succeeded", "", "2.6.0", "O(1)", "Stop a slow script that has not written yet"},
+    {"script|load", script_load, 3, ADMINISTERS | COMMAND_WRITE, NO_KEYS,
+     "stale -write request_policy:all_nodes response_policy:all_succeeded", "script", "2.6.0", "O(N) for N bytes",
+     "Let all nodes know a script, and return its SHA1"},
+    COMMAND_HELP("script", "stale"),
 };
 COMMAND_TABLE(script_commands, "scripting", rows);

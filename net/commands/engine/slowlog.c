@@ -81,7 +81,7 @@ static void tell_monitors(const struct call *call) {
 
 void command_ended(struct call *call, bool quick) {
     struct session *s = call->session;
-    bool is_exec = call->command->handler == command_exec; /* the commands of the transaction were timed one by one */
+    bool is_exec = call->command->flags & COMMAND_EXECUTES; /* the commands of the transaction were timed one by one */
     int64_t slower_us = config_integer(s->host->config, OPTION_SLOWLOG_LOG_SLOWER_THAN);
     int64_t began_us = s->timing.timed_us > call->mono_us && !is_exec ? s->timing.timed_us : call->mono_us;
     s->timing.timed_us = clock_us(s->host->node);
@@ -135,11 +135,13 @@ static void slowlog_reset_command(struct call *call) {
 #define SLOWLOG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING)
 
 static const struct command rows[] = {
-    {"slowlog", NULL, -2, SLOWLOG | COMMAND_FAMILY, 0, 0, 0, "", "2.2.12", "Depends on subcommand.", "See which commands were slow"},
-    {"slowlog|get", slowlog_get, -2, SLOWLOG, 0, 0, 0,
-     "[count]", "2.2.12", "O(N) for N entries", "Get the latest slow commands: id, time, microseconds, arguments, client and its name"},
-    {"slowlog|len", slowlog_len, 2, SLOWLOG, 0, 0, 0, "", "2.2.12", "O(1)", "Count the slow commands that are kept"},
-    {"slowlog|reset", slowlog_reset_command, 2, SLOWLOG, 0, 0, 0, "", "2.2.12", "O(N) for N entries", "Forget the slow commands"},
-    COMMAND_HELP("slowlog"),
+    {"slowlog", NULL, -2, SLOWLOG | COMMAND_FAMILY, NO_KEYS, "", "", "2.2.12", "Depends on subcommand.", "See which commands were slow"},
+    {"slowlog|get", slowlog_get, -2, SLOWLOG, NO_KEYS, "stale request_policy:all_nodes nondeterministic_output", "[count]", "2.2.12", "O(N) for N entries",
+     "Get the latest slow commands: id, time, microseconds, arguments, client and its name"},
+    {"slowlog|len", slowlog_len, 2, SLOWLOG, NO_KEYS, "stale request_policy:all_nodes response_policy:agg_sum nondeterministic_output", "", "2.2.12", "O(1)",
+     "Count the slow commands that are kept"},
+    {"slowlog|reset", slowlog_reset_command, 2, SLOWLOG, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded", "", "2.2.12",
+     "O(N) for N entries", "Forget the slow commands"},
+    COMMAND_HELP("slowlog", "stale"),
 };
 COMMAND_TABLE(slowlog_commands, "server", rows);

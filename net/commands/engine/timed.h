@@ -4,9 +4,9 @@
 #define ANNEAL_NET_COMMANDS_TIMED_H
 
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/commands/engine/gate.h"
 
-/* `run`: command_call, or command_handle if the shards are locked already. `before`: where its reply will begin. If the session is parked,
+/* `run`: gate_run, or gate_run_locked if the shards are locked already. `before`: where its reply will begin. If the session is parked,
  * the call is counted when it has replied. */
 static inline void command_timed(struct session *s, struct call *call, size_t before, void (*run)(struct call *call)) {
     struct command_count *count = &s->counts->of[command_number(call->command)];

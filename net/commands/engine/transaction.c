@@ -56,8 +56,8 @@ struct course {
 
 static void follow(struct course *c, const struct call *call) {
     unsigned a, b;
-    if (call->command->handler == command_select && call_is_database(call, call->argv[1], &a)) c->selected = a;
-    if (call->command->handler != command_swapdb || !call_is_database(call, call->argv[1], &a) || !call_is_database(call, call->argv[2], &b)) return;
+    if (call->command->flags & COMMAND_SELECTS && call_is_database(call, call->argv[1], &a)) c->selected = a;
+    if (!(call->command->flags & COMMAND_SWAPS) || !call_is_database(call, call->argv[1], &a) || !call_is_database(call, call->argv[2], &b)) return;
     uint8_t stored = c->order.stored[a];
     c->order.stored[a] = c->order.stored[b];
     c->order.stored[b] = stored;
@@ -123,7 +123,7 @@ static bool is_swapped(const struct execution *e) {
 /* Once the replies are too long, the commands still run, but their replies are dropped. */
 static void run_one(struct execution *e, struct call *call) {
     size_t before = e->out->len;
-    command_timed(call->session, call, before, command_handle);
+    command_timed(call->session, call, before, gate_run_locked);
     if (e->out->data[before] == '-') command_erred(call->session, call->command, bytes_of(e->out->data + before, e->out->len - before), true);
     e->too_long = e->too_long || e->out->len - e->start > call->session->host->out_bytes_max;
     if (e->too_long) e->out->len = e->start;
@@ -152,10 +152,9 @@ static void refuse_replies(const struct execution *e, struct session *s, size_t 
 }
 
 /* A slow script has some of the keys. The transaction waits, or is discarded with the error BUSY. */
-static void set_aside(struct call *exec, struct transaction *t) {
+static void set_aside(struct call *exec) {
     size_t from = exec->out->len;
     struct buf why = {0};
-    transaction_return(exec->session, t);
     if (command_set_aside(exec)) return;
     buf_put_str(&why, "EXECABORT Transaction discarded because of: ");
     buf_put(&why, exec->out->data + from + 1, exec->out->len - from - 3);
@@ -175,12 +174,15 @@ static void look_at_database(struct call *call) {
     call->first_ref = (struct key_ref){0};
 }
 
-/* Returns false if the shards cannot be locked now. */
+/* Returns false if the transaction cannot run now. The session has it back then. */
 static bool execute(struct call *exec, struct transaction *t) {
     struct execution e = prepare(exec, t);
     struct command_locks locks;
     size_t before = e.out->len, *ends = t->alone ? mem_alloc((e.count + 1) * sizeof *ends) : NULL;
-    if (!command_lock(e.calls, e.count + 1, &locks)) {
+    bool waits = gate_gather(exec, e.calls + 1, e.count) == GATE_WAIT;
+    if (waits || !command_lock(e.calls, e.count + 1, &locks)) {
+        transaction_return(exec->session, t);
+        if (!waits) set_aside(exec);
         mem_free(ends);
         mem_free(e.watched);
         mem_free(e.calls);
@@ -206,31 +208,29 @@ static bool execute(struct call *exec, struct transaction *t) {
     return true;
 }
 
-void command_exec(struct call *call) {
+static void cmd_exec(struct call *call) {
     if (!transaction_is_open(call->session->transaction)) {
         resp_error(call->out, "ERR EXEC without MULTI");
         return;
     }
-    if (!call->session->transaction->refused && command_may_miss(call->node) && transaction_awaits(call, call->session->transaction)) return;
     struct transaction *t = transaction_take(call->session); /* so the commands see a client without a transaction */
-    if (t->refused) {
-        resp_error(call->out, "EXECABORT Transaction discarded because of previous errors.");
-    } else if (!execute(call, t)) {
-        set_aside(call, t);
-        return;
-    }
+    if (t->refused) resp_error(call->out, "EXECABORT Transaction discarded because of previous errors.");
+    else if (!execute(call, t)) return;
     transaction_free(t);
 }
 
-#define TRANSACTION (COMMAND_CLIENT | COMMAND_LOADING | COMMAND_AT_ONCE)
+#define TRANSACTION (COMMAND_CLIENT | COMMAND_LOADING | COMMAND_AT_ONCE | COMMAND_NO_SCRIPT)
 
 static const struct command rows[] = {
-    {"multi", cmd_multi, 1, TRANSACTION, 0, 0, 0, "", "1.2.0", "O(1)", "Begin a transaction: the next commands wait for EXEC"},
-    {"exec", command_exec, 1, TRANSACTION, 0, 0, 0,
-     "", "1.2.0", "Depends on commands in the transaction", "Run the commands since MULTI, with no other client in between"},
-    {"discard", cmd_discard, 1, TRANSACTION, 0, 0, 0, "", "2.0.0", "O(N) for N commands since MULTI", "Forget the commands since MULTI"},
-    {"watch", cmd_watch, -2, TRANSACTION, 1, -1, 1,
-     "key [key ...]", "2.2.0", "O(1) for every key", "Let the next EXEC do nothing if one of these keys has changed by then"},
-    {"unwatch", cmd_unwatch, 1, COMMAND_CLIENT | COMMAND_LOADING, 0, 0, 0, "", "2.2.0", "O(1)", "Forget the keys of WATCH"},
+    {"multi", cmd_multi, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "1.2.0", "O(1)",
+     "Begin a transaction: the next commands wait for EXEC"},
+    {"exec", cmd_exec, 1, TRANSACTION | COMMAND_EXECUTES, NO_KEYS, "stale skip_slowlog", "", "1.2.0", "Depends on commands in the transaction",
+     "Run the commands since MULTI, with no other client in between"},
+    {"discard", cmd_discard, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "2.0.0", "O(N) for N commands since MULTI",
+     "Forget the commands since MULTI"},
+    {"watch", cmd_watch, -2, TRANSACTION, USES("RO 1:-1,1,0"), "stale fast allow_busy", "key [key ...]", "2.2.0", "O(1) for every key",
+     "Let the next EXEC do nothing if one of these keys has changed by then"},
+    {"unwatch", cmd_unwatch, 1, COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT, NO_KEYS, "stale fast allow_busy", "", "2.2.0", "O(1)",
+     "Forget the keys of WATCH"},
 };
 COMMAND_TABLE(transaction_commands, "transactions", rows);

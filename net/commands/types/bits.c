@@ -426,18 +426,27 @@ static void cmd_bitfield_ro(struct call *call) {
     mem_free(steps.at);
 }
 
+/* With GET alone, and OVERFLOW, which then does nothing, the key is only read. */
+static void describe_bitfield(const struct call *call, struct description *d) {
+    size_t at = 2;
+    for (size_t words = 1; words && at < call->argc; at += words) words = bytes_is(call->argv[at], "get") ? 3 : bytes_is(call->argv[at], "overflow") ? 2 : 0;
+    d->at->flags = at == call->argc ? USE_RO | USE_ACCESS : USE_RW | USE_ACCESS | USE_UPDATE;
+}
+
 static const struct command rows[] = {
-    {"setbit", cmd_setbit, 4, COMMAND_WRITE, 1, 1, 1, "key offset value", "2.2.0", "O(N) for the length", "Set a bit and return the old one"},
-    {"getbit", cmd_getbit, 3, COMMAND_READ, 1, 1, 1, "key offset", "2.2.0", "O(1)", "Get a bit"},
-    {"bitcount", cmd_bitcount, -2, COMMAND_READ, 1, 1, 1, "key [start end [BYTE | BIT]]", "2.6.0", "O(N)", "Count the bits that are 1"},
-    {"bitpos", cmd_bitpos, -3, COMMAND_READ, 1, 1, 1,
-     "key bit [start [end [BYTE | BIT]]]", "2.8.7", "O(N)", "Find the first bit that is 1, or 0"},
-    {"bitop", cmd_bitop, -4, COMMAND_WRITE | COMMAND_LOOKS, 2, -1, 1,
+    {"setbit", cmd_setbit, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW access update 1"), "", "key offset value", "2.2.0", "O(N) for the length",
+     "Set a bit and return the old one", TELLS("setbit")},
+    {"getbit", cmd_getbit, 3, COMMAND_READ, USES("RO access 1"), "fast", "key offset", "2.2.0", "O(1)", "Get a bit"},
+    {"bitcount", cmd_bitcount, -2, COMMAND_READ, USES("RO access 1"), "", "key [start end [BYTE | BIT]]", "2.6.0", "O(N)", "Count the bits that are 1"},
+    {"bitpos", cmd_bitpos, -3, COMMAND_READ, USES("RO access 1"), "", "key bit [start [end [BYTE | BIT]]]", "2.8.7", "O(N)",
+     "Find the first bit that is 1, or 0"},
+    {"bitop", cmd_bitop, -4, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 2;RO access 3:-1,1,0"), "",
      "(AND | OR | XOR | NOT) destination key [key ...]", "2.6.0", "O(N)", "Store the AND, OR, XOR or NOT of strings"},
-    {"bitfield", cmd_bitfield, -2, COMMAND_WRITE, 1, 1, 1,
-     "key [(GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW (WRAP | SAT | FAIL)) ...]",
-     "3.2.0", "O(N) for the length if it writes, otherwise O(1) for each GET", "Get, set and increase integers of any width inside a string"},
-    {"bitfield_ro", cmd_bitfield_ro, -2, COMMAND_READ, 1, 1, 1, "key [GET encoding offset [GET encoding offset ...]]",
-     "6.0.0", "O(1) for each GET", "Get integers of any width inside a string"},
+    {"bitfield", cmd_bitfield, -2, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update variable_flags 1"), "",
+     "key [(GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW (WRAP | SAT | FAIL)) ...]", "3.2.0",
+     "O(N) for the length if it writes, otherwise O(1) for each GET", "Get, set and increase integers of any width inside a string",
+     .describe = describe_bitfield, TELLS("setbit")},
+    {"bitfield_ro", cmd_bitfield_ro, -2, COMMAND_READ, USES("RO access 1"), "fast", "key [GET encoding offset [GET encoding offset ...]]", "6.0.0",
+     "O(1) for each GET", "Get integers of any width inside a string"},
 };
 COMMAND_TABLE(bitmap_commands, "bitmap", rows);

@@ -1,8 +1,6 @@
 /* Tags (lattice/cache/purges.h), and leases (cache.h). */
 #include "net/commands/types/cache.h"
 
-#include "net/clients/events.h"
-
 /* -------------------------------------------------------------------- tags */
 
 bool call_add_tags(struct call *call, const struct place *place, size_t from, struct note *note) {
@@ -38,17 +36,6 @@ static bool purge(struct call *call, uint32_t index, void *arg) {
 static void cmd_purge(struct call *call) {
     call_shard(call, call->node->purges.shard, purge, NULL);
     resp_status(call->out, "OK");
-}
-
-void command_remove_purged(const struct call *call) {
-    if (call->command->flags & (COMMAND_ALONE | COMMAND_SCRIPT)) return;
-    size_t few[16], *at = call->argc < 16 ? few : mem_alloc((call->argc + 1) * sizeof *at);
-    for (size_t i = 0, count = command_keys(call->command, call->argv, call->argc, at); i < count; i++) {
-        struct place place = call_locate(call, call->argv[at[i]]);
-        shard_remove_purged(place.shard, place.ref, call->now_ms);
-    }
-    if (at != few) mem_free(at);
-    if (events_collected && call->session) command_notify_plainly(call);
 }
 
 /* ------------------------------------------------------------------ leases */
@@ -137,11 +124,13 @@ static void cmd_stale(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"tag", cmd_tag, -3, COMMAND_WRITE | COMMAND_ADDS, 1, 1, 1, "key tag [tag ...]", "1.0.0", "O(N) for N tags", "Give tags to the value at a key, for PURGE"},
-    {"purge", cmd_purge, -2, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0, "tag [tag ...] [SOFT]", "1.0.0", "O(N) for N tags",
+    {"tag", cmd_tag, -3, COMMAND_WRITE | COMMAND_ADDS, USES("RW access update 1"), "-denyoom", "key tag [tag ...]", "1.0.0", "O(N) for N tags",
+     "Give tags to the value at a key, for PURGE"},
+    {"purge", cmd_purge, -2, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "", "tag [tag ...] [SOFT]", "1.0.0", "O(N) for N tags",
      "Remove all values with these tags on all nodes, or with SOFT mark them as stale"},
-    {"getlease", cmd_getlease, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_LOOKS | COMMAND_SEES_REVOKED, 1, 1, 1, "key milliseconds [EARLY milliseconds]", "1.0.0", "O(1)",
-     "Get a string, whether it is stale, and a lease if this client is to compute a new one"},
-    {"stale", cmd_stale, 2, COMMAND_WRITE, 1, 1, 1, "key", "1.0.0", "O(1)", "Mark a string as stale, so that GETLEASE lets one client refresh it"},
+    {"getlease", cmd_getlease, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_LOOKS | COMMAND_SEES_REVOKED, USES("RW access update 1"), "-denyoom",
+     "key milliseconds [EARLY milliseconds]", "1.0.0", "O(1)", "Get a string, whether it is stale, and a lease if this client is to compute a new one"},
+    {"stale", cmd_stale, 2, COMMAND_WRITE, USES("RW access update 1"), "", "key", "1.0.0", "O(1)",
+     "Mark a string as stale, so that GETLEASE lets one client refresh it"},
 };
 COMMAND_TABLE(cache_commands, "generic", rows);

@@ -195,8 +195,10 @@ static void cmd_restore(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"dump", cmd_dump, 2, COMMAND_READ, 1, 1, 1, "key", "2.6.0", "O(N) for N elements", "Get the value at a key as bytes, for RESTORE"},
-    {"restore", cmd_restore, -4, COMMAND_WRITE, 1, 1, 1, "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
-     "2.6.0", "O(N) for N elements, O(N*log(N)) for a sorted set", "Create a key from the bytes that DUMP returned"},
+    {"dump", cmd_dump, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key", "2.6.0", "O(N) for N elements",
+     "Get the value at a key as bytes, for RESTORE"},
+    {"restore", cmd_restore, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update 1"), "@dangerous",
+     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "2.6.0", "O(N) for N elements, O(N*log(N)) for a sorted set",
+     "Create a key from the bytes that DUMP returned", .events = {"restore", NULL, TELL_WHOLE}},
 };
 COMMAND_TABLE(dump_commands, "generic", rows);

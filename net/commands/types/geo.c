@@ -254,10 +254,18 @@ static const struct option {
     {"storedist", 1, RADIUS, read_store_distance},
 };
 
-static const struct option *find_option(const struct search *s, size_t at) {
+static const struct option *find_option(const struct call *call, unsigned variant, size_t at) {
     for (const struct option *o = options; o < options + sizeof options / sizeof *options; o++)
-        if (o->variants & s->variant && at + o->words < s->call->argc && bytes_is(s->call->argv[at], o->name)) return o;
+        if (o->variants & variant && at + o->words < call->argc && bytes_is(call->argv[at], o->name)) return o;
     return NULL;
+}
+
+static void describe_radius(const struct call *call, struct description *d) {
+    for (size_t at = (size_t)-call->command->arity; at < call->argc; at++) {
+        const struct option *option = find_option(call, RADIUS, at);
+        if (option && option->read != read_count) description_add_result(call, d, option->read == read_store ? 1 : 2, at + 1);
+        if (option) at += option->words;
+    }
 }
 
 static bool read_word(struct search *s, struct bytes word) {
@@ -276,7 +284,7 @@ static bool read_word(struct search *s, struct bytes word) {
 static bool read_options(struct search *s, size_t at) {
     for (; at < s->call->argc; at++) {
         if (read_word(s, s->call->argv[at])) continue;
-        const struct option *option = find_option(s, at);
+        const struct option *option = find_option(s->call, s->variant, at);
         if (!option) reply_syntax(s->call);
         if (!option || !option->read(s, at + 1)) return false;
         at += option->words;
@@ -517,26 +525,32 @@ static void cmd_georadiusbymember_ro(struct call *call) { around_member(call, RA
 #define SEARCH_STORE_KEY "[STORE key | STOREDIST key]"
 
 static const struct command rows[] = {
-    {"geoadd", cmd_geoadd, -5, COMMAND_WRITE, 1, 1, 1, "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
-     "3.2.0", "O(log(N)) for each member, of N", "Add places, or move them"},
-    {"geopos", cmd_geopos, -2, COMMAND_READ, 1, 1, 1, "key [member [member ...]]", "3.2.0", "O(N) for N members given", "Get the longitudes and latitudes of places"},
-    {"geohash", cmd_geohash, -2, COMMAND_READ, 1, 1, 1, "key [member [member ...]]", "3.2.0", "O(N) for N members given", "Get the geohashes of places"},
-    {"geodist", cmd_geodist, -4, COMMAND_READ, 1, 1, 1, "key member1 member2 [M | KM | FT | MI]", "3.2.0", "O(1)", "Get the distance between two places"},
-    {"geosearch", cmd_geosearch, -7, COMMAND_READ, 1, 1, 1, "key " SEARCH_AREA " " SEARCH_COUNT " " SEARCH_WITH,
-     "6.2.0", SEARCH_COST, "Get the places in a circle or in a box"},
-    {"geosearchstore", cmd_geosearchstore, -8, COMMAND_WRITE | COMMAND_LOOKS, 1, 2, 1, "destination source " SEARCH_AREA " " SEARCH_COUNT " [STOREDIST]",
-     "6.2.0", SEARCH_COST, "Store the places in a circle or in a box"},
-    {"georadius", cmd_georadius, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_STORES, 1, 1, 1,
-     "key longitude latitude radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT " " SEARCH_STORE_KEY,
-     "3.2.0", SEARCH_COST, "Get or store the places in a circle (the old form of GEOSEARCH)"},
-    {"georadius_ro", cmd_georadius_ro, -6, COMMAND_READ, 1, 1, 1,
-     "key longitude latitude radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT,
-     "3.2.10", SEARCH_COST, "Get the places in a circle (the old form of GEOSEARCH)"},
-    {"georadiusbymember", cmd_georadiusbymember, -5, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_STORES, 1, 1, 1,
-     "key member radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT " " SEARCH_STORE_KEY,
-     "3.2.0", SEARCH_COST, "Get or store the places around a member (the old form of GEOSEARCH)"},
-    {"georadiusbymember_ro", cmd_georadiusbymember_ro, -5, COMMAND_READ, 1, 1, 1,
-     "key member radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT,
-     "3.2.10", SEARCH_COST, "Get the places around a member (the old form of GEOSEARCH)"},
+    {"geoadd", cmd_geoadd, -5, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "",
+     "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]", "3.2.0", "O(log(N)) for each member, of N", "Add places, or move them"},
+    {"geopos", cmd_geopos, -2, COMMAND_READ, USES("RO access 1"), "", "key [member [member ...]]", "3.2.0", "O(N) for N members given",
+     "Get the longitudes and latitudes of places"},
+    {"geohash", cmd_geohash, -2, COMMAND_READ, USES("RO access 1"), "", "key [member [member ...]]", "3.2.0", "O(N) for N members given",
+     "Get the geohashes of places"},
+    {"geodist", cmd_geodist, -4, COMMAND_READ, USES("RO access 1"), "", "key member1 member2 [M | KM | FT | MI]", "3.2.0", "O(1)",
+     "Get the distance between two places"},
+    {"geosearch", cmd_geosearch, -7, COMMAND_READ, USES("RO access 1"), "", "key " SEARCH_AREA " " SEARCH_COUNT " " SEARCH_WITH, "6.2.0", SEARCH_COST,
+     "Get the places in a circle or in a box"},
+    {"geosearchstore", cmd_geosearchstore, -8, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2"), "",
+     "destination source " SEARCH_AREA " " SEARCH_COUNT " [STOREDIST]", "6.2.0", SEARCH_COST, "Store the places in a circle or in a box",
+     TELLS("geosearchstore")},
+    {"georadius", cmd_georadius, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RO access 1;OW update result STORE+6;OW update result STOREDIST+6"),
+     "", "key longitude latitude radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT " " SEARCH_STORE_KEY, "3.2.0", SEARCH_COST,
+     "Get or store the places in a circle (the old form of GEOSEARCH)", .describe = describe_radius, TELLS("georadiusstore"),
+     .outdated = {"6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}},
+    {"georadius_ro", cmd_georadius_ro, -6, COMMAND_READ, USES("RO access 1"), "",
+     "key longitude latitude radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT, "3.2.10", SEARCH_COST,
+     "Get the places in a circle (the old form of GEOSEARCH)", .outdated = {"6.2.0", "GEOSEARCH"}},
+    {"georadiusbymember", cmd_georadiusbymember, -5, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RO access 1;OW update result STORE+5;OW update result STOREDIST+5"),
+     "", "key member radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT " " SEARCH_STORE_KEY, "3.2.0", SEARCH_COST,
+     "Get or store the places around a member (the old form of GEOSEARCH)", .describe = describe_radius, TELLS("georadiusstore"),
+     .outdated = {"6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}},
+    {"georadiusbymember_ro", cmd_georadiusbymember_ro, -5, COMMAND_READ, USES("RO access 1"), "",
+     "key member radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT, "3.2.10", SEARCH_COST, "Get the places around a member (the old form of GEOSEARCH)",
+     .outdated = {"6.2.0", "GEOSEARCH"}},
 };
 COMMAND_TABLE(geo_commands, "geo", rows);

@@ -392,18 +392,19 @@ static void cmd_xack(struct call *call) {
 #define GROUP_ID "key group (id | $) "
 
 static const struct command rows[] = {
-    {"xgroup", NULL, -2, COMMAND_WRITE | COMMAND_FAMILY, 0, 0, 0, "", "5.0.0", "Depends on subcommand.", "Change the consumer groups of a stream"},
-    {"xgroup|create", xgroup_create, -5, COMMAND_WRITE, 2, 2, 1, GROUP_ID "[MKSTREAM] [ENTRIESREAD entries-read]", "5.0.0", "O(1)",
-     "Create a consumer group that reads the entries behind an id"},
-    {"xgroup|createconsumer", xgroup_createconsumer, 5, COMMAND_WRITE, 2, 2, 1, "key group consumer", "6.2.0", "O(1)",
-     "Create a consumer in a group"},
-    {"xgroup|delconsumer", xgroup_delconsumer, 5, COMMAND_WRITE, 2, 2, 1, "key group consumer", "5.0.0",
-     "O(N) for N pending entries of the group", "Remove a consumer with its pending entries"},
-    {"xgroup|destroy", xgroup_destroy, 4, COMMAND_WRITE, 2, 2, 1, "key group", "5.0.0", "O(N) for N pending entries", "Remove a consumer group"},
-    COMMAND_HELP("xgroup"),
-    {"xgroup|setid", xgroup_setid, -5, COMMAND_WRITE, 2, 2, 1, GROUP_ID "[ENTRIESREAD entries-read]", "5.0.0", "O(1)",
-     "Let a consumer group go on behind another id"},
-    {"xack", cmd_xack, -4, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1, "key group id [id ...]", "5.0.0", "O(log(N)) for each id",
+    {"xgroup", NULL, -2, COMMAND_WRITE | COMMAND_FAMILY, NO_KEYS, "", "", "5.0.0", "Depends on subcommand.", "Change the consumer groups of a stream"},
+    {"xgroup|create", xgroup_create, -5, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW insert 2"), "",
+     GROUP_ID "[MKSTREAM] [ENTRIESREAD entries-read]", "5.0.0", "O(1)", "Create a consumer group that reads the entries behind an id", TELLS("xgroup-create")},
+    {"xgroup|createconsumer", xgroup_createconsumer, 5, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 2"), "", "key group consumer", "6.2.0", "O(1)",
+     "Create a consumer in a group", TELLS("xgroup-createconsumer")},
+    {"xgroup|delconsumer", xgroup_delconsumer, 5, COMMAND_WRITE, USES("RW delete 2"), "", "key group consumer", "5.0.0",
+     "O(N) for N pending entries of the group", "Remove a consumer with its pending entries", TELLS("xgroup-delconsumer")},
+    {"xgroup|destroy", xgroup_destroy, 4, COMMAND_WRITE, USES("RW delete 2"), "", "key group", "5.0.0", "O(N) for N pending entries",
+     "Remove a consumer group", TELLS("xgroup-destroy")},
+    COMMAND_HELP("xgroup", "stale"),
+    {"xgroup|setid", xgroup_setid, -5, COMMAND_WRITE | COMMAND_NO_NUMBER, USES("RW update 2"), "", GROUP_ID "[ENTRIESREAD entries-read]", "5.0.0", "O(1)",
+     "Let a consumer group go on behind another id", TELLS("xgroup-setid")},
+    {"xack", cmd_xack, -4, COMMAND_WRITE | COMMAND_LOOKS, USES("RW update 1"), "fast", "key group id [id ...]", "5.0.0", "O(log(N)) for each id",
      "Acknowledge entries, so that they are no longer pending"},
 };
 COMMAND_TABLE(group_commands, "stream", rows);

@@ -251,8 +251,8 @@ void put_groups(struct call *call, const struct stream *s, uint64_t most) {
 }
 
 static const struct command rows[] = {
-    {"xinfo|consumers", xinfo_consumers, 4, COMMAND_READ, 2, 2, 1, "key group", "5.0.0", "O(N) for N pending entries of the group",
-     "Get the consumers of a group, how much is pending for each, and when they were seen"},
-    {"xinfo|groups", xinfo_groups, 3, COMMAND_READ, 2, 2, 1, "key", "5.0.0", "O(log(N)) for each group", "Get the consumer groups of a stream"},
+    {"xinfo|consumers", xinfo_consumers, 4, COMMAND_READ, USES("RO access 2"), "nondeterministic_output", "key group", "5.0.0",
+     "O(N) for N pending entries of the group", "Get the consumers of a group, how much is pending for each, and when they were seen"},
+    {"xinfo|groups", xinfo_groups, 3, COMMAND_READ, USES("RO access 2"), "", "key", "5.0.0", "O(log(N)) for each group", "Get the consumer groups of a stream"},
 };
 COMMAND_TABLE(group_info_commands, "stream", rows);

@@ -329,8 +329,9 @@ static void cmd_xreadgroup(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"xreadgroup", cmd_xreadgroup, -7, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_STREAMS | COMMAND_WAITS, 1, 0, 0,
+    {"xreadgroup", cmd_xreadgroup, -7, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_WAITS, USES("RO access STREAMS+4:-1,1,2"), "",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "5.0.0",
-     "O(log(N)+M) for each stream with M entries returned", "Get entries that no other consumer of the group gets, or wait for some"},
+     "O(log(N)+M) for each stream with M entries returned", "Get entries that no other consumer of the group gets, or wait for some",
+     .describe = describe_streams},
 };
 COMMAND_TABLE(group_read_commands, "stream", rows);

@@ -130,6 +130,35 @@ static void cmd_pttl(struct call *call) { reply_expiry(call, false, false); }
 static void cmd_expiretime(struct call *call) { reply_expiry(call, true, true); }
 static void cmd_pexpiretime(struct call *call) { reply_expiry(call, false, true); }
 
+#define SECONDS_MOST (INT64_C(10) * 366 * 86400)
+
+/* REVOKE key [key ...] EX seconds */
+static void cmd_revoke(struct call *call) {
+    size_t last = call->argc - 2;
+    int64_t lasts, unit_ms = bytes_is(call->argv[last], "ex") ? 1000 : 1, revoked = 0;
+    if (unit_ms == 1 && !bytes_is(call->argv[last], "px")) {
+        reply_syntax(call);
+        return;
+    }
+    if (!bytes_to_i64(call->argv[last + 1], &lasts)) {
+        reply_not_integer(call);
+        return;
+    }
+    if (lasts <= 0 || lasts > SECONDS_MOST * 1000 / unit_ms) {
+        reply_expire_time(call);
+        return;
+    }
+    for (size_t i = 1; i < last; i++) {
+        struct place place = call_locate(call, call->argv[i]);
+        if (!place_may_revoke(call, &place)) return;
+    }
+    for (size_t i = 1; i < last; i++) {
+        struct place place = call_locate(call, call->argv[i]);
+        revoked += place_revoke(call, &place, lasts * unit_ms);
+    }
+    resp_integer(call->out, revoked);
+}
+
 /* ----------------------------------------------------------- the key space */
 
 static void cmd_dbsize(struct call *call) { resp_integer(call->out, (int64_t)node_database_counts(call->node, call->database).keys); }
@@ -174,7 +203,7 @@ static bool swap(struct call *call, uint32_t index, void *arg) {
     return true;
 }
 
-void command_swapdb(struct call *call) {
+static void cmd_swapdb(struct call *call) {
     unsigned numbers[2];
     if (!call_expects_int(call, call->argv[1], "ERR invalid first DB index") || !call_expects_int(call, call->argv[2], "ERR invalid second DB index")) return;
     if (!call_database(call, call->argv[1], &numbers[0]) || !call_database(call, call->argv[2], &numbers[1])) return;
@@ -183,32 +212,45 @@ void command_swapdb(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"del", cmd_del, -2, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 1, "key [key ...]", "1.0.0", "O(N) for N keys", "Delete keys"},
-    {"unlink", cmd_del, -2, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 1, "key [key ...]", "4.0.0", "O(N) for N keys", "Delete keys (as DEL)"},
-    {"exists", cmd_exists, -2, COMMAND_READ | COMMAND_BLIND, 1, -1, 1, "key [key ...]", "1.0.0", "O(N) for N keys", "Count how many of the keys exist"},
-    {"touch", cmd_exists, -2, COMMAND_READ | COMMAND_BLIND, 1, -1, 1,
-     "key [key ...]", "3.2.1", "O(N) for N keys", "Count how many of the keys exist (as EXISTS)"},
-    {"type", cmd_type, 2, COMMAND_READ, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the type of a key"},
-    {"expire", cmd_expire, -3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1,
-     "key seconds [NX | XX | GT | LT]", "1.0.0", "O(1)", "Let a key expire after seconds"},
-    {"pexpire", cmd_pexpire, -3, COMMAND_WRITE, 1, 1, 1,
-     "key milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)", "Let a key expire after milliseconds"},
-    {"expireat", cmd_expireat, -3, COMMAND_WRITE, 1, 1, 1,
-     "key unix-time-seconds [NX | XX | GT | LT]", "1.2.0", "O(1)", "Let a key expire at a Unix time in seconds"},
-    {"pexpireat", cmd_pexpireat, -3, COMMAND_WRITE, 1, 1, 1,
-     "key unix-time-milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)", "Let a key expire at a Unix time in milliseconds"},
-    {"persist", cmd_persist, 2, COMMAND_WRITE, 1, 1, 1, "key", "2.2.0", "O(1)", "Remove the expiry of a key"},
-    {"ttl", cmd_ttl, 2, COMMAND_READ | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the seconds until a key expires"},
-    {"pttl", cmd_pttl, 2, COMMAND_READ | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key", "2.6.0", "O(1)", "Get the milliseconds until a key expires"},
-    {"expiretime", cmd_expiretime, 2, COMMAND_READ | COMMAND_BLIND, 1, 1, 1, "key", "7.0.0", "O(1)", "Get the Unix time in seconds at which a key expires"},
-    {"pexpiretime", cmd_pexpiretime, 2, COMMAND_READ | COMMAND_BLIND, 1, 1, 1,
-     "key", "7.0.0", "O(1)", "Get the Unix time in milliseconds at which a key expires"},
-    {"dbsize", cmd_dbsize, 1, COMMAND_READ | COMMAND_EVERY_SHARD, 0, 0, 0, "", "1.0.0", "O(1)", "Count the keys of this database"},
-    {"flushall", cmd_flushall, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0,
+    {"del", cmd_del, -2, COMMAND_WRITE, USES("RM delete blind 1:-1,1,0"), "request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "1.0.0",
+     "O(N) for N keys", "Delete keys"},
+    {"unlink", cmd_del, -2, COMMAND_WRITE, USES("RM delete blind 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]",
+     "4.0.0", "O(N) for N keys", "Delete keys (as DEL)"},
+    {"exists", cmd_exists, -2, COMMAND_READ, USES("RO exists 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "1.0.0",
+     "O(N) for N keys", "Count how many of the keys exist"},
+    {"touch", cmd_exists, -2, COMMAND_READ, USES("RO exists 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "3.2.1",
+     "O(N) for N keys", "Count how many of the keys exist (as EXISTS)"},
+    {"type", cmd_type, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Get the type of a key"},
+    {"expire", cmd_expire, -3, COMMAND_WRITE | COMMAND_QUICK, USES("RW update 1"), "fast", "key seconds [NX | XX | GT | LT]", "1.0.0", "O(1)",
+     "Let a key expire after seconds"},
+    {"pexpire", cmd_pexpire, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)",
+     "Let a key expire after milliseconds"},
+    {"expireat", cmd_expireat, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key unix-time-seconds [NX | XX | GT | LT]", "1.2.0", "O(1)",
+     "Let a key expire at a Unix time in seconds"},
+    {"pexpireat", cmd_pexpireat, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key unix-time-milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)",
+     "Let a key expire at a Unix time in milliseconds"},
+    {"persist", cmd_persist, 2, COMMAND_WRITE, USES("RW update 1"), "fast", "key", "2.2.0", "O(1)", "Remove the expiry of a key"},
+    {"ttl", cmd_ttl, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access exists 1"), "fast nondeterministic_output", "key", "1.0.0", "O(1)",
+     "Get the seconds until a key expires"},
+    {"pttl", cmd_pttl, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access exists 1"), "fast nondeterministic_output", "key", "2.6.0", "O(1)",
+     "Get the milliseconds until a key expires"},
+    {"expiretime", cmd_expiretime, 2, COMMAND_READ, USES("RO access exists 1"), "fast", "key", "7.0.0", "O(1)",
+     "Get the Unix time in seconds at which a key expires"},
+    {"pexpiretime", cmd_pexpiretime, 2, COMMAND_READ, USES("RO access exists 1"), "fast", "key", "7.0.0", "O(1)",
+     "Get the Unix time in milliseconds at which a key expires"},
+    {"dbsize", cmd_dbsize, 1, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "fast request_policy:all_shards response_policy:agg_sum", "", "1.0.0", "O(1)",
+     "Count the keys of this database"},
+    {"flushall", cmd_flushall, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards response_policy:all_succeeded",
      "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys that this node has seen, of all databases"},
-    {"flushdb", cmd_flushdb, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0,
+    {"flushdb", cmd_flushdb, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards response_policy:all_succeeded",
      "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys of this database that this node has seen"},
-    {"swapdb", command_swapdb, 3, COMMAND_WRITE | COMMAND_EVERY_SHARD, 0, 0, 0,
-     "index1 index2", "4.0.0", "O(1)", "Exchange the keys of two databases"},
+    {"swapdb", cmd_swapdb, 3, COMMAND_SWAPS | COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "fast @dangerous", "index1 index2", "4.0.0", "O(1)",
+     "Exchange the keys of two databases"},
 };
 COMMAND_TABLE(key_commands, "generic", rows);
+
+static const struct command revoke_rows[] = {
+    {"revoke", cmd_revoke, -4, COMMAND_WRITE | COMMAND_SEES_REVOKED, USES("RW access update blind 1:-3,1,0"), "",
+     "key [key ...] (EX seconds | PX milliseconds)", "1.0.0", "O(N) for N keys", "Delete keys on all nodes, and let no write bring them back for a time"},
+};
+COMMAND_TABLE(revoke_commands, "generic", revoke_rows);

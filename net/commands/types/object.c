@@ -91,6 +91,20 @@ static void cmd_renamenx(struct call *call) {
     if (rename_key(call, true)) resp_integer(call->out, 1);
 }
 
+static void describe_database(const struct call *call, struct key_use *destination, size_t at) {
+    unsigned number;
+    if (!call_is_database(call, call->argv[at], &number)) return;
+    destination->flags |= USE_ELSEWHERE;
+    destination->database = (uint8_t)number;
+}
+
+static void describe_move(const struct call *call, struct description *d) { describe_database(call, &d->at[1], 2); }
+
+static void describe_copy(const struct call *call, struct description *d) {
+    for (size_t i = 3; i + 1 < call->argc; i++)
+        if (bytes_is(call->argv[i], "db")) describe_database(call, &d->at[1], ++i);
+}
+
 /* COPY source destination [DB number] [REPLACE] */
 static void cmd_copy(struct call *call) {
     bool replace = false;
@@ -177,20 +191,25 @@ static void object_idletime(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"rename", cmd_rename, 3, COMMAND_WRITE, 1, 2, 1, "key newkey", "1.0.0", "O(N) for the size of the value", "Rename a key"},
-    {"renamenx", cmd_renamenx, 3, COMMAND_WRITE, 1, 2, 1,
-     "key newkey", "1.0.0", "O(N) for the size of the value", "Rename a key unless the new name exists"},
-    {"move", cmd_move, 3, COMMAND_WRITE | COMMAND_DATABASES, 1, 1, 1, "key db", "1.0.0", "O(N) for the size of the value", "Move a key to another database"},
-    {"copy", cmd_copy, -3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_DATABASES, 1, 2, 1,
-     "source destination [DB destination-db] [REPLACE]", "6.2.0", "O(N) for the size of the value", "Copy a key"},
-    {"object", NULL, -2, COMMAND_READ | COMMAND_FAMILY, 0, 0, 0, "", "2.2.3", "Depends on subcommand.", "Ask how a key is stored"},
-    {"object|encoding", object_encoding, 3, COMMAND_READ, 2, 2, 1,
-     "key", "2.2.3", "O(1)", "Get the encoding of a value: int, embstr, raw, listpack, hashtable, quicklist or skiplist"},
-    {"object|freq", object_freq, 3, COMMAND_READ, 2, 2, 1,
-     "key", "4.0.0", "O(1)", "Get how often a key was used lately, from 0 to 31. Only nodes that may evict keys count that"},
-    {"object|idletime", object_idletime, 3, COMMAND_READ, 2, 2, 1,
-     "key", "2.2.3", "O(1)", "Always an error: when keys were accessed is not tracked"},
-    {"object|refcount", object_refcount, 3, COMMAND_READ, 2, 2, 1, "key", "2.2.3", "O(1)", "Always 1: values are not shared"},
-    COMMAND_HELP("object"),
+    {"rename", cmd_rename, 3, COMMAND_WRITE | COMMAND_NO_NUMBER, USES("RW access delete takes_any 1;OW update 2"), "", "key newkey", "1.0.0",
+     "O(N) for the size of the value", "Rename a key", .events = {"rename_from", "rename_to", TELL_TAKES | TELL_PAIR | TELL_WHOLE}},
+    {"renamenx", cmd_renamenx, 3, COMMAND_WRITE, USES("RW access delete takes_any 1;OW insert 2"), "fast", "key newkey", "1.0.0",
+     "O(N) for the size of the value", "Rename a key unless the new name exists", .events = {"rename_from", "rename_to", TELL_TAKES | TELL_PAIR | TELL_WHOLE}},
+    {"move", cmd_move, 3, COMMAND_WRITE | COMMAND_SEES_REVOKED, USES("RW access update moves 1;OW insert moves unlisted 1"), "fast", "key db", "1.0.0",
+     "O(N) for the size of the value", "Move a key to another database", .describe = describe_move,
+     .events = {"move_from", "move_to", TELL_TAKES | TELL_WHOLE | TELL_BY_FATE}},
+    {"copy", cmd_copy, -3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS | COMMAND_SEES_REVOKED, USES("RO access 1;OW update 2"), "",
+     "source destination [DB destination-db] [REPLACE]", "6.2.0", "O(N) for the size of the value", "Copy a key", .describe = describe_copy,
+     .events = {"copy_to", NULL, TELL_WHOLE}},
+    {"object", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "", "", "2.2.3", "Depends on subcommand.", "Ask how a key is stored"},
+    {"object|encoding", object_encoding, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "2.2.3", "O(1)",
+     "Get the encoding of a value: int, embstr, raw, listpack, hashtable, quicklist or skiplist"},
+    {"object|freq", object_freq, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "4.0.0", "O(1)",
+     "Get how often a key was used lately, from 0 to 31. Only nodes that may evict keys count that"},
+    {"object|idletime", object_idletime, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "2.2.3", "O(1)",
+     "Always an error: when keys were accessed is not tracked"},
+    {"object|refcount", object_refcount, 3, COMMAND_READ | COMMAND_NO_KEYMISS, USES("RO 2"), "nondeterministic_output", "key", "2.2.3", "O(1)",
+     "Always 1: values are not shared"},
+    COMMAND_HELP("object", "stale"),
 };
 COMMAND_TABLE(object_commands, "generic", rows);

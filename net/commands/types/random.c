@@ -208,21 +208,21 @@ static void cmd_spop(struct call *call) {
 }
 
 static const struct command hash_rows[] = {
-    {"hrandfield", cmd_hrandfield, -2, COMMAND_READ, 1, 1, 1,
-     "key [count [WITHVALUES]]", "6.2.0", "O(N) for N fields returned", "Get random fields"},
+    {"hrandfield", cmd_hrandfield, -2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key [count [WITHVALUES]]", "6.2.0",
+     "O(N) for N fields returned", "Get random fields"},
 };
 COMMAND_TABLE(random_hash_commands, "hash", hash_rows);
 
 static const struct command zset_rows[] = {
-    {"zrandmember", cmd_zrandmember, -2, COMMAND_READ, 1, 1, 1,
-     "key [count [WITHSCORES]]", "6.2.0", "O(N) for N members returned", "Get random members"},
+    {"zrandmember", cmd_zrandmember, -2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key [count [WITHSCORES]]", "6.2.0",
+     "O(N) for N members returned", "Get random members"},
 };
 COMMAND_TABLE(random_zset_commands, "sorted-set", zset_rows);
 
 static const struct command set_rows[] = {
-    {"spop", cmd_spop, -2, COMMAND_WRITE, 1, 1, 1,
-     "key [count]", "1.0.0", "O(N) for N members returned", "Remove and return random members"},
-    {"srandmember", cmd_srandmember, -2, COMMAND_READ, 1, 1, 1,
-     "key [count]", "1.0.0", "O(N) for N members returned", "Get random members"},
+    {"spop", cmd_spop, -2, COMMAND_WRITE, USES("RW access delete takes_counted 1"), "fast nondeterministic_output", "key [count]", "1.0.0",
+     "O(N) for N members returned", "Remove and return random members", TELLS_TAKING("spop")},
+    {"srandmember", cmd_srandmember, -2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key [count]", "1.0.0", "O(N) for N members returned",
+     "Get random members"},
 };
 COMMAND_TABLE(random_set_commands, "set", set_rows);

@@ -194,14 +194,12 @@ static void cmd_lcs(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"getrange", cmd_getrange, 4, COMMAND_READ, 1, 1, 1,
-     "key start end", "2.4.0", "O(N) for the length of the part", "Get a part of a string"},
-    {"substr", cmd_getrange, 4, COMMAND_READ, 1, 1, 1,
-     "key start end", "1.0.0", "O(N) for the length of the part", "Get a part of a string (the old name of GETRANGE)"},
-    {"setrange", cmd_setrange, 4, COMMAND_WRITE, 1, 1, 1,
-     "key offset value", "2.2.0", "O(N) for the new length", "Overwrite a part of a string"},
-    {"lcs", cmd_lcs, -3, COMMAND_READ, 1, 2, 1,
-     "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]",
-     "7.0.0", "O(N*M) for strings of N and M bytes", "Find the longest common subsequence of two strings"},
+    {"getrange", cmd_getrange, 4, COMMAND_READ, USES("RO access 1"), "", "key start end", "2.4.0", "O(N) for the length of the part", "Get a part of a string"},
+    {"substr", cmd_getrange, 4, COMMAND_READ, USES("RO access 1"), "", "key start end", "1.0.0", "O(N) for the length of the part",
+     "Get a part of a string (the old name of GETRANGE)", .outdated = {"2.0.0", "GETRANGE"}},
+    {"setrange", cmd_setrange, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "", "key offset value", "2.2.0", "O(N) for the new length",
+     "Overwrite a part of a string", TELLS("setrange")},
+    {"lcs", cmd_lcs, -3, COMMAND_READ, USES("RO access 1:1,1,0"), "", "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]", "7.0.0",
+     "O(N*M) for strings of N and M bytes", "Find the longest common subsequence of two strings"},
 };
 COMMAND_TABLE(range_commands, "string", rows);

@@ -180,10 +180,11 @@ static void cmd_randomkey(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"keys", cmd_keys, 2, COMMAND_READ | COMMAND_EVERY_SHARD, 0, 0, 0,
-     "pattern", "1.0.0", "O(N) for N keys", "List the keys that match a pattern"},
-    {"scan", cmd_scan, -2, COMMAND_READ | COMMAND_EVERY_SHARD, 0, 0, 0,
+    {"keys", cmd_keys, 2, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards nondeterministic_output_order", "pattern",
+     "1.0.0", "O(N) for N keys", "List the keys that match a pattern"},
+    {"scan", cmd_scan, -2, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "nondeterministic_output request_policy:special",
      "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "O(1) a call, O(N) for all N keys", "List the keys, some at a time"},
-    {"randomkey", cmd_randomkey, 1, COMMAND_READ | COMMAND_EVERY_SHARD, 0, 0, 0, "", "1.0.0", "O(1)", "Get a random key"},
+    {"randomkey", cmd_randomkey, 1, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "request_policy:all_shards nondeterministic_output", "", "1.0.0", "O(1)",
+     "Get a random key"},
 };
 COMMAND_TABLE(scan_commands, "generic", rows);

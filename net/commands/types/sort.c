@@ -4,7 +4,7 @@
  *     SORT friends BY age_* GET name_* GET user_*->city
  *
  * In a pattern, the first * stands for the element. The text behind -> is a field of a hash. The keys that patterns lead to may be in any
- * shard, so all shards are locked while such a command runs (COMMAND_PATTERNS). */
+ * shard, so all shards are locked while such a command runs. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -76,7 +76,7 @@ static bool read_options(struct sort *s) {
             s->by = call->argv[++i];
             s->has_by = true;
             s->in_order = s->in_order || !star_of(s->by);
-        } else if (bytes_is(word, "store") && left && call->command->flags & COMMAND_STORES) {
+        } else if (bytes_is(word, "store") && left && call->command->flags & COMMAND_WRITE) {
             s->destination = call->argv[++i];
             s->stores = true;
         } else if (bytes_is(word, "get") && left) {
@@ -87,6 +87,15 @@ static bool read_options(struct sort *s) {
         }
     }
     return true;
+}
+
+static void describe_sort(const struct call *call, struct description *d) {
+    for (size_t i = 2; i + 1 < call->argc; i++) {
+        struct bytes word = call->argv[i];
+        if (bytes_is(word, "limit")) i += 2;
+        else if (bytes_is(word, "store") && call->command->flags & COMMAND_WRITE) description_add_result(call, d, 2, ++i);
+        else if ((bytes_is(word, "by") || bytes_is(word, "get")) && star_of(call->argv[++i])) description_add(call, d, 1, i)->flags |= USE_PATTERN;
+    }
 }
 
 /* ------------------------------------------------------------------ patterns */
@@ -304,9 +313,11 @@ static void cmd_sort(struct call *call) {
 #define SORT_OPTIONS "[BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"
 
 static const struct command rows[] = {
-    {"sort", cmd_sort, -2, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_STORES | COMMAND_PATTERNS, 1, 1, 1, "key " SORT_OPTIONS " [STORE destination]", "1.0.0",
-     SORT_COST, "Sort the elements of a list, a set or a sorted set, also by the values of other keys"},
-    {"sort_ro", cmd_sort, -2, COMMAND_READ | COMMAND_PATTERNS, 1, 1, 1, "key " SORT_OPTIONS, "7.0.0", SORT_COST,
-     "Sort the elements of a list, a set or a sorted set, also by the values of other keys"},
+    {"sort", cmd_sort, -2, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RO access 1;RO access ?;OW update result ?"),
+     "@set @sortedset @list @dangerous -@keyspace", "key " SORT_OPTIONS " [STORE destination]", "1.0.0", SORT_COST,
+     "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort,
+     .events = {"sortstore", NULL, TELL_AS_LIST}},
+    {"sort_ro", cmd_sort, -2, COMMAND_READ, USES("RO access 1;RO access ?"), "@set @sortedset @list @dangerous -@keyspace", "key " SORT_OPTIONS, "7.0.0",
+     SORT_COST, "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort},
 };
 COMMAND_TABLE(sort_commands, "generic", rows);

@@ -459,6 +459,16 @@ static bool read_limits(struct call *call, size_t *at, int64_t *most, int64_t *d
     return true;
 }
 
+/* Behind STREAMS, there is an id for each key, after all keys. */
+void describe_streams(const struct call *call, struct description *d) {
+    size_t at = 1;
+    while (at < call->argc && !bytes_is(call->argv[at], "streams")) { /* a group may have this name, too */
+        bool valued = bytes_is(call->argv[at], "count") || bytes_is(call->argv[at], "block");
+        at += bytes_is(call->argv[at], "group") ? 3 : valued ? 2 : 1;
+    }
+    for (size_t i = 1; at + 2 * i < call->argc; i++) description_add(call, d, 0, at + i);
+}
+
 /* XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ... */
 static void cmd_xread(struct call *call) {
     int64_t most = 0, deadline_us;
@@ -653,24 +663,26 @@ static void xinfo_stream(struct call *call) {
 #define TRIMMING "(MAXLEN | MINID) [= | ~] threshold [LIMIT count]"
 
 static const struct command rows[] = {
-    {"xadd", cmd_xadd, -5, COMMAND_WRITE, 1, 1, 1, "key [NOMKSTREAM] [" TRIMMING "] (* | id) field value [field value ...]", "5.0.0",
-     "O(log(N)), and O(log(N)) for each entry that is removed", "Append an entry to a stream"},
-    {"xlen", cmd_xlen, 2, COMMAND_READ, 1, 1, 1, "key", "5.0.0", "O(1)", "Get the number of entries in a stream"},
-    {"xrange", cmd_xrange, -4, COMMAND_READ, 1, 1, 1, "key start end [COUNT count]",
-     "5.0.0", "O(log(N)+M) for M entries returned", "Get the entries with ids in a range"},
-    {"xrevrange", cmd_xrevrange, -4, COMMAND_READ, 1, 1, 1, "key end start [COUNT count]",
-     "5.0.0", "O(log(N)+M) for M entries returned", "Get the entries with ids in a range, the last one first"},
-    {"xread", cmd_xread, -4, COMMAND_READ | COMMAND_STREAMS | COMMAND_WAITS, 1, 0, 0,
-     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
-     "5.0.0", "O(log(N)+M) for each stream with M entries returned", "Get the entries behind an id, from several streams, or wait for some"},
-    {"xdel", cmd_xdel, -3, COMMAND_WRITE, 1, 1, 1, "key id [id ...]", "5.0.0", "O(log(N)) for each entry", "Remove entries from a stream"},
-    {"xtrim", cmd_xtrim, -4, COMMAND_WRITE, 1, 1, 1, "key " TRIMMING, "5.0.0", "O(log(N)) for each entry that is removed",
-     "Remove the first entries of a stream"},
-    {"xsetid", cmd_xsetid, -3, COMMAND_WRITE, 1, 1, 1, "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "5.0.0",
-     "O(1)", "Set the last id of a stream"},
-    {"xinfo", NULL, -2, COMMAND_READ | COMMAND_FAMILY, 0, 0, 0, "", "5.0.0", "Depends on subcommand.", "Ask about a stream"},
-    {"xinfo|stream", xinfo_stream, -3, COMMAND_READ, 2, 2, 1, "key [FULL [COUNT count]]", "5.0.0", "O(1), and O(N) for N entries with FULL",
+    {"xadd", cmd_xadd, -5, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast nondeterministic_output",
+     "key [NOMKSTREAM] [" TRIMMING "] (* | id) field value [field value ...]", "5.0.0", "O(log(N)), and O(log(N)) for each entry that is removed",
+     "Append an entry to a stream", .events = {"xadd", "xtrim", TELL_TRIMS}},
+    {"xlen", cmd_xlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "5.0.0", "O(1)", "Get the number of entries in a stream"},
+    {"xrange", cmd_xrange, -4, COMMAND_READ, USES("RO access 1"), "", "key start end [COUNT count]", "5.0.0", "O(log(N)+M) for M entries returned",
+     "Get the entries with ids in a range"},
+    {"xrevrange", cmd_xrevrange, -4, COMMAND_READ, USES("RO access 1"), "", "key end start [COUNT count]", "5.0.0", "O(log(N)+M) for M entries returned",
+     "Get the entries with ids in a range, the last one first"},
+    {"xread", cmd_xread, -4, COMMAND_READ | COMMAND_WAITS, USES("RO access STREAMS+1:-1,1,2"), "",
+     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "5.0.0", "O(log(N)+M) for each stream with M entries returned",
+     "Get the entries behind an id, from several streams, or wait for some", .describe = describe_streams},
+    {"xdel", cmd_xdel, -3, COMMAND_WRITE, USES("RW delete 1"), "fast", "key id [id ...]", "5.0.0", "O(log(N)) for each entry", "Remove entries from a stream",
+     TELLS("xdel")},
+    {"xtrim", cmd_xtrim, -4, COMMAND_WRITE, USES("RW delete 1"), "nondeterministic_output", "key " TRIMMING, "5.0.0",
+     "O(log(N)) for each entry that is removed", "Remove the first entries of a stream", TELLS("xtrim")},
+    {"xsetid", cmd_xsetid, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast",
+     "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "5.0.0", "O(1)", "Set the last id of a stream", TELLS("xsetid")},
+    {"xinfo", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "", "", "5.0.0", "Depends on subcommand.", "Ask about a stream"},
+    {"xinfo|stream", xinfo_stream, -3, COMMAND_READ, USES("RO access 2"), "", "key [FULL [COUNT count]]", "5.0.0", "O(1), and O(N) for N entries with FULL",
      "Get the length of a stream, its last id, and its first and last entry"},
-    COMMAND_HELP("xinfo"),
+    COMMAND_HELP("xinfo", "stale"),
 };
 COMMAND_TABLE(stream_commands, "stream", rows);

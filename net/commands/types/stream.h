@@ -58,5 +58,7 @@ void reply_entries(struct call *call, const struct stream *s, uint64_t from, uin
 /* A name and its value, for XINFO. */
 void put_number(struct buf *out, const char *name, uint64_t number);
 void put_named_id(struct buf *out, const char *name, struct stream_id id);
+/* For the rows of XREAD and XREADGROUP. */
+void describe_streams(const struct call *call, struct description *d);
 
 #endif

@@ -83,8 +83,8 @@ static bool take_unit(struct set_options *o, struct bytes word, struct bytes tim
     return false;
 }
 
-/* Reads the options of SET, or of GETEX, which has others. Times are checked after all options are read, as in Redis. */
-static bool read_options(struct call *call, size_t from, bool getex, struct set_options *o) {
+/* Reads the options of SET, or of GETEX, which has others. Times are checked after all options are read, as in Redis. Appends no error. */
+static bool parse_options(const struct call *call, size_t from, bool getex, struct set_options *o) {
     for (size_t i = from; i < call->argc; i++) {
         struct bytes word = call->argv[i];
         if (!getex && take_condition(o, word)) continue;
@@ -100,12 +100,22 @@ static bool read_options(struct call *call, size_t from, bool getex, struct set_
             o->tags = (uint32_t)i + 1;
             break;
         }
-        if (i + 1 == call->argc || !take_unit(o, word, call->argv[++i])) {
-            reply_syntax(call);
-            return false;
-        }
+        if (i + 1 == call->argc || !take_unit(o, word, call->argv[++i])) return false;
     }
     return true;
+}
+
+static bool read_options(struct call *call, size_t from, bool getex, struct set_options *o) {
+    bool good = call->argc == from || parse_options(call, from, getex, o);
+    if (!good) reply_syntax(call);
+    return good;
+}
+
+static void describe_set(const struct call *call, struct description *d) {
+    struct set_options o = {0};
+    bool good = parse_options(call, 3, false, &o);
+    d->at->flags = o.get ? USE_RW | USE_ACCESS | USE_UPDATE : USE_OW | USE_UPDATE;
+    if (!good || !(o.get || o.lease)) d->at->flags |= good && (o.nx || o.xx) ? USE_EXISTS : USE_BLIND;
 }
 
 static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
@@ -323,29 +333,40 @@ static void cmd_incrbyfloat(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"get", cmd_get, 2, COMMAND_READ | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the string at a key"},
-    {"set", cmd_set, -3, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1,
+    {"get", cmd_get, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key", "1.0.0", "O(1)", "Get the string at a key"},
+    {"set", cmd_set, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update variable_flags blind 1"), "",
      "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [LEASE lease] [TAG tag [tag ...]]",
-     "1.0.0", "O(1)", "Set a string, with conditions and an expiry"},
-    {"setnx", cmd_setnx, 3, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key value", "1.0.0", "O(1)", "Set a string unless the key exists"},
-    {"setex", cmd_setex, 4, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1, "key seconds value", "2.0.0", "O(1)", "Set a string that expires after seconds"},
-    {"psetex", cmd_psetex, 4, COMMAND_WRITE | COMMAND_BLIND | COMMAND_QUICK, 1, 1, 1,
-     "key milliseconds value", "2.6.0", "O(1)", "Set a string that expires after milliseconds"},
-    {"getset", cmd_getset, 3, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1, "key value", "1.0.0", "O(1)", "Set a string and return the old one"},
-    {"getdel", cmd_getdel, 2, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1, "key", "6.2.0", "O(1)", "Return a string and delete its key"},
-    {"getex", cmd_getex, -2, COMMAND_WRITE | COMMAND_LOOKS, 1, 1, 1,
-     "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-     "6.2.0", "O(1)", "Get a string and set when it expires"},
-    {"mget", cmd_mget, -2, COMMAND_READ, 1, -1, 1, "key [key ...]", "1.0.0", "O(N) for N keys", "Get the strings at many keys"},
-    {"mset", cmd_mset, -3, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 2, "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings at once"},
-    {"msetnx", cmd_msetnx, -3, COMMAND_WRITE | COMMAND_BLIND, 1, -1, 2,
+     "1.0.0", "O(1)", "Set a string, with conditions and an expiry", .describe = describe_set},
+    {"setnx", cmd_setnx, 3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("OW insert exists 1"), "fast", "key value", "1.0.0", "O(1)",
+     "Set a string unless the key exists"},
+    {"setex", cmd_setex, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1"), "", "key seconds value", "2.0.0",
+     "O(1)", "Set a string that expires after seconds"},
+    {"psetex", cmd_psetex, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1"), "", "key milliseconds value",
+     "2.6.0", "O(1)", "Set a string that expires after milliseconds"},
+    {"getset", cmd_getset, 3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key value", "1.0.0",
+     "O(1)", "Set a string and return the old one", .outdated = {"6.2.0", "SET key value GET"}},
+    {"getdel", cmd_getdel, 2, COMMAND_WRITE | COMMAND_LOOKS, USES("RW access delete 1"), "fast", "key", "6.2.0", "O(1)", "Return a string and delete its key"},
+    {"getex", cmd_getex, -2, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast",
+     "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", "6.2.0", "O(1)",
+     "Get a string and set when it expires"},
+    {"mget", cmd_mget, -2, COMMAND_READ, USES("RO access 1:-1,1,0"), "fast request_policy:multi_shard", "key [key ...]", "1.0.0", "O(N) for N keys",
+     "Get the strings at many keys"},
+    {"mset", cmd_mset, -3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1:-1,2,0"),
+     "request_policy:multi_shard response_policy:all_succeeded", "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings at once"},
+    {"msetnx", cmd_msetnx, -3, COMMAND_WRITE | COMMAND_ADDS, USES("OW insert exists 1:-1,2,0"), "request_policy:multi_shard response_policy:agg_min",
      "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings unless one of the keys exists"},
-    {"append", cmd_append, 3, COMMAND_WRITE, 1, 1, 1, "key value", "2.0.0", "O(N) for the new length", "Append to a string"},
-    {"strlen", cmd_strlen, 2, COMMAND_READ, 1, 1, 1, "key", "2.2.0", "O(1)", "Get the length of a string"},
-    {"incr", cmd_incr, 2, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Add one to a counter"},
-    {"decr", cmd_decr, 2, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key", "1.0.0", "O(1)", "Subtract one from a counter"},
-    {"incrby", cmd_incrby, 3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key increment", "1.0.0", "O(1)", "Add an integer to a counter"},
-    {"decrby", cmd_decrby, 3, COMMAND_WRITE | COMMAND_QUICK, 1, 1, 1, "key decrement", "1.0.0", "O(1)", "Subtract an integer from a counter"},
-    {"incrbyfloat", cmd_incrbyfloat, 3, COMMAND_WRITE, 1, 1, 1, "key increment", "2.6.0", "O(1)", "Add a decimal number to a counter"},
+    {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(N) for the new length", "Append to a string",
+     TELLS("append")},
+    {"strlen", cmd_strlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "2.2.0", "O(1)", "Get the length of a string"},
+    {"incr", cmd_incr, 2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key", "1.0.0", "O(1)", "Add one to a counter",
+     TELLS("incrby")},
+    {"decr", cmd_decr, 2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key", "1.0.0", "O(1)",
+     "Subtract one from a counter", TELLS("incrby")},
+    {"incrby", cmd_incrby, 3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key increment", "1.0.0", "O(1)",
+     "Add an integer to a counter", TELLS("incrby")},
+    {"decrby", cmd_decrby, 3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key decrement", "1.0.0", "O(1)",
+     "Subtract an integer from a counter", TELLS("incrby")},
+    {"incrbyfloat", cmd_incrbyfloat, 3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key increment", "2.6.0", "O(1)",
+     "Add a decimal number to a counter", TELLS("incrbyfloat")},
 };
 COMMAND_TABLE(string_commands, "string", rows);

@@ -33,5 +33,10 @@ void wait_for_keys(struct call *call, enum key_type type, size_t first_key, size
 void wait_for_group(struct call *call, enum key_type type, uint64_t group, size_t first_key, size_t keys, int64_t deadline_us, int64_t retry_us);
 /* True if the command waits already, and CLIENT PAUSE holds it back now. Then *retry_us becomes the time to look again. */
 bool waits_in_pause(const struct call *call, int64_t *retry_us);
+/* For the rows of LMPOP and its kin: true if this word follows the keys. */
+static inline bool take_names_end(const struct call *call, const struct description *d, const char *word) {
+    size_t at = d->at[d->count - 1].at + 1;
+    return at < call->argc && bytes_is(call->argv[at], word);
+}
 
 #endif

@@ -37,7 +37,8 @@ static void cmd_maxget(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"maxadd", cmd_maxadd, -3, COMMAND_WRITE, 1, 1, 1, "key member [member ...]", "1.0.0", "O(N)", "Add members, of which the greatest stays"},
-    {"maxget", cmd_maxget, 2, COMMAND_READ, 1, 1, 1, "key", "1.0.0", "O(1)", "Get the greatest member"},
+    {"maxadd", cmd_maxadd, -3, COMMAND_WRITE, USES("RW access update 1"), "", "key member [member ...]", "1.0.0", "O(N)",
+     "Add members, of which the greatest stays"},
+    {"maxget", cmd_maxget, 2, COMMAND_READ, USES("RO access 1"), "", "key", "1.0.0", "O(1)", "Get the greatest member"},
 };
 COMMAND_TABLE(greatest_commands, "greatest", rows);

@@ -1,0 +1,261 @@
+#include "net/commands/engine/gate.h"
+
+#include <assert.h>
+#include <sched.h>
+#include <stdio.h>
+
+#include "net/clients/events.h"
+#include "net/clients/session.h"
+#include "net/clients/tracking.h"
+#include "net/commands/engine/steps.h"
+#include "net/options.h"
+#include "persist/disk/keeper.h"
+
+#define COUNT(table) (sizeof(table) / sizeof *(table))
+
+/* -------------------------------------------------------------------- admit */
+
+static enum verdict refuse(struct call *call, const char *error) {
+    resp_error(call->out, error);
+    return GATE_REFUSE;
+}
+
+/* A client that has not given a password is authenticated as soon as the password is removed (CONFIG SET requirepass ""). */
+static enum verdict admit_login(struct call *call, unsigned flags) {
+    struct session *s = call->session;
+    if (s->authenticated || flags & COMMAND_NO_AUTH) return GATE_RUN;
+    s->authenticated = !host_has_password(s->host);
+    return s->authenticated ? GATE_RUN : refuse(call, "NOAUTH Authentication required.");
+}
+
+/* Some commands cannot run while shards are locked. */
+static enum verdict admit_nested(struct call *call, unsigned flags) {
+    if (!call->in_script) {
+        bool fits = !(flags & COMMAND_NO_MULTI) || !transaction_is_open(call->session->transaction);
+        return fits ? GATE_RUN : refuse(call, "ERR Command not allowed inside a transaction");
+    }
+    if (flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_ALONE | COMMAND_SCRIPT))
+        return refuse(call, "ERR This Redis command is not allowed from script");
+    if (call->reads_only && flags & (COMMAND_WRITE | COMMAND_PUBLISHES))
+        return refuse(call, "ERR Write commands are not allowed from read-only scripts.");
+    return GATE_RUN;
+}
+
+/* Commands that wait for EXEC need memory, too. A script holds shards, so room was made before it began. */
+static bool lacks_memory(const struct call *call, unsigned flags) {
+    const struct session *s = call->session;
+    if (call->in_script) return call->is_full && flags & COMMAND_ADDS;
+    if (!atomic_load_explicit(&call->node->room.most, memory_order_relaxed) || s->wait.begun) return false; /* the command has begun */
+    return (flags & COMMAND_ADDS || (transaction_is_open(s->transaction) && !(flags & COMMAND_AT_ONCE))) && !room_make(call->node);
+}
+
+static enum verdict admit_memory(struct call *call, unsigned flags) {
+    return lacks_memory(call, flags) ? refuse(call, "OOM command not allowed when used memory > 'maxmemory'.") : GATE_RUN;
+}
+
+/* A client that speaks RESP2 cannot tell replies from messages, so while it is subscribed it may run a few commands only. */
+static enum verdict admit_listener(struct call *call, unsigned flags) {
+    const struct session *s = call->session;
+    char text[192];
+    if (!s->subscriber || flags & COMMAND_SUBSCRIBED || s->resp3 || !pubsub_is_subscribed(s)) return GATE_RUN;
+    snprintf(text, sizeof text,
+             "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+             call->command->name);
+    return refuse(call, text);
+}
+
+static enum verdict admit_loaded(struct call *call, unsigned flags) {
+    const struct host *h = call->session->host;
+    bool loading = atomic_load_explicit(&h->loading, memory_order_relaxed),
+         refused = atomic_load_explicit(&h->node->refused, memory_order_relaxed);
+    if (!(loading || refused) || flags & (COMMAND_ALWAYS | COMMAND_LOADING)) return GATE_RUN;
+    if (refused && gossip_is_stranded(h->node->gossip, NULL))
+        return refuse(call, "LOADING this node cannot speak with nodes that were there before it; its log names the versions");
+    if (!loading)
+        return refuse(
+            call, "LOADING this node was refused by the cluster, which already has its maximum number of members; see INFO replication");
+    return refuse(call, atomic_load(&h->joining) ? "LOADING this node has just started, and is still getting data from the others"
+                                                 : "LOADING anneal is loading the dataset in memory");
+}
+
+bool gate_disk_failed(struct call *call) {
+    enum status failure = call->node->keeper ? keeper_failure(call->node->keeper) : STATUS_OK;
+    if (failure != STATUS_OK) session_reply_misconf(call->out, failure);
+    return failure != STATUS_OK;
+}
+
+static enum verdict admit_disk(struct call *call, unsigned flags) {
+    return flags & COMMAND_WRITE && gate_disk_failed(call) ? GATE_REFUSE : GATE_RUN;
+}
+
+static const struct wait_reason PAUSE = {.name = "client pause"};
+
+static enum verdict admit_unpaused(struct call *call, unsigned flags) {
+    struct session *s = call->session;
+    int64_t until_us = atomic_load_explicit(&s->host->paused_until_us, memory_order_relaxed);
+    if (until_us <= call->mono_us || s->wait.begun || flags & COMMAND_ALWAYS) return GATE_RUN;
+    if (!atomic_load(&s->host->paused_all) && !(flags & COMMAND_WRITE)) return GATE_RUN;
+    call_park(call, &PAUSE, until_us);
+    return GATE_WAIT;
+}
+
+enum caller { CLIENTS = 1, SCRIPTS = 2 };
+
+/* The order is that of Redis, so that a client gets the same error from both. For scripts, Redis looks at the disk before the memory. */
+static const struct admission {
+    unsigned callers;
+    enum verdict (*admit)(struct call *call, unsigned flags);
+} admissions[] = {
+    {CLIENTS, admit_login},    {CLIENTS | SCRIPTS, admit_nested}, {SCRIPTS, admit_disk}, {CLIENTS | SCRIPTS, admit_memory},
+    {CLIENTS, admit_listener}, {CLIENTS, admit_loaded},           {CLIENTS, admit_disk}, {CLIENTS, admit_unpaused},
+};
+
+/* EXEC needs all that its commands need. */
+static unsigned flags_of(const struct call *call) {
+    const struct transaction *t = call->session->transaction;
+    unsigned flags = call->command->flags;
+    if (!(flags & COMMAND_EXECUTES) || !transaction_is_open(t)) return flags;
+    return (t->loaded ? flags & ~(unsigned)COMMAND_LOADING : flags) | (t->writes ? COMMAND_WRITE : 0) | (t->grows ? COMMAND_ADDS : 0);
+}
+
+/* The loops over tables are unrolled, so that the compiler can inline the steps. */
+static inline enum verdict admit(struct call *call, enum caller caller) {
+    unsigned flags = flags_of(call);
+#pragma GCC unroll 16
+    for (size_t i = 0; i < COUNT(admissions); i++) {
+        enum verdict verdict = admissions[i].callers & caller ? admissions[i].admit(call, flags) : GATE_RUN;
+        if (verdict != GATE_RUN) return verdict;
+    }
+    return GATE_RUN;
+}
+
+enum verdict gate_admit(struct call *call) {
+    if (!command_check(call)) return GATE_REFUSE;
+    if (!call->session) return GATE_RUN;
+    return call->in_script ? admit(call, SCRIPTS) : admit(call, CLIENTS);
+}
+
+/* ------------------------------------------------------------------ prepare */
+
+static bool evicts(const struct call *call) { return atomic_load_explicit(&call->node->memory.evicts, memory_order_relaxed); }
+static bool asks(const struct call *call) { return atomic_load_explicit(&call->node->asks, memory_order_relaxed); }
+static bool has_revoked(const struct call *call) { return node_has_revoked(call->node); }
+static bool has_purges(const struct call *call) { return purges_heard(&call->node->purges); }
+static bool deletes_finally(const struct call *call) {
+    return call->command->flags & COMMAND_WRITE && call->session && config_integer(call->session->host->config, OPTION_FINAL_DELETES);
+}
+
+/* Removes the keys that are purged (lattice/cache/purges.h). */
+static enum verdict purged_prepare(struct call *call, const struct description *d) {
+    for (size_t i = 0; i < d->keys; i++) {
+        struct place place = use_locate(call, &d->at[i]);
+        shard_remove_purged(place.shard, place.ref, call->now_ms);
+    }
+    if (events_collected && call->session) command_notify_plainly(call);
+    return GATE_RUN;
+}
+
+static const struct preparation {
+    bool (*is_active)(const struct call *call);
+    enum verdict (*prepare)(struct call *call, const struct description *d);
+} preparations[] = {
+    {evicts, evicted_prepare},        {asks, ask_prepare}, {has_revoked, revoked_prepare}, {has_purges, purged_prepare},
+    {deletes_finally, final_prepare},
+};
+
+enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) {
+    return evicts(waiter) ? evicted_gather(waiter, calls, count) : GATE_RUN;
+}
+
+/* -------------------------------------------------------- after the handler */
+
+static bool has_finals(const struct call *call) { return call->finals; }
+static bool has_events(const struct call *call) { return events_collected && call->session; }
+static bool is_tracked(const struct call *call) { return call->session && call->session->tracking && call->command->flags & COMMAND_READ; }
+static bool was_shown(const struct call *call) { return call->shown; }
+
+static void tell_events(struct call *call, const struct description *d) { command_notify(call, &d->events); }
+
+static void track_reads(struct call *call, const struct description *d) {
+    for (size_t i = 0; i < d->keys; i++) {
+        struct key_ref ref;
+        uint32_t shard = use_shard(call, &d->at[i], &ref);
+        tracking_read(call->session, shard, ref);
+    }
+}
+
+static void end_showing(struct call *call, const struct description *d) {
+    (void)d;
+    shard_free(call->shown);
+    call->shown = NULL;
+}
+
+static const struct finish {
+    bool (*is_active)(const struct call *call);
+    void (*finish)(struct call *call, const struct description *d);
+} finishes[] = {{has_finals, final_finish}, {has_events, tell_events}, {is_tracked, track_reads}, {was_shown, end_showing}};
+
+/* ------------------------------------------------------------------ running */
+
+static void pass(struct call *call) {
+#pragma GCC unroll 16
+    for (size_t i = 0; i < COUNT(preparations); i++)
+        if (preparations[i].is_active(call) && preparations[i].prepare(call, call_description(call)) != GATE_RUN) return;
+    call->command->handler(call);
+#pragma GCC unroll 16
+    for (size_t i = 0; i < COUNT(finishes); i++)
+        if (finishes[i].is_active(call)) finishes[i].finish(call, call_description(call));
+}
+
+/* The commands that a script calls pass the gate one by one. */
+static void pass_script(struct call *call) {
+    if (gate_gather(call, call, 1) == GATE_RUN) call->command->handler(call);
+}
+
+/* Commands that use all keys lock one shard after the other, and would have to wait in the middle. */
+static bool needs_slow_shard(const struct call *call) {
+    return call->command->flags & COMMAND_EVERY_SHARD && !(call->command->flags & COMMAND_ALWAYS) && call->session &&
+           node_has_slow(call->node);
+}
+
+static void lock_and_pass(struct call *call) {
+    struct command_locks locks;
+    while (needs_slow_shard(call) || !command_lock_one(call, &locks)) {
+        if (call->session) {
+            command_set_aside(call);
+            return;
+        }
+        sched_yield(); /* without a client, the call cannot come back later */
+    }
+    pass(call);
+    command_unlock(call, &locks);
+}
+
+static inline void run(struct call *call, void (*go)(struct call *call)) {
+    struct description d;
+    d.made = false;
+    call->description = &d;
+    if (call->command->flags & COMMAND_SCRIPT)
+        pass_script(call);
+    else
+        go(call);
+    description_fini(&d);
+    call->description = NULL;
+}
+
+void gate_run(struct call *call) { run(call, lock_and_pass); }
+void gate_run_locked(struct call *call) { run(call, pass); }
+
+/* Replies as a client that has not said HELLO 3 would get them. */
+void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out) {
+    const struct command *c = command_find(argv, argc);
+    struct now now = node_now(node);
+    struct names names = {0};
+    struct call call = {
+        .node = node, .command = c, .argv = argv, .argc = argc, .out = out, .now_ms = now.wall_ms, .mono_us = now.mono_us, .names = &names};
+    size_t before = out->len;
+    resp_speak(false);
+    if (gate_admit(&call) == GATE_RUN) gate_run(&call);
+    names_forget(&names, NULL);
+    assert(out->len > before);
+}

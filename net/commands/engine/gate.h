@@ -1,0 +1,31 @@
+/* The gate that every command passes before its handler runs: from RESP, from memcached, from a transaction or from a script.
+ *
+ *     describe   the command's row says which keys the call uses, in which database, and what it needs of each (keys.h)
+ *     admit      may this caller run this command now? Nothing is locked
+ *     prepare    makes the keys ready. Their shards are locked
+ *
+ * Each stage is a table of steps in gate.c. A step of `prepare` works from the description alone. That is made when the first step needs it,
+ * so a node that uses no such feature pays one test for each step. */
+#ifndef ANNEAL_NET_COMMANDS_GATE_H
+#define ANNEAL_NET_COMMANDS_GATE_H
+
+#include "net/commands/engine/command.h"
+
+enum verdict {
+    GATE_RUN,
+    GATE_WAIT,   /* the client is parked, and its command passes the gate again later */
+    GATE_REFUSE, /* the reply was appended */
+};
+
+/* call->command is NULL if the command is unknown. Commands of a transaction are admitted when they are queued, and together once more as EXEC. */
+enum verdict gate_admit(struct call *call) MUST_CHECK;
+/* For a call that was admitted: locks its shards, prepares its keys, runs its handler, and unlocks. */
+void gate_run(struct call *call);
+/* The same for a call whose shards a transaction or a script has locked. It cannot wait. */
+void gate_run_locked(struct call *call);
+/* So EXEC and EVAL wait beforehand, with nothing locked, for the values that their calls need. */
+enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) MUST_CHECK;
+/* True if writes are refused because the disk log has failed. The error was appended. */
+bool gate_disk_failed(struct call *call);
+
+#endif

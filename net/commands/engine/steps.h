@@ -1,0 +1,17 @@
+/* The steps of the gate that have files of their own. Only gate.c calls them. The shards of the call are locked. */
+#ifndef ANNEAL_NET_COMMANDS_STEPS_H
+#define ANNEAL_NET_COMMANDS_STEPS_H
+
+#include "net/commands/engine/gate.h"
+
+enum verdict evicted_prepare(struct call *call, const struct description *d);
+/* Sets call->shown if another node has the key. */
+enum verdict ask_prepare(struct call *call, const struct description *d);
+enum verdict revoked_prepare(struct call *call, const struct description *d);
+/* Sets call->finals if keys of the call fit the option. The handler and final_finish must follow then. */
+enum verdict final_prepare(struct call *call, const struct description *d);
+void final_finish(struct call *call, const struct description *d);
+/* For gate_gather: nothing is locked. */
+enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count);
+
+#endif
