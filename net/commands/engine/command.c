@@ -198,9 +198,9 @@ bool call_fits(struct call *call, uint64_t bytes) {
 
 #define REPLY_BYTES_MAX (512u << 20) /* for calls without a client */
 
-bool call_exceeds(struct call *call, size_t start) {
+bool call_would_exceed(struct call *call, size_t start, uint64_t more) {
     size_t most = call->session ? call->session->host->out_bytes_max : REPLY_BYTES_MAX;
-    if (call->out->len - start <= most) return false;
+    if (more <= most && call->out->len - start <= most - more) return false;
     call->out->len = start;
     resp_error(call->out, "ERR the reply would exceed client-output-buffer-limit");
     return true;

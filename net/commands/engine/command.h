@@ -279,9 +279,14 @@ struct rng call_rng(const struct call *call);
 uint64_t call_string_bytes_max(const struct call *call);
 /* False: a string of this length is longer than proto-max-bulk-len. */
 bool call_fits(struct call *call, uint64_t bytes);
-/* Limits replies: MGET k k k ... with a large k asks for a huge one. Call it before each part. Returns true if the reply that began at
- * `start` is too long, and replaces it by an error. */
-bool call_exceeds(struct call *call, size_t start);
+/* Limits replies: MGET k k k ... with a large k asks for a huge one. Returns true if the reply that began at `start` would be too long
+ * with `more` bytes, and replaces it by an error. Where the rest cannot be measured, call call_exceeds before each part. */
+bool call_would_exceed(struct call *call, size_t start, uint64_t more);
+static inline bool call_exceeds(struct call *call, size_t start) { return call_would_exceed(call, start, 0); }
+/* True if the part that began at `part` made the reply longer than 1 MiB. Only then is it worth the time to measure the rest. */
+static inline bool call_grew_long(const struct call *call, size_t start, size_t part) {
+    return (part - start) >> 20 == 0 && (call->out->len - start) >> 20 != 0;
+}
 /* Reads a number as INCRBYFLOAT does. STATUS_ERR_INVALID: it is not a number. STATUS_ERR_OVERFLOW: it is infinite, or too large for a
  * counter. Appends no error. */
 enum status call_decimal(struct bytes text, __int128 *out) MUST_CHECK;

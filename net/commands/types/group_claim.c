@@ -164,6 +164,11 @@ static void put_claimed(struct call *call, const struct stream *s, struct stream
     call->out = out;
 }
 
+/* `pending`: NULL if the entry is not pending. */
+static bool is_due(const struct call *call, const struct claim *c, const struct group_pending *pending) {
+    return pending ? c->idle_ms <= 0 || call->now_ms - pending->time_ms >= c->idle_ms : c->force;
+}
+
 /* Gives one entry to the consumer, and appends it to `claimed`. Returns false if it is not in the stream, or not pending for long enough. */
 static bool claim_one(struct call *call, struct stream *s, struct group *g, const struct claim *c, struct stream_id id, struct buf *claimed) {
     struct group_pending pending = {.deliveries = 1};
@@ -172,8 +177,7 @@ static bool claim_one(struct call *call, struct stream *s, struct group *g, cons
         remove_pending(call, s, g->hash, id);
         open_again(call, s);
     }
-    if (!exists || (!is_pending && !c->force)) return false;
-    if (is_pending && c->idle_ms > 0 && call->now_ms - pending.time_ms < c->idle_ms) return false;
+    if (!exists || !is_due(call, c, is_pending ? &pending : NULL)) return false;
     put_claimed(call, s, id, c->just_id, claimed);
     struct group_entry entry = entry_for_group(call, s, entries_below(s, id));
     if (c->deliveries >= 0) pending.deliveries = (uint64_t)c->deliveries;
@@ -188,6 +192,18 @@ static bool claim_one(struct call *call, struct stream *s, struct group *g, cons
     return true;
 }
 
+/* The size of the entries that XCLAIM would reply with. An id may be named many times. */
+static uint64_t claimed_bytes(struct call *call, const struct stream *s, const struct group *g, const struct claim *c) {
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < c->ids && !c->just_id; i++) {
+        struct stream_id id;
+        struct group_pending pending;
+        if (!read_id(call, call->argv[5 + i], 0, ID_STRICT, &id, NULL) || !has_entry(s, id)) continue;
+        if (is_due(call, c, find_pending(s, g->hash, id, &pending) ? &pending : NULL)) bytes += entry_reply_bytes(s, entries_below(s, id));
+    }
+    return bytes;
+}
+
 /* XCLAIM key group consumer min-idle-time id ... [options] */
 static void cmd_xclaim(struct call *call) {
     struct stream s;
@@ -196,7 +212,7 @@ static void cmd_xclaim(struct call *call) {
     struct buf claimed = {0};
     size_t count = 0;
     if (!open_both(call, &s, &g)) return;
-    if (read_claim(call, &claim)) {
+    if (read_claim(call, &claim) && !call_would_exceed(call, call->out->len, claimed_bytes(call, &s, &g, &claim))) {
         if (stream_id_compare(claim.last, group_last(&g.position)) > 0) {
             g.position.base = claim.last;
             write_position(call, &s, &g, call->argv[2]);

@@ -303,7 +303,7 @@ static void read_streams(struct call *call, struct reading *r) {
     int64_t retry_us = r->deadline_us;
     bool paused = call->session && waits_in_pause(call, &retry_us);
     if (has_waited(call) && !r->most) r->most = AWAITED_MOST;
-    for (size_t i = 0; i < r->streams && !paused; i++) found += serve(call, r, i, &parts, &retry_us);
+    for (size_t i = 0; i < r->streams && !paused && parts.len < r->bytes_max; i++) found += serve(call, r, i, &parts, &retry_us);
     if (found) {
         resp_named(call->out, found);
         buf_put_bytes(call->out, buf_bytes(&parts));

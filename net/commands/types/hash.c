@@ -59,12 +59,27 @@ static void cmd_hget(struct call *call) {
     if (hash_at(call, &place)) reply_value(call, &place, field_of(&place, call->argv[2]));
 }
 
+/* The lengths of the values of the fields from argv[from] on. */
+static uint64_t value_bytes(const struct call *call, const struct place *place, size_t from) {
+    uint64_t bytes = 0;
+    for (size_t i = from; i < call->argc; i++) {
+        struct scratch scratch;
+        const struct field *field = field_of(place, call->argv[i]);
+        if (field) bytes += field_value(place->shard, KEY_HASH, field, &scratch).len;
+    }
+    return bytes;
+}
+
 static void cmd_hmget(struct call *call) {
     struct place place;
     if (!hash_at(call, &place)) return;
     size_t start = call->out->len;
     resp_array(call->out, call->argc - 2);
-    for (size_t i = 2; i < call->argc && !call_exceeds(call, start); i++) reply_value(call, &place, field_of(&place, call->argv[i]));
+    for (size_t i = 2; i < call->argc && !call_exceeds(call, start); i++) {
+        size_t part = call->out->len;
+        reply_value(call, &place, field_of(&place, call->argv[i]));
+        if (call_grew_long(call, start, part) && call_would_exceed(call, start, value_bytes(call, &place, i + 1))) return;
+    }
 }
 
 static void cmd_hdel(struct call *call) {

@@ -92,10 +92,24 @@ static void put_different(struct pick *p, uint64_t want) {
         put_many(p, want);
 }
 
+/* Draws from a copy of the pick, and so the very members that the reply would have. Returns true after the error. */
+static bool repeats_exceed(struct pick trial, uint64_t want) {
+    struct call *call = trial.call;
+    uint64_t bytes = want >> 60 ? UINT64_MAX : want * (sizeof "$0\r\n\r\n" - 1);
+    for (; !call_would_exceed(call, call->out->len, bytes); want--) {
+        if (!want) return false;
+        struct scratch scratch;
+        const struct field *field = draw(&trial);
+        bytes += field_name(field).len + (trial.values ? field_text(trial.place.shard, trial.place.type, field, &scratch).len : 0);
+    }
+    return true;
+}
+
 static void put_repeats(struct pick *p, uint64_t want) {
     struct buf *out = p->call->out;
     size_t start = out->len;
     if (!p->have) want = 0;
+    if (repeats_exceed(*p, want)) return;
     put_head(p, want);
     for (; want && !call_exceeds(p->call, start); want--) put(p, draw(p));
 }

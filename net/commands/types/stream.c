@@ -331,6 +331,11 @@ void reply_entry(struct call *call, const struct stream *s, uint64_t index) {
     reply_texts(call->out, field_value(s->place.shard, KEY_STREAM, entry, &scratch));
 }
 
+uint64_t entry_reply_bytes(const struct stream *s, uint64_t index) {
+    struct scratch scratch;
+    return sizeof "*2\r\n$3\r\n1-0\r\n" + field_value(s->place.shard, KEY_STREAM, entry_at(s, index), &scratch).len;
+}
+
 void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back) {
     size_t start = call->out->len;
     resp_array(call->out, (size_t)(to - from));
@@ -400,24 +405,32 @@ static bool read_position(struct call *call, struct bytes key, struct bytes text
 
 /* Replies with the entries behind the ids, for those streams that have any. Returns false, without a reply, if none has. */
 static bool read_streams(struct call *call, const struct bytes *keys, const struct stream_id *after, size_t streams, int64_t most) {
-    size_t found = 0, start = call->out->len;
-    struct buf *out = call->out, parts = {0};
-    for (size_t i = 0; i < streams; i++) {
+    struct part {
         struct stream s;
+        uint64_t first, end;
+    } *parts = mem_zero(streams, sizeof *parts);
+    size_t found = 0, start = call->out->len;
+    uint64_t bytes = 0; /* all is measured first, since a stream may be named many times */
+    bool fits = true;
+    for (size_t i = 0; i < streams && fits; i++) {
+        struct part *p = &parts[i];
         struct stream_id from = after[i];
-        if (!next_id(&from) || !open_stream(call, keys[i], &s)) continue;
-        uint64_t first = entries_below(&s, from), end = most && s.length - first > (uint64_t)most ? first + (uint64_t)most : s.length;
-        if (first == end) continue;
-        found++;
-        call->out = &parts;
-        resp_name(&parts, keys[i]);
-        reply_entries(call, &s, first, end, false);
-        call->out = out;
+        if (!next_id(&from) || !open_stream(call, keys[i], &p->s)) continue;
+        p->first = entries_below(&p->s, from);
+        p->end = most && p->s.length - p->first > (uint64_t)most ? p->first + (uint64_t)most : p->s.length;
+        found += p->first < p->end;
+        for (uint64_t at = p->first; at < p->end; at++) bytes += entry_reply_bytes(&p->s, at);
+        fits = !call_would_exceed(call, start, bytes);
     }
-    if (found) resp_named(out, found);
-    buf_put_bytes(out, buf_bytes(&parts));
-    buf_fini(&parts);
-    call_exceeds(call, start);
+    if (found && fits) resp_named(call->out, found);
+    for (const struct part *p = parts; p < parts + streams && fits; p++) {
+        if (p->first == p->end) continue;
+        resp_name(call->out, keys[p - parts]);
+        resp_array(call->out, (size_t)(p->end - p->first));
+        for (uint64_t at = p->first; at < p->end; at++) reply_entry(call, &p->s, at);
+        fits = !call_exceeds(call, start);
+    }
+    mem_free(parts);
     return found;
 }
 

@@ -53,6 +53,7 @@ struct bytes print_id(struct stream_id id, char text[ID_TEXT_MAX]);
 
 void reply_id(struct buf *out, struct stream_id id);
 void reply_entry(struct call *call, const struct stream *s, uint64_t index);
+uint64_t entry_reply_bytes(const struct stream *s, uint64_t index); /* reply_entry appends at least so many */
 /* Replies with entries from..to-1, the last one first if `back`. */
 void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back);
 /* A name and its value, for XINFO. */

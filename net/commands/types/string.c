@@ -21,13 +21,27 @@ static void cmd_strlen(struct call *call) {
     if (call_expects(call, &place, KEY_STRING)) resp_integer(call->out, (int64_t)place_text(&place, &scratch).len);
 }
 
+/* The lengths of the strings in the keys from argv[from] on. */
+static uint64_t text_bytes(const struct call *call, size_t from) {
+    uint64_t bytes = 0;
+    for (size_t i = from; i < call->argc; i++) {
+        struct scratch scratch;
+        struct place place = call_locate(call, call->argv[i]);
+        call_place_again(call, &place);
+        if (place.type == KEY_STRING) bytes += place_text(&place, &scratch).len;
+    }
+    return bytes;
+}
+
 static void cmd_mget(struct call *call) {
     size_t start = call->out->len;
     resp_array(call->out, call->argc - 1);
     for (size_t i = 1; i < call->argc && !call_exceeds(call, start); i++) {
         struct place place = call_place(call, call->argv[i]);
+        size_t part = call->out->len;
         if (place.type != KEY_STRING) place.key = NULL;
         reply_text(call, &place);
+        if (call_grew_long(call, start, part) && call_would_exceed(call, start, text_bytes(call, i + 1))) return;
     }
 }
 
