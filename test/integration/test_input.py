@@ -184,6 +184,7 @@ def test_a_group_that_reads_one_stream_many_times_gets_what_fits(node):
 def test_errors_of_scripts_leave_metrics_info_and_the_log_well_formed(node):
     connection = connect(node)
     codes = [b'{"a":1}', b"back\\", b"\xff\xfe", b"\\xff\\xfe", "ü".encode() * 40, b"a:b", b"#1", b"\x7f"]
+    ask(connection, ["CONFIG", "RESETSTAT"])
     for code in codes:
         ask(connection, ["EVAL", "redis.log(redis.LOG_WARNING, 'a\\nforged') return {err = ARGV[1] .. ' text'}", 0, code])
     series = [line for line in get(node.http[0], "/metrics")[2].splitlines() if not line.startswith("#")]
@@ -194,3 +195,30 @@ def test_errors_of_scripts_leave_metrics_info_and_the_log_well_formed(node):
     lines = ask(connection, ["INFO", "errorstats"])[0].decode().split("\r\n")[1:]
     assert sum(bool(re.fullmatch(r"errorstat_[^:]+:count=1", line)) for line in lines) == len(codes)
     assert "a?forged" in node.nodes[0].output()
+
+
+def test_passwords_reach_neither_slowlog_nor_monitor_nor_the_log(node):
+    secret = "hunter2"
+    migrate = ["MIGRATE", "127.0.0.1", node.ports[0], "k", 0, 1]
+    commands = [["AUTH", secret], ["AUTH", "me", secret], ["AUTH", "me", secret, secret], ["HELLO", 2, "AUTH", "me", secret],
+                ["HELLO", 2, "AUTH", secret], [*migrate, "AUTH", secret], [*migrate, "COPY", "auth2", "me", secret],
+                ["ACL", "SETUSER", "me", "on", ">" + secret], ["ACL", "DRYRUN", "default", "AUTH", secret],
+                ["COMMAND", "GETKEYS", *migrate, "AUTH", secret], ["COMMAND", "GETKEYSANDFLAGS", *migrate, "AUTH", secret],
+                ["CONFIG", "SET", "masterauth", secret], ["CONFIG", "SET", "object-store-secret-access-key", secret],
+                ["CONFIG", "SET", "timeout", "requirepass", secret], ["CONFIG", "SET", "requirepass", secret, "no-such", 1]]
+    connection, monitor = connect(node), connect(node)
+    ask(connection, ["CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 1000, "loglevel", "debug"])
+    ask(monitor, ["MONITOR"])
+    slow = "for i = 1, 3000000 do end "  # such a script moves to a thread of its own
+    for command in commands:
+        replies = ask(connection, command, ["MULTI"], command, ["EXEC"], ["EVAL", "return redis.pcall(unpack(ARGV))", 0, *command])
+        assert secret not in repr(replies)
+    ask(connection, ["EVAL", slow + f"redis.pcall('auth', '{secret}')", 0], ["AUTHH", secret], ["ACL", "SETUSR", secret], ["ECHO", "end"])
+    seen = b""
+    while b'"end"' not in seen:
+        seen += monitor.read_response()
+    slowlog = [entry[3] for entry in ask(connection, ["SLOWLOG", "GET", -1])[0]]
+    assert [b"ACL", b"SETUSER", *[b"(redacted)"] * 3] in slowlog
+    assert b'"k" "0" "1" "AUTH" "(redacted)"' in seen
+    for text in (seen, slowlog, node.nodes[0].output(), get(node.http[0], "/state.json")[2], ask(connection, ["INFO", "everything"])):
+        assert secret not in repr(text)

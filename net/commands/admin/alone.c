@@ -6,6 +6,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/traits.h"
+#include "net/commands/engine/secrets.h"
 #include "net/options.h"
 
 /* -------------------------------------------------------- replicas, clusters */
@@ -271,7 +272,7 @@ static const struct command rows[] = {
     {"migrate", no_migration, -6, COMMAND_WRITE | COMMAND_CLIENT, USES("RW access delete 3;RW access delete incomplete KEYS+-2:-1,1,0"),
      "@keyspace @dangerous nondeterministic_output",
      "host port key destination-db timeout [COPY] [REPLACE] [AUTH password] [AUTH2 username password] [KEYS key [key ...]]", "2.6.0", "O(1)",
-     "Always an error: DUMP and RESTORE copy keys"},
+     "Always an error: DUMP and RESTORE copy keys", .is_secret = secret_remote_login},
     {"sync", no_stream, 1, REFUSED, NO_KEYS, "no_async_loading no_multi -loading", "", "1.0.0", "O(1)",
      "Always an error: Redis cannot be a replica of this node"},
     {"psync", no_stream, -3, REFUSED, NO_KEYS, "no_async_loading no_multi -loading", "replicationid offset [arg ...]", "2.8.0", "O(1)",
@@ -292,7 +293,7 @@ static const struct command rows[] = {
     {"acl|deluser", acl_deluser, -3, REFUSED, NO_KEYS, "stale", "username [username ...]", "6.0.0", "O(1)",
      "Removes nobody: there is one user"},
     {"acl|dryrun", acl_dryrun, -4, REFUSED, NO_KEYS, "stale", "username command [arg [arg ...]]", "7.0.0", "O(1)",
-     "Check whether a user may run a command"},
+     "Check whether a user may run a command", .is_secret = secret_inner_command},
     {"acl|genpass", acl_genpass, -2, ALONE | COMMAND_NO_SCRIPT, NO_KEYS, "stale", "[bits]", "6.0.0", "O(1)", "Make a random password"},
     {"acl|getuser", acl_getuser, 3, REFUSED, NO_KEYS, "stale", "username", "6.0.0", "O(1)", "Describe a user"},
     {"acl|list", acl_list, 2, REFUSED, NO_KEYS, "stale", "", "6.0.0", "O(1)", "List the users and what they may do"},
@@ -301,7 +302,7 @@ static const struct command rows[] = {
      "List what users were not allowed to do: nothing"},
     {"acl|save", no_file, 2, REFUSED, NO_KEYS, "stale", "", "6.0.0", "O(1)", "Always an error: there is one user"},
     {"acl|setuser", one_user, -3, REFUSED, NO_KEYS, "stale", "username [rule [rule ...]]", "6.0.0", "O(1)",
-     "Always an error: there is one user"},
+     "Always an error: there is one user", .is_secret = secret_arguments},
     {"acl|users", acl_users, 2, REFUSED, NO_KEYS, "stale", "", "6.0.0", "O(1)", "List the names of users"},
     {"acl|whoami", acl_whoami, 2, ALONE | COMMAND_NO_SCRIPT, NO_KEYS, "stale", "", "6.0.0", "O(1)", "Get the name of the user of this connection"},
     COMMAND_HELP("acl", "stale"),

@@ -6,6 +6,7 @@
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/secrets.h"
 #include "net/options.h"
 
 /* A subscriber gets its PONG in the form of a message in RESP2. */
@@ -459,8 +460,8 @@ static const struct command rows[] = {
     {"reset", cmd_reset, 1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, NO_KEYS, "stale fast allow_busy", "", "6.2.0", "O(1)",
      "Reset the connection to its initial state"},
     {"hello", cmd_hello, -1, LOGIN, NO_KEYS, "stale fast allow_busy", "[protover [AUTH username password] [SETNAME clientname]]", "6.0.0",
-     "O(1)", "Choose the protocol, RESP2 or RESP3, and describe the server"},
-    {"auth", cmd_auth, -2, LOGIN, NO_KEYS, "stale fast allow_busy", "[username] password", "1.0.0", "O(1)", "Log in"},
+     "O(1)", "Choose the protocol, RESP2 or RESP3, and describe the server", .is_secret = secret_login},
+    {"auth", cmd_auth, -2, LOGIN, NO_KEYS, "stale fast allow_busy", "[username] password", "1.0.0", "O(1)", "Log in", .is_secret = secret_arguments},
     {"select", cmd_select, 2, COMMAND_SELECTS | COMMAND_READ | COMMAND_LOADING | COMMAND_CLIENT, NO_KEYS, "stale fast -readonly", "index", "1.0.0", "O(1)",
      "Select a database, whose keys are used from now on"},
     {"client", NULL, -2, CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "2.4.0", "Depends on subcommand.", "Manage connections"},

@@ -6,6 +6,7 @@
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/syntax.h"
 #include "net/commands/engine/traits.h"
+#include "net/commands/engine/secrets.h"
 #include "core/glob.h"
 
 static bool is_in(const struct command *family, const struct command *c) {
@@ -244,9 +245,9 @@ static const struct command rows[] = {
     {"command|docs", command_docs, -2, DESCRIBE, NO_KEYS, "stale -readonly @connection nondeterministic_output_order", "[command-name [command-name ...]]",
      "7.0.0", "O(N) for N commands", "Document commands: arguments, summary, since when"},
     {"command|getkeys", command_getkeys, -4, DESCRIBE, NO_KEYS, "stale -readonly @connection", "command arg [arg ...]", "2.8.13", "O(N) for N arguments",
-     "Find the keys in a whole command"},
+     "Find the keys in a whole command", .is_secret = secret_inner_command},
     {"command|getkeysandflags", command_getkeysandflags, -4, DESCRIBE, NO_KEYS, "stale -readonly @connection", "command arg [arg ...]", "7.0.0",
-     "O(N) for N arguments", "Find the keys in a whole command, and what it does to each"},
+     "O(N) for N arguments", "Find the keys in a whole command, and what it does to each", .is_secret = secret_inner_command},
     {"command|info", command_info, -2, DESCRIBE, NO_KEYS, "stale -readonly @connection nondeterministic_output_order", "[command-name [command-name ...]]",
      "2.8.13", "O(N) for N commands", "Describe commands: arity, flags, keys"},
     {"command|list", command_list, -2, DESCRIBE, NO_KEYS, "stale -readonly @connection nondeterministic_output_order",

@@ -6,6 +6,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/secrets.h"
 #include "core/glob.h"
 #include "net/metrics.h"
 #include "net/options.h"
@@ -235,7 +236,7 @@ static const struct command rows[] = {
     {"config|rewrite", config_rewrite_command, 2, CONFIG, NO_KEYS, "stale", "", "2.8.0", "O(1)",
      "Write the options to the file that the server was started with"},
     {"config|set", config_set_command, -4, CONFIG | COMMAND_ALONE, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded",
-     "parameter value [parameter value ...]", "2.0.0", "O(N) for N options", "Change options: all of them or none"},
+     "parameter value [parameter value ...]", "2.0.0", "O(N) for N options", "Change options: all of them or none", .is_secret = secret_options},
     COMMAND_HELP("config", "stale"),
     {"debug", NULL, -2, DEBUG | COMMAND_FAMILY | COMMAND_NO_SCRIPT, NO_KEYS, "admin noscript loading stale", "", "1.0.0", "Depends on subcommand.",
      "Tools for tests"},

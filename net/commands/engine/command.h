@@ -46,6 +46,7 @@ struct call {
     bool holds_every_shard; /* command_lock has locked all shards for a group */
     bool in_transaction;    /* EXEC runs it, or a script: it must not wait */
     bool in_script;
+    bool passes_secret;     /* its script has called a command with a password, which may stand in any of its own arguments */
     bool reads_only, is_full; /* its script may not write, or may not begin to add data */
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
     bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
@@ -106,6 +107,7 @@ struct command {
     const char *summary;
     /* The rest is optional. */
     void (*describe)(const struct call *call, struct description *d); /* adds what depends on options. The arity is right; nothing else need be */
+    bool (*is_secret)(const struct call *call, size_t i); /* a rule of secrets.h */
     struct event_names events;
     struct {
         const char *since, *instead;

@@ -9,6 +9,7 @@
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/gate.h"
 #include "net/commands/engine/holding.h"
+#include "net/commands/engine/secrets.h"
 #include "net/options.h"
 
 #define LOAD_US 500000 /* a library has so long to register its functions */
@@ -37,6 +38,7 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     struct call call = {.node = e->call->node, .command = c, .argv = argv, .argc = argc, .out = reply, .now_ms = e->call->now_ms,
                         .mono_us = e->call->mono_us, .session = s, .in_transaction = true, .in_script = true,
                         .database = (uint8_t)session_database(s), .reads_only = e->reads_only, .is_full = e->full && !e->holding.writes};
+    e->call->passes_secret |= secret_is_in(&call);
     if (gate_admit(&call) != GATE_RUN) return NULL;
     e->held = holding_add(&e->holding, &call);
     if (e->held == HELD) {
@@ -261,6 +263,7 @@ bool call_collects(struct call *call) {
         return true;
     }
     buf_put_bytes(call->out, buf_bytes(&j->out));
+    call->passes_secret = j->call.passes_secret;
     for (uint32_t i = 0; j->session.wrote && i < call->node->shard_count; i++)
         if (j->session.wrote[i / 64] >> (i % 64) & 1) session_wrote(s, i);
     return true;

@@ -7,6 +7,7 @@
 
 #include "net/clients/session.h"
 #include "net/commands/engine/traits.h"
+#include "net/commands/engine/secrets.h"
 #include "net/options.h"
 
 #define EXACT_US 1000
@@ -20,27 +21,10 @@ bool command_times_all(const struct host *h) {
 
 void command_begins(struct session *s) { s->timing.timed_us = clock_us(s->host->node); }
 
-static bool is_secret_option(struct bytes name) {
-    for (size_t i = 0; i < OPTION_COUNT; i++)
-        if (bytes_is(name, option_table[i].name)) return i == OPTION_REQUIREPASS || option_table[i].flags & CONFIG_SECRET;
-    return false;
-}
-
-/* The arguments that hold passwords are hidden. */
-static bool is_secret(const struct call *call, size_t i) {
-    const char *name = call->command->name;
-    if (!strcmp(name, "auth")) return i > 0;
-    if (!strcmp(name, "config|set")) return i > 2 && i % 2 && is_secret_option(call->argv[i - 1]);
-    if (strcmp(name, "hello") != 0) return false;
-    return (i > 1 && bytes_is(call->argv[i - 1], "auth")) || (i > 2 && bytes_is(call->argv[i - 2], "auth"));
-}
-
-static struct bytes shown(const struct call *call, size_t i) { return is_secret(call, i) ? bytes_str("(redacted)") : call->argv[i]; }
-
 static void add(const struct call *call, int64_t took_us) {
     struct session *s = call->session;
     struct bytes *argv = mem_alloc(call->argc * sizeof *argv);
-    for (size_t i = 0; i < call->argc; i++) argv[i] = shown(call, i);
+    for (size_t i = 0; i < call->argc; i++) argv[i] = secret_hidden(call, i);
     struct slow_command *entry = slow_command_new(argv, call->argc);
     entry->at_s = call->now_ms / 1000;
     entry->took_us = took_us;
@@ -72,7 +56,7 @@ static void tell_monitors(const struct call *call) {
                atomic_load(&call->session->database), call->session->peer);
     for (size_t i = 0; i < call->argc; i++) {
         buf_put_byte(&line, ' ');
-        put_quoted(&line, shown(call, i));
+        put_quoted(&line, secret_hidden(call, i));
     }
     buf_put_str(&line, "\r\n");
     monitors_tell(&call->session->host->monitors, buf_bytes(&line));
