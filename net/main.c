@@ -22,6 +22,7 @@
 #include "net/peers/replicator_nng.h"
 #include "net/resp/client.h"
 #include "net/server/clients.h"
+#include "net/server/tcp_posix.h"
 
 #define VERSION "0.1.0"
 #define CONFIG_FILE_BYTES_MAX (1u << 20)
@@ -374,6 +375,31 @@ static bool fit_clients(struct app *a) {
     return config_load_args(a->config, 2, args, &a->error) == STATUS_OK;
 }
 
+/* Where clients connect. Port 0 means any free one in the first row, and none in the others. */
+static const struct {
+    int port_option;
+    const struct protocol *protocol;
+    const struct connection_kind *kind;
+} doors[] = {
+    {OPTION_PORT, &resp_protocol, &tcp_kind},
+    {OPTION_MEMCACHED_PORT, &memcached_protocol, &tcp_kind},
+};
+#define DOORS (sizeof doors / sizeof *doors)
+
+/* Returns how many there are. *named gets their options, for an error. */
+static size_t list_listeners(const struct app *a, const char *bind, struct listener out[DOORS], struct buf *named) {
+    size_t count = 0;
+    for (size_t i = 0; i < DOORS; i++) {
+        uint16_t port = (uint16_t)config_integer(a->config, doors[i].port_option);
+        if (i && !port) continue;
+        out[count++] = (struct listener){.address = bind, .port = port, .protocol = doors[i].protocol, .kind = doors[i].kind,
+                                         .backlog = (int)config_integer(a->config, OPTION_TCP_BACKLOG),
+                                         .keepalive_s = (int)config_integer(a->config, OPTION_TCP_KEEPALIVE)};
+        buf_printf(named, "%s%s %u", i ? " or " : "", option_table[doors[i].port_option].name, port);
+    }
+    return count;
+}
+
 static bool open_clients(struct app *a) {
     char *bind = option_text(a, OPTION_BIND);
     struct host_ports ports = {.kill = port_kill, .shutdown = port_shutdown, .wake = port_wake, .rewrite = port_rewrite,
@@ -381,27 +407,24 @@ static bool open_clients(struct app *a) {
     jobs_init(&a->jobs, port_wake, a);
     host_init(&a->host, a->node, a->config, &ports);
     atomic_store(&a->host.loading, true);
+    struct listener listeners[DOORS];
+    struct buf why = {0}, named = {0};
     struct server_options options = {
-        .host = bind,
-        .port = (uint16_t)config_integer(a->config, OPTION_PORT),
-        .second_port = (uint16_t)config_integer(a->config, OPTION_MEMCACHED_PORT),
+        .listeners = listeners,
+        .listener_count = list_listeners(a, bind, listeners, &named),
         .threads = (int)config_integer(a->config, OPTION_THREADS),
-        .backlog = (int)config_integer(a->config, OPTION_TCP_BACKLOG),
         .clients_max = (size_t)config_integer(a->config, OPTION_MAXCLIENTS),
         .idle_ms = config_integer(a->config, OPTION_TIMEOUT) * 1000,
-        .keepalive_s = (int)config_integer(a->config, OPTION_TCP_KEEPALIVE),
         .query_bytes_max = a->host.limits.query_bytes_max,
         .out_bytes_max = a->host.out_bytes_max,
         .buffer_bytes_max = (size_t)config_integer(a->config, OPTION_MAXMEMORY_CLIENTS),
     };
-    struct buf why = {0};
-    enum status status = server_is_host(bind, &why) ? clients_open(&a->host, &resp_protocol, &memcached_protocol, &options, &a->clients) : STATUS_ERR_INVALID;
+    enum status status = tcp_is_host(bind, &why) ? clients_open(&a->host, &options, &a->clients) : STATUS_ERR_INVALID;
     if (why.len)
         buf_printf(&a->error, "bind: %.*s", (int)why.len, (char *)why.data);
-    else if (status != STATUS_OK && options.second_port)
-        buf_printf(&a->error, "cannot listen for clients on %s port %u or memcached-port %u: %s", bind, options.port, options.second_port, strerror(errno));
     else if (status != STATUS_OK)
-        buf_printf(&a->error, "cannot listen for clients on %s port %u: %s", bind, options.port, strerror(errno));
+        buf_printf(&a->error, "cannot listen for clients on %s %.*s: %s", bind, (int)named.len, (char *)named.data, strerror(errno));
+    buf_fini(&named);
     buf_fini(&why);
     mem_free(bind);
     return status == STATUS_OK;

@@ -1,18 +1,16 @@
-/* Serves clients on a port, in any protocol. Joins the connections of server.h with sessions, and lets other threads wake clients that
+/* Serves clients at the listeners of a table, in any protocol. Joins the connections of server.h with sessions, and lets other threads wake clients that
  * wait. */
 #ifndef ANNEAL_NET_SERVER_CLIENTS_H
 #define ANNEAL_NET_SERVER_CLIENTS_H
 
 #include "net/clients/session.h"
-#include "net/server/protocol.h"
 #include "net/server/server.h"
 
 struct clients;
 
-/* Starts to listen. host must outlive the clients. *out is set before the first client is served. `second` is the protocol of
- * options->second_port, or NULL. */
-enum status clients_open(struct host *host, const struct protocol *protocol, const struct protocol *second, const struct server_options *options,
-                         struct clients **out) MUST_CHECK;
+/* Starts to listen. host must outlive the clients. *out is set before the first client is served. The first
+ * listener's port is the one that the node names as its own. */
+enum status clients_open(struct host *host, const struct server_options *options, struct clients **out) MUST_CHECK;
 /* Closes all connections and stops listening. Other threads may still call clients_wake, and send messages, until clients_free. */
 void clients_stop(struct clients *c);
 void clients_free(struct clients *c);

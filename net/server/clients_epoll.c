@@ -28,7 +28,6 @@ struct thread {
 
 struct clients {
     struct host *host;
-    const struct protocol *protocols[2]; /* of the port, and of the second port */
     struct server *server;
     int thread_count;
     /* Number of threads that are in wake_thread now. They use the server, so it is stopped only when there are none. */
@@ -37,13 +36,6 @@ struct clients {
     atomic_uint parked;
     struct thread threads[];
 };
-
-static bool is_local(const char *peer) {
-    static const char *const prefixes[] = {"127.", "[::1]:", "[::ffff:127."};
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
-        if (strncmp(peer, prefixes[i], strlen(prefixes[i])) == 0) return true;
-    return false;
-}
 
 #define STRANGER_BYTES_MAX (64u << 10) /* requests and replies that may wait for a client that has not given the password */
 
@@ -110,18 +102,18 @@ static void come_back(struct client *client) {
 static void *on_open(void *app, struct connection *connection) {
     struct clients *c = app;
     struct client *client = mem_zero(1, sizeof *client);
-    const char *peer = connection_peer(connection);
+    const struct link *link = connection_link(connection);
     client->thread = &c->threads[connection_thread(connection)];
     client->connection = connection;
-    struct session *s = session_new(&client->thread->worker, connection_id(connection), peer, connection_local(connection), is_local(peer),
+    struct session *s = session_new(&client->thread->worker, connection_id(connection), link->peer, link->local, link->is_local,
                                     connection_out(connection));
     s->owner = client;
-    s->fd = connection_fd(connection);
+    s->fd = link->fd;
     s->takes_long = step_aside;
     s->turn_over = turn_over;
     s->turn_over_arg = connection;
     client->session = s;
-    client->protocol = c->protocols[connection_is_second(connection)];
+    client->protocol = link->listener->protocol;
     client->protocol_client = client->protocol->open(s);
     set_limit(client);
     if (s->closing && s->reword_error) s->reword_error(connection_out(connection), 0);
@@ -277,17 +269,11 @@ static void free_clients(struct clients *c) {
     mem_free(c);
 }
 
-enum status clients_open(struct host *host, const struct protocol *protocol, const struct protocol *second, const struct server_options *options,
-                         struct clients **out) {
+enum status clients_open(struct host *host, const struct server_options *options, struct clients **out) {
     static const struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close, .counted = on_counted, .woken = on_woken, .tick = on_tick,
                                           .batch_end = on_batch_end, .batch_done = on_batch_done};
     struct clients *c = mem_zero(1, sizeof *c + (size_t)options->threads * sizeof *c->threads);
     c->host = host;
-    struct server_options with_texts = *options;
-    c->protocols[0] = protocol;
-    c->protocols[1] = second;
-    with_texts.too_many[0] = protocol->too_many;
-    with_texts.too_many[1] = second ? second->too_many : NULL;
     c->thread_count = options->threads;
     for (int i = 0; i < options->threads; i++) {
         struct thread *t = &c->threads[i];
@@ -298,12 +284,12 @@ enum status clients_open(struct host *host, const struct protocol *protocol, con
         t->worker.outboxes.arg = t;
     }
     *out = c;
-    enum status status = server_open(&with_texts, &ops, c, &c->server);
+    enum status status = server_open(options, &ops, c, &c->server);
     if (status != STATUS_OK) {
         *out = NULL;
         free_clients(c);
     } else {
-        atomic_store(&host->port, server_port(c->server));
+        atomic_store(&host->port, server_port(c->server, 0));
     }
     return status;
 }
@@ -321,7 +307,7 @@ void clients_free(struct clients *c) {
     free_clients(c);
 }
 
-uint16_t clients_port(const struct clients *c) { return server_port(c->server); }
+uint16_t clients_port(const struct clients *c) { return server_port(c->server, 0); }
 
 size_t clients_buffer_bytes(const struct clients *c) { return server_buffer_bytes(c->server); }
 

@@ -1,5 +1,5 @@
-/* A protocol that clients speak. Each protocol has a folder, as net/resp, with one table of these functions. clients_open serves it on
- * a port. The functions are called in the thread of the client. */
+/* A protocol that clients speak. Each protocol has a folder, as net/resp, with one table of these functions. A listener names
+ * it (listener.h). The functions are called in the thread of the client. */
 #ifndef ANNEAL_NET_SERVER_PROTOCOL_H
 #define ANNEAL_NET_SERVER_PROTOCOL_H
 

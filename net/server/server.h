@@ -1,5 +1,5 @@
 /* Connections of clients: threads, sockets and buffers, without a protocol. The user of this file passes functions (struct server_ops),
- * which run the requests.
+ * which run the requests, and a table of listeners (listener.h).
  *
  * Each thread has an epoll set and its own connections. Whenever it wakes up, it does this:
  *
@@ -26,6 +26,7 @@
 
 #include "core/bytes.h"
 #include "core/status.h"
+#include "net/server/listener.h"
 
 struct server;
 struct connection;
@@ -59,17 +60,11 @@ struct server_ops {
 };
 
 struct server_options {
-    /* Numeric addresses, separated by spaces: "127.0.0.1 -::1". One that begins with '-' is left out if this machine does not have it. "*" is every
-     * IPv4 address, "::" or "::*" every IPv6 address. NULL: "*" */
-    const char *host;
-    uint16_t port;    /* 0: any free one, which server_port returns */
-    uint16_t second_port; /* on the same addresses, for another protocol; 0: there is none */
-    const char *too_many[2]; /* for each port: the reply to a client that exceeds clients_max; may be NULL */
+    const struct listener *listeners; /* at least one; they are copied */
+    size_t listener_count;
     int threads;      /* 1 to SERVER_THREADS_MAX */
-    int backlog;
     size_t clients_max;
     int64_t idle_ms;       /* 0: never */
-    int keepalive_s;       /* 0: none */
     size_t query_bytes_max;
     size_t out_bytes_max;    /* replies that wait for one client */
     size_t buffer_bytes_max; /* requests and replies that wait, of all clients together; 0: no limit */
@@ -77,15 +72,12 @@ struct server_options {
 };
 
 #define SERVER_THREADS_MAX 128
-#define SERVER_ADDRESSES_MAX 16
 #define SERVER_TURN_BYTES (64u << 10)
 
-/* Checks a list of addresses. Returns false if one is not numeric, or if there are none or too many, and explains it in *error. */
-MUST_CHECK bool server_is_host(const char *host, struct buf *error);
 /* Listens and starts the threads. ops is copied, and may use *out, which is set before the first thread runs. *out is NULL on failure. */
 MUST_CHECK enum status server_open(const struct server_options *options, const struct server_ops *ops, void *app,
                                    struct server **out);
-uint16_t server_port(const struct server *s);
+uint16_t server_port(const struct server *s, size_t listener); /* by its place in the table */
 size_t server_clients(const struct server *s);    /* any thread */
 /* What all connections have read and written so far: bytes, and how often. Any thread. */
 struct server_traffic {
@@ -103,10 +95,8 @@ MUST_CHECK bool server_kill(struct server *s, uint64_t id);
 void server_stop(struct server **s);
 
 uint64_t connection_id(const struct connection *c); /* never reused, never 0 */
-bool connection_is_second(const struct connection *c); /* it came to second_port */
+const struct link *connection_link(const struct connection *c); /* its listener, socket and addresses */
 int connection_thread(const struct connection *c);
-const char *connection_peer(const struct connection *c);  /* "10.0.0.1:4711" */
-const char *connection_local(const struct connection *c); /* the server's address, as the client sees it */
 /* Makes the next ops.tick of this thread come within so many milliseconds. */
 void connection_tick_within(struct connection *c, int64_t ms);
 /* Returns the buffer for replies, to append some outside of ops.data. They are sent soon. */
@@ -121,7 +111,6 @@ void connection_limit_replies(struct connection *c, size_t hard, size_t soft, in
 void connection_never_evict(struct connection *c, bool never);
 /* If `never` is true, idle_ms does not close this connection. */
 void connection_never_idle(struct connection *c, bool never);
-int connection_fd(const struct connection *c);
 /* Says how many bytes of requests the session keeps for later. They count as part of the connection's buffers. */
 void connection_keeps(struct connection *c, size_t bytes);
 /* For ops.data: true if it must return before it runs another request. */

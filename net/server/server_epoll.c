@@ -15,7 +15,8 @@
  *
  *     live        checked from the front for clients that were idle for too long
  *     lingering   connections that only wait for their client to read replies: they are full (server.h), about to close, or the
- *                 client has closed its side. Checked from the front for clients that stopped reading
+ *                 client has closed its side. Checked from the front for clients that stopped reading. A connection is here during its
+ *                 handshake, too
  *
  * Requests that have to wait, because the turn is over or the connection is paused, stay in `query`. They are still served if the
  * client closes its side after it sent them. `handled` bytes in front of them are done with. They are not removed at every turn, since
@@ -24,20 +25,13 @@
 #define _GNU_SOURCE /* accept4 */
 #include "net/server/server.h"
 
-#include <arpa/inet.h>
 #include <assert.h>
 #include <errno.h>
-#include <linux/sockios.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
-#include <sys/ioctl.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "core/clock_posix.h"
@@ -77,23 +71,22 @@ struct connection {
     struct connection_bytes counted; /* `memory` is this connection's part of server.buffer_bytes */
     enum connection_end why;
     int unacked; /* for lingering connections: bytes that the client's side had not acknowledged at the last check */
-    int fd;
     uint32_t interest;
     bool dirty, resumed, paused, closing, doomed;
-    bool never_evicted, never_idle, second;
+    bool never_evicted, never_idle;
+    bool shaking; /* its handshake is not done, so it has no session */
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
     bool ended; /* the client has closed its side */
     bool ends;  /* it is paused, and closes when the client closes its side */
-    char peer[INET6_ADDRSTRLEN + 10], local[INET6_ADDRSTRLEN + 10];
+    const struct connection_kind *kind;
+    struct link link;
 };
 
 /* A new socket, on its way to its thread. */
 struct accepted {
-    int fd;
-    bool second; /* it came to second_port */
+    struct link link;
     uint64_t id;
-    struct sockaddr_storage peer;
 };
 
 struct thread {
@@ -122,10 +115,11 @@ struct server {
     struct server_options options;
     struct server_ops ops;
     void *app;
-    int listeners[2 * SERVER_ADDRESSES_MAX], listener_count;
-    int first_count; /* the listeners behind so many are those of second_port */
-    bool listening; /* the listeners are in the epoll set of thread 0 */
-    uint16_t port;
+    struct port {
+        struct listener listener;
+        struct buf fds; /* array of int: its sockets */
+    } *ports;           /* one for each listener */
+    bool listening; /* their sockets are in the epoll set of thread 0 */
     uint64_t sequence;
     atomic_size_t clients;
     _Atomic uint64_t rejected;
@@ -188,48 +182,33 @@ static void doom(struct connection *c) {
 }
 
 static void set_interest(struct connection *c) {
-    uint32_t want = c->closing || c->paused || c->full || c->ended ? 0 : EPOLLIN;
+    uint32_t want = c->closing || c->paused || c->full || c->ended ? 0 : c->link.wants_write ? EPOLLOUT : EPOLLIN;
     if (c->sent < c->out.len) want |= EPOLLOUT;
     if (c->ends) want |= EPOLLRDHUP;
     if (want == c->interest) return;
     struct epoll_event e = {.events = want, .data.ptr = c};
-    if (epoll_ctl(c->thread->epoll, EPOLL_CTL_MOD, c->fd, &e) < 0) c->doomed = true;
+    if (epoll_ctl(c->thread->epoll, EPOLL_CTL_MOD, c->link.fd, &e) < 0) c->doomed = true;
     else c->interest = want;
 }
 
-static void format_address(const struct sockaddr_storage *from, char *out, size_t size) {
-    char text[INET6_ADDRSTRLEN] = "?";
-    if (from->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *a = (const struct sockaddr_in6 *)from;
-        inet_ntop(AF_INET6, &a->sin6_addr, text, sizeof text);
-        snprintf(out, size, "[%s]:%u", text, (unsigned)ntohs(a->sin6_port));
-    } else {
-        const struct sockaddr_in *a = (const struct sockaddr_in *)from;
-        inet_ntop(AF_INET, &a->sin_addr, text, sizeof text);
-        snprintf(out, size, "%s:%u", text, (unsigned)ntohs(a->sin_port));
-    }
+static void shake_hands(struct connection *c) {
+    struct server *s = c->thread->server;
+    enum handshake step = c->kind->handshake(&c->link);
+    c->shaking = step != HANDSHAKE_DONE;
+    c->doomed = step == HANDSHAKE_FAILED;
+    make_dirty(c);
+    if (!c->shaking) c->session = s->ops.open(s->app, c);
 }
 
 static void add_connection(struct thread *t, const struct accepted *a) {
     struct connection *c = mem_zero(1, sizeof *c);
-    *c = (struct connection){.thread = t, .fd = a->fd, .id = a->id, .second = a->second, .active_ms = t->now_ms, .interest = EPOLLIN,
+    *c = (struct connection){.thread = t, .kind = a->link.listener->kind, .link = a->link, .id = a->id, .active_ms = t->now_ms, .interest = EPOLLIN,
                              .bytes_max = SIZE_MAX, .out_max = t->server->options.out_bytes_max, .soft_max = SIZE_MAX};
-    struct sockaddr_storage local = {0};
-    socklen_t len = sizeof local;
-    (void)!getsockname(a->fd, (struct sockaddr *)&local, &len); /* fails if the client is gone already: the address is 0.0.0.0:0 then */
-    format_address(&a->peer, c->peer, sizeof c->peer);
-    format_address(&local, c->local, sizeof c->local);
     list_append(&t->live, c);
-    c->session = t->server->ops.open(t->server->app, c);
+    if (c->kind->handshake) shake_hands(c);
+    else c->session = t->server->ops.open(t->server->app, c);
     struct epoll_event e = {.events = EPOLLIN, .data.ptr = c};
-    if (epoll_ctl(t->epoll, EPOLL_CTL_ADD, c->fd, &e) < 0) doom(c);
-}
-
-/* If replies are left, the connection ends in a reset: the client then notices that they are incomplete, and the kernel frees its buffer. */
-static void close_socket(struct connection *c) {
-    static const struct linger reset = {.l_onoff = 1, .l_linger = 0};
-    if (c->sent < c->out.len) setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
-    close(c->fd);
+    if (epoll_ctl(t->epoll, EPOLL_CTL_ADD, c->link.fd, &e) < 0) doom(c);
 }
 
 static void unlist_resumed(struct connection *c) {
@@ -241,46 +220,39 @@ static void unlist_resumed(struct connection *c) {
 
 static void destroy(struct connection *c) {
     struct server *s = c->thread->server;
-    if (s->ops.close) s->ops.close(c->session, c->why);
+    if (s->ops.close && !c->shaking) s->ops.close(c->session, c->why);
     atomic_fetch_sub(&s->buffer_bytes, c->counted.memory);
     if (c->resumed) unlist_resumed(c);
     list_remove(c);
     if (c->over_ms) c->thread->over--;
-    close_socket(c);
+    c->kind->close(&c->link, c->sent < c->out.len);
     buf_fini(&c->query);
     buf_fini(&c->out);
     mem_free(c);
     atomic_fetch_sub(&s->clients, 1);
 }
 
+static int fd_at(const struct port *p, size_t i) { return i < p->fds.len / sizeof(int) ? ((const int *)(const void *)p->fds.data)[i] : -1; }
+
 static void listen_on(struct server *s, bool on) {
     struct epoll_event e = {.events = EPOLLIN, .data.ptr = s};
     if (on == s->listening) return;
-    for (int i = 0; i < s->listener_count; i++) /* fails for one that is there already, since adding another failed the last time */
-        if (epoll_ctl(s->threads[0].epoll, on ? EPOLL_CTL_ADD : EPOLL_CTL_DEL, s->listeners[i], &e) && errno != EEXIST) return;
+    for (const struct port *p = s->ports; p < s->ports + s->options.listener_count; p++)
+        for (size_t i = 0; fd_at(p, i) >= 0; i++) /* fails for one that is there already, since adding another failed the last time */
+            if (epoll_ctl(s->threads[0].epoll, on ? EPOLL_CTL_ADD : EPOLL_CTL_DEL, fd_at(p, i), &e) && errno != EEXIST) return;
     s->listening = on;
 }
 
-static void set_socket_options(const struct server *s, int fd) {
-    int one = 1, seconds = s->options.keepalive_s, step = seconds / 3 > 0 ? seconds / 3 : 1, probes = 3;
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    if (seconds <= 0) return;
-    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &step, sizeof step);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
-}
-
 static void assign_thread(struct server *s, struct accepted *a) {
-    const char *too_many = s->options.too_many[a->second];
+    const struct connection_kind *kind = a->link.listener->kind;
+    const struct protocol *protocol = a->link.listener->protocol;
     if (atomic_load(&s->clients) >= s->options.clients_max) {
-        if (too_many) (void)!send(a->fd, too_many, strlen(too_many), MSG_NOSIGNAL | MSG_DONTWAIT);
-        close(a->fd);
+        if (protocol && protocol->too_many && !kind->handshake) kind->write(&a->link, protocol->too_many, strlen(protocol->too_many));
+        kind->close(&a->link, false);
         atomic_fetch_add(&s->rejected, 1);
         return;
     }
     atomic_fetch_add(&s->clients, 1);
-    set_socket_options(s, a->fd);
     a->id = s->sequence++ + (uint64_t)s->options.threads; /* never 0 */
     struct thread *t = &s->threads[a->id % (uint64_t)s->options.threads];
     if (t->index == 0) {
@@ -293,12 +265,13 @@ static void assign_thread(struct server *s, struct accepted *a) {
     ring(t);
 }
 
-static void accept_some(struct server *s, int listener, bool second) {
+static void accept_some(struct server *s, const struct listener *listener, int fd) {
     for (int i = 0; i < 128; i++) {
-        struct accepted a = {.second = second};
-        socklen_t len = sizeof a.peer;
-        a.fd = accept4(listener, (struct sockaddr *)&a.peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (a.fd >= 0) {
+        struct sockaddr_storage peer;
+        socklen_t len = sizeof peer;
+        struct accepted a = {.link = {.listener = listener, .fd = accept4(fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC)}};
+        if (a.link.fd >= 0) {
+            listener->kind->open(&a.link, &peer);
             assign_thread(s, &a);
             continue;
         }
@@ -309,7 +282,8 @@ static void accept_some(struct server *s, int listener, bool second) {
 }
 
 static void accept_all(struct server *s) {
-    for (int i = 0; i < s->listener_count; i++) accept_some(s, s->listeners[i], i >= s->first_count);
+    for (const struct port *p = s->ports; p < s->ports + s->options.listener_count; p++)
+        for (size_t i = 0; fd_at(p, i) >= 0; i++) accept_some(s, &p->listener, fd_at(p, i));
 }
 
 static void resume_later(struct connection *c) {
@@ -372,12 +346,18 @@ static void end_of_input(struct connection *c) {
     if (!c->held && !c->paused && !c->resumed) c->closing = true;
 }
 
+static bool may_read(const struct connection *c) { return !c->doomed && !c->paused && !c->full && !c->resumed && !c->closing && !c->ended; }
+
+/* Bytes in a buffer of the kind cause no event, so the connection is resumed for them. */
+static bool has_pending(const struct connection *c) { return c->kind->pending && may_read(c) && c->kind->pending(&c->link); }
+
 static void receive(struct connection *c) {
     struct buf *query = c->query.len || c->held ? &c->query : &c->thread->query;
     buf_reserve(query, query == &c->query ? READ_BYTES / 4 : READ_BYTES);
-    ssize_t n = recv(c->fd, query->data + query->len, query->cap - query->len, 0);
+    ssize_t n = c->kind->read(&c->link, query->data + query->len, query->cap - query->len);
     if (n < 0) {
-        if (errno != EAGAIN && errno != EINTR) doom(c);
+        if (errno != EAGAIN && errno != EINTR) c->doomed = true;
+        make_dirty(c); /* wants_write may have changed */
     } else if (n == 0) {
         end_of_input(c);
     } else {
@@ -403,7 +383,7 @@ static void recycle_out(struct connection *c) {
 }
 
 static void send_some(struct connection *c) {
-    ssize_t n = send(c->fd, c->out.data + c->sent, c->out.len - c->sent, MSG_NOSIGNAL);
+    ssize_t n = c->kind->write(&c->link, c->out.data + c->sent, c->out.len - c->sent);
     if (n > 0) {
         c->sent += (size_t)n;
         add_to(&c->thread->sent, n);
@@ -412,12 +392,6 @@ static void send_some(struct connection *c) {
     } else if (n < 0 && errno != EAGAIN && errno != EINTR) {
         c->doomed = true;
     }
-}
-
-/* Returns how many bytes the kernel has taken and the client's side has not acknowledged. */
-static int unacked(const struct connection *c) {
-    int bytes = 0;
-    return ioctl(c->fd, SIOCOUTQ, &bytes) < 0 ? 0 : bytes;
 }
 
 static void count_buffers(struct connection *c) {
@@ -463,8 +437,16 @@ static void transmit(struct connection *c) {
     }
     c->full = is_full(c);
     count_buffers(c);
+    if (has_pending(c)) resume_later(c);
     move(c, c->full || ((c->closing || c->ended) && c->out.len) ? &c->thread->lingering : &c->thread->live);
-    if (c->in == &c->thread->lingering) c->unacked = unacked(c);
+    if (c->in == &c->thread->lingering) c->unacked = c->kind->unacked(&c->link);
+    set_interest(c);
+}
+
+/* Its time does not begin anew with each step, and no request waits yet. */
+static void await_handshake(struct connection *c) {
+    c->doomed = c->closing;
+    move(c, &c->thread->lingering);
     set_interest(c);
 }
 
@@ -472,7 +454,7 @@ static void flush(struct thread *t) {
     while (t->dirty) {
         struct connection *c = t->dirty;
         t->dirty = c->dirty_next;
-        if (!c->doomed) transmit(c);
+        if (!c->doomed) (c->shaking ? await_handshake : transmit)(c);
         c->dirty = false; /* only now, or transmit would add it to the list again */
         if (c->doomed) destroy(c);
     }
@@ -482,8 +464,10 @@ static void event(struct connection *c, uint32_t events) {
     if (c->doomed) return;
     if (events & (EPOLLERR | EPOLLHUP) || (events & EPOLLRDHUP && c->ends)) {
         doom(c);
+    } else if (c->shaking) {
+        shake_hands(c);
     } else {
-        if (events & EPOLLIN && !c->paused && !c->full && !c->resumed && !c->closing && !c->ended) receive(c);
+        if (events & (c->link.wants_write ? EPOLLOUT : EPOLLIN) && may_read(c)) receive(c);
         if (events & EPOLLOUT) make_dirty(c);
     }
 }
@@ -543,7 +527,7 @@ static int64_t linger_ms(const struct server *s) { return s->options.linger_ms ?
  * that reads slowly shows only in how full that buffer is. */
 static bool is_reading(struct connection *c) {
     int before = c->unacked;
-    c->unacked = unacked(c);
+    c->unacked = c->kind->unacked(&c->link);
     if (c->unacked >= before) return false;
     mark_active(c);
     return true;
@@ -598,9 +582,10 @@ static void tick(struct thread *t) {
 static void resume(struct connection *c) {
     c->resumed = false;
     make_dirty(c);
-    if (c->doomed || c->closing || c->paused || c->held) return;
-    if (c->query.len) handle(c, &c->query);
+    if (c->doomed || c->closing || c->paused) return;
+    if (c->query.len && !c->held) handle(c, &c->query);
     if (c->ended) end_of_input(c);
+    if (has_pending(c)) receive(c);
 }
 
 static void resume_some(struct thread *t) {
@@ -699,7 +684,7 @@ static void detach(struct connection *c) {
     if (c->dirty) *at = c->dirty_next;
     c->dirty = false;
     list_remove(c);
-    epoll_ctl(t->epoll, EPOLL_CTL_DEL, c->fd, NULL);
+    epoll_ctl(t->epoll, EPOLL_CTL_DEL, c->link.fd, NULL);
     c->lent = t->query;
     t->query = (struct buf){0};
     t->aside++;
@@ -716,7 +701,7 @@ static void attach(struct connection *c) {
     c->active_ms = t->now_ms;
     list_append(c->in, c);
     make_dirty(c);
-    if (epoll_ctl(t->epoll, EPOLL_CTL_ADD, c->fd, &e) < 0) doom(c);
+    if (epoll_ctl(t->epoll, EPOLL_CTL_ADD, c->link.fd, &e) < 0) doom(c);
 }
 
 bool connection_step_aside(struct connection *c) {
@@ -737,86 +722,6 @@ void connection_come_back(struct connection *c) {
     attach(c);
 }
 
-/* One address of a list. */
-struct place {
-    struct sockaddr_storage at;
-    socklen_t len;
-    bool optional;
-};
-
-static bool read_place(const char *text, uint16_t port, struct place *out) {
-    *out = (struct place){.optional = *text == '-'};
-    struct sockaddr_in *four = (struct sockaddr_in *)&out->at;
-    struct sockaddr_in6 *six = (struct sockaddr_in6 *)&out->at;
-    text += out->optional;
-    if (inet_pton(AF_INET, strcmp(text, "*") ? text : "0.0.0.0", &four->sin_addr) == 1) {
-        out->at.ss_family = AF_INET;
-        four->sin_port = htons(port);
-        out->len = sizeof *four;
-    } else if (inet_pton(AF_INET6, strcmp(text, "::*") ? text : "::", &six->sin6_addr) == 1) {
-        out->at.ss_family = AF_INET6;
-        six->sin6_port = htons(port);
-        out->len = sizeof *six;
-    }
-    return out->len != 0;
-}
-
-/* Copies the next word of a list to `word`, cut to its size. Returns false at the end. */
-static bool next_address(const char **list, char *word, size_t size) {
-    *list += strspn(*list, " ");
-    size_t len = strcspn(*list, " ");
-    snprintf(word, size, "%.*s", (int)len, *list);
-    *list += len;
-    return len != 0;
-}
-
-bool server_is_host(const char *host, struct buf *error) {
-    char word[INET6_ADDRSTRLEN + 2];
-    struct place place;
-    int count = 0;
-    for (; next_address(&host, word, sizeof word); count++) {
-        if (read_place(word, 0, &place)) continue;
-        buf_printf(error, "'%s' is not a numeric address", word);
-        return false;
-    }
-    if (!count || count > SERVER_ADDRESSES_MAX) buf_printf(error, "there must be 1 to %d addresses", SERVER_ADDRESSES_MAX);
-    return count && count <= SERVER_ADDRESSES_MAX;
-}
-
-/* Returns -1 on failure, with errno. A socket for IPv6 takes no clients of IPv4, so that "0.0.0.0 ::" is possible. */
-static int listener_open(struct place *p, int backlog, uint16_t *port) {
-    int one = 1, fd = socket(p->at.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0) return -1;
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
-    if (p->at.ss_family == AF_INET6) setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one);
-    if (bind(fd, (struct sockaddr *)&p->at, p->len) || listen(fd, backlog > 0 ? backlog : 511) ||
-        getsockname(fd, (struct sockaddr *)&p->at, &p->len)) {
-        int why = errno;
-        close(fd);
-        errno = why;
-        return -1;
-    }
-    *port = ntohs(p->at.ss_family == AF_INET ? ((struct sockaddr_in *)&p->at)->sin_port : ((struct sockaddr_in6 *)&p->at)->sin6_port);
-    return fd;
-}
-
-/* Opens a listener for each address, all with the same port. */
-static bool listeners_open(struct server *s, uint16_t *port) {
-    const char *list = s->options.host ? s->options.host : "*";
-    char word[INET6_ADDRSTRLEN + 2];
-    int before = s->listener_count;
-    while (next_address(&list, word, sizeof word)) {
-        struct place place;
-        if (s->listener_count - before == SERVER_ADDRESSES_MAX || !read_place(word, *port, &place)) return false;
-        int fd = listener_open(&place, s->options.backlog, port);
-        if (fd >= 0)
-            s->listeners[s->listener_count++] = fd;
-        else if (!place.optional || (errno != EADDRNOTAVAIL && errno != EAFNOSUPPORT))
-            return false;
-    }
-    return s->listener_count > before;
-}
-
 static bool thread_init(struct server *s, int index) {
     struct thread *t = &s->threads[index];
     t->server = s;
@@ -834,7 +739,7 @@ static void thread_fini(struct thread *t) {
     for (size_t i = 0; i + sizeof(struct accepted) <= t->arrivals.len; i += sizeof(struct accepted)) {
         struct accepted a;
         memcpy(&a, t->arrivals.data + i, sizeof a);
-        close(a.fd);
+        a.link.listener->kind->close(&a.link, false);
     }
     buf_fini(&t->arrivals);
     buf_fini(&t->kills);
@@ -851,23 +756,29 @@ static void end(struct server *s, int made, int started) {
     for (int i = 0; i < started; i++) ring(&s->threads[i]);
     for (int i = 0; i < started; i++) succeed(&s->threads[i], true);
     for (int i = 0; i < made; i++) thread_fini(&s->threads[i]);
-    for (int i = 0; i < s->listener_count; i++) close(s->listeners[i]);
+    for (struct port *p = s->ports; p < s->ports + s->options.listener_count; p++) {
+        for (size_t i = 0; fd_at(p, i) >= 0; i++) close(fd_at(p, i));
+        buf_fini(&p->fds);
+    }
+    mem_free(s->ports);
     mem_free(s);
 }
 
 enum status server_open(const struct server_options *options, const struct server_ops *ops, void *app,
                         struct server **out) {
-    if (options->threads < 1 || options->threads > SERVER_THREADS_MAX) return STATUS_ERR_INVALID;
+    if (options->threads < 1 || options->threads > SERVER_THREADS_MAX || !options->listener_count) return STATUS_ERR_INVALID;
     struct server *s = mem_zero(1, sizeof *s + (size_t)options->threads * sizeof s->threads[0]);
     s->options = *options;
     s->ops = *ops;
     s->app = app;
     *out = s;
     int made = 0, started = 0;
-    s->port = options->port;
-    if (!listeners_open(s, &s->port)) goto fail;
-    s->first_count = s->listener_count;
-    if (options->second_port && !listeners_open(s, &s->options.second_port)) goto fail;
+    s->ports = mem_zero(options->listener_count, sizeof *s->ports);
+    for (size_t i = 0; i < options->listener_count; i++) {
+        struct port *p = &s->ports[i];
+        p->listener = options->listeners[i];
+        if (!p->listener.kind->listen(&p->listener, &p->fds)) goto fail;
+    }
     while (made < options->threads)
         if (!thread_init(s, made++)) goto fail;
     listen_on(s, true);
@@ -880,7 +791,7 @@ fail:
     return STATUS_ERR_IO;
 }
 
-uint16_t server_port(const struct server *s) { return s->port; }
+uint16_t server_port(const struct server *s, size_t listener) { return s->ports[listener].listener.port; }
 size_t server_clients(const struct server *s) { return atomic_load(&((struct server *)(uintptr_t)s)->clients); }
 
 uint64_t server_rejected(const struct server *s) { return atomic_load(&((struct server *)(uintptr_t)s)->rejected); }
@@ -920,10 +831,8 @@ void server_stop(struct server **s) {
 }
 
 uint64_t connection_id(const struct connection *c) { return c->id; }
-bool connection_is_second(const struct connection *c) { return c->second; }
+const struct link *connection_link(const struct connection *c) { return &c->link; }
 int connection_thread(const struct connection *c) { return c->thread->index; }
-const char *connection_peer(const struct connection *c) { return c->peer; }
-const char *connection_local(const struct connection *c) { return c->local; }
 
 void connection_tick_within(struct connection *c, int64_t ms) {
     struct thread *t = c->thread;
@@ -962,7 +871,6 @@ void connection_limit_replies(struct connection *c, size_t hard, size_t soft, in
 }
 void connection_never_evict(struct connection *c, bool never) { c->never_evicted = never; }
 void connection_never_idle(struct connection *c, bool never) { c->never_idle = never; }
-int connection_fd(const struct connection *c) { return c->fd; }
 void connection_keeps(struct connection *c, size_t bytes) { c->kept = bytes; }
 bool connection_turn_over(const struct connection *c) { return c->out.len > c->turn_end; }
 void connection_yield(struct connection *c) { resume_later(c); }

@@ -7,6 +7,7 @@
 
 #include "core/mem.h"
 #include "net/server/server.h"
+#include "net/server/tcp_posix.h"
 #include "net/resp/parser.h"
 
 static const struct request_limits limits = {.bulk_bytes_max = REQUEST_BULK_BYTES_MAX,
@@ -40,8 +41,8 @@ static bool on_data(void *session, struct connection *c, struct bytes *query, st
 
 int main(int argc, char **argv) {
     if (argc != 3) return 2;
-    struct server_options options = {.host = "127.0.0.1",
-                                     .port = (uint16_t)atoi(argv[1]),
+    struct server_options options = {.listeners = &(struct listener){.address = "127.0.0.1", .port = (uint16_t)atoi(argv[1]), .kind = &tcp_kind},
+                                     .listener_count = 1,
                                      .threads = 1,
                                      .clients_max = 1000,
                                      .query_bytes_max = 1 << 20,
@@ -49,7 +50,7 @@ int main(int argc, char **argv) {
     struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close};
     struct server *server;
     if (server_open(&options, &ops, NULL, &server) != STATUS_OK) return 1;
-    printf("%u\n", (unsigned)server_port(server));
+    printf("%u\n", (unsigned)server_port(server, 0));
     fflush(stdout);
     sleep((unsigned)atoi(argv[2]));
     server_stop(&server);

@@ -14,6 +14,7 @@
 #include "net/options.h"
 #include "net/resp/client.h"
 #include "net/server/clients.h"
+#include "test/unit/net_listen.h"
 
 static struct now real_now(void *self) {
     (void)self;
@@ -34,13 +35,13 @@ struct home {
 static void serve_protocol(struct home *p, const struct protocol *protocol) {
     struct node_config node = {.clock = {.now = real_now, .entropy = entropy}, .shards = 4, .cluster_name = "c", .node_id = 1,
                                .log_bytes_max = 1 << 20, .gossip = {GOSSIP_CONFIG_DEFAULT}};
-    struct server_options options = {.host = "127.0.0.1", .threads = 2, .clients_max = 100, .query_bytes_max = 1 << 20,
+    struct server_options options = {LISTEN_AT("127.0.0.1", .protocol = protocol), .threads = 2, .clients_max = 100, .query_bytes_max = 1 << 20,
                                      .out_bytes_max = 1 << 20, .linger_ms = 60000};
     p->config = config_new(option_table, OPTION_COUNT);
     p->node = node_new(&node);
     assert_int_equal(config_load_args(p->config, 2, (char *[]){"--client-output-buffer-limit", "1mb"}, &(struct buf){0}), STATUS_OK);
     host_init(&p->host, p->node, p->config, NULL);
-    assert_int_equal(clients_open(&p->host, protocol, NULL, &options, &p->clients), STATUS_OK);
+    assert_int_equal(clients_open(&p->host, &options, &p->clients), STATUS_OK);
 }
 
 static void serve(struct home *p) { serve_protocol(p, &resp_protocol); }

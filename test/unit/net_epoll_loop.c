@@ -4,6 +4,7 @@
 #include "net/memcached/client.h"
 #include "net/server/clients.h"
 #include "test/unit/net_home.h"
+#include "test/unit/net_listen.h"
 
 static struct server *server;
 static struct seen {
@@ -84,7 +85,8 @@ static void on_woken(void *app, int thread) { (void)app, (void)thread, wakes++; 
 static const struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close, .counted = on_counted, .tick = on_tick, .woken = on_woken};
 
 static struct server_options completed(struct server_options o) {
-    if (!o.host) o.host = "127.0.0.1";
+    static const struct listener loopback = TCP_AT("127.0.0.1", .protocol = &resp_protocol);
+    if (!o.listeners) o.listeners = &loopback, o.listener_count = 1;
     if (!o.threads) o.threads = 1;
     if (!o.clients_max) o.clients_max = 1000;
     if (!o.query_bytes_max) o.query_bytes_max = 1 << 20;
@@ -105,7 +107,7 @@ static void start_with(struct server_options o) {
 
 static struct caller call_from(const char *address) {
     int number = opened;
-    seen[number].caller = call_at(address, server_port(server));
+    seen[number].caller = call_at(address, server_port(server, 0));
     UNTIL((settle(), opened > number));
     return seen[number].caller;
 }
@@ -181,7 +183,7 @@ TEST(ticks_come_every_100_ms_or_when_asked_for) {
 TEST(sockets_have_the_options_that_redis_gives_them) {
     static const struct { int keepalive_s, step_s, backlog; } cases[] = {{0, 0, 0}, {2, 1, 7}, {90, 30, 1}};
     for (size_t i = 0; i < COUNT(cases); i++) {
-        start(.keepalive_s = cases[i].keepalive_s, .backlog = cases[i].backlog);
+        start(LISTEN_AT("127.0.0.1", .keepalive_s = cases[i].keepalive_s, .backlog = cases[i].backlog));
         int fd = call().far;
         assert_int_equal(listener_backlog, i ? cases[i].backlog : 511);
         assert_true(option_of(listener_fd, SOL_SOCKET, SO_REUSEADDR) && option_of(fd, IPPROTO_TCP, TCP_NODELAY));
@@ -205,14 +207,14 @@ static bool has_ipv6(void) {
 
 TEST(a_connection_knows_both_addresses) {
     char want[64];
-    start(.host = "* -::*");
+    start(LISTEN_AT("* -::*", .port = 0));
     for (int i = 0; i <= has_ipv6(); i++) {
         struct caller c = call_from(i ? "::1" : "127.0.0.2");
         snprintf(want, sizeof want, i ? "[::1]:%u" : "127.0.0.1:%u", port_of(c.fd));
-        assert_string_equal(connection_peer(seen[i].connection), want);
-        snprintf(want, sizeof want, i ? "[::1]:%u" : "127.0.0.2:%u", server_port(server));
-        assert_string_equal(connection_local(seen[i].connection), want);
-        assert_false(connection_is_second(seen[i].connection));
+        assert_string_equal(connection_link(seen[i].connection)->peer, want);
+        snprintf(want, sizeof want, i ? "[::1]:%u" : "127.0.0.2:%u", server_port(server, 0));
+        assert_string_equal(connection_link(seen[i].connection)->local, want);
+        assert_true(connection_link(seen[i].connection)->is_local);
     }
     stop();
 }
@@ -221,22 +223,22 @@ TEST(there_may_be_16_addresses) {
     char list[300] = "";
     struct buf error = {0};
     for (int i = 1; i <= 16; i++) sprintf(list + strlen(list), "127.0.0.%d ", i);
-    assert_true(server_is_host(list, &error));
+    assert_true(tcp_is_host(list, &error));
     assert_int_equal(error.len, 0);
-    start(.host = list, .port = reserve_port());
+    start(LISTEN_AT(list, .port = reserve_port()));
     stop();
     const char *const bad[] = {strcat(list, "127.0.0.17"), "127.0.0.1 -x", "127.0.0.1 -127.0.0.1"};
     for (size_t i = 0; i < COUNT(bad); i++) {
-        struct server_options o = completed((struct server_options){.host = bad[i]});
+        struct server_options o = completed((struct server_options){LISTEN_AT(bad[i], .port = 0)});
         assert_int_equal(server_open(&o, &ops, seen, &server), STATUS_ERR_IO);
     }
     fail_next("socket", EAFNOSUPPORT);
-    start(.host = "-::1 127.0.0.1");
+    start(LISTEN_AT("-::1 127.0.0.1", .port = 0));
     stop();
 }
 
 TEST(a_server_that_cannot_start_leaves_nothing_behind) {
-    struct server_options o = completed((struct server_options){.host = "127.0.0.77", .threads = 2, .second_port = reserve_port()});
+    struct server_options o = completed((struct server_options){LISTEN(TCP_AT("127.0.0.77", .port = 0), TCP_AT("127.0.0.77", .port = reserve_port())), .threads = 2});
     resources_before = resources();
     for (int step = 1; step <= 14; step++) {
         if (step == 11 || step == 12) continue; /* adding a listener to the epoll set is tried again later */
@@ -251,7 +253,7 @@ TEST(a_server_that_cannot_start_leaves_nothing_behind) {
     o.threads++;
     assert_int_equal(server_open(&o, &ops, seen, &server), STATUS_ERR_INVALID);
     fails_in = 9; /* adding the second listener */
-    start(.host = "127.0.0.1 127.0.0.2", .port = reserve_port());
+    start(LISTEN_AT("127.0.0.1 127.0.0.2", .port = reserve_port()));
     call_from("127.0.0.2");
     stop();
 }
@@ -260,7 +262,7 @@ TEST(without_free_files_new_clients_wait_for_the_next_tick) {
     static const int errors[] = {EMFILE, ENFILE, ENOBUFS, ENOMEM, EINTR, ECONNABORTED};
     start(0);
     for (int i = 0; i < 6; i++) {
-        seen[i].caller.fd = connect_to("127.0.0.1", server_port(server));
+        seen[i].caller.fd = connect_to("127.0.0.1", server_port(server, 0));
         await_file(listener_fd, POLLIN);
         fail_next("accept4", errors[i]);
         assert_int_equal(settle(), 1);
@@ -593,7 +595,7 @@ static void *stop_server(void *arg) { return server_stop(&server), arg; }
 TEST(a_server_that_stops_takes_no_new_clients_and_waits_a_while_for_slow_ones) {
     pthread_t stopper;
     start(.linger_ms = 1000);
-    uint16_t port = server_port(server);
+    uint16_t port = server_port(server, 0);
     call();
     struct caller quick = call_and_read_nothing("hard 5;big 10;"), slow = call_and_read_nothing("big 10;");
     assert_int_equal(pthread_create(&stopper, NULL, stop_server, NULL), 0);
@@ -620,7 +622,7 @@ static void serve_with(const char *options, struct server_options o) {
     o = completed(o);
     home = open_home(1, options);
     hold_loop(1);
-    assert_int_equal(clients_open(&home->host, &resp_protocol, &memcached_protocol, &o, &clients), STATUS_OK);
+    assert_int_equal(clients_open(&home->host, &o, &clients), STATUS_OK);
     settle();
     opened = 0;
 }
@@ -744,7 +746,8 @@ TEST(subscribers_have_limits_of_their_own) {
 
 TEST(a_client_too_many_is_told_so_in_its_protocol) {
     uint16_t second = reserve_port();
-    serve("", .clients_max = 1, .second_port = second);
+    serve("", .clients_max = 1,
+          LISTEN(TCP_AT("127.0.0.1", .protocol = &resp_protocol), TCP_AT("127.0.0.1", .port = second, .protocol = &memcached_protocol)));
     client_says("PING\n", "+PONG\r\n");
     hear(seen[opened++].caller = call_at("127.0.0.1", home->host.port), resp_protocol.too_many);
     hear(seen[opened++].caller = call_at("127.0.0.1", second), memcached_protocol.too_many);
@@ -756,8 +759,8 @@ TEST(a_client_too_many_is_told_so_in_its_protocol) {
     say(m, "get k\r\n");
     hear(m, "END\r\n");
     struct clients *others;
-    struct server_options taken = completed((struct server_options){.port = second});
-    assert_int_equal(clients_open(&home->host, &resp_protocol, NULL, &taken, &others), STATUS_ERR_IO);
+    struct server_options taken = completed((struct server_options){LISTEN_AT("127.0.0.1", .port = second)});
+    assert_int_equal(clients_open(&home->host, &taken, &others), STATUS_ERR_IO);
     assert_null(others);
     assert_null(home->host.worker_list->next);
     end();

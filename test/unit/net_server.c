@@ -25,6 +25,7 @@
 #include "core/clock_posix.h"
 #include "core/mem.h"
 #include "net/server/server.h"
+#include "test/unit/net_listen.h"
 
 #define WAITING 4096
 
@@ -147,7 +148,8 @@ static void start(struct server_options options) {
     static const struct server_ops ops = {
         .open = on_open, .data = on_data, .close = on_close, .tick = on_tick, .woken = on_woken};
     memset(&app, 0, sizeof app);
-    options.host = options.host ? options.host : "127.0.0.1";
+    static const struct listener loopback = TCP_AT("127.0.0.1", .port = 0);
+    if (!options.listeners) options.listeners = &loopback, options.listener_count = 1;
     if (!options.threads) options.threads = 1;
     if (!options.clients_max) options.clients_max = 10000;
     if (!options.query_bytes_max) options.query_bytes_max = 1 << 20;
@@ -164,7 +166,7 @@ static void stop(void) {
 static int64_t now_ms(void) { return os_mono_us() / 1000; }
 
 static int dial_at(uint32_t address, int receive_bytes) {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(server_port(server))};
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(server_port(server, 0))};
     at.sin_addr.s_addr = htonl(address);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_true(fd >= 0);
@@ -392,7 +394,7 @@ static void a_client_that_reads_slowly_is_not_idle(void **state) {
 
 static void one_client_too_many_is_told_so(void **state) {
     (void)state;
-    start((struct server_options){.clients_max = 2, .too_many = {"-ERR max number of clients reached\r\n"}});
+    start((struct server_options){.clients_max = 2, LISTEN_AT("127.0.0.1", .protocol = &(struct protocol){.too_many = "-ERR max number of clients reached\r\n"})});
     int a = dial(), b = dial();
     say(a, "PING\n"), expect(a, "+PONG\r\n");
     say(b, "PING\n"), expect(b, "+PONG\r\n");
@@ -684,9 +686,9 @@ static void other_frames_are_refused(void **state) {
     static const struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close};
     struct server *other = NULL;
     start((struct server_options){0});
-    struct server_options o = {.host = "127.0.0.1", .port = server_port(server), .threads = 1, .clients_max = 1};
+    struct server_options o = {LISTEN_AT("127.0.0.1", .port = server_port(server, 0)), .threads = 1, .clients_max = 1};
     assert_int_equal(server_open(&o, &ops, &app, &other), STATUS_ERR_IO);
-    o.host = "no address";
+    o.listeners = &(struct listener)TCP_AT("no address", .port = 0);
     assert_int_equal(server_open(&o, &ops, &app, &other), STATUS_ERR_IO);
     o.threads = 0;
     assert_int_equal(server_open(&o, &ops, &app, &other), STATUS_ERR_INVALID);
@@ -697,7 +699,7 @@ static void other_frames_are_refused(void **state) {
 /* 192.0.2.1 is an address for documentation, which no machine has. */
 static void clients_connect_to_each_address(void **state) {
     (void)state;
-    start((struct server_options){.host = "127.0.0.1 -192.0.2.1  127.0.0.2"});
+    start((struct server_options){LISTEN_AT("127.0.0.1 -192.0.2.1  127.0.0.2", .port = 0)});
     int one = dial(), two = dial_at(INADDR_LOOPBACK + 1, 0);
     say(one, "PING\r\n");
     say(two, "PING\r\n");
@@ -710,11 +712,11 @@ static void clients_connect_to_each_address(void **state) {
 
 static void a_missing_address_must_be_marked(void **state) {
     (void)state;
-    struct server_options o = {.host = "127.0.0.1 192.0.2.1", .threads = 1, .clients_max = 1};
+    struct server_options o = {LISTEN_AT("127.0.0.1 192.0.2.1", .port = 0), .threads = 1, .clients_max = 1};
     const struct server_ops ops = {.open = on_open, .data = on_data};
     struct server *other;
     assert_int_equal(server_open(&o, &ops, &app, &other), STATUS_ERR_IO);
-    o.host = "-192.0.2.1";
+    o.listeners = &(struct listener)TCP_AT("-192.0.2.1", .port = 0);
     assert_int_equal(server_open(&o, &ops, &app, &other), STATUS_ERR_IO);
 }
 
@@ -723,10 +725,10 @@ static void a_list_of_addresses_is_checked(void **state) {
     static const char *const good[] = {"127.0.0.1", "*", "* -::*", "::", " ::1  -10.0.0.1 "}, *const bad[] = {"", " ", "-", "localhost", "127.0.0.1 x", "127.0.0.1,::1",
         "* * * * * * * * * * * * * * * * *", "1111:1111:1111:1111:1111:1111:111.111.111.1111111"};
     struct buf error = {0};
-    for (size_t i = 0; i < sizeof good / sizeof *good; i++) assert_true(server_is_host(good[i], &error));
+    for (size_t i = 0; i < sizeof good / sizeof *good; i++) assert_true(tcp_is_host(good[i], &error));
     assert_int_equal(error.len, 0);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        assert_false(server_is_host(bad[i], &error));
+        assert_false(tcp_is_host(bad[i], &error));
         assert_true(error.len > 0);
         error.len = 0;
     }

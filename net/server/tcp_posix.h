@@ -1,0 +1,18 @@
+/* Plain TCP, as a kind of connection (listener.h).
+ *
+ * A listener's address is a list of numeric ones, separated by spaces: "127.0.0.1 -::1". One that begins with '-' is left out if this machine does
+ * not have it. "*" is every IPv4 address, "::" or "::*" every IPv6 address. */
+#ifndef ANNEAL_NET_SERVER_TCP_POSIX_H
+#define ANNEAL_NET_SERVER_TCP_POSIX_H
+
+#include "core/status.h"
+#include "net/server/listener.h"
+
+#define TCP_ADDRESSES_MAX 16
+
+extern const struct connection_kind tcp_kind;
+
+/* Checks a list of addresses. Returns false if one is not numeric, or if there are none or too many, and explains it in *error. */
+MUST_CHECK bool tcp_is_host(const char *host, struct buf *error);
+
+#endif
