@@ -13,6 +13,7 @@ struct client {
     void *protocol_client; /* what protocol->open returned */
     struct connection *connection;
     bool aside;       /* its request takes long, and another thread serves the others */
+    bool is_told;     /* it is in the list `waiting` */
     unsigned limited; /* by which limits of its host: see limit_replies */
     struct client *next_parked, **parked_at; /* parked_at points to the pointer that leads to this client; NULL: it is in no list */
 };
@@ -65,7 +66,8 @@ static void set_limit(struct client *client) {
 }
 
 static void list_add(struct client *client) {
-    struct client **list = client->session->wait.reason->is_told ? &client->thread->waiting : &client->thread->parked;
+    client->is_told = client->session->wait.reason->is_told;
+    struct client **list = client->is_told ? &client->thread->waiting : &client->thread->parked;
     client->next_parked = *list;
     client->parked_at = list;
     if (*list) (*list)->parked_at = &client->next_parked;
@@ -127,6 +129,14 @@ static void tick_when_due(struct client *client) {
     connection_tick_within(client->connection, left_us > 0 ? left_us / 1000 + 1 : 0);
 }
 
+/* The reason may change, as when BLPOP first waits for the end of CLIENT PAUSE. A client that has left must not take an item. */
+static void keep_parked(struct client *client) {
+    if (client->parked_at && client->is_told != client->session->wait.reason->is_told) list_drop(client);
+    if (!client->parked_at) list_add(client);
+    if (client->is_told) connection_close_with_client(client->connection);
+    tick_when_due(client);
+}
+
 static bool on_data(void *session, struct connection *connection, struct bytes *query, struct buf *out) {
     struct client *client = session;
     bool stays = client->protocol->data(client->protocol_client, query, out);
@@ -136,9 +146,7 @@ static bool on_data(void *session, struct connection *connection, struct bytes *
     if (client->session->yields) connection_yield(connection);
     if (stays && client->session->wait.parked) {
         connection_pause(connection);
-        if (client->session->wait.reason->is_told) connection_close_with_client(connection);
-        list_add(client);
-        tick_when_due(client);
+        keep_parked(client);
     }
     return stays;
 }
@@ -163,8 +171,7 @@ static bool retry(struct client *client) {
         connection_resume(client->connection);
         if (client->session->closing) connection_close_after_reply(client->connection);
     } else {
-        if (!client->parked_at) list_add(client);
-        tick_when_due(client);
+        keep_parked(client);
     }
     return !was_aside;
 }

@@ -211,6 +211,19 @@ TEST(all_listeners_share_the_limit_of_clients) {
     end();
 }
 
+TEST(a_client_that_leaves_takes_no_item_though_a_pause_came_first) {
+    serve(10);
+    struct caller admin = call(RESP), c = call(RESP);
+    talk(admin, "client pause 200 write\n", "+OK\r\n");
+    talk(c, "blpop q 0\n", "");
+    pass_ms(300);
+    shut(c);
+    settle();
+    talk(admin, "rpush q x\n", ":1\r\n");
+    talk(admin, "llen q\n", ":1\r\n");
+    end();
+}
+
 int main(void) {
     alarm(60); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -220,6 +233,7 @@ int main(void) {
         cmocka_unit_test(bytes_in_the_buffer_of_the_kind_wait_while_the_client_does),
         cmocka_unit_test(a_read_that_must_write_goes_on_when_the_socket_takes_bytes),
         cmocka_unit_test(all_listeners_share_the_limit_of_clients),
+        cmocka_unit_test(a_client_that_leaves_takes_no_item_though_a_pause_came_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
