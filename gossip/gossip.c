@@ -4,33 +4,73 @@
 #include <assert.h>
 #include <stdio.h>
 
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
+
+#define X(number, name, reader, flags) [number] = {reader, flags},
+static const struct kind_row kinds[MESSAGE_KINDS] = {MESSAGES(X)};
+#undef X
+
+struct whole_gossip {
+    struct gossip gossip;
+    struct replication replication;
+    struct services services;
+};
+
+struct whole_member {
+    struct member member;
+    struct member_replication replication;
+    struct member_services services; /* kept when its node starts again */
+};
+
+static void equip_member(struct gossip *g, struct member *m) {
+    struct whole_member *whole = (struct whole_member *)m;
+    (void)g;
+    whole->replication = (struct member_replication){0};
+    m->replication = &whole->replication;
+    m->services = &whole->services;
+}
+
+static const struct listeners listeners = {
+    .member = {[MEMBER_BEGINS] = {equip_member},
+               [MEMBER_COMES] = {digests_begin, pulls_begin},
+               [MEMBER_LINKED] = {digests_linked, pulls_linked},
+               [MEMBER_HAS_ROOM] = {requests_serve},
+               [MEMBER_CUT_OFF] = {pulls_forget},
+               [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, digests_end},
+               [MEMBER_MISSED] = {stable_missed}},
+    .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, points_start_over, tokens_start_over}};
 
 struct gossip *gossip_new(const struct gossip_config *config) {
     assert(config->shard_count > 0);
     assert(config->self_index != 0);
-    struct gossip *g = mem_zero(1, sizeof *g);
+    struct whole_gossip *whole = mem_zero(1, sizeof *whole);
+    struct gossip *g = &whole->gossip;
     g->config = *config;
+    g->kinds = kinds;
+    g->listeners = &listeners;
+    g->replication = &whole->replication;
+    g->services = &whole->services;
+    g->member_bytes = sizeof(struct whole_member);
     pthread_mutex_init(&g->lock, NULL);
-    pthread_mutex_init(&g->awaited.lock, NULL);
+    pthread_mutex_init(&g->services->awaited.lock, NULL);
     posts_init(g);
     fetches_init(g);
     asks_init(g);
     struct clock_port *clock = &g->config.clock;
     rng_seed(&g->rng, clock->entropy(clock->self));
     uint64_t prefix[2] = {clock->entropy(clock->self), clock->entropy(clock->self)};
-    memcpy(g->sealer.prefix, prefix, sizeof prefix);
+    memcpy(g->transfer.sealer.prefix, prefix, sizeof prefix);
     g->now = clock->now(clock->self);
-    g->epoch = g->now.wall_ms > 0 ? (uint64_t)g->now.wall_ms : 0;
+    g->own.epoch = g->now.wall_ms > 0 ? (uint64_t)g->now.wall_ms : 0;
     levels_start(g);
     time_start(g);
-    g->shards = mem_zero(config->shard_count, sizeof *g->shards);
-    g->dirty = mem_zero((config->shard_count + 63) / 64, sizeof *g->dirty);
-    g->next_pull_us = g->tokens.next_us = INT64_MAX;
-    g->needs_resets = config->stream_closed;
+    g->replication->shards = mem_zero(config->shard_count, sizeof *g->replication->shards);
+    g->replication->publish.dirty = mem_zero((config->shard_count + 63) / 64, sizeof *g->replication->publish.dirty);
+    g->replication->pulls.next_us = g->services->tokens.next_us = INT64_MAX;
+    g->replication->stable.needs_resets = config->stream_closed;
     for (uint32_t s = 0; s < config->shard_count; s++) shard_view_changed(g, s);
     members_start(g);
-    g->joining.since_us = g->now.mono_us;
+    g->own.since_us = g->now.mono_us;
     return g;
 }
 
@@ -40,20 +80,20 @@ void gossip_free(struct gossip *g) {
     awaited_free(g);
     posts_free(g);
     fetches_free(g);
-    tokens_free(g);
+    pulls_forget_all(g);
+    vclock_fini(&g->replication->points.reached);
     expired_forget(g);
     asks_free(g);
-    vclock_fini(&g->finished);
-    vclock_fini(&g->first_seen);
+    vclock_fini(&g->replication->stable.finished);
+    vclock_fini(&g->replication->stable.first_seen);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        vclock_fini(&g->shards[s].applied);
-        vclock_fini(&g->shards[s].changed_at);
-        pull_fini(&g->shards[s].pull);
+        vclock_fini(&g->replication->shards[s].applied);
+        vclock_fini(&g->replication->shards[s].changed_at);
     }
-    mem_free(g->shards);
-    mem_free((void *)g->dirty);
-    buf_fini(&g->opened);
-    buf_fini(&g->plain);
+    mem_free(g->replication->shards);
+    mem_free((void *)g->replication->publish.dirty);
+    buf_fini(&g->transfer.opened);
+    buf_fini(&g->transfer.plain);
     pthread_mutex_destroy(&g->lock);
     mem_free(g);
 }
@@ -67,7 +107,7 @@ static void take_event(struct gossip *g, const struct gossip_event *event) {
     case GOSSIP_UP: members_link(g, event->link, true); break;
     case GOSSIP_DOWN: members_link(g, event->link, false); break;
     case GOSSIP_SENT: {
-        struct member *m = g->link_member[event->link];
+        struct member *m = g->links.member[event->link];
         if (m) transfer_flush(g, m);
         if (m) requests_serve(g, m);
         break;
@@ -101,11 +141,11 @@ static void publish_at(struct gossip *g, struct now now) {
     g->now = now;
     int64_t opens_us = window_opens_us(g);
     if (opens_us) { /* or sooner: window_confirmed */
-        g->publish_not_before_us = opens_us;
+        g->pace.not_before_us = opens_us;
         return;
     }
     int64_t wait_us = wait_after((int64_t)send_new(g));
-    g->publish_not_before_us = now.mono_us + (publish_has_peers(g) ? earlier(wait_us, g->config.batch_us) : ALONE_US);
+    g->pace.not_before_us = now.mono_us + (publish_has_peers(g) ? earlier(wait_us, g->config.batch_us) : ALONE_US);
     relay_due(g);
 }
 
@@ -114,12 +154,12 @@ static int64_t do_what_is_due(struct gossip *g) {
     joining_begin(g);
     members_save(g);
     publish_held(g);
-    if (atomic_load(&g->any_dirty) && g->now.mono_us >= g->publish_not_before_us) publish_at(g, g->now);
+    if (atomic_load(&g->pace.any_dirty) && g->now.mono_us >= g->pace.not_before_us) publish_at(g, g->now);
     next = earlier(next, publish_held(g));
     members_tick(g);
     members_save(g);
     foreign_tick(g);
-    next = earlier(next, levels_tick(g));
+    next = earlier(next, founding_tick(g));
     stable_tick(g);
     next = earlier(next, pulls_tick(g));
     next = earlier(next, digests_tick(g));
@@ -129,8 +169,8 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, transfers_tick(g));
     joining_is_over(g);
     asks_send(g);
-    if (atomic_load(&g->any_dirty)) next = earlier(next, g->publish_not_before_us);
-    return earlier(next, earlier(g->next_heartbeat_us, g->next_stable_us));
+    if (atomic_load(&g->pace.any_dirty)) next = earlier(next, g->pace.not_before_us);
+    return earlier(next, earlier(g->own.next_heartbeat_us, g->replication->stable.next_us));
 }
 
 #define PAUSED_MS 100
@@ -142,16 +182,16 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     time_tick(g);
     expired_tick(g);
     int64_t next = atomic_load(&g->paused) ? now.mono_us + PAUSED_MS * MS : do_what_is_due(g);
-    g->planned_us = next;
-    atomic_store_explicit(&g->posts.unheard, !g->member_count, memory_order_relaxed);
+    g->pace.planned_us = next;
+    atomic_store_explicit(&g->services->posts.unheard, !g->member_count, memory_order_relaxed);
     pthread_mutex_unlock(&g->lock);
     return next;
 }
 
 void gossip_recovered(struct gossip *g, struct bytes table) {
     pthread_mutex_lock(&g->lock);
-    g->recovered = true;
-    g->previous_process = members_owner(g, table);
+    g->own.recovered = true;
+    g->own.previous_process = members_owner(g, table);
     g->now = look_at_clock(g);
     members_restore(g, table);
     expired_look_at_members(g);
@@ -162,7 +202,7 @@ void gossip_recovered(struct gossip *g, struct bytes table) {
 
 struct replica_id gossip_previous_process(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
-    struct replica_id before = g->previous_process;
+    struct replica_id before = g->own.previous_process;
     pthread_mutex_unlock(&g->lock);
     return before;
 }
@@ -198,17 +238,13 @@ void gossip_shard_changed(struct gossip *g, uint32_t shard) {
     pthread_mutex_unlock(&g->lock);
 }
 
-static void wake_sleeper(struct gossip *g) {
-    if (atomic_load(&g->sleeping) && atomic_exchange(&g->sleeping, false) && g->config.wake) g->config.wake(g->config.arg);
-}
-
 bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (pthread_mutex_trylock(&g->lock) != 0) return false;
     g->now = gossip_now(g, now);
     bool taken = !atomic_load(&g->paused) && transfer_urgent(g, frame);
     if (taken) tokens_tick(g);
-    bool sooner = taken && earlier(earlier(relay_due(g), g->fetches.next_us), earlier(g->next_pull_us, digests_due(g))) < g->planned_us;
-    sooner = sooner || g->transfers_interrupted;
+    bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
+    sooner = sooner || g->transfer.interrupted;
     pthread_mutex_unlock(&g->lock);
     if (sooner) wake_sleeper(g);
     return taken;
@@ -224,36 +260,31 @@ bool gossip_can_open(const struct gossip *g, struct bytes frame) {
 /* The order matters: this sets any_dirty and then reads `sleeping`, while gossip_may_sleep sets `sleeping` and then reads any_dirty. So
  * at least one of them notices the other, and the writes do not wait. */
 void gossip_dirty(struct gossip *g, uint32_t shard) {
-    _Atomic uint64_t *word = &g->dirty[shard / 64];
+    _Atomic uint64_t *word = &g->replication->publish.dirty[shard / 64];
     uint64_t bit = UINT64_C(1) << (shard % 64);
     if (!(atomic_load_explicit(word, memory_order_relaxed) & bit)) atomic_fetch_or(word, bit);
     gossip_hurry(g);
 }
 
-void gossip_hurry(struct gossip *g) {
-    if (!atomic_load_explicit(&g->any_dirty, memory_order_relaxed)) atomic_store(&g->any_dirty, true);
-    if (!g->config.flushed_by_writers) wake_sleeper(g);
-}
-
 /* When gossip has to be called again, because of what a client's thread has just done. */
 static int64_t due_after_flush(struct gossip *g) {
-    if (g->transfers_interrupted) return g->now.mono_us;
-    int64_t next = earlier(earlier(publish_held(g), earlier(g->fetches.next_us, g->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
-    return atomic_load(&g->any_dirty) ? earlier(next, g->publish_not_before_us) : next;
+    if (g->transfer.interrupted) return g->now.mono_us;
+    int64_t next = earlier(earlier(publish_held(g), earlier(g->services->fetches.next_us, g->services->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
+    return atomic_load(&g->pace.any_dirty) ? earlier(next, g->pace.not_before_us) : next;
 }
 
 /* Wakes the thread of gossip only if that would sleep for too long. A client that writes all the time would else wake it with each command. */
 void gossip_flush(struct gossip *g) {
-    if (!atomic_load_explicit(&g->any_dirty, memory_order_relaxed)) return;
+    if (!atomic_load_explicit(&g->pace.any_dirty, memory_order_relaxed)) return;
     if (pthread_mutex_trylock(&g->lock) == 0) {
         bool sooner = false;
         if (!atomic_load(&g->paused)) {
             struct now now = look_at_clock(g);
-            if (now.mono_us >= g->publish_not_before_us) publish_at(g, now);
+            if (now.mono_us >= g->pace.not_before_us) publish_at(g, now);
             g->now = now;
             fetches_send(g);
             asks_send(g);
-            sooner = due_after_flush(g) < g->planned_us;
+            sooner = due_after_flush(g) < g->pace.planned_us;
         }
         pthread_mutex_unlock(&g->lock);
         if (!sooner) return;
@@ -262,11 +293,11 @@ void gossip_flush(struct gossip *g) {
 }
 
 bool gossip_may_sleep(struct gossip *g) {
-    atomic_store(&g->sleeping, true);
-    return !atomic_load(&g->any_dirty) && !atomic_load(&g->ask_acks);
+    atomic_store(&g->pace.sleeping, true);
+    return !atomic_load(&g->pace.any_dirty) && !atomic_load(&g->replication->digests.ask_acks);
 }
 
-void gossip_awake(struct gossip *g) { atomic_store(&g->sleeping, false); }
+void gossip_awake(struct gossip *g) { atomic_store(&g->pace.sleeping, false); }
 
 void gossip_leave(struct gossip *g, struct now now) {
     pthread_mutex_lock(&g->lock);
@@ -274,7 +305,7 @@ void gossip_leave(struct gossip *g, struct now now) {
     if (!atomic_load(&g->paused)) {
         publish_hold_nothing(g);
         send_new(g);
-        g->leaving = g->members_changed = true;
+        g->own.leaving = g->own.members_changed = true;
         members_save(g);
         for (uint32_t i = 0; i < g->member_count; i++)
             if (g->members[i]->up) members_send(g, g->members[i], false);
@@ -284,7 +315,7 @@ void gossip_leave(struct gossip *g, struct now now) {
 
 bool gossip_has_left(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
-    bool left = g->leaving;
+    bool left = g->own.leaving;
     pthread_mutex_unlock(&g->lock);
     return left;
 }
@@ -295,7 +326,7 @@ void gossip_pause(struct gossip *g, bool pause) {
     for (uint32_t i = 0; i < g->member_count && was != pause; i++) {
         struct member *m = g->members[i];
         transfer_forget(g, m);
-        m->wants_digest = m->wants_all = true;
+        digests_owe_all(m);
     }
     pthread_mutex_unlock(&g->lock);
     wake_sleeper(g);
@@ -324,7 +355,7 @@ static bool vclock_equal(const struct vclock *a, const struct vclock *b) {
 /* Goes by the views of the shards as look_at_shards has left them. A view lacks own writes that wait to be sent, which a peer may have pulled. */
 static void fill_counts(struct gossip *g, const struct member *m, struct member_info *out) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        const struct vclock *ours = &g->shards[s].applied, *theirs = &m->latest[s];
+        const struct vclock *ours = &g->replication->shards[s].applied, *theirs = &m->replication->digests.latest[s];
         if (vclock_equal(ours, theirs)) continue;
         for (uint32_t k = 1; k < theirs->count || k < ours->count; k++) {
             uint64_t have = vclock_get(ours, (uint16_t)k), has = vclock_get(theirs, (uint16_t)k);
@@ -334,29 +365,29 @@ static void fill_counts(struct gossip *g, const struct member *m, struct member_
             else if (has > have) out->missing += has - have;
         }
     }
-    out->same = m->digest_us && m->root_sum == g->root_sum;
+    out->same = m->beat_us && m->replication->digests.root_sum == g->replication->digests.root_sum;
 }
 
 static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us, struct member_info *out) {
     *out = (struct member_info){.id = m->id, .status = member_status_of(g, m), .connected = m->up, .heard = member_is_heard(g, m),
                                 .silent_ms = (mono_us - m->heard_us) / MS,
-                                .digest_age_ms = m->digest_us ? (mono_us - m->digest_us) / MS : -1,
-                                .ack_us = m->ack_us, .outbox_bytes = m->outbox.bytes,
-                                .bytes_sent = window_bytes(g, m), .bytes_received = m->bytes_received};
+                                .digest_age_ms = m->beat_us ? (mono_us - m->beat_us) / MS : -1,
+                                .ack_us = m->ack_us, .outbox_bytes = m->transfer.outbox.bytes,
+                                .bytes_sent = window_bytes(g, m), .bytes_received = m->transfer.bytes_received};
     memcpy(out->address, m->address, sizeof out->address);
     memcpy(out->region, m->region, sizeof out->region);
     out->level_highest = m->levels.highest;
-    out->too_small = mono_us < m->too_small_until_us;
+    out->too_small = mono_us < m->replication->room.too_small_until_us;
     time_info(g, m, out);
     if (m->present) fill_counts(g, m, out);
 }
 
 static void fill_self(struct gossip *g, struct member_info *out) {
-    *out = (struct member_info){.id = g->config.self, .status = g->refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true, .heard = true, .same = true};
+    *out = (struct member_info){.id = g->config.self, .status = g->own.refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true, .heard = true, .same = true};
     snprintf(out->address, sizeof out->address, "%s", g->config.address);
     snprintf(out->region, sizeof out->region, "%s", g->config.region);
     out->level_highest = LEVEL_HIGHEST;
-    out->too_small = atomic_load(&g->fetches.too_small);
+    out->too_small = atomic_load(&g->replication->elsewhere.too_small);
     time_info(g, NULL, out);
 }
 

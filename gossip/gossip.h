@@ -273,7 +273,7 @@ const char *time_from_text(enum time_from from);
 /* False if too few clocks of the other members are known. Expired keys are then hidden. Only the node that gave a key its expiry may
  * remove it, by gossip_earliest_ms. */
 bool gossip_removes_expired(const struct gossip *g);
-/* How long expired keys wait until all members have confirmed that they have not prolonged them (expired.h). */
+/* How long expired keys wait until all members have confirmed that they have not prolonged them (expired.c). */
 enum expired_wait { EXPIRED_WAIT_FOR_NOBODY, EXPIRED_WAIT_BRIEFLY, EXPIRED_WAIT_IN_MAJORITY, EXPIRED_WAIT_IN_MINORITY };
 enum expired_wait gossip_expired_wait(const struct gossip *g);
 

@@ -16,7 +16,7 @@ lattice/replication: core lattice/ lattice/shard.h lattice/shard_state.h
 lattice/cache: core lattice/ lattice/shard.h lattice/shard_state.h
 lattice: core lattice/
 
-gossip/members: core lattice/ gossip/gossip.h gossip/replication/expired.h
+gossip/members: core lattice/ gossip/gossip.h
 gossip/replication: core lattice/ gossip/members gossip/gossip.h
 gossip/services: core lattice/ gossip/members gossip/replication
 gossip: core lattice/ gossip/

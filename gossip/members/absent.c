@@ -70,7 +70,7 @@ static bool forget_one(struct gossip *g) {
 struct member *known_add(struct gossip *g, uint64_t node, bool lives) {
     if (g->known_count == KNOWN_MAX && (!lives || !forget_one(g))) return NULL;
     uint32_t at = place_of(g, node);
-    struct member *m = mem_zero(1, sizeof *m);
+    struct member *m = mem_zero(1, g->member_bytes);
     *m = (struct member){.id.node = node, .link = -1};
     memmove(g->known + at + 1, g->known + at, (g->known_count++ - at) * sizeof *g->known);
     g->known[at] = m;
@@ -97,14 +97,8 @@ bool member_make_present(struct gossip *g, struct member *m) {
     if (!m->up || m->near) member_hangup(g, m); /* a new link dials at once, also for broadcasts */
     m->present = true;
     m->refused = false;
-    m->wants_digest = m->wants_all = true;
-    m->digest_number = m->digest_since = m->digest_later = 0; /* nothing of its digests is known any more, so it is asked until all is */
-    m->latest = mem_zero(g->config.shard_count, sizeof *m->latest);
-    m->accepted = mem_zero(g->config.shard_count, sizeof *m->accepted);
-    m->stored = mem_zero(g->config.shard_count, sizeof *m->stored);
-    uint32_t requests = g->config.shard_count < REQUESTS_MAX ? g->config.shard_count : REQUESTS_MAX; /* at most one waits for each shard */
-    m->requests = mem_alloc(requests * sizeof *m->requests);
     g->members[g->member_count++] = m;
+    members_tell(g, MEMBER_COMES, m);
     return true;
 }
 
@@ -113,27 +107,13 @@ void member_make_absent(struct gossip *g, struct member *m) {
     uint32_t at = 0;
     while (g->members[at] != m) at++;
     g->members[at] = g->members[--g->member_count];
-    tokens_forget(g, m);
     member_cut_off(g, m);
-    for (uint32_t i = 0; i < m->request_count; i++) pull_request_fini(&m->requests[i]);
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        vclock_fini(&m->latest[s]);
-        vclock_fini(&m->accepted[s]);
-    }
-    mem_free(m->requests);
-    mem_free(m->latest);
-    mem_free(m->accepted);
-    mem_free(m->stored);
-    m->requests = NULL;
-    m->latest = m->accepted = NULL;
-    m->stored = NULL;
     buf_fini(&m->unreached);
-    buf_fini(&m->view);
     m->present = false;
-    m->request_count = m->dials = 0;
-    m->dial_us = g->now.mono_us;
-    m->digest_us = m->asked_us = m->pull_timeout_us = m->view_us = 0;
-    g->needs_resets = g->needs_resets || member_needs_resets(m);
+    m->absence = (struct absence){.dial_us = g->now.mono_us};
+    m->beat_us = 0;
+    members_tell(g, MEMBER_GOES, m);
+    members_tell(g, MEMBER_MISSED, m);
 }
 
 /* ---------------------------------------------------------------- dialling */
@@ -147,21 +127,21 @@ void member_make_absent(struct gossip *g, struct member *m) {
  * wait, one of them is dialled at every second heartbeat. */
 static void give_up(struct gossip *g, struct member *m) {
     uint32_t absent = g->known_count - g->member_count, most = 2 * absent > WAIT_BEATS_LEAST ? 2 * absent : WAIT_BEATS_LEAST;
-    uint32_t beats = m->dials < 16 && 1u << m->dials < most ? 1u << m->dials : most;
+    uint32_t beats = m->absence.dials < 16 && 1u << m->absence.dials < most ? 1u << m->absence.dials : most;
     int64_t wait_us = beats * g->config.heartbeat_ms * MS;
     member_hangup(g, m);
     transfer_forget(g, m);
-    m->dials++;
-    m->dial_us = g->now.mono_us + wait_us * 3 / 4 + (int64_t)rng_below(&g->rng, (uint64_t)wait_us / 2 + 1);
+    m->absence.dials++;
+    m->absence.dial_us = g->now.mono_us + wait_us * 3 / 4 + (int64_t)rng_below(&g->rng, (uint64_t)wait_us / 2 + 1);
 }
 
 static bool is_due(const struct gossip *g, const struct member *m) {
-    return m->refused || (member_counts(m) && !m->replaced && *m->address && m->dial_us <= g->now.mono_us);
+    return m->refused || (member_counts(m) && !m->replaced && *m->address && m->absence.dial_us <= g->now.mono_us);
 }
 
 static bool is_before(const struct member *a, const struct member *b) {
     if (a->refused != b->refused) return a->refused;
-    return a->dials != b->dials ? a->dials < b->dials : a->dial_us < b->dial_us;
+    return a->absence.dials != b->absence.dials ? a->absence.dials < b->absence.dials : a->absence.dial_us < b->absence.dial_us;
 }
 
 void absent_tick(struct gossip *g) {

@@ -113,7 +113,7 @@ static void look_whether_stranded(struct gossip *g) {
     gossip_note(
         g, stranded ? "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it"
                     : "this node serves clients again: it is not kept from nodes that were there before it");
-    if (g->config.refused) g->config.refused(g->config.applied.self, stranded || g->refused);
+    if (g->config.refused) g->config.refused(g->config.applied.self, stranded || g->own.refused);
 }
 
 /* ------------------------------------------------------------ turning away */
@@ -123,7 +123,7 @@ static void turn_away(struct gossip *g, const struct card *card) {
     struct join *j = &g->foreign.knocker;
     if (j->link >= 0 || !*card->address) return;
     *j = (struct join){.link = members_dial(g, card->address, false)};
-    if (j->link >= 0) g->link_join[j->link] = j;
+    if (j->link >= 0) g->links.join[j->link] = j;
     g->foreign.token = card->token;
     g->foreign.level = levels_highest_of(card->asks);
     g->foreign.hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS;
@@ -131,8 +131,7 @@ static void turn_away(struct gossip *g, const struct card *card) {
 
 static void send_refusal(struct gossip *g, struct join *j) {
     struct wire_writer w;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_MEMBERS);
+    message_begin(g, &w, MESSAGE_MEMBERS);
     wire_u64(&w, ASKS_REFUSES | levels_asks(g));
     wire_u64(&w, 0);
     wire_u64(&w, g->foreign.token);
@@ -172,7 +171,7 @@ static void hear(struct gossip *g, struct replica_id id, unsigned version, const
     g->foreign.any = true;
     if (!f) return;
     if (!is_heard(g, f) || replica_id_compare(f->id, id) != 0) {
-        bool at_once = !g->joining.begun || g->now.mono_us - g->joining.since_us < g->config.down_ms * MS;
+        bool at_once = !g->own.begun || g->now.mono_us - g->own.since_us < g->config.down_ms * MS;
         *f = (struct foreigner){.id = id, .epoch = at_once ? g->levels.started_ms - 1 : UINT64_MAX};
     }
     f->heard_us = g->now.mono_us;

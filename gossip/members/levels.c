@@ -44,7 +44,7 @@ static void set_level(struct gossip *g, unsigned level) {
 }
 
 void levels_start(struct gossip *g) {
-    g->levels.started_ms = g->epoch;
+    g->levels.started_ms = g->own.epoch;
     set_level(g, g->config.level ? g->config.level : LEVEL_FIRST);
 }
 
@@ -70,8 +70,8 @@ void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
     from->levels.highest = levels_highest_of(asks);
     from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
     if (from->levels.highest < LEVEL_HIGHEST) g->levels.met_older = true;
-    for (uint32_t i = 0; i < g->join_count; i++) /* the link to that address may wait for seconds before it is tried again */
-        if (!g->joins[i].is_self && strcmp(g->joins[i].address, from->address) == 0) g->joins[i].answered = true;
+    for (uint32_t i = 0; i < g->links.join_count; i++) /* the link to that address may wait for seconds before it is tried again */
+        if (!g->links.joins[i].is_self && strcmp(g->links.joins[i].address, from->address) == 0) g->links.joins[i].answered = true;
     g->levels.next_us = 0;
 }
 
@@ -88,7 +88,7 @@ static const struct member *heard_below(const struct gossip *g, unsigned level) 
  * the members that run an older release. */
 bool levels_follow(struct gossip *g, const struct member *from, unsigned level) {
     const struct member *older = heard_below(g, level);
-    if (older && g->joining.over && !(from && from->levels.highest)) {
+    if (older && g->own.joined && !(from && from->levels.highest)) {
         if (!g->levels.noted_apart_us || g->now.mono_us - g->levels.noted_apart_us >= g->config.down_ms * MS) {
             g->levels.noted_apart_us = g->now.mono_us;
             gossip_note(g,
@@ -105,40 +105,32 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
 
 /* ----------------------------------------------------------------- founding */
 
-static bool has_writes_of_others(struct gossip *g) {
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        shard_view_look(g, s);
-        const struct vclock *applied = &g->shards[s].applied;
-        for (uint32_t r = 1; r < applied->count; r++) {
-            if (!applied->counter[r] || r == g->config.self_index) continue;
-            const struct member *m = member_known(g, replicas_id(g->config.replicas, (uint16_t)r));
-            if (!m || !m->levels.highest) return true;
-        }
-    }
-    return false;
-}
-
 static bool has_answered(const struct join *j) { return j->is_self || j->self_us || j->answered; }
 
 static const struct join *unanswered_join(const struct gossip *g) {
-    for (uint32_t i = 0; i < g->join_count; i++)
-        if (!has_answered(&g->joins[i])) return &g->joins[i];
+    for (uint32_t i = 0; i < g->links.join_count; i++)
+        if (!has_answered(&g->links.joins[i])) return &g->links.joins[i];
     return NULL;
 }
 
 /* Returns how long this node waits to be dialled: not at all if it has joined another node. */
 static int64_t wait_us(const struct gossip *g) {
     int64_t waits = 1;
-    for (uint32_t i = 0; i < g->join_count; i++) {
-        if (g->joins[i].answered) return 0;
-        if (g->joins[i].self_us) waits = SELF_FOUND_WAITS;
+    for (uint32_t i = 0; i < g->links.join_count; i++) {
+        if (g->links.joins[i].answered) return 0;
+        if (g->links.joins[i].self_us) waits = SELF_FOUND_WAITS;
     }
     return waits * g->config.new_cluster_ms * MS;
 }
 
-static enum origin own_origin(struct gossip *g) {
-    if (!g->config.founds || g->recovered || g->levels.met_older || has_writes_of_others(g)) return ORIGIN_UNKNOWN;
-    return unanswered_join(g) || g->now.mono_us - g->joining.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+static bool may_found(const struct gossip *g) { return g->config.founds && !g->own.recovered && !g->levels.met_older; }
+bool levels_ask_data(const struct gossip *g) {
+    return g->now.mono_us >= g->levels.next_us && gossip_level(g) < LEVEL_HIGHEST && may_found(g);
+}
+
+static enum origin own_origin(struct gossip *g, bool has_old_data) {
+    if (!may_found(g) || has_old_data) return ORIGIN_UNKNOWN;
+    return unanswered_join(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
 }
 
 static enum origin cluster_origin(const struct gossip *g) {
@@ -148,9 +140,9 @@ static enum origin cluster_origin(const struct gossip *g) {
     return least;
 }
 
-static void look_whether_new(struct gossip *g) {
+static void look_whether_new(struct gossip *g, bool has_old_data) {
     enum origin before = g->levels.origin;
-    g->levels.origin = own_origin(g);
+    g->levels.origin = own_origin(g, has_old_data);
     if (cluster_origin(g) == ORIGIN_NEW) {
         g->levels.founded = true;
         raise_level(g, LEVEL_HIGHEST, "this is a new cluster");
@@ -161,7 +153,7 @@ static void look_whether_new(struct gossip *g) {
 
 bool levels_are_awaited(const struct gossip *g) {
     return gossip_level(g) < LEVEL_HIGHEST && g->levels.origin == ORIGIN_NEW && cluster_origin(g) == ORIGIN_WAITING &&
-           g->now.mono_us - g->joining.since_us < (g->config.new_cluster_ms + g->config.heartbeat_ms) * MS;
+           g->now.mono_us - g->own.since_us < (g->config.new_cluster_ms + g->config.heartbeat_ms) * MS;
 }
 
 /* ---------------------------------------------------------------- upgrading */
@@ -220,7 +212,7 @@ static void hint(struct gossip *g) {
             "back to an older release",
             LEVEL_HIGHEST, gossip_level(g));
     }
-    if (silent && !l->noted_silent && !l->met_older && !g->recovered && g->now.mono_us - g->joining.since_us >= HINT_MS * MS) {
+    if (silent && !l->noted_silent && !l->met_older && !g->own.recovered && g->now.mono_us - g->own.since_us >= HINT_MS * MS) {
         l->noted_silent = true;
         gossip_note(g,
                     "the format level stays %u until %s answers: a cluster of an older release may be there. If no node will be there, "
@@ -238,14 +230,14 @@ static void ask_members(struct gossip *g) {
     }
 }
 
-int64_t levels_tick(struct gossip *g) {
+int64_t levels_tick(struct gossip *g, bool has_old_data) {
     struct levels *l = &g->levels;
     if (g->now.mono_us < l->next_us) return l->next_us;
     if (g->now.mono_us >= l->ask_us) {
         l->ask_us = g->now.mono_us + g->config.heartbeat_ms * MS;
         ask_members(g);
     }
-    if (gossip_level(g) < LEVEL_HIGHEST) look_whether_new(g);
+    if (gossip_level(g) < LEVEL_HIGHEST) look_whether_new(g, has_old_data);
     if (gossip_level(g) < LEVEL_HIGHEST) hint(g);
     l->next_us = l->ask_us;
     return l->next_us;

@@ -34,6 +34,19 @@ void gossip_note(struct gossip *g, const char *format, ...) {
     g->config.note(g->config.arg, text);
 }
 
+void wake_sleeper(struct gossip *g) {
+    if (atomic_load(&g->pace.sleeping) && atomic_exchange(&g->pace.sleeping, false) && g->config.wake) g->config.wake(g->config.arg);
+}
+
+void gossip_hurry(struct gossip *g) {
+    if (!atomic_load_explicit(&g->pace.any_dirty, memory_order_relaxed)) atomic_store(&g->pace.any_dirty, true);
+    if (!g->config.flushed_by_writers) wake_sleeper(g);
+}
+
+void members_tell(struct gossip *g, enum member_news news, struct member *m) {
+    for (member_listener *const *listener = g->listeners->member[news]; *listener; listener++) (*listener)(g, m);
+}
+
 static bool id_equal(struct replica_id a, struct replica_id b) {
     return a.node == b.node && a.incarnation == b.incarnation;
 }
@@ -57,6 +70,13 @@ enum member_status member_status_of(const struct gossip *g, const struct member 
     return silent_ms >= g->config.down_ms ? MEMBER_DOWN : silent_ms >= g->config.suspect_ms ? MEMBER_SUSPECT : MEMBER_UP;
 }
 
+bool member_is_heard(const struct gossip *g, const struct member *m) {
+    return m->present && m->transfer.fresh_us && g->now.mono_us - m->transfer.fresh_us < g->config.suspect_ms * MS;
+}
+
+#define ROUND_TRIP_MS_MAX 1000
+int64_t round_trip_us(const struct member *m) { return m->ack_us < ROUND_TRIP_MS_MAX * MS ? m->ack_us : ROUND_TRIP_MS_MAX * MS; }
+
 const char *member_status_text(enum member_status status) {
     static const char *const texts[] = {"self", "up", "suspect", "down", "left", "gone", "refused"};
     assert(status <= MEMBER_REFUSED);
@@ -67,7 +87,7 @@ const char *member_status_text(enum member_status status) {
 
 static int free_link(const struct gossip *g) {
     for (int i = 0; i < GOSSIP_LINKS; i++)
-        if (!g->link_member[i] && !g->link_join[i]) return i;
+        if (!g->links.member[i] && !g->links.join[i]) return i;
     return -1;
 }
 
@@ -82,7 +102,7 @@ int members_dial(struct gossip *g, const char *address, bool broadcasts) {
 void member_hangup(struct gossip *g, struct member *m) {
     if (m->link >= 0) {
         g->config.transport.hangup(g->config.transport.self, m->link);
-        g->link_member[m->link] = NULL;
+        g->links.member[m->link] = NULL;
     }
     m->link = -1;
     if (m->up) window_end(g, m);
@@ -94,13 +114,13 @@ void member_dial(struct gossip *g, struct member *m) {
     m->dialled_us = g->now.mono_us;
     m->broadcasts = m->near && m->present; /* a member that is refused gets no digests */
     m->link = members_dial(g, m->address, m->broadcasts);
-    if (m->link >= 0) g->link_member[m->link] = m;
+    if (m->link >= 0) g->links.member[m->link] = m;
 }
 
 void members_hangup_join(struct gossip *g, struct join *j) {
     if (j->link >= 0) {
         g->config.transport.hangup(g->config.transport.self, j->link);
-        g->link_join[j->link] = NULL;
+        g->links.join[j->link] = NULL;
     }
     j->link = -1;
     j->up = false;
@@ -111,13 +131,13 @@ void members_hangup_join(struct gossip *g, struct join *j) {
 void member_cut_off(struct gossip *g, struct member *m) {
     member_hangup(g, m);
     transfer_forget(g, m);
-    pulls_forget(g, m->id);
+    members_tell(g, MEMBER_CUT_OFF, m);
 }
 
 /* The member was found, has left, or is gone. Others are told, and the table is saved. */
 static void note_change(struct gossip *g, struct member *m) {
     m->changed_us = g->now.mono_us;
-    g->members_changed = true;
+    g->own.members_changed = true;
 }
 
 struct record {
@@ -134,7 +154,7 @@ static bool lacks_resets(const struct member *m) { return !member_counts(m); }
 
 /* A node that is leaving itself ignores that others leave, and still remembers resets for them. Otherwise, if two nodes leave at the
  * same time, each would have seen the other leave, and both would have to start over when they come back. */
-static bool says_left(const struct gossip *g, const struct record *r) { return r->flags & FLAG_LEFT && !g->leaving; }
+static bool says_left(const struct gossip *g, const struct record *r) { return r->flags & FLAG_LEFT && !g->own.leaving; }
 
 static void note_status(struct gossip *g, struct member *m) {
     m->logged_status = member_status_of(g, m);
@@ -149,6 +169,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     assert(!m->present);
     *m = (struct member){.id = r->id, .replica = r->replica, .epoch = r->epoch, .heartbeat = r->heartbeat,
                          .found_us = g->now.mono_us, .heard_us = g->now.mono_us, .unidentified = r->unidentified, .link = -1};
+    members_tell(g, MEMBER_BEGINS, m);
     if (r->address.len) memcpy(m->address, r->address.data, r->address.len);
     if (r->region.len) memcpy(m->region, r->region.data, r->region.len);
     m->near = strcmp(m->region, g->config.region) == 0;
@@ -158,7 +179,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     m->replaced = strcmp(m->address, g->config.address) == 0; /* by us */
     note_change(g, m);
     if (!m->unidentified && !(r->flags & FLAG_ABSENT) && member_make_present(g, m)) member_dial(g, m);
-    g->needs_resets = g->needs_resets || !m->present;
+    if (!m->present) members_tell(g, MEMBER_MISSED, m);
     note_status(g, m);
 }
 
@@ -170,12 +191,10 @@ static void member_add(struct gossip *g, const struct record *r) {
 /* The node has started again: the record of its new process replaces the old one. */
 static void member_replace(struct gossip *g, struct member *m, const struct record *r, bool gone) {
     struct clock_heard clock = m->clock; /* its machine has the same clock as before, which counts until it is heard again */
-    struct heard_posts posts = m->posts;
     member_make_absent(g, m);
     member_cut_off(g, m);
     member_fill(g, m, r);
     m->clock = clock;
-    m->posts = posts;
     m->gone = m->gone || gone;
 }
 
@@ -198,82 +217,19 @@ static void member_merge(struct gossip *g, struct member *m, const struct record
     if (r->flags & FLAG_GONE) m->gone = true;
     if (says_left(g, r)) m->left = true;
     if (counted != member_counts(m)) note_change(g, m);
-    if (!member_counts(m)) pulls_forget(g, m->id);
+    if (!member_counts(m)) members_tell(g, MEMBER_CUT_OFF, m);
 }
 
 static bool is_later(const struct record *r, uint64_t epoch, struct replica_id id) {
     return r->epoch != epoch ? r->epoch > epoch : r->id.incarnation > id.incarnation;
 }
 
-static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close, bool for_good) {
-    return !g->config.stream_closed || g->config.stream_closed(g->config.applied.self, id, close, for_good);
-}
-
-/* True if the replica's node has left or is gone, and this was known for down_ms. If a newer process of the node were alive, it would
- * have been heard by now. */
-static bool is_gone_for_long(struct gossip *g, const struct member *m, uint16_t replica) {
-    if (member_may_write(m)) return false;
-    if (!vclock_get(&g->first_seen, replica)) vclock_raise(&g->first_seen, replica, (uint64_t)g->now.mono_us);
-    return g->now.mono_us - (int64_t)vclock_get(&g->first_seen, replica) >= g->config.down_ms * MS;
-}
-
 #define UNIDENTIFIED_MAX 32u /* more need not be listed: one is enough to keep all resets */
 
-static uint32_t count_unidentified(const struct gossip *g) {
+void members_add_unidentified(struct gossip *g, struct replica_id id, uint16_t replica) {
     uint32_t count = 0;
     for (uint32_t i = 0; i < g->known_count; i++) count += g->known[i]->unidentified;
-    return count;
-}
-
-/* For a replica whose writes are here, but which is no member: true if no more of its writes can turn up from the object store.
- *
- * Usually a newer process of its node is a member, and takes care of these writes. So its stream in the store is closed only if the
- * node has left or is gone. If the node is unknown, it is added as an unidentified member, and counts as down. */
-static bool is_finished(struct gossip *g, uint16_t replica) {
-    struct replica_id id = replicas_id(g->config.replicas, replica);
-    struct member *m = member_of_node(g, id.node);
-    if (replica == g->config.self_index || vclock_get(&g->finished, replica) || (m && id_equal(m->id, id))) return true;
-    bool ours = id.node == g->config.self.node, unknown = !ours && !m;
-    bool close = ours || (m && is_gone_for_long(g, m, replica));
-    if (is_stream_closed(g, id, close, unknown)) {
-        if (unknown) vclock_raise(&g->finished, replica, 1);
-        return true;
-    }
-    if (unknown && count_unidentified(g) < UNIDENTIFIED_MAX) member_add(g, &(struct record){.id = id, .replica = replica, .unidentified = true});
-    return false;
-}
-
-static void member_look(struct gossip *g, struct member *m) {
-    if (m->stream_closed) return;
-    if (!member_may_write(m)) m->stream_closed = is_stream_closed(g, m->id, true, true);
-    else if (m->unidentified && is_stream_closed(g, m->id, false, true)) m->gone = m->stream_closed = g->members_changed = true; /* others gave it up */
-}
-
-bool applied_is_durable(const struct gossip *g) { return !g->config.is_durable || g->config.is_durable(g->config.applied.self); }
-
-/* Resets must be remembered for absent members, and for every process whose writes are here, even if this node never heard it. More of
- * its writes may be read from the object store later, with increments that were reset meanwhile. */
-bool members_need_resets(struct gossip *g) {
-    struct vclock known = {0};
-    g->needs_resets = !applied_is_durable(g);
-    for (uint32_t i = 0; i < g->known_count; i++) {
-        member_look(g, g->known[i]);
-        if (!g->known[i]->present && member_needs_resets(g->known[i])) g->needs_resets = true;
-    }
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        shard_view_look(g, s);
-        vclock_join(&known, &g->shards[s].applied);
-    }
-    for (uint32_t r = 1; r < known.count; r++)
-        if (known.counter[r] && !is_finished(g, (uint16_t)r)) g->needs_resets = true;
-    vclock_fini(&known);
-    return g->needs_resets;
-}
-
-/* This node starts over, so it must read the streams of all processes again. */
-static void forget_finished(struct gossip *g) {
-    vclock_fini(&g->finished);
-    for (uint32_t i = 0; i < g->known_count; i++) g->known[i]->stream_closed = false;
+    if (count < UNIDENTIFIED_MAX) member_add(g, &(struct record){.id = id, .replica = replica, .unidentified = true});
 }
 
 /* This node was declared gone. Its data may lack resets that the others have forgotten. So it drops the data, and goes on as a new replica. */
@@ -287,42 +243,32 @@ void members_start_over(struct gossip *g) {
     }
     gossip_note(g, "the cluster has declared this node gone: it starts over, empty, and copies the data of the others");
     g->stats.resets++;
-    forget_finished(g);
-    expired_forget(g);
     g->config.self = id;
     g->config.self_index = index;
-    g->epoch++;
-    g->recovered = false;
-    g->members_changed = true; /* the saved table contains this node's id */
+    g->own.epoch++;
+    g->own.recovered = false;
+    g->own.members_changed = true; /* the saved table contains this node's id */
     if (g->config.applied.resetting) g->config.applied.resetting(g->config.applied.self);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        struct shard_view *v = &g->shards[s];
         shard_lock(g->config.shards[s]);
         shard_reset(g->config.shards[s], index);
         shard_unlock(g->config.shards[s]);
-        if (v->pull.token) g->pulls_running--;
-        pull_fini(&v->pull);
-        v->published = 0;
-        shard_view_changed(g, s);
     }
-    tokens_start_over(g);
+    for (node_listener *const *listener = g->listeners->starts_over; *listener; listener++) (*listener)(g);
     if (g->config.applied.reset) g->config.applied.reset(g->config.applied.self);
-    for (uint32_t i = 0; i < g->member_count; i++) {
-        g->members[i]->wants_digest = g->members[i]->wants_all = true;
-    }
 }
 
 /* Reads a record of this node. */
 static void read_own(struct gossip *g, const struct record *r, struct replica_id sender) {
     if (id_equal(r->id, g->config.self)) {
-        if (r->epoch > g->epoch) g->epoch = r->epoch;
+        if (r->epoch > g->own.epoch) g->own.epoch = r->epoch;
         if (r->flags & FLAG_GONE) members_start_over(g);
         return;
     }
     if (id_equal(r->id, sender) && g->stats.twins++ % 100 == 0)
         gossip_note(g, "another process claims the node id %016llx, from %.*s: give one of them another node-id",
                     (unsigned long long)r->id.node, (int)r->address.len, (const char *)r->address.data);
-    if (is_later(r, g->epoch, g->config.self)) g->epoch = r->epoch + 1;
+    if (is_later(r, g->own.epoch, g->config.self)) g->own.epoch = r->epoch + 1;
 }
 
 static void read_record(struct gossip *g, const struct record *r, struct replica_id sender) {
@@ -375,6 +321,12 @@ void members_heard(struct gossip *g, struct member *m, bool itself) {
     if (itself && m->present && !m->owns_address) claim_address(g, m);
 }
 
+void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool misses_members) {
+    if (heartbeat > m->heartbeat) m->heartbeat = heartbeat;
+    m->beat_us = g->now.mono_us;
+    m->misses_members = m->misses_members || misses_members;
+}
+
 /* -------------------------------------------------------------- messages */
 
 static void write_record(struct wire_writer *w, uint16_t replica, const char *address, const char *region, uint64_t epoch,
@@ -398,7 +350,7 @@ static bool is_named(const struct gossip *g, uint32_t at, enum named named) {
     const struct member *m = g->known[at];
     if (m->unidentified) return false;
     if (named == NAMES_ALL || m->present || g->now.mono_us - m->changed_us < NEWS_BEATS * g->config.heartbeat_ms * MS) return true;
-    return (at + g->known_count - g->next_absent % g->known_count) % g->known_count < ABSENT_TOLD;
+    return (at + g->known_count - g->own.next_absent % g->known_count) % g->known_count < ABSENT_TOLD;
 }
 
 static void write_other(struct wire_writer *w, const struct member *m) {
@@ -411,15 +363,14 @@ static void write_records(struct gossip *g, struct wire_writer *w, enum named na
     uint64_t count = 1;
     for (uint32_t i = 0; i < g->known_count; i++) count += is_named(g, i, named);
     wire_u64(w, count);
-    write_record(w, g->config.self_index, g->config.address, g->config.region, g->epoch, g->heartbeat, (g->leaving ? FLAG_LEFT : 0u) | (g->recovered ? FLAG_RECOVERED : 0u));
+    write_record(w, g->config.self_index, g->config.address, g->config.region, g->own.epoch, g->own.heartbeat, (g->own.leaving ? FLAG_LEFT : 0u) | (g->own.recovered ? FLAG_RECOVERED : 0u));
     for (int present = 1; present >= 0; present--)
         for (uint32_t i = 0; i < g->known_count; i++)
             if (g->known[i]->present == present && is_named(g, i, named)) write_other(w, g->known[i]);
 }
 
 static void write_members(struct gossip *g, struct wire_writer *w, enum named named, uint64_t asks, uint64_t token, uint64_t answered) {
-    wire_init(w, g->config.replicas);
-    wire_u64(w, MESSAGE_MEMBERS);
+    message_begin(g, w, MESSAGE_MEMBERS);
     wire_u64(w, asks | levels_asks(g));
     wire_u64(w, token);
     wire_u64(w, answered);
@@ -461,8 +412,8 @@ static bool parse_record(struct gossip *g, struct wire_reader *r, struct record 
 }
 
 static void token_answered(struct gossip *g, uint64_t token, struct replica_id sender) {
-    if (!token || token > g->join_count) return;
-    struct join *j = &g->joins[token - 1];
+    if (!token || token > g->links.join_count) return;
+    struct join *j = &g->links.joins[token - 1];
     j->found = sender;
     j->unanswered = 0;
     if (id_equal(sender, g->config.self)) {
@@ -485,25 +436,25 @@ static void refuse(struct gossip *g, struct member *m) {
 }
 
 static void now_refused(struct gossip *g, bool refused) {
-    if (refused == g->refused) return;
-    g->refused = refused;
+    if (refused == g->own.refused) return;
+    g->own.refused = refused;
     gossip_note(g, refused ? "the cluster refuses this node, because it already has its maximum of %d members. Clients get the error LOADING until another "
                              "node is stopped" : "the cluster, which may have %d members, accepts this node again", MEMBERS_MAX + 1);
     if (g->config.refused) g->config.refused(g->config.applied.self, refused || g->foreign.stranded);
 }
 
-/* Nodes send digests only to members. So a node that gets digests was accepted, even if one member says otherwise. */
+/* Nodes send heartbeats only to members. So a node that gets them was accepted, even if one member says otherwise. */
 static void look_whether_refused(struct gossip *g) {
-    int64_t digest_us = 0;
+    int64_t beat_us = 0, since_us = g->now.mono_us - g->config.down_ms * MS;
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (g->members[i]->digest_us > digest_us) digest_us = g->members[i]->digest_us;
-    int64_t since_us = g->now.mono_us - g->config.down_ms * MS;
-    now_refused(g, g->refused_us && g->refused_us > since_us && !(digest_us && digest_us > since_us));
+        if (g->members[i]->beat_us > beat_us) beat_us = g->members[i]->beat_us;
+    now_refused(g, g->own.refused_us && g->own.refused_us > since_us && !(beat_us && beat_us > since_us));
 }
 
 /* --------------------------------------------------------------- arriving */
 
-void members_read(struct gossip *g, struct wire_reader *r, struct replica_id sender) {
+void members_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct replica_id sender = message_with(r)->sender;
     uint64_t asks = wire_read_u64(r), token = wire_read_u64(r), answered = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     if (id_equal(sender, g->config.self)) { /* this node has dialled itself */
@@ -524,16 +475,16 @@ void members_read(struct gossip *g, struct wire_reader *r, struct replica_id sen
     }
     token_answered(g, answered, sender);
     if (asks & ASKS_REFUSES) {
-        g->refused_us = g->now.mono_us;
+        g->own.refused_us = g->now.mono_us;
         look_whether_refused(g);
     }
-    struct member *m = member_known(g, sender);
-    if (!m) return;
-    levels_read(g, m, asks);
-    bool speaks = m->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
-    if (!m->present && !m->left && speaks) refuse(g, m);
-    if (token) m->owed_token = token;
-    if (m->up && (asks & ASKS_ANSWER || m->owed_token)) members_send(g, m, false);
+    from = member_known(g, sender); /* its table may have made it a member */
+    if (!from) return;
+    levels_read(g, from, asks);
+    bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
+    if (!from->present && !from->left && speaks) refuse(g, from);
+    if (token) from->owed_token = token;
+    if (from->up && (asks & ASKS_ANSWER || from->owed_token)) members_send(g, from, false);
 }
 
 void members_write(struct gossip *g, struct buf *out) {
@@ -548,8 +499,8 @@ void members_write(struct gossip *g, struct buf *out) {
  * not applied. */
 void members_save(struct gossip *g) {
     struct buf table = {0};
-    if (!g->members_changed || !g->config.applied.members) return;
-    g->members_changed = false;
+    if (!g->own.members_changed || !g->config.applied.members) return;
+    g->own.members_changed = false;
     members_write(g, &table);
     g->config.applied.members(g->config.applied.self, buf_bytes(&table));
     buf_fini(&table);
@@ -582,19 +533,18 @@ void members_restore(struct gossip *g, struct bytes table) {
 void members_link(struct gossip *g, int link, bool up) {
     assert(link >= 0);
     assert(link < GOSSIP_LINKS);
-    struct member *m = g->link_member[link];
-    struct join *j = g->link_join[link];
+    struct member *m = g->links.member[link];
+    struct join *j = g->links.join[link];
     if (m) {
         if (m->up) window_end(g, m);
         m->up = up;
         if (up) {
             window_begin(g, m);
             members_send(g, m, true);
-            m->wants_digest = m->wants_all = true;
         } else {
             transfer_forget(g, m);
         }
-        m->asked_us = m->pull_timeout_us = 0;
+        members_tell(g, MEMBER_LINKED, m);
         if (!m->near) relay_tick(g);
     }
     if (j) {
@@ -613,7 +563,7 @@ static bool is_settled(struct gossip *g, const struct join *j) {
 
 bool members_are_joining(struct gossip *g) {
     bool any = false;
-    for (uint32_t i = 0; i < g->join_count; i++) any = any || !is_settled(g, &g->joins[i]);
+    for (uint32_t i = 0; i < g->links.join_count; i++) any = any || !is_settled(g, &g->links.joins[i]);
     return any;
 }
 
@@ -623,13 +573,12 @@ bool members_are_joining(struct gossip *g) {
 /* Release c0ae976 drops this node's frames in silence. It answers a join message in its own version, and so shows what it is (foreign.c). */
 static void probe(struct gossip *g, const struct join *j) {
     struct wire_writer w;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_MEMBERS);
+    message_begin(g, &w, MESSAGE_MEMBERS);
     wire_u64(&w, ASKS_ANSWER | levels_asks(g));
     wire_u64(&w, 0);
     wire_u64(&w, 0);
     wire_u64(&w, 1);
-    write_record(&w, g->config.self_index, g->config.address, "", g->epoch, g->heartbeat, g->recovered ? FLAG_RECOVERED : 0u);
+    write_record(&w, g->config.self_index, g->config.address, "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
     transfer_send_link_as(g, j->link, &w, seal_version(LEVEL_FIRST) - 1);
 }
 
@@ -641,12 +590,12 @@ static void join_tick(struct gossip *g, struct join *j) {
     j->found = (struct replica_id){0};
     if (j->link < 0) {
         j->link = members_dial(g, j->address, false);
-        if (j->link >= 0) g->link_join[j->link] = j;
+        if (j->link >= 0) g->links.join[j->link] = j;
     }
     if (!j->up || (j->said_us && g->now.mono_us - j->said_us < g->config.heartbeat_ms * MS)) return;
     j->said_us = g->now.mono_us;
     struct wire_writer w;
-    write_members(g, &w, NAMES_NEWS, ASKS_ANSWER, (uint64_t)(j - g->joins) + 1, 0);
+    write_members(g, &w, NAMES_NEWS, ASKS_ANSWER, (uint64_t)(j - g->links.joins) + 1, 0);
     transfer_send_link(g, j->link, &w);
     if (j->unanswered % PROBE_EVERY == 1 && g->config.founds && !j->answered) probe(g, j);
     if (++j->unanswered == UNANSWERED_MAX && !foreign_is_heard(g))
@@ -656,7 +605,7 @@ static void join_tick(struct gossip *g, struct join *j) {
 void members_declare_gone(struct gossip *g, struct member *m) {
     m->gone = true;
     note_change(g, m);
-    pulls_forget(g, m->id);
+    members_tell(g, MEMBER_CUT_OFF, m);
 }
 
 static bool has_majority(const struct gossip *g) {
@@ -681,8 +630,8 @@ static bool is_address_known(const struct gossip *g, const char *address) {
 static bool is_gone(struct gossip *g, const struct member *m) {
     int64_t silent_ms = (g->now.mono_us - m->heard_us) / MS;
     if (!member_counts(m) || silent_ms < g->config.gone_ms || silent_ms < g->config.down_ms) return false;
-    for (uint32_t i = 0; i < g->join_count && m->unidentified; i++)
-        if (!is_settled(g, &g->joins[i]) && !is_address_known(g, g->joins[i].address)) return false; /* the unidentified node may be at this address */
+    for (uint32_t i = 0; i < g->links.join_count && m->unidentified; i++)
+        if (!is_settled(g, &g->links.joins[i]) && !is_address_known(g, g->links.joins[i].address)) return false; /* the unidentified node may be at this address */
     return true;
 }
 
@@ -698,7 +647,7 @@ static void present_judge(struct gossip *g, struct member *m) {
     if (m->link >= 0 && (m->left || is_dialled_in_vain(g, m))) member_hangup(g, m);
     if (!m->left) member_dial(g, m);
     /* The rest of a long message does not come, and others need the memory. */
-    if (g->now.mono_us - m->progress_us >= g->config.down_ms * MS) transfer_give_up(g, m);
+    if (g->now.mono_us - m->transfer.progress_us >= g->config.down_ms * MS) transfer_give_up(g, m);
     if (g->now.mono_us - m->heard_us >= g->config.down_ms * MS) member_make_absent(g, m);
 }
 
@@ -735,21 +684,21 @@ static bool has_news(const struct gossip *g) {
  * members themselves, and now and then to one of the others. */
 static void send_tables(struct gossip *g) {
     bool news = has_news(g);
-    uint64_t any = g->heartbeat % QUIET_BEATS ? g->member_count : rng_below(&g->rng, g->member_count);
+    uint64_t any = g->own.heartbeat % QUIET_BEATS ? g->member_count : rng_below(&g->rng, g->member_count);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         bool chosen = g->member_count <= TABLES_TO_ALL || rng_below(&g->rng, g->member_count) < TABLES_AT_ONCE;
         if (m->up && (i == any || m->gone || (chosen && (news || m->misses_members)))) send_table(g, m, NAMES_NEWS, false);
         m->misses_members = false;
     }
-    g->next_absent += ABSENT_TOLD;
+    g->own.next_absent += ABSENT_TOLD;
 }
 
 void members_tick(struct gossip *g) {
-    for (uint32_t i = 0; i < g->join_count; i++) join_tick(g, &g->joins[i]);
-    if (g->now.mono_us < g->next_heartbeat_us) return;
-    g->next_heartbeat_us = g->now.mono_us + g->config.heartbeat_ms * MS;
-    g->heartbeat++;
+    for (uint32_t i = 0; i < g->links.join_count; i++) join_tick(g, &g->links.joins[i]);
+    if (g->now.mono_us < g->own.next_heartbeat_us) return;
+    g->own.next_heartbeat_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+    g->own.heartbeat++;
     bool majority = has_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) member_judge(g, g->known[i], majority);
     absent_tick(g);
@@ -763,8 +712,8 @@ void members_start(struct gossip *g) {
     g->foreign.knocker.link = -1;
     while (*at) {
         size_t len = strcspn(at, ", ");
-        if (len && len < GOSSIP_ADDRESS_MAX && g->join_count < GOSSIP_JOINS_MAX) {
-            struct join *j = &g->joins[g->join_count++];
+        if (len && len < GOSSIP_ADDRESS_MAX && g->links.join_count < GOSSIP_JOINS_MAX) {
+            struct join *j = &g->links.joins[g->links.join_count++];
             *j = (struct join){.link = -1};
             memcpy(j->address, at, len);
             j->is_self = strcmp(j->address, g->config.address) == 0;
@@ -779,7 +728,7 @@ void members_free(struct gossip *g) {
         member_cut_off(g, g->known[i]);
         mem_free(g->known[i]);
     }
-    for (uint32_t i = 0; i < g->join_count; i++) members_hangup_join(g, &g->joins[i]);
+    for (uint32_t i = 0; i < g->links.join_count; i++) members_hangup_join(g, &g->links.joins[i]);
     members_hangup_join(g, &g->foreign.knocker);
 }
 

@@ -111,7 +111,7 @@ void relay_read_unreached(struct wire_reader *r, struct member *from) {
 /* ------------------------------------------------------------------ sending */
 
 /* If a region takes bundles too slowly, some are left out, and it pulls what it lacks. Of many writes to a key it then gets only the last. */
-static bool has_room(const struct member *m) { return m->outbox.count < OUTBOX_PARCELS / 2 && m->outbox.bytes < OUTBOX_BYTES_MAX / 2; }
+static bool has_room(const struct member *m) { return m->transfer.outbox.count < OUTBOX_PARCELS / 2 && m->transfer.outbox.bytes < OUTBOX_BYTES_MAX / 2; }
 
 static uint32_t find_targets(struct gossip *g, struct member **targets) {
     uint32_t count = 0;
@@ -129,7 +129,7 @@ static void write_bundle(struct wire_writer *w, struct gossip *g) {
     struct buf packed = {0};
     struct buf *parts = &g->relay.bundle;
     compress_bytes(buf_bytes(parts), &packed);
-    wire_u64(w, MESSAGE_BUNDLE);
+    message_begin(g, w, MESSAGE_BUNDLE);
     wire_u64(w, parts->len);
     wire_bytes(w, buf_bytes(&packed));
     buf_fini(&packed);
@@ -140,7 +140,6 @@ static void send_bundle(struct gossip *g) {
     struct wire_writer w;
     uint32_t count = find_targets(g, targets);
     if (count) {
-        wire_init(&w, g->config.replicas);
         write_bundle(&w, g);
         transfer_send_some(g, targets, count, &w);
         g->stats.bundles_sent += count;
@@ -183,8 +182,7 @@ static void spread(struct gossip *g, uint64_t size, struct bytes packed) {
         g->stats.bundles_dropped++;
         return;
     }
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_BUNDLE);
+    message_begin(g, &w, MESSAGE_BUNDLE);
     wire_u64(&w, size);
     wire_bytes(&w, packed);
     transfer_spread(g, &w);

@@ -72,7 +72,7 @@ void time_write_own(struct gossip *g, struct wire_writer *w) { write_clock(w, g-
 int64_t time_read_own(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (r->bad || r->at == r->end) return g->now.wall_ms; /* an older version of anneal does not send its clock */
     int64_t offset_ms = read_clock(g, r);
-    bool fresh = from->fresh_us == g->now.mono_us;
+    bool fresh = from->transfer.fresh_us == g->now.mono_us;
     if (r->bad || !fresh) return 0;
     hear(&from->clock, offset_ms, false, g->now.mono_us);
     time_settle(g);

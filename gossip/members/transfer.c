@@ -24,6 +24,18 @@
 enum audience { TO_ONE, TO_REGION, TO_ALL };
 #define STAYS (1u << 15) /* in the field `count`: relays do not forward the part */
 
+void message_begin(const struct gossip *g, struct wire_writer *message, enum message_kind kind) {
+    wire_init(message, g->config.replicas);
+    wire_u64(message, kind);
+}
+
+bool message_next_shard(const struct gossip *g, struct wire_reader *r, uint32_t *shard) {
+    uint64_t number = r->bad ? 0 : wire_read_u64(r);
+    if (number > g->config.shard_count) r->bad = true;
+    *shard = (uint32_t)number - 1;
+    return number && !r->bad;
+}
+
 static size_t parcel_len(const struct parcel *parcel) { return parcel->head.len + parcel->body.len; }
 static uint32_t parcel_parts(const struct parcel *parcel) { return (uint32_t)(parcel_len(parcel) / PART_BYTES + 1); }
 
@@ -44,11 +56,11 @@ static void seal_part_as(struct gossip *g, const struct parcel *parcel, uint32_t
     put_big_endian(header + 22, audience == TO_ONE ? 0 : window_number(g, len), 6);
     put_big_endian(header + 28, index, 2);
     put_big_endian(header + 30, parcel_parts(parcel) | (audience == TO_REGION ? STAYS : 0), 2);
-    g->plain.len = frame->len = 0;
-    buf_put(&g->plain, header, sizeof header);
-    put_range(parcel, at, at + len, &g->plain);
-    frame_seal(&g->config.keys, &g->sealer, version, buf_bytes(&g->plain), frame);
-    if (audience == TO_ALL) relay_take(g, buf_bytes(&g->plain));
+    g->transfer.plain.len = frame->len = 0;
+    buf_put(&g->transfer.plain, header, sizeof header);
+    put_range(parcel, at, at + len, &g->transfer.plain);
+    frame_seal(&g->config.keys, &g->transfer.sealer, version, buf_bytes(&g->transfer.plain), frame);
+    if (audience == TO_ALL) relay_take(g, buf_bytes(&g->transfer.plain));
 }
 
 static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
@@ -65,7 +77,7 @@ static void parcel_release(struct parcel *parcel) {
 /* Finishes and frees the message. Returns NULL if it is larger than peers accept. */
 static struct parcel *parcel_of(struct gossip *g, struct wire_writer *message) {
     struct parcel *parcel = mem_alloc(sizeof *parcel);
-    *parcel = (struct parcel){.refs = 1, .sender = g->config.self, .number = ++g->message_number, .body = message->body};
+    *parcel = (struct parcel){.refs = 1, .sender = g->config.self, .number = ++g->transfer.message_number, .body = message->body};
     message->body = (struct buf){0};
     wire_finish(message, &parcel->head);
     wire_fini(message);
@@ -110,34 +122,34 @@ static enum status send_frame(struct gossip *g, int link, struct bytes frame) {
 }
 
 void transfer_flush(struct gossip *g, struct member *m) {
-    struct outbox *o = &m->outbox;
+    struct outbox *o = &m->transfer.outbox;
     while (o->count && m->up) {
         const struct parcel *parcel = o->parcels[o->head];
         if (!o->frame.len) seal_part(g, parcel, o->at, TO_ONE, &o->frame);
         if (send_frame(g, m->link, buf_bytes(&o->frame)) != STATUS_OK) return;
-        m->bytes_sent += o->frame.len;
+        m->transfer.bytes_sent += o->frame.len;
         o->frame.len = 0;
         if (++o->at == parcel_parts(parcel)) outbox_pop(o);
         if (o->at % PARTS_A_TURN == PARTS_A_TURN - 1) {
-            g->transfers_interrupted = true;
+            g->transfer.interrupted = true;
             return;
         }
     }
 }
 
 int64_t transfers_tick(struct gossip *g) {
-    if (!g->transfers_interrupted) return INT64_MAX;
-    g->transfers_interrupted = false;
+    if (!g->transfer.interrupted) return INT64_MAX;
+    g->transfer.interrupted = false;
     for (uint32_t i = 0; i < g->member_count; i++) {
         transfer_flush(g, g->members[i]);
-        requests_serve(g, g->members[i]);
+        members_tell(g, MEMBER_HAS_ROOM, g->members[i]);
     }
-    return g->transfers_interrupted ? g->now.mono_us : INT64_MAX;
+    return g->transfer.interrupted ? g->now.mono_us : INT64_MAX;
 }
 
 static void send_parcel(struct gossip *g, struct member *m, struct parcel *parcel) {
     if (!parcel || !m->up) return;
-    if (outbox_push(&m->outbox, parcel))
+    if (outbox_push(&m->transfer.outbox, parcel))
         transfer_flush(g, m);
     else
         g->stats.outbox_dropped++;
@@ -187,36 +199,28 @@ void transfer_send_link_as(struct gossip *g, int link, struct wire_writer *messa
 
 static void inbox_clear(struct gossip *g, struct inbox *in) {
     for (uint32_t i = 0; i < INBOX_EARLY; i++) {
-        g->inbox_bytes -= in->early[i].bytes.len;
+        g->transfer.inbox_bytes -= in->early[i].bytes.len;
         buf_fini(&in->early[i].bytes);
     }
-    g->inbox_bytes -= in->message.len;
+    g->transfer.inbox_bytes -= in->message.len;
     buf_fini(&in->message);
     *in = (struct inbox){.number = in->number};
 }
 
 void transfer_give_up(struct gossip *g, struct member *m) {
     for (enum way way = DIRECT; way < WAYS; way++) {
-        if (!m->inbox[way].count) continue;
-        g->stats.parts_dropped += m->inbox[way].next;
-        inbox_clear(g, &m->inbox[way]);
+        if (!m->transfer.inbox[way].count) continue;
+        g->stats.parts_dropped += m->transfer.inbox[way].next;
+        inbox_clear(g, &m->transfer.inbox[way]);
     }
 }
 
 void transfer_forget(struct gossip *g, struct member *m) {
-    while (m->outbox.count) outbox_pop(&m->outbox);
-    for (enum way way = DIRECT; way < WAYS; way++) inbox_clear(g, &m->inbox[way]);
+    while (m->transfer.outbox.count) outbox_pop(&m->transfer.outbox);
+    for (enum way way = DIRECT; way < WAYS; way++) inbox_clear(g, &m->transfer.inbox[way]);
 }
 
 /* --------------------------------------------------------------- arriving */
-
-struct message {
-    struct bytes bytes;
-    struct replica_id sender;
-    struct member *from; /* NULL: the sender is no member */
-    uint64_t kind;
-    struct wire_reader r; /* behind the kind */
-};
 
 static enum status message_open(struct gossip *g, struct message *m, struct bytes bytes, struct replica_id sender) {
     *m = (struct message){.bytes = bytes, .sender = sender, .from = member_find(g, sender)};
@@ -228,29 +232,11 @@ static enum status message_open(struct gossip *g, struct message *m, struct byte
 static bool is_stranger(const struct message *m) { return !m->from || !member_may_write(m->from); }
 
 static void message_read(struct gossip *g, struct message *m) {
-    struct wire_reader *r = &m->r;
-    if (m->kind == MESSAGE_MEMBERS) members_read(g, r, m->sender);
-    else if (is_stranger(m)) g->stats.frames_stranger++;
-    else if (m->kind == MESSAGE_DELTAS) publish_read(g, r, m->from, m->bytes);
-    else if (m->kind == MESSAGE_AFTER) publish_read_after(g, r, m->from);
-    else if (m->kind == MESSAGE_DIGEST) digest_read(g, r, m->from);
-    else if (m->kind == MESSAGE_PULL) pull_read(g, r, m->from);
-    else if (m->kind == MESSAGE_ANSWER) answer_read(g, r, m->from);
-    else if (m->kind == MESSAGE_AUDIT) audit_read(g, r, m->from);
-    else if (m->kind == MESSAGE_TAKEN) taken_read(g, r, m->from);
-    else if (m->kind == MESSAGE_BUNDLE) bundle_read(g, r, m->from);
-    else if (m->kind == MESSAGE_AWAITED) awaited_read(g, r, m->from);
-    else if (m->kind == MESSAGE_POSTS) posts_read(g, r, m->from);
-    else if (m->kind == MESSAGE_FETCH) fetch_read(g, r, m->from);
-    else if (m->kind == MESSAGE_FETCHED) fetched_read(g, r, m->from);
-    else if (m->kind == MESSAGE_ROOM) room_read(g, r, m->from);
-    else if (m->kind == MESSAGE_COUNT) census_read(g, r, m->from);
-    else if (m->kind == MESSAGE_COUNTED) census_answer_read(g, r, m->from);
-    else if (m->kind == MESSAGE_ASK) ask_read(g, r, m->from);
-    else if (m->kind == MESSAGE_TOLD) told_read(g, r, m->from, m->bytes);
-    else if (m->kind == MESSAGE_VIEWS) views_read(g, r, m->from);
-    else r->bad = true;
-    if (r->bad) g->stats.messages_malformed++;
+    bool known = m->kind < MESSAGE_KINDS;
+    if (is_stranger(m) && !(known && g->kinds[m->kind].flags & KIND_OPEN)) g->stats.frames_stranger++;
+    else if (known) g->kinds[m->kind].read(g, &m->r, m->from);
+    else m->r.bad = true;
+    if (m->r.bad) g->stats.messages_malformed++;
 }
 
 static void take_message(struct gossip *g, struct bytes bytes, struct replica_id sender) {
@@ -313,14 +299,14 @@ static bool join_part(struct gossip *g, struct inbox *in, const struct part *par
         g->stats.parts_dropped++;
         return false;
     }
-    if (g->inbox_bytes + part->bytes.len > g->config.message_bytes_max || (early && !early_at(in, 0))) {
+    if (g->transfer.inbox_bytes + part->bytes.len > g->config.message_bytes_max || (early && !early_at(in, 0))) {
         g->stats.parts_dropped += in->next + 1;
         inbox_clear(g, in); /* the message can never be complete now, and others need the memory */
         return false;
     }
     uint64_t whole = (uint64_t)part->count * PART_BYTES;
-    if (!g->inbox_bytes && whole <= g->config.message_bytes_max) buf_reserve(&in->message, whole); /* growing would copy it again and again */
-    g->inbox_bytes += part->bytes.len;
+    if (!g->transfer.inbox_bytes && whole <= g->config.message_bytes_max) buf_reserve(&in->message, whole); /* growing would copy it again and again */
+    g->transfer.inbox_bytes += part->bytes.len;
     if (early) {
         keep_early(in, part);
     } else {
@@ -332,17 +318,17 @@ static bool join_part(struct gossip *g, struct inbox *in, const struct part *par
 
 /* Notes that a member is alive, if the part is newer than all before. An attacker may repeat old frames, which proves nothing. */
 static void hear(struct gossip *g, struct member *from, const struct part *part) {
-    if (part->way != RELAYED) from->bytes_received += part->bytes.len + PART_HEADER + SEAL_OVERHEAD_BYTES;
-    uint64_t *newest = &from->newest[part->way];
-    uint32_t *newest_index = &from->newest_index[part->way];
+    if (part->way != RELAYED) from->transfer.bytes_received += part->bytes.len + PART_HEADER + SEAL_OVERHEAD_BYTES;
+    uint64_t *newest = &from->transfer.newest[part->way];
+    uint32_t *newest_index = &from->transfer.newest_index[part->way];
     if (part->way == BROADCAST && window_heard(g, from, part->broadcast, part->bytes.len) && !part->stays && from->near)
         relay_take(g, bytes_of(part->bytes.data - PART_HEADER, part->bytes.len + PART_HEADER));
     if (part->number < *newest || (part->number == *newest && part->index <= *newest_index)) return;
     *newest = part->number;
     *newest_index = part->index;
-    from->fresh_us = g->now.mono_us;
+    from->transfer.fresh_us = g->now.mono_us;
     members_heard(g, from, part->way != RELAYED);
-    if (part->count > 1) from->progress_us = g->now.mono_us;
+    if (part->count > 1) from->transfer.progress_us = g->now.mono_us;
 }
 
 static void take_part(struct gossip *g, struct replica_id sender, const struct part *part) {
@@ -353,12 +339,12 @@ static void take_part(struct gossip *g, struct replica_id sender, const struct p
         take_message(g, part->bytes, sender);
     } else if (!from) {
         g->stats.frames_stranger++;
-    } else if (join_part(g, &from->inbox[part->way], part)) {
+    } else if (join_part(g, &from->transfer.inbox[part->way], part)) {
         /* The message is taken out of the inbox first, since the member may be forgotten while it is read. */
-        struct inbox *in = &from->inbox[part->way];
+        struct inbox *in = &from->transfer.inbox[part->way];
         struct buf whole = in->message;
         in->message = (struct buf){0};
-        g->inbox_bytes -= whole.len;
+        g->transfer.inbox_bytes -= whole.len;
         *in = (struct inbox){.number = part->number};
         take_message(g, buf_bytes(&whole), sender);
         buf_fini(&whole);
@@ -386,11 +372,11 @@ static enum status parse_part(struct bytes plain, struct replica_id *sender, str
     return part->count && part->index < part->count ? STATUS_OK : STATUS_ERR_MALFORMED;
 }
 
-/* Decrypts a frame into g->opened. */
+/* Decrypts a frame into g->transfer.opened. */
 static enum status open_part(struct gossip *g, struct bytes frame, struct replica_id *sender, struct part *part) {
-    g->opened.len = 0;
-    enum status status = frame_open(&g->config.keys, frame, &g->opened);
-    return status == STATUS_OK ? parse_part(buf_bytes(&g->opened), sender, part) : status;
+    g->transfer.opened.len = 0;
+    enum status status = frame_open(&g->config.keys, frame, &g->transfer.opened);
+    return status == STATUS_OK ? parse_part(buf_bytes(&g->transfer.opened), sender, part) : status;
 }
 
 static void count_frame(struct gossip *g, struct bytes frame) {
@@ -410,8 +396,8 @@ static bool is_admitted(struct gossip *g, unsigned level, struct replica_id send
 static bool take_foreign(struct gossip *g, struct bytes frame) {
     struct replica_id sender = {0};
     struct part part;
-    if (frame_open_any(&g->config.keys, frame, &g->opened) != STATUS_OK) return false;
-    bool parsed = parse_part(buf_bytes(&g->opened), &sender, &part) == STATUS_OK;
+    if (frame_open_any(&g->config.keys, frame, &g->transfer.opened) != STATUS_OK) return false;
+    bool parsed = parse_part(buf_bytes(&g->transfer.opened), &sender, &part) == STATUS_OK;
     foreign_frame(g, sender, frame_version(frame), parsed ? whole_message(&part) : (struct bytes){0});
     return true;
 }
@@ -437,9 +423,6 @@ bool transfer_relayed(struct gossip *g, struct bytes plain) {
     return true;
 }
 
-/* Clients wait for these messages. */
-static bool is_urgent(uint64_t kind) { return kind == MESSAGE_DELTAS || kind == MESSAGE_POSTS || kind == MESSAGE_FETCH || kind == MESSAGE_FETCHED; }
-
 bool transfer_urgent(struct gossip *g, struct bytes frame) {
     struct replica_id sender;
     struct part part;
@@ -447,7 +430,8 @@ bool transfer_urgent(struct gossip *g, struct bytes frame) {
     if (open_part(g, frame, &sender, &part) != STATUS_OK || part.count != 1) return false;
     if (frame_version(frame) != seal_version(gossip_level(g))) return false;
     if (message_open(g, &m, part.bytes, sender) != STATUS_OK) return false;
-    bool taken = is_urgent(m.kind) && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */
+    bool urgent = m.kind < MESSAGE_KINDS && g->kinds[m.kind].flags & KIND_URGENT;
+    bool taken = urgent && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */
     if (taken) {
         count_frame(g, frame);
         hear(g, m.from, &part);

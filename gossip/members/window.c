@@ -30,9 +30,9 @@ uint64_t window_number(struct gossip *g, size_t len) {
 
 /* How full the window is for this peer: 0 is empty, 1 or more is full. */
 static double fill_of(const struct gossip *g, const struct member *m) {
-    uint64_t frames = g->broadcasts.count - m->taken;
+    uint64_t frames = g->broadcasts.count - m->window.taken;
     if (frames >= WINDOW_FRAMES) return 1;
-    double by_bytes = (double)(bytes_upto(g, g->broadcasts.count) - bytes_upto(g, m->taken)) / WINDOW_BYTES;
+    double by_bytes = (double)(bytes_upto(g, g->broadcasts.count) - bytes_upto(g, m->window.taken)) / WINDOW_BYTES;
     double by_frames = (double)frames / (WINDOW_FRAMES - MESSAGE_FRAMES_MAX);
     return by_bytes > by_frames ? by_bytes : by_frames;
 }
@@ -47,11 +47,11 @@ int64_t window_opens_us(struct gossip *g) {
     int64_t opens_us = 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (!takes_broadcasts(m) || m->left_out || fill_of(g, m) < 1) continue;
-        if (!m->full_us) m->full_us = g->now.mono_us;
-        int64_t until_us = m->full_us + patience_of(m);
+        if (!takes_broadcasts(m) || m->window.left_out || fill_of(g, m) < 1) continue;
+        if (!m->window.full_us) m->window.full_us = g->now.mono_us;
+        int64_t until_us = m->window.full_us + patience_of(m);
         if (until_us <= g->now.mono_us) {
-            m->left_out = true;
+            m->window.left_out = true;
             g->stats.peers_left_out++;
         } else if (until_us > opens_us) {
             opens_us = until_us;
@@ -63,25 +63,25 @@ int64_t window_opens_us(struct gossip *g) {
 static bool gets_broadcasts(const struct member *m) { return m->up && m->broadcasts; }
 
 uint64_t window_bytes(const struct gossip *g, const struct member *m) {
-    return m->bytes_sent + (gets_broadcasts(m) ? bytes_upto(g, g->broadcasts.count) - m->begun_at : 0);
+    return m->transfer.bytes_sent + (gets_broadcasts(m) ? bytes_upto(g, g->broadcasts.count) - m->window.begun_at : 0);
 }
 
-void window_end(struct gossip *g, struct member *m) { m->bytes_sent = window_bytes(g, m); }
+void window_end(struct gossip *g, struct member *m) { m->transfer.bytes_sent = window_bytes(g, m); }
 
 void window_begin(struct gossip *g, struct member *m) {
-    m->begun_at = bytes_upto(g, g->broadcasts.count);
-    m->taken = g->broadcasts.count;
-    m->full_us = 0;
-    m->left_out = false;
+    m->window.begun_at = bytes_upto(g, g->broadcasts.count);
+    m->window.taken = g->broadcasts.count;
+    m->window.full_us = 0;
+    m->window.left_out = false;
 }
 
 void window_confirmed(struct gossip *g, struct member *m, uint64_t number) {
-    if (number > g->broadcasts.count || number <= m->taken) return;
-    m->taken = number;
+    if (number > g->broadcasts.count || number <= m->window.taken) return;
+    m->window.taken = number;
     if (fill_of(g, m) > 0.5) return;
-    m->full_us = 0;
-    m->left_out = false;
-    if (atomic_load(&g->any_dirty)) g->publish_not_before_us = g->now.mono_us; /* publishing may have waited for this peer */
+    m->window.full_us = 0;
+    m->window.left_out = false;
+    if (atomic_load(&g->pace.any_dirty)) g->pace.not_before_us = g->now.mono_us; /* publishing may have waited for this peer */
 }
 
 /* ---------------------------------------------------------------- receiving */
@@ -89,16 +89,15 @@ void window_confirmed(struct gossip *g, struct member *m, uint64_t number) {
 static void confirm(struct gossip *g, struct member *from) {
     struct wire_writer w;
     if (!from->up) return;
-    from->heard.confirmed = from->heard.number;
-    from->heard.bytes = 0;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_TAKEN);
-    wire_u64(&w, from->heard.number);
+    from->window.heard.confirmed = from->window.heard.number;
+    from->window.heard.bytes = 0;
+    message_begin(g, &w, MESSAGE_TAKEN);
+    wire_u64(&w, from->window.heard.number);
     transfer_send(g, from, &w);
 }
 
 bool window_heard(struct gossip *g, struct member *from, uint64_t number, size_t len) {
-    struct heard_broadcasts *h = &from->heard;
+    struct heard_broadcasts *h = &from->window.heard;
     if (number <= h->number) {
         g->stats.broadcasts_repeated++;
         return false;

@@ -1,12 +1,20 @@
-#include "gossip/replication/expired.h"
-
-#include "gossip/members/state.h"
+/* Finds out when expired keys may be removed: once no member can have prolonged them (lattice/cache/held.h).
+ *
+ * It works in rounds. A round begins when a shard holds expired keys, and notes the time and what these shards have applied. It ends
+ * when every member has sent a digest of which three things are true:
+ *
+ *   1. The member had applied all that was noted. So it knew the expiries that count here.
+ *   2. The member's own time had reached the noted time. So it saw these keys as expired, unless it knew of a later expiry.
+ *   3. This node has all that the member had (points.c). So a later expiry is here, too, and has released its key.
+ *
+ * Digests come at every heartbeat, so a round takes about a second, and costs no message. */
+#include "gossip/replication/replication.h"
 
 #define TICK_MS 100
 #define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */
 
 static void begin_round(struct gossip *g) {
-    struct expired *e = &g->expired;
+    struct expired *e = &g->replication->expired;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct shard *shard = g->config.shards[s];
         if (!shard_has_tickets(shard) || !shard_view_enter(g, s)) continue;
@@ -23,7 +31,7 @@ static void begin_round(struct gossip *g) {
 }
 
 void expired_forget(struct gossip *g) {
-    struct expired *e = &g->expired;
+    struct expired *e = &g->replication->expired;
     while (e->shard_count) vclock_fini(&e->shards[--e->shard_count].applied);
     mem_free(e->shards);
     e->shards = NULL;
@@ -31,7 +39,7 @@ void expired_forget(struct gossip *g) {
 }
 
 static void end_round(struct gossip *g) {
-    const struct expired *e = &g->expired;
+    const struct expired *e = &g->replication->expired;
     for (uint32_t i = 0; i < e->shard_count; i++) {
         if (!shard_view_enter(g, e->shards[i].shard)) continue; /* the next round asks again */
         shard_confirm_tickets(g->config.shards[e->shards[i].shard]);
@@ -42,21 +50,22 @@ static void end_round(struct gossip *g) {
 
 static bool has_applied_all(const struct expired *e, const struct member *m) {
     for (uint32_t i = 0; i < e->shard_count; i++)
-        if (!vclock_covers(&m->latest[e->shards[i].shard], &e->shards[i].applied)) return false;
+        if (!vclock_covers(&m->replication->digests.latest[e->shards[i].shard], &e->shards[i].applied)) return false;
     return true;
 }
 
 static bool has_confirmed(struct gossip *g, struct member *m) {
-    struct expired *e = &g->expired;
+    struct expired *e = &g->replication->expired;
     if (!m->present || !member_counts(m)) return false;
-    if (!vclock_get(&e->points, m->replica) && m->told.point && m->told.point_ms >= e->began_ms && has_applied_all(e, m))
-        vclock_raise(&e->points, m->replica, m->told.point);
+    if (!vclock_get(&e->points, m->replica) && m->replication->told.point && m->replication->told.point_ms >= e->began_ms &&
+        has_applied_all(e, m))
+        vclock_raise(&e->points, m->replica, m->replication->told.point);
     uint64_t point = vclock_get(&e->points, m->replica);
-    return point && tokens_reached(g, m) >= point;
+    return point && points_reached(g, m) >= point;
 }
 
 static bool all_have_confirmed(struct gossip *g) {
-    struct expired *e = &g->expired;
+    struct expired *e = &g->replication->expired;
     bool all = true, asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * g->config.heartbeat_ms * MS;
     if (asks) e->asked_us = g->now.mono_us;
     for (uint32_t i = 0; i < g->known_count; i++) {
@@ -71,7 +80,7 @@ static bool all_have_confirmed(struct gossip *g) {
 /* A node that was cut off takes keys for expired that the others have prolonged. So it counts as one of a minority until it has caught
  * up. */
 void expired_look_at_members(struct gossip *g) {
-    struct expired *e = &g->expired;
+    struct expired *e = &g->replication->expired;
     uint32_t others = 0, heard = 0;
     for (uint32_t i = 0; i < g->known_count; i++) {
         if (!member_needs_resets(g->known[i])) continue;
@@ -79,14 +88,14 @@ void expired_look_at_members(struct gossip *g) {
         heard += member_status_of(g, g->known[i]) == MEMBER_UP;
     }
     int64_t patience_us = g->config.down_ms * MS;
-    if (2 * (heard + 1) <= others + 1 || g->pulls_running || !e->behind_us) e->behind_us = g->now.mono_us;
+    if (2 * (heard + 1) <= others + 1 || g->replication->pulls.running || !e->behind_us) e->behind_us = g->now.mono_us;
     bool slow = heard < others || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
     enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
     atomic_store(&e->wait, !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
 }
 
 void expired_tick(struct gossip *g) {
-    struct expired *e = &g->expired;
+    struct expired *e = &g->replication->expired;
     if (g->now.mono_us < e->next_us && atomic_load(&e->wait) != EXPIRED_WAIT_FOR_NOBODY) return;
     e->next_us = g->now.mono_us + TICK_MS * MS;
     expired_look_at_members(g);
@@ -96,4 +105,4 @@ void expired_tick(struct gossip *g) {
     if (!e->shard_count && g->known_count) begin_round(g);
 }
 
-enum expired_wait gossip_expired_wait(const struct gossip *g) { return atomic_load(&g->expired.wait); }
+enum expired_wait gossip_expired_wait(const struct gossip *g) { return atomic_load(&g->replication->expired.wait); }

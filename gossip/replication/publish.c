@@ -9,7 +9,7 @@
  *
  * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
-#include "gossip/members/state.h"
+#include "gossip/replication/replication.h"
 #include "lattice/replication/feed.h"
 #include "lattice/cache/purges.h"
 
@@ -33,13 +33,12 @@ bool publish_has_peers(const struct gossip *g) {
 static bool is_alone(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (member_needs_resets(g->members[i])) return false;
-    return !g->needs_resets;
+    return !g->replication->stable.needs_resets;
 }
 
 static void batch_open(struct gossip *g, struct wire_writer *w) {
-    wire_init(w, g->config.replicas);
+    message_begin(g, w, MESSAGE_DELTAS);
     w->body_bytes_max = g->config.message_bytes_max < MESSAGE_BYTES_MAX ? g->config.message_bytes_max : MESSAGE_BYTES_MAX;
-    wire_u64(w, MESSAGE_DELTAS);
 }
 
 static void batch_send(struct gossip *g, struct wire_writer *w) {
@@ -55,7 +54,7 @@ void call_before_send(struct gossip *g, uint32_t shard) {
 static bool hold(struct gossip *g, struct shard_view *v) {
     if (v->not_before_us <= g->now.mono_us) return false;
     v->held = true;
-    if (!g->held_due_us || v->not_before_us < g->held_due_us) g->held_due_us = v->not_before_us;
+    if (!g->replication->publish.held_due_us || v->not_before_us < g->replication->publish.held_due_us) g->replication->publish.held_due_us = v->not_before_us;
     return true;
 }
 
@@ -73,8 +72,7 @@ static void send_after(struct gossip *g, uint32_t index, const struct vclock *ap
     struct buf inner = {0};
     wire_u64(deltas, 0);
     wire_finish(deltas, &inner);
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_AFTER);
+    message_begin(g, &w, MESSAGE_AFTER);
     wire_u64(&w, index);
     wire_vclock(&w, applied);
     wire_bytes(&w, buf_bytes(&inner));
@@ -88,7 +86,7 @@ static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
     bool in_order = shard_has_untagged(shard);
     call_before_send(g, index);
     if (in_order) batch_open(g, w = &apart);
-    bool made = feed_read(shard, FEED_PEERS, &g->shards[index].published, w) == STATUS_OK;
+    bool made = feed_read(shard, FEED_PEERS, &g->replication->shards[index].published, w) == STATUS_OK;
     g->stats.deltas_sent += made;
     if (in_order && made) send_after(g, index, shard_applied(shard), w);
     if (in_order) wire_fini(w);
@@ -98,7 +96,7 @@ static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
  * last delta, or if the message becomes too long. Peers will then pull. Returns how many writes there were. */
 static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writer *w) {
     struct shard *shard = g->config.shards[index];
-    struct shard_view *v = &g->shards[index];
+    struct shard_view *v = &g->replication->shards[index];
     if (!shard_view_enter(g, index)) {
         v->not_before_us = g->now.mono_us + SLOW_MS * MS;
         v->held = hold(g, v);
@@ -119,41 +117,41 @@ static void pace(struct gossip *g, struct shard_view *v, size_t bytes) {
 }
 
 int64_t publish_held(struct gossip *g) {
-    if (!g->held_due_us) return INT64_MAX;
-    if (g->held_due_us > g->now.mono_us) return g->held_due_us;
-    g->held_due_us = 0;
+    if (!g->replication->publish.held_due_us) return INT64_MAX;
+    if (g->replication->publish.held_due_us > g->now.mono_us) return g->replication->publish.held_due_us;
+    g->replication->publish.held_due_us = 0;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        struct shard_view *v = &g->shards[s];
+        struct shard_view *v = &g->replication->shards[s];
         if (!v->held) continue;
         v->held = false;
         if (hold(g, v)) continue;
-        atomic_fetch_or(&g->dirty[s / 64], UINT64_C(1) << (s % 64));
-        atomic_store(&g->any_dirty, true);
+        atomic_fetch_or(&g->replication->publish.dirty[s / 64], UINT64_C(1) << (s % 64));
+        atomic_store(&g->pace.any_dirty, true);
     }
-    return g->held_due_us ? g->held_due_us : INT64_MAX;
+    return g->replication->publish.held_due_us ? g->replication->publish.held_due_us : INT64_MAX;
 }
 
 void publish_hold_nothing(struct gossip *g) {
-    for (uint32_t s = 0; s < g->config.shard_count; s++) g->shards[s].not_before_us = 0;
-    if (g->held_due_us) g->held_due_us = g->now.mono_us;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) g->replication->shards[s].not_before_us = 0;
+    if (g->replication->publish.held_due_us) g->replication->publish.held_due_us = g->now.mono_us;
     publish_held(g);
 }
 
 uint64_t publish_dirty(struct gossip *g) {
     uint64_t mutations = 0;
-    if (!atomic_exchange(&g->any_dirty, false)) return 0;
+    if (!atomic_exchange(&g->pace.any_dirty, false)) return 0;
     bool heard = publish_has_peers(g);
     struct wire_writer w;
     if (heard) batch_open(g, &w);
     size_t empty = heard ? w.body.len : 0;
     for (uint32_t at = 0; at < g->config.shard_count; at += 64) {
-        uint64_t bits = atomic_load_explicit(&g->dirty[at / 64], memory_order_relaxed) ? atomic_exchange(&g->dirty[at / 64], 0) : 0;
+        uint64_t bits = atomic_load_explicit(&g->replication->publish.dirty[at / 64], memory_order_relaxed) ? atomic_exchange(&g->replication->publish.dirty[at / 64], 0) : 0;
         for (; bits; bits &= bits - 1) {
             uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
-            if (hold(g, &g->shards[index])) continue;
+            if (hold(g, &g->replication->shards[index])) continue;
             size_t before = heard ? w.body.len : 0;
             mutations += publish_shard(g, index, heard ? &w : NULL);
-            if (heard && !g->shards[index].held) pace(g, &g->shards[index], w.body.len - before);
+            if (heard && !g->replication->shards[index].held) pace(g, &g->replication->shards[index], w.body.len - before);
             if (heard && w.body.len >= BATCH_BYTES) {
                 batch_send(g, &w);
                 batch_open(g, &w);
@@ -167,15 +165,9 @@ uint64_t publish_dirty(struct gossip *g) {
     return mutations;
 }
 
-void publish_read(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message) {
-    uint64_t number;
+static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message) {
     bool any = false;
-    while (!r->bad && (number = wire_read_u64(r)) != 0) {
-        if (number > g->config.shard_count) {
-            r->bad = true;
-            break;
-        }
-        uint32_t index = (uint32_t)number - 1;
+    for (uint32_t index; message_next_shard(g, r, &index);) {
         struct shard *shard = g->config.shards[index];
         g->stats.deltas_received++;
         if (!shard_view_enter(g, index)) {
@@ -191,7 +183,7 @@ void publish_read(struct gossip *g, struct wire_reader *r, struct member *from, 
             shard_view_changed(g, index);
         } else if (status == STATUS_ERR_GAP) {
             g->stats.deltas_gap++;
-            vclock_raise(&from->latest[index], from->replica, have + 1);
+            vclock_raise(&from->replication->digests.latest[index], from->replica, have + 1);
             shard_view_behind(g, index, round_trip_us(from)); /* it may only be late */
         } else {
             r->bad = true;
@@ -200,13 +192,15 @@ void publish_read(struct gossip *g, struct wire_reader *r, struct member *from, 
     if (any && g->config.applied.deltas) g->config.applied.deltas(g->config.applied.self, message);
 }
 
+void publish_read(struct gossip *g, struct wire_reader *r, struct member *from) { read_deltas(g, r, from, message_with(r)->bytes); }
+
 /* True if this node has applied all writes of other nodes that the sender had. If not, it will pull. */
 static bool has_caught_up(struct gossip *g, uint32_t index, const struct vclock *theirs, struct member *from) {
     shard_view_look(g, index);
     for (uint32_t i = 1; i < theirs->count; i++) {
-        if (i == from->replica || theirs->counter[i] <= vclock_get(&g->shards[index].applied, (uint16_t)i)) continue;
+        if (i == from->replica || theirs->counter[i] <= vclock_get(&g->replication->shards[index].applied, (uint16_t)i)) continue;
         g->stats.deltas_gap++;
-        vclock_raise(&from->latest[index], from->replica, vclock_get(theirs, from->replica));
+        vclock_raise(&from->replication->digests.latest[index], from->replica, vclock_get(theirs, from->replica));
         shard_view_behind(g, index, 0);
         return false;
     }
@@ -222,7 +216,7 @@ void publish_read_after(struct gossip *g, struct wire_reader *r, struct member *
     r->bad = r->bad || index >= g->config.shard_count || wire_open(&inner, deltas, g->config.replicas) != STATUS_OK;
     if (!r->bad) {
         if (wire_read_u64(&inner) != MESSAGE_DELTAS) inner.bad = true;
-        else if (has_caught_up(g, (uint32_t)index, &theirs, from)) publish_read(g, &inner, from, deltas);
+        else if (has_caught_up(g, (uint32_t)index, &theirs, from)) read_deltas(g, &inner, from, deltas);
         r->bad = inner.bad;
         wire_close(&inner);
     }

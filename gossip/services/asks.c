@@ -1,7 +1,7 @@
 /* Asks other nodes for keys that this one does not have, because a client wants them at once (ask-peers).
  *
  *   ASK  := (number, shard + 1, key hash)* 0
- *   TOLD := number point key       what the asked node has of it, which may be nothing, and its point (tokens.c)
+ *   TOLD := number point key       what the asked node has of it, which may be nothing, and its point (points.c)
  *
  * Example: a client logs in on node A, and its next request comes to node B a moment before the login does. B has no such key, and asks all nodes that
  * can answer in time. The first one that has something ends the question, or else the last one that has nothing.
@@ -10,7 +10,7 @@
  * client waits for a limited time only.
  *
  * `lock` guards the questions. It is taken last, so shards may be locked. */
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 struct question {
     struct question *next;
@@ -24,37 +24,37 @@ struct question {
     struct gossip_token by; /* who sent it */
 };
 
-void asks_init(struct gossip *g) { pthread_mutex_init(&g->asks.lock, NULL); }
-void asks_free(struct gossip *g) { pthread_mutex_destroy(&g->asks.lock); }
+void asks_init(struct gossip *g) { pthread_mutex_init(&g->services->asks.lock, NULL); }
+void asks_free(struct gossip *g) { pthread_mutex_destroy(&g->services->asks.lock); }
 
 struct question *gossip_ask(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t patience_us) {
     struct question *q = mem_zero(1, sizeof *q);
     *q = (struct question){.shard = shard, .key_hash = key_hash, .patience_us = patience_us};
-    pthread_mutex_lock(&g->asks.lock);
-    q->number = ++g->asks.number;
-    q->next = g->asks.first;
-    g->asks.first = q;
-    atomic_store(&g->asks.waiting, true);
-    pthread_mutex_unlock(&g->asks.lock);
+    pthread_mutex_lock(&g->services->asks.lock);
+    q->number = ++g->services->asks.number;
+    q->next = g->services->asks.first;
+    g->services->asks.first = q;
+    atomic_store(&g->services->asks.waiting, true);
+    pthread_mutex_unlock(&g->services->asks.lock);
     gossip_hurry(g);
     return q;
 }
 
 bool gossip_told(struct gossip *g, const struct question *q, struct bytes *key, struct gossip_token *by) {
-    pthread_mutex_lock(&g->asks.lock);
+    pthread_mutex_lock(&g->services->asks.lock);
     bool ended = q->ended;
     *key = ended ? buf_bytes(&q->told) : (struct bytes){0}; /* it does not change any more */
     *by = q->by;
-    pthread_mutex_unlock(&g->asks.lock);
+    pthread_mutex_unlock(&g->services->asks.lock);
     return ended;
 }
 
 void gossip_ask_end(struct gossip *g, struct question *q) {
-    pthread_mutex_lock(&g->asks.lock);
-    struct question **at = &g->asks.first;
+    pthread_mutex_lock(&g->services->asks.lock);
+    struct question **at = &g->services->asks.first;
     while (*at != q) at = &(*at)->next;
     *at = q->next;
-    pthread_mutex_unlock(&g->asks.lock);
+    pthread_mutex_unlock(&g->services->asks.lock);
     buf_fini(&q->told);
     mem_free(q->awaited);
     mem_free(q);
@@ -71,10 +71,9 @@ bool gossip_told_open(struct gossip *g, struct bytes message, struct wire_reader
 static void ask_member(struct gossip *g, struct member *m) {
     struct wire_writer w;
     bool open = false;
-    for (struct question *q = g->asks.first; q; q = q->next) {
+    for (struct question *q = g->services->asks.first; q; q = q->next) {
         if (q->sent || round_trip_us(m) > q->patience_us) continue;
-        if (!open) wire_init(&w, g->config.replicas);
-        if (!open) wire_u64(&w, MESSAGE_ASK);
+        if (!open) message_begin(g, &w, MESSAGE_ASK);
         open = true;
         wire_u64(&w, q->number);
         wire_u64(&w, q->shard + 1);
@@ -91,18 +90,18 @@ static void ask_member(struct gossip *g, struct member *m) {
 /* A question that nobody can answer in time has ended. */
 void asks_send(struct gossip *g) {
     bool ended = false;
-    if (!atomic_load_explicit(&g->asks.waiting, memory_order_relaxed)) return;
-    pthread_mutex_lock(&g->asks.lock);
-    atomic_store(&g->asks.waiting, false);
+    if (!atomic_load_explicit(&g->services->asks.waiting, memory_order_relaxed)) return;
+    pthread_mutex_lock(&g->services->asks.lock);
+    atomic_store(&g->services->asks.waiting, false);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (m->up && member_counts(m) && member_status_of(g, m) == MEMBER_UP) ask_member(g, m);
     }
-    for (struct question *q = g->asks.first; q; q = q->next) {
+    for (struct question *q = g->services->asks.first; q; q = q->next) {
         if (!q->sent && !q->awaited_count) ended = q->ended = true;
         q->sent = true;
     }
-    pthread_mutex_unlock(&g->asks.lock);
+    pthread_mutex_unlock(&g->services->asks.lock);
     if (ended && g->config.acked) g->config.acked(g->config.arg);
 }
 
@@ -110,11 +109,10 @@ void asks_send(struct gossip *g) {
 static void tell(struct gossip *g, struct member *from, uint64_t number, uint32_t shard_index, uint64_t key_hash) {
     struct shard *shard = g->config.shards[shard_index];
     struct wire_writer w;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_TOLD);
+    message_begin(g, &w, MESSAGE_TOLD);
     wire_u64(&w, number);
     bool entered = shard_view_enter(g, shard_index), tells = entered && !shard_has_ghosts(shard, key_hash);
-    wire_u64(&w, atomic_load(&g->tokens.point));
+    wire_u64(&w, atomic_load(&g->replication->points.last));
     if (tells) shard_write_key(shard, &w, key_hash);
     else wire_u64(&w, 0);
     if (entered) shard_unlock(shard);
@@ -137,21 +135,21 @@ static uint64_t *awaited_at(struct question *q, uint64_t node) {
     return NULL;
 }
 
-void told_read(struct gossip *g, struct wire_reader *r, const struct member *from, struct bytes message) {
+void told_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t number = wire_read_u64(r), point = wire_read_u64(r);
     bool has = wire_read_u64(r) != 0, ended = false;
     if (r->bad) return;
-    pthread_mutex_lock(&g->asks.lock);
-    struct question *q = g->asks.first;
+    pthread_mutex_lock(&g->services->asks.lock);
+    struct question *q = g->services->asks.first;
     while (q && q->number != number) q = q->next;
     uint64_t *place = q && !q->ended ? awaited_at(q, from->id.node) : NULL;
     if (place) {
         *place = q->awaited[--q->awaited_count];
-        if (has) buf_put_bytes(&q->told, message);
+        if (has) buf_put_bytes(&q->told, message_with(r)->bytes);
         if (has) q->by = (struct gossip_token){from->id, point};
         ended = q->ended = has || !q->awaited_count;
         g->stats.asks_found += has;
     }
-    pthread_mutex_unlock(&g->asks.lock);
+    pthread_mutex_unlock(&g->services->asks.lock);
     if (ended && g->config.acked) g->config.acked(g->config.arg);
 }

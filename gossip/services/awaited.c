@@ -17,7 +17,7 @@
  * `lock` guards all of this. It is taken last, so shards may be locked. */
 #include <stdlib.h>
 
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 #define KEYS_MAX 256u
 #define SEND_MS 100
@@ -50,7 +50,7 @@ static void forget_served(struct awaited *a, int64_t before_us) {
 }
 
 void gossip_await(struct gossip *g, uint64_t key_hash, bool waits, int64_t now_us) {
-    struct awaited *a = &g->awaited;
+    struct awaited *a = &g->services->awaited;
     pthread_mutex_lock(&a->lock);
     uint32_t at = place_of(a, key_hash);
     bool known = at < a->key_count && a->keys[at].hash == key_hash, changes = waits && !known;
@@ -72,9 +72,8 @@ void gossip_await(struct gossip *g, uint64_t key_hash, bool waits, int64_t now_u
 }
 
 static void write_keys(struct gossip *g, struct wire_writer *w) {
-    struct awaited *a = &g->awaited;
-    wire_init(w, g->config.replicas);
-    wire_u64(w, MESSAGE_AWAITED);
+    struct awaited *a = &g->services->awaited;
+    message_begin(g, w, MESSAGE_AWAITED);
     wire_u64(w, a->key_count);
     for (uint32_t i = 0; i < a->key_count; i++) wire_u64(w, a->keys[i].hash);
     a->changed = false;
@@ -83,7 +82,7 @@ static void write_keys(struct gossip *g, struct wire_writer *w) {
 }
 
 int64_t awaited_tick(struct gossip *g) {
-    struct awaited *a = &g->awaited;
+    struct awaited *a = &g->services->awaited;
     int64_t now_us = g->now.mono_us;
     if (!atomic_load_explicit(&a->active, memory_order_relaxed)) return INT64_MAX;
     pthread_mutex_lock(&a->lock);
@@ -112,7 +111,7 @@ static struct awaited_there *there_of(struct awaited *a, uint64_t node) {
 }
 
 void awaited_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct awaited *a = &g->awaited;
+    struct awaited *a = &g->services->awaited;
     uint64_t keys[KEYS_MAX], count = wire_read_u64(r);
     if (count > KEYS_MAX) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
@@ -147,7 +146,7 @@ static uint64_t order_of(uint64_t key_hash, uint64_t node) {
 }
 
 int64_t gossip_turn_us(struct gossip *g, uint64_t key_hash, uint64_t self, uint64_t writer, int64_t now_us) {
-    struct awaited *a = &g->awaited;
+    struct awaited *a = &g->services->awaited;
     int64_t before = 0, step_us = STEP_US_MIN;
     if (self == writer) return 0;
     pthread_mutex_lock(&a->lock);
@@ -162,7 +161,7 @@ int64_t gossip_turn_us(struct gossip *g, uint64_t key_hash, uint64_t self, uint6
 }
 
 void awaited_free(struct gossip *g) {
-    struct awaited *a = &g->awaited;
+    struct awaited *a = &g->services->awaited;
     for (uint32_t i = 0; i < a->there_count; i++) mem_free(a->there[i].keys);
     mem_free(a->there);
     mem_free(a->keys);

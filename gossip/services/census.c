@@ -5,7 +5,7 @@
  *
  * Subscribers come and go often, so it would cost much to tell all nodes of each. Instead, a node asks when a client wants to know. An
  * answer may be lost, so the client waits for a limited time only. */
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 #define CHANNELS_BYTES_MAX (UINT64_C(1) << 20)
 
@@ -20,8 +20,7 @@ struct census {
 
 static void ask(struct gossip *g, const struct census *c, struct member *const *members, bool sharded, const struct bytes *channels) {
     struct wire_writer w;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_COUNT);
+    message_begin(g, &w, MESSAGE_COUNT);
     wire_u64(&w, c->number);
     wire_u64(&w, sharded ? 2 : 1);
     wire_u64(&w, c->count);
@@ -44,8 +43,8 @@ enum status gossip_census(struct gossip *g, bool sharded, const struct bytes *ch
         c->awaited[c->awaited_count++] = m->id.node;
     }
     c->number = rng_next(&g->rng);
-    c->next = g->censuses;
-    g->censuses = c;
+    c->next = g->services->censuses;
+    g->services->censuses = c;
     if (c->awaited_count) ask(g, c, members, sharded, channels);
     pthread_mutex_unlock(&g->lock);
     *out = c;
@@ -62,7 +61,7 @@ bool gossip_census_ended(struct gossip *g, const struct census *c, uint64_t *sub
 
 void gossip_census_free(struct gossip *g, struct census *c) {
     pthread_mutex_lock(&g->lock);
-    struct census **at = &g->censuses;
+    struct census **at = &g->services->censuses;
     while (*at != c) at = &(*at)->next;
     *at = c->next;
     pthread_mutex_unlock(&g->lock);
@@ -77,8 +76,7 @@ void census_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_writer w;
     if (kind < 1 || kind > 2) r->bad = true;
     if (r->bad) return;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_COUNTED);
+    message_begin(g, &w, MESSAGE_COUNTED);
     wire_u64(&w, number);
     wire_u64(&w, count);
     for (uint64_t i = 0; i < count && !r->bad; i++) {
@@ -96,9 +94,9 @@ static uint64_t *awaited_at(struct census *c, uint64_t node) {
     return NULL;
 }
 
-void census_answer_read(struct gossip *g, struct wire_reader *r, const struct member *from) {
+void census_answer_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t number = wire_read_u64(r), count = wire_read_u64(r);
-    struct census *c = g->censuses;
+    struct census *c = g->services->censuses;
     while (c && c->number != number) c = c->next;
     uint64_t *place = c && !r->bad ? awaited_at(c, from->id.node) : NULL;
     if (!place) return; /* the answer is late, or came before */

@@ -1,26 +1,17 @@
-/* Gets back values that this node has evicted (lattice/storage/ghosts.h), and tells its shards which values others have.
+/* Gets back values that this node has evicted (lattice/storage/ghosts.h).
  *
  *   FETCH   := (shard + 1, key hash)* 0            the sender has evicted these keys, and a client wants them
  *   FETCHED := (shard + 1, key hash, key)* 0       what the asked node has of each; it may be nothing
- *   ROOM    := maxmemory asks short                of the sender, the least that it ever was; UINT64_MAX: it never had a limit. asks is 1 if it
- *                                                  wants to know the receiver's, too. short is 1 if the sender is too small for the data
  *
  * The nearest member is asked first. If it has evicted the key as well, or does not answer soon, the next one is asked. When all have answered and
  * none has the value, that is remembered for a while, so that clients that ask again get their answer at once.
- *
- * Which values may go. If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes
- * before one with a lower one. A node drops values that a node before it has applied. Only the first one drops what any other has applied, so
- * what nobody can hold goes first where there is most room. Nodes that evict tell their maxmemory every second, and the others answer.
- * maxmemory may change while a node runs. So that the order never turns round, others judge a node by the least that it ever was, and the node
- * itself goes by the most. A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then
- * keep their values.
  *
  * Nothing else depends on these messages. The receiver takes a value only in place of the ghost of the same write.
  *
  * `lock` guards the table of fetches. It is taken last, so shards may be locked. */
 #include <assert.h>
 
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 #define TRIES 8u          /* members that are asked for one key */
 #define FETCHES_MAX 4096u /* at one time */
@@ -29,7 +20,6 @@
 #define REMEMBER_MS 1000
 #define GIVE_UP_MS 2000 /* if some do not answer */
 #define TICK_MS 5
-#define ELSEWHERE_MS 1000
 
 enum fetch_state { FETCH_WANTED, FETCH_ASKED, FETCH_VAIN };
 
@@ -66,7 +56,7 @@ static void drop(struct fetches *f, struct fetch *fetch) {
 }
 
 bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) {
-    struct fetches *f = &g->fetches;
+    struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
     struct fetch *fetch = find(f, key_hash);
     bool vain = fetch && fetch->state == FETCH_VAIN, runs = !vain && (fetch || f->keys.count < FETCHES_MAX);
@@ -130,8 +120,7 @@ static void ask(struct gossip *g, struct asking *a, struct member *m, struct fet
     if (a->member != m) {
         ask_end(g, a);
         a->member = m;
-        wire_init(&a->w, g->config.replicas);
-        wire_u64(&a->w, MESSAGE_FETCH);
+        message_begin(g, &a->w, MESSAGE_FETCH);
     }
     wire_u64(&a->w, fetch->shard + 1);
     wire_u64(&a->w, fetch->key_hash);
@@ -139,13 +128,13 @@ static void ask(struct gossip *g, struct asking *a, struct member *m, struct fet
     fetch->asked[fetch->tries++] = m->id.node;
     int64_t patience_us = (PATIENCE_MS * MS + 4 * round_trip_us(m)) << fetch->rounds;
     fetch->patience_us = patience_us < GIVE_UP_MS * MS ? patience_us : GIVE_UP_MS * MS;
-    set_state(&g->fetches, fetch, FETCH_ASKED, g->now.mono_us);
+    set_state(&g->services->fetches, fetch, FETCH_ASKED, g->now.mono_us);
     g->stats.fetches_sent++;
 }
 
 /* The table does not change on the way, except that old fetches are dropped at the end. */
 static bool look_at_all(struct gossip *g, bool all) {
-    struct fetches *f = &g->fetches;
+    struct fetches *f = &g->services->fetches;
     struct asking asking = {0};
     struct fetch *fetch, *old[64];
     size_t old_count = 0;
@@ -167,7 +156,7 @@ static bool look_at_all(struct gossip *g, bool all) {
 }
 
 static int64_t look(struct gossip *g, bool all) {
-    struct fetches *f = &g->fetches;
+    struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
     bool failed = f->keys.count && look_at_all(g, all), more = f->keys.count > 0;
     pthread_mutex_unlock(&f->lock);
@@ -176,11 +165,11 @@ static int64_t look(struct gossip *g, bool all) {
 }
 
 void fetches_send(struct gossip *g) {
-    if (atomic_load_explicit(&g->fetches.any_wanted, memory_order_relaxed)) g->fetches.next_us = look(g, false);
+    if (atomic_load_explicit(&g->services->fetches.any_wanted, memory_order_relaxed)) g->services->fetches.next_us = look(g, false);
 }
 
 int64_t fetches_tick(struct gossip *g) {
-    struct fetches *f = &g->fetches;
+    struct fetches *f = &g->services->fetches;
     if (g->now.mono_us >= f->next_us || atomic_load_explicit(&f->any_wanted, memory_order_relaxed)) f->next_us = look(g, true);
     return f->next_us;
 }
@@ -188,18 +177,15 @@ int64_t fetches_tick(struct gossip *g) {
 /* ---------------------------------------------------------------- answering */
 
 void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t number;
     struct wire_writer w;
     bool open = false;
-    while (!r->bad && (number = wire_read_u64(r)) != 0) {
+    for (uint32_t s; message_next_shard(g, r, &s);) {
         uint64_t key_hash = wire_read_u64(r);
-        if (number > g->config.shard_count) r->bad = true;
         if (r->bad) break;
-        if (!shard_view_enter(g, (uint32_t)number - 1)) continue; /* a slow script has it; the sender asks again */
-        if (!open) wire_init(&w, g->config.replicas);
-        if (!open) wire_u64(&w, MESSAGE_FETCHED);
-        struct shard *shard = g->config.shards[number - 1];
-        wire_u64(&w, number);
+        if (!shard_view_enter(g, s)) continue; /* a slow script has it; the sender asks again */
+        if (!open) message_begin(g, &w, MESSAGE_FETCHED);
+        struct shard *shard = g->config.shards[s];
+        wire_u64(&w, s + 1);
         wire_u64(&w, key_hash);
         shard_write_key(shard, &w, key_hash);
         shard_unlock(shard);
@@ -215,7 +201,7 @@ void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 
 /* The member has sent what it has of the key. If some of it is still missing, the next member is asked. */
 static void note_answer(struct gossip *g, uint64_t key_hash, const struct member *from, bool complete) {
-    struct fetches *f = &g->fetches;
+    struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
     struct fetch *fetch = find(f, key_hash);
     for (uint32_t i = 0; fetch && i < fetch->tries; i++)
@@ -226,14 +212,12 @@ static void note_answer(struct gossip *g, uint64_t key_hash, const struct member
 }
 
 void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t number;
     bool any = false;
-    while (!r->bad && (number = wire_read_u64(r)) != 0) {
+    for (uint32_t s; message_next_shard(g, r, &s);) {
         uint64_t key_hash = wire_read_u64(r);
-        if (number > g->config.shard_count) r->bad = true;
         if (r->bad) break;
-        struct shard *shard = g->config.shards[number - 1];
-        if (!shard_view_enter(g, (uint32_t)number - 1)) break; /* a slow script has it; this key and the rest are asked for again */
+        struct shard *shard = g->config.shards[s];
+        if (!shard_view_enter(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
         if (shard_read_key(shard, r) != STATUS_OK) r->bad = true;
         bool complete = !shard_has_ghosts(shard, key_hash);
         shard_unlock(shard);
@@ -246,132 +230,10 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     fetches_send(g);
 }
 
-/* ---------------------------------------------------------------- elsewhere */
-
-void gossip_evicts(struct gossip *g, uint64_t room_bytes) {
-    struct fetches *f = &g->fetches;
-    uint64_t bytes = room_bytes ? room_bytes : UINT64_MAX, least = atomic_load(&f->least_bytes);
-    if (!least || bytes < least) atomic_store(&f->least_bytes, bytes);
-    if (bytes > atomic_load(&f->most_bytes)) atomic_store(&f->most_bytes, bytes);
-    if (atomic_exchange(&f->room_bytes, room_bytes) != room_bytes) gossip_hurry(g);
-}
-
-void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->fetches.too_small, too_small); }
-
-static bool comes_before(const struct gossip *g, const struct member *m) {
-    uint64_t ours = atomic_load(&g->fetches.most_bytes);
-    return m->room_bytes != ours ? m->room_bytes > ours : m->id.node < g->config.self.node;
-}
-
-/* True if no other member comes before this node. */
-static bool is_first(const struct gossip *g) {
-    for (uint32_t i = 0; i < g->known_count; i++) {
-        const struct member *m = g->known[i];
-        if (member_counts(m) && (!m->room_known || comes_before(g, m))) return false;
-    }
-    return true;
-}
-
-enum company gossip_company(const struct gossip *g) { return atomic_load_explicit(&g->fetches.company, memory_order_relaxed); }
-
-/* True if this node may drop what the member has. */
-static bool is_relied_on(const struct gossip *g, const struct member *m, bool first) {
-    return member_counts(m) && m->room_known && !m->lacks_values && (first || comes_before(g, m));
-}
-
-void elsewhere_heard(struct gossip *g, const struct member *m, uint32_t shard) {
-    if (!atomic_load_explicit(&g->fetches.room_bytes, memory_order_relaxed)) return;
-    if (!is_relied_on(g, m, false)) {
-        g->fetches.elsewhere_us = 0; /* look at all members soon */
-        return;
-    }
-    if (!shard_view_enter(g, shard)) return;
-    shard_add_elsewhere(g->config.shards[shard], &m->latest[shard]);
-    shard_unlock(g->config.shards[shard]);
-}
-
-/* A member has its own writes, and those that it has applied. */
-static void find_elsewhere(const struct gossip *g, uint32_t shard, bool first, struct vclock *out) {
-    for (uint32_t i = 0; i < g->member_count; i++) {
-        const struct member *m = g->members[i];
-        if (!is_relied_on(g, m, first)) continue;
-        vclock_join(out, &m->latest[shard]);
-        vclock_raise(out, m->replica, DOT_COUNTER_MAX);
-    }
-}
-
-/* A member that has not told its maxmemory counts as one without. A node that has just started may not know yet who has more room: it deletes nothing
- * for good until it has joined. */
-static enum company find_company(struct gossip *g) {
-    uint32_t heard = 0, others = 0, larger = 0;
-    for (uint32_t i = 0; i < g->member_count; i++) heard += member_counts(g->members[i]);
-    for (uint32_t i = 0; i < g->known_count; i++) {
-        const struct member *m = g->known[i];
-        if (!member_counts(m)) continue;
-        others++;
-        larger += !m->room_known || m->room_bytes > atomic_load(&g->fetches.room_bytes);
-    }
-    if (heard && larger) return COMPANY_HEARD;
-    if (!joining_is_over(g)) return COMPANY_UNKNOWN;
-    return !others ? COMPANY_ALONE : heard ? COMPANY_LARGEST : COMPANY_CUT_OFF;
-}
-
-static void write_room(struct gossip *g, struct wire_writer *w, bool asks) {
-    wire_init(w, g->config.replicas);
-    wire_u64(w, MESSAGE_ROOM);
-    uint64_t least = atomic_load(&g->fetches.least_bytes);
-    wire_u64(w, least ? least : UINT64_MAX);
-    wire_u64(w, asks);
-    wire_u64(w, atomic_load(&g->fetches.too_small));
-}
-
-static void tell_room(struct gossip *g) {
-    struct wire_writer w;
-    if (g->now.mono_us - g->fetches.told_us < ELSEWHERE_MS * MS || !publish_has_peers(g) || window_opens_us(g)) return;
-    g->fetches.told_us = g->now.mono_us;
-    write_room(g, &w, true);
-    transfer_broadcast(g, &w);
-}
-
-void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t bytes = wire_read_u64(r);
-    bool asks = wire_read_u64(r), too_small = !r->bad && r->at != r->end && wire_read_u64(r);
-    struct wire_writer w;
-    if (r->bad) return;
-    from->room_known = true;
-    from->room_bytes = bytes;
-    from->too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
-    if (!asks || atomic_load(&g->fetches.room_bytes)) return; /* a node that evicts tells all soon */
-    write_room(g, &w, false);
-    transfer_send(g, from, &w);
-}
-
-/* A node that is cut off goes by what the others had when it last heard them, so that it can go on evicting. */
-int64_t elsewhere_tick(struct gossip *g) {
-    struct fetches *f = &g->fetches;
-    if (!atomic_load(&f->room_bytes)) return INT64_MAX;
-    if (g->now.mono_us < f->elsewhere_us) return f->elsewhere_us;
-    f->elsewhere_us = g->now.mono_us + ELSEWHERE_MS * MS;
-    enum company company = find_company(g);
-    atomic_store(&f->company, company);
-    bool first = is_first(g);
-    if (company < COMPANY_HEARD) return f->elsewhere_us;
-    tell_room(g);
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        struct vclock held = {0};
-        if (!shard_view_enter(g, s)) continue;
-        find_elsewhere(g, s, first, &held);
-        shard_set_elsewhere(g->config.shards[s], &held);
-        shard_unlock(g->config.shards[s]);
-        vclock_fini(&held);
-    }
-    return f->elsewhere_us;
-}
-
-void fetches_init(struct gossip *g) { pthread_mutex_init(&g->fetches.lock, NULL); }
+void fetches_init(struct gossip *g) { pthread_mutex_init(&g->services->fetches.lock, NULL); }
 
 void fetches_free(struct gossip *g) {
-    struct fetches *f = &g->fetches;
+    struct fetches *f = &g->services->fetches;
     struct fetch *fetch;
     for (size_t at = 0; (fetch = table_next(&f->keys, &at));) mem_free(fetch);
     table_fini(&f->keys, &f->account);

@@ -9,7 +9,7 @@
  * The queue is bounded. It grows while peers take no broadcasts (window.c), and when it is full, further messages are dropped.
  *
  * `posts.lock` guards the queue. It is taken last, so shards may be locked. */
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 #define WAITING_BYTES_MAX (UINT64_C(16) << 20)
 #define BATCH_BYTES (UINT64_C(64) << 10)
@@ -34,12 +34,12 @@ static struct waiting_post *copy_of(const struct post *post) {
 }
 
 void posts_init(struct gossip *g) {
-    pthread_mutex_init(&g->posts.lock, NULL);
-    g->posts.end = &g->posts.first;
+    pthread_mutex_init(&g->services->posts.lock, NULL);
+    g->services->posts.end = &g->services->posts.first;
 }
 
 enum status gossip_post(struct gossip *g, const struct post *post) {
-    struct posts *p = &g->posts;
+    struct posts *p = &g->services->posts;
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
     if (atomic_load_explicit(&p->unheard, memory_order_relaxed)) return STATUS_OK;
     pthread_mutex_lock(&p->lock);
@@ -67,10 +67,9 @@ static void pop(struct posts *p) {
 
 /* Moves the first messages of the queue into w, and returns how many. */
 static uint64_t write_batch(struct gossip *g, struct wire_writer *w) {
-    struct posts *p = &g->posts;
+    struct posts *p = &g->services->posts;
     uint64_t count = 0;
-    wire_init(w, g->config.replicas);
-    wire_u64(w, MESSAGE_POSTS);
+    message_begin(g, w, MESSAGE_POSTS);
     wire_u64(w, ++p->number);
     pthread_mutex_lock(&p->lock);
     for (; p->first && w->body.len < BATCH_BYTES; pop(p), count++) {
@@ -87,10 +86,10 @@ static uint64_t write_batch(struct gossip *g, struct wire_writer *w) {
 uint64_t posts_send(struct gossip *g) {
     uint64_t sent = 0;
     bool heard = publish_has_peers(g);
-    while (atomic_load(&g->posts.waiting)) {
+    while (atomic_load(&g->services->posts.waiting)) {
         struct wire_writer w;
         if (sent && window_opens_us(g)) { /* the rest is sent when there is room */
-            atomic_store(&g->any_dirty, true);
+            atomic_store(&g->pace.any_dirty, true);
             break;
         }
         sent += write_batch(g, &w);
@@ -102,7 +101,7 @@ uint64_t posts_send(struct gossip *g) {
 }
 
 void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct heard_posts *h = &from->posts;
+    struct heard_posts *h = &from->services->posts;
     uint64_t number = wire_read_u64(r), kind;
     if (r->bad) return;
     if (h->incarnation == from->id.incarnation && number <= h->number) {
@@ -122,6 +121,6 @@ void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 }
 
 void posts_free(struct gossip *g) {
-    while (g->posts.first) pop(&g->posts);
-    pthread_mutex_destroy(&g->posts.lock);
+    while (g->services->posts.first) pop(&g->services->posts);
+    pthread_mutex_destroy(&g->services->posts.lock);
 }

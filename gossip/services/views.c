@@ -5,19 +5,15 @@
  *
  * A node asks only while somebody looks: gossip_look says so, and holds for LOOKED_MS. The more members there are, the more seldom it
  * asks, so that a node gets about ANSWERS_A_SECOND. */
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 #define LOOKED_MS 5000
 #define ANSWERS_A_SECOND 50
 
 void gossip_look(struct gossip *g) {
     struct now now = g->config.clock.now(g->config.clock.self);
-    int64_t before_us = atomic_exchange(&g->views.until_us, now.mono_us + LOOKED_MS * MS);
-    if (before_us < now.mono_us && atomic_exchange(&g->sleeping, false) && g->config.wake) g->config.wake(g->config.arg);
-}
-
-bool member_is_heard(const struct gossip *g, const struct member *m) {
-    return m->present && m->fresh_us && g->now.mono_us - m->fresh_us < g->config.suspect_ms * MS;
+    int64_t before_us = atomic_exchange(&g->services->views.until_us, now.mono_us + LOOKED_MS * MS);
+    if (before_us < now.mono_us) wake_sleeper(g);
 }
 
 /* ------------------------------------------------------------------- asking */
@@ -29,20 +25,19 @@ static void ask(struct gossip *g) {
         if (g->members[i]->up && member_counts(g->members[i])) asked[count++] = g->members[i];
     if (!count) return;
     struct wire_writer w;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_VIEWS);
+    message_begin(g, &w, MESSAGE_VIEWS);
     wire_u64(&w, 0);
     transfer_send_some(g, asked, count, &w);
 }
 
 int64_t views_tick(struct gossip *g) {
-    if (atomic_load_explicit(&g->views.until_us, memory_order_relaxed) <= g->now.mono_us) return INT64_MAX;
-    if (g->now.mono_us < g->views.next_us) return g->views.next_us;
+    if (atomic_load_explicit(&g->services->views.until_us, memory_order_relaxed) <= g->now.mono_us) return INT64_MAX;
+    if (g->now.mono_us < g->services->views.next_us) return g->services->views.next_us;
     int64_t wait_ms = (int64_t)g->member_count * 1000 / ANSWERS_A_SECOND;
     if (wait_ms < g->config.heartbeat_ms) wait_ms = g->config.heartbeat_ms;
-    g->views.next_us = g->now.mono_us + wait_ms * MS;
+    g->services->views.next_us = g->now.mono_us + wait_ms * MS;
     ask(g);
-    return g->views.next_us;
+    return g->services->views.next_us;
 }
 
 /* ---------------------------------------------------------------- answering */
@@ -59,8 +54,7 @@ static void answer(struct gossip *g, struct member *to) {
     if (!to->up) return;
     for (uint32_t i = 0; i < g->member_count; i++)
         if (member_counts(g->members[i]) && !member_is_heard(g, g->members[i])) unheard[count++] = g->members[i]->id.node;
-    wire_init(&w, g->config.replicas);
-    wire_u64(&w, MESSAGE_VIEWS);
+    message_begin(g, &w, MESSAGE_VIEWS);
     wire_u64(&w, 1);
     put_numbers(&w, report, told);
     put_numbers(&w, unheard, count);
@@ -85,12 +79,17 @@ void views_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (answers > 1) r->bad = true;
     if (!answers && !r->bad) answer(g, from);
     if (answers && !r->bad && take_numbers(r, GOSSIP_REPORT_MAX, &view) && take_numbers(r, MEMBERS_MAX, &view)) {
-        struct buf old = from->view;
-        from->view = view;
-        from->view_us = g->now.mono_us;
+        struct buf old = from->services->view.seen;
+        from->services->view.seen = view;
+        from->services->view.at_us = g->now.mono_us;
         view = old;
     }
     buf_fini(&view);
+}
+
+void views_end(struct gossip *g, struct member *m) {
+    (void)g;
+    buf_fini(&m->services->view.seen);
 }
 
 void gossip_views(struct gossip *g, void (*visit)(void *arg, const struct gossip_view *view), void *arg) {
@@ -98,9 +97,9 @@ void gossip_views(struct gossip *g, void (*visit)(void *arg, const struct gossip
     int64_t now_us = g->config.clock.now(g->config.clock.self).mono_us;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (!m->view.len) continue;
-        const uint64_t *report = (const uint64_t *)(const void *)m->view.data, *unheard = report + 1 + report[0];
-        struct gossip_view view = {.node = m->id.node, .age_ms = (now_us - m->view_us) / MS, .report = report + 1, .report_count = report[0],
+        if (!m->services->view.seen.len) continue;
+        const uint64_t *report = (const uint64_t *)(const void *)m->services->view.seen.data, *unheard = report + 1 + report[0];
+        struct gossip_view view = {.node = m->id.node, .age_ms = (now_us - m->services->view.at_us) / MS, .report = report + 1, .report_count = report[0],
                                    .unheard = unheard + 1, .unheard_count = unheard[0]};
         visit(arg, &view);
     }

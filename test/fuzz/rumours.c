@@ -2,7 +2,7 @@
 
 #include <zstd.h>
 
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 
 enum { WHO = NET_NODES + 3, MANY = 5 };
 
@@ -210,7 +210,7 @@ static void put_answer(struct rumour *r, struct net *n) {
     for (unsigned count = some(r); count > 0; count--) {
         unsigned form = input_below(r->in, 4), shard = put_shard(r);
         const struct gossip *g = n->nodes[input_byte(r->in) % NET_NODES].node->gossip;
-        put(r, shard <= NET_SHARDS ? g->shards[shard - 1].pull.token : 0);
+        put(r, shard <= NET_SHARDS ? g->replication->shards[shard - 1].pull.token : 0);
         put(r, form);
         if (form == 2) put_refinement(r, 1 + input_below(r->in, 12));
         if (form == 3) {
@@ -231,7 +231,7 @@ static void put_answer(struct rumour *r, struct net *n) {
 static void put_audit(struct rumour *r, struct net *n) {
     for (unsigned shard = 0; shard < NET_SHARDS; shard++) {
         put(r, shard + 1);
-        put(r, n->nodes[some(r) % NET_NODES].node->gossip->shards[shard].vector_hash);
+        put(r, n->nodes[some(r) % NET_NODES].node->gossip->replication->shards[shard].vector_hash);
         put_number(r);
     }
     put(r, 0);

@@ -35,7 +35,7 @@ static void a_question_goes_once_to_the_members_that_can_answer_in_time(void **s
     struct question *a = gossip_ask(g, 0, 70, 200), *b = gossip_ask(g, 1, 80, 199);
     gossip_flush(g);
     expect("n1: ask 2 2 80 1 1 70 0; n2: ask 1 1 70 0");
-    assert_false(g->asks.waiting);
+    assert_false(g->services->asks.waiting);
     struct question *c = gossip_ask(g, 1, 90, 99);
     gossip_flush(g);
     expect("acked");

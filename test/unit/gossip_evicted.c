@@ -1,4 +1,4 @@
-/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c). */
+/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c, elsewhere.c). */
 #include "lattice/shard_state.h" /* to see which writes a shard believes to be elsewhere */
 
 #include "gossip_puppets.h"
@@ -64,7 +64,7 @@ static void the_nearest_member_is_asked_first_and_the_next_one_if_it_has_nothing
     expect("");
     assert_int_equal(g->stats.fetches_sent, 4);
     assert_int_equal(g->stats.fetches_answered, 1);
-    assert_int_equal(g->fetches.account.bytes, 0);
+    assert_int_equal(g->services->fetches.account.bytes, 0);
     assert_int_equal(stage.due_us, START_US + 200 * MS); /* it does not look every few milliseconds any more */
 }
 
@@ -78,7 +78,7 @@ static void a_value_that_eight_members_lack_is_not_asked_for_again_for_a_second(
         answer(node, false);
     }
     expect("fetched");
-    assert_false(g->fetches.any_wanted);
+    assert_false(g->services->fetches.any_wanted);
     run_until(1000);
     assert_false(want(key));
     expect("");
@@ -95,7 +95,7 @@ static void a_value_that_comes_before_the_question_has_left_is_not_asked_for(voi
     answer(1, true);
     tick();
     expect("fetched");
-    assert_false(g->fetches.any_wanted);
+    assert_false(g->services->fetches.any_wanted);
 }
 
 static void silent_members_are_asked_in_rounds_that_take_twice_as_long_each(void **state) {
@@ -212,9 +212,9 @@ static void at_most_4096_values_are_wanted_and_old_failures_are_forgotten(void *
     expect("fetched");
     stage.now_us += 1000 * MS;
     run(5);
-    assert_int_equal(g->fetches.keys.count, 4096 - 64);
+    assert_int_equal(g->services->fetches.keys.count, 4096 - 64);
     run(63 * 5);
-    assert_int_equal(g->fetches.account.bytes, 0);
+    assert_int_equal(g->services->fetches.account.bytes, 0);
 }
 
 static void answers_are_cut_into_messages_of_about_64_kb(void **state) {

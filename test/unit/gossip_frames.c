@@ -92,7 +92,7 @@ STORY(repeated_parts_and_those_of_older_messages_are_dropped) {
     part('a', 12, 1, 2), part('a', 12, 0, 2);
     assert_counted("parts_dropped 2");
     expect("a: views 1 0 0");
-    assert_int_equal(g->inbox_bytes, 0);
+    assert_int_equal(g->transfer.inbox_bytes, 0);
 }
 
 STORY(sixteen_parts_may_come_too_early) {
@@ -102,7 +102,7 @@ STORY(sixteen_parts_may_come_too_early) {
     assert_counted("");
     for (uint64_t i = 0; i < 18; i++) part('a', 11, 17 - i, 18);
     expect("");
-    assert_int_equal(g->inbox_bytes, 0);
+    assert_int_equal(g->transfer.inbox_bytes, 0);
 }
 
 STORY(incomplete_messages_share_their_memory_and_give_it_back) {
@@ -113,16 +113,16 @@ STORY(incomplete_messages_share_their_memory_and_give_it_back) {
     expect("b: views 1 0 0");
     for (uint64_t i = 0; i < 3; i++) part('b', 11, i, 3);
     assert_counted("parts_dropped 3");
-    assert_int_equal(g->inbox_bytes, 280);
+    assert_int_equal(g->transfer.inbox_bytes, 280);
     pass(9000);
     t.peers['a'].number = 20;
     speaks('a');
     pass(1000);
     assert_counted("parts_dropped 28");
-    assert_int_equal(g->inbox_bytes, 0);
+    assert_int_equal(g->transfer.inbox_bytes, 0);
     part('a', 30, 0, 2);
     happens(GOSSIP_DOWN, 'a');
-    assert_int_equal(g->inbox_bytes, 0);
+    assert_int_equal(g->transfer.inbox_bytes, 0);
 }
 
 STORY(a_message_that_peers_would_refuse_is_not_sent) {

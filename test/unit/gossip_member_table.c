@@ -189,12 +189,12 @@ static void a_node_outbids_its_former_processes_and_reports_a_twin(void **state)
     watch(LOG);
     tell_of(1, SELF, 2000000, 1, 0);
     tell_of(1, SELF, 7, 1, 0);
-    assert_int_equal(g->epoch, 2000000);
+    assert_int_equal(g->own.epoch, 2000000);
     puppets.restarts[SELF]++;
     tell_of(1, SELF, 7, 1, GONE);
-    assert_int_equal(g->epoch, 2000000);
+    assert_int_equal(g->own.epoch, 2000000);
     tell_of(1, SELF, 3000000, 1, 0);
-    assert_int_equal(g->epoch, 3000001);
+    assert_int_equal(g->own.epoch, 3000001);
     for (int i = 0; i <= 100; i++) {
         tell_of(SELF, SELF, 7, 1, 0);
         expect(i % 100 ? "" : "another process claims the node id 0000000000000005, from n5: give one of them another node-id");
@@ -461,12 +461,12 @@ static void a_node_that_is_declared_gone_starts_over(void **state) {
     own_write(1, 1);
     digest_from(1, .has = {"@1:1", "@1:1"});
     run(200);
-    assert_int_equal(g->pulls_running, 2);
+    assert_int_equal(g->replication->pulls.running, 2);
     watch(LOG | SAVES | RECORDS | SENT(DIGEST) | SENT(PULL) | SENT(DELTAS));
     tell_of(1, SELF, 1, 1, GONE);
     expect("the cluster has declared this node gone: it starts over, empty, and copies the data of the others; resetting; reset; "
            "save (5 n5 1000001 1) (1 n1 1 1); n1: digest whole");
-    assert_int_equal(g->pulls_running, 0);
+    assert_int_equal(g->replication->pulls.running, 0);
     assert_int_equal(g->stats.resets, 1);
     assert_int_equal(gossip_digest(g, -1), empty);
     assert_int_equal(info_of(1).behind, 0);
@@ -619,7 +619,7 @@ static void the_wait_for_the_next_call_of_an_absent_member_doubles_up_to_a_limit
         for (int call = 0; call < 40; call++, wait_ms = 2 * wait_ms < most_ms ? 2 * wait_ms : most_ms) {
             run(2000);
             expect(text_of("%" PRId64 " hang up n1", elapsed_ms()));
-            int64_t drawn_us = member(1)->dial_us - stage.now_us;
+            int64_t drawn_us = member(1)->absence.dial_us - stage.now_us;
             assert_in_range(drawn_us, wait_ms * 750, wait_ms * 1250);
             shorter += drawn_us < wait_ms * MS;
             longer += drawn_us > wait_ms * MS;
@@ -629,7 +629,7 @@ static void the_wait_for_the_next_call_of_an_absent_member_doubles_up_to_a_limit
         assert_true(shorter && longer);
         sign_of_life(1); /* the waits begin anew */
         run(12000);
-        assert_in_range(member(1)->dial_us - stage.now_us, 750 * MS, 1250 * MS);
+        assert_in_range(member(1)->absence.dial_us - stage.now_us, 750 * MS, 1250 * MS);
     }
 }
 
@@ -646,7 +646,7 @@ static void the_absent_member_that_was_called_least_and_has_waited_longest_is_ne
     run_until(4000);
     expect("dial n3; dial n1; hang up n3; dial n4; hang up n1; dial n2");
     run_until(10999);
-    member(1)->dial_us = member(2)->dial_us = member(3)->dial_us = member(4)->dial_us = START_US;
+    member(1)->absence.dial_us = member(2)->absence.dial_us = member(3)->absence.dial_us = member(4)->absence.dial_us = START_US;
     watch(LINKS);
     run_until(11000);
     assert_int_equal(count_in(take_events(), "dial n6"), 1);
@@ -699,9 +699,9 @@ static void a_member_that_becomes_absent_frees_what_it_has_sent(void **state) {
             put_items(&w, "'rest 0");
             assert_true(is_taken(1, w));
         }
-        assert_int_equal(member(1)->request_count, SHARDS);
+        assert_int_equal(member(1)->replication->pulls.request_count, SHARDS);
         run(10000);
-        assert_int_equal(member(1)->request_count, 0);
+        assert_int_equal(member(1)->replication->pulls.request_count, 0);
     }
 }
 

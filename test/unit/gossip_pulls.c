@@ -1,4 +1,4 @@
-/* Digests, pulls, audits and stability (gossip/replication/agree.c): which messages a node sends, to whom, and when. */
+/* Digests, pulls, audits and stability (gossip/replication/agree.c, pulls.c, stable.c): which messages a node sends, to whom, and when. */
 #include "test/unit/gossip_played.h"
 
 static uint64_t in_store;
@@ -188,8 +188,8 @@ STORY(of_digests_with_the_same_heartbeat_the_worse_one_counts) {
     begin("a", 0);
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         tells('a', .heartbeat = steps[i].heartbeat, .flags = steps[i].says ? NOT_DURABLE | LACKS_VALUES : 0);
-        assert_int_equal(member_of_node(g, 'a')->not_durable, steps[i].counts);
-        assert_int_equal(member_of_node(g, 'a')->lacks_values, steps[i].counts);
+        assert_int_equal(member_of_node(g, 'a')->replication->digests.not_durable, steps[i].counts);
+        assert_int_equal(member_of_node(g, 'a')->replication->digests.lacks_values, steps[i].counts);
     }
 }
 

@@ -346,15 +346,15 @@ STORY(the_wait_for_other_nodes_begins_with_the_first_step) {
 
 STORY(each_process_has_its_own_nonces_and_a_later_epoch) {
     create(0);
-    struct sealer sealer = g->sealer;
+    struct sealer sealer = g->transfer.sealer;
     struct rng rng = g->rng;
-    uint64_t epoch = g->epoch;
+    uint64_t epoch = g->own.epoch;
     gossip_free(g);
     stage.now_us += MS;
     create(0);
-    assert_memory_not_equal(sealer.prefix, g->sealer.prefix, sizeof sealer.prefix);
+    assert_memory_not_equal(sealer.prefix, g->transfer.sealer.prefix, sizeof sealer.prefix);
     assert_memory_not_equal(&rng, &g->rng, sizeof rng);
-    assert_true(g->epoch > epoch);
+    assert_true(g->own.epoch > epoch);
     for (uint64_t i = 0; i < 2; i++) {
         t.frame.len = 0;
         frame_seal(&config.keys, &sealer, seal_version(LEVEL_HIGHEST), bytes_str("x"), &t.frame);

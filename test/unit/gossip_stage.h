@@ -16,7 +16,7 @@
 #include <cmocka.h>
 
 #include "core/big_endian.h"
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/texts.h"
 

@@ -1,4 +1,4 @@
-/* When a node has all that another one had: for the tokens of clients, and when it joins (gossip/services/tokens.c, joining.c). */
+/* When a node has all that another one had: for the tokens of clients, and when it joins (gossip/services/tokens.c, points.c, joining.c). */
 #include "gossip_puppets.h"
 
 static bool reaches_within(int node, uint64_t point, int64_t ms) {

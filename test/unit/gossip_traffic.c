@@ -1,5 +1,5 @@
 /* Messages between two nodes, and when they are sent: confirmations, long messages, questions, audits, and the numbers that operators see. */
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 #include "test/unit/gossip_pair.h"
 
 static struct side a, b;
@@ -95,7 +95,7 @@ static void a_peer_that_was_down_is_dialled_and_trusted_again(void **state) {
         cut = true;
         run(&a, &b, 12000);
         assert_int_equal(peer_of(&b).status, MEMBER_DOWN);
-        assert_int_equal(b.gossip->known[0]->told.point, 0);
+        assert_int_equal(b.gossip->known[0]->replication->told.point, 0);
         write_to(&a, 0, "k");
         assert_int_equal(gossip_token(a.gossip, now(NULL).mono_us, &token), STATUS_OK);
         cut = false;
@@ -128,12 +128,12 @@ static void a_new_node_has_not_joined_before_it_has_the_data(void **state) {
 static void a_new_node_joins_a_peer_that_tells_no_point(void **state) {
     (void)state;
     struct member *peer = b.gossip->members[0];
-    vclock_fini(&b.gossip->tokens.reached);
-    peer->told.point = 0;
-    b.gossip->joining.over = false;
+    vclock_fini(&b.gossip->replication->points.reached);
+    peer->replication->told.point = 0;
+    b.gossip->own.joined = false;
     assert_true(gossip_has_joined(b.gossip));
-    vclock_raise(&peer->latest[1], peer->replica, 1);
-    b.gossip->joining.over = false;
+    vclock_raise(&peer->replication->digests.latest[1], peer->replica, 1);
+    b.gossip->own.joined = false;
     assert_false(gossip_has_joined(b.gossip));
 }
 
@@ -142,7 +142,7 @@ static void a_disk_that_works_again_is_believed(void **state) {
     for (int round = 0; round < 4; round++) {
         b.unsure = !b.unsure;
         run(&a, &b, 2000);
-        assert_int_equal(a.gossip->members[0]->not_durable, b.unsure);
+        assert_int_equal(a.gossip->members[0]->replication->digests.not_durable, b.unsure);
     }
 }
 
@@ -183,7 +183,7 @@ static void a_value_is_fetched_again_only_when_its_answer_is_late(void **state) 
     cut = true;
     assert_true(gossip_fetch(b.gossip, 0, hash_of("k"), now(NULL).mono_us));
     gossip_flush(b.gossip);
-    assert_false(atomic_load(&b.gossip->fetches.any_wanted));
+    assert_false(atomic_load(&b.gossip->services->fetches.any_wanted));
     run(&a, &b, 4);
     assert_int_equal(stats_of(&b).fetches_sent, 1);
     run(&a, &b, 20);

@@ -1,5 +1,5 @@
 /* Workers that wait for entries or items on one node, while those of another node wait as well: what they take, and when they look again. */
-#include "gossip/members/state.h"
+#include "gossip/services/services.h"
 #include "net/server/request.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
@@ -83,7 +83,7 @@ static uint64_t hash_of(const char *name) { return shard_ref(here->node->shards[
 
 /* The other node has said that its clients wait for this key or group. They get a millisecond to take what was written there. */
 static void is_awaited_there(uint64_t hash) {
-    struct awaited *a = &here->node->gossip->awaited;
+    struct awaited *a = &here->node->gossip->services->awaited;
     a->there = mem_alloc(sizeof *a->there);
     a->there[a->there_count++] = (struct awaited_there){.node = 2, .heard_us = mono_us, .keys = mem_alloc(sizeof hash), .key_count = 1};
     *a->there->keys = hash;

@@ -1,0 +1,52 @@
+/* The kinds of messages: number on the wire, name, reader, flags. Each reader's file tells the format. Only gossip.c uses the readers. */
+#ifndef ANNEAL_GOSSIP_MEMBERS_KINDS_H
+#define ANNEAL_GOSSIP_MEMBERS_KINDS_H
+
+#include "gossip/gossip.h"
+
+/* OPEN: a node that is no member may send it. URGENT: clients wait for it, so any thread may read it (gossip_urgent). */
+enum { KIND_OPEN = 1, KIND_URGENT = 2 };
+
+#define MESSAGES(X)                                                                                                                        \
+    X(0, MEMBERS, members_read, KIND_OPEN)                                                                                                 \
+    X(1, DELTAS, publish_read, KIND_URGENT)                                                                                                \
+    X(2, DIGEST, digest_read, 0)                                                                                                           \
+    X(3, PULL, pull_read, 0)                                                                                                               \
+    X(4, ANSWER, answer_read, 0)                                                                                                           \
+    X(5, AUDIT, audit_read, 0)                                                                                                             \
+    X(6, TAKEN, taken_read, 0)                                                                                                             \
+    X(7, BUNDLE, bundle_read, 0)                                                                                                           \
+    X(8, AWAITED, awaited_read, 0)                                                                                                         \
+    X(9, POSTS, posts_read, KIND_URGENT)                                                                                                   \
+    X(10, VIEWS, views_read, 0)                                                                                                            \
+    X(11, FETCH, fetch_read, KIND_URGENT)                                                                                                  \
+    X(12, FETCHED, fetched_read, KIND_URGENT)                                                                                              \
+    X(13, ROOM, room_read, 0)                                                                                                              \
+    X(14, COUNT, census_read, 0)                                                                                                           \
+    X(15, COUNTED, census_answer_read, 0)                                                                                                  \
+    X(16, ASK, ask_read, 0)                                                                                                                \
+    X(17, TOLD, told_read, 0)                                                                                                              \
+    X(18, AFTER, publish_read_after, 0)
+
+#define X(number, name, reader, flags) MESSAGE_##name = (number),
+enum message_kind { MESSAGES(X) MESSAGE_KINDS };
+#undef X
+
+struct message {
+    struct wire_reader r; /* behind the kind; the first field, for message_with */
+    struct bytes bytes;
+    struct replica_id sender;
+    struct member *from; /* NULL: the sender is no member */
+    uint64_t kind;
+};
+
+/* A reader sets r->bad if the message is malformed. message_with(r) has the rest of what is known about it. */
+typedef void message_reader(struct gossip *g, struct wire_reader *r, struct member *from);
+static inline const struct message *message_with(const struct wire_reader *r) { return (const struct message *)r; }
+
+struct kind_row {
+    message_reader *read;
+    unsigned flags;
+};
+
+#endif

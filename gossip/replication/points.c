@@ -1,0 +1,143 @@
+/* Finds out up to when this node has all that another one had. Each digest has a **point**, which is greater than all before.
+ *
+ * For each member, this node has one **goal** at a time: a digest, and which of its writes are still missing here. When nothing is missing,
+ * it has **reached** the digest's point, and the newest digest becomes the next goal. So clients wait for one or two goals, however many
+ * wait, and although newer digests arrive all the time.
+ *
+ * A node still knows which points it has reached after the other node has ended. A digest with whole vectors also says which points its
+ * sender has reached. A node that has all that the sender has, has reached these as well. So nodes that start later know about nodes that
+ * ended before. */
+#include "gossip/replication/replication.h"
+
+#define PATIENCE_MS 5 /* besides four round trips; then the question or the answer was lost */
+
+struct lack {
+    uint32_t shard;
+    struct vclock wants;
+};
+
+/* The views of shards that have changed, and were not looked at since, are marked. A shard that holds back its writes (publish.c) is only marked for
+ * a member that has asked, or the others would pull them. */
+uint64_t points_next(struct gossip *g, bool asked) {
+    uint64_t point = atomic_fetch_add(&g->replication->points.last, 1) + 1; /* first: later writes may be missing */
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        bool dirty = atomic_load(&g->replication->publish.dirty[s / 64]) >> (s % 64) & 1, held = g->replication->shards[s].held;
+        if (dirty || (held && asked))
+            shard_view_changed(g, s);
+        else if (held)
+            point = 0;
+    }
+    return point;
+}
+
+static bool is_here(struct gossip *g, const struct lack *lack) {
+    shard_view_look(g, lack->shard);
+    return vclock_covers(&g->replication->shards[lack->shard].applied, &lack->wants);
+}
+
+static void drop_lack(struct told *t, uint32_t at) {
+    vclock_fini(&t->lacks[at].wants);
+    t->lacks[at] = t->lacks[--t->lack_count];
+}
+
+static void set_goal(struct gossip *g, struct member *m) {
+    struct told *t = &m->replication->told;
+    t->goal = t->point;
+    if (!t->lacks) t->lacks = mem_alloc(g->config.shard_count * sizeof *t->lacks);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        shard_view_look(g, s);
+        if (vclock_covers(&g->replication->shards[s].applied, &m->replication->digests.latest[s])) continue;
+        struct lack *lack = &t->lacks[t->lack_count++];
+        lack->shard = s;
+        vclock_copy(&lack->wants, &m->replication->digests.latest[s]);
+    }
+}
+
+static void reach(struct gossip *g, struct member *m) {
+    struct told *t = &m->replication->told;
+    vclock_raise(&g->replication->points.reached, m->replica, t->goal);
+    if (!t->others_at || t->goal < t->others_at) return;
+    vclock_join(&g->replication->points.reached, &t->others);
+    vclock_fini(&t->others);
+    t->others_at = 0;
+}
+
+/* Returns true if the goal was reached, or one after it. */
+bool points_look(struct gossip *g, struct member *m) {
+    struct told *t = &m->replication->told;
+    bool any = false;
+    for (;;) {
+        for (uint32_t i = t->lack_count; i > 0; i--)
+            if (is_here(g, &t->lacks[i - 1])) drop_lack(t, i - 1);
+        if (t->lack_count) return any;
+        if (t->goal > vclock_get(&g->replication->points.reached, m->replica)) {
+            reach(g, m);
+            any = true;
+        }
+        if (t->point <= t->goal) return any;
+        set_goal(g, m);
+    }
+}
+
+uint64_t points_reached(struct gossip *g, struct member *m) {
+    points_look(g, m);
+    return vclock_get(&g->replication->points.reached, m->replica);
+}
+
+static void forget_goal(struct told *t) {
+    while (t->lack_count) drop_lack(t, t->lack_count - 1);
+    t->goal = 0;
+}
+
+void points_end(struct gossip *g, struct member *m) {
+    struct told *t = &m->replication->told;
+    points_look(g, m);
+    forget_goal(t);
+    mem_free(t->lacks);
+    vclock_fini(&t->others);
+    *t = (struct told){0};
+}
+
+void points_start_over(struct gossip *g) {
+    vclock_fini(&g->replication->points.reached);
+    for (uint32_t i = 0; i < g->member_count; i++) forget_goal(&g->members[i]->replication->told);
+}
+
+void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
+    wire_u64(w, point);
+    wire_u64(w, g->own.joined);
+    if (all) wire_vclock(w, &g->replication->points.reached);
+}
+
+void points_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms) {
+    struct told *t = &from->replication->told;
+    struct vclock others = {0};
+    uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
+    t->joined = r->at == r->end || wire_read_u64(r); /* earlier versions do not say so */
+    bool all = r->at < r->end;
+    if (all) wire_read_vclock(r, &others);
+    bool known = since <= from->replication->digests.number; /* else an earlier digest is missing, which may have said more */
+    if (!r->bad && point) t->asked_us = 0;
+    if (!r->bad && known && point > t->point) {
+        t->point = point;
+        t->point_ms = sent_ms;
+        if (all) {
+            vclock_fini(&t->others);
+            t->others = others;
+            t->others_at = point;
+            others = (struct vclock){0};
+        }
+    }
+    vclock_fini(&others);
+    if (!r->bad) points_look(g, from);
+}
+
+int64_t points_ask(struct gossip *g, struct member *m) {
+    struct told *t = &m->replication->told;
+    int64_t patience_us = PATIENCE_MS * MS + 4 * round_trip_us(m);
+    if (!t->asked_us || g->now.mono_us - t->asked_us >= patience_us) {
+        digest_ask(g, m);
+        t->asked_us = g->now.mono_us;
+    }
+    return t->asked_us + patience_us;
+}

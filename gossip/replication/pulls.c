@@ -1,0 +1,352 @@
+/* Gets the writes that a shard lacks from a peer, and answers peers that ask for theirs. For each shard there is one pull at a time.
+ *
+ *   PULL   := (shard + 1, token, summary, rest)* 0
+ *   ANSWER := (shard + 1, token, form)* 0
+ *   form   := 0                                             the log is too short: pull again, and compare cells
+ *           | 1 answer                                      the missing writes
+ *           | 2 refinement                                  pull again, and compare smaller cells
+ *           | 3 piece rest                                  the first part of a long answer: pull again for the rest */
+#include "gossip/replication/replication.h"
+
+#define FAR_PATIENCE_MS 1000 /* so long nodes wait for the first node of their region to fetch what all of them lack */
+#define PULL_TICK_MS 20
+#define PULL_TIMEOUT_MS 1000
+#define PULL_TIMEOUT_MS_MAX 16000
+#define PULLS_MAX 32u
+#define ANSWERS_BYTES (64u << 10)        /* small answers are sent together, in messages of about this size */
+#define REQUESTS_OUTBOX_BYTES (1u << 20) /* no pull is answered while so much waits to be sent to the peer */
+
+void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us) {
+    struct shard_view *v = &g->replication->shards[shard];
+    int64_t at = g->now.mono_us + grace_us;
+    if (!v->behind_since_us || at < v->behind_since_us) v->behind_since_us = at;
+    if (v->behind_since_us < g->replication->pulls.next_us) g->replication->pulls.next_us = v->behind_since_us;
+}
+
+static void pull_end(struct gossip *g, struct shard_view *v) {
+    if (v->pull.token) g->replication->pulls.running--;
+    shard_summary_fini(&v->pull.asked);
+    if (v->pull.received) shard_free(v->pull.received);
+    buf_fini(&v->pull.rest);
+    v->pull = (struct pull){0};
+}
+
+void pulls_forget(struct gossip *g, struct member *m) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        struct pull *p = &g->replication->shards[s].pull;
+        if (p->token && replica_id_compare(p->peer, m->id) == 0) pull_end(g, &g->replication->shards[s]);
+    }
+}
+
+void pulls_forget_all(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) pull_end(g, &g->replication->shards[s]);
+}
+
+void pulls_linked(struct gossip *g, struct member *m) {
+    (void)g;
+    m->replication->pulls.timeout_us = 0;
+}
+
+static int64_t pull_timeout_us(const struct member *m) {
+    return m->replication->pulls.timeout_us ? m->replication->pulls.timeout_us : PULL_TIMEOUT_MS * MS;
+}
+
+/* Doubles the timeout for a member that answers too late. Otherwise pulls would time out again and again, while their answers fill the
+ * link. If several pulls time out together, this happens once. */
+static void raise_pull_timeout(struct gossip *g, struct member *m, int64_t asked_us) {
+    if (asked_us < m->replication->pulls.timeout_raised_us) return;
+    m->replication->pulls.timeout_raised_us = g->now.mono_us;
+    m->replication->pulls.timeout_us = 2 * pull_timeout_us(m);
+    if (m->replication->pulls.timeout_us > PULL_TIMEOUT_MS_MAX * MS) m->replication->pulls.timeout_us = PULL_TIMEOUT_MS_MAX * MS;
+}
+
+/* Tokens differ from those of earlier processes of this node. An attacker could repeat an answer to one of them, which lacked less. */
+static uint64_t next_token(struct gossip *g) { return mix(++g->transfer.message_number, g->config.self.incarnation) | 1; }
+
+static const struct shard_summary nothing;
+
+/* Asks for the next piece of a long answer, or again for the same one. If both copies arrive, only one is used. */
+static void pull_rest(struct gossip *g, uint32_t s, struct member *m) {
+    struct pull *p = &g->replication->shards[s].pull;
+    struct wire_writer w;
+    p->asked_us = g->now.mono_us;
+    message_begin(g, &w, MESSAGE_PULL);
+    wire_u64(&w, s + 1);
+    wire_u64(&w, p->token);
+    shard_write_summary(&w, &nothing);
+    wire_bytes(&w, buf_bytes(&p->rest));
+    wire_u64(&w, 0);
+    transfer_send(g, m, &w);
+}
+
+#define REPEATS_MAX 8u
+
+static void pulls_expire(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        struct shard_view *v = &g->replication->shards[s];
+        if (!v->pull.token) continue;
+        struct member *m = member_find(g, v->pull.peer);
+        int64_t since = m && m->transfer.progress_us > v->pull.asked_us ? m->transfer.progress_us : v->pull.asked_us;
+        if (m && m->up && g->now.mono_us - since < pull_timeout_us(m)) continue;
+        if (m && m->up) raise_pull_timeout(g, m, v->pull.asked_us);
+        g->stats.pulls_failed++;
+        if (m && m->up && v->pull.received && v->pull.repeats++ < REPEATS_MAX)
+            pull_rest(g, s, m);
+        else
+            pull_end(g, v);
+    }
+}
+
+/* The shard is locked, and unlocked here. */
+static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s, const struct member *m) {
+    struct shard_view *v = &g->replication->shards[s];
+    struct shard *shard = g->config.shards[s];
+    v->pull = (struct pull){.token = next_token(g), .peer = m->id, .asked_us = g->now.mono_us};
+    g->replication->pulls.running++;
+    g->stats.pulls_sent++;
+    if (v->wants_cells && v->refinement.bits)
+        shard_summarise_finely(shard, &v->refinement, &v->pull.asked);
+    else
+        shard_summarise(shard, v->wants_cells, &v->pull.asked);
+    shard_unlock(shard);
+    wire_u64(w, s + 1);
+    wire_u64(w, v->pull.token);
+    shard_write_summary(w, v->wants_everything ? &nothing : &v->pull.asked); /* to get everything, it says that it has nothing */
+    wire_bytes(w, (struct bytes){0});
+}
+
+static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
+    const struct shard_view *v = &g->replication->shards[s];
+    return v->behind_since_us && v->behind_since_us + patience_us <= g->now.mono_us && !v->pull.token &&
+           g->replication->pulls.running < PULLS_MAX;
+}
+
+static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
+    struct wire_writer w;
+    bool open = false;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        if (!wants_pull(g, s, patience_us)) continue;
+        shard_view_look(g, s);
+        if (!is_ahead(g, m, s) && !g->replication->shards[s].wants_everything) continue;
+        if (!shard_view_enter(g, s)) continue;
+        if (!open) message_begin(g, &w, MESSAGE_PULL);
+        open = true;
+        write_pull(g, &w, s, m);
+    }
+    if (!open) return;
+    wire_u64(&w, 0);
+    transfer_send(g, m, &w);
+}
+
+/* Gives a pull up if no member has more than this node any more, since the deltas have arrived. */
+static void check_behind(struct gossip *g, uint32_t s) {
+    struct shard_view *v = &g->replication->shards[s];
+    if (!v->behind_since_us || v->pull.token || v->wants_everything) return;
+    shard_view_look(g, s);
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (member_counts(g->members[i]) && is_ahead(g, g->members[i], s)) return;
+    v->behind_since_us = 0;
+}
+
+/* Asks the members of this region first, beginning with any of them. Then those of other regions, the nearest first. */
+static void pull_from_all(struct gossip *g) {
+    struct member *far[MEMBERS_MAX];
+    uint32_t first = g->member_count ? (uint32_t)rng_below(&g->rng, g->member_count) : 0, count = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[(first + i) % g->member_count];
+        if (!m->up || !member_counts(m)) continue;
+        if (m->near) {
+            pull_from(g, m, 0);
+            continue;
+        }
+        uint32_t at = count++;
+        for (; at && m->ack_us < far[at - 1]->ack_us; at--) far[at] = far[at - 1];
+        far[at] = m;
+    }
+    int64_t patience_us = count && !is_first_near(g) ? FAR_PATIENCE_MS * MS : 0;
+    for (uint32_t i = 0; i < count; i++) pull_from(g, far[i], patience_us);
+}
+
+int64_t pulls_tick(struct gossip *g) {
+    if (g->now.mono_us < g->replication->pulls.next_us) return g->replication->pulls.next_us;
+    pulls_expire(g);
+    pull_from_all(g);
+    bool waiting = g->replication->pulls.running > 0;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        check_behind(g, s);
+        waiting = waiting || g->replication->shards[s].behind_since_us;
+    }
+    g->replication->pulls.next_us = waiting ? g->now.mono_us + PULL_TICK_MS * MS : INT64_MAX;
+    return g->replication->pulls.next_us;
+}
+
+/* ------------------------------------------------------- answering pulls */
+
+void pull_request_fini(struct pull_request *request) {
+    shard_summary_fini(&request->summary);
+    buf_fini(&request->rest);
+}
+
+void pulls_begin(struct gossip *g, struct member *m) {
+    uint32_t most = g->config.shard_count < REQUESTS_MAX ? g->config.shard_count : REQUESTS_MAX; /* at most one waits for each shard */
+    m->replication->pulls.requests = mem_alloc(most * sizeof *m->replication->pulls.requests);
+}
+
+void pulls_end(struct gossip *g, struct member *m) {
+    struct member_pulls *p = &m->replication->pulls;
+    (void)g;
+    for (uint32_t i = 0; i < p->request_count; i++) pull_request_fini(&p->requests[i]);
+    mem_free(p->requests);
+    *p = (struct member_pulls){.timeout_raised_us = p->timeout_raised_us};
+}
+
+static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard) {
+    for (uint32_t i = 0; i < p->request_count; i++) {
+        if (p->requests[i].shard != shard) continue;
+        pull_request_fini(&p->requests[i]);
+        return &p->requests[i];
+    }
+    return p->request_count < REQUESTS_MAX ? &p->requests[p->request_count++] : NULL;
+}
+
+void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    for (uint32_t s; message_next_shard(g, r, &s);) {
+        uint64_t token = wire_read_u64(r);
+        struct shard_summary summary;
+        if (r->bad || !shard_read_summary(r, &summary)) break;
+        struct bytes rest = wire_read_bytes(r);
+        struct pull_request *request = r->bad ? NULL : request_slot(&from->replication->pulls, s);
+        if (request) {
+            *request = (struct pull_request){.shard = s, .token = token, .summary = summary};
+            buf_put_bytes(&request->rest, rest);
+        } else {
+            shard_summary_fini(&summary);
+        }
+    }
+    requests_serve(g, from);
+}
+
+/* The forms of an answer: see the top of this file. */
+enum { ANSWER_NEEDS_CELLS, ANSWER_FOLLOWS, ANSWER_NEEDS_FINER, ANSWER_PIECE, ANSWER_FORMS };
+
+static void write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request) {
+    struct shard *shard = g->config.shards[request->shard];
+    if (!shard_view_enter(g, request->shard)) return; /* the peer asks again when it has waited long enough */
+    wire_u64(w, request->shard + 1);
+    wire_u64(w, request->token);
+    size_t before = w->body.len;
+    struct shard_refinement finer;
+    enum status status = STATUS_OK;
+    call_before_send(g, request->shard);
+    bool needs_finer = !request->rest.len && shard_wants_finer(shard, &request->summary, &finer);
+    wire_u64(w, needs_finer ? ANSWER_NEEDS_FINER : ANSWER_FOLLOWS);
+    if (!needs_finer) status = shard_write_piece(shard, w, &request->summary, &request->rest, g->config.piece_bytes);
+    shard_unlock(shard);
+    if (request->rest.len) {
+        w->body.data[before] = ANSWER_PIECE; /* a form is one byte */
+        wire_bytes(w, buf_bytes(&request->rest));
+    }
+    if (needs_finer) shard_write_refinement(w, &finer);
+    if (status != STATUS_OK) {
+        w->body.len = before;
+        wire_u64(w, ANSWER_NEEDS_CELLS);
+    }
+    g->stats.pulls_answered++;
+}
+
+void requests_serve(struct gossip *g, struct member *m) {
+    struct member_pulls *p = &m->replication->pulls;
+    uint32_t served = 0;
+    while (served < p->request_count && m->up && m->transfer.outbox.bytes < REQUESTS_OUTBOX_BYTES) {
+        struct wire_writer w;
+        message_begin(g, &w, MESSAGE_ANSWER);
+        for (; served < p->request_count && w.body.len < ANSWERS_BYTES; served++) {
+            write_answer(g, &w, &p->requests[served]);
+            pull_request_fini(&p->requests[served]);
+        }
+        wire_u64(&w, 0);
+        transfer_send(g, m, &w);
+    }
+    p->request_count -= served;
+    if (served) memmove(p->requests, p->requests + served, p->request_count * sizeof *p->requests);
+}
+
+/* The member has writes of nodes that are gone, but lacks resets that the others have forgotten. It was never declared gone itself,
+ * because only nodes that are gone knew it. So it is declared gone now, and starts over. */
+static void refuse_outdated(struct gossip *g, struct member *from) {
+    gossip_note(g, "member %016llx has missed deletions that the cluster no longer remembers: it must start over, empty",
+                (unsigned long long)from->id.node);
+    g->stats.voids++;
+    members_declare_gone(g, from);
+    if (from->up) members_send(g, from, false);
+}
+
+static bool read_piece(struct gossip *g, struct wire_reader *r, uint32_t s, struct member *from) {
+    struct pull *p = &g->replication->shards[s].pull;
+    struct shard *shard = g->config.shards[s];
+    if (!shard_view_enter(g, s)) return pull_end(g, &g->replication->shards[s]), false;
+    enum status status = shard_read_piece(shard, r, &p->received);
+    shard_unlock(shard);
+    struct bytes rest = wire_read_bytes(r);
+    if (status != STATUS_OK || r->bad || !rest.len) {
+        pull_end(g, &g->replication->shards[s]);
+        r->bad = true;
+        return false;
+    }
+    g->stats.pieces_received++;
+    p->token = next_token(g);
+    p->repeats = 0;
+    p->rest.len = 0;
+    buf_put_bytes(&p->rest, rest);
+    pull_rest(g, s, from);
+    return true;
+}
+
+/* Returns false if the rest of the message cannot be read. */
+static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uint64_t token, struct member *from) {
+    struct shard_view *v = &g->replication->shards[s];
+    struct shard *shard = g->config.shards[s];
+    uint64_t form = wire_read_u64(r);
+    struct shard_refinement finer = {0};
+    bool asked = v->pull.token == token && token && replica_id_compare(v->pull.peer, from->id) == 0;
+    if (form >= ANSWER_FORMS) r->bad = true;
+    if (form == ANSWER_NEEDS_FINER && !shard_read_refinement(r, &finer)) return false;
+    if (r->bad) return false;
+    if (!asked) {
+        g->stats.answers_late++;
+        return form != ANSWER_FOLLOWS && form != ANSWER_PIECE;
+    }
+    int64_t took_us = g->now.mono_us - v->pull.asked_us;
+    from->replication->pulls.timeout_us = 2 * took_us > PULL_TIMEOUT_MS * MS ? 2 * took_us : 0;
+    if (form == ANSWER_PIECE) return read_piece(g, r, s, from);
+    if (form != ANSWER_FOLLOWS) {
+        pull_end(g, v);
+        v->wants_cells = true;
+        v->refinement = finer;
+        shard_view_behind(g, s, 0);
+        return true;
+    }
+    if (!shard_view_enter(g, s)) return pull_end(g, v), false; /* it pulls again, also for the answers behind this one */
+    enum status status = shard_read_last_piece(shard, r, &v->pull.asked, v->pull.received, g->now.wall_ms);
+    if (status == STATUS_OK && g->config.applied.changed) g->config.applied.changed(g->config.applied.self, s);
+    shard_unlock(shard);
+    pull_end(g, v);
+    if (status == STATUS_ERR_STALE) refuse_outdated(g, from);
+    if (status != STATUS_OK) {
+        r->bad = status != STATUS_ERR_STALE;
+        return false;
+    }
+    g->stats.answers_received++;
+    v->wants_cells = v->wants_everything = false;
+    v->refinement = (struct shard_refinement){0};
+    shard_view_changed(g, s);
+    return true;
+}
+
+void answer_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    for (uint32_t s; message_next_shard(g, r, &s);) {
+        uint64_t token = wire_read_u64(r);
+        if (r->bad || !read_answer(g, r, s, token, from)) break;
+    }
+    g->replication->pulls.next_us = g->now.mono_us; /* fewer pulls are running, so others may begin */
+}

@@ -1,0 +1,210 @@
+/* The room of replication: which writes this node and its members have, and how the missing ones get there. */
+#ifndef ANNEAL_GOSSIP_REPLICATION_H
+#define ANNEAL_GOSSIP_REPLICATION_H
+
+#include "gossip/members/state.h"
+
+/* A pull of a peer that waits to be answered. */
+struct pull_request {
+    uint32_t shard;
+    uint64_t token;
+    struct shard_summary summary;
+    struct buf rest; /* where a long answer goes on, in pieces; empty: the answer has not begun */
+};
+#define REQUESTS_MAX 64
+
+/* A pull that was sent to a peer, for one shard. */
+struct pull {
+    uint64_t token; /* 0: there is none */
+    struct replica_id peer;
+    int64_t asked_us;
+    struct shard_summary asked;
+    struct shard *received; /* the pieces of a long answer so far; NULL: none */
+    struct buf rest;        /* what to send to get the next piece */
+    uint32_t repeats;       /* how often that piece was asked for again */
+};
+
+/* One shard, as gossip sees it. */
+struct shard_view {
+    uint64_t published;                 /* own writes up to this counter were sent to peers */
+    uint64_t changed;                   /* number of its last change (digests.changes) */
+    struct vclock applied;              /* what it had applied when shard_view_look was last called */
+    struct vclock changed_at;           /* for each counter of `applied`, the number of the change with which it last grew */
+    uint64_t vector_hash;               /* of `applied` */
+    uint64_t root;                      /* hash of the content */
+    bool stale;                         /* the shard has changed since */
+    int64_t not_before_us;              /* its next writes are sent after this time, since large values were sent, */
+    bool held;                          /* and there are some */
+    uint64_t waits;                     /* own writes that are not in the object store yet */
+    int64_t behind_since_us;            /* a peer has writes that are missing here, which are pulled after this time; 0: none has */
+    bool wants_cells;                   /* the next pull compares cells, since the peer's log is too short */
+    bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
+    struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
+    struct pull pull;
+};
+
+/* Points that a member has told (points.c), and how much of its data this node had then. */
+struct told {
+    uint64_t point;     /* the member's field `latest` has all that it had applied at this point; 0: none is known */
+    int64_t point_ms;   /* its time then */
+    uint64_t goal;      /* its last point that this node has reached, or waits to reach; 0: none */
+    struct lack *lacks; /* what is missing until then: room for one of each shard */
+    uint32_t lack_count;
+    struct vclock others; /* points of other processes that it had reached itself, */
+    uint64_t others_at;   /* at this point of its own; 0: it has not said so */
+    bool joined;          /* it had the data of the others (joining.c) */
+    int64_t asked_us;     /* when it was asked for a later point that has not come; 0: it was not */
+};
+
+struct member_replication {
+    struct member_digests { /* agree.c */
+        /* The writes that it has applied, for each shard: by its last digest, and by the last digest that counts for stability. */
+        struct vclock *latest, *accepted;
+        uint64_t *stored;      /* for each shard: its own writes up to this counter are in the object store */
+        uint64_t number;       /* all that it has said in digests up to this one is known, */
+        uint64_t since, later; /* and what it said after the first of these, up to the second; 0: nothing more */
+        uint64_t root_sum;     /* the checksum over the content of all shards in its last digest */
+        int64_t pinged_us;     /* when it was last asked for a digest to see how long that takes */
+        int64_t ask_all_us;    /* when it is asked for its whole vectors, if a digest is still missing then; 0: none is */
+        int64_t asked_us;      /* when it was asked for a digest that has not arrived; 0: it was not */
+        int64_t audited_us;
+        bool wanted, wants_all; /* it asked for a digest; for one with whole vectors */
+        bool not_durable;       /* it may lose what it has applied, because its disk fails: others must remember resets for it */
+        bool lacks_values;      /* it has applied writes whose values it never got */
+        uint64_t durable_heartbeat, lacking_heartbeat; /* when it last said whether these two are so */
+    } digests;
+    struct member_pulls {              /* pulls.c */
+        struct pull_request *requests; /* its pulls that wait; room for one for each shard, but REQUESTS_MAX at most */
+        uint32_t request_count;
+        int64_t timeout_us; /* how long to wait for its answer to a pull; 0: PULL_TIMEOUT_MS */
+        int64_t timeout_raised_us;
+    } pulls;
+    struct {                        /* elsewhere.c */
+        bool known;                 /* it has told its maxmemory, */
+        uint64_t bytes;             /* of which this is the least that it ever was; UINT64_MAX: there is no limit */
+        int64_t too_small_until_us; /* it has said lately that it is too small for the data */
+    } room;
+    struct told told;
+};
+
+struct replication {
+    struct shard_view *shards;
+    struct {                     /* publish.c */
+        _Atomic uint64_t *dirty; /* a bit for each shard with writes that were not sent */
+        int64_t held_due_us;     /* when the first shard is no longer held; 0: none is */
+    } publish;
+    struct {                           /* agree.c */
+        uint64_t changes;              /* counts changes of shards */
+        uint64_t vector_sum, root_sum; /* checksums over all shards: of what is applied, and of the content */
+        uint64_t number;               /* digests that were broadcast */
+        uint64_t change;               /* the last one had the changes up to this number */
+        int64_t next_us;
+        atomic_bool ask_acks;
+    } digests;
+    struct { /* pulls.c */
+        uint32_t running;
+        int64_t next_us;
+    } pulls;
+    struct {                      /* stable.c. Its two maps are for processes that are no members but whose writes are here. */
+        struct vclock finished;   /* 1: no more writes of this replica can turn up */
+        struct vclock first_seen; /* when this node learnt that the replica is another process of a member's node, in mono_us */
+        bool needs_resets;        /* writes may turn up from a process that has missed resets, so all resets are remembered */
+        int64_t next_us;
+    } stable;
+    struct {                   /* points.c */
+        _Atomic uint64_t last; /* the point of this node's last digest */
+        struct vclock reached; /* for each other replica: this node has all that it had at this point */
+    } points;
+    struct elsewhere {                            /* elsewhere.c */
+        _Atomic uint64_t room_bytes;              /* maxmemory, if this node evicts; 0: it does not */
+        _Atomic uint64_t least_bytes, most_bytes; /* that it ever was; UINT64_MAX: there was no limit; 0: not known yet */
+        _Atomic enum company company;
+        atomic_bool too_small; /* see gossip_too_small */
+        int64_t next_us, told_us;
+    } elsewhere;
+    struct expired { /* expired.c */
+        struct noted_shard {
+            uint32_t shard;
+            struct vclock applied;
+        } * shards;
+        uint32_t shard_count; /* 0: no round runs */
+        int64_t began_ms;     /* the cluster's time, */
+        int64_t began_us;     /* and the monotonic clock */
+        int64_t asked_us;     /* when slow members were last asked for a digest */
+        struct vclock points; /* for each member: the point of its digest with 1 and 2 */
+        int64_t behind_us;    /* when this node last heard no majority, or was pulling */
+        int64_t next_us;
+        _Atomic enum expired_wait wait;
+    } expired;
+};
+
+static inline uint64_t mix(uint64_t a, uint64_t b) {
+    uint64_t state = a ^ (b * 0x9e3779b97f4a7c15u);
+    return rng_mix(&state);
+}
+
+/* publish.c: sends own writes, and applies those of peers. */
+uint64_t publish_dirty(struct gossip *g); /* returns how many writes there were */
+/* Locks a shard. False: a slow script has it, so come back later. */
+bool shard_view_enter(struct gossip *g, uint32_t index) MUST_CHECK;
+int64_t publish_held(struct gossip *g);      /* shards that are no longer held become dirty again; returns when to call next */
+void publish_hold_nothing(struct gossip *g); /* this node leaves: all writes can be sent at once */
+bool publish_has_peers(const struct gossip *g);
+void call_before_send(struct gossip *g, uint32_t shard); /* calls config.before_send, with the shard's lock */
+message_reader publish_read, publish_read_after;
+
+/* agree.c: digests and audits. Ticks return when they must be called again. */
+void shard_view_changed(struct gossip *g, uint32_t shard);
+void shard_view_look(struct gossip *g, uint32_t index);                  /* brings the view up to date */
+bool is_ahead(struct gossip *g, const struct member *m, uint32_t shard); /* the member has writes that are missing here */
+uint64_t count_waiting(const struct gossip *g, uint32_t shard);
+void accept_vector(struct gossip *g, struct member *m, uint32_t s);
+int64_t digests_due(const struct gossip *g);
+int64_t digests_tick(struct gossip *g);
+void digest_ask(struct gossip *g, struct member *m); /* asks for a digest at once */
+void digests_owe_all(struct member *m);              /* the member gets a digest with whole vectors */
+message_reader digest_read, audit_read;
+member_listener digests_begin, digests_linked, digests_end;
+node_listener digests_start_over;
+
+/* pulls.c */
+void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us); /* a peer has more: pull after this time */
+int64_t pulls_tick(struct gossip *g);
+void pull_request_fini(struct pull_request *request);
+message_reader pull_read, answer_read;
+member_listener pulls_begin, pulls_linked, requests_serve, pulls_forget, pulls_end;
+node_listener pulls_forget_all;
+
+/* stable.c */
+void stable_tick(struct gossip *g);
+bool members_need_resets(struct gossip *g);      /* finds out whether all resets must be remembered */
+bool applied_is_durable(const struct gossip *g); /* the writes that are applied here survive a restart, as far as they are meant to */
+member_listener stable_missed;
+node_listener stable_start_over;
+
+/* points.c. points_next begins a digest; `asked`: a member has asked for it. 0: it will not have all that is here. */
+uint64_t points_next(struct gossip *g, bool asked);
+void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all); /* the last part of a digest */
+void points_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms);
+bool points_look(struct gossip *g, struct member *m);
+uint64_t points_reached(struct gossip *g, struct member *m); /* this node has all that the member had at this point */
+int64_t points_ask(struct gossip *g, struct member *m);      /* asks for a later point; returns when to ask again */
+member_listener points_end;
+node_listener points_start_over;
+
+/* elsewhere.c */
+int64_t elsewhere_tick(struct gossip *g);
+void elsewhere_heard(struct gossip *g, const struct member *m, uint32_t shard); /* the member has applied more */
+message_reader room_read;
+
+/* expired.c */
+void expired_tick(struct gossip *g);
+void expired_look_at_members(struct gossip *g); /* call it when members were restored, before expired keys are removed */
+void expired_forget(struct gossip *g);          /* ends the round without a result, and frees it */
+
+/* joining.c: whether this node has the data of the others. */
+void joining_begin(struct gossip *g); /* gossip runs */
+bool joining_is_over(struct gossip *g);
+int64_t founding_tick(struct gossip *g); /* calls levels_tick */
+
+#endif

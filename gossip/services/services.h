@@ -1,0 +1,121 @@
+/* The room of services: what clients ask of other nodes. Replication does not depend on any of it. */
+#ifndef ANNEAL_GOSSIP_SERVICES_H
+#define ANNEAL_GOSSIP_SERVICES_H
+
+#include "gossip/replication/replication.h"
+
+struct member_services {
+    struct heard_posts { /* the last batch of published messages that came from it (posts.c) */
+        uint64_t incarnation, number;
+    } posts;
+    struct wanted {       /* tokens.c */
+        uint64_t point;   /* clients wait until a later point than this one is reached, */
+        int64_t until_us; /* but no longer than this */
+    } wanted;
+    struct {             /* views.c */
+        struct buf seen; /* its last answer; empty: none */
+        int64_t at_us;
+    } view;
+};
+
+/* Keys for whose items clients wait (awaited.c). */
+struct awaited {
+    pthread_mutex_t lock;
+    atomic_bool active; /* there are keys, or the others do not know yet that there are none */
+    bool changed;       /* the keys have changed since they were last sent */
+    int64_t sent_us, forgot_us;
+    struct awaited_key {
+        uint64_t hash;
+        bool waits;        /* clients wait now; otherwise the last one was served a moment ago */
+        int64_t served_us; /* when the last one began or ended to wait */
+    } * keys;              /* of this node, in the order of their hashes */
+    uint32_t key_count;
+    struct awaited_there {
+        uint64_t node;
+        int64_t heard_us, trip_us; /* when it said so, and how long a round trip takes */
+        uint64_t *keys;
+        uint32_t key_count;
+    } * there; /* other nodes */
+    uint32_t there_count;
+};
+
+/* Messages that clients of this node have published, and that wait to be sent (posts.c). */
+struct posts {
+    atomic_bool unheard; /* there is no other member, so messages need not wait here */
+    pthread_mutex_t lock;
+    struct waiting_post *first, **end;
+    uint64_t bytes;      /* their memory */
+    atomic_bool waiting; /* there are any */
+    uint64_t number;     /* batches sent so far; guarded by the lock of gossip */
+};
+
+/* Evicted values that clients want back (fetch.c). */
+struct fetches {
+    pthread_mutex_t lock;
+    struct table keys; /* struct fetch */
+    struct mem_account account;
+    uint64_t wanted; /* how many of them wait for a member to ask */
+    atomic_bool any_wanted;
+    int64_t next_us; /* guarded by the lock of gossip */
+};
+
+struct services {
+    struct awaited awaited;
+    struct posts posts;
+    struct fetches fetches;
+    struct { /* asks.c */
+        pthread_mutex_t lock;
+        struct question *first;
+        uint64_t number;     /* of the last question */
+        atomic_bool waiting; /* some were not sent yet */
+    } asks;
+    struct census *censuses;     /* questions to all peers (census.c) */
+    struct {                     /* tokens.c */
+        int64_t started_over_us; /* when this node last started over; 0: never */
+        int64_t wanted_until_us; /* clients wait for points until then */
+        int64_t next_us;         /* when a member is asked again */
+    } tokens;
+    struct {                      /* views.c */
+        _Atomic int64_t until_us; /* somebody looks at the cluster; 0: nobody has yet */
+        int64_t next_us;          /* when the others are asked next */
+    } views;
+};
+
+/* awaited.c: keys for whose items clients wait. */
+int64_t awaited_tick(struct gossip *g); /* returns when to call again */
+message_reader awaited_read;
+void awaited_free(struct gossip *g);
+
+/* posts.c: messages that clients publish. */
+void posts_init(struct gossip *g);
+uint64_t posts_send(struct gossip *g); /* returns how many there were */
+message_reader posts_read;
+void posts_free(struct gossip *g);
+
+/* fetch.c: gets evicted values back. */
+void fetches_init(struct gossip *g);
+void fetches_send(struct gossip *g);    /* asks for what clients want */
+int64_t fetches_tick(struct gossip *g); /* returns when to call again */
+message_reader fetch_read, fetched_read;
+void fetches_free(struct gossip *g);
+
+/* asks.c: keys that this node does not have. */
+void asks_init(struct gossip *g);
+void asks_send(struct gossip *g);
+message_reader ask_read, told_read;
+void asks_free(struct gossip *g);
+
+/* census.c: subscribers of channels on all nodes. */
+message_reader census_read, census_answer_read;
+
+/* tokens.c: clients that change nodes. */
+int64_t tokens_tick(struct gossip *g); /* returns when to call again; also called when writes have arrived */
+member_listener tokens_end;
+node_listener tokens_start_over;
+
+/* views.c: what other nodes see. */
+int64_t views_tick(struct gossip *g); /* returns when to call again */
+message_reader views_read;
+member_listener views_end;
+
+#endif
