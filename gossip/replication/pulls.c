@@ -6,6 +6,8 @@
  *           | 1 answer                                      the missing writes
  *           | 2 refinement                                  pull again, and compare smaller cells
  *           | 3 piece rest                                  the first part of a long answer: pull again for the rest */
+#include <assert.h>
+
 #include "gossip/replication/replication.h"
 
 #define FAR_PATIENCE_MS 1000 /* so long nodes wait for the first node of their region to fetch what all of them lack */
@@ -201,6 +203,7 @@ void pulls_end(struct gossip *g, struct member *m) {
 }
 
 static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard) {
+    assert(p->requests); /* the member is present */
     for (uint32_t i = 0; i < p->request_count; i++) {
         if (p->requests[i].shard != shard) continue;
         pull_request_fini(&p->requests[i]);
