@@ -36,7 +36,7 @@ static _Atomic uint64_t entropy_given;
 
 static inline struct now home_now(void *self) {
     struct home *h = self;
-    int64_t us = clock_us += h->look_us;
+    int64_t look_us = h->look_us, us = atomic_fetch_add(&clock_us, look_us) + look_us;
     return (struct now){WALL_MS + us / 1000 + h->ahead_ms, us};
 }
 static inline uint64_t home_entropy(void *h) { return (void)h, ++entropy_given; }

@@ -199,7 +199,8 @@ int epoll_create1(int flags) {
 
 int close(int fd) {
     if (fd > 0 && fd == loop.epoll) free_loop();
-    if (fd >= 0 && fd < FILES_MAX) files[fd].narrow = files[fd].unacked = 0;
+    if (fd >= 0 && fd < FILES_MAX) files[fd].narrow = false;
+    if (fd >= 0 && fd < FILES_MAX) files[fd].unacked = 0;
     int result = LIBC(close)(fd);
     bad_closes += result < 0;
     return result;

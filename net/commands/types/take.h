@@ -26,7 +26,7 @@ struct taking {
 };
 void take_or_wait(struct call *call, const struct taking *taking);
 
-/* Parks the command until one of its keys argv[first_key] ... gets an element of this type, or until the deadline (session.h). Its handler is
+/* Parks the command until one of its keys argv[first_key] ... gets an element of this type, or until the deadline (wait.h). Its handler is
  * called at retry_us at the latest. */
 void wait_for_keys(struct call *call, enum key_type type, size_t first_key, size_t keys, int64_t deadline_us, int64_t retry_us);
 /* The same for clients that wait for entries of a group of streams: waiters.h. */
