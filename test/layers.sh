@@ -34,8 +34,9 @@ net/commands/engine: core lattice/ gossip/ persist/disk net/script net/clients n
 net/commands/rdb: core lattice/ net/commands/engine
 net/commands/types: core lattice/ gossip/ net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
 net/commands/admin: core lattice/ gossip/ persist/ net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
+net/commands: net/commands/engine
 
-net/server: core persist/disk net/clients net/commands/engine
+net/server: core net/clients net/commands/engine
 net/resp: core net/clients net/server
 net/memcached: core net/clients net/commands/ net/server
 net/peers: core net/node.h

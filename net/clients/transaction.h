@@ -1,6 +1,6 @@
 /* The transaction of a client: the commands that wait for EXEC, and the keys that it watches.
  *
- * `session->transaction` is NULL for all other clients. Commands see EXEC in commands/transaction.c. Used by the client's thread only. */
+ * `session->transaction` is NULL for all other clients. Commands see EXEC in commands/admin/transaction.c. Used by the client's thread only. */
 #ifndef ANNEAL_NET_CLIENTS_TRANSACTION_H
 #define ANNEAL_NET_CLIENTS_TRANSACTION_H
 

@@ -7,7 +7,7 @@
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/rdb/rdb_source.h"
-#include "net/commands/engine/script.h"
+#include "net/commands/admin/script.h"
 #include "core/glob.h"
 
 #define RDB_LIBRARY 0xf5u /* in front of a library in the dump */

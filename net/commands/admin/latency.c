@@ -1,9 +1,10 @@
-/* LATENCY, and MONITOR. */
+/* LATENCY, SLOWLOG and MONITOR. */
 #include "net/clients/latency.h"
 
 #include <stdio.h>
 
 #include "net/clients/session.h"
+#include "net/clients/slowlog.h"
 #include "net/commands/engine/command.h"
 #include "net/options.h"
 
@@ -232,3 +233,50 @@ static const struct command rows[] = {
     COMMAND_HELP("latency", "stale"),
 };
 COMMAND_TABLE(latency_commands, "server", rows);
+
+/* ------------------------------------------------------------------ SLOWLOG */
+
+static void begin(void *arg, uint64_t count) { resp_array(arg, count); }
+
+static void put_entry(void *arg, const struct slow_command *e) {
+    struct buf *out = arg;
+    resp_array(out, 6);
+    resp_integer(out, (int64_t)e->id);
+    resp_integer(out, e->at_s);
+    resp_integer(out, e->took_us);
+    resp_array(out, e->arg_count);
+    for (size_t i = 0; i < e->arg_count; i++) resp_bulk(out, buf_bytes(&e->args[i]));
+    resp_bulk(out, buf_bytes(&e->peer));
+    resp_bulk(out, buf_bytes(&e->name));
+}
+
+static void slowlog_get(struct call *call) {
+    int64_t count = 10;
+    if (call->argc > 3)
+        resp_error(call->out, "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.");
+    else if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &count) || count < -1))
+        resp_error(call->out, "ERR count should be greater than or equal to -1");
+    else
+        slowlog_each(call->session->host->slowlog, count < 0 ? UINT64_MAX : (uint64_t)count, begin, put_entry, call->out);
+}
+
+static void slowlog_len(struct call *call) { resp_integer(call->out, (int64_t)slowlog_count(call->session->host->slowlog)); }
+
+static void slowlog_reset_command(struct call *call) {
+    slowlog_reset(call->session->host->slowlog);
+    resp_status(call->out, "OK");
+}
+
+#define SLOWLOG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING)
+
+static const struct command slowlog_rows[] = {
+    {"slowlog", NULL, -2, SLOWLOG | COMMAND_FAMILY, NO_KEYS, "", "", "2.2.12", "Depends on subcommand.", "See which commands were slow"},
+    {"slowlog|get", slowlog_get, -2, SLOWLOG, NO_KEYS, "stale request_policy:all_nodes nondeterministic_output", "[count]", "2.2.12", "O(N) for N entries",
+     "Get the latest slow commands: id, time, microseconds, arguments, client and its name"},
+    {"slowlog|len", slowlog_len, 2, SLOWLOG, NO_KEYS, "stale request_policy:all_nodes response_policy:agg_sum nondeterministic_output", "", "2.2.12", "O(1)",
+     "Count the slow commands that are kept"},
+    {"slowlog|reset", slowlog_reset_command, 2, SLOWLOG, NO_KEYS, "stale request_policy:all_nodes response_policy:all_succeeded", "", "2.2.12",
+     "O(N) for N entries", "Forget the slow commands"},
+    COMMAND_HELP("slowlog", "stale"),
+};
+COMMAND_TABLE(slowlog_commands, "server", slowlog_rows);

@@ -12,28 +12,6 @@
 #include "net/clients/session.h"
 #include "net/options.h"
 
-/* Add the tables of a new file of commands here. */
-#define TABLES(X)                                                                                                        \
-    X(string_commands) X(range_commands) X(bitmap_commands) X(hyperloglog_commands) X(key_commands) X(scan_commands) X(object_commands) \
-    X(dump_commands)                                                                                                     \
-    X(hash_commands) X(random_hash_commands) X(set_commands) X(set_algebra_commands) X(random_set_commands)              \
-    X(list_commands) X(zset_commands) X(zset_algebra_commands) X(random_zset_commands) X(geo_commands) X(sort_commands)  \
-    X(stream_commands) X(group_commands) X(group_read_commands) X(group_claim_commands) X(group_info_commands) \
-    X(connection_commands) X(transaction_commands) X(tracking_commands) X(pubsub_commands) X(script_commands) X(function_commands) \
-    X(server_commands) X(slowlog_commands) X(memory_commands) X(latency_commands) X(alone_commands) X(redis_cluster_commands) \
-    X(describe_commands) X(persist_commands) X(cluster_commands) X(revoke_commands) X(cache_commands)
-
-#define X(table) extern const struct command_table table;
-TABLES(X) X(memcached_commands)
-#undef X
-
-static const struct command_table *const tables[] = {
-#define X(table) &table,
-    TABLES(X)
-#undef X
-};
-enum { TABLE_COUNT = sizeof tables / sizeof *tables };
-
 /* ------------------------------------------------------------------ finding */
 
 /* A hash table from names to commands, with open addressing. Subcommands have their own, so that a client cannot call "client|list" as
@@ -73,9 +51,9 @@ static void add_name(const struct command *c) {
 }
 
 static void build_index(void) {
-    for (size_t t = 0; t < TABLE_COUNT; t++)
-        for (size_t i = 0; i < tables[t]->count; i++) add_name(add(&tables[t]->rows[i], tables[t]->group));
-    for (size_t i = 0; i < memcached_commands.count; i++) add(&memcached_commands.rows[i], memcached_commands.group);
+    for (const struct command_table *const *t = command_tables; *t; t++)
+        for (size_t i = 0; i < (*t)->count; i++) add_name(add(&(*t)->rows[i], (*t)->group));
+    for (size_t i = 0; i < command_table_unnamed->count; i++) add(&command_table_unnamed->rows[i], command_table_unnamed->group);
 }
 
 #define NAME_BYTES_MAX 32u
@@ -115,7 +93,7 @@ const struct command *command_named(struct bytes name) {
     return c ? c : look_up(&subcommands, name);
 }
 
-size_t command_count(void) { return command_count_all() - memcached_commands.count; }
+size_t command_count(void) { return command_count_all() - command_table_unnamed->count; }
 
 size_t command_count_all(void) {
     pthread_once(&indexed, build_index);

@@ -1,7 +1,7 @@
 /* The commands that clients can use, and how they are run, alone or in a group.
  *
  * Each file of commands ends with a table. A row describes a command: its name, its function (the handler), its arguments, its keys and
- * a line of help. Arity errors, HELP, COMMAND, COMMANDS.md, the locks and all that the gate does (gate.h) follow from it. command.c lists all tables.
+ * a line of help. Arity errors, HELP, COMMAND, COMMANDS.md, the locks and all that the gate does (gate.h) follow from it. ../tables.c lists all tables.
  *
  * A subcommand has a row of its own, named "client|list". The row "client" has the flag COMMAND_FAMILY. If it has a handler, that one runs
  * when there is no subcommand.
@@ -124,6 +124,8 @@ struct command_table {
     const struct command *rows;
     size_t count;
 };
+/* The program gives the engine its commands by defining these. NULL ends the first. No name finds the commands of the second. */
+extern const struct command_table *const command_tables[], *const command_table_unnamed;
 /* The last line of a file of commands. */
 #define COMMAND_TABLE(name, group, rows) const struct command_table name = {group, rows, sizeof rows / sizeof *rows}
 /* The row for the HELP of a family, such as "client". */

@@ -1,5 +1,5 @@
 /* Scripts: EVAL, EVALSHA, and SCRIPT. holding.h says how a script is atomic, vm.h what it can do. */
-#include "net/commands/engine/script.h"
+#include "net/commands/admin/script.h"
 
 #include <stdio.h>
 

@@ -1,0 +1,22 @@
+/* All tables of commands, in the order in which COMMAND lists them. Add the tables of a new file here. */
+#include "net/commands/engine/command.h"
+
+// clang-format off
+#define TABLES(X) \
+    X(string_commands) X(range_commands) X(bitmap_commands) X(hyperloglog_commands) X(key_commands) X(scan_commands) \
+    X(object_commands) X(dump_commands) X(hash_commands) X(random_hash_commands) X(set_commands) X(set_algebra_commands) \
+    X(random_set_commands) X(list_commands) X(zset_commands) X(zset_algebra_commands) X(random_zset_commands) \
+    X(geo_commands) X(sort_commands) X(stream_commands) X(group_commands) X(group_read_commands) X(group_claim_commands) \
+    X(group_info_commands) X(connection_commands) X(transaction_commands) X(tracking_commands) X(pubsub_commands) \
+    X(script_commands) X(function_commands) X(server_commands) X(slowlog_commands) X(memory_commands) X(latency_commands) \
+    X(alone_commands) X(redis_cluster_commands) X(describe_commands) X(persist_commands) X(cluster_commands) X(revoke_commands) \
+    X(cache_commands)
+// clang-format on
+
+#define DECLARE(table) extern const struct command_table table;
+#define ADDRESS(table) &(table),
+TABLES(DECLARE)
+DECLARE(memcached_commands)
+
+const struct command_table *const command_tables[] = {TABLES(ADDRESS) NULL};
+const struct command_table *const command_table_unnamed = &memcached_commands;
