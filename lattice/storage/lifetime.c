@@ -23,6 +23,7 @@ static bool belongs_to(const struct shard *shard, const struct sibling *expiry, 
 /* The write of the string that clients see. NULL if they see another type, or only increments. */
 static const struct sibling *winner_of(const struct shard *shard, const struct key *key, const struct element *string) {
     if (!string->sibling_count || (form_of(key) == FORM_LOOSE && key->parts && key_type(shard, key) != KEY_STRING)) return NULL;
+    assert(string->siblings);
     return string->sibling_count == 1 ? string->siblings : element_newest(string, shard->config.replicas);
 }
 

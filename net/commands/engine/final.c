@@ -110,7 +110,8 @@ enum verdict final_prepare(struct call *call, const struct description *d) {
         if (!finals) finals = mem_zero(1, sizeof *finals + d->keys * sizeof *finals->keys);
         struct place place = use_locate(call, use);
         const struct key *key = shard_peek(place.shard, place.ref, call->now_ms);
-        finals->keys[finals->count] = (struct final_key){use, place, lasts_ms, exists(call, &place), key ? key_type(place.shard, key) : KEY_NONE};
+        finals->keys[finals->count] =
+            (struct final_key){use, place, lasts_ms, exists(call, &place), key ? key_type(place.shard, key) : KEY_NONE};
         if (has_room(call, d, &finals->keys[finals->count++])) continue;
         mem_free(finals);
         return GATE_REFUSE;
