@@ -161,7 +161,8 @@ static bool try_call(const struct command *c, const struct line *l, size_t *chan
     struct names names = {0};
     struct trial t = {.call = {.command = c, .argv = l->argv, .argc = l->argc, .names = &names}};
     struct buf whole = {0}, evicted = {0}, text = {0};
-    unsigned there = (unsigned)(draw(32) | draw(32));
+    unsigned there = (unsigned)draw(32);
+    there |= (unsigned)draw(32);
     description_make(&t.call, &t.d);
     try_on_node(&t, there, false, &whole);
     try_on_node(&t, there, true, &evicted);
