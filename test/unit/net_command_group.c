@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "net/commands/engine/gate.h"
 #include "test/unit/net_says.h"
 
 #define CALLS_MAX 16
@@ -23,7 +24,7 @@ static void add(struct group *g, struct node *node, const char *line) {
     while (rest) g->words[at][argc++] = bytes_str(strsep(&rest, " "));
     g->calls[at] = (struct call){.node = node, .command = command_find(g->words[at], argc), .argv = g->words[at], .argc = argc,
                                  .out = &g->out, .now_ms = wall_ms};
-    assert_true(command_check(&g->calls[at]));
+    assert_int_equal(gate_admit(&g->calls[at]), GATE_RUN);
 }
 
 static void run(struct group *g) {

@@ -142,11 +142,7 @@ static void reply_not_found(const struct call *call) {
     buf_fini(&text);
 }
 
-bool command_arity_fits(const struct command *c, size_t argc) {
-    return c->arity > 0 ? argc == (size_t)c->arity : argc >= (size_t)-c->arity;
-}
-
-bool command_check(struct call *call) {
+void command_reply_unfit(struct call *call) {
     const struct command *c = call->command;
     assert(call->argc > 0);
     if (call->in_script && (!c || !command_arity_fits(c, call->argc)))
@@ -155,11 +151,8 @@ bool command_check(struct call *call) {
         reply_not_found(call);
     else if (!command_arity_fits(c, call->argc))
         reply_arity(call, c->name);
-    else if (c->flags & COMMAND_CLIENT && !call->session)
-        resp_error(call->out, "ERR this command needs a connection");
     else
-        return true;
-    return false;
+        resp_error(call->out, "ERR this command needs a connection");
 }
 
 /* ------------------------------------------------------------- for handlers */

@@ -154,12 +154,12 @@ struct numbered_command {
 static inline const struct key_specs *command_specs(const struct command *c) { return &((const struct numbered_command *)(const void *)c)->specs; }
 static inline size_t command_number(const struct command *c) { return ((const struct numbered_command *)(const void *)c)->number; }
 bool command_is_subcommand(const struct command *c);
-bool command_arity_fits(const struct command *c, size_t argc);
+static inline bool command_arity_fits(const struct command *c, size_t argc) { return c->arity > 0 ? argc == (size_t)c->arity : argc >= (size_t)-c->arity; }
 /* Writes COMMANDS.md. */
 void command_list_markdown(struct buf *out);
 
-/* Returns false, and appends an error, if the command is unknown (call->command is NULL), or if its arguments are wrong. */
-bool command_check(struct call *call);
+/* Appends the error for a command that is unknown (call->command is NULL), has the wrong number of arguments, or lacks a client. */
+void command_reply_unfit(struct call *call);
 
 /* The shards that are locked for a call or a group. */
 struct command_locks {
@@ -168,7 +168,7 @@ struct command_locks {
     size_t count;
     uint64_t lock_count; /* how often these shards had been locked; an assertion compares it when they are unlocked */
 };
-/* Locks the shards that the calls need. All calls are of one client on one node, and have passed command_check. Calls with COMMAND_ALONE are
+/* Locks the shards that the calls need. All calls are of one client on one node, and were admitted (gate.h). Calls with COMMAND_ALONE are
  * left out. All writes get the same time, so that of two concurrent MSETs one wins all keys. */
 bool command_lock(struct call *calls, size_t count, struct command_locks *locks) MUST_CHECK; /* false: a slow script has one of the shards */
 bool command_lock_one(struct call *call, struct command_locks *locks) MUST_CHECK; /* for a call outside a group */

@@ -130,7 +130,11 @@ static inline enum verdict admit(struct call *call, enum caller caller) {
 }
 
 enum verdict gate_admit(struct call *call) {
-    if (!command_check(call)) return GATE_REFUSE;
+    const struct command *c = call->command;
+    if (!c || !command_arity_fits(c, call->argc) || (!call->session && c->flags & COMMAND_CLIENT)) {
+        command_reply_unfit(call);
+        return GATE_REFUSE;
+    }
     if (!call->session) return GATE_RUN;
     return call->in_script ? admit(call, SCRIPTS) : admit(call, CLIENTS);
 }
