@@ -20,6 +20,9 @@ static void entries_are_read_in_ranges(void **state) {
     says(n, "XREVRANGE k + 1-2 COUNT 1", "*1\r\n" ENTRY("5-0", "a", "3"));
     says(n, "XREAD COUNT 1 STREAMS none k 0 1-1", "*1\r\n*2\r\n" B(1, "k") "*1\r\n" ENTRY("1-2", "a", "2"));
     says(n, "XREAD STREAMS k $", "*-1\r\n");
+    says(n, "XADD {k}2 7-7 x y", B(3, "7-7"));
+    says(n, "XADD {k}3 8-8 z w", B(3, "8-8"));
+    says(n, "XREAD STREAMS {k}2 {k}3 0 8-8", "*1\r\n*2\r\n" B(4, "{k}2") "*1\r\n" ENTRY("7-7", "x", "y"));
     says(n, "XRANGE none - +", NONE);
 }
 

@@ -423,8 +423,9 @@ static bool read_streams(struct call *call, const struct bytes *keys, const stru
         fits = !call_would_exceed(call, start, bytes);
     }
     if (found && fits) resp_named(call->out, found);
-    for (const struct part *p = parts; p < parts + streams && fits; p++) {
+    for (struct part *p = parts; p < parts + streams && fits; p++) {
         if (p->first == p->end) continue;
+        open_again(call, &p->s); /* a look at another key of its shard may have reused the handle */
         resp_name(call->out, keys[p - parts]);
         resp_array(call->out, (size_t)(p->end - p->first));
         for (uint64_t at = p->first; at < p->end; at++) reply_entry(call, &p->s, at);
