@@ -1,70 +1,46 @@
-/* Creates and frees shards; their lock and their log. The content is in items.c and handle.c. read.c and write.c are for
- * clients, delta.c and the files beside it for peers. */
+/* Creates, locks and frees shards, with all their floors. */
 #define _GNU_SOURCE /* pthread_mutex_clocklock */
 #include "lattice/shard.h"
 
 #include <assert.h>
 
 #include "core/patient.h"
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
 
 /* --------------------------------------------------------------- life time */
 
 struct shard *shard_new(uint32_t index, const struct shard_config *config) {
-    struct shard *shard = mem_zero(1, sizeof *shard);
+    struct shard *shard = mem_zero(1, sizeof(struct shard_cache));
+    shard->hooks = &cache_hooks;
     shard->index = index;
     shard->level = LEVEL_FIRST;
     shard->config = *config;
     shard->type_ages = mem_zero(1, sizeof *shard->type_ages);
-    shard->ghosts = GHOSTS_EMPTY;
-    shard->held = HELD_EMPTY;
+    storage_init(shard);
+    cache_of(shard)->held = HELD_EMPTY;
     pthread_mutex_init(&shard->lock, NULL);
     return shard;
-}
-
-void shard_log_drop(struct shard *shard) {
-    struct record oldest;
-    if (!records_pop(&shard->log, &oldest)) return;
-    vclock_raise(&shard->forgotten, dot_replica(oldest.dot), dot_counter(oldest.dot));
-    if (!oldest.flush) return;
-    context_fini(&oldest.flush->seen);
-    mem_free(oldest.flush);
-}
-
-static void clear_keys(struct shard *shard) {
-    struct key *key;
-    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) {
-        if (form_of(key) == FORM_LOOSE) parts_free(shard, key);
-        key_free(shard, key);
-    }
-    table_fini(&shard->keys, &shard->account);
-    for (struct base *base = shard->bases; base; base = base->next) {
-        table_fini(&base->keys, &shard->account);
-        __atomic_store_n(&base->live, 0, __ATOMIC_RELAXED);
-        __atomic_store_n(&base->timed, 0, __ATOMIC_RELAXED);
-    }
 }
 
 static void shard_clear(struct shard *shard) {
     held_fini(shard);
     mend_fini(shard);
-    clear_keys(shard);
+    storage_clear(shard);
     assert(shard->account.bytes == 0);
-    ghosts_fini(shard);
     revoked_fini(shard);
-    heat_fini(&shard->heat, &shard->aside);
+    heat_fini(&cache_of(shard)->heat, &shard->aside);
     assert(shard->aside.bytes == 0);
-    vclock_fini(&shard->elsewhere);
-    while (shard->log.count) shard_log_drop(shard);
-    mem_free(shard->removed);
-    buf_fini(&shard->position);
+    vclock_fini(&cache_of(shard)->elsewhere);
+    while (replication_of(shard)->log.count) shard_log_drop(shard);
+    mem_free(replication_of(shard)->removed);
+    buf_fini(&cache_of(shard)->position);
     buf_fini(&shard->doubted_notes);
-    mem_free(shard->dead_recent.names);
-    mem_free(shard->dead_waiting.names);
-    due_fini(&shard->due);
-    vclock_fini(&shard->dead_waiting_at);
-    vclock_fini(&shard->forgotten);
+    mem_free(replication_of(shard)->dead_recent.names);
+    mem_free(replication_of(shard)->dead_waiting.names);
+    due_fini(&cache_of(shard)->due);
+    vclock_fini(&replication_of(shard)->dead_waiting_at);
+    vclock_fini(&replication_of(shard)->forgotten);
     context_fini(&shard->context);
     feed_reset(shard);
     unread_free(shard);
@@ -84,52 +60,18 @@ void shard_free(struct shard *shard) {
     mem_free(shard);
 }
 
-unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED); }
-void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELAXED); }
-
-void shard_listen(struct shard *shard, const struct shard_listener *listener) {
-    shard_assert_held(shard);
-    shard->listener = listener;
-}
-
-void shard_tell_gone(const struct shard *shard, uint64_t key_hash) {
-    if (shard->listener) shard->listener->gone(shard->listener->arg, key_hash);
-}
-
 void shard_reset(struct shard *shard, uint16_t self) {
     shard_assert_held(shard);
-    uint64_t clock = shard->clock;
     purges_reset(shard);
     shard_clear(shard);
-    struct feed feed = shard->feed;
     memset(&shard->keys, 0, sizeof *shard - offsetof(struct shard, keys));
-    shard->clock = clock;
-    shard->feed = feed;
-    shard->ghosts = GHOSTS_EMPTY;
-    shard->held = HELD_EMPTY;
+    memset(&replication_of(shard)->log, 0, sizeof(struct shard_replication) - offsetof(struct shard_replication, log));
+    memset(&cache_of(shard)->due, 0, sizeof(struct shard_cache) - offsetof(struct shard_cache, due));
+    storage_init(shard);
+    cache_of(shard)->held = HELD_EMPTY;
     shard->config.self = self;
     watched_reset(shard);
 }
-
-#ifdef LOCKS_CHECKED
-static _Thread_local char of_this_thread;
-
-static void note_holder(struct shard *shard, bool held) {
-    shard->lock_count += held;
-    __atomic_store_n(&shard->holder, held ? &of_this_thread : NULL, __ATOMIC_RELAXED);
-}
-
-void shard_assert_held(const struct shard *shard) {
-    assert(!shard->config.shared || __atomic_load_n(&shard->holder, __ATOMIC_RELAXED) == &of_this_thread);
-}
-
-uint64_t shard_lock_count(const struct shard *shard) {
-    shard_assert_held(shard);
-    return shard->lock_count;
-}
-#else
-static void note_holder(const struct shard *shard, bool held) { (void)shard, (void)held; }
-#endif
 
 void shard_lock(struct shard *shard) {
     pthread_mutex_lock(&shard->lock);
@@ -137,7 +79,7 @@ void shard_lock(struct shard *shard) {
 }
 
 /* The parts that change. */
-static inline uint64_t quick_bytes(const struct shard *shard) { return shard->account.held + shard->aside.held + shard->log.bytes; }
+static inline uint64_t quick_bytes(const struct shard *shard) { return shard->account.held + shard->aside.held + replication_of(shard)->log.bytes; }
 
 static __attribute__((noinline)) void tell_total(struct shard *shard) {
     uint64_t now = shard_mem_bytes(shard);
@@ -181,39 +123,20 @@ static __attribute__((noinline, cold)) void release_watched(struct shard *shard)
 void shard_unlock(struct shard *shard) {
     shard_assert_held(shard);
     if (shard->config.total && has_changed(shard)) tell_total(shard);
-    shard->clock_held = false;
-    if (shard->told) release_watched(shard);
+    replication_of(shard)->clock_held = false;
+    if (cache_of(shard)->told) release_watched(shard);
     else release(shard);
-}
-
-/* --------------------------------------------------------------------- log */
-
-#define LOG_SHARE 128u /* a large shard takes long to send, and the log must reach back to when that began. So the log may always take this part of the shard's size */
-
-static bool log_is_long(const struct shard *shard) {
-    return shard->log.bytes > shard->config.log_bytes_max && shard->log.bytes > shard->account.bytes / LOG_SHARE;
-}
-
-void shard_log_add(struct shard *shard, const struct record *record) {
-    records_add(&shard->log, record, shard->config.self);
-    for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
-}
-
-uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->context.applied, shard->config.self); }
-const struct vclock *shard_applied(const struct shard *shard) { return &shard->context.applied; }
-const struct shard_paths *shard_paths(const struct shard *shard) { return &shard->paths; }
-uint64_t shard_log_bytes(const struct shard *shard) { return shard->log.bytes + shard->feed.delta.bytes.len; }
-
-uint64_t shard_mem_bytes(const struct shard *shard) {
-    uint64_t hints = shard->expiring || shard->ghosts.timed ? shard->due.cap * sizeof(struct due) : 0;
-    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + held_queue_bytes(&shard->held) + purges_bytes(shard);
 }
 
 uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&shard->told_bytes, __ATOMIC_RELAXED); }
 
-uint64_t shard_digest(const struct shard *shard) {
+bool shard_remembers(const struct shard *shard) {
     shard_assert_held(shard);
-    return hash_content(bytes_of(shard_cells(shard), sizeof shard->cells), shard->index);
+    return replication_of(shard)->log.count || replication_of(shard)->dead_recent.count || replication_of(shard)->dead_waiting.count || cache_of(shard)->revoked.waiting;
 }
 
-uint16_t shard_self(const struct shard *shard) { return shard->config.self; }
+void shard_stable(struct shard *shard, const struct vclock *stable) {
+    shard_assert_held(shard);
+    forget_stable(shard, stable);
+    revoked_stable(shard, stable);
+}

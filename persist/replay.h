@@ -13,6 +13,7 @@
 #define ANNEAL_PERSIST_REPLAY_H
 
 #include "lattice/replication/feed.h"
+#include "lattice/shard.h"
 
 struct replay {
     struct shard *const *shards;

@@ -11,9 +11,9 @@ rooms() {
 core:
 
 lattice/values: core
-lattice/storage: core lattice/values lattice/shard.h lattice/shard_state.h lattice/recount.h lattice/replication/records.h lattice/cache/unread.h
-lattice/replication: core lattice/ lattice/shard.h lattice/shard_state.h
-lattice/cache: core lattice/ lattice/shard.h lattice/shard_state.h
+lattice/storage: core lattice/
+lattice/replication: core lattice/
+lattice/cache: core lattice/
 lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h
@@ -50,6 +50,16 @@ sim/maelstrom: core lattice/ gossip/ net/
 sim: core sim/world sim/judges
 END
 }
+
+# Prints the lines of lattice that name what only some files may know: a pattern, these files, and the reason.
+hidden() {
+    ! grep -rnE --include='*.[ch]' "$1" lattice | grep -vE "^lattice/($2)" | sed "s|\$| <- $3 (test/layers.sh)|" | grep .
+}
+forms='\b(form_of|is_small|is_in_run|in_run|FORM_[A-Z_]+|(packed|small|run|runs)_[a-z_]+|key_(part|fields|loosen|shape))\b'
+hidden "$forms|struct (part|run) |(key|handle)(->|\.)(parts|loose|verdict|string|expiry|form)\b" 'values/|storage/' \
+    "only storage knows forms" || exit 1
+hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|replication/(answer_|units\.h)|cache/evict\.c' \
+    "only storage, answers and eviction know ghosts" || exit 1
 
 # shellcheck disable=SC2046 # no source has a space in its name
 rooms | awk '

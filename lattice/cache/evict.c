@@ -7,7 +7,7 @@
 #include <assert.h>
 
 #include "lattice/storage/ghosts.h"
-#include "lattice/cache/heat.h"
+#include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
 
 #define SAMPLES 32u
@@ -15,15 +15,20 @@
 #define GHOST_BYTES 27u /* of a string, with the free places around it */
 #define OTHER_BYTES 36u /* of a field or an expiry */
 
+uint64_t shard_mem_bytes(const struct shard *shard) {
+    uint64_t hints = shard->expiring || evicted_expiries(shard) ? cache_of(shard)->due.cap * sizeof(struct due) : 0;
+    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + held_queue_bytes(&cache_of(shard)->held) + purges_bytes(shard);
+}
+
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held) {
     shard_assert_held(shard);
-    vclock_fini(&shard->elsewhere);
-    vclock_copy(&shard->elsewhere, held);
+    vclock_fini(&cache_of(shard)->elsewhere);
+    vclock_copy(&cache_of(shard)->elsewhere, held);
 }
 
 void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
     shard_assert_held(shard);
-    vclock_join(&shard->elsewhere, held);
+    vclock_join(&cache_of(shard)->elsewhere, held);
 }
 
 /* --------------------------------------------------------------- one key */
@@ -38,7 +43,7 @@ struct evicted_key {
 static bool is_elsewhere(const struct shard *shard, const struct sibling *s) {
     uint64_t counter = dot_counter(s->dot);
     bool written = dot_replica(s->dot) != self_of(shard) || counter <= feed_read_by_all(shard); /* to the disk log and the object store */
-    return written && counter <= vclock_get(&shard->elsewhere, dot_replica(s->dot));
+    return written && counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(s->dot));
 }
 
 static void look_at_element(struct shard *shard, struct handle *handle, void *arg) {
@@ -82,16 +87,11 @@ static bool evict_key(struct shard *shard, struct key *key, bool all_sizes) {
     key_settle(shard, key, hash, was_live);
     for (size_t i = 0; i < e.count; i++) ghosts_add(shard, &e.ghosts[i]);
     mem_free(e.ghosts);
-    if (was_held) expiry_hint(shard, shard->expired_ms, hash);
+    if (was_held) expiry_hint(shard, cache_of(shard)->expired_ms, hash);
     return true;
 }
 
 /* ------------------------------------------------------------- choosing keys */
-
-void note_use(struct shard *shard, const struct key *key, uint64_t hash) {
-    struct table *table = shard_table(shard, key_name(key));
-    if (table->notes) heat_use(&shard->heat, table, table_note(table, hash, key));
-}
 
 int shard_key_uses(struct shard *shard, const struct key *key) {
     struct table *table = shard_table(shard, key_name(key));
@@ -116,7 +116,7 @@ static unsigned worth_of_use(const struct heat *heat, uint16_t note) {
 static uint64_t worth_of(const struct shard *shard, const struct table *t, const struct eviction *how, size_t at, const struct key *key, struct rng *rng) {
     if (how->by == EVICT_TTL) return (uint64_t)key_expiry(key);
     if (how->by == EVICT_RANDOM || !t->notes) return rng_next(rng);
-    return worth_of_use(&shard->heat, t->notes[at]);
+    return worth_of_use(&cache_of(shard)->heat, t->notes[at]);
 }
 
 /* Takes the one that is worth least out of the list. */
@@ -160,7 +160,7 @@ static size_t choose(const struct shard *shard, const struct eviction *how, stru
 }
 
 static void look_for_unshared(struct shard *shard, struct handle *handle, void *found) {
-    uint64_t there = vclock_get(&shard->elsewhere, self_of(shard));
+    uint64_t there = vclock_get(&cache_of(shard)->elsewhere, self_of(shard));
     const struct element *e = handle->element;
     const struct increment *mine = element_increment(e, self_of(shard));
     for (uint32_t i = 0; i < e->sibling_count; i++) {
@@ -173,7 +173,7 @@ static void look_for_unshared(struct shard *shard, struct handle *handle, void *
 /* A lease on a missing value ends early when its node needs the room, since a ghost could not tell when it is over. */
 static bool end_lease(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint16_t origin;
-    if (!key_is_only_note(key) || shard_has_ghosts(shard, key_hash(shard, key)) || !notes_may_go(shard, key, &origin)) return false;
+    if (!key_is_only_note(key) || !key_is_whole(shard, key_hash(shard, key)) || !notes_may_go(shard, key, &origin)) return false;
     if (origin != self_of(shard) && how->how != EVICT_KEYS) return false;
     key_clear(shard, key, now_ms);
     return true;
@@ -184,7 +184,7 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     bool unshared = false;
     if (end_lease(shard, how, key, now_ms)) return true;
     if (how->how == EVICT_VALUES && !evict_key(shard, key, how->all_sizes)) return false;
-    heat_evicted(&shard->heat, hash);
+    heat_evicted(&cache_of(shard)->heat, hash);
     if (how->how == EVICT_VALUES) return true;
     if (how->how == EVICT_UNSHARED) key_each(shard, key, look_for_unshared, &unshared);
     if (!key_live(key) || (how->how == EVICT_UNSHARED && !unshared)) return false;
@@ -252,66 +252,14 @@ size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *
 
 void shard_watch_use(struct shard *shard, bool on) {
     shard_assert_held(shard);
-    shard->watches_use = on;
-    if (on) heat_fit(&shard->heat, shard_key_total(shard), &shard->aside);
-    else heat_fini(&shard->heat, &shard->aside);
+    cache_of(shard)->watches_use = on;
+    if (on) heat_fit(&cache_of(shard)->heat, shard_key_total(shard), &shard->aside);
+    else heat_fini(&cache_of(shard)->heat, &shard->aside);
     table_set_notes(&shard->keys, on, &shard->account);
     for (struct base *base = shard->bases; base; base = base->next) table_set_notes(&base->keys, on, &shard->account);
 }
 
-/* ----------------------------------------------------------- evicted keys */
-
-uint64_t shard_evicted_count(const struct shard *shard) { return ghosts_count(&shard->ghosts); }
-
-static size_t keys_from(const struct sorted *s, uint64_t from, uint64_t *out, size_t count, size_t most) {
-    struct sorted_at at = sorted_find(s, from);
-    for (const void *record; count < most && (record = sorted_next(s, &at)); at.at++) {
-        memcpy(&out[count], record, sizeof *out);
-        count += !count || out[count - 1] != out[count];
-    }
-    return count;
-}
-
-size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most) {
-    shard_assert_held(shard);
-    size_t strings = keys_from(&shard->ghosts.strings, from, out, 0, most);
-    return keys_from(&shard->ghosts.others, from, out, strings, most);
-}
-
-bool shard_lacks_values(const struct shard *shard) { return __atomic_load_n(&shard->ghosts.learned, __ATOMIC_RELAXED) > 0; }
-
-bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash) {
-    shard_assert_held(shard);
-    return ghosts_count(&shard->ghosts) && ghosts_have(shard, key_hash);
-}
-
-bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry) {
-    shard_assert_held(shard);
-    if (!ghosts_count(&shard->ghosts)) return false;
-    const struct key *key = shard_key_by_ref(shard, ref);
-    bool here = key && key_live(key);
-    if (here && !key_is_partial(&shard->ghosts, ref.hash)) return false;
-    if (!ghosts_have(shard, ref.hash) || (!here && !ghosts_have_value(shard, ref.hash))) return false;
-    uint16_t origin;
-    int64_t at = ghosts_expiry(shard, ref.hash, &origin), other = key && key_has_expiry(key) ? key_expiry(key) : INT64_MIN;
-    if (other > at) at = other;
-    *expiry = at == INT64_MIN ? EXPIRY_NEVER : at;
-    return *expiry > now_ms;
-}
-
-bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
-    if (!shard_has_ghosts(shard, ref.hash)) return false;
-    const struct key *key = shard_key_by_ref(shard, ref);
-    struct view view;
-    struct ghost ghost;
-    uint32_t values = key ? key_string_element(key, &view)->sibling_count : 0;
-    bool expires = key && key_has_expiry(key);
-    for (struct ghost_walk w = ghosts_of(shard, ref.hash); ghosts_next(shard, &w, &ghost);) {
-        values += ghost.field_hash == KIND_STRING;
-        expires = expires || ghost.field_hash == KIND_EXPIRY;
-    }
-    return expires && values > 1;
-}
+/* ----------------------------------------------------- values that come back */
 
 /* The value of a sibling has arrived again. */
 static void fill(struct shard *shard, const struct unit *u, const struct payload *payload) {
@@ -338,12 +286,21 @@ static void fill(struct shard *shard, const struct unit *u, const struct payload
     }
 }
 
-void ghosts_fill(struct shard *shard, const struct parsed *p) {
+static void ghosts_fill(struct shard *shard, const struct parsed *p) {
     for (size_t i = 0; i < p->unit_count; i++) {
         const struct unit *u = &p->units[i];
         for (uint32_t k = 0; k < u->dots_count; k++) fill(shard, u, &p->payloads[u->dots_at + k]);
-        if (u->dots_count && shard_key_by_hash(shard, u->key_hash)) ghosts_note_partial(shard, u->key_hash);
+        if (u->dots_count && shard_key_by_hash(shard, u->key_hash)) key_note_partial(shard, u->key_hash);
         unit_arrived(shard, p, u);
     }
     mend_merge_ends(shard);
+}
+
+enum status shard_read_key(struct shard *shard, struct wire_reader *reader) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    bool good = read_wholes(shard, reader, &p, false);
+    if (good) ghosts_fill(shard, &p);
+    parsed_fini(&p);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
 }

@@ -1,19 +1,8 @@
 #include "lattice/cache/held.h"
 
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
 
-#define SAMPLES 8U      /* elements by which the size of a large key is estimated */
-#define GHOST_BYTES 63U /* of a string with an expiry */
-
-struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {
-    const struct sorted *keys = &shard->held.keys;
-    return keys->count ? sorted_with(keys, sorted_find(keys, key_hash), key_hash) : NULL;
-}
-
-bool held_is_hidden(const struct shard *shard, uint64_t key_hash) {
-    const struct held_key *one = held_find(shard, key_hash);
-    return one && one->hidden;
-}
+#define SAMPLES 8U /* elements by which the size of a large key is estimated */
 
 static void count_hidden(struct hidden *counts, const struct held_key *one, uint64_t sign) {
     __atomic_store_n(&counts->keys, counts->keys + sign * one->hidden, __ATOMIC_RELAXED);
@@ -25,7 +14,7 @@ static void count(struct shard *shard, const struct held_key *one, uint64_t sign
     struct base *base = one->database ? base_find(shard, one->database) : NULL;
     count_hidden(&shard->hidden, one, sign);
     if (base) count_hidden(&base->hidden, one, sign);
-    shard->held.bytes += sign * one->bytes;
+    cache_of(shard)->held.bytes += sign * one->bytes;
     if (!shard->config.total) return;
     atomic_fetch_add_explicit(&shard->config.total->held_keys, sign, memory_order_relaxed);
     atomic_fetch_add_explicit(&shard->config.total->held_bytes, sign * one->bytes, memory_order_relaxed);
@@ -34,7 +23,7 @@ static void count(struct shard *shard, const struct held_key *one, uint64_t sign
 static bool is_hidden(const struct key *key, int64_t now_ms) { return key && key_live(key) && key_expiry(key) <= now_ms; }
 
 static void describe(struct held_key *one, const struct key *key, int64_t now_ms) {
-    uint64_t bytes = sizeof *one + sizeof(struct due) + (key ? key_mem_bytes(key, SAMPLES) : GHOST_BYTES);
+    uint64_t bytes = sizeof *one + sizeof(struct due) + (key ? key_mem_bytes(key, SAMPLES) : EVICTED_KEY_BYTES);
     one->bytes = bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
     one->database = key ? (uint8_t)database_of(key_name(key)) : 0;
     one->hidden = is_hidden(key, now_ms);
@@ -42,44 +31,46 @@ static void describe(struct held_key *one, const struct key *key, int64_t now_ms
 }
 
 static void give_ticket(struct shard *shard, struct held_key *one) {
-    one->ticket = ++shard->held.ticket;
-    due_push(&shard->held.waiting, (struct due){one->ticket, one->key_hash});
-    __atomic_store_n(&shard->has_tickets, true, __ATOMIC_RELAXED);
+    one->ticket = ++cache_of(shard)->held.ticket;
+    due_push(&cache_of(shard)->held.waiting, (struct due){one->ticket, one->key_hash});
+    __atomic_store_n(&cache_of(shard)->has_tickets, true, __ATOMIC_RELAXED);
 }
 
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     if (held_find(shard, key_hash)) return;
     struct held_key one = {.key_hash = key_hash, .since_ms = now_ms};
     describe(&one, key, now_ms);
-    if (one.hidden && shard->watched) watched_hidden(shard, key, key_hash);
+    if (one.hidden && cache_of(shard)->watched) watched_hidden(shard, key, key_hash);
     give_ticket(shard, &one);
     count(shard, &one, 1);
-    sorted_add(&shard->held.keys, &one, &shard->aside);
-    if (now_ms > shard->held.latest_ms) shard->held.latest_ms = now_ms;
+    sorted_add(&cache_of(shard)->held.keys, &one, &shard->aside);
+    shard->tells_keys = true;
+    if (now_ms > cache_of(shard)->held.latest_ms) cache_of(shard)->held.latest_ms = now_ms;
 }
 
 static void release(struct shard *shard, const struct held_key *one, const struct key *key) {
-    struct held_keys *h = &shard->held;
+    struct held_keys *h = &cache_of(shard)->held;
     uint64_t hash = one->key_hash;
     bool is_back = one->hidden && key && key_live(key);
     count(shard, one, UINT64_MAX);
-    if (is_back && shard->watched) watched_lives(shard, key, hash, true);
+    if (is_back && cache_of(shard)->watched) watched_lives(shard, key, hash, true);
     sorted_remove(&h->keys, sorted_find(&h->keys, hash), &shard->aside);
-    if (is_back && shard->watched) watched_shown(shard, key, hash);
+    if (is_back && cache_of(shard)->watched) watched_shown(shard, key, hash);
     if (h->keys.count) return;
+    shard->tells_keys = false;
     due_fini(&h->waiting);
     due_fini(&h->ripe);
 }
 
 void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct held_key *one = held_find(shard, key_hash);
-    bool touched = shard->held.touched;
-    shard->held.touched = false;
+    bool touched = shard->touched;
+    shard->touched = false;
     if (!one) return;
-    if (touched && one->ticket <= shard->held.asked) give_ticket(shard, one);
-    if (key && form_of(key) != FORM_LOOSE && lifetime_verdict(shard, key)) return; /* mend_merge_ends will change it again */
+    if (touched && one->ticket <= cache_of(shard)->held.asked) give_ticket(shard, one);
+    if (key && key_lacks_verdict(shard, key)) return; /* mend_merge_ends will change it again */
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
-    int64_t now_ms = shard->expired_ms > one->since_ms ? shard->expired_ms : one->since_ms;
+    int64_t now_ms = cache_of(shard)->expired_ms > one->since_ms ? cache_of(shard)->expired_ms : one->since_ms;
     if (due_ms > now_ms || one->hidden != is_hidden(key, now_ms)) {
         release(shard, one, key);
         expiry_hint(shard, due_ms, key_hash);
@@ -89,11 +80,11 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     describe(one, key, now_ms);
     count(shard, one, 1);
     if (due_ms > one->since_ms) one->since_ms = now_ms;
-    if (one->since_ms > shard->held.latest_ms) shard->held.latest_ms = one->since_ms;
+    if (one->since_ms > cache_of(shard)->held.latest_ms) cache_of(shard)->held.latest_ms = one->since_ms;
 }
 
 void held_check_time(struct shard *shard, int64_t now_ms) {
-    struct held_keys *h = &shard->held;
+    struct held_keys *h = &cache_of(shard)->held;
     struct buf later = {0};
     if (now_ms >= h->latest_ms - STEP_BACK_MS) return;
     h->latest_ms = now_ms;
@@ -112,7 +103,7 @@ void held_check_time(struct shard *shard, int64_t now_ms) {
 }
 
 bool held_next(struct shard *shard, bool confirmed_only, uint64_t *key_hash) {
-    struct held_keys *h = &shard->held;
+    struct held_keys *h = &cache_of(shard)->held;
     for (struct due due; due_pop(&h->waiting, confirmed_only && h->has_members ? h->confirmed : INT64_MAX, &due);) {
         const struct held_key *one = held_find(shard, due.key_hash);
         if (!one || one->ticket != due.at_ms) continue;
@@ -125,7 +116,7 @@ bool held_next(struct shard *shard, bool confirmed_only, uint64_t *key_hash) {
 uint64_t held_queue_bytes(const struct held_keys *h) { return (h->waiting.cap + h->ripe.cap) * sizeof(struct due); }
 
 void held_fini(struct shard *shard) {
-    struct held_keys *h = &shard->held;
+    struct held_keys *h = &cache_of(shard)->held;
     struct sorted_at at = {0};
     for (const struct held_key *one; (one = sorted_next(&h->keys, &at)); at.at++) count(shard, one, UINT64_MAX);
     sorted_fini(&h->keys, &shard->aside);
@@ -138,19 +129,20 @@ void held_fini(struct shard *shard) {
 
 void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms) {
     shard_assert_held(shard);
-    shard->held.has_members = has_members;
-    shard->held.doubt_ms = doubt_ms;
+    cache_of(shard)->held.has_members = has_members;
+    cache_of(shard)->held.doubt_ms = doubt_ms;
 }
 
-bool shard_has_tickets(const struct shard *shard) { return __atomic_load_n(&shard->has_tickets, __ATOMIC_RELAXED); }
+bool shard_has_tickets(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->has_tickets, __ATOMIC_RELAXED); }
 
 void shard_ask_tickets(struct shard *shard) {
     shard_assert_held(shard);
-    shard->held.asked = shard->held.ticket;
+    cache_of(shard)->held.asked = cache_of(shard)->held.ticket;
 }
 
 void shard_confirm_tickets(struct shard *shard) {
     shard_assert_held(shard);
-    shard->held.confirmed = shard->held.asked;
-    __atomic_store_n(&shard->has_tickets, shard->held.keys.count && shard->held.ticket > shard->held.confirmed, __ATOMIC_RELAXED);
+    cache_of(shard)->held.confirmed = cache_of(shard)->held.asked;
+    __atomic_store_n(&cache_of(shard)->has_tickets,
+                     cache_of(shard)->held.keys.count && cache_of(shard)->held.ticket > cache_of(shard)->held.confirmed, __ATOMIC_RELAXED);
 }

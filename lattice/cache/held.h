@@ -27,11 +27,6 @@ struct held_key {
     bool timed;  /* it is hidden, and counted among the keys that expire */
 };
 
-/* Hidden keys of a shard or a database. Other threads read them without the lock. */
-struct hidden {
-    uint64_t keys, timed;
-};
-
 /* Part of a shard. Starts as HELD_EMPTY. */
 struct held_keys {
     struct sorted keys;       /* struct held_key */
@@ -42,13 +37,10 @@ struct held_keys {
     int64_t latest_ms;        /* no key was held at a later time */
     int64_t doubt_ms;         /* see shard_set_company */
     uint64_t bytes;
-    bool touched;     /* an element has changed since held_changed was called last */
     bool has_members; /* false: tickets need no confirmation */
 };
 #define HELD_EMPTY ((struct held_keys){.keys.width = sizeof(struct held_key)})
 
-struct held_key *held_find(const struct shard *shard, uint64_t key_hash); /* valid until another key is held or released */
-bool held_is_hidden(const struct shard *shard, uint64_t key_hash);
 /* The cluster's time makes small steps back all the time. A key of whose end clients have heard does not come back for that. */
 #define STEP_BACK_MS 1000
 static inline bool held_may_hide(const struct held_keys *h, int64_t now_ms) {

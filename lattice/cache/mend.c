@@ -1,5 +1,6 @@
 #include "lattice/cache/mend.h"
 
+#include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
 
 #define NO_TIME INT64_MIN
@@ -7,37 +8,6 @@
 #define DOUBTS_KEPT 16U /* most merges need a place for a moment, so a few stay allocated */
 
 /* --------------------------------------------------------- writes of a key */
-
-/* Returns false to end the walk. */
-struct write {
-    struct dot dot;
-    uint64_t clock;
-};
-typedef bool write_visit(struct write write, void *arg);
-
-static bool each_write_of(const struct element *e, write_visit *visit, void *arg) {
-    for (uint32_t i = 0; i < e->sibling_count; i++)
-        if (!visit((struct write){e->siblings[i].dot, e->siblings[i].clock}, arg)) return false;
-    for (uint32_t i = 0; i < e->increment_count; i++) {
-        const struct increment *one = &e->increments[i];
-        if (increment_live(one) && !visit((struct write){dot_make(one->replica, one->gen), one->clock}, arg)) return false;
-    }
-    return true;
-}
-
-/* Visits the live writes of the value, without expiries and notes. False if `visit` has ended the walk. */
-static bool each_write(const struct key *key, write_visit *visit, void *arg) {
-    struct view view;
-    bool more = each_write_of(key_string_element(key, &view), visit, arg);
-    struct small_walk small = is_small(key) ? small_walk(key) : (struct small_walk){0};
-    for (const void *element; more && (element = small_next(&small));) more = each_write_of(small_view(key, element, &view), visit, arg);
-    for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next) {
-        struct part_walk walk = {.part = part};
-        for (const struct field *field; more && part_live(part) && (field = part_next(&walk));)
-            more = each_write_of(field_element(field, &view), visit, arg);
-    }
-    return more;
-}
 
 static bool find_begin(struct write w, void *arg) {
     int64_t *began_ms = arg;
@@ -132,7 +102,7 @@ static struct doubt *doubt(struct doubts *d, uint64_t key_hash) {
 }
 
 void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
-    struct doubt *one = doubt(&shard->doubts, key_hash);
+    struct doubt *one = doubt(&cache_of(shard)->doubts, key_hash);
     if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
 }
 
@@ -147,7 +117,7 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     bool has_string = key && key_string_element(key, &view)->sibling_count;
     if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
-    struct doubt *one = doubt(&shard->doubts, key_hash);
+    struct doubt *one = doubt(&cache_of(shard)->doubts, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
     one->lost_dot = expiry->dot;
     one->lost_clock = expiry->clock;
@@ -163,10 +133,6 @@ static bool was_covered(const struct shard *shard, const struct key *key, const 
            lifetime_would_count(shard, key, &(struct sibling){.dot = one->lost_dot, .clock = one->lost_clock});
 }
 
-static bool needs_loose_form(const struct shard *shard, const struct key *key) {
-    return form_of(key) != FORM_LOOSE && lifetime_verdict(shard, key) != VERDICT_LATEST;
-}
-
 static bool may_lives_meet(const struct shard *shard, const struct handle *handle) {
     int64_t began_ms = NO_TIME;
     if (handle->field_hash == KIND_EXPIRY)
@@ -178,11 +144,11 @@ static bool may_lives_meet(const struct shard *shard, const struct handle *handl
 
 /* An EXPIRE removes an expiry and then brings another, and a SET brings its expiry after the value. So most doubts end at once. */
 void mend_joined(struct shard *shard, const struct handle *handle) {
-    struct doubts *d = &shard->doubts;
+    struct doubts *d = &cache_of(shard)->doubts;
     if (!handle->key) return;
     const struct doubt *last = last_doubt(d, handle->key_hash);
-    bool is_odd = needs_loose_form(shard, handle->key);
-    bool replaces = handle->field_hash == KIND_EXPIRY && form_of(handle->key) != FORM_LOOSE && !is_odd && handle->element->sibling_count &&
+    bool is_odd = key_lacks_verdict(shard, handle->key);
+    bool replaces = handle->field_hash == KIND_EXPIRY && !key_keeps_verdict(handle->key) && !is_odd && handle->element->sibling_count &&
                     marks_of(handle->element->siblings->clock) != MARK_WEAK;
     if (replaces && last && !last->lives_meet && (last->lost_ms == NO_TIME || last->lost_ms > clock_ms(shard->clock))) d->count--;
     if (key_has_expiry(handle->key) && may_lives_meet(shard, handle))
@@ -192,19 +158,11 @@ void mend_joined(struct shard *shard, const struct handle *handle) {
 }
 
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash) {
-    struct doubts *d = &shard->doubts;
+    struct doubts *d = &cache_of(shard)->doubts;
     if (!key_live(key))
         d->count -= last_doubt(d, key_hash) != NULL;
-    else if (needs_loose_form(shard, key))
+    else if (key_lacks_verdict(shard, key))
         doubt(d, key_hash);
-}
-
-static void loosen_if_needed(struct shard *shard, struct key *key, uint64_t hash) {
-    if (!needs_loose_form(shard, key)) return;
-    struct buf name = {0};
-    buf_put_bytes(&name, key_name(key));
-    key_shape(shard, key_loosen(shard, key, (struct key_ref){buf_bytes(&name), hash}), hash, true);
-    buf_fini(&name);
 }
 
 static bool may_need_write(const struct shard *shard, const struct key *key, const struct doubt *one) {
@@ -230,17 +188,119 @@ static void note_survivors(const struct shard *shard, const struct key *key, str
 }
 
 void mend_merge_ends(struct shard *shard) {
-    struct doubts *d = &shard->doubts;
+    struct doubts *d = &cache_of(shard)->doubts;
     for (size_t i = d->sifted; i < d->count; i++) {
         struct doubt one = d->items[i];
         struct key *key = shard_key_by_hash(shard, one.key_hash);
         if (!key || !key_live(key)) continue;
         if (one.lost_ms != NO_TIME) note_survivors(shard, key, &one);
         if (may_need_write(shard, key, &one)) d->items[d->sifted++] = one;
-        loosen_if_needed(shard, key, one.key_hash);
+        key_renew_verdict(shard, key, one.key_hash);
     }
     d->count = d->sifted;
     shrink(d);
+}
+
+/* ---------------------------------------------------- writes that mend lifetimes */
+
+/* A copy of the key's name, since a write may move the key. */
+static struct key_ref copy_ref(const struct shard *shard, const struct key *key, struct buf *name) {
+    buf_put_bytes(name, key_name(key));
+    return (struct key_ref){buf_bytes(name), key_hash(shard, key)};
+}
+
+/* The expiries of other nodes stay: they may be for a value that is still to come. */
+static void key_restore_expiry(struct shard *shard, struct key *key, int64_t at_ms, uint64_t clock, int64_t now_ms) {
+    struct buf name = {0};
+    struct handle handle;
+    uint64_t n = next_dot(shard, now_ms), text = htobe64((uint64_t)at_ms);
+    handle_make(shard, copy_ref(shard, key, &name), key, KIND_EXPIRY, (struct bytes){0}, &handle);
+    handle_begin_change(shard, &handle);
+    handle_drop_if(shard, &handle, dot_is_own, shard);
+    handle_add(shard, &handle, dot_make(self_of(shard), n), clock, bytes_of(&text, EXPIRY_BYTES));
+    handle_end_change(shard, &handle);
+    log_mutation(shard, n, handle.key_hash, KIND_EXPIRY, (struct bytes){0});
+    handle_settle(shard, &handle, true);
+    buf_fini(&name);
+}
+
+void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms) {
+    struct handle handle;
+    if (!handle_find(shard, key, key_hash(shard, key), KIND_EXPIRY, (struct bytes){0}, &handle)) return;
+    remove_element(shard, &handle, (struct bytes){0}, now_ms);
+    handle_settle(shard, &handle, key_live(key));
+}
+
+struct expired_part {
+    int64_t end_ms, now_ms;
+    struct buf mixed; /* elements with writes from before the end and after it: hash, length and name of each */
+};
+
+static void clear_if_expired(struct shard *shard, struct handle *handle, void *arg) {
+    struct expired_part *part = arg;
+    const struct element *e = handle->element;
+    struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};
+    bool before = false, after = false;
+    if (kind_of(handle->field_hash) == KIND_NOTE) return;
+    for (uint32_t i = 0; i < e->sibling_count; i++) {
+        bool is_old = handle->field_hash == KIND_EXPIRY ? expiry_time(e->siblings[i].data) <= part->end_ms
+                                                        : clock_ms(e->siblings[i].clock) < part->end_ms;
+        *(is_old ? &before : &after) = true;
+    }
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i])) *(clock_ms(e->increments[i].clock) < part->end_ms ? &before : &after) = true;
+    if (before && !after) {
+        remove_element(shard, handle, name, part->now_ms);
+    } else if (before && handle->field_hash != KIND_EXPIRY) {
+        buf_put(&part->mixed, &handle->field_hash, sizeof handle->field_hash);
+        buf_put(&part->mixed, &name.len, sizeof name.len);
+        buf_put_bytes(&part->mixed, name);
+    }
+}
+
+/* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the nodes of the old ones. Old
+ * siblings of others stay, and are no reason to write: the others would answer that write with one of their own. */
+static bool may_clear_mixed(const struct shard *shard, const struct element *e, int64_t end_ms) {
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (dot_is_own(e->siblings[i].dot, shard)) return clock_ms(e->siblings[i].clock) < end_ms;
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i]) && clock_ms(e->increments[i].clock) < end_ms) return true;
+    return false;
+}
+
+static void clear_mixed(struct shard *shard, struct key_ref ref, uint64_t field_hash, struct bytes name, const struct expired_part *part) {
+    struct handle handle;
+    handle_make(shard, ref, shard_key_by_ref(shard, ref), field_hash, name, &handle);
+    if (may_clear_mixed(shard, handle.element, part->end_ms)) {
+        uint64_t n = next_dot(shard, part->now_ms);
+        handle_begin_change(shard, &handle);
+        handle_drop_if(shard, &handle, dot_is_own, shard);
+        for (uint32_t i = 0; i < handle.element->increment_count; i++) {
+            struct increment old = handle.element->increments[i], reset = {.replica = old.replica, .floor_n = old.n, .floor = old.total};
+            if (increment_live(&old) && clock_ms(old.clock) < part->end_ms) handle_join_increment(shard, &handle, &reset);
+        }
+        handle_end_change(shard, &handle);
+        log_mutation(shard, n, ref.hash, field_hash, name);
+    }
+    handle_settle(shard, &handle, true);
+}
+
+/* Removes the writes from before `end_ms`, when the key had expired, and keeps the later ones. */
+static void key_clear_expired_part(struct shard *shard, struct key *key, int64_t end_ms, int64_t now_ms) {
+    struct expired_part part = {.end_ms = end_ms, .now_ms = now_ms};
+    struct buf name = {0};
+    struct key_ref ref = copy_ref(shard, key, &name);
+    key_each_live(shard, key, clear_if_expired, &part);
+    key_settle(shard, key, ref.hash, true);
+    for (size_t at = 0, len; at < part.mixed.len; at += len) {
+        uint64_t field_hash;
+        memcpy(&field_hash, part.mixed.data + at, sizeof field_hash);
+        memcpy(&len, part.mixed.data + at + sizeof field_hash, sizeof len);
+        at += sizeof field_hash + sizeof len;
+        clear_mixed(shard, ref, field_hash, bytes_of(part.mixed.data + at, len), &part);
+    }
+    buf_fini(&part.mixed);
+    buf_fini(&name);
 }
 
 /* -------------------------------------------------------------------- mending */
@@ -248,7 +308,7 @@ void mend_merge_ends(struct shard *shard) {
 /* NULL if the key is not live, or not whole. A node that has all of it mends it. */
 static struct key *whole_key(struct shard *shard, uint64_t hash) {
     struct key *key = shard_key_by_hash(shard, hash);
-    return key && key_live(key) && !shard_has_ghosts(shard, hash) ? key : NULL;
+    return key && key_live(key) && key_is_whole(shard, hash) ? key : NULL;
 }
 
 static int64_t weak_expiry(const struct key *key) {
@@ -282,17 +342,17 @@ static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     else if (expiries_are_left_over(key) && !begins_in_future(key, now_ms))
         key_clear_expiry(shard, key, now_ms);
     key = whole_key(shard, one->key_hash);
-    if (key) loosen_if_needed(shard, key, one->key_hash);
+    if (key) key_renew_verdict(shard, key, one->key_hash);
 }
 
 void mend_lifetimes(struct shard *shard, int64_t now_ms) {
-    struct doubts *d = &shard->doubts;
+    struct doubts *d = &cache_of(shard)->doubts;
     for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) mend(shard, &d->items[i], now_ms);
     d->count = d->sifted = 0;
     shrink(d);
 }
 
 void mend_fini(struct shard *shard) {
-    mem_free(shard->doubts.items);
-    shard->doubts = (struct doubts){0};
+    mem_free(cache_of(shard)->doubts.items);
+    cache_of(shard)->doubts = (struct doubts){0};
 }

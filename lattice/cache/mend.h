@@ -42,6 +42,7 @@ void mend_joined(struct shard *shard, const struct handle *handle);
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
 void mend_merge_ends(struct shard *shard);
 
+void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* by a write. The key may be freed */
 void mend_lifetimes(struct shard *shard, int64_t now_ms);
 void mend_fini(struct shard *shard);
 

@@ -5,7 +5,7 @@
 #include "core/big_endian.h"
 #include "core/hlc.h"
 #include "core/rng.h"
-#include "lattice/shard_state.h"
+#include "lattice/cache/writes.h"
 
 enum field_number { FIELD_FLAGS = 1, FIELD_STALE, FIELD_TAGS, FIELD_LEASE };
 #define HEAD_BYTES 3u
@@ -158,8 +158,8 @@ static struct note_name name_of(const struct shard *shard, const struct key *key
 
 /* There is seldom more than one note, so looking at all takes less time than a hash. */
 static struct field *find_note(const struct key *key, const struct note_name *name) {
-    struct part_walk walk = {.part = key_part(key, KIND_NOTE)};
-    for (struct field *field; walk.part && (field = part_next(&walk));)
+    struct part_walk walk = key_notes(key);
+    for (struct field *field; key_has_notes(key) && (field = part_next(&walk));)
         if (bytes_equal(field_name(field), bytes_of(name->text, name->len))) return field;
     return NULL;
 }
@@ -171,15 +171,20 @@ static bool belongs_to(struct bytes note, const struct note_name *value) {
 bool shard_read_note(const struct shard *shard, const struct key *key, struct note *out) {
     shard_assert_held(shard);
     note_clear(out);
-    if (!key_part(key, KIND_NOTE)) return false;
+    if (!key_has_notes(key)) return false;
     struct note_name name = name_of(shard, key);
-    struct part_walk walk = {.part = key_part(key, KIND_NOTE)};
+    struct part_walk walk = key_notes(key);
     struct view view;
     for (const struct field *field; (field = part_next(&walk));) {
         const struct element *e = belongs_to(field_name(field), &name) ? field_element(field, &view) : NULL;
         for (uint32_t i = 0; e && i < e->sibling_count; i++) join(out, bytes_of(e->siblings[i].data, e->siblings[i].len));
     }
     return out->flags || out->tag_count || out->stale;
+}
+
+bool key_is_purged(const struct shard *shard, const struct key *key) {
+    struct note note;
+    return cache_of(shard)->sweep.has_tags && shard_read_note(shard, key, &note) && note_purges(shard, &note).clock[PURGE_HARD];
 }
 
 static void write_named(struct shard *shard, struct key_ref ref, struct key *key, struct note_name name, const struct note *note, int64_t now_ms) {
@@ -227,7 +232,7 @@ static bool is_lease(const struct sibling *s, struct lease *out) {
 bool shard_read_lease(struct shard *shard, struct key_ref ref, int64_t now_ms, struct lease *out) {
     shard_assert_held(shard);
     const struct key *key = shard_key_by_ref(shard, ref);
-    if (!key || !key_part(key, KIND_NOTE) || key_expiry(key) <= now_ms) return false;
+    if (!key || !key_has_notes(key) || key_expiry(key) <= now_ms) return false;
     struct note_name name = name_of_lease(shard);
     const struct field *field = find_note(key, &name);
     struct view view;
@@ -255,7 +260,7 @@ struct left_notes {
 };
 
 static struct left_notes left_at(const struct key *key, uint16_t self) {
-    struct part_walk walk = {.part = key_part(key, KIND_NOTE)};
+    struct part_walk walk = key_notes(key);
     struct left_notes left = {0};
     struct view view;
     for (const struct field *field; (field = part_next(&walk));) {

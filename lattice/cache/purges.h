@@ -24,7 +24,7 @@
 
 #include <pthread.h>
 
-#include "lattice/shard.h"
+#include "lattice/storage/keys.h"
 
 #define PURGES_KEY DATABASE_HEAD "\xff" "purges"
 #define PURGES_MOST (1u << 18)
@@ -84,6 +84,11 @@ struct sweep {
     uint32_t cursor;
 };
 
+#define PURGE_NAME_BYTES 9u
+#define PURGE_CLOCK_BYTES 8u
+static inline uint64_t later_clock(uint64_t a, uint64_t b) { return a > b ? a : b; }
+struct purges *purges_fed_by(const struct shard *shard); /* NULL unless this shard has PURGES_KEY */
+uint64_t purge_clock_in(struct bytes value); /* of a field of PURGES_KEY */
 void purges_saw_tag(struct shard *shard, uint64_t tag, uint64_t clock); /* a value has got this tag, here or elsewhere */
 void purges_field_arrives(struct shard *shard, struct bytes name, struct bytes value); /* of PURGES_KEY */
 void purges_flushed(struct shard *shard, int64_t now_ms); /* after FLUSHALL */

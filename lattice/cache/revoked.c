@@ -1,6 +1,6 @@
 #include "lattice/cache/revoked.h"
 
-#include "lattice/shard_state.h"
+#include "lattice/cache/writes.h"
 
 /* A shard takes no more revocations than this from its clients. With 256 shards these are 4 million keys, and 500,000 that nobody knows: else a client
  * that makes up names could fill the memory of all nodes. */
@@ -15,7 +15,7 @@
 static bool is_of_key(void *item, const void *key_hash) { return ((const struct revocation *)item)->key_hash == *(const uint64_t *)key_hash; }
 
 struct revocation *revoked_find(const struct shard *shard, uint64_t key_hash) {
-    return table_find(&shard->revoked.table, key_hash, is_of_key, &key_hash);
+    return table_find(&cache_of(shard)->revoked.table, key_hash, is_of_key, &key_hash);
 }
 
 static void count_total(const struct shard *shard, uint64_t more) {
@@ -23,7 +23,7 @@ static void count_total(const struct shard *shard, uint64_t more) {
 }
 
 static void forget(struct shard *shard, struct revocation *one) {
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     r->waiting -= one->goes_at != 0;
     r->unknown -= one->of_unknown;
     table_remove(&r->table, one->key_hash, one, &shard->aside);
@@ -33,7 +33,7 @@ static void forget(struct shard *shard, struct revocation *one) {
 
 /* Returns the revocation, with an end that is not before until_ms. */
 static struct revocation *raise(struct shard *shard, uint64_t key_hash, uint64_t own_hash, int64_t until_ms) {
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     struct revocation *one = revoked_find(shard, key_hash);
     if (!one) {
         one = mem_take(&shard->aside, sizeof *one);
@@ -51,7 +51,7 @@ static struct revocation *raise(struct shard *shard, uint64_t key_hash, uint64_t
 /* ------------------------------------------------------------ what is void */
 
 static void look_later(struct shard *shard, const struct revocation *one) {
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     struct key_until *last = r->arrived_count ? &r->arrived[r->arrived_count - 1] : NULL;
     if (last && last->key_hash == one->key_hash && last->until_ms == one->until_ms) return;
     if (r->arrived_count == r->arrived_cap) {
@@ -67,14 +67,58 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
     if (revokes && (!key || key_expiry(key) == EXPIRY_NEVER)) return;
     const struct revocation *one = revokes ? raise(shard, shard_ref(shard, database_shown(name)).hash, key_hash, key_expiry(key))
                                            : revoked_find(shard, key_hash);
-    if (one && (!revokes || ghosts_count(&shard->ghosts) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
+    if (one && (!revokes || !shard_is_whole(shard) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
 }
 
-bool shard_has_void(const struct shard *shard) { return shard->revoked.arrived_count | shard->doubts.count; }
+bool shard_has_void(const struct shard *shard) { return cache_of(shard)->revoked.arrived_count | cache_of(shard)->doubts.count; }
+
+/* How many elements were written before a clock, and how many later. */
+struct ages_around {
+    uint64_t clock;
+    uint64_t before, later;
+    int64_t now_ms;
+};
+
+/* A counter is as old as its oldest generation, since a total does not tell which part of it came later. */
+static bool is_before(const struct shard *shard, const struct element *e, uint64_t clock) {
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (increment_live(&e->increments[i]) && clock_of(e->increments[i].clock) < clock) return true;
+    const struct sibling *newest = element_newest(e, shard->config.replicas);
+    return newest && clock_of(newest->clock) < clock;
+}
+
+static void count_by_age(struct shard *shard, struct handle *handle, void *arg) {
+    struct ages_around *a = arg;
+    if (handle->field_hash == KIND_EXPIRY || kind_of(handle->field_hash) == KIND_NOTE || !element_live(handle->element)) return;
+    *(is_before(shard, handle->element, a->clock) ? &a->before : &a->later) += 1;
+}
+
+static void clear_if_before(struct shard *shard, struct handle *handle, void *arg) {
+    const struct ages_around *a = arg;
+    if (kind_of(handle->field_hash) == KIND_NOTE) return; /* it belongs to a value, and counts as long as that */
+    if (!is_before(shard, handle->element, a->clock)) return;
+    remove_element(shard, handle, handle->field ? field_name(handle->field) : (struct bytes){0}, a->now_ms);
+}
+
+/* Removes what was written to the key before `clock`. The key may not exist, and may be freed. */
+static void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock, int64_t now_ms) {
+    struct key *key = shard_key_by_hash(shard, hash);
+    struct ages_around ages = {.clock = clock, .now_ms = now_ms};
+    if (!key || !key_live(key)) return;
+    key_each_live(shard, key, count_by_age, &ages);
+    if (ages.before && !ages.later && !key_is_partial(shard, hash)) {
+        key_clear_all(shard, key, hash, now_ms);
+    } else if (ages.before) {
+        key_each_live(shard, key, clear_if_before, &ages);
+        mend_removed(shard, key, hash);
+        key_settle(shard, key, hash, true);
+        mend_merge_ends(shard);
+    }
+}
 
 static void remove_void(struct shard *shard, const struct key_until *at, int64_t now_ms, bool sure) {
     struct key *key = shard_key_by_hash(shard, at->key_hash);
-    bool evicted = ghosts_count(&shard->ghosts) && ghosts_have(shard, at->key_hash);
+    bool evicted = !key_is_whole(shard, at->key_hash);
     if (!sure || now_ms >= at->until_ms) key_clear_before(shard, at->key_hash, (uint64_t)at->until_ms << 16, now_ms);
     else if (evicted || (key && key_live(key))) key_clear_all(shard, key, at->key_hash, now_ms);
 }
@@ -82,7 +126,7 @@ static void remove_void(struct shard *shard, const struct key_until *at, int64_t
 /* It does not matter whether the revocation is still there: each node that has got a void value removes it. */
 void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure) {
     shard_assert_held(shard);
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     for (size_t i = 0; i < r->arrived_count; i++) remove_void(shard, &r->arrived[i], now_ms, sure);
     mem_free(r->arrived);
     r->arrived = NULL;
@@ -102,8 +146,8 @@ enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, i
     shard_assert_held(shard);
     int64_t expiry;
     if (revoked_find(shard, ref.hash)) return REVOCABLE;
-    if (shard->revoked.table.count >= REVOKED_MOST) return REVOKED_TOO_MANY;
-    bool known = shard->revoked.unknown < REVOKED_UNKNOWN_MOST || shard_find(shard, ref, now_ms) || shard_is_evicted(shard, ref, now_ms, &expiry);
+    if (cache_of(shard)->revoked.table.count >= REVOKED_MOST) return REVOKED_TOO_MANY;
+    bool known = cache_of(shard)->revoked.unknown < REVOKED_UNKNOWN_MOST || shard_find(shard, ref, now_ms) || shard_is_evicted(shard, ref, now_ms, &expiry);
     return known ? REVOCABLE : REVOKED_TOO_MANY_UNKNOWN;
 }
 
@@ -127,7 +171,7 @@ bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int
         key_write_expiry(shard, own, until_ms, now_ms);
         struct revocation *one = raise(shard, ref.hash, own.hash, until_ms);
         one->of_unknown = one->of_unknown || (!before && !existed);
-        shard->revoked.unknown += !before && !existed;
+        cache_of(shard)->revoked.unknown += !before && !existed;
     }
     buf_fini(&name);
     return existed;
@@ -142,14 +186,14 @@ bool revoked_stays(struct shard *shard, const struct key *key) {
     if (database_of(name) != DATABASE_REVOKED) return false;
     struct revocation *one = raise(shard, shard_ref(shard, database_shown(name)).hash, key_hash(shard, key), key_expiry(key));
     if (!one->goes_at) {
-        one->goes_at = shard->revoked.round + ROUNDS;
-        shard->revoked.waiting++;
+        one->goes_at = cache_of(shard)->revoked.round + ROUNDS;
+        cache_of(shard)->revoked.waiting++;
     }
-    return one->goes_at > shard->revoked.round;
+    return one->goes_at > cache_of(shard)->revoked.round;
 }
 
 void revoked_stable(struct shard *shard, const struct vclock *stable) {
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     if (!r->waiting || !vclock_covers(stable, &r->round_at)) return;
     r->round++;
     vclock_fini(&r->round_at);
@@ -162,7 +206,7 @@ uint64_t revoked_keys(const struct shard *shard) {
 }
 
 void revoked_tidy(struct shard *shard, int64_t now_ms) {
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     struct revocation *one, **over;
     size_t at = 0, count = 0;
     if (r->table.count <= revoked_keys(shard) || now_ms < r->look_ms) return;
@@ -202,7 +246,7 @@ void revoked_write(struct shard *shard, struct buf *copy, int64_t now_ms) {
 }
 
 void revoked_fini(struct shard *shard) {
-    struct revoked *r = &shard->revoked;
+    struct revoked *r = &cache_of(shard)->revoked;
     struct revocation *one;
     for (size_t at = 0; (one = table_next(&r->table, &at));) mem_give(&shard->aside, one, sizeof *one);
     count_total(shard, (uint64_t)0 - r->table.count);

@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "lattice/values/position.h"
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
 
 struct note {
     struct note *next;
@@ -29,7 +29,7 @@ struct unread {
 static bool has_hash(void *item, const void *hash) { return ((struct stream_notes *)item)->key_hash == *(const uint64_t *)hash; }
 
 static struct stream_notes *find_key(const struct shard *shard, uint64_t key_hash) {
-    return shard->unread ? table_find(&shard->unread->keys, key_hash, has_hash, &key_hash) : NULL;
+    return cache_of(shard)->unread ? table_find(&cache_of(shard)->unread->keys, key_hash, has_hash, &key_hash) : NULL;
 }
 
 static struct note *find(const struct stream_notes *key, uint64_t group) {
@@ -84,7 +84,7 @@ static void drop_gone(struct unread *u, const struct key *key, struct stream_not
 }
 
 static void purge(struct shard *shard) {
-    struct unread *u = shard->unread;
+    struct unread *u = cache_of(shard)->unread;
     struct stream_notes **all = mem_alloc((u->keys.count + 1) * sizeof *all), *notes;
     size_t count = 0, at = 0;
     while ((notes = table_next(&u->keys, &at))) all[count++] = notes;
@@ -100,8 +100,8 @@ static void purge(struct shard *shard) {
 }
 
 static struct note *add(struct shard *shard, uint64_t key_hash, uint64_t group) {
-    if (!shard->unread) shard->unread = mem_zero(1, sizeof *shard->unread);
-    struct unread *u = shard->unread;
+    if (!cache_of(shard)->unread) cache_of(shard)->unread = mem_zero(1, sizeof *cache_of(shard)->unread);
+    struct unread *u = cache_of(shard)->unread;
     if (u->count >= u->most) purge(shard);
     struct stream_notes *key = find_key(shard, key_hash);
     if (!key) {
@@ -134,7 +134,7 @@ bool shard_has_heard_of(const struct shard *shard, uint64_t writer, uint64_t cou
 }
 
 void unread_free(struct shard *shard) {
-    struct unread *u = shard->unread;
+    struct unread *u = cache_of(shard)->unread;
     size_t at = 0;
     if (!u) return;
     for (struct stream_notes *notes; (notes = table_next(&u->keys, &at));) {
@@ -144,5 +144,5 @@ void unread_free(struct shard *shard) {
     assert(!u->count);
     table_fini(&u->keys, &u->account);
     mem_free(u);
-    shard->unread = NULL;
+    cache_of(shard)->unread = NULL;
 }

@@ -11,7 +11,7 @@
 #define ANNEAL_LATTICE_UNREAD_H
 
 #include "lattice/values/group.h"
-#include "lattice/shard.h"
+#include "lattice/storage/keys.h"
 
 /* Returns an id. All entries of the stream with lower ids have been delivered, if `position` is where the group is. */
 struct stream_id shard_unread_from(const struct shard *shard, uint64_t key_hash, uint64_t group, const struct group_position *position);
@@ -21,7 +21,7 @@ void shard_read_up_to(struct shard *shard, uint64_t key_hash, uint64_t group, co
 bool shard_has_heard_of(const struct shard *shard, uint64_t writer, uint64_t counter);
 
 /* For handle.c and shard.c. */
-void unread_added(struct shard *shard, uint64_t key_hash, struct bytes entry); /* only if shard->unread is not NULL */
+void unread_added(struct shard *shard, uint64_t key_hash, struct bytes entry); /* only if cache_of(shard)->unread is not NULL */
 void unread_free(struct shard *shard);
 
 #endif

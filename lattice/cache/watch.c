@@ -11,7 +11,7 @@
  * shard, and there is no tracker and no observer, `watched` is NULL. */
 #include <assert.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
 
 struct watched_key {
     uint64_t key_hash;
@@ -32,16 +32,21 @@ struct watched {
 static bool has_hash(void *item, const void *hash) { return ((struct watched_key *)item)->key_hash == *(const uint64_t *)hash; }
 
 static struct watched_key *find(const struct shard *shard, uint64_t key_hash) {
-    return shard->watched ? table_find(&shard->watched->keys, key_hash, has_hash, &key_hash) : NULL;
+    return cache_of(shard)->watched ? table_find(&cache_of(shard)->watched->keys, key_hash, has_hash, &key_hash) : NULL;
+}
+
+static void begin_watching(struct shard *shard) {
+    if (!cache_of(shard)->watched) cache_of(shard)->watched = mem_zero(1, sizeof *cache_of(shard)->watched);
+    shard->tells_all = true;
 }
 
 static struct watched_key *find_or_add(struct shard *shard, uint64_t key_hash) {
     struct watched_key *key = find(shard, key_hash);
     if (key) return key;
-    if (!shard->watched) shard->watched = mem_zero(1, sizeof *shard->watched);
+    begin_watching(shard);
     key = mem_alloc(sizeof *key);
     *key = (struct watched_key){.key_hash = key_hash};
-    table_insert(&shard->watched->keys, key_hash, key, &shard->watched->account);
+    table_insert(&cache_of(shard)->watched->keys, key_hash, key, &cache_of(shard)->watched->account);
     return key;
 }
 
@@ -50,22 +55,18 @@ void shard_watch(struct shard *shard, struct key_ref ref, int64_t now_ms, struct
     struct watched_key *watched = find_or_add(shard, ref.hash);
     const struct key *key = shard_key_by_ref(shard, ref);
     watched->watchers++;
-    *out = (struct watch){.state = watched->state, .existed = key && key_visible(key, now_ms) && !key_is_partial(&shard->ghosts, ref.hash)};
+    *out = (struct watch){.state = watched->state, .existed = key && key_visible(key, now_ms) && !key_is_partial(shard, ref.hash)};
     out->had_expired = key && key_live(key) && !out->existed;
 }
 
-bool shard_watch_broken(struct shard *shard, struct key_ref ref, const struct watch *watch, int64_t now_ms) {
-    shard_assert_held(shard);
-    const struct watched_key *watched = find(shard, ref.hash);
-    const struct key *key = shard_find(shard, ref, now_ms);
-    bool exists = key && !key_is_purged(shard, key);
+uint64_t watched_state(const struct shard *shard, uint64_t key_hash) {
+    const struct watched_key *watched = find(shard, key_hash);
     assert(watched);
-    if (!exists && watch->had_expired) return false; /* at most, the expired key was removed meanwhile */
-    return watched->state != watch->state || (watch->existed && !exists);
+    return watched->state;
 }
 
 static void free_if_unused(struct shard *shard) {
-    if (!shard->watched->keys.count && !shard->watched->tracker && !shard->watched->observer) watched_free(shard);
+    if (!cache_of(shard)->watched->keys.count && !cache_of(shard)->watched->tracker && !cache_of(shard)->watched->observer) watched_free(shard);
 }
 
 void shard_unwatch(struct shard *shard, struct key_ref ref) {
@@ -73,43 +74,43 @@ void shard_unwatch(struct shard *shard, struct key_ref ref) {
     struct watched_key *watched = find(shard, ref.hash);
     assert(watched && watched->watchers > 0);
     if (--watched->watchers) return;
-    table_remove(&shard->watched->keys, ref.hash, watched, &shard->watched->account);
+    table_remove(&cache_of(shard)->watched->keys, ref.hash, watched, &cache_of(shard)->watched->account);
     mem_free(watched);
     free_if_unused(shard);
 }
 
 void shard_track(struct shard *shard, const struct shard_tracker *tracker) {
     shard_assert_held(shard);
-    if (!shard->watched) shard->watched = mem_zero(1, sizeof *shard->watched);
-    shard->watched->tracker = tracker;
+    begin_watching(shard);
+    cache_of(shard)->watched->tracker = tracker;
     free_if_unused(shard);
 }
 
 static void tell(struct shard *shard, struct key_ref key) {
-    struct watched *w = shard->watched;
-    if (!w->tracker || w->flushes || (key.hash && key.hash == shard->told)) return;
-    shard->told = key.hash;
+    struct watched *w = cache_of(shard)->watched;
+    if (!w->tracker || w->flushes || (key.hash && key.hash == cache_of(shard)->told)) return;
+    cache_of(shard)->told = key.hash;
     w->tracker->changed(w->tracker->arg, shard->index, key);
 }
 
 void shard_observe_changes(struct shard *shard, const struct shard_observer *observer) {
     shard_assert_held(shard);
-    if (!shard->watched) shard->watched = mem_zero(1, sizeof *shard->watched);
-    shard->watched->observer = observer;
+    begin_watching(shard);
+    cache_of(shard)->watched->observer = observer;
     free_if_unused(shard);
 }
 
 static void show(struct shard *shard, struct shard_change change) {
-    const struct watched *w = shard->watched;
+    const struct watched *w = cache_of(shard)->watched;
     if (!w->observer || w->flushes) return;
-    if (!shard->told) shard->told = 1; /* no key has this hash, but shard_unlock sees it */
+    if (!cache_of(shard)->told) cache_of(shard)->told = 1; /* no key has this hash, but shard_unlock sees it */
     change.shard = shard->index;
     change.hidden = held_is_hidden(shard, change.key.hash);
     w->observer->changed(w->observer->arg, &change);
 }
 
 void watched_changed(struct shard *shard, const struct handle *handle, uint64_t by) {
-    if (shard->watched->paused || kind_of(handle->field_hash) == KIND_NOTE) return;
+    if (cache_of(shard)->watched->paused || kind_of(handle->field_hash) == KIND_NOTE) return;
     bool is_group = kind_of(handle->field_hash) == KIND_GROUP; /* as in Redis, groups are no part of the value */
     struct watched_key *key = is_group ? NULL : find(shard, handle->key_hash);
     struct key_ref ref = {handle->key ? key_name(handle->key) : handle->key_name, handle->key_hash};
@@ -147,30 +148,40 @@ void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash
 }
 
 void watched_unlocks(struct shard *shard) {
-    shard->told = 0;
-    if (shard->watched && shard->watched->observer) shard->watched->observer->unlocks(shard->watched->observer->arg);
+    cache_of(shard)->told = 0;
+    if (cache_of(shard)->watched && cache_of(shard)->watched->observer) cache_of(shard)->watched->observer->unlocks(cache_of(shard)->watched->observer->arg);
 }
 
 void watched_flush(struct shard *shard, bool begins) {
     if (begins) tell(shard, (struct key_ref){0});
-    shard->watched->flushes = begins;
+    cache_of(shard)->watched->flushes = begins;
 }
 
-void watched_pause(struct shard *shard, bool pause) { shard->watched->paused = pause; }
+void watched_pause(struct shard *shard, bool pause) { cache_of(shard)->watched->paused = pause; }
 
 void watched_reset(struct shard *shard) {
     size_t at = 0;
     struct watched_key *key;
-    if (!shard->watched) return;
-    while ((key = table_next(&shard->watched->keys, &at))) key->state++;
+    if (!cache_of(shard)->watched) return;
+    while ((key = table_next(&cache_of(shard)->watched->keys, &at))) key->state++;
     tell(shard, (struct key_ref){0});
 }
 
 void watched_free(struct shard *shard) {
     size_t at = 0;
-    if (!shard->watched) return;
-    for (struct watched_key *key; (key = table_next(&shard->watched->keys, &at));) mem_free(key);
-    table_fini(&shard->watched->keys, &shard->watched->account);
-    mem_free(shard->watched);
-    shard->watched = NULL;
+    if (!cache_of(shard)->watched) return;
+    for (struct watched_key *key; (key = table_next(&cache_of(shard)->watched->keys, &at));) mem_free(key);
+    table_fini(&cache_of(shard)->watched->keys, &cache_of(shard)->watched->account);
+    mem_free(cache_of(shard)->watched);
+    cache_of(shard)->watched = NULL;
+    shard->tells_all = false;
+}
+
+void shard_listen(struct shard *shard, const struct shard_listener *listener) {
+    shard_assert_held(shard);
+    cache_of(shard)->listener = listener;
+}
+
+void shard_tell_gone(const struct shard *shard, uint64_t key_hash) {
+    if (cache_of(shard)->listener) cache_of(shard)->listener->gone(cache_of(shard)->listener->arg, key_hash);
 }

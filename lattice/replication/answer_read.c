@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "lattice/replication/units.h"
+#include "lattice/storage/ghosts.h"
 
 struct answer {
     uint64_t scope, clock;
@@ -69,7 +70,7 @@ static bool read_answer_record(const struct shard *shard, struct wire_reader *r,
            dot_counter(record->dot) <= vclock_get(&a->context.applied, dot_replica(record->dot)) && !dot_is_our_future(shard, record->dot);
 }
 
-static bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed *p, bool in_pieces) {
+bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed *p, bool in_pieces) {
     uint64_t kind;
     while (!r->bad && (kind = wire_read_u64(r)) != 0)
         if (!read_whole(shard, r, p, kind, in_pieces)) return false;
@@ -98,7 +99,7 @@ static void gathered_forget(struct shard *gathered, const struct unit *u) {
     remove_from_unit(gathered, u, &all);
 }
 
-static void gathered_add(struct shard *gathered, struct parsed *p) {
+void gathered_add(struct shard *gathered, struct parsed *p) {
     void *names = units_find_names(gathered, p);
     for (size_t i = 0; i < p->unit_count; i++) {
         const struct unit *u = &p->units[i];
@@ -154,22 +155,6 @@ static void gathered_move(struct shard *gathered, struct shard *to) {
         gathered_forget(gathered, &all);
     }
     mem_free(keys);
-}
-
-enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, struct shard **gathered) {
-    shard_assert_held(shard);
-    struct parsed p = {0};
-    bool good = read_wholes(shard, reader, &p, true) && !p.ghost_count; /* ghosts are in the last piece */
-    if (good) {
-        struct shard_config config = shard->config;
-        config.shared = false;
-        config.conflicts = NULL; /* they have not met yet */
-        if (!*gathered) *gathered = shard_new(shard->index, &config);
-        gathered_add(*gathered, &p);
-        shard->paths.pieces++;
-    }
-    parsed_fini(&p);
-    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
 }
 
 static int by_entry(const void *a, const void *b) {
@@ -254,41 +239,6 @@ static bool in_mask(const struct handle *handle, const void *arg) {
 }
 static bool off_mask(const struct handle *handle, const void *arg) { return !in_mask(handle, arg); }
 
-struct scoped_removal {
-    struct removal *removal;
-    bool (*in_scope)(const struct handle *, const void *);
-    const void *scope;
-};
-
-static void remove_in_scope(struct shard *shard, struct handle *handle, void *arg) {
-    struct scoped_removal *j = arg;
-    if (!j->in_scope || j->in_scope(handle, j->scope)) remove_from_element(shard, handle, j->removal);
-}
-
-static bool ghost_in_scope(const struct ghost *ghost, const void *arg) {
-    const struct scoped_removal *j = arg;
-    struct handle handle;
-    handle_init(&handle, NULL, ghost->key_hash, ghost->field_hash);
-    return j->in_scope(&handle, j->scope);
-}
-
-void remove_from_shard(struct shard *shard, struct removal *removal,
-                        bool (*in_scope)(const struct handle *, const void *), const void *scope) {
-    struct scoped_removal j = {removal, in_scope, scope};
-    size_t count;
-    struct key **keys = keys_list(shard, &count);
-    while (count--) {
-        bool was_live = key_live(keys[count]);
-        uint64_t hash = key_hash(shard, keys[count]);
-        key_each(shard, keys[count], remove_in_scope, &j);
-        mend_removed(shard, keys[count], hash);
-        key_settle(shard, keys[count], hash, was_live);
-    }
-    mem_free(keys);
-    evicted_notes_may_be_removed(shard, ghosts_all(), removal);
-    ghosts_drop_all_if(shard, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
-}
-
 static void remove_unsent(struct shard *shard, struct answer *a) {
     if (!shard_key_total(shard) && !ghosts_count(&shard->ghosts)) return;
     collect_sent(a);
@@ -330,7 +280,7 @@ static void reserve_keys(struct shard *shard, const struct parsed *p) {
     for (unsigned database = 0; database <= UINT8_MAX; database++) reserve(shard, database, counts[database]);
 }
 
-static void add_parsed(struct shard *shard, const struct parsed *p) {
+void add_parsed(struct shard *shard, const struct parsed *p) {
     reserve_keys(shard, p);
     for (size_t i = 0; i < p->unit_count; i++) unit_join(shard, p, &p->units[i]);
 }
@@ -343,8 +293,8 @@ static void add_ghosts(struct shard *shard, const struct parsed *p) {
             note_may_be_removed(shard, ghost->key_hash, ghost->field_hash, ghost->dot);
             continue;
         }
-        ghosts_learn(shard, ghost);
-        if (shard->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, ghost->key_hash);
+        bool is_new = ghosts_learn(shard, ghost);
+        shard->hooks->arrived_evicted(shard, ghost->key_hash, ghost->field_hash == KIND_EXPIRY ? &ghost->at_ms : NULL, is_new);
     }
 }
 
@@ -357,7 +307,7 @@ static void log_answer(struct shard *shard, const struct answer *a) {
     /* the log has no records of these writes, so other nodes that pull them from here are compared by cells */
     for (uint32_t i = 1; i < a->context.applied.count; i++) {
         uint64_t counter = a->context.applied.counter[i];
-        if (counter > vclock_get(&shard->context.applied, (uint16_t)i)) vclock_raise(&shard->forgotten, (uint16_t)i, counter);
+        if (counter > vclock_get(&shard->context.applied, (uint16_t)i)) vclock_raise(&replication_of(shard)->forgotten, (uint16_t)i, counter);
     }
 }
 
@@ -379,33 +329,6 @@ static bool is_gathered_void(struct shard *shard, struct shard *gathered) {
     struct key *key;
     for (struct keys_at at = {0}; !search.found && (key = keys_next(gathered, &at));) key_each(gathered, key, look_for_void, &search);
     return search.found;
-}
-
-enum status shard_read_key(struct shard *shard, struct wire_reader *reader) {
-    shard_assert_held(shard);
-    struct parsed p = {0};
-    bool good = read_wholes(shard, reader, &p, false);
-    if (good) ghosts_fill(shard, &p);
-    parsed_fini(&p);
-    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
-}
-
-struct shard *shard_shown(struct shard *shard, struct wire_reader *reader) {
-    shard_assert_held(shard);
-    struct parsed p = {0};
-    struct shard *shown = NULL;
-    if (read_wholes(shard, reader, &p, false)) {
-        struct shard_config config = shard->config;
-        config.shared = false;
-        config.conflicts = NULL;
-        config.total = NULL;
-        shown = shard_new(shard->index, &config);
-        context_copy(&shown->context, &shard->context); /* what is in it, and not here, was removed */
-        add_parsed(shown, &p);
-        mend_merge_ends(shown);
-    }
-    parsed_fini(&p);
-    return shown;
 }
 
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked, int64_t now_ms) {
@@ -432,7 +355,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     else add_parsed(shard, &a.parsed);
     add_ghosts(shard, &a.parsed);
     remove_with_notes(shard);
-    mend_merge_ends(shard);
+    shard->hooks->merge_ends(shard);
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
     context_merge(&shard->context, &a.context);

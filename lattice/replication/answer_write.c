@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "lattice/replication/units.h"
+#include "lattice/storage/ghosts.h"
 
 static struct element_name name_of(const struct record *r) { return (struct element_name){r->key_hash, r->field_hash}; }
 
@@ -18,9 +19,9 @@ static int by_element(const void *a, const void *b) {
 
 /* Returns the log's records that the asker lacks. If a replica wrote an element several times, only the last one. */
 static struct record *records_beyond(const struct shard *shard, const struct vclock *asker, size_t *count) {
-    struct record *found = mem_alloc((shard->log.count + 1) * sizeof *found), record;
+    struct record *found = mem_alloc((replication_of(shard)->log.count + 1) * sizeof *found), record;
     size_t n = 0, kept = 0;
-    for (struct records_at at = records_first(&shard->log); records_next(&at, &record);) {
+    for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);) {
         if (dot_counter(record.dot) <= vclock_get(asker, dot_replica(record.dot))) continue;
         record.field_hash = element_of(record.field_hash);
         found[n++] = record;
@@ -119,7 +120,7 @@ static bool write_gone(struct answer_writer *a, const struct element_name *name)
 }
 
 static bool write_recorded(struct shard *shard, struct answer_writer *a, const struct record *r) {
-    struct key *key = shard_key_of(shard, r);
+    struct key *key = shard_key_of(shard, r->key_hash, r->dot);
     struct element_name name = name_of(r);
     struct handle handle;
     if (kind_of(r->field_hash) == KIND_KEY) {
@@ -259,7 +260,7 @@ static bool read_rest(const struct shard *shard, struct bytes bytes, struct rest
  * have it, and the last one would not list its ghost. */
 static enum status rest_continue(const struct shard *shard, struct bytes bytes, struct rest *r) {
     if (!read_rest(shard, bytes, r)) return STATUS_ERR_MALFORMED;
-    const struct vclock *forgotten = &shard->forgotten;
+    const struct vclock *forgotten = &replication_of(shard)->forgotten;
     bool named = vclock_covers(&r->first, forgotten) && vclock_covers(&r->since, forgotten) && vclock_covers(&r->until, forgotten);
     if (!vclock_covers(&shard->context.applied, &r->until)) return STATUS_ERR_GAP; /* the shard was reset */
     if (r->filled != shard->ghosts.filled) return STATUS_ERR_GAP;

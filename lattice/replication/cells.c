@@ -11,7 +11,7 @@ static bool vclock_empty(const struct vclock *v) {
 
 bool shard_flushed_since(const struct shard *shard, const struct vclock *since) {
     struct record record;
-    for (struct records_at at = records_first(&shard->log); records_next(&at, &record);)
+    for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);)
         if (record.flush && dot_counter(record.dot) > vclock_get(since, dot_replica(record.dot))) return true;
     return false;
 }
@@ -22,7 +22,7 @@ enum scope answer_scope(const struct shard *shard, const struct shard_summary *a
     const struct vclock *theirs = &asker->context.applied;
     if (vclock_empty(theirs)) return SCOPE_ALL;
     if (shard_flushed_since(shard, theirs)) return SCOPE_ALL;
-    return vclock_covers(theirs, &shard->forgotten) ? SCOPE_NAMED : SCOPE_CELLS;
+    return vclock_covers(theirs, &replication_of(shard)->forgotten) ? SCOPE_NAMED : SCOPE_CELLS;
 }
 
 static bool bit_in(const uint8_t *mask, size_t at) { return mask[at / 8] >> (at % 8) & 1; }
@@ -68,20 +68,15 @@ struct part_sums {
     uint32_t *sums;
 };
 
-static void add_to_part(struct shard *shard, struct handle *handle, void *arg) {
-    struct part_sums *p = arg;
+static uint32_t *sum_of_part(uint64_t key_hash, uint64_t field_hash, void *arg) {
+    const struct part_sums *p = arg;
     size_t part;
-    if (cell_part(p->refinement, handle->key_hash, handle->field_hash, &part)) p->sums[part] += (uint32_t)handle_hash(shard, handle);
+    return cell_part(p->refinement, key_hash, field_hash, &part) ? &p->sums[part] : NULL;
 }
 
 static uint32_t *sum_parts(struct shard *shard, const struct shard_refinement *r) {
     struct part_sums p = {r, mem_zero(parts_count(r), sizeof *p.sums)};
-    struct key *key;
-    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) key_each(shard, key, add_to_part, &p);
-    struct ghost ghost;
-    size_t part;
-    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
-        if (cell_part(r, ghost.key_hash, ghost.field_hash, &part)) p.sums[part] += (uint32_t)ghost.hash;
+    shard_sum_hashes(shard, sum_of_part, &p);
     return p.sums;
 }
 
@@ -98,7 +93,7 @@ bool shard_wants_finer(struct shard *shard, const struct shard_summary *asker, s
     shard_assert_held(shard);
     *out = (struct shard_refinement){0};
     if (!asker->has_cells || asker->refinement.bits) return false;
-    uint64_t elements = shard->elements + ghosts_count(&shard->ghosts);
+    uint64_t elements = shard->elements + shard_evicted_count(shard);
     if (elements < ELEMENTS_A_CELL_LEAST * SHARD_CELLS || answer_scope(shard, asker) != SCOPE_CELLS) return false;
     while (SHARD_CELLS << out->bits < elements && out->bits < SHARD_FINE_BITS_MOST) out->bits++;
     for (unsigned i = 0; i < SHARD_CELLS; i++)

@@ -3,7 +3,7 @@
 #include <stdatomic.h>
 
 #include "lattice/values/database.h"
-#include "lattice/shard_state.h"
+#include "lattice/replication/state.h"
 #include "lattice/values/stream.h"
 
 /* Copying a conflict takes about as long as the merge itself. So at most so many are kept in a short time. */

@@ -53,7 +53,7 @@ static bool tells_expiry(struct delta_writer *d, const struct record *record, co
 
 static void write_unit(struct shard *shard, struct delta_writer *d, const struct record *record) {
     enum kind kind = kind_of(record->field_hash);
-    struct key *key = kind == KIND_FLUSH ? NULL : shard_key_of(shard, record);
+    struct key *key = kind == KIND_FLUSH ? NULL : shard_key_of(shard, record->key_hash, record->dot);
     struct handle handle;
     bool found = key && kind >= KIND_STRING && handle_find(shard, key, record->key_hash, record->field_hash, record->name, &handle);
     bool named = found || (key && record->name.len && key_name(key).len <= SHORT_NAME);
@@ -61,8 +61,8 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     const struct increment *mine = found ? element_increment(handle.element, d->self) : NULL;
     if (adds && (!mine || mine->n > d->n)) return;
     const struct sibling *live = found && !adds ? element_find(handle.element, dot_make(d->self, d->n)) : NULL;
-    if (kind >= KIND_STRING && !adds && !live && ghosts_count(&shard->ghosts))
-        d->evicted = d->evicted || ghosts_have_dot(shard, record->key_hash, record->field_hash, dot_make(d->self, d->n));
+    if (kind >= KIND_STRING && !adds && !live)
+        d->evicted = d->evicted || dot_is_evicted(shard, record->key_hash, record->field_hash, dot_make(d->self, d->n));
     uint32_t removed = record->removed_count;
     if (found && !adds && !live && !removed && has_newer_own(handle.element, d->self, d->n)) return;
     bool resets = found && !adds && handle.element->increment_count > 0;
@@ -132,12 +132,12 @@ enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, u
     uint16_t self = shard->config.self;
     uint64_t hi = vclock_get(&shard->context.applied, self);
     if (hi <= after) return STATUS_ERR_NOT_FOUND;
-    if (vclock_get(&shard->forgotten, self) > after) return STATUS_ERR_GAP;
+    if (vclock_get(&replication_of(shard)->forgotten, self) > after) return STATUS_ERR_GAP;
     wire_dot(writer, dot_make(self, hi));
     wire_u64(writer, after);
     wire_u64(writer, shard->clock);
     struct delta_writer d = {.wire = writer, .lo = after, .self = self};
-    struct records_at at = records_own_beyond(&shard->log, after);
+    struct records_at at = records_own_beyond(&replication_of(shard)->log, after);
     struct record records[LOOK_AHEAD];
     bool fits = true;
     for (size_t count; fits && (count = next_own(&at, &d, records));) {
@@ -152,7 +152,7 @@ enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, u
     if (!wire_has_room(writer, 0)) return STATUS_ERR_TOO_LARGE;
     wire_u64(writer, 0); /* 0 ends the units: no unit has n = lo */
     *upto = hi;
-    records_mark(&shard->log, hi);
+    records_mark(&replication_of(shard)->log, hi);
     return STATUS_OK;
 }
 
@@ -227,9 +227,9 @@ static bool is_superseded(struct dot dot, const void *arg) {
 
 static void apply_flush(struct shard *shard, struct unit *u) {
     struct removal removal = {dot_is_seen, &u->flush->seen, NULL};
-    if (shard->watched) watched_flush(shard, true);
+    shard->hooks->flushes(shard, true);
     remove_from_shard(shard, &removal, NULL, NULL);
-    if (shard->watched) watched_flush(shard, false);
+    shard->hooks->flushes(shard, false);
     context_merge(&shard->context, &u->flush->seen);
     shard->paths.flushes_heard++;
 }
@@ -283,7 +283,7 @@ enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, in
         if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
     }
     remove_with_notes(shard);
-    mend_merge_ends(shard);
+    shard->hooks->merge_ends(shard);
     add_removed(shard, &d.parsed);
     context_apply(&shard->context, d.origin, d.hi);
     shard_observe(shard, d.clock, now_ms);
@@ -292,15 +292,9 @@ out:
     return status;
 }
 
-/* An empty shard reads it, since the other one is locked. */
-enum status shard_skip_delta(const struct shard *shard, struct wire_reader *reader) {
-    struct shard_config config = shard->config;
+bool delta_skip(const struct shard *shard, struct wire_reader *r) {
     struct delta skipped = {0};
-    config.self = 0;
-    config.shared = false;
-    struct shard *empty = shard_new(shard->index, &config);
-    bool valid = parse_delta(empty, reader, &skipped);
+    bool valid = parse_delta(shard, r, &skipped);
     parsed_fini(&skipped.parsed);
-    shard_free(empty);
-    return valid ? STATUS_OK : STATUS_ERR_MALFORMED;
+    return valid;
 }

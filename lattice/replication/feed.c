@@ -1,6 +1,6 @@
 #include "lattice/replication/feed.h"
 
-#include "lattice/shard_state.h"
+#include "lattice/replication/state.h"
 
 #define LOG_SHARE 4u    /* a delta is kept for other readers if it takes at most this part of the log's limit */
 #define KEPT_BYTES 512u /* memory that is kept for the next delta */
@@ -13,14 +13,14 @@ static bool is_expected(const struct feed *f, uint64_t after) {
 }
 
 static bool take_shared(struct shard *shard, uint64_t after, struct wire_writer *w) {
-    struct feed *f = &shard->feed;
+    struct feed *f = &replication_of(shard)->feed;
     if (!f->delta.bytes.len || f->after != after || f->upto != shard_own(shard)) return false;
     if (!wire_has_room(w, f->delta.bytes.len)) return false;
     return wire_put_part(w, &f->delta);
 }
 
 static enum status encode(struct shard *shard, uint64_t after, struct wire_writer *w) {
-    struct feed *f = &shard->feed;
+    struct feed *f = &replication_of(shard)->feed;
     size_t begun = wire_part_begin(w);
     uint64_t upto;
     wire_u64(w, shard->index + 1);
@@ -39,7 +39,7 @@ static enum status encode(struct shard *shard, uint64_t after, struct wire_write
 
 enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *w) {
     shard_assert_held(shard);
-    struct feed *f = &shard->feed;
+    struct feed *f = &replication_of(shard)->feed;
     uint64_t after = *position, own = shard_own(shard);
     *position = f->readers[reader].position = own; /* before is_expected, which then finds other readers only */
     f->readers[reader].reads = true;
@@ -52,17 +52,17 @@ enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *po
 
 void feed_hold(struct shard *shard, enum feed_reader reader, uint64_t position) {
     shard_assert_held(shard);
-    shard->feed.readers[reader] = (struct feed_place){.position = position, .holds = true};
+    replication_of(shard)->feed.readers[reader] = (struct feed_place){.position = position, .holds = true};
 }
 
 uint64_t feed_read_by_all(const struct shard *shard) {
     uint64_t least = UINT64_MAX;
     for (int i = 0; i < FEED_READERS; i++)
-        if (shard->feed.readers[i].holds && shard->feed.readers[i].position < least) least = shard->feed.readers[i].position;
+        if (replication_of(shard)->feed.readers[i].holds && replication_of(shard)->feed.readers[i].position < least) least = replication_of(shard)->feed.readers[i].position;
     return least;
 }
 
 void feed_reset(struct shard *shard) {
-    wire_part_empty(&shard->feed.delta, 0);
-    for (int i = 0; i < FEED_READERS; i++) shard->feed.readers[i] = (struct feed_place){.holds = shard->feed.readers[i].holds};
+    wire_part_empty(&replication_of(shard)->feed.delta, 0);
+    for (int i = 0; i < FEED_READERS; i++) replication_of(shard)->feed.readers[i] = (struct feed_place){.holds = replication_of(shard)->feed.readers[i].holds};
 }

@@ -16,7 +16,7 @@
 #ifndef ANNEAL_LATTICE_FEED_H
 #define ANNEAL_LATTICE_FEED_H
 
-#include "lattice/shard.h"
+#include "lattice/replication/exchange.h"
 
 enum feed_reader { FEED_PEERS, FEED_DISK, FEED_STORE, FEED_READERS };
 

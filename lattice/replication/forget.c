@@ -5,7 +5,7 @@
  * the 5. The entry is forgotten when all members have applied what `b` had applied when the entry died. */
 #include <stdlib.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/replication/state.h"
 
 static int by_name(const void *a, const void *b) {
     const struct element_name *x = a, *y = b;
@@ -23,11 +23,7 @@ static void sort_names(struct element_names *g) {
 }
 
 void forget_later(struct shard *shard, const struct handle *handle) {
-    bool any = false;
-    for (uint32_t i = 0; i < handle->element->increment_count && !any; i++)
-        any = !increment_live(&handle->element->increments[i]);
-    if (!any) return;
-    struct element_names *g = &shard->dead_recent;
+    struct element_names *g = &replication_of(shard)->dead_recent;
     /* Removing repeats first keeps the list about as short as the number of such elements, however long a member is down. */
     bool full = g->count == g->cap;
     if (full) sort_names(g);
@@ -59,41 +55,34 @@ static bool forget_resets(struct shard *shard, const struct element_name *name) 
  * the log no longer has them, the reader gets an image, which needs no resets. */
 static bool is_reset_unwritten(const struct shard *shard) {
     uint64_t upto = feed_read_by_all(shard);
-    return vclock_get(&shard->dead_waiting_at, shard->config.self) > upto && vclock_get(&shard->forgotten, shard->config.self) <= upto;
+    return vclock_get(&replication_of(shard)->dead_waiting_at, shard->config.self) > upto && vclock_get(&replication_of(shard)->forgotten, shard->config.self) <= upto;
 }
 
 /* Forgets increments that died before `dead_waiting_at`, and have not changed since. All members have applied that. So no
  * member can send them again: each has applied the reset, and everything that it did before is applied here. */
-static void forget_stable(struct shard *shard, const struct vclock *stable) {
-    if (!vclock_covers(stable, &shard->dead_waiting_at)) return;
+static void forget_dead(struct shard *shard, const struct vclock *stable) {
+    if (!vclock_covers(stable, &replication_of(shard)->dead_waiting_at)) return;
     if (is_reset_unwritten(shard)) return;
-    sort_names(&shard->dead_recent);
-    struct element_names over = shard->dead_waiting;
+    sort_names(&replication_of(shard)->dead_recent);
+    struct element_names over = replication_of(shard)->dead_waiting;
     size_t kept = 0;
     for (size_t i = 0; i < over.count; i++)
-        if (!has_name(&shard->dead_recent, &over.names[i]) && !forget_resets(shard, &over.names[i]))
+        if (!has_name(&replication_of(shard)->dead_recent, &over.names[i]) && !forget_resets(shard, &over.names[i]))
             over.names[kept++] = over.names[i];
     over.count = kept;
-    shard->dead_waiting = shard->dead_recent;
-    shard->dead_recent = over;
-    vclock_fini(&shard->dead_waiting_at);
-    vclock_copy(&shard->dead_waiting_at, &shard->context.applied);
+    replication_of(shard)->dead_waiting = replication_of(shard)->dead_recent;
+    replication_of(shard)->dead_recent = over;
+    vclock_fini(&replication_of(shard)->dead_waiting_at);
+    vclock_copy(&replication_of(shard)->dead_waiting_at, &shard->context.applied);
 }
 
-bool shard_remembers(const struct shard *shard) {
-    shard_assert_held(shard);
-    return shard->log.count || shard->dead_recent.count || shard->dead_waiting.count || shard->revoked.waiting;
-}
-
-void shard_stable(struct shard *shard, const struct vclock *stable) {
-    shard_assert_held(shard);
+void forget_stable(struct shard *shard, const struct vclock *stable) {
     uint64_t upto = feed_read_by_all(shard);
     struct dot dot;
-    forget_stable(shard, stable);
-    revoked_stable(shard, stable);
-    if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&shard->log))
-        vclock_join(&shard->forgotten, &shard->context.applied);
-    while (records_peek(&shard->log, &dot) && (dot_replica(dot) != self_of(shard) || dot_counter(dot) <= upto) &&
+    forget_dead(shard, stable);
+    if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&replication_of(shard)->log))
+        vclock_join(&replication_of(shard)->forgotten, &shard->context.applied);
+    while (records_peek(&replication_of(shard)->log, &dot) && (dot_replica(dot) != self_of(shard) || dot_counter(dot) <= upto) &&
            vclock_get(stable, dot_replica(dot)) >= dot_counter(dot))
         shard_log_drop(shard);
 }

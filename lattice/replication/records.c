@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/storage/forms.h"
 #include "lattice/values/varint.h"
 
 #define CHUNK_BYTES 1024u
@@ -37,7 +37,7 @@ static uint64_t take_word(const uint8_t **at) {
 
 static size_t write_record(uint8_t *to, const struct record *record, struct dot before) {
     enum kind kind = kind_of(record->field_hash);
-    bool next = before.v && record->dot.v == before.v + 1, named = run_takes(record->name, 0) && kind_has_runs(kind);
+    bool next = before.v && record->dot.v == before.v + 1, named = is_found_by_name(kind, record->name);
     uint8_t *at = to;
     *at++ = (uint8_t)((kind & KIND_SHORT_MASK) | (next ? HEAD_NEXT : 0) | (record->removed_count ? HEAD_REMOVED : 0) | (kind_is_later(kind) ? HEAD_LATER : 0) |
                       (named ? HEAD_NAMED : 0));

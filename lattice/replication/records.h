@@ -17,11 +17,9 @@
 #include "core/bytes.h"
 #include "lattice/values/dot.h"
 
-struct flush; /* what a FLUSHALL had seen */
-
-/* An element, by the hashes of its names. */
-struct element_name {
-    uint64_t key_hash, field_hash;
+/* The writes that a FLUSHALL had seen, and removes on all nodes. */
+struct flush {
+    struct context seen;
 };
 
 struct record {

@@ -116,89 +116,6 @@ void shard_expect_keys(const struct shard *shard, const struct record *records, 
         for (size_t i = 0; i < count; i++) shard_hint(shard, records[i].key_hash, step);
 }
 
-struct doubted_note {
-    struct element_name name;
-    struct dot dot;
-};
-
-void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
-    if (kind_of(field_hash) != KIND_NOTE) return;
-    struct doubted_note note = {{key_hash, field_hash}, dot};
-    buf_put(&shard->doubted_notes, &note, sizeof note);
-}
-
-void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk ghosts, const struct removal *removal) {
-    for (struct ghost ghost; ghosts_next(shard, &ghosts, &ghost);)
-        if (kind_of(ghost.field_hash) == KIND_NOTE && removal->gone(ghost.dot, removal->arg)) note_may_be_removed(shard, ghost.key_hash, ghost.field_hash, ghost.dot);
-}
-
-static bool is_earlier_write(struct dot dot, const void *of_same_replica) {
-    const struct dot *later = of_same_replica;
-    return dot_replica(dot) == dot_replica(*later) && dot_counter(dot) < dot_counter(*later);
-}
-
-static bool is_or_replaces(struct dot dot, struct dot note) { return dot.v == note.v || is_earlier_write(note, &dot); }
-
-static bool note_stays(struct shard *shard, const struct doubted_note *note) {
-    struct key *key = shard_key_by_hash(shard, note->name.key_hash);
-    struct handle handle;
-    struct ghost ghost;
-    bool found = key && handle_find(shard, key, note->name.key_hash, note->name.field_hash, IN_NO_RUN, &handle);
-    for (uint32_t i = 0; found && i < handle.element->sibling_count; i++)
-        if (is_or_replaces(handle.element->siblings[i].dot, note->dot)) return true;
-    for (struct ghost_walk w = ghosts_of(shard, note->name.key_hash); ghosts_next(shard, &w, &ghost);)
-        if (ghost.field_hash == note->name.field_hash && is_or_replaces(ghost.dot, note->dot)) return true;
-    return false;
-}
-
-void remove_with_notes(struct shard *shard) {
-    struct doubted_note note;
-    for (size_t at = 0; at < shard->doubted_notes.len; at += sizeof note) { /* the removals may add older notes */
-        memcpy(&note, shard->doubted_notes.data + at, sizeof note);
-        if (note_stays(shard, &note)) continue;
-        remove_from_unit(shard, &(struct unit){.key_hash = note.name.key_hash, .field_hash = KIND_KEY}, &(struct removal){is_earlier_write, &note.dot, NULL});
-    }
-    buf_fini(&shard->doubted_notes);
-}
-
-void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
-    const struct removal *removal = arg;
-    bool counts = removal->increment_gone && handle->element->increment_count;
-    if (!handle->element->sibling_count && !counts) return;
-    for (uint32_t i = 0; kind_of(handle->field_hash) == KIND_NOTE && i < handle->element->sibling_count; i++) {
-        struct dot dot = handle->element->siblings[i].dot;
-        if (removal->gone(dot, removal->arg)) note_may_be_removed(shard, handle->key_hash, handle->field_hash, dot);
-    }
-    for (uint32_t i = 0; handle->field_hash == KIND_EXPIRY && i < handle->element->sibling_count; i++) {
-        const struct sibling *expiry = &handle->element->siblings[i];
-        if (removal->gone(expiry->dot, removal->arg)) mend_expiry_lost(shard, handle->key, handle->key_hash, expiry);
-    }
-    handle_begin_change(shard, handle);
-    handle_drop_if(shard, handle, removal->gone, removal->arg);
-    if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});
-    handle_end_change(shard, handle);
-}
-
-void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal) {
-    if (ghosts_count(&shard->ghosts) && (u->field_hash == KIND_KEY || kind_of(u->field_hash) == KIND_NOTE))
-        evicted_notes_may_be_removed(shard, ghosts_of(shard, u->key_hash), removal);
-    ghosts_drop_if(shard, u->key_hash, u->field_hash, removal->gone, removal->arg);
-    struct key *key = shard_key_by_hash(shard, u->key_hash);
-    if (!key) return;
-    bool was_live = key_live(key);
-    struct handle handle;
-    if (kind_of(u->field_hash) == KIND_KEY) {
-        key_each(shard, key, remove_from_element, removal);
-        mend_removed(shard, key, u->key_hash);
-        key_settle(shard, key, u->key_hash, was_live);
-        shard_tell_gone(shard, u->key_hash);
-    } else if (handle_find(shard, key, u->key_hash, u->field_hash, u->field, &handle)) {
-        remove_from_element(shard, &handle, removal);
-        mend_removed(shard, key, u->key_hash);
-        handle_settle(shard, &handle, was_live);
-    }
-}
-
 static void seek_name(struct sought **all, size_t *count, size_t *cap, uint64_t key_hash, uint64_t field_hash, struct bytes *name) {
     if (name->data || !kind_has_runs(kind_of(field_hash))) return;
     *all = array_more(*all, count, cap, sizeof **all);
@@ -230,10 +147,8 @@ bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const s
 }
 
 void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u) {
-    bool is_note = kind_of(u->field_hash) == KIND_NOTE, is_purge = database_has_head(u->key) && bytes_equal(u->key, bytes_str(PURGES_KEY));
-    for (uint32_t i = 0; is_note && i < u->dots_count; i++) note_arrives(shard, p->payloads[u->dots_at + i].value);
-    for (uint32_t i = 0; is_purge && i < u->dots_count; i++) purges_field_arrives(shard, u->field, p->payloads[u->dots_at + i].value);
-    if (revoked_concerns(&shard->revoked, u->key)) revoked_arrives(shard, u->key, u->key_hash);
+    const struct payload *values = u->dots_count ? &p->payloads[u->dots_at] : NULL;
+    shard->hooks->arrived(shard, &(struct arrival){{u->key, u->key_hash}, u->field_hash, u->field, values, u->dots_count});
 }
 
 /* An expiry arrives that was removed here. Writes that come with it may have survived that removal. */
@@ -242,7 +157,7 @@ static void note_removed_expiry(struct shard *shard, const struct parsed *p, con
     const struct key *key = shard_key_by_hash(shard, u->key_hash);
     for (uint32_t i = 0; !(key && key_has_expiry(key)) && i < u->dots_count; i++) {
         const struct payload *one = &p->payloads[u->dots_at + i];
-        mend_expiry_lost(shard, key, u->key_hash, &(struct sibling){one->dot, one->clock, (uint8_t *)(uintptr_t)one->value.data, EXPIRY_BYTES});
+        shard->hooks->expiry_lost(shard, key, u->key_hash, &(struct sibling){one->dot, one->clock, (uint8_t *)(uintptr_t)one->value.data, EXPIRY_BYTES});
     }
 }
 
@@ -270,10 +185,9 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     for (uint32_t i = 0; i < u->increments_count; i++) handle_join_increment(shard, &handle, &p->increments[u->increments_at + i]);
     handle_end_change(shard, &handle);
     if (handle.element->sibling_count > 1 && u->dots_count) conflict_met(shard, &handle);
-    mend_joined(shard, &handle);
-    if (u->flags & FLAG_UNTIL && handle.key && !key_has_expiry(handle.key)) mend_expiry_missed(shard, u->key_hash, u->until_ms);
+    shard->hooks->joined(shard, &handle, u->flags & FLAG_UNTIL ? &u->until_ms : NULL);
     handle_settle(shard, &handle, was_live);
-    if (made) ghosts_note_partial(shard, u->key_hash);
+    if (made) key_note_partial(shard, u->key_hash);
     unit_arrived(shard, p, u);
 }
 
@@ -282,9 +196,6 @@ void units_expect(const struct shard *shard, const struct parsed *p, size_t from
     for (enum shard_hint step = SHARD_HINT_PLACE; step <= SHARD_HINT_KEY; step++)
         for (size_t i = from; i < to; i++) shard_hint(shard, p->units[i].key_hash, step);
 }
-
-bool dot_is_seen(struct dot dot, const void *arg) { return context_has(arg, dot); }
-bool dot_is_any(struct dot dot, const void *arg) { return (void)dot, (void)arg, true; }
 
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms) {
     hlc_observe(&shard->clock, clock, now_ms, CLOCK_AHEAD_MS_MAX);

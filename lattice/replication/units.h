@@ -5,7 +5,7 @@
 #ifndef ANNEAL_LATTICE_UNITS_H
 #define ANNEAL_LATTICE_UNITS_H
 
-#include "lattice/shard_state.h"
+#include "lattice/replication/state.h"
 
 enum unit_flag {
     FLAG_NAMED = 1,      /* it has names, not hashes */
@@ -29,12 +29,6 @@ struct unit {
     uint32_t increments_at, increments_count;
     int64_t until_ms;    /* with FLAG_UNTIL */
     struct flush *flush; /* KIND_FLUSH: owned, until it is moved to the log */
-};
-
-struct payload {
-    struct dot dot;
-    uint64_t clock;
-    struct bytes value;
 };
 
 /* A message after parsing. Names and values point into the message. */
@@ -74,29 +68,9 @@ bool unit_read_increments(const struct shard *shard, struct wire_reader *r, stru
 
 /* --------------------------------------------------------------- joining */
 
-struct removal {
-    bool (*gone)(struct dot dot, const void *arg);
-    const void *arg;
-    bool (*increment_gone)(const struct increment *i, const void *place); /* place: a struct removal_place; NULL: no increments go */
-};
-
-struct removal_place {
-    const struct handle *handle;
-    const void *arg;
-};
-
-/* Remove dots and increments: from one element; from the element or the key that a unit names; from all elements for which
- * in_scope() is true. */
-void remove_from_element(struct shard *shard, struct handle *handle, void *removal);
-void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal);
-void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_scope)(const struct handle *, const void *), const void *scope);
-/* A removed note takes the earlier writes of its writer to the key along (note.h). During a merge, call note_may_be_removed for each write that is dropped
- * or left out; it ignores those that are no notes. Call remove_with_notes at the end: only then is it known whether a newer note has replaced one. */
-void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
-void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk ghosts, const struct removal *removal);
-void remove_with_notes(struct shard *shard);
-bool dot_is_seen(struct dot dot, const void *context);
-bool dot_is_any(struct dot dot, const void *arg); /* true */
+static inline void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal) {
+    remove_from_key(shard, u->key_hash, u->field_hash, u->field, removal);
+}
 /* Find the names of elements in lists and streams that are only known by their hashes: see names_find. */
 void *records_find_names(const struct shard *shard, struct record *records, size_t count);
 void *units_find_names(const struct shard *shard, struct parsed *p);
@@ -105,10 +79,13 @@ void *units_find_names(const struct shard *shard, struct parsed *p);
 bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Adds the unit's values that this shard has not heard of, and merges its increments. */
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u);
-/* Tells revocations and purges of an element that was added. */
+/* Tells the hooks of an element that was added. */
 void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u);
-/* Gives the values back to ghosts that have their dots (evict.c). */
-void ghosts_fill(struct shard *shard, const struct parsed *p);
+/* For those that read messages into shards of their own. The first two return false if the message is malformed. */
+bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed *p, bool in_pieces);
+bool delta_skip(const struct shard *shard, struct wire_reader *r);
+void add_parsed(struct shard *shard, const struct parsed *p);
+void gathered_add(struct shard *gathered, struct parsed *p); /* each element replaces what earlier pieces said of it */
 /* Moves the shard's clock forward to the sender's. */
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms);
 

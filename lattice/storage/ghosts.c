@@ -3,8 +3,6 @@
 #include <assert.h>
 #include <string.h>
 
-#include "lattice/shard_state.h"
-
 /* The time of an expiry stands where others have their field's hash, above the kind. */
 #define TIME_BITS 60u
 #define TIME_NEVER ((UINT64_C(1) << TIME_BITS) - 1)
@@ -68,8 +66,9 @@ bool ghosts_have_value(const struct shard *shard, uint64_t key_hash) {
     return false;
 }
 
-bool ghosts_have_dot(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
+bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
     struct ghost ghost;
+    if (shard_is_whole(shard)) return false;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
         if (ghost.dot.v == dot.v && ghost.field_hash == field_hash) return true;
     return false;
@@ -168,28 +167,26 @@ void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost
     remove_found(shard, &found);
 }
 
-void ghosts_note_partial(struct shard *shard, uint64_t key_hash) {
-    if (!ghosts_count(&shard->ghosts) || key_is_partial(&shard->ghosts, key_hash) || !ghosts_have(shard, key_hash)) return;
+void key_note_partial(struct shard *shard, uint64_t key_hash) {
+    if (!ghosts_count(&shard->ghosts) || key_is_partial(shard, key_hash) || !ghosts_have(shard, key_hash)) return;
     sorted_add(&shard->ghosts.partial, &key_hash, &shard->aside);
 }
 
 static bool is_here(struct shard *shard, const struct ghost *ghost) {
     struct handle handle;
-    if (ghosts_have_dot(shard, ghost->key_hash, ghost->field_hash, ghost->dot)) return true;
+    if (dot_is_evicted(shard, ghost->key_hash, ghost->field_hash, ghost->dot)) return true;
     struct key *key = shard_key_by_hash(shard, ghost->key_hash);
     return key && handle_find(shard, key, ghost->key_hash, ghost->field_hash, (struct bytes){0}, &handle) && element_find(handle.element, ghost->dot);
 }
 
-void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
+bool ghosts_learn(struct shard *shard, const struct ghost *ghost) {
     struct ghost learned = *ghost;
-    if (is_here(shard, ghost)) return;
+    if (is_here(shard, ghost)) return false;
     learned.learned = true;
     ghosts_add(shard, &learned);
-    if (ghost->field_hash == KIND_EXPIRY) expiry_hint(shard, ghost->at_ms, ghost->key_hash);
-    const struct key *key = shard_key_by_hash(shard, ghost->key_hash);
-    if (key) ghosts_note_partial(shard, ghost->key_hash);
-    shard->held.touched = true;
-    held_changed(shard, key, ghost->key_hash);
+    if (shard_key_by_hash(shard, ghost->key_hash)) key_note_partial(shard, ghost->key_hash);
+    shard->touched = true;
+    return true;
 }
 
 void ghosts_fini(struct shard *shard) {
@@ -198,4 +195,81 @@ void ghosts_fini(struct shard *shard) {
     sorted_fini(&shard->ghosts.others, &shard->aside);
     sorted_fini(&shard->ghosts.partial, &shard->aside);
     shard->ghosts = GHOSTS_EMPTY;
+}
+
+/* ----------------------------------------------------------- evicted keys */
+
+uint64_t shard_evicted_count(const struct shard *shard) { return ghosts_count(&shard->ghosts); }
+
+static size_t keys_from(const struct sorted *s, uint64_t from, uint64_t *out, size_t count, size_t most) {
+    struct sorted_at at = sorted_find(s, from);
+    for (const void *record; count < most && (record = sorted_next(s, &at)); at.at++) {
+        memcpy(&out[count], record, sizeof *out);
+        count += !count || out[count - 1] != out[count];
+    }
+    return count;
+}
+
+size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most) {
+    shard_assert_held(shard);
+    size_t strings = keys_from(&shard->ghosts.strings, from, out, 0, most);
+    return keys_from(&shard->ghosts.others, from, out, strings, most);
+}
+
+bool shard_lacks_values(const struct shard *shard) { return __atomic_load_n(&shard->ghosts.learned, __ATOMIC_RELAXED) > 0; }
+
+bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash) {
+    shard_assert_held(shard);
+    return ghosts_count(&shard->ghosts) && ghosts_have(shard, key_hash);
+}
+
+bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry) {
+    shard_assert_held(shard);
+    if (!ghosts_count(&shard->ghosts)) return false;
+    const struct key *key = shard_key_by_ref(shard, ref);
+    bool here = key && key_live(key);
+    if (here && !key_is_partial(shard, ref.hash)) return false;
+    if (!ghosts_have(shard, ref.hash) || (!here && !ghosts_have_value(shard, ref.hash))) return false;
+    uint16_t origin;
+    int64_t at = ghosts_expiry(shard, ref.hash, &origin), other = key && key_has_expiry(key) ? key_expiry(key) : INT64_MIN;
+    if (other > at) at = other;
+    *expiry = at == INT64_MIN ? EXPIRY_NEVER : at;
+    return *expiry > now_ms;
+}
+
+bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
+    if (!shard_has_ghosts(shard, ref.hash)) return false;
+    const struct key *key = shard_key_by_ref(shard, ref);
+    struct view view;
+    struct ghost ghost;
+    uint32_t values = key ? key_string_element(key, &view)->sibling_count : 0;
+    bool expires = key && key_has_expiry(key);
+    for (struct ghost_walk w = ghosts_of(shard, ref.hash); ghosts_next(shard, &w, &ghost);) {
+        values += ghost.field_hash == KIND_STRING;
+        expires = expires || ghost.field_hash == KIND_EXPIRY;
+    }
+    return expires && values > 1;
+}
+
+int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint16_t *origin) {
+    int64_t at = ghosts_expiry(shard, key_hash, origin);
+    if (key && key_has_expiry(key) && key_expiry(key) >= at) {
+        at = key_expiry(key);
+        *origin = expiry_origin(key);
+    }
+    if (at == INT64_MIN) return EXPIRY_NEVER;
+    return at == EXPIRY_NEVER && !(key && key_live(key)) && !ghosts_have_value(shard, key_hash) ? 0 : at; /* a PERSIST that outlived its key */
+}
+
+void evicted_each_expiry(const struct shard *shard, void (*visit)(int64_t at_ms, uint64_t key_hash, void *arg), void *arg) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); shard->ghosts.timed && ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == KIND_EXPIRY) visit(ghost.at_ms, ghost.key_hash, arg);
+}
+
+bool key_lacks_notes(const struct shard *shard, uint64_t key_hash) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (kind_of(ghost.field_hash) == KIND_NOTE) return true;
+    return false;
 }

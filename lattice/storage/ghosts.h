@@ -20,8 +20,7 @@
 #ifndef ANNEAL_LATTICE_GHOSTS_H
 #define ANNEAL_LATTICE_GHOSTS_H
 
-#include "core/sorted.h"
-#include "lattice/shard.h"
+#include "lattice/storage/state.h"
 
 struct ghost {
     uint64_t key_hash, field_hash;
@@ -31,26 +30,14 @@ struct ghost {
     bool learned;  /* a peer sent it: the value was never here */
 };
 
-struct ghosts {
-    struct sorted strings; /* key hash, dot, hash */
-    struct sorted others;  /* key hash, field hash, dot, hash */
-    struct sorted partial; /* hashes of keys that are partial; some may be so no longer */
-    uint64_t timed;        /* expiries among the ghosts */
-    uint64_t learned;      /* ghosts that peers sent; read without the lock, so atomic */
-    uint64_t filled;       /* how many values came back */
-};
-#define GHOSTS_EMPTY ((struct ghosts){.strings.width = 24, .others.width = 32, .partial.width = 8})
-
-static inline uint64_t ghosts_count(const struct ghosts *g) { return g->strings.count + g->others.count; }
-
 /* An expiry fits into a ghost unless its time is absurd, and a dot unless its counter is. */
 bool ghost_takes_time(int64_t at_ms);
 #define GHOST_LEARNED (UINT64_C(1) << 47) /* stands in the dot */
 static inline bool ghost_takes_dot(struct dot dot) { return !(dot.v & GHOST_LEARNED); }
 /* Adds a ghost for a value that was here. Its element has just been removed. */
 void ghosts_add(struct shard *shard, const struct ghost *ghost);
-/* Adds a ghost that a peer sent, if neither it nor its value is here. */
-void ghosts_learn(struct shard *shard, const struct ghost *ghost);
+/* Adds a ghost that a peer sent, if neither it nor its value is here. False if one of them is. */
+bool ghosts_learn(struct shard *shard, const struct ghost *ghost);
 /* Removes the ghosts of an element, or of a whole key (KIND_KEY), for which gone() is true; it is called once for each. Returns how many. */
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg);
 /* The same for all ghosts for which in_scope() is true. NULL: all are. */
@@ -71,14 +58,8 @@ bool ghosts_next(const struct shard *shard, struct ghost_walk *walk, struct ghos
 
 bool ghosts_have(const struct shard *shard, uint64_t key_hash);       /* true if the key has any */
 bool ghosts_have_value(const struct shard *shard, uint64_t key_hash); /* true if not all of them are expiries and notes */
-bool ghosts_have_dot(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
 /* The latest expiry among the key's ghosts, and who wrote it. INT64_MIN: there is none. */
 int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint16_t *origin);
-/* Something of the key is here now. If it has ghosts, it is partial. */
-void ghosts_note_partial(struct shard *shard, uint64_t key_hash);
-static inline bool key_is_partial(const struct ghosts *g, uint64_t key_hash) {
-    return g->partial.count && sorted_with(&g->partial, sorted_find(&g->partial, key_hash), key_hash);
-}
 
 void ghosts_fini(struct shard *shard);
 

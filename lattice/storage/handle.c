@@ -4,8 +4,7 @@
  * and counts, the second one adds it again as it is then. */
 #include <assert.h>
 
-#include "lattice/shard_state.h"
-#include "lattice/cache/unread.h"
+#include "lattice/storage/state.h"
 
 /* ------------------------------------------------------------------- handles */
 
@@ -330,7 +329,7 @@ const uint64_t *shard_cells(const struct shard *shard) {
 /* Returns the element's hash, or 0 if it is added to its cell later. Clients that watch keys compare hashes, so while there are such clients the hash is computed at once. */
 static uint64_t hash_or_put_off(struct shard *shard, const struct handle *handle) {
     const struct element *e = handle->element;
-    if (handle->field_hash != KIND_STRING || !e->sibling_count || e->siblings->len < PUT_OFF_BYTES || shard->watched) return handle_hash(shard, handle);
+    if (handle->field_hash != KIND_STRING || !e->sibling_count || e->siblings->len < PUT_OFF_BYTES || shard->tells_all) return handle_hash(shard, handle);
     shard_cells(shard);
     shard->put_off = (struct element_name){handle->key_hash, handle->field_hash};
     return 0;
@@ -341,7 +340,7 @@ void handle_begin_change(struct shard *shard, struct handle *handle) {
     handle->was_timed = handle->field && element_is_timed(handle->element);
     handle->was_expiring = handle->element->sibling_count > 0;
     handle->was_due = handle->field_hash == KIND_EXPIRY ? expiry_latest(handle->element) : EXPIRY_NEVER;
-    if (shard->watched) shard_cells(shard);
+    if (shard->tells_all) shard_cells(shard);
     handle->was_hash = is_put_off(shard, handle) ? 0 : handle_hash(shard, handle);
     if (is_put_off(shard, handle)) shard->put_off = (struct element_name){0};
     *cell_of(shard, handle) -= handle->was_hash;
@@ -350,27 +349,18 @@ void handle_begin_change(struct shard *shard, struct handle *handle) {
         part_leave_order(shard, key_part(handle->key, kind_of(handle->field_hash)), handle->field);
 }
 
-/* Clients wait for entries and items. Parts of consumer groups, and notes, wake none of them. */
-static void tell_listener(const struct shard *shard, const struct handle *handle) {
-    if (kind_of(handle->field_hash) == KIND_GROUP || kind_of(handle->field_hash) == KIND_NOTE) return;
-    const struct sibling *newest = element_newest(handle->element, shard->config.replicas);
-    uint16_t writer = newest ? dot_replica(newest->dot) : handle->element->increments->replica;
-    shard->listener->added(shard->listener->arg, handle->key_hash, type_of_kind(kind_of(handle->field_hash)), writer);
+static void count_expiry(struct shard *shard, struct handle *handle) {
+    if (handle->loose) handle->key->verdict = VERDICT_LATEST; /* until key_shape looks at the key as it is now */
+    bool expiring = handle->element->sibling_count > 0, timed = expiry_latest(handle->element) != EXPIRY_NEVER;
+    shard->expiring += (uint64_t)expiring - (uint64_t)handle->was_expiring;
+    uint64_t more = (uint64_t)timed - (uint64_t)(handle->was_due != EXPIRY_NEVER);
+    __atomic_store_n(&shard->timed, shard->timed + more, __ATOMIC_RELAXED);
+    struct base *base = shard->bases && more ? base_find(shard, database_of(key_name(handle->key))) : NULL;
+    if (base) __atomic_store_n(&base->timed, base->timed + more, __ATOMIC_RELAXED);
 }
 
-void handle_end_change(struct shard *shard, struct handle *handle) {
-    forget_later(shard, handle);
-    uint64_t hash = hash_or_put_off(shard, handle);
-    *cell_of(shard, handle) += hash;
-    if (shard->watched && hash != handle->was_hash) watched_changed(shard, handle, hash - handle->was_hash);
-    shard->held.touched = true;
-    if (handle->field_hash == KIND_EXPIRY) expiry_end_change(shard, handle);
-    bool live = element_live(handle->element);
-    shard->elements += (uint64_t)live - (uint64_t)handle->was_live;
-    if (!handle->field) return;
+static void count_field(struct shard *shard, struct handle *handle, bool live) {
     ages_end_change(shard, handle);
-    if (shard->listener && live) tell_listener(shard, handle);
-    if (shard->unread && live && kind_of(handle->field_hash) == KIND_ENTRY) unread_added(shard, handle->key_hash, field_name(handle->field));
     if (in_small(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
     part->timed += (uint32_t)element_is_timed(handle->element) - handle->was_timed;
@@ -380,6 +370,18 @@ void handle_end_change(struct shard *shard, struct handle *handle) {
         part->live--;
     }
     if (live && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
+}
+
+void handle_end_change(struct shard *shard, struct handle *handle) {
+    uint64_t hash = hash_or_put_off(shard, handle);
+    *cell_of(shard, handle) += hash;
+    shard->touched = true;
+    if (handle->field_hash == KIND_EXPIRY) count_expiry(shard, handle);
+    bool live = element_live(handle->element);
+    shard->elements += (uint64_t)live - (uint64_t)handle->was_live;
+    if (handle->field) count_field(shard, handle, live);
+    if (shard->tells_all || (live && handle->field_hash != KIND_STRING) || element_has_dead(handle->element))
+        shard->hooks->element_changed(shard, handle, hash - handle->was_hash);
 }
 
 static void each_small(struct shard *shard, struct key *key, uint64_t hash, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
@@ -439,4 +441,19 @@ void key_each(struct shard *shard, struct key *key,
 
 void key_each_live(struct shard *shard, struct key *key, void (*visit)(struct shard *, struct handle *, void *), void *arg) {
     each_element(shard, key, true, visit, arg);
+}
+
+uint64_t key_each_beside(struct shard *shard, struct key *key, uint64_t hash, enum kind kind, const struct field *first, uint64_t most,
+                         void (*visit)(struct shard *, struct handle *, void *), void *arg, struct handle *last) {
+    if (!is_in_run(first)) return 0;
+    last->in = *(const struct in_run *)first;
+    const struct run *run = last->in.run;
+    uint64_t count = 0;
+    for (unsigned rank = run_rank(run, last->in.place); count < most && rank < run->live; count++) {
+        last->in.place = (uint16_t)run_place(run, rank);
+        struct bytes name = handle_field(shard, key, hash, kind, (struct field *)&last->in, last);
+        last->field_name = name;
+        visit(shard, last, arg);
+    }
+    return count;
 }

@@ -9,7 +9,7 @@
  * they split such a key into separate elements. */
 #include <assert.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/storage/state.h"
 
 /* ------------------------------------------------------------------ tables The tables find items by hash. Packed items do
  * not store their hash, so it is computed from the name when needed. */
@@ -29,7 +29,8 @@ bool field_is_named(void *item, const void *arg) { return bytes_equal(field_name
 
 struct key_record {
     const struct shard *shard;
-    const struct record *record;
+    uint64_t hash;
+    struct dot dot;
 };
 
 uint64_t key_hash(const struct shard *shard, const struct key *key) {
@@ -53,8 +54,8 @@ bool field_has_hash(void *item, const void *arg) {
 /* A mutation writes one element: an item that holds it needs no hash to be known again. */
 static bool is_key_of(void *item, const void *arg) {
     const struct key_record *ref = arg;
-    if (form_of(item) & FORM_PACKED && packed_dot(item).v == ref->record->dot.v) return true;
-    return key_hash(ref->shard, item) == ref->record->key_hash;
+    if (form_of(item) & FORM_PACKED && packed_dot(item).v == ref->dot.v) return true;
+    return key_hash(ref->shard, item) == ref->hash;
 }
 
 struct key_ref shard_ref(const struct shard *shard, struct bytes name) {
@@ -78,9 +79,9 @@ struct key *shard_key_by_hash(const struct shard *shard, uint64_t hash) {
     return find_in_all(shard, hash, key_has_hash, &ref);
 }
 
-struct key *shard_key_of(const struct shard *shard, const struct record *record) {
-    struct key_record ref = {shard, record};
-    return find_in_all(shard, record->key_hash, is_key_of, &ref);
+struct key *shard_key_of(const struct shard *shard, uint64_t hash, struct dot dot) {
+    struct key_record ref = {shard, hash, dot};
+    return find_in_all(shard, hash, is_key_of, &ref);
 }
 
 struct key *shard_key_by_ref(const struct shard *shard, struct key_ref ref) {
@@ -502,26 +503,25 @@ static void *pack_key(struct shard *shard, const struct key *key) {
     return packed_new(key_name(key), key_string_element(key, &string), key_expiry_element(key, &expiry), &shard->account);
 }
 
-static void count_live(struct shard *shard, const struct key *key, uint64_t hash, bool was_live, bool live) {
+static void count_live(struct shard *shard, const struct key *key, bool was_live, bool live) {
     uint64_t more = (uint64_t)live - (uint64_t)was_live;
     if (!more) return;
     __atomic_store_n(&shard->live, shard->live + more, __ATOMIC_RELAXED);
     struct base *base = shard->bases ? base_find(shard, database_of(key_name(key))) : NULL;
     if (base) __atomic_store_n(&base->live, base->live + more, __ATOMIC_RELAXED);
-    if (shard->watched) watched_lives(shard, key, hash, live);
 }
 
-static void renew_verdict(struct shard *shard, struct key *key) {
+/* True if it has changed. */
+static bool renew_verdict(struct shard *shard, struct key *key) {
     uint16_t before = key->verdict;
     key->verdict = lifetime_verdict(shard, key);
-    if (key->verdict != before) expiry_note_due(shard, key);
+    return key->verdict != before;
 }
 
 void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live) {
-    count_live(shard, key, hash, was_live, key_live(key));
-    if (form_of(key) == FORM_LOOSE) renew_verdict(shard, key);
-    if (shard->held.keys.count) held_changed(shard, key, hash);
-    if (!key_live(key) && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key);
+    bool live = key_live(key), renewed = form_of(key) == FORM_LOOSE && renew_verdict(shard, key);
+    count_live(shard, key, was_live, live);
+    if (!live || renewed || shard->tells_keys || shard->tells_all) shard->hooks->key_changed(shard, key, hash, was_live, renewed);
     if (key_empty(key)) {
         struct table *table = shard_table(shard, key_name(key));
         table_remove(table, hash, key, &shard->account);
@@ -567,4 +567,18 @@ void key_settle(struct shard *shard, struct key *key, uint64_t hash, bool was_li
         part_settle(shard, key, part);
     }
     key_shape(shard, key, hash, was_live);
+}
+
+void key_renew_verdict(struct shard *shard, struct key *key, uint64_t hash) {
+    if (!key_lacks_verdict(shard, key)) return;
+    struct buf name = {0};
+    buf_put_bytes(&name, key_name(key));
+    key_shape(shard, key_loosen(shard, key, (struct key_ref){buf_bytes(&name), hash}), hash, true);
+    buf_fini(&name);
+}
+
+int element_name_compare(const struct element_name *a, const struct element_name *b) {
+    if (a->key_hash != b->key_hash) return a->key_hash < b->key_hash ? -1 : 1;
+    if (kind_of(a->field_hash) != kind_of(b->field_hash)) return kind_of(a->field_hash) < kind_of(b->field_hash) ? -1 : 1;
+    return (a->field_hash > b->field_hash) - (a->field_hash < b->field_hash);
 }

@@ -1,7 +1,7 @@
 #include "lattice/storage/lifetime.h"
 
 #include "core/rng.h"
-#include "lattice/shard_state.h"
+#include "lattice/storage/state.h"
 
 #define WEAK_COVERS 1U /* in the clock of a weak expiry: it also counts for writes that are not timed */
 
@@ -45,6 +45,33 @@ uint64_t lifetime_weak_clock(const struct shard *shard, const struct key *key, i
     struct view view;
     const struct sibling *value = covers ? set_winner(shard, key, &view) : NULL;
     return clock_of((uint64_t)written_ms << 16) | (value ? tie_of(shard, value) : 0) | (covers ? WEAK_COVERS : 0) | MARK_WEAK;
+}
+
+int64_t expiry_latest(const struct element *expiry) {
+    if (!expiry->sibling_count) return EXPIRY_NEVER;
+    int64_t latest = INT64_MIN;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
+        int64_t at = expiry_time(expiry->siblings[i].data);
+        if (at > latest) latest = at;
+    }
+    return latest;
+}
+
+int64_t key_expiry(const struct key *key) {
+    if (form_of(key) != FORM_LOOSE) {
+        const uint8_t *at = packed_expiry(key);
+        return at ? expiry_time(at) : EXPIRY_NEVER;
+    }
+    return key->verdict ? lifetime_end(key, key->verdict) : expiry_latest(&key->expiry);
+}
+
+uint16_t expiry_origin(const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    int64_t at = key_expiry(key);
+    for (uint32_t i = 0; i < expiry->sibling_count; i++)
+        if (expiry_time(expiry->siblings[i].data) == at) return dot_replica(expiry->siblings[i].dot);
+    return 0;
 }
 
 /* ------------------------------------------------------------ which one counts */

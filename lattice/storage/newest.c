@@ -3,7 +3,7 @@
  *
  * To find it, all elements must be read, and every command asks. So the answer is cached for the key that was looked up
  * last, and updated when its elements change. */
-#include "lattice/shard_state.h"
+#include "lattice/storage/state.h"
 
 /* -------------------------------------------------------------------- ages */
 

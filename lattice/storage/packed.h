@@ -10,7 +10,7 @@
  *   dot    := replica | counter | clock (8)
  *
  * Lengths, replicas, counters, lead, tick, gen and floor_n are varints. Totals and floors take 8 to 16 bytes. An expiry
- * takes about 16 bytes, a count about 23. Concurrent writes and counters of more replicas need the loose form (shard_state.h).
+ * takes about 16 bytes, a count about 23. Concurrent writes and counters of more replicas need the loose form (forms.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_PACKED_H

@@ -1,30 +1,9 @@
-/* Reads for clients. They hide expired keys and removed elements. */
+/* Reads keys and fields for clients, without removed elements. */
 
 #include "lattice/values/score.h"
-#include "lattice/shard_state.h"
+#include "lattice/storage/state.h"
 
 /* ----------------------------------------------------------------- reading */
-
-int64_t key_expiry(const struct key *key) {
-    if (form_of(key) != FORM_LOOSE) {
-        const uint8_t *at = packed_expiry(key);
-        return at ? expiry_time(at) : EXPIRY_NEVER;
-    }
-    return key->verdict ? lifetime_end(key, key->verdict) : expiry_latest(&key->expiry);
-}
-
-struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
-    shard_assert_held(shard);
-    struct key *key = shard_key_by_ref(shard, ref);
-    if (!key || !key_visible(key, now_ms) || key_is_partial(&shard->ghosts, ref.hash)) return NULL;
-    return held_may_hide(&shard->held, now_ms) && held_is_hidden(shard, ref.hash) ? NULL : key;
-}
-
-struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
-    struct key *key = shard_peek(shard, ref, now_ms);
-    if (key) key_used(shard, key, ref.hash);
-    return key;
-}
 
 bool key_is_counter(const struct key *key) {
     struct view view;
@@ -144,44 +123,7 @@ struct database_counts shard_database_counts(const struct shard *shard, unsigned
     return (struct database_counts){without(shard_key_count(shard), others.keys), without(shard_expiring_count(shard), others.expiring)};
 }
 
-static const struct table *keys_of(const struct shard *shard, unsigned database) {
-    static const struct table none;
-    const struct base *base = database ? base_find(shard, database) : NULL;
-    return !database ? &shard->keys : base ? &base->keys : &none;
-}
-
-/* True if KEYS, SCAN and RANDOMKEY show the key. */
-static bool is_listed(const struct shard *shard, const struct key *key, int64_t now_ms) { return key_visible(key, now_ms) && !key_is_purged(shard, key); }
-
-static struct key *next_listed(const struct shard *shard, const struct table *table, size_t *at, int64_t now_ms) {
-    struct key *key;
-    while ((key = table_next(table, at)))
-        if (is_listed(shard, key, now_ms)) return key;
-    return NULL;
-}
-
 #define RANDOM_TRIES 32
-
-struct key *shard_key_random(struct shard *shard, unsigned database, struct rng *rng, int64_t now_ms) {
-    shard_assert_held(shard);
-    const struct table *table = keys_of(shard, database);
-    for (int i = 0; i < RANDOM_TRIES; i++) {
-        struct key *key = table_random(table, rng);
-        if (key && is_listed(shard, key, now_ms)) return key;
-    }
-    size_t at = table->count ? (size_t)rng_below(rng, table_end(table)) : 0;
-    struct key *key = next_listed(shard, table, &at, now_ms);
-    at = 0;
-    return key ? key : next_listed(shard, table, &at, now_ms);
-}
-
-struct key *shard_key_next(struct shard *shard, struct keys_at *at, int64_t now_ms) {
-    shard_assert_held(shard);
-    struct key *key;
-    while ((key = keys_next(shard, at)))
-        if (is_listed(shard, key, now_ms)) return key;
-    return NULL;
-}
 
 struct field *key_field_random(const struct key *key, enum key_type type, struct rng *rng) {
     if (is_small_of(key, type)) return ranked_at(small_order(key), rng_below(rng, small_count(key)));
@@ -194,25 +136,6 @@ struct field *key_field_random(const struct key *key, enum key_type type, struct
     struct field *field = key_field_next(key, type, &at);
     at = 0;
     return field ? field : key_field_next(key, type, &at);
-}
-
-struct key_visit {
-    const struct shard *shard;
-    void (*visit)(struct key *key, void *arg);
-    void *arg;
-    int64_t now_ms;
-};
-
-static void visit_visible(void *item, void *arg) {
-    const struct key_visit *v = arg;
-    if (is_listed(v->shard, item, v->now_ms)) v->visit(item, v->arg);
-}
-
-uint32_t shard_key_scan(struct shard *shard, unsigned database, uint32_t cursor, size_t want, int64_t now_ms,
-                        void (*visit)(struct key *key, void *arg), void *arg) {
-    shard_assert_held(shard);
-    struct key_visit v = {shard, visit, arg, now_ms};
-    return table_scan(keys_of(shard, database), cursor, want, visit_visible, &v);
 }
 
 struct field_visit {
@@ -237,4 +160,21 @@ uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum k
         return TABLE_TAGS;
     }
     return table_scan(key_fields(key, type_kind(type)), cursor, want, visit_live, &v);
+}
+
+bool key_has_increments(const struct key *key) {
+    struct field *field;
+    struct view view;
+    if (!key_may_count(key)) return false;
+    if (key_string_element(key, &view)->increment_count) return true;
+    for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next)
+        for (size_t at = 0; kind_may_count(part->kind) && (field = table_next(&part->elements, &at));)
+            if (field_element(field, &view)->increment_count) return true;
+    return false;
+}
+
+uint64_t key_live_elements(const struct key *key) {
+    uint64_t count = is_small(key) ? small_count(key) : (uint64_t)element_live(&key->string);
+    for (const struct part *part = is_small(key) ? NULL : key->parts; part; part = part->next) count += part_live(part) ? part->live : 0;
+    return count;
 }

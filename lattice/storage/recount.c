@@ -1,9 +1,8 @@
-#include "lattice/recount.h"
+#include "lattice/storage/recount.h"
 
-#include "lattice/shard_state.h"
+#include "lattice/storage/ghosts.h"
 
 struct recount {
-    uint64_t hidden;
     struct shard *shard;
     struct shard_facts *facts;
     const char *wrong; /* the first mistake that was found */
@@ -160,9 +159,6 @@ static void check_key(struct recount *r, struct key *key) {
     struct type_ages ages = *shard->type_ages; /* they are being checked, so they must not change */
     must(r, key_verdict(key) == lifetime_verdict(shard, key), "which expiry of a key counts");
     *shard->type_ages = ages;
-    bool hidden = held_is_hidden(shard, key_hash(shard, key));
-    must(r, !hidden || (key_live(key) && key_expiry(key) <= shard->held.latest_ms), "a key is hidden that has not expired");
-    r->hidden += hidden;
     if (form_of(key) != FORM_LOOSE) {
         bool expiring = form_of(key) & FORM_EXPIRY;
         must(r, !packed_has_slack(key), "a packed key keeps a place for what is gone");
@@ -206,16 +202,6 @@ static void check_context(struct recount *r) {
     }
 }
 
-static void check_log(struct recount *r) {
-    struct record record;
-    size_t count = 0;
-    for (struct records_at at = records_first(&r->shard->log); records_next(&at, &record);) {
-        must(r, context_has(&r->shard->context, record.dot), "the log names what the context lacks");
-        count++;
-    }
-    must(r, count == r->shard->log.count, "the count of records");
-}
-
 static void count_ghosts(struct recount *r) {
     struct ghost ghost;
     uint64_t timed = 0;
@@ -224,7 +210,7 @@ static void count_ghosts(struct recount *r) {
         timed += ghost.field_hash == KIND_EXPIRY;
         must(r, context_has(&r->shard->context, ghost.dot), "a ghost is here that the context lacks");
         const struct key *key = shard_key_by_hash(r->shard, ghost.key_hash);
-        must(r, !key || !key_live(key) || key_is_partial(&r->shard->ghosts, ghost.key_hash), "a key has ghosts and does not look partial");
+        must(r, !key || !key_live(key) || key_is_partial(r->shard, ghost.key_hash), "a key has ghosts and does not look partial");
         r->facts->ghosts++;
     }
     must(r, timed == r->shard->ghosts.timed, "the count of evicted expiries");
@@ -242,7 +228,7 @@ static void check_base(struct recount *r, const struct base *base) {
     must(r, r->timed - timed == base->timed, "the count of keys that expire in a database");
 }
 
-const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
+const char *keys_recount(struct shard *shard, struct shard_facts *facts) {
     struct recount r = {.shard = shard, .facts = facts};
     struct key *key;
     for (size_t at = 0; (key = table_next(&shard->keys, &at));) check_key(&r, key);
@@ -251,7 +237,6 @@ const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
     count_ghosts(&r);
     must(&r, memcmp(r.cells, shard_cells(shard), sizeof r.cells) == 0, "the sum of a cell");
     must(&r, r.live == shard->live, "the count of keys");
-    must(&r, r.hidden == shard->hidden.keys, "the count of hidden keys");
     must(&r, r.elements == shard->elements, "the count of elements");
     must(&r, r.expiring == shard->expiring, "the count of keys with an expiry");
     must(&r, r.timed == shard->timed, "the count of keys that expire");
@@ -259,6 +244,5 @@ const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
     must(&r, r.pieces == shard->account.pieces, "the account's pieces");
     check_type_ages(&r);
     check_context(&r);
-    check_log(&r);
     return r.wrong;
 }

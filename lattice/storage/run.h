@@ -45,7 +45,7 @@ struct run {
     uint8_t data[];
 };
 
-/* The first byte of a run, and of a pointer to one of its elements (shard_state.h). Fields have no expiry, so theirs differ. */
+/* The first byte of a run, and of a pointer to one of its elements (forms.h). Fields have no expiry, so theirs differ. */
 #define FORM_RUN (FORM_PACKED | FORM_TIMED)
 #define FORM_IN_RUN (FORM_PACKED | FORM_EXPIRY)
 

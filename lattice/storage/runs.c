@@ -5,7 +5,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/storage/state.h"
 
 static bool is_run(const void *item) { return form_of(item) == FORM_RUN; }
 

@@ -10,7 +10,6 @@
 #define ANNEAL_LATTICE_RUNS_H
 
 #include "core/ranked.h"
-#include "lattice/replication/records.h"
 #include "lattice/storage/run.h"
 #include "lattice/values/type.h"
 

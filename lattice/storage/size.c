@@ -1,5 +1,5 @@
 /* How much memory a key takes, for MEMORY USAGE. */
-#include "lattice/shard_state.h"
+#include "lattice/storage/state.h"
 
 static uint64_t held(size_t size) { return size ? mem_held(size) : 0; }
 

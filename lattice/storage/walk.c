@@ -2,7 +2,7 @@
  * and fields were added or removed in between. */
 #include <stdlib.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/storage/ghosts.h"
 
 struct in_order {
     struct shard *shard;
@@ -159,8 +159,48 @@ bool shard_each_from(struct shard *shard, const struct element_name *from, const
     return more;
 }
 
-int element_name_compare(const struct element_name *a, const struct element_name *b) {
-    if (a->key_hash != b->key_hash) return a->key_hash < b->key_hash ? -1 : 1;
-    if (kind_of(a->field_hash) != kind_of(b->field_hash)) return kind_of(a->field_hash) < kind_of(b->field_hash) ? -1 : 1;
-    return (a->field_hash > b->field_hash) - (a->field_hash < b->field_hash);
+/* --------------------------------------------------------- writes and hashes */
+
+bool each_write_of(const struct element *e, write_visit *visit, void *arg) {
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (!visit((struct write){e->siblings[i].dot, e->siblings[i].clock}, arg)) return false;
+    for (uint32_t i = 0; i < e->increment_count; i++) {
+        const struct increment *one = &e->increments[i];
+        if (increment_live(one) && !visit((struct write){dot_make(one->replica, one->gen), one->clock}, arg)) return false;
+    }
+    return true;
+}
+
+bool each_write(const struct key *key, write_visit *visit, void *arg) {
+    struct view view;
+    bool more = each_write_of(key_string_element(key, &view), visit, arg);
+    struct small_walk small = is_small(key) ? small_walk(key) : (struct small_walk){0};
+    for (const void *element; more && (element = small_next(&small));) more = each_write_of(small_view(key, element, &view), visit, arg);
+    for (const struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL; part; part = part->next) {
+        struct part_walk walk = {.part = part};
+        for (const struct field *field; more && part_live(part) && (field = part_next(&walk));)
+            more = each_write_of(field_element(field, &view), visit, arg);
+    }
+    return more;
+}
+
+struct summing {
+    sum_choice *sum_of;
+    void *arg;
+};
+
+static void add_hash(struct shard *shard, struct handle *handle, void *arg) {
+    const struct summing *s = arg;
+    uint32_t *sum = s->sum_of(handle->key_hash, handle->field_hash, s->arg);
+    if (sum) *sum += (uint32_t)handle_hash(shard, handle);
+}
+
+void shard_sum_hashes(struct shard *shard, sum_choice *sum_of, void *arg) {
+    struct key *key;
+    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) key_each(shard, key, add_hash, &(struct summing){sum_of, arg});
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);) {
+        uint32_t *sum = sum_of(ghost.key_hash, ghost.field_hash, arg);
+        if (sum) *sum += (uint32_t)ghost.hash;
+    }
 }

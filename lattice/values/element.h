@@ -46,6 +46,11 @@ struct element {
 };
 
 static inline bool increment_live(const struct increment *i) { return i->n > i->floor_n; }
+static inline bool element_has_dead(const struct element *e) {
+    for (uint32_t i = 0; i < e->increment_count; i++)
+        if (!increment_live(&e->increments[i])) return true;
+    return false;
+}
 /* The entry's share of the counter's value: 0 if it is dead, which means that all of its increments were reset. */
 __int128 increment_value(const struct increment *i);
 

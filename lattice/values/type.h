@@ -58,6 +58,11 @@ static inline uint64_t element_of(uint64_t field_hash) {
     return kind_adds(kind) ? field_hash - (kind_is_later(kind) ? KIND_LATER_INC : 1) : field_hash;
 }
 
+/* An element, by the hashes of its names. */
+struct element_name {
+    uint64_t key_hash, field_hash;
+};
+
 enum key_type { KEY_NONE, KEY_STRING, KEY_SET, KEY_HASH, KEY_ZSET, KEY_LIST, KEY_STREAM, KEY_GROUP, KEY_UNKNOWN, KEY_TYPES };
 
 /* Memory for a value that is computed: a number as text, or the merge of concurrent HyperLogLogs. */

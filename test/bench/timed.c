@@ -3,7 +3,8 @@
  * It also builds in the tree of b70f733, which has no format levels. */
 #include <stdio.h>
 
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
+#include "lattice/shard.h"
 #include "test/bench/keys.h"
 
 #if __has_include("lattice/storage/level.h")

@@ -1,6 +1,7 @@
 #include "test/fuzz/host.h"
 
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
+#include "lattice/shard.h"
 #include "test/fuzz/recount.h"
 
 static bool kill_nobody(void *arg, uint64_t id) {
@@ -77,7 +78,7 @@ static void check_cleared(struct shard *shard, int64_t now_ms) {
     for (int i = 0; i < 4; i++) shard_stable(shard, shard_applied(shard));
     recount_shard(shard);
     CHECK(shard_key_total(shard) == has_floor + revoked_keys(shard));
-    CHECK(has_floor || shard->revoked.table.slots || shard_mem_bytes(shard) == 0);
+    CHECK(has_floor || cache_of(shard)->revoked.table.slots || shard_mem_bytes(shard) == 0);
 }
 
 void fuzz_host_check(struct fuzz_host *h) {

@@ -2,7 +2,8 @@
  * not reached, floors above their counts, contexts with writes that were never made.
  *
  * input := step*. The kind of a step, and every number and name in it, is taken from the input */
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
+#include "lattice/shard.h"
 #include "test/fuzz/fuzz.h"
 #include "test/fuzz/recount.h"
 #include "test/fuzz/side.h"

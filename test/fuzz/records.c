@@ -5,7 +5,7 @@
 #include "lattice/replication/records.h"
 
 #include "core/mem.h"
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
 #include "test/fuzz/fuzz.h"
 
 enum { RECORDS_MAX = 500, STEPS_MAX = 1000, REPLICAS = 4, SELF = 1, REMOVED_MAX = 400 };

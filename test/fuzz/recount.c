@@ -1,6 +1,7 @@
 #include "test/fuzz/recount.h"
 
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
+#include "lattice/storage/ghosts.h"
 #include "lattice/values/varint.h"
 #include "test/fuzz/fuzz.h"
 
@@ -181,9 +182,9 @@ static void count_order(struct count *c, const struct shard *shard, const struct
 }
 
 static bool has_hint(const struct shard *shard, uint64_t key_hash) {
-    if (!due_covers(&shard->due, key_expiry(shard_key_by_hash(shard, key_hash)))) return true;
-    for (size_t i = 0; i < shard->due.count; i++)
-        if (shard->due.items[i].key_hash == key_hash) return true;
+    if (!due_covers(&cache_of(shard)->due, key_expiry(shard_key_by_hash(shard, key_hash)))) return true;
+    for (size_t i = 0; i < cache_of(shard)->due.count; i++)
+        if (cache_of(shard)->due.items[i].key_hash == key_hash) return true;
     return false;
 }
 

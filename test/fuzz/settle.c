@@ -6,7 +6,8 @@
  * step  := what and who, argument */
 #include "core/mem.h"
 #include "lattice/values/score.h"
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
+#include "lattice/shard.h"
 #include "test/fuzz/fuzz.h"
 #include "test/fuzz/recount.h"
 #include "test/unit/exchange.h"

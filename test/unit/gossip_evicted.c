@@ -1,5 +1,5 @@
 /* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c, elsewhere.c). */
-#include "lattice/shard_state.h" /* to see which writes a shard believes to be elsewhere */
+#include "lattice/cache/state.h" /* to see which writes a shard believes to be elsewhere */
 
 #include "gossip_puppets.h"
 
@@ -298,7 +298,7 @@ static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
     assert_false(info_of(1).too_small);
 }
 
-static uint64_t elsewhere(uint32_t shard, int node) { return vclock_get(&puppets.shards[shard]->elsewhere, index_of(node)); }
+static uint64_t elsewhere(uint32_t shard, int node) { return vclock_get(&cache_of(puppets.shards[shard])->elsewhere, index_of(node)); }
 
 static void a_node_relies_on_those_with_more_room_and_the_first_one_on_all(void **state) {
     (void)state;

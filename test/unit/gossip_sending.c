@@ -1,5 +1,5 @@
 /* When a node sends its writes and wakes its thread, and what it tells of the cluster (gossip/gossip.c, publish.c, views.c). */
-#include "lattice/shard_state.h" /* to mark a write as one that removes tags */
+#include "lattice/cache/state.h" /* to mark a write as one that removes tags */
 #include "test/unit/gossip_played.h"
 
 static void on_arriving(void *self, uint32_t shard) { (void)self, show_next(), append("arriving %u", shard); }
@@ -142,7 +142,7 @@ STORY(a_delta_that_removes_tags_is_sent_apart_with_its_vector) {
     begin("a", SENT(DELTAS) | SENT(AFTER));
     sends('a', a_write_of('a', 1));
     writes('m', 0, 1);
-    shard_of('m', 1)->sweep.untagged = true;
+    cache_of(shard_of('m', 1))->sweep.untagged = true;
     publishes(1, 1);
     expect("all: after 1[m1a1] deltas 1; all: deltas 0");
 }

@@ -3,7 +3,9 @@
 #define ANNEAL_TEST_LATER_TYPE_H
 
 #include "core/mem.h"
+#include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
+#include "lattice/shard.h"
 
 #define LATER_TYPE KIND_LATER(40)
 

@@ -8,7 +8,7 @@
 #include <sodium.h>
 
 #include "lattice/recount.h"
-#include "lattice/shard_state.h"
+#include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
 
 static struct replicas *replicas;
@@ -93,7 +93,7 @@ static void writes_pay_nothing_for_a_watch_that_has_ended(void **state) {
     (void)state;
     shard_watch(a, k, 1000, &watch);
     shard_unwatch(a, k);
-    assert_null(a->watched);
+    assert_null(cache_of(a)->watched);
 }
 
 static void a_group_that_went_back_searches_from_the_beginning(void **state) {

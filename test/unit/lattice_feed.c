@@ -10,6 +10,7 @@
 #include "core/mem.h"
 #include "core/rng.h"
 #include "lattice/replication/feed.h"
+#include "lattice/shard.h"
 
 /* Replica A writes, and receives writes of B and C. Each reader of A's feed has a copy of the shard, made only from what it
  * read. */

@@ -58,14 +58,14 @@ static void many_keys_expire_on_time_with_few_hints(void **state) {
             if (evicted) evict_all(A);
         }
         set(A, "stays", "v");
-        assert_true(node[A]->due.is_cut);
+        assert_true(cache_of(node[A])->due.is_cut);
         for (int i = 0; i < 320; i++) {
-            bool renews = !due_covers(&node[A]->due, 2000 + 10 * i);
-            size_t hints = node[A]->due.count;
+            bool renews = !due_covers(&cache_of(node[A])->due, 2000 + 10 * i);
+            size_t hints = cache_of(node[A])->due.count;
             assert_int_equal(removed_at(A, 2000 + 10 * i), 1);
-            if (!renews) assert_int_equal(node[A]->due.count, hints - 1);
-            if (renews) assert_int_equal(node[A]->due.count, i < 240 ? 64 + (321 - i) / 16 : 319 - i);
-            if (i < 319) assert_int_equal(next_ms, node[A]->due.count ? now + 10 : now + 1);
+            if (!renews) assert_int_equal(cache_of(node[A])->due.count, hints - 1);
+            if (renews) assert_int_equal(cache_of(node[A])->due.count, i < 240 ? 64 + (321 - i) / 16 : 319 - i);
+            if (i < 319) assert_int_equal(next_ms, cache_of(node[A])->due.count ? now + 10 : now + 1);
         }
         assert_int_equal(next_ms, EXPIRY_NEVER);
     }
@@ -76,7 +76,7 @@ static void an_expiry_that_is_refreshed_leaves_few_hints(void **state) {
     set(A, "k", "v");
     for (int i = 1; i <= 65 + 66; i++) {
         expire(A, "k", 2000 + i);
-        assert_int_equal(node[A]->due.count, i < 65 ? i : (i - 65) % 66 + 1);
+        assert_int_equal(cache_of(node[A])->due.count, i < 65 ? i : (i - 65) % 66 + 1);
     }
     is_removed_at(A, 2000 + 65 + 66);
 }
@@ -140,7 +140,7 @@ static void a_ghost_that_a_peer_sent_expires(void **state) {
     assert_false(shard_lacks_values(node[B]));
     take_all(&cast, B, A);
     assert_true(shard_lacks_values(node[A]));
-    assert_int_equal(node[A]->due.items->at_ms, 2000);
+    assert_int_equal(cache_of(node[A])->due.items->at_ms, 2000);
     is_removed_at(A, 2000 + GRACE);
     assert_false(shard_lacks_values(node[A]));
 }
@@ -249,7 +249,7 @@ static void a_revocation_ends_after_three_rounds_of_all_members(void **state) {
     assert_int_equal(removed_at(A, now + LOOK_AGAIN), 1);
     assert_int_equal(revoked_until(A, "k"), INT64_MIN);
     assert_int_equal(totals[A].revoked, 1);
-    assert_int_equal(node[A]->revoked.unknown, 1);
+    assert_int_equal(cache_of(node[A])->revoked.unknown, 1);
     all_have_applied(A);
     assert_false(shard_remembers(node[A]));
 }
@@ -299,7 +299,7 @@ static void each_void_key_is_removed_by_one_write(void **state) {
         push(A, B);
         for (int at = A; at <= B; at++) {
             uint64_t own = shard_own(node[at]);
-            assert_int_equal(node[at]->revoked.arrived_count, 9);
+            assert_int_equal(cache_of(node[at])->revoked.arrived_count, 9);
             shard_remove_void(node[at], now, true);
             assert_false(shard_has_void(node[at]));
             assert_int_equal(shard_own(node[at]), own + 9);
@@ -377,7 +377,7 @@ static bool is_purged(int at, const char *key) { return key_is_purged(node[at], 
 
 static int sweep(int at) {
     int calls = 1;
-    for (shard_sweep_purged(node[at], now); node[at]->sweep.runs && calls < 100; calls++) shard_sweep_purged(node[at], now);
+    for (shard_sweep_purged(node[at], now); cache_of(node[at])->sweep.runs && calls < 100; calls++) shard_sweep_purged(node[at], now);
     return calls;
 }
 
@@ -725,7 +725,7 @@ static void a_tracker_hears_of_a_key_once_in_a_command(void **state) {
     shard_reset(node[A], 1);
     HEARD("all");
     shard_track(node[A], NULL);
-    assert_null(node[A]->watched);
+    assert_null(cache_of(node[A])->watched);
 }
 
 static void observed(void *arg, const struct shard_change *change) {
@@ -768,7 +768,7 @@ static void an_observer_hears_what_changes_at_a_key(void **state) {
     HEARD("");
     assert_int_equal(shard_paths(node[A])->flush_resets, 1);
     shard_observe_changes(node[A], NULL);
-    assert_null(node[A]->watched);
+    assert_null(cache_of(node[A])->watched);
 }
 
 static void added(void *arg, uint64_t key_hash, enum key_type type, uint16_t writer) {

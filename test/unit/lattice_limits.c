@@ -219,7 +219,7 @@ static uint64_t first_read_after(const struct records *log, uint64_t after) {
 
 static void a_reader_of_the_log_begins_at_its_mark_or_at_its_chunk(void **state) {
     (void)state;
-    const struct records *log = &node[A]->log;
+    const struct records *log = &replication_of(node[A])->log;
     uint64_t chunk = 1, chunks = 1;
     for (int i = 1; i <= 300; i++) {
         set(A, "k", "v");

@@ -311,16 +311,16 @@ static void the_log_keeps_what_a_member_or_the_disk_lacks(void **state) {
     for (int i = 0; i < 5; i++) set(A, "k", "v");
     feed_hold(node[A], FEED_DISK, 0);
     forget_dead(&cast, A);
-    assert_int_equal(node[A]->log.count, 5);
+    assert_int_equal(replication_of(node[A])->log.count, 5);
     feed_hold(node[A], FEED_DISK, 3);
     shard_stable(node[A], &(struct vclock){(uint64_t[]){0, 2}, 2});
-    assert_int_equal(node[A]->log.count, 3);
-    assert_int_equal(vclock_get(&node[A]->forgotten, 1), 2);
+    assert_int_equal(replication_of(node[A])->log.count, 3);
+    assert_int_equal(vclock_get(&replication_of(node[A])->forgotten, 1), 2);
     forget_dead(&cast, A);
-    assert_int_equal(node[A]->log.count, 2);
+    assert_int_equal(replication_of(node[A])->log.count, 2);
     feed_hold(node[A], FEED_DISK, 5);
     shard_stable(node[A], &(struct vclock){0});
-    assert_int_equal(node[A]->log.count, 2);
+    assert_int_equal(replication_of(node[A])->log.count, 2);
     forget_dead(&cast, A);
     assert_int_equal(shard_log_bytes(node[A]), 0);
 }
@@ -368,7 +368,7 @@ static void a_shard_that_starts_over_keeps_nothing_for_its_readers_but_waits_for
     assert_int_equal(feed_read(node[A], FEED_DISK, &disk, &w), STATUS_OK);
     set(A, "k", "v");
     assert_int_equal(feed_read(node[A], FEED_DISK, &disk, &w), STATUS_OK);
-    assert_int_equal(shard_log_bytes(node[A]), node[A]->log.bytes + len);
+    assert_int_equal(shard_log_bytes(node[A]), replication_of(node[A])->log.bytes + len);
     wire_fini(&w);
     shard_reset(node[A], 1);
     assert_int_equal(shard_log_bytes(node[A]), 0);
@@ -385,9 +385,9 @@ static void counters_that_are_reset_again_and_again_are_listed_once(void **state
         hincr(A, nth(i % 2), nth(i % 3));
         del(A, nth(i % 2));
     }
-    assert_int_equal(node[A]->dead_recent.cap, 16);
+    assert_int_equal(replication_of(node[A])->dead_recent.cap, 16);
     shard_stable(node[A], shard_applied(node[A]));
-    assert_int_equal(node[A]->dead_waiting.count, 6);
+    assert_int_equal(replication_of(node[A])->dead_waiting.count, 6);
     forget_dead(&cast, A);
     assert_int_equal(node[A]->account.bytes, 0);
     assert_int_equal(shard_paths(node[A])->resets_forgotten, 6);
@@ -487,7 +487,7 @@ static void keys_that_are_used_least_go_first_and_of_these_the_youngest(void **s
     shard_watch_use(node[A], true);
     fill(COUNT(order));
     for (int i = 0; i < (int)COUNT(order); i++)
-        *table_note(&node[A]->keys, named(nth(i)).hash, stored(A, nth(i))) = heat_note(&node[A]->heat, order[i].age, order[i].count);
+        *table_note(&node[A]->keys, named(nth(i)).hash, stored(A, nth(i))) = heat_note(&cache_of(node[A])->heat, order[i].age, order[i].count);
     for (int i = 0; i < (int)COUNT(order); i++) {
         assert_int_equal(evict_one((struct eviction){.how = EVICT_KEYS}), 1);
         assert_false(exists(A, nth(i)));
@@ -521,7 +521,7 @@ static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state
     assert_null(shard_recount(node[A], &(struct shard_facts){0}));
     shard_watch_use(node[A], false);
     assert_int_equal(uses_of("k0"), -1);
-    assert_null(node[A]->heat.gone);
+    assert_null(cache_of(node[A])->heat.gone);
 }
 
 static void counts_of_uses_are_halved_in_turn(void **state) {

@@ -271,7 +271,7 @@ static void keys_that_are_deleted_in_turns_bring_their_floors_once(void **state)
         del(A, nth(i % 2));
     }
     push(A, B);
-    assert_int_equal(node[B]->log.count, 2 + 4 + 2); /* the last increments, the deletions, the floors */
+    assert_int_equal(replication_of(node[B])->log.count, 2 + 4 + 2); /* the last increments, the deletions, the floors */
 }
 
 static void many_removals_may_come_before_their_writes(void **state) {
@@ -298,7 +298,7 @@ static void a_write_that_arrives_twice_counts_once(void **state) {
     deliver(&cast, B, &again, now);
     assert_int_equal(shard_paths(node[B])->flushes_heard, 1);
     deliver(&cast, B, &longer, now);
-    assert_int_equal(node[B]->log.count, 2);
+    assert_int_equal(replication_of(node[B])->log.count, 2);
 }
 
 /* ---------------------------------------------------------------- answers */
@@ -389,13 +389,13 @@ static void an_answer_from_the_log_names_each_element_once(void **state) {
     ask();
     push(C, A);
     end_pull(SIZE_MAX, STATUS_OK);
-    assert_int_equal(node[A]->log.count, 3);
+    assert_int_equal(replication_of(node[A])->log.count, 3);
     assert_int_equal(node[A]->clock, node[B]->clock);
     del(B, "k");
     message_is(answer_of(B, A), "BY_LOG 2 B:4 C:1 0 0 @3   1 B:4 #k KEY   0");
     push(B, A);
     take_all(&cast, B, A);
-    assert_int_equal(node[A]->forgotten.count, 0);
+    assert_int_equal(replication_of(node[A])->forgotten.count, 0);
 }
 
 static void an_answer_has_the_ghosts_that_the_asker_lacks_only(void **state) {

@@ -8,7 +8,10 @@
 
 #include "lattice/cache/note.h"
 #include "lattice/values/score.h"
+#include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
+#include "lattice/shard.h"
+#include "lattice/storage/ghosts.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/lattice_cast.h"
 #include "test/unit/texts.h"

@@ -31,7 +31,7 @@ static void wrong_sums_of_the_shard_are_found(void **state) {
     FOUND(a->timed, 0, "the count of keys that expire");
     FOUND(a->account.bytes, 1, "the account's bytes");
     FOUND(a->account.pieces, 1, "the account's pieces");
-    FOUND(a->log.count, 1, "the count of records");
+    FOUND(replication_of(a)->log.count, 1, "the count of records");
     FOUND(a->bases->live, 0, "the count of keys in a database");
     FOUND(a->bases->timed, 0, "the count of keys that expire in a database");
     FOUND(a->bases->database, 2, "a key is in the table of another database");

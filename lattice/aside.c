@@ -1,0 +1,49 @@
+/* Reads messages into shards that stand aside: only their maker sees them. */
+#include "lattice/cache/mend.h"
+#include "lattice/replication/units.h"
+#include "lattice/shard.h"
+
+enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, struct shard **gathered) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    bool good = read_wholes(shard, reader, &p, true) && !p.ghost_count; /* ghosts are in the last piece */
+    if (good) {
+        struct shard_config config = shard->config;
+        config.shared = false;
+        config.conflicts = NULL; /* they have not met yet */
+        if (!*gathered) *gathered = shard_new(shard->index, &config);
+        gathered_add(*gathered, &p);
+        shard->paths.pieces++;
+    }
+    parsed_fini(&p);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
+struct shard *shard_shown(struct shard *shard, struct wire_reader *reader) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    struct shard *shown = NULL;
+    if (read_wholes(shard, reader, &p, false)) {
+        struct shard_config config = shard->config;
+        config.shared = false;
+        config.conflicts = NULL;
+        config.total = NULL;
+        shown = shard_new(shard->index, &config);
+        context_copy(&shown->context, &shard->context); /* what is in it, and not here, was removed */
+        add_parsed(shown, &p);
+        mend_merge_ends(shown);
+    }
+    parsed_fini(&p);
+    return shown;
+}
+
+/* An empty shard reads it, since the other one is locked. */
+enum status shard_skip_delta(const struct shard *shard, struct wire_reader *reader) {
+    struct shard_config config = shard->config;
+    config.self = 0;
+    config.shared = false;
+    struct shard *empty = shard_new(shard->index, &config);
+    bool valid = delta_skip(empty, reader);
+    shard_free(empty);
+    return valid ? STATUS_OK : STATUS_ERR_MALFORMED;
+}

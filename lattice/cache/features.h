@@ -1,0 +1,147 @@
+/* The part of shard.h that the cache provides: expiry, eviction, revocations and watching. shard.h has the rules for all calls. */
+#ifndef ANNEAL_LATTICE_CACHE_FEATURES_H
+#define ANNEAL_LATTICE_CACHE_FEATURES_H
+
+#include "lattice/replication/exchange.h"
+
+/* NULL if the key does not exist, was removed, or has expired. */
+struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms);
+struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms); /* the same, but does not count as a use of the key */
+/* True if the key was visible. An invisible key may have leftovers, such as an expiry; they are removed as well. */
+bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms);
+/* By how much the process has grown for this shard: for its data, and for the log of its writes. */
+uint64_t shard_mem_bytes(const struct shard *shard);
+
+/* ------------------------------------------------------------------ expiry
+ * Reads hide an expired key at once. It is held until no member can have prolonged it (held.h), and removed then. */
+
+/* Holds or removes expired keys, at most `max`, and returns how many it has removed. *next_ms is when to call it again. The node that
+ * wrote an expiry removes the key. The others do so only `grace_ms` later, in case that node is down. With GRACE_FOREVER they never do,
+ * and look again every half minute. */
+#define GRACE_FOREVER INT64_MAX
+size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max, int64_t *next_ms);
+/* Removes held keys of about so many bytes, the oldest first, and returns how many. *unconfirmed of them might have been prolonged. */
+size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed);
+/* A shard without other members, as a new one, removes expired keys without a confirmation. Its time may be up to `doubt_ms` ahead, so
+ * what needs no confirmation is removed that much later. */
+void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms);
+bool shard_has_tickets(const struct shard *shard); /* held keys may wait for a confirmation; needs no lock */
+void shard_ask_tickets(struct shard *shard);
+/* No member can have prolonged the keys that were held at the last shard_ask_tickets, and have not changed since. */
+void shard_confirm_tickets(struct shard *shard);
+
+/* ---------------------------------------------------------------- eviction
+ * A shard that takes too much memory drops the bytes of values that other nodes have, and keeps ghosts of them (ghosts.h). To reads such a key
+ * is absent. A write that does not depend on the old value replaces it, as it would replace the value. */
+
+enum evict_by {
+    EVICT_UNUSED, /* keys that were used least often lately first; one that comes back soon after it was evicted counts more (heat.h) */
+    EVICT_RANDOM,
+    EVICT_TTL, /* those that expire first */
+};
+enum evict_how {
+    EVICT_VALUES,   /* values that other nodes have; ghosts stay */
+    EVICT_UNSHARED, /* keys with a write that no other node has. They are deleted, since no node could give them back */
+    EVICT_KEYS,     /* any keys. They are deleted, for all nodes */
+    EVICT_GHOSTS,   /* keys whose values are evicted already, in the same way */
+};
+struct eviction {
+    enum evict_by by;
+    enum evict_how how;
+    bool expiring;  /* only keys that expire */
+    bool all_sizes; /* also keys that take less memory than their ghosts, for tests */
+};
+/* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if nothing is left that may go. */
+size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms);
+/* From now on, the shard remembers which keys are used, for EVICT_UNUSED; or no more. Call it again from time to time, since the
+ * memory for that grows with the number of keys. */
+void shard_watch_use(struct shard *shard, bool on);
+/* `held` says for each replica up to which counter some other member has its writes. A value with a later dot is not evicted. `set` forgets what
+ * was said before. */
+void shard_set_elsewhere(struct shard *shard, const struct vclock *held);
+void shard_add_elsewhere(struct shard *shard, const struct vclock *held);
+
+/* How often the key was used lately, up to 31. -1: the shard does not count that, since it never evicts. */
+int shard_key_uses(struct shard *shard, const struct key *key);
+/* Gives values back to ghosts. It takes only those that are exactly the evicted ones. */
+enum status shard_read_key(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
+
+/* -------------------------------------------------------------- revocations
+ * A revoked key stays absent until a given time: writes that were made before it are removed, however late they arrive (revoked.h). */
+
+/* Deletes the key, and revokes it until then, or longer if it is revoked for longer already. True if the key was visible. */
+bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int64_t now_ms);
+/* Until when the key is revoked. A time that has passed, or INT64_MIN, if it is not. Clients may not write it before then. */
+int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
+/* A shard takes only so many revocations from clients, and fewer for keys that it does not know. */
+enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN };
+enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
+/* True if writes have arrived that may be void, or that need a write of this node for the lifetime of their key (mend.h). Call shard_remove_void then, before a client uses the shard. `sure`: the time is right, so nothing
+ * that has come for a key is valid before the end of its revocation. Else the clocks of the writes decide, as they do after the end. */
+bool shard_has_void(const struct shard *shard);
+void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure);
+
+/* ---------------------------------------------------------------- listening */
+
+/* Learns of each element that is added or written, by a client or by a peer, at keys that hold several: lists, sets, and so on. */
+struct shard_listener {
+    /* `writer` is the replica that wrote it. The shard is locked. */
+    void (*added)(void *arg, uint64_t key_hash, enum key_type type, uint16_t writer);
+    /* A key was removed, or written anew as a whole, or shard_tell_gone was called. */
+    void (*gone)(void *arg, uint64_t key_hash);
+    void *arg;
+};
+/* NULL: nobody listens any more. The listener must stay until then. */
+void shard_listen(struct shard *shard, const struct shard_listener *listener);
+/* Tells the listener that something of the key is gone for which clients wait: a consumer group. */
+void shard_tell_gone(const struct shard *shard, uint64_t key_hash);
+
+/* --------------------------------------------------------------- watching */
+
+/* The state of a key when a client began to watch it, as with WATCH. */
+struct watch {
+    uint64_t state;
+    bool existed, had_expired;
+};
+/* Begins to watch a key, which need not exist. Call shard_unwatch once for each call. Watching takes memory for each key,
+ * and a moment of each write to the shard. */
+void shard_watch(struct shard *shard, struct key_ref ref, int64_t now_ms, struct watch *out);
+void shard_unwatch(struct shard *shard, struct key_ref ref);
+
+/* Learns which keys change, for clients that keep copies of them (CLIENT TRACKING). */
+struct shard_tracker {
+    /* Called when a key changes, while the shard is locked, so it must not wait. The first change after shard_lock is enough. {0}: all keys
+     * of the shard may have changed. An expired key changes when shard_expire_due finds it. */
+    void (*changed)(void *arg, uint32_t shard, struct key_ref key);
+    void *arg;
+};
+/* NULL: nobody needs to know any more. The tracker must stay until then. */
+void shard_track(struct shard *shard, const struct shard_tracker *tracker);
+
+/* Something that has changed at a key, for those who tell clients of each change (notify-keyspace-events). */
+struct shard_change {
+    uint32_t shard;
+    struct key_ref key; /* the name is valid during the call */
+    enum shard_change_kind {
+        CHANGE_ELEMENT, /* an element of the type `type` was written or removed */
+        CHANGE_EXPIRY,  /* the key got another expiry, or none */
+        CHANGE_EXPIRED, /* the key has expired, and is about to be held or removed */
+        CHANGE_BEGINS,  /* the key exists now */
+        CHANGE_ENDS     /* the key exists no longer */
+    } kind;
+    enum key_type type;
+    bool hidden;     /* the observer was told before that the key has expired */
+    bool lives;      /* the element, or an expiry, is there now */
+    int64_t was_due; /* for CHANGE_EXPIRY: when the key would have expired */
+    uint64_t by;     /* the sum of these is 0 if a merge has removed something and put it back */
+};
+struct shard_observer {
+    /* Both are called while the shard is locked, so they must not wait. */
+    void (*changed)(void *arg, const struct shard_change *change);
+    void (*unlocks)(void *arg); /* after changes, right before the lock is released */
+    void *arg;
+};
+/* NULL: nobody needs to know any more. The observer must stay until then. FLUSHALL, and shard_reset, are not told. */
+void shard_observe_changes(struct shard *shard, const struct shard_observer *observer);
+
+#endif

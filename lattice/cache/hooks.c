@@ -1,0 +1,82 @@
+/* Passes the changes that storage and merges tell (storage/hooks.h) on to the features. */
+#include "lattice/cache/state.h"
+#include "lattice/cache/unread.h"
+
+/* Clients wait for entries and items. Parts of consumer groups, and notes, wake none of them. */
+static void tell_listener(const struct shard *shard, const struct handle *handle) {
+    if (kind_of(handle->field_hash) == KIND_GROUP || kind_of(handle->field_hash) == KIND_NOTE) return;
+    const struct sibling *newest = element_newest(handle->element, shard->config.replicas);
+    uint16_t writer = newest ? dot_replica(newest->dot) : handle->element->increments->replica;
+    cache_of(shard)->listener->added(cache_of(shard)->listener->arg, handle->key_hash, type_of_kind(kind_of(handle->field_hash)), writer);
+}
+
+static void expiry_changed(struct shard *shard, const struct handle *handle) {
+    int64_t at_ms = expiry_latest(handle->element);
+    if (at_ms == EXPIRY_NEVER)
+        expiry_note_due(shard, handle->key, handle->key_hash);
+    else if (due_covers(&cache_of(shard)->due, at_ms))
+        expiry_hint(shard, at_ms, handle->key_hash);
+}
+
+static void field_changed(struct shard *shard, const struct handle *handle) {
+    if (cache_of(shard)->listener) tell_listener(shard, handle);
+    if (cache_of(shard)->unread && kind_of(handle->field_hash) == KIND_ENTRY)
+        unread_added(shard, handle->key_hash, field_name(handle->field));
+}
+
+static void element_changed(struct shard *shard, const struct handle *handle, uint64_t hash_by) {
+    if (element_has_dead(handle->element)) forget_later(shard, handle);
+    if (cache_of(shard)->watched && hash_by) watched_changed(shard, handle, hash_by);
+    if (handle->field_hash == KIND_EXPIRY && handle->element->sibling_count)
+        expiry_changed(shard, handle);
+    else if (handle->field && element_live(handle->element))
+        field_changed(shard, handle);
+}
+
+static void key_changed(struct shard *shard, const struct key *key, uint64_t hash, bool was_live, bool has_new_verdict) {
+    bool live = key_live(key);
+    if (cache_of(shard)->watched && live != was_live) watched_lives(shard, key, hash, live);
+    if (has_new_verdict) expiry_note_due(shard, key, hash);
+    if (cache_of(shard)->held.keys.count) held_changed(shard, key, hash);
+    if (!live && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key, hash);
+}
+
+static void removed(struct shard *shard, const struct key *key, uint64_t hash, bool by_delete) {
+    mend_removed(shard, key, hash);
+    if (by_delete) shard_tell_gone(shard, hash);
+}
+
+static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
+    mend_joined(shard, handle);
+    if (until_ms && handle->key && !key_has_expiry(handle->key)) mend_expiry_missed(shard, handle->key_hash, *until_ms);
+}
+
+static void arrived(struct shard *shard, const struct arrival *a) {
+    bool is_note = kind_of(a->field_hash) == KIND_NOTE;
+    bool is_purge = database_has_head(a->key.name) && bytes_equal(a->key.name, bytes_str(PURGES_KEY));
+    for (uint32_t i = 0; is_note && i < a->count; i++) note_arrives(shard, a->values[i].value);
+    for (uint32_t i = 0; is_purge && i < a->count; i++) purges_field_arrives(shard, a->field, a->values[i].value);
+    if (revoked_concerns(&cache_of(shard)->revoked, a->key.name)) revoked_arrives(shard, a->key.name, a->key.hash);
+}
+
+static void arrived_evicted(struct shard *shard, uint64_t hash, const int64_t *at_ms, bool is_new) {
+    if (is_new && at_ms) expiry_hint(shard, *at_ms, hash);
+    if (is_new) held_changed(shard, shard_key_by_hash(shard, hash), hash);
+    if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
+}
+
+static void flushes(struct shard *shard, bool begins) {
+    if (cache_of(shard)->watched) watched_flush(shard, begins);
+}
+
+const struct hooks cache_hooks = {
+    .element_changed = element_changed,
+    .key_changed = key_changed,
+    .expiry_lost = mend_expiry_lost,
+    .removed = removed,
+    .joined = joined,
+    .arrived = arrived,
+    .arrived_evicted = arrived_evicted,
+    .flushes = flushes,
+    .merge_ends = mend_merge_ends,
+};

@@ -1,0 +1,87 @@
+/* The cache floor of a shard: the state of each feature, and what features ask of each other. Hold the shard's lock for every call. */
+#ifndef ANNEAL_LATTICE_CACHE_STATE_H
+#define ANNEAL_LATTICE_CACHE_STATE_H
+
+#include "lattice/cache/due.h"
+#include "lattice/cache/features.h"
+#include "lattice/cache/heat.h"
+#include "lattice/cache/held.h"
+#include "lattice/cache/mend.h"
+#include "lattice/cache/purges.h"
+#include "lattice/cache/revoked.h"
+#include "lattice/replication/state.h"
+
+struct shard_cache {
+    struct shard_replication replication;
+    const struct shard_listener *listener; /* NULL: there is none */
+    struct watched *watched;               /* keys that clients watch, the tracker and the observer; NULL: none of them */
+    struct unread *unread;                 /* what groups of streams have not read; NULL: there are no notes */
+    uint64_t told; /* the tracker was told last of the key with this hash; 0: since the shard was locked, nobody was told of a change */
+    struct due_heap due; /* when keys expire. shard_reset clears this and all that follows */
+    int64_t expired_ms;  /* when shard_expire_due was called last */
+    struct held_keys held;
+    bool has_tickets; /* atomic: see shard_has_tickets */
+    struct doubts doubts;
+    uint64_t marks; /* of the current write: marks.h */
+    struct {
+        uint64_t key_hash, clock;
+    } begun; /* the key that a client began last. The other writes of that command are first ones, too */
+    struct revoked revoked;
+    struct sweep sweep;
+    struct heat heat;
+    bool watches_use;        /* the table of keys has notes for it */
+    struct vclock elsewhere; /* for each replica, up to which counter another member has its writes */
+    struct buf position;     /* of the item of a list that is being written */
+    uint64_t writer;         /* position_writer_id of this node; 0: not computed yet */
+};
+static inline struct shard_cache *cache_of(const struct shard *shard) { return (struct shard_cache *)shard; }
+
+extern const struct hooks cache_hooks;
+
+/* Valid until another key is held or released. */
+static inline struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {
+    const struct sorted *keys = &cache_of(shard)->held.keys;
+    return keys->count ? sorted_with(keys, sorted_find(keys, key_hash), key_hash) : NULL;
+}
+
+static inline bool held_is_hidden(const struct shard *shard, uint64_t key_hash) {
+    const struct held_key *one = held_find(shard, key_hash);
+    return one && one->hidden;
+}
+
+/* ------------------------------------------------- hints.c: when keys expire */
+
+void expiry_hint(struct shard *shard, int64_t at_ms, uint64_t key_hash); /* the key is to be looked at then */
+/* When the key is to be looked at, also if some of it is evicted. `key` and `origin` may be NULL. *origin wrote the expiry that counts. */
+int64_t expiry_due(const struct shard *shard, const struct key *key, uint64_t key_hash, uint16_t *origin);
+void expiry_note_due(struct shard *shard, const struct key *key, uint64_t key_hash);
+void expiry_renew_hints(struct shard *shard); /* from all keys, when the time has come at which the heap was cut */
+
+/* ------------------------------------------------------ note.c: flags, tags, leases */
+
+/* For a key with nothing but notes: when its last lease ends, or 0. */
+int64_t notes_due(const struct key *key);
+/* For a key with nothing but notes: false if a value that they belong to may still arrive. *origin is the replica that removes them first. */
+bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *origin);
+void note_arrives(struct shard *shard, struct bytes text); /* from another node, a disk or a store */
+/* Writes the tags of a visible key again, if it has some. */
+void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms);
+
+/* --------------------------------------------------- watch.c: keys that clients watch */
+
+/* Call these only if `watched` is not NULL. `by`: how the sum of the hashes of the key's elements has changed, or 1 for a write of
+ * this node. */
+void watched_changed(struct shard *shard, const struct handle *handle, uint64_t by);
+void watched_expired(struct shard *shard, const struct key *key, uint64_t key_hash); /* the key is about to be removed */
+void watched_hidden(struct shard *shard, const struct key *key, uint64_t key_hash);  /* the key is about to be held */
+void watched_shown(struct shard *shard, const struct key *key, uint64_t key_hash);   /* a held key is back */
+/* All keys are about to be removed, one by one, and are so when this is called again. */
+void watched_flush(struct shard *shard, bool begins);
+void watched_pause(struct shard *shard, bool pause);                                           /* changes do not count meanwhile */
+void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash, bool lives); /* the key exists now, or no longer */
+uint64_t watched_state(const struct shard *shard, uint64_t key_hash);                          /* of a key that is watched */
+void watched_unlocks(struct shard *shard);
+void watched_reset(struct shard *shard); /* all keys have changed */
+void watched_free(struct shard *shard);
+
+#endif

@@ -1,0 +1,187 @@
+#include "lattice/cache/writes.h"
+
+#include <math.h>
+
+#include "lattice/values/score.h"
+
+void note_use(struct shard *shard, const struct key *key, uint64_t hash) {
+    struct table *table = shard_table(shard, key_name(key));
+    if (table->notes) heat_use(&cache_of(shard)->heat, table, table_note(table, hash, key));
+}
+
+struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct key *key = shard_key_by_ref(shard, ref);
+    if (!key || !key_visible(key, now_ms) || key_is_partial(shard, ref.hash)) return NULL;
+    return held_may_hide(&cache_of(shard)->held, now_ms) && held_is_hidden(shard, ref.hash) ? NULL : key;
+}
+
+struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_peek(shard, ref, now_ms);
+    if (key) key_used(shard, key, ref.hash);
+    return key;
+}
+
+static bool may_be_tagged_collection(const struct shard *shard, const struct key *key, uint64_t hash) {
+    return shard_may_be_purged(shard, hash) || (key && key_has_notes(key) && !(key_live(key) && key_type(shard, key) == KEY_STRING));
+}
+
+void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+    if (cache_of(shard)->sweep.has_tags && may_be_tagged_collection(shard, key, hash)) cache_of(shard)->sweep.untagged = true;
+    bool was_live = key && key_live(key), unseen = key && cache_of(shard)->watched && !key_visible(key, now_ms);
+    uint64_t n = next_dot(shard, now_ms);
+    if (unseen && was_live) watched_expired(shard, key, hash);
+    if (unseen) watched_pause(shard, true); /* only leftovers are removed */
+    key_drop_all(shard, key, hash, clear_element, see_and_remove, &shard);
+    log_mutation(shard, n, hash, KIND_KEY, (struct bytes){0});
+    if (unseen) watched_pause(shard, false);
+    if (key) key_settle(shard, key, hash, was_live);
+    shard_tell_gone(shard, hash);
+}
+
+#define ORPHAN_MS 5000
+
+/* The writes of a new orphan may be valid: their expiry may only be late. A client's write joins them, as if they had come after it. */
+static bool awaits_expiry(const struct shard *shard, const struct key *key, int64_t now_ms) {
+    const struct held_key *held = key_verdict(key) == VERDICT_ORPHAN ? held_find(shard, key_hash(shard, key)) : NULL;
+    return key_verdict(key) == VERDICT_ORPHAN && (!held || now_ms - held->since_ms < ORPHAN_MS);
+}
+
+/* Returns the key for a write; NULL if it does not exist. If it has expired, has leftovers or is evicted, it is cleared first. Dead
+ * increments may remain. */
+struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_key_by_ref(shard, ref);
+    int64_t at_ms = key && key_live(key) ? key_expiry(key) : INT64_MIN;
+    if (held_may_hide(&cache_of(shard)->held, now_ms) && held_is_hidden(shard, ref.hash)) at_ms = INT64_MIN;
+    bool stays = !key || at_ms > now_ms || !key_has_leftovers(key) || awaits_expiry(shard, key, now_ms);
+    stays = stays && !key_lacks_values(shard, key, ref.hash);
+    choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
+    if (stays) return key;
+    key_clear_all(shard, key, ref.hash, now_ms);
+    return shard_key_by_ref(shard, ref);
+}
+
+/* Returns the score of a member as clients see it, 0 if it has none, and NAN if it does not exist. NAN differs from every score. */
+static double shown(const struct shard *shard, const struct handle *handle) {
+    if (!element_live(handle->element)) return NAN;
+    return kind_of(handle->field_hash) == KIND_SCORED ? score_of(handle->element, shard->config.replicas) : 0;
+}
+
+/* A write that adds a member again, or does not change its score, takes a new dot, so that a concurrent removal does not win. Clients that
+ * watch the key need not know. So changes of members are not noted between these two calls, but at the end, if there is a difference. All
+ * other writes are noted, whatever they write. Call both only if clients watch keys of the shard. */
+static bool may_repeat(const struct handle *handle) {
+    enum kind kind = kind_of(handle->field_hash);
+    return kind == KIND_MEMBER || kind == KIND_SCORED;
+}
+struct seen {
+    double score;
+    enum key_type type; /* of a key with two types, the one that was written last is shown */
+};
+static struct seen what_is_seen(const struct shard *shard, const struct handle *handle) {
+    return (struct seen){shown(shard, handle), handle->key ? key_type(shard, handle->key) : KEY_NONE};
+}
+static struct seen begin_watched(struct shard *shard, const struct handle *handle) {
+    if (!may_repeat(handle)) return (struct seen){0};
+    watched_pause(shard, true);
+    return what_is_seen(shard, handle);
+}
+static void end_watched(struct shard *shard, const struct handle *handle, struct seen before) {
+    if (may_repeat(handle)) {
+        watched_pause(shard, false);
+        struct seen now = what_is_seen(shard, handle);
+        if (now.score == before.score && now.type == before.type) return;
+    }
+    watched_changed(shard, handle, 1);
+}
+
+/* Replaces all siblings of the element by one, and resets its increments. With a patch, `value` is the old value of a packed key, and is changed where
+ * it lies. */
+static void write_dotted(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field,
+                         struct bytes value, const struct patch *patch, uint64_t n, uint64_t clock) {
+    struct handle handle;
+    handle_make(shard, ref, key, field_hash, field, &handle);
+    bool was_live = handle.key && key_live(handle.key);
+    struct seen before = {0};
+    if (cache_of(shard)->watched) before = begin_watched(shard, &handle);
+    clear_element(shard, &handle, NULL);
+    if (patch) memcpy((uint8_t *)(uintptr_t)value.data + patch->at, patch->bytes.data, patch->bytes.len);
+    handle_begin_change(shard, &handle);
+    handle_add(shard, &handle, dot_make(self_of(shard), n), clock, value);
+    handle_end_change(shard, &handle);
+    log_mutation(shard, n, ref.hash, field_hash, field);
+    if (cache_of(shard)->watched) end_watched(shard, &handle, before);
+    handle_settle(shard, &handle, was_live);
+}
+
+void write_patched(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
+                   const struct patch *patch, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    write_dotted(shard, ref, key, field_hash, field, value, patch, n, marked_clock(shard, ref.hash));
+}
+
+/* key_for_write, but the leases of other nodes stay. Else two nodes could end each other's leases for ever. */
+static struct key *key_for_lease(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct key *key = shard_key_by_ref(shard, ref);
+    return key && key_is_only_note(key) && !key_lacks_values(shard, key, ref.hash) ? key : key_for_write(shard, ref, now_ms);
+}
+
+/* Notes of other nodes about the same value stay. Otherwise a third node could hear of the new note before it hears of the value, and delete
+ * the key: then the value would arrive there without the flags that its writer gave it. */
+void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes text, uint64_t clock,
+                int64_t now_ms) {
+    bool was_live = key != NULL;
+    if (!was_live) key = key_for_lease(shard, ref, now_ms);
+    uint64_t hash = shard_field_hash(shard, KIND_NOTE, name), n = next_dot(shard, now_ms);
+    struct handle handle;
+    handle_make(shard, ref, key, hash, name, &handle);
+    handle_begin_change(shard, &handle);
+    handle_drop_if(shard, &handle, dot_is_own, shard);
+    handle_add(shard, &handle, dot_make(self_of(shard), n), clock, text);
+    handle_end_change(shard, &handle);
+    log_mutation(shard, n, ref.hash, hash, name);
+    handle_settle(shard, &handle, was_live);
+}
+
+void write_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock) {
+    uint64_t text = htobe64((uint64_t)at_ms);
+    write_dotted(shard, ref, key, KIND_EXPIRY, (struct bytes){0}, bytes_of(&text, EXPIRY_BYTES), NULL, n, clock);
+}
+
+void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    write_expiry(shard, ref, shard_key_by_ref(shard, ref), at_ms, n, shard->clock);
+}
+
+/* For a visible key. */
+void give_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    write_expiry(shard, ref, key, at_ms, n, lifetime_expiry_clock(shard, key));
+}
+
+void write_increase(struct shard *shard, struct key_ref ref, enum kind kind, struct bytes field, __int128 by, int64_t now_ms) {
+    struct key *key = key_for_write(shard, ref, now_ms);
+    uint64_t n = next_dot(shard, now_ms), hash = shard_field_hash(shard, kind, field);
+    struct handle handle;
+    handle_make(shard, ref, key, hash, field, &handle);
+    bool was_live = handle.key && key_live(handle.key);
+    struct seen before = {0};
+    if (cache_of(shard)->watched) before = begin_watched(shard, &handle);
+    handle_begin_change(shard, &handle);
+    handle_increase(shard, &handle, n, marked_clock(shard, ref.hash), by);
+    handle_end_change(shard, &handle);
+    log_mutation(shard, n, ref.hash, hash, field);
+    if (cache_of(shard)->watched) end_watched(shard, &handle, before);
+    handle_settle(shard, &handle, was_live);
+}
+
+bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct key *key = shard_key_by_ref(shard, ref);
+    int64_t expiry;
+    bool evicted = key_lacks_values(shard, key, ref.hash);
+    if (!key && !evicted) return false;
+    bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
+    if (visible || evicted || key_has_leftovers(key)) key_clear_all(shard, key, ref.hash, now_ms);
+    return visible;
+}

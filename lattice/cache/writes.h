@@ -1,0 +1,58 @@
+/* Finds and writes elements as the features demand, for clients and for the features themselves.
+ *
+ * An invisible key may still have leftovers: an expiry that a concurrent DEL did not remove, or a value that has expired.
+ * The next write to the key removes them first. At level 2, each write of a value gets marks (marks.h) by what it finds. */
+#ifndef ANNEAL_LATTICE_CACHE_WRITES_H
+#define ANNEAL_LATTICE_CACHE_WRITES_H
+
+#include "lattice/cache/state.h"
+
+static inline bool has_marks(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED) >= LEVEL_LIFETIMES; }
+
+/* Chooses the marks for a write to a key that ends at `at_ms`. */
+static inline void choose_marks(struct shard *shard, int64_t at_ms, int64_t now_ms) {
+    cache_of(shard)->marks = !has_marks(shard) || at_ms == EXPIRY_NEVER ? 0 : at_ms > now_ms ? MARK_TIMED : MARK_FIRST;
+}
+
+/* Call it after next_dot. All writes of the command that begins a key are first ones, so that they have equal clocks. */
+static inline uint64_t marked_clock(struct shard *shard, uint64_t key_hash) {
+    if (cache_of(shard)->marks == MARK_FIRST)
+        cache_of(shard)->begun.key_hash = key_hash, cache_of(shard)->begun.clock = shard->clock;
+    else if (!cache_of(shard)->marks && cache_of(shard)->begun.clock == shard->clock && cache_of(shard)->begun.key_hash == key_hash)
+        cache_of(shard)->marks = MARK_FIRST;
+    return shard->clock | cache_of(shard)->marks;
+}
+
+void note_use(struct shard *shard, const struct key *key, uint64_t hash);
+static inline void key_used(struct shard *shard, const struct key *key, uint64_t hash) {
+    if (cache_of(shard)->watches_use) note_use(shard, key, hash);
+}
+
+/* One write that removes everything that this node has seen of the key, also what is evicted. `key` is NULL if nothing else is here. The key may
+ * be freed. */
+void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
+static inline void key_clear(struct shard *shard, struct key *key, int64_t now_ms) {
+    key_clear_all(shard, key, key_hash(shard, key), now_ms);
+}
+
+struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_t now_ms);
+
+struct patch {
+    size_t at;
+    struct bytes bytes;
+};
+void write_patched(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field, struct bytes value,
+                   const struct patch *patch, int64_t now_ms);
+static inline void write_element(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field,
+                                 struct bytes value, int64_t now_ms) {
+    write_patched(shard, ref, key, field_hash, field, value, NULL, now_ms);
+}
+void write_increase(struct shard *shard, struct key_ref ref, enum kind kind, struct bytes field, __int128 by, int64_t now_ms);
+void write_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, uint64_t n, uint64_t clock);
+void give_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, int64_t now_ms);
+void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms); /* also if the key does not exist */
+/* Writes a note with the clock of the value that it belongs to: see note.c. `key` is NULL if clients do not see it. */
+void write_note(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes text, uint64_t clock,
+                int64_t now_ms);
+
+#endif

@@ -1,0 +1,58 @@
+/* FLUSHALL and FLUSHDB. */
+#include "lattice/cache/writes.h"
+#include "lattice/shard.h"
+
+/* FLUSHALL is one write that carries this shard's context, and so removes all siblings. Increments need floors, which only
+ * a DEL of their key carries. So keys with increments are deleted first, one by one. */
+void shard_flush(struct shard *shard, int64_t now_ms) {
+    size_t count;
+    struct key **keys = keys_list(shard, &count);
+    struct flush *flush = mem_zero(1, sizeof *flush);
+    struct buf revocations = {0};
+    revoked_copy(shard, &revocations);
+    if (cache_of(shard)->watched) watched_flush(shard, true);
+    for (size_t i = 0; i < count; i++)
+        if (key_has_increments(keys[i])) { /* also dead ones: a member may not know of their reset yet */
+            key_clear(shard, keys[i], now_ms);
+            keys[i] = NULL;
+            shard->paths.flush_resets++;
+        }
+    uint64_t n = next_dot(shard, now_ms);
+    while (count--) {
+        if (!keys[count]) continue;
+        bool was_live = key_live(keys[count]);
+        uint64_t hash = key_hash(shard, keys[count]);
+        key_each_live(shard, keys[count], clear_element, NULL);
+        key_settle(shard, keys[count], hash, was_live);
+    }
+    mem_free(keys);
+    shard_drop_evicted(shard);
+    if (cache_of(shard)->watched) watched_flush(shard, false);
+    context_copy(&flush->seen, &shard->context);
+    shard_log_add(shard, &(struct record){.dot = dot_make(self_of(shard), n), .field_hash = KIND_FLUSH, .flush = flush});
+    revoked_write(shard, &revocations, now_ms);
+    purges_flushed(shard, now_ms);
+}
+
+/* A shard has one context for all databases, and so it cannot tell which writes of the context were to this one. But if it holds no key of
+ * another database, not even a hidden one, the writes to these are all dead, and one flush does. (It writes revocations again.) Otherwise each key is deleted. */
+void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms) {
+    const struct base *base = database ? base_find(shard, database) : NULL;
+    const struct table *table = base ? &base->keys : &shard->keys;
+    if (database && (!base || !table->count)) return;
+    bool evicted = !shard_is_whole(shard); /* of database 0 */
+    if (table->count + revoked_keys(shard) == shard_key_total(shard) && (!database || !evicted)) {
+        shard_flush(shard, now_ms);
+        return;
+    }
+    struct key **keys = mem_alloc((table->count + 1) * sizeof(void *)), *key;
+    size_t count = 0, at = 0;
+    while ((key = table_next(table, &at))) keys[count++] = key;
+    if (cache_of(shard)->watched) watched_flush(shard, true);
+    while (count--)
+        if (key_live(keys[count]) || key_has_leftovers(keys[count])) key_clear(shard, keys[count], now_ms);
+    for (uint64_t hash; !database && shard_evicted_keys(shard, 0, &hash, 1);) key_clear_all(shard, NULL, hash, now_ms);
+    if (cache_of(shard)->watched) watched_flush(shard, false);
+    mem_free(keys);
+    shard->paths.databases_deleted++;
+}

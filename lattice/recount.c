@@ -1,0 +1,28 @@
+#include "lattice/recount.h"
+
+#include "lattice/cache/state.h"
+
+static const char *check_hidden(const struct shard *shard) {
+    uint64_t count = 0;
+    const struct key *key;
+    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) {
+        if (!held_is_hidden(shard, key_hash(shard, key))) continue;
+        if (!key_live(key) || key_expiry(key) > cache_of(shard)->held.latest_ms) return "a key is hidden that has not expired";
+        count++;
+    }
+    return count == shard->hidden.keys ? NULL : "the count of hidden keys";
+}
+
+static const char *check_log(const struct shard *shard) {
+    struct record record;
+    size_t count = 0;
+    for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record); count++)
+        if (!context_has(&shard->context, record.dot)) return "the log names what the context lacks";
+    return count == replication_of(shard)->log.count ? NULL : "the count of records";
+}
+
+const char *shard_recount(struct shard *shard, struct shard_facts *facts) {
+    const char *wrong = keys_recount(shard, facts);
+    if (!wrong) wrong = check_hidden(shard);
+    return wrong ? wrong : check_log(shard);
+}

@@ -1,0 +1,81 @@
+/* The part of shard.h that replication provides: deltas, pulls and their answers. shard.h has the rules for all calls. */
+#ifndef ANNEAL_LATTICE_REPLICATION_EXCHANGE_H
+#define ANNEAL_LATTICE_REPLICATION_EXCHANGE_H
+
+#include "lattice/storage/keys.h"
+#include "lattice/values/wire.h"
+
+/* A command that writes several elements gives all of them one clock, so that it wins or loses against a concurrent command
+ * as a whole. shard_tick returns a clock that is later than all writes in this shard. All writes have the clock that is
+ * given to shard_write_at, until shard_unlock. */
+uint64_t shard_tick(struct shard *shard, int64_t now_ms);
+void shard_write_at(struct shard *shard, uint64_t clock);
+
+uint64_t shard_log_bytes(const struct shard *shard); /* the part of shard_mem_bytes that is the log */
+/* Appends what is here of a key, for a node on which it is evicted. */
+void shard_write_key(struct shard *shard, struct wire_writer *writer, uint64_t key_hash);
+
+/* Appends a delta of all own writes after `after`. *upto becomes the counter of the last one. A delta always ends at the
+ * newest write. It has the elements as they are now; if it ended earlier, the receiver would get values of later writes,
+ * and could not tell later that they were removed.
+ * STATUS_ERR_NOT_FOUND: there are no such writes. STATUS_ERR_GAP: the log no longer has all of them. STATUS_ERR_TOO_LARGE:
+ * the delta is longer than the writer's limit; discard what was appended. The peers, the disk log and the object store use
+ * feed.h. */
+enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, uint64_t after, uint64_t *upto) MUST_CHECK;
+/* Applies a delta, or changes nothing. STATUS_ERR_GAP: earlier writes are missing here, so pull them. STATUS_ERR_MALFORMED:
+ * it is not a valid delta. */
+enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, int64_t now_ms) MUST_CHECK;
+
+/* A list of cells, as bits, and into how many parts (1 << bits) each of them is divided. */
+struct shard_refinement {
+    uint8_t bits;
+    uint8_t cells[SHARD_CELLS_BYTES];
+};
+
+/* The writes that a node has of a shard. It sends this with a pull, so that the other node can tell what is missing. If the logs do
+ * not reach back far enough, cells say which parts of the hash space differ. Only `context.applied` and the cells are sent.
+ * The asker keeps the whole summary until the answer is here. */
+struct shard_summary {
+    struct context context;
+    bool has_cells;
+    uint64_t cells[SHARD_CELLS];        /* sums of the elements' hashes; only the high 32 bits are sent if there are `fine` ones */
+    struct shard_refinement refinement; /* the cells that `fine` has; 0 bits: none */
+    uint32_t *fine;                     /* owned: the low 32 bits of each part's sum, cell by cell */
+};
+void shard_summarise(const struct shard *shard, bool cells, struct shard_summary *out);
+/* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */
+void shard_summarise_finely(struct shard *shard, const struct shard_refinement *refinement, struct shard_summary *out);
+void shard_summary_fini(struct shard_summary *summary);
+void shard_write_summary(struct wire_writer *writer, const struct shard_summary *summary);
+/* False if it is malformed. Then the reader is `bad`, and `out` needs no fini. */
+bool shard_read_summary(struct wire_reader *reader, struct shard_summary *out);
+
+/* True if the asker should pull again with the finer cells in `out`: its answer would be much shorter. The sender may also
+ * answer as it is. Do not release the lock between this call and the answer. */
+bool shard_wants_finer(struct shard *shard, const struct shard_summary *asker, struct shard_refinement *out);
+void shard_write_refinement(struct wire_writer *writer, const struct shard_refinement *refinement);
+bool shard_read_refinement(struct wire_reader *reader, struct shard_refinement *out);
+
+/* Appends the answer to a pull: all writes that the asker lacks, by any replica.
+ * STATUS_ERR_GAP: the log does not reach back far enough. The asker has to send its cells. */
+enum status shard_write_answer(struct shard *shard, struct wire_writer *writer, const struct shard_summary *asker) MUST_CHECK;
+/* Applies an answer, or changes nothing. `asked` is the summary that this node sent; empty when an image is read from a
+ * disk or an object store.
+ * STATUS_ERR_STALE: the sender still has increments whose reset all members had applied and have forgotten. It must start
+ * over with the others' data. This is not checked for images. */
+enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
+                              int64_t now_ms) MUST_CHECK;
+
+/* Writes the next piece of an answer that is too long for one message. A piece has about bytes_max bytes, or one large
+ * value. *rest is empty before the first piece. Each call stores there what the next call needs. If *rest is empty
+ * afterwards, this was the last piece: read it with shard_read_last_piece, all others with shard_read_piece. `asker`
+ * matters for the first piece only. After any error, begin anew. STATUS_ERR_GAP: as in shard_write_answer, or too much was
+ * written since the first piece. */
+enum status shard_write_piece(struct shard *shard, struct wire_writer *writer, const struct shard_summary *asker, struct buf *rest,
+                              size_t bytes_max) MUST_CHECK;
+/* Applies the last piece together with those in `gathered`, as one answer. Afterwards `gathered` can only be freed. NULL:
+ * the last piece is the only one. */
+enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
+                                  struct shard *gathered, int64_t now_ms) MUST_CHECK;
+
+#endif

@@ -1,0 +1,92 @@
+/* Writes of this node, and the log.
+ *
+ * A write takes the next dot, removes every dot of its element that this node has seen, adds its own, and appends a record
+ * to the log. The record lists the removed dots of other replicas. Those of this node are left out: its newer write implies
+ * that they are gone. The shard stays locked for all of this. */
+#include <assert.h>
+
+#include "core/hlc.h"
+#include "lattice/replication/state.h"
+
+uint64_t shard_tick(struct shard *shard, int64_t now_ms) {
+    shard_assert_held(shard);
+    return hlc_tick(&shard->clock, now_ms);
+}
+
+void shard_write_at(struct shard *shard, uint64_t clock) {
+    shard_assert_held(shard);
+    assert(clock >= shard->clock);
+    shard->clock = clock;
+    replication_of(shard)->clock_held = true;
+}
+
+uint64_t next_dot(struct shard *shard, int64_t now_ms) {
+    shard_assert_held(shard);
+    uint64_t n = vclock_get(&shard->context.applied, self_of(shard)) + 1;
+    context_apply(&shard->context, self_of(shard), n);
+    if (!replication_of(shard)->clock_held) hlc_tick(&shard->clock, now_ms);
+    if (replication_of(shard)->removed) replication_of(shard)->removed->count = 0;
+    return n;
+}
+
+bool see_and_remove(struct dot dot, const void *arg) {
+    struct shard *shard = *(struct shard *const *)arg;
+    if (dot_replica(dot) == self_of(shard)) return true;
+    uint32_t count = replication_of(shard)->removed ? replication_of(shard)->removed->count : 0;
+    if (!replication_of(shard)->removed || count == replication_of(shard)->removed_cap) {
+        replication_of(shard)->removed_cap = replication_of(shard)->removed_cap ? replication_of(shard)->removed_cap * 2 : 8;
+        replication_of(shard)->removed =
+            mem_realloc(replication_of(shard)->removed,
+                        sizeof *replication_of(shard)->removed + replication_of(shard)->removed_cap * sizeof(struct dot));
+    }
+    replication_of(shard)->removed->dot[count] = dot;
+    replication_of(shard)->removed->count = count + 1;
+    return true;
+}
+
+bool dot_is_own(struct dot dot, const void *shard) { return dot_replica(dot) == self_of(shard); }
+
+/* Removes all siblings of the element, and resets its increments. An element that is dead already is left alone. While a
+ * member is down there may be many of them, and resetting them again would only delay when they are forgotten. */
+void clear_element(struct shard *shard, struct handle *handle, void *arg) {
+    (void)arg;
+    if (!element_live(handle->element)) return;
+    handle_begin_change(shard, handle);
+    handle_drop_if(shard, handle, see_and_remove, &shard);
+    handle_reset_increments(handle);
+    handle_end_change(shard, handle);
+}
+
+void remove_element(struct shard *shard, struct handle *handle, struct bytes name, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms);
+    clear_element(shard, handle, NULL);
+    log_mutation(shard, n, handle->key_hash, handle->field_hash, name);
+}
+
+/* --------------------------------------------------------------------- log */
+
+#define LOG_SHARE                                                                                                                          \
+    128u /* a large shard takes long to send, and the log must reach back to when that began. So the log may always take this part of the shard's size */
+
+static bool log_is_long(const struct shard *shard) {
+    return replication_of(shard)->log.bytes > shard->config.log_bytes_max &&
+           replication_of(shard)->log.bytes > shard->account.bytes / LOG_SHARE;
+}
+
+void shard_log_drop(struct shard *shard) {
+    struct record oldest;
+    if (!records_pop(&replication_of(shard)->log, &oldest)) return;
+    vclock_raise(&replication_of(shard)->forgotten, dot_replica(oldest.dot), dot_counter(oldest.dot));
+    if (!oldest.flush) return;
+    context_fini(&oldest.flush->seen);
+    mem_free(oldest.flush);
+}
+
+void shard_log_add(struct shard *shard, const struct record *record) {
+    records_add(&replication_of(shard)->log, record, shard->config.self);
+    for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
+}
+
+uint64_t shard_log_bytes(const struct shard *shard) {
+    return replication_of(shard)->log.bytes + replication_of(shard)->feed.delta.bytes.len;
+}

@@ -1,0 +1,77 @@
+/* The replication floor of a shard: its log, and how a write gets into it. Hold the shard's lock for every call. */
+#ifndef ANNEAL_LATTICE_REPLICATION_STATE_H
+#define ANNEAL_LATTICE_REPLICATION_STATE_H
+
+#include "lattice/replication/feed.h"
+#include "lattice/replication/records.h"
+#include "lattice/storage/remove.h"
+
+/* The dots of other replicas that the current write removes. They go into its log record. */
+struct dots {
+    uint32_t count;
+    struct dot dot[];
+};
+
+/* A list of elements, by their names' hashes. Elements may repeat. */
+struct element_names {
+    struct element_name *names;
+    size_t count, cap;
+};
+
+/* The readers of this node's own writes: see feed.h. */
+struct feed {
+    struct feed_place {
+        uint64_t position;
+        bool holds; /* the log keeps own records after `position` */
+        bool reads; /* the reader has read before, and will read again from `position` on */
+    } readers[FEED_READERS];
+    struct wire_part delta; /* the writes (after, upto], encoded, for the next reader at `after`; may be empty */
+    uint64_t after, upto;
+};
+
+struct shard_replication {
+    struct shard shard;
+    struct feed feed;
+    struct records log;      /* shard_reset clears this and all that follows */
+    struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
+    /* Elements with dead increments, which are forgotten once all members have applied their resets. `dead_waiting`: they
+     * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. */
+    struct element_names dead_recent, dead_waiting;
+    struct vclock dead_waiting_at;
+    bool clock_held;      /* all writes get the shard's clock until the lock is released: see shard_write_at */
+    struct dots *removed; /* used by the current write */
+    uint32_t removed_cap;
+};
+static inline struct shard_replication *replication_of(const struct shard *shard) { return (struct shard_replication *)shard; }
+
+/* ------------------------------------------------ own.c: writes of this node */
+
+uint64_t next_dot(struct shard *shard, int64_t now_ms); /* begins a write */
+bool see_and_remove(struct dot dot, const void *arg);   /* true; notes the dot for the log. arg points to a pointer to the shard */
+bool dot_is_own(struct dot dot, const void *shard);
+void clear_element(struct shard *shard, struct handle *handle, void *arg);
+void remove_element(struct shard *shard, struct handle *handle, struct bytes name,
+                    int64_t now_ms); /* a whole write; settle the key afterwards */
+void shard_log_add(struct shard *shard, const struct record *record);
+void shard_log_drop(struct shard *shard); /* the oldest record */
+
+/* Ends a write. */
+static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_hash, uint64_t field_hash, struct bytes field) {
+    struct record record = {.dot = dot_make(self_of(shard), n), .key_hash = key_hash, .field_hash = field_hash, .name = field};
+    if (replication_of(shard)->removed) {
+        record.removed = replication_of(shard)->removed->dot;
+        record.removed_count = replication_of(shard)->removed->count;
+    }
+    shard_log_add(shard, &record);
+}
+
+/* --------------------------------------------- conflicts.c, feed.c, forget.c */
+
+/* A merge has left several values in the element. Needs a handle from handle_make. */
+void conflict_met(const struct shard *shard, const struct handle *handle);
+uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader needs the log's own records */
+void feed_reset(struct shard *shard);                 /* all readers begin anew; the log still keeps records for those that asked for it */
+void forget_later(struct shard *shard, const struct handle *handle);  /* the element has dead increments */
+void forget_stable(struct shard *shard, const struct vclock *stable); /* see shard_stable */
+
+#endif

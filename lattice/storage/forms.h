@@ -1,0 +1,146 @@
+/* The forms of keys and fields. Only this folder may name them (test/layers.sh). */
+#ifndef ANNEAL_LATTICE_STORAGE_FORMS_H
+#define ANNEAL_LATTICE_STORAGE_FORMS_H
+
+#include "lattice/storage/keys.h"
+#include "lattice/storage/lifetime.h"
+#include "lattice/storage/runs.h"
+#include "lattice/storage/small.h"
+
+/* Keys and fields are stored in one of three forms. The first byte says which (form_of).
+ *
+ *   packed   one allocation: name, value, expiry. The usual form of a string, and of a field (packed.h)
+ *   small    one allocation for a hash, set or sorted set with few short elements (small.h)
+ *   loose    the structs below, with separate allocations. Takes everything, such as concurrent writes
+ *
+ * Most elements of lists and streams are no fields of their own, but in runs (runs.h).
+ *
+ * So a `struct key *` or `struct field *` may point to packed bytes: check form_of before you read members. */
+struct field {
+    uint8_t form;
+    uint32_t name_len;
+    uint64_t hash; /* the low bits are the kind */
+    struct element element;
+    uint8_t name[];
+};
+
+struct key {
+    uint8_t form;
+    bool lighter;     /* since the last check an element was removed or got smaller, so the key may fit into a small collection again */
+    uint16_t verdict; /* which expiry counts: lifetime.h */
+    uint32_t name_len;
+    uint64_t hash;
+    struct element string;
+    struct element expiry; /* siblings with EXPIRY_BYTES each */
+    struct part *parts;    /* one for each kind of element, sorted by kind; usually one */
+    uint8_t name[];
+};
+
+/* The elements of one type at a key: all fields of a hash, all members of a set. */
+struct part {
+    struct part *next;
+    enum kind kind;
+    uint32_t live;         /* elements that clients see */
+    uint32_t timed;        /* of these, the ones that were written under an expiry: element_is_timed */
+    struct table elements; /* without those in runs */
+    struct ranked order[]; /* one if the type has an order: its live elements, sorted; else none */
+};
+
+/* To find fields with table_find: arg is a struct bytes, or a struct hash_ref. */
+struct hash_ref {
+    const struct shard *shard;
+    uint64_t hash;
+};
+bool field_is_named(void *item, const void *arg);
+bool field_has_hash(void *item, const void *arg);
+
+size_t part_size(enum kind kind);
+/* True if clients see something of the part. A key with nothing but a note does not exist. */
+static inline bool part_live(const struct part *part) { return part->live && part->kind != KIND_NOTE; }
+bool part_is_empty(const struct part *part);
+/* The key's elements of this kind; NULL if there are none. */
+static inline struct part *key_part(const struct key *key, enum kind kind) {
+    struct part *part = form_of(key) == FORM_LOOSE ? key->parts : NULL;
+    while (part && part->kind != kind) part = part->next;
+    return part;
+}
+struct field *small_by_hash(const struct shard *shard, const struct key *small, uint64_t field_hash);
+const struct table *key_fields(const struct key *key, enum kind kind); /* an empty table if there are none */
+struct part *part_make(struct shard *shard, struct key *key, enum kind kind);
+void part_free(struct shard *shard, struct key *key, struct part *part);
+void parts_free(struct shard *shard, struct key *key); /* with their fields */
+
+/* The number by which the elements of a kind are sorted. Without `by` it is 0 for all, so their names decide. */
+struct order_key {
+    double (*by)(const struct element *e, const struct replicas *replicas);
+    const struct replicas *replicas;
+};
+struct order_key order_key(const struct shard *shard, enum kind kind);
+double order_number(const struct order_key *key, const struct element *e);
+/* The elements of a small collection in their order. The array is valid until this thread calls the function again. */
+const struct ranked *small_order(const void *small);
+uint64_t order_rank(const struct shard *shard, enum kind kind, const struct ranked *order, const struct element *e, struct bytes name);
+uint64_t part_rank(const struct shard *shard, const struct part *part, const struct field *field);
+void part_leave_order(struct shard *shard, struct part *part, const struct field *field);
+void part_join_order(struct shard *shard, struct part *part, struct field *field);
+
+/* Converts a key or a field to the loose form, because an element no longer fits into its present one. `old` may be NULL. */
+struct key *key_loosen(struct shard *shard, struct key *old, struct key_ref ref);
+struct field *field_loosen(struct shard *shard, struct table *table, struct field *old, uint64_t hash, struct bytes name);
+/* Call one of these after the last change. They free what is empty, store what got smaller in a smaller form, and update
+ * the shard's count of keys. field_settle looks at one field, key_shape at the key without its fields, key_settle at the
+ * key and all of its fields. */
+void field_settle(struct shard *shard, struct key *key, struct field *field, uint64_t hash);
+void key_shape(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
+void field_free(struct shard *shard, struct field *field);
+void key_free(struct shard *shard, struct key *key);
+
+/* ----------------------------------- questions that the floors above may ask */
+
+/* Returns the element of a field or key, whatever its form. In a small collection it has no dot and no clock; a handle
+ * shows them. */
+static inline const struct element *field_element(const struct field *field, struct view *view) {
+    const struct in_run *in = (const struct in_run *)field;
+    if (form_of(field) == FORM_LOOSE) return &field->element;
+    if (is_in_run(field)) return run_view(in->run, in->place, view);
+    return is_small(field) ? small_view(NULL, field, view) : packed_view(field, view);
+}
+static inline const struct element *key_string_element(const struct key *key, struct view *view) {
+    static const struct element nothing;
+    if (form_of(key) == FORM_LOOSE) return &key->string;
+    return is_small(key) ? &nothing : packed_view(key, view);
+}
+static inline const struct element *key_expiry_element(const struct key *key, struct view *view) {
+    return form_of(key) == FORM_LOOSE ? &key->expiry : packed_view_expiry(key, view);
+}
+static inline bool field_live(const struct field *field) {
+    const struct in_run *in = (const struct in_run *)field;
+    if (form_of(field) == FORM_LOOSE) return element_live(&field->element);
+    if (is_in_run(field)) return run_has(in->run, in->place);
+    return is_small(field) ? small_live(field) : packed_live(field);
+}
+static inline bool key_has_expiry(const struct key *key) {
+    return form_of(key) == FORM_LOOSE ? key->expiry.sibling_count > 0 : form_of(key) & FORM_EXPIRY;
+}
+static inline uint16_t key_verdict(const struct key *key) { return form_of(key) == FORM_LOOSE ? key->verdict : VERDICT_LATEST; }
+/* False: the key has at most one expiry, and no room for a verdict. */
+static inline bool key_keeps_verdict(const struct key *key) { return form_of(key) == FORM_LOOSE; }
+static inline bool key_has_leftovers(const struct key *key) {
+    if (form_of(key) != FORM_LOOSE) return form_of(key) & (FORM_WRITE | FORM_COUNT | FORM_EXPIRY);
+    return key->expiry.sibling_count || key->string.sibling_count || key->parts;
+}
+static inline bool key_has_fields(const struct key *key) {
+    return form_of(key) == FORM_LOOSE ? key->parts != NULL : is_small(key);
+} /* notes count */
+/* True if the key has nothing but a string and an expiry, and neither has concurrent writes. False: it may have more. */
+static inline bool key_is_plain(const struct key *key) { return form_of(key) & FORM_PACKED; }
+/* True if key_string returns the stored bytes themselves, and a write of the same length leaves them where they are. */
+static inline bool key_is_patchable(const struct key *key) { return (form_of(key) & (FORM_PACKED | FORM_COUNTED)) == FORM_PACKED; }
+/* True if handle_find may take long without this name, so the log should keep it. */
+static inline bool is_found_by_name(enum kind kind, struct bytes name) { return run_takes(name, 0) && kind_has_runs(kind); }
+static inline bool key_has_notes(const struct key *key) { return key_part(key, KIND_NOTE); }
+static inline struct part_walk key_notes(const struct key *key) {
+    return (struct part_walk){.part = key_part(key, KIND_NOTE)};
+} /* it has some */
+
+#endif

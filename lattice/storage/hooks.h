@@ -1,0 +1,43 @@
+/* The one way up: storage and merges tell of their changes here, and know nothing of the features that listen (cache/hooks.c).
+ *
+ * A hook runs in the middle of a change, with the shard locked. It may read keys and take notes, but must not write. */
+#ifndef ANNEAL_LATTICE_STORAGE_HOOKS_H
+#define ANNEAL_LATTICE_STORAGE_HOOKS_H
+
+#include "lattice/storage/keys.h"
+
+struct handle;
+
+struct payload {
+    struct dot dot;
+    uint64_t clock;
+    struct bytes value;
+};
+
+/* What another node, a disk or a store has sent of one element. */
+struct arrival {
+    struct key_ref key;
+    uint64_t field_hash;
+    struct bytes field;
+    const struct payload *values;
+    uint32_t count;
+};
+
+struct hooks {
+    /* Any change. So that plain writes pay nothing, the first one is left out for strings and for removals that leave no dead increments,
+     * and the second one for live keys whose verdict stays. `tells_all` and `tells_keys` of the shard ask for these, too. */
+    void (*element_changed)(struct shard *shard, const struct handle *handle, uint64_t hash_by);
+    void (*key_changed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool was_live, bool has_new_verdict);
+
+    /* Merges. The first three come before the key is settled. `key` may be NULL in the first one. */
+    void (*expiry_lost)(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
+    void (*removed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool by_delete);
+    void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms); /* the sender's expiry, or NULL */
+    void (*arrived)(struct shard *shard, const struct arrival *arrival);
+    /* A dot has come without its value. at_ms: the time, if it is an expiry; else NULL. */
+    void (*arrived_evicted)(struct shard *shard, uint64_t key_hash, const int64_t *at_ms, bool is_new);
+    void (*flushes)(struct shard *shard, bool begins);
+    void (*merge_ends)(struct shard *shard);
+};
+
+#endif

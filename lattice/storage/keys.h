@@ -1,0 +1,168 @@
+/* The part of shard.h that storage provides: reading keys and fields, whatever their form. shard.h has the rules for all calls. */
+#ifndef ANNEAL_LATTICE_STORAGE_KEYS_H
+#define ANNEAL_LATTICE_STORAGE_KEYS_H
+
+#include "core/bytes.h"
+#include "core/ranked.h"
+#include "core/rng.h"
+#include "core/status.h"
+#include "core/table.h"
+#include "lattice/values/database.h"
+#include "lattice/values/dot.h"
+#include "lattice/values/element.h"
+#include "lattice/values/hash.h"
+#include "lattice/values/type.h"
+
+struct conflicts;
+struct purges;
+struct shard;
+struct key;
+struct field; /* a member of a set, a field of a hash, ... */
+
+#define EXPIRY_NEVER INT64_MAX
+#define SHARD_CELLS 256u                    /* the hash space is divided into so many cells, to compare two copies of a shard */
+#define SHARD_CELLS_BYTES (SHARD_CELLS / 8) /* one bit for each cell */
+#define SHARD_FINE_BITS_MOST 12u            /* a cell can be divided further, into up to 1 << 12 = 4,096 parts */
+
+struct shard_config {
+    struct replicas *replicas;   /* shared by all shards of the node; free it after them */
+    struct hash_seed seed;       /* the same on every node of the cluster */
+    uint16_t self;               /* this process's replica index */
+    uint64_t log_bytes_max;      /* a longer log loses its oldest records */
+    bool shared;                 /* several threads use the shard; builds that check locks check this one */
+    struct conflicts *conflicts; /* keeps the last concurrent writes that met (conflicts.h); free it after the shards. NULL: nobody asks */
+    struct mem_total *total;     /* counts the memory of all shards of a node; NULL: nobody needs to know */
+    struct purges *purges;       /* the purged tags of the node (purges.h); free it after the shards. NULL: no tag is ever purged */
+};
+
+/* ------------------------------------------------------------------- reading */
+
+/* A key's name, as it is stored (database.h), and its hash, which is computed only once. */
+struct key_ref {
+    struct bytes name;
+    uint64_t hash;
+};
+struct key_ref shard_ref(const struct shard *shard, struct bytes name);
+
+/* Prefetches a key that will be looked up soon. Commands further down a pipeline use this, so that their cache misses
+ * overlap. Call it for all keys with the first step, then for all with the next one: the slot in the table, then the key. */
+enum shard_hint { SHARD_HINT_PLACE, SHARD_HINT_KEY, SHARD_HINTS };
+void shard_hint(const struct shard *shard, uint64_t key_hash, enum shard_hint step);
+
+enum key_type key_type(const struct shard *shard, const struct key *key);
+const char *key_encoding(const struct key *key, enum key_type type); /* for OBJECT ENCODING; NULL for a string, whose value decides */
+struct bytes key_name(const struct key *key);
+int64_t key_expiry(const struct key *key); /* EXPIRY_NEVER if it has none */
+
+/* The string as clients see it: the value that was written last, plus the increments if it is a number. */
+struct bytes key_string(const struct shard *shard, const struct key *key, struct scratch *scratch);
+bool key_is_counter(const struct key *key); /* the string has increments */
+
+uint64_t key_field_count(const struct key *key, enum key_type type); /* without removed ones */
+struct field *key_field(const struct shard *shard, const struct key *key, enum key_type type, struct bytes name);
+/* The dot of the newest write to a live field; {0} if it only has increments. */
+struct dot key_field_dot(const struct shard *shard, const struct key *key, const struct field *field);
+/* The live fields, sorted, for a type that has an order, such as sorted sets. key_field_rank is a field's position there. */
+const struct ranked *key_order(const struct key *key, enum key_type type);
+uint64_t key_field_rank(const struct shard *shard, const struct key *key, enum key_type type, const struct field *field);
+/* The items of a list and the entries of a stream are asked for like this: others than ranked_at, these functions know how they are
+ * stored. An element that they return is valid until they were called ORDER_SHOWN times more, and its name as long. */
+#define ORDER_SHOWN 8u
+struct field *order_at(const struct ranked *order, uint64_t rank);
+uint64_t order_below(const struct ranked *order, struct bytes name); /* how many elements have lower names */
+/* Walks over the elements, forwards or backwards, like ranked_walk. */
+struct order_walk {
+    const struct ranked *order;
+    uint64_t rank;
+    struct ranked_run at; /* the run that has the last element */
+};
+static inline struct order_walk order_walk(const struct ranked *order, uint64_t rank) {
+    return (struct order_walk){.order = order, .rank = rank};
+}
+struct field *order_next(struct order_walk *walk);
+struct field *order_prev(struct order_walk *walk);
+
+/* Returns how many fields have names below this one, for a type whose order is that of names. */
+uint64_t key_fields_below(const struct key *key, enum key_type type, struct bytes name);
+/* Goes through the live fields. Start with *at = 0; NULL is the end. */
+struct field *key_field_next(const struct key *key, enum key_type type, size_t *at);
+struct bytes field_name(const struct field *field);
+/* The field's value; empty for members of sets. */
+struct bytes field_value(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch);
+/* as clients see it */
+struct bytes field_text(const struct shard *shard, enum key_type type, const struct field *field, struct scratch *scratch);
+double field_score(const struct shard *shard, const struct field *field); /* of a member of a sorted set */
+
+uint64_t shard_key_count(const struct shard *shard);      /* of all databases; needs no lock */
+uint64_t shard_expiring_count(const struct shard *shard); /* keys with a time to live; needs no lock */
+struct database_counts {
+    uint64_t keys, expiring;
+};
+struct database_counts shard_database_counts(const struct shard *shard, unsigned database); /* needs no lock */
+struct keys_at {                                                                            /* a place among the keys of all databases */
+    const struct base *base;                                                                /* NULL: database 0 */
+    size_t slot;
+};
+/* As shard_key_random and shard_key_scan, for live fields. */
+struct field *key_field_random(const struct key *key, enum key_type type, struct rng *rng);
+uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum key_type type, uint32_t cursor, size_t want,
+                        void (*visit)(struct field *field, void *arg), void *arg);
+
+/* -------------------------------------------------------------- evicted keys */
+
+/* True if a peer has told of values that it had evicted itself, and that have not come from elsewhere yet. Needs no lock. */
+bool shard_lacks_values(const struct shard *shard);
+uint64_t shard_evicted_count(const struct shard *shard); /* ghosts; a hash has one for each field */
+/* True if the key exists, and something of it is evicted. *expiry is when it expires. */
+bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry);
+/* True if concurrent values of the key are evicted, and only their winner can tell which expiry counts. */
+bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref);
+bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash); /* something of the key is evicted */
+/* Stores the hashes of some evicted keys, in order from `from` on, and returns how many. A key may be there twice. */
+size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most);
+
+/* ----------------------------------------------------------- the whole shard */
+
+/* For each replica, up to which counter all of its writes were applied here. */
+const struct vclock *shard_applied(const struct shard *shard);
+uint16_t shard_self(const struct shard *shard);
+/* The counter of this node's last write. */
+uint64_t shard_own(const struct shard *shard);
+/* A hash of the live content: equal on nodes whose copies are equal. */
+uint64_t shard_digest(const struct shard *shard);
+/* The memory that the key takes. Of its fields, only `samples` are looked at, and the others are taken to be as large; 0: all are. */
+uint64_t key_mem_bytes(const struct key *key, uint64_t samples);
+
+/* How often rare things have happened since the shard was made. The simulator checks that its runs cover them. */
+#define SHARD_PATHS(X)                                                                                                                     \
+    X(answers_named, "answers read: elements from the log")                                                                                \
+    X(answers_cells, "answers read: cells that differ")                                                                                    \
+    X(answers_finer, "answers read: parts of cells that differ")                                                                           \
+    X(answers_whole, "answers read: the whole shard")                                                                                      \
+    X(answers_in_pieces, "answers that came in pieces")                                                                                    \
+    X(pieces, "pieces of answers, without the last ones")                                                                                  \
+    X(learned_late, "writes that came after a pull, and that its answer removed")                                                          \
+    X(flushes_heard, "FLUSHALLs of other nodes")                                                                                           \
+    X(flush_resets, "keys with increments that a FLUSHALL here reset")                                                                     \
+    X(databases_deleted, "FLUSHDBs that deleted each key of their database")                                                               \
+    X(resets_forgotten, "elements whose dead increments were forgotten")                                                                   \
+    X(records_cut, "records cut from the log before they were stable")                                                                     \
+    X(deltas_encoded, "deltas of own writes that were encoded")                                                                            \
+    X(deltas_shared, "deltas of own writes that were encoded for another reader already")
+struct shard_paths {
+#define X(name, help) uint64_t name;
+    SHARD_PATHS(X)
+#undef X
+};
+const struct shard_paths *shard_paths(const struct shard *shard);
+
+/* How often the shard was locked. Code that must not release the lock in between compares two of these counts. Only builds
+ * with LOCKS_CHECKED count (sanitizers and planted faults); others return 0. Such a build also aborts if a thread uses a
+ * shared shard without its lock. */
+#ifdef LOCKS_CHECKED
+uint64_t shard_lock_count(const struct shard *shard);
+#else
+static inline uint64_t shard_lock_count(const struct shard *shard) { return (void)shard, 0; }
+#endif
+
+#endif

@@ -1,0 +1,132 @@
+#include "lattice/storage/remove.h"
+
+#include "lattice/storage/ghosts.h"
+
+struct doubted_note {
+    struct element_name name;
+    struct dot dot;
+};
+
+void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
+    if (kind_of(field_hash) != KIND_NOTE) return;
+    struct doubted_note note = {{key_hash, field_hash}, dot};
+    buf_put(&shard->doubted_notes, &note, sizeof note);
+}
+
+static void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk ghosts, const struct removal *removal) {
+    for (struct ghost ghost; ghosts_next(shard, &ghosts, &ghost);)
+        if (kind_of(ghost.field_hash) == KIND_NOTE && removal->gone(ghost.dot, removal->arg))
+            note_may_be_removed(shard, ghost.key_hash, ghost.field_hash, ghost.dot);
+}
+
+static bool is_earlier_write(struct dot dot, const void *of_same_replica) {
+    const struct dot *later = of_same_replica;
+    return dot_replica(dot) == dot_replica(*later) && dot_counter(dot) < dot_counter(*later);
+}
+
+static bool is_or_replaces(struct dot dot, struct dot note) { return dot.v == note.v || is_earlier_write(note, &dot); }
+
+static bool note_stays(struct shard *shard, const struct doubted_note *note) {
+    struct key *key = shard_key_by_hash(shard, note->name.key_hash);
+    struct handle handle;
+    struct ghost ghost;
+    bool found = key && handle_find(shard, key, note->name.key_hash, note->name.field_hash, IN_NO_RUN, &handle);
+    for (uint32_t i = 0; found && i < handle.element->sibling_count; i++)
+        if (is_or_replaces(handle.element->siblings[i].dot, note->dot)) return true;
+    for (struct ghost_walk w = ghosts_of(shard, note->name.key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == note->name.field_hash && is_or_replaces(ghost.dot, note->dot)) return true;
+    return false;
+}
+
+void remove_with_notes(struct shard *shard) {
+    struct doubted_note note;
+    for (size_t at = 0; at < shard->doubted_notes.len; at += sizeof note) { /* the removals may add older notes */
+        memcpy(&note, shard->doubted_notes.data + at, sizeof note);
+        if (note_stays(shard, &note)) continue;
+        remove_from_key(shard, note.name.key_hash, KIND_KEY, (struct bytes){0}, &(struct removal){is_earlier_write, &note.dot, NULL});
+    }
+    buf_fini(&shard->doubted_notes);
+}
+
+void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
+    const struct removal *removal = arg;
+    bool counts = removal->increment_gone && handle->element->increment_count;
+    if (!handle->element->sibling_count && !counts) return;
+    for (uint32_t i = 0; kind_of(handle->field_hash) == KIND_NOTE && i < handle->element->sibling_count; i++) {
+        struct dot dot = handle->element->siblings[i].dot;
+        if (removal->gone(dot, removal->arg)) note_may_be_removed(shard, handle->key_hash, handle->field_hash, dot);
+    }
+    for (uint32_t i = 0; handle->field_hash == KIND_EXPIRY && i < handle->element->sibling_count; i++) {
+        const struct sibling *expiry = &handle->element->siblings[i];
+        if (removal->gone(expiry->dot, removal->arg)) shard->hooks->expiry_lost(shard, handle->key, handle->key_hash, expiry);
+    }
+    handle_begin_change(shard, handle);
+    handle_drop_if(shard, handle, removal->gone, removal->arg);
+    if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});
+    handle_end_change(shard, handle);
+}
+
+void remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal) {
+    if (ghosts_count(&shard->ghosts) && (field_hash == KIND_KEY || kind_of(field_hash) == KIND_NOTE))
+        evicted_notes_may_be_removed(shard, ghosts_of(shard, key_hash), removal);
+    ghosts_drop_if(shard, key_hash, field_hash, removal->gone, removal->arg);
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    if (!key) return;
+    bool was_live = key_live(key);
+    struct handle handle;
+    if (kind_of(field_hash) == KIND_KEY) {
+        key_each(shard, key, remove_from_element, removal);
+        shard->hooks->removed(shard, key, key_hash, true);
+        key_settle(shard, key, key_hash, was_live);
+    } else if (handle_find(shard, key, key_hash, field_hash, field, &handle)) {
+        remove_from_element(shard, &handle, removal);
+        shard->hooks->removed(shard, key, key_hash, false);
+        handle_settle(shard, &handle, was_live);
+    }
+}
+
+struct scoped_removal {
+    struct removal *removal;
+    bool (*in_scope)(const struct handle *, const void *);
+    const void *scope;
+};
+
+static void remove_in_scope(struct shard *shard, struct handle *handle, void *arg) {
+    struct scoped_removal *j = arg;
+    if (!j->in_scope || j->in_scope(handle, j->scope)) remove_from_element(shard, handle, j->removal);
+}
+
+static bool ghost_in_scope(const struct ghost *ghost, const void *arg) {
+    const struct scoped_removal *j = arg;
+    struct handle handle;
+    handle_init(&handle, NULL, ghost->key_hash, ghost->field_hash);
+    return j->in_scope(&handle, j->scope);
+}
+
+void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_scope)(const struct handle *, const void *),
+                       const void *scope) {
+    struct scoped_removal j = {removal, in_scope, scope};
+    size_t count;
+    struct key **keys = keys_list(shard, &count);
+    while (count--) {
+        bool was_live = key_live(keys[count]);
+        uint64_t hash = key_hash(shard, keys[count]);
+        key_each(shard, keys[count], remove_in_scope, &j);
+        shard->hooks->removed(shard, keys[count], hash, false);
+        key_settle(shard, keys[count], hash, was_live);
+    }
+    mem_free(keys);
+    evicted_notes_may_be_removed(shard, ghosts_all(), removal);
+    ghosts_drop_all_if(shard, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
+}
+
+bool dot_is_seen(struct dot dot, const void *arg) { return context_has(arg, dot); }
+bool dot_is_any(struct dot dot, const void *arg) { return (void)dot, (void)arg, true; }
+
+void key_drop_all(struct shard *shard, struct key *key, uint64_t key_hash, void (*clear)(struct shard *, struct handle *, void *),
+                  bool (*gone)(struct dot dot, const void *arg), const void *arg) {
+    if (key) key_each_live(shard, key, clear, NULL);
+    ghosts_drop_if(shard, key_hash, KIND_KEY, gone, arg);
+}
+
+void shard_drop_evicted(struct shard *shard) { ghosts_drop_all_if(shard, NULL, NULL, dot_is_any, NULL); }

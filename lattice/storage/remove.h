@@ -1,0 +1,37 @@
+/* Removes writes, whether their values are here or evicted. Hold the shard's lock for every call. */
+#ifndef ANNEAL_LATTICE_STORAGE_REMOVE_H
+#define ANNEAL_LATTICE_STORAGE_REMOVE_H
+
+#include "lattice/storage/state.h"
+
+struct removal {
+    bool (*gone)(struct dot dot, const void *arg);
+    const void *arg;
+    bool (*increment_gone)(const struct increment *i, const void *place); /* place: a struct removal_place; NULL: no increments go */
+};
+
+struct removal_place {
+    const struct handle *handle;
+    const void *arg;
+};
+
+/* Remove dots and increments: from one element; from an element or a whole key (KIND_KEY); from all elements for which
+ * in_scope() is true. */
+void remove_from_element(struct shard *shard, struct handle *handle, void *arg); /* a struct removal */
+void remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal);
+void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_scope)(const struct handle *, const void *),
+                       const void *scope);
+/* A removed note takes the earlier writes of its writer to the key along (note.h). During a merge, call note_may_be_removed for each write that is dropped
+ * or left out; it ignores those that are no notes. Call remove_with_notes at the end: only then is it known whether a newer note has replaced one. */
+void note_may_be_removed(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
+void remove_with_notes(struct shard *shard);
+bool dot_is_seen(struct dot dot, const void *context);
+bool dot_is_any(struct dot dot, const void *arg); /* true */
+
+/* For writes of this node. `clear` is called for each live element, and `gone` for each evicted write. `key` may be NULL; settle it
+ * afterwards. */
+void key_drop_all(struct shard *shard, struct key *key, uint64_t key_hash, void (*clear)(struct shard *, struct handle *, void *),
+                  bool (*gone)(struct dot dot, const void *arg), const void *arg);
+void shard_drop_evicted(struct shard *shard); /* all evicted writes */
+
+#endif

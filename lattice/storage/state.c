@@ -1,0 +1,52 @@
+#include "lattice/storage/state.h"
+
+#include <assert.h>
+
+#include "lattice/storage/ghosts.h"
+
+#ifdef LOCKS_CHECKED
+static _Thread_local char of_this_thread;
+
+void note_holder(struct shard *shard, bool held) {
+    shard->lock_count += held;
+    __atomic_store_n(&shard->holder, held ? &of_this_thread : NULL, __ATOMIC_RELAXED);
+}
+
+void shard_assert_held(const struct shard *shard) {
+    assert(!shard->config.shared || __atomic_load_n(&shard->holder, __ATOMIC_RELAXED) == &of_this_thread);
+}
+
+uint64_t shard_lock_count(const struct shard *shard) {
+    shard_assert_held(shard);
+    return shard->lock_count;
+}
+#endif
+
+unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED); }
+void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELAXED); }
+uint16_t shard_self(const struct shard *shard) { return shard->config.self; }
+uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->context.applied, shard->config.self); }
+const struct vclock *shard_applied(const struct shard *shard) { return &shard->context.applied; }
+const struct shard_paths *shard_paths(const struct shard *shard) { return &shard->paths; }
+
+uint64_t shard_digest(const struct shard *shard) {
+    shard_assert_held(shard);
+    return hash_content(bytes_of(shard_cells(shard), sizeof shard->cells), shard->index);
+}
+
+void storage_init(struct shard *shard) { shard->ghosts = GHOSTS_EMPTY; }
+
+void storage_clear(struct shard *shard) {
+    struct key *key;
+    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) {
+        if (form_of(key) == FORM_LOOSE) parts_free(shard, key);
+        key_free(shard, key);
+    }
+    ghosts_fini(shard);
+    table_fini(&shard->keys, &shard->account);
+    for (struct base *base = shard->bases; base; base = base->next) {
+        table_fini(&base->keys, &shard->account);
+        __atomic_store_n(&base->live, 0, __ATOMIC_RELAXED);
+        __atomic_store_n(&base->timed, 0, __ATOMIC_RELAXED);
+    }
+}

@@ -1,0 +1,267 @@
+/* The storage floor of a shard, for the sources in lattice/. Other folders use shard.h only. */
+#ifndef ANNEAL_LATTICE_STORAGE_STATE_H
+#define ANNEAL_LATTICE_STORAGE_STATE_H
+
+#include <pthread.h>
+
+#include "core/sorted.h"
+#include "lattice/storage/forms.h"
+#include "lattice/storage/hooks.h"
+#include "lattice/storage/level.h"
+
+/* When something was written: clock, then replica id. {0}: never. */
+struct age {
+    uint64_t clock;
+    struct replica_id id;
+};
+
+/* A cache for the key with several types that was looked up last: when each type was written last. Every command asks for
+ * the type, and to find out means to read all elements. */
+#define TYPE_AGES_MAX 4u
+struct type_ages {
+    bool there;
+    uint64_t key_hash;
+    struct type_age {
+        enum kind kind; /* KIND_FLUSH: the entry is free */
+        bool known;     /* an element is exactly as new as `age` */
+        struct age age; /* no element is newer */
+    } ages[TYPE_AGES_MAX];
+};
+
+/* Hidden keys of a shard or a database. Other threads read them without the lock. */
+struct hidden {
+    uint64_t keys, timed;
+};
+
+/* The keys of a database other than 0. It stays until the shard is freed, since other threads read the counts without the lock. */
+struct base {
+    struct base *next;
+    unsigned database;
+    struct table keys;
+    uint64_t live, timed; /* its part of the shard's */
+    struct hidden hidden;
+};
+
+/* Evicted values: see ghosts.h. */
+struct ghosts {
+    struct sorted strings; /* key hash, dot, hash */
+    struct sorted others;  /* key hash, field hash, dot, hash */
+    struct sorted partial; /* hashes of keys that are partial; some may be so no longer */
+    uint64_t timed;        /* expiries among the ghosts */
+    uint64_t learned;      /* ghosts that peers sent; read without the lock, so atomic */
+    uint64_t filled;       /* how many values came back */
+};
+#define GHOSTS_EMPTY ((struct ghosts){.strings.width = 24, .others.width = 32, .partial.width = 8})
+
+static inline uint64_t ghosts_count(const struct ghosts *g) { return g->strings.count + g->others.count; }
+
+/* The ground floor of a shard. It is the beginning of a struct shard_replication, which is the beginning of a struct shard_cache. */
+struct shard {
+    pthread_mutex_t lock;
+#ifdef LOCKS_CHECKED
+    const void *holder; /* address that identifies the thread that has the lock */
+    uint64_t lock_count;
+#endif
+    uint32_t index;
+    bool slow; /* atomic: see shard_set_slow */
+    unsigned level; /* atomic: see level.h */
+    struct shard_config config;
+    const struct hooks *hooks;
+    bool tells_all; /* the hooks want every change, with its hash */
+    struct type_ages *type_ages;
+    uint64_t told_bytes, told_quick; /* config.total knows that the shard takes so much memory; and what a quicker count gave then */
+    struct base *bases; /* one for each other database that has had keys here */
+    uint64_t clock;
+    struct table keys;  /* of database 0. shard_reset clears this and all that follows */
+    uint64_t live; /* keys that clients see, of all databases; read without the lock, so atomic */
+    uint64_t elements; /* live elements */
+    uint64_t expiring;   /* keys with an expiry */
+    uint64_t timed;      /* of these, the ones without PERSIST */
+    struct hidden hidden; /* of `live` and `timed`, the keys that are held */
+    bool tells_keys; /* the hooks want every change of a key */
+    bool touched;    /* an element has changed since the hooks cleared this */
+    struct context context;
+    struct mem_account account;
+    struct shard_paths paths;
+    uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */
+    struct element_name put_off; /* a long string whose hash is not in the sum of its cell yet; {0}: none */
+    struct ghosts ghosts;
+    struct mem_account aside; /* their memory, and that of the floors above */
+    struct buf doubted_notes; /* used by the current merge: see note_may_be_removed */
+};
+
+/* A handle leads to one element, in whatever form it is stored, or to the place where a new one goes. Read the element
+ * through `element`. Change it with the functions of handle.c only. Handles must not be copied: `element` may point into
+ * `view`. */
+struct handle {
+    struct key *key;     /* NULL: does not exist yet */
+    struct field *field; /* NULL: does not exist yet, or the element is the key's string or expiry */
+    uint64_t key_hash, field_hash;
+    struct bytes key_name, field_name; /* only if handle_make was used */
+    const struct element *element;
+    struct element *loose; /* the element itself if it has the loose form; else NULL */
+    struct view view;
+    struct in_run in; /* `field` points here if the element is in a run */
+    uint64_t rank;    /* the one that a new element of a list gets, if it is known; else RANK_UNKNOWN */
+    uint64_t was_hash; /* what it was before the change, as the next ones */
+    bool was_live, was_expiring, was_timed;
+    int64_t was_due; /* for an expiry: its time; else EXPIRY_NEVER */
+};
+
+/* Hold the shard's lock for every call below. */
+#ifdef LOCKS_CHECKED
+void shard_assert_held(const struct shard *shard);
+void note_holder(struct shard *shard, bool held);
+#else
+static inline void shard_assert_held(const struct shard *shard) { (void)shard; }
+static inline void note_holder(const struct shard *shard, bool held) { (void)shard, (void)held; }
+#endif
+
+static inline uint16_t self_of(const struct shard *shard) { return shard->config.self; }
+
+/* ----------------------------------------------- items.c: keys and fields in memory */
+
+struct base *base_find(const struct shard *shard, unsigned database); /* NULL: it has never had keys here */
+/* The table in which a key with this name is, if it exists. */
+struct table *table_among_bases(const struct shard *shard, struct bytes name);
+static inline struct table *shard_table(const struct shard *shard, struct bytes name) {
+    return shard->bases ? table_among_bases(shard, name) : (struct table *)(uintptr_t)&shard->keys;
+}
+struct table *table_make(struct shard *shard, unsigned database); /* the table for new keys of the database */
+uint64_t shard_key_total(const struct shard *shard); /* of all databases, with hidden keys */
+struct key *keys_next(const struct shard *shard, struct keys_at *at); /* as shard_key_next, but also hidden keys */
+/* Returns them in an array, which the caller frees, for loops that remove keys. They go backwards, since removing the last item moves no
+ * others. */
+struct key **keys_list(const struct shard *shard, size_t *count);
+void tables_trim(struct shard *shard); /* frees the slots of tables without keys */
+
+uint64_t shard_field_hash(const struct shard *shard, enum kind kind, struct bytes name);
+uint64_t key_hash(const struct shard *shard, const struct key *key);
+uint64_t field_hash(const struct shard *shard, const struct field *field, enum kind kind);
+struct key *shard_key_by_ref(const struct shard *shard, struct key_ref ref);
+struct key *shard_key_by_hash(const struct shard *shard, uint64_t key_hash);
+struct key *shard_key_of(const struct shard *shard, uint64_t key_hash, struct dot dot); /* quicker if the key still has this write */
+bool key_live(const struct key *key); /* `key` must not be NULL */
+bool key_is_only_note(const struct key *key); /* the note has outlived the value, or has come before it */
+uint64_t key_live_elements(const struct key *key); /* of the value: without expiry and notes */
+bool key_has_increments(const struct key *key); /* live or dead */
+bool key_may_count(const struct key *key); /* false: the key has no increments, not even dead ones */
+
+/* Call it after the last change of several elements. It frees what is empty, perhaps the key, and stores the rest as compactly as it can. */
+void key_settle(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
+/* A merge may leave a key that needs a verdict and has no room for one. key_renew_verdict makes room if so, and may move the key. */
+static inline bool key_lacks_verdict(const struct shard *shard, const struct key *key) {
+    return !key_keeps_verdict(key) && lifetime_verdict(shard, key) != VERDICT_LATEST;
+}
+void key_renew_verdict(struct shard *shard, struct key *key, uint64_t hash);
+void storage_init(struct shard *shard);
+void storage_clear(struct shard *shard); /* frees all keys, without a word to the hooks */
+static inline bool key_visible(const struct key *key, int64_t now_ms) { return key_live(key) && key_expiry(key) > now_ms; }
+static inline enum kind type_kind(enum key_type type) { return type_table[type].kind; }
+
+/* --------------------------------------------------- handle.c: one element at a time */
+
+/* False if the element does not exist. `name` is that of the field. If it is not known, it is {0}: then the search may take long in a
+ * list or stream (runs.h). */
+#define IN_NO_RUN bytes_of("", 0) /* in place of the name, for elements that have increments */
+bool handle_find(struct shard *shard, struct key *key, uint64_t key_hash, uint64_t field_hash, struct bytes name, struct handle *out);
+/* Finds the element, or prepares to create it. `key` is what a lookup of `ref` returned. The names must outlive the handle. */
+void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field_name,
+               struct handle *out);
+/* The same for an element that is known not to exist. A search would read other elements, which are seldom in the processor's cache. */
+void handle_make_new(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field_name, struct handle *out);
+/* For callers that have the key or field already: call handle_init, set `field`, then call handle_refresh, which sets
+ * `element`. */
+void handle_init(struct handle *handle, struct key *key, uint64_t key_hash, uint64_t field_hash);
+void handle_refresh(struct handle *handle);
+/* Does all that for a field of this kind. Returns its name. */
+struct bytes handle_field(const struct shard *shard, struct key *key, uint64_t key_hash, enum kind kind, struct field *field, struct handle *out);
+/* Every change of an element stands between these two calls. They update the sums and counts that the element is part of. */
+void handle_begin_change(struct shard *shard, struct handle *handle);
+void handle_end_change(struct shard *shard, struct handle *handle);
+/* The changes. The last three may move the item in memory, so they need a handle from handle_make. */
+void handle_drop_if(struct shard *shard, struct handle *handle, bool (*gone)(struct dot dot, const void *arg), const void *arg);
+void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg), const void *arg);
+void handle_reset_increments(struct handle *handle);
+void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value);
+/* merges the entry of another node: see increment_heard */
+void handle_join_increment(struct shard *shard, struct handle *handle, const struct increment *from);
+void handle_increase(struct shard *shard, struct handle *handle, uint64_t n, uint64_t clock, __int128 by);
+void handle_settle(struct shard *shard, struct handle *handle, bool key_was_live); /* call it after the last change */
+/* The sums of all cells. A long string that changes often, such as a HyperLogLog, is only hashed when they are needed. */
+const uint64_t *shard_cells(const struct shard *shard);
+uint64_t handle_hash(const struct shard *shard, const struct handle *handle); /* what the element adds to the sum of its cell */
+
+/* Calls `visit` for every element of the key. `visit` may remove something, between handle_begin_change and
+ * handle_end_change. Then call key_settle. */
+void key_each(struct shard *shard, struct key *key, void (*visit)(struct shard *, struct handle *, void *), void *arg);
+void key_each_live(struct shard *shard, struct key *key, void (*visit)(struct shard *, struct handle *, void *), void *arg);
+/* Visits up to `most` elements of a list or stream, from `first` on, as far as they are stored together. `visit` must remove each, and
+ * finds its name in field_name. Settle *last afterwards. Returns how many; 0 if `first` is stored by itself. */
+uint64_t key_each_beside(struct shard *shard, struct key *key, uint64_t key_hash, enum kind kind, const struct field *first, uint64_t most,
+                         void (*visit)(struct shard *, struct handle *, void *), void *arg, struct handle *last);
+
+/* The high 8 bits are the number of the element's cell. The bits below them number the parts that a cell can be divided
+ * into. */
+static inline uint64_t cell_bits(uint64_t key_hash, uint64_t field_hash) {
+    return (key_hash ^ element_of(field_hash)) * 0x9e3779b97f4a7c15u;
+}
+static inline unsigned cell_index(uint64_t key_hash, uint64_t field_hash) {
+    return (unsigned)(cell_bits(key_hash, field_hash) >> 56);
+}
+
+/* ------------------------------------------ walk.c: elements in the order of their names */
+
+/* Visits all elements from `from` on, in the order of element_name_compare. {0} is before all others. If `visit` returns false, they stop
+ * and return false. `name` is that of the element `from`. The elements of a list or stream are then visited in their own order, which is
+ * faster, also for the node that reads them. If it is NULL, they are visited in the order of their hashes, too. */
+typedef bool element_visit(struct shard *shard, struct handle *handle, void *arg);
+bool shard_each_from(struct shard *shard, const struct element_name *from, const struct buf *name, element_visit *visit, void *arg);
+bool key_each_from(struct shard *shard, struct key *key, uint64_t hash, const struct element_name *from, const struct buf *name, element_visit *visit,
+                   void *arg);
+struct write {
+    struct dot dot;
+    uint64_t clock;
+};
+typedef bool write_visit(struct write write, void *arg); /* returns false to end the walk */
+bool each_write_of(const struct element *e, write_visit *visit, void *arg);
+/* Visits the live writes of the value, without expiries and notes. False if `visit` has ended the walk. */
+bool each_write(const struct key *key, write_visit *visit, void *arg);
+/* Adds the low bits of the hash of each element, here or evicted, to the sum that `sum_of` chooses for it. NULL: to none. */
+typedef uint32_t *sum_choice(uint64_t key_hash, uint64_t field_hash, void *arg);
+void shard_sum_hashes(struct shard *shard, sum_choice *sum_of, void *arg);
+/* Compares by key, then by kind, then by field. */
+int element_name_compare(const struct element_name *a, const struct element_name *b);
+
+/* ------------------------------------------------------- newest.c: which type was written last */
+
+int age_compare(struct age a, struct age b);
+struct age shard_age(const struct shard *shard, const struct element *e);
+/* Called before and after an element changes, to update `type_ages`. */
+void ages_begin_change(struct shard *shard, const struct handle *handle);
+void ages_end_change(struct shard *shard, const struct handle *handle);
+
+/* ------------------------------ ghosts.c: keys of which something is evicted */
+
+#define EVICTED_KEY_BYTES 63U /* of a string with an expiry */
+static inline bool shard_is_whole(const struct shard *shard) { return !ghosts_count(&shard->ghosts); }
+static inline bool key_is_whole(const struct shard *shard, uint64_t key_hash) { return !shard_has_ghosts(shard, key_hash); }
+/* True if some of the key is here, and clients must not see it without the rest. */
+static inline bool key_is_partial(const struct shard *shard, uint64_t key_hash) {
+    const struct ghosts *g = &shard->ghosts;
+    return g->partial.count && sorted_with(&g->partial, sorted_find(&g->partial, key_hash), key_hash);
+}
+void key_note_partial(struct shard *shard, uint64_t key_hash); /* something of the key is here now */
+/* !key_is_whole, but quicker for a key that was looked up. `key` may be NULL. */
+static inline bool key_lacks_values(const struct shard *shard, const struct key *key, uint64_t hash) {
+    if (!ghosts_count(&shard->ghosts) || (key && key_live(key) && !key_is_partial(shard, hash))) return false;
+    return shard_has_ghosts(shard, hash);
+}
+bool key_lacks_notes(const struct shard *shard, uint64_t key_hash);
+bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
+/* When a key that is not whole expires. `key` is NULL if nothing of it is here. *origin wrote the expiry that applies. */
+int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint16_t *origin);
+static inline uint64_t evicted_expiries(const struct shard *shard) { return shard->ghosts.timed; }
+void evicted_each_expiry(const struct shard *shard, void (*visit)(int64_t at_ms, uint64_t key_hash, void *arg), void *arg);
+
+#endif
