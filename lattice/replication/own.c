@@ -39,6 +39,7 @@ bool see_and_remove(struct dot dot, const void *arg) {
             mem_realloc(replication_of(shard)->removed,
                         sizeof *replication_of(shard)->removed + replication_of(shard)->removed_cap * sizeof(struct dot));
     }
+    assert(replication_of(shard)->removed);
     replication_of(shard)->removed->dot[count] = dot;
     replication_of(shard)->removed->count = count + 1;
     return true;

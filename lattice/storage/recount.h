@@ -5,17 +5,17 @@
 #include "lattice/storage/keys.h"
 
 /* Counts of the things that the shard holds at the moment. The simulator checks that its runs cover these cases. */
-#define SHARD_FACTS(X)                                         \
-    X(packed, "keys and fields in packed form")                \
-    X(loose, "keys and fields in loose form")                  \
-    X(small, "keys that are small collections")                \
-    X(in_runs, "elements of lists and streams in runs")        \
-    X(concurrent, "elements with concurrent writes")           \
-    X(mixed_types, "keys of several types at once")            \
-    X(dead_increments, "increments that are reset and kept")   \
-    X(early_floors, "floors that came before what they reset") \
-    X(leftovers, "expiries that outlived their keys")          \
-    X(early_dots, "dots known ahead of their mutations")       \
+#define SHARD_FACTS(X)                                                                                                                     \
+    X(packed, "keys and fields in packed form")                                                                                            \
+    X(loose, "keys and fields in loose form")                                                                                              \
+    X(small, "keys that are small collections")                                                                                            \
+    X(in_runs, "elements of lists and streams in runs")                                                                                    \
+    X(concurrent, "elements with concurrent writes")                                                                                       \
+    X(mixed_types, "keys of several types at once")                                                                                        \
+    X(dead_increments, "increments that are reset and kept")                                                                               \
+    X(early_floors, "floors that came before what they reset")                                                                             \
+    X(leftovers, "expiries that outlived their keys")                                                                                      \
+    X(early_dots, "dots known ahead of their mutations")                                                                                   \
     X(ghosts, "evicted values")
 
 struct shard_facts {

@@ -63,23 +63,23 @@ struct shard {
     uint64_t lock_count;
 #endif
     uint32_t index;
-    bool slow; /* atomic: see shard_set_slow */
+    bool slow;      /* atomic: see shard_set_slow */
     unsigned level; /* atomic: see level.h */
     struct shard_config config;
     const struct hooks *hooks;
     bool tells_all; /* the hooks want every change, with its hash */
     struct type_ages *type_ages;
     uint64_t told_bytes, told_quick; /* config.total knows that the shard takes so much memory; and what a quicker count gave then */
-    struct base *bases; /* one for each other database that has had keys here */
+    struct base *bases;              /* one for each other database that has had keys here */
     uint64_t clock;
-    struct table keys;  /* of database 0. shard_reset clears this and all that follows */
-    uint64_t live; /* keys that clients see, of all databases; read without the lock, so atomic */
-    uint64_t elements; /* live elements */
-    uint64_t expiring;   /* keys with an expiry */
-    uint64_t timed;      /* of these, the ones without PERSIST */
+    struct table keys;    /* of database 0. shard_reset clears this and all that follows */
+    uint64_t live;        /* keys that clients see, of all databases; read without the lock, so atomic */
+    uint64_t elements;    /* live elements */
+    uint64_t expiring;    /* keys with an expiry */
+    uint64_t timed;       /* of these, the ones without PERSIST */
     struct hidden hidden; /* of `live` and `timed`, the keys that are held */
-    bool tells_keys; /* the hooks want every change of a key */
-    bool touched;    /* an element has changed since the hooks cleared this */
+    bool tells_keys;      /* the hooks want every change of a key */
+    bool touched;         /* an element has changed since the hooks cleared this */
     struct context context;
     struct mem_account account;
     struct shard_paths paths;
@@ -101,8 +101,8 @@ struct handle {
     const struct element *element;
     struct element *loose; /* the element itself if it has the loose form; else NULL */
     struct view view;
-    struct in_run in; /* `field` points here if the element is in a run */
-    uint64_t rank;    /* the one that a new element of a list gets, if it is known; else RANK_UNKNOWN */
+    struct in_run in;  /* `field` points here if the element is in a run */
+    uint64_t rank;     /* the one that a new element of a list gets, if it is known; else RANK_UNKNOWN */
     uint64_t was_hash; /* what it was before the change, as the next ones */
     bool was_live, was_expiring, was_timed;
     int64_t was_due; /* for an expiry: its time; else EXPIRY_NEVER */
@@ -127,8 +127,8 @@ struct table *table_among_bases(const struct shard *shard, struct bytes name);
 static inline struct table *shard_table(const struct shard *shard, struct bytes name) {
     return shard->bases ? table_among_bases(shard, name) : (struct table *)(uintptr_t)&shard->keys;
 }
-struct table *table_make(struct shard *shard, unsigned database); /* the table for new keys of the database */
-uint64_t shard_key_total(const struct shard *shard); /* of all databases, with hidden keys */
+struct table *table_make(struct shard *shard, unsigned database);     /* the table for new keys of the database */
+uint64_t shard_key_total(const struct shard *shard);                  /* of all databases, with hidden keys */
 struct key *keys_next(const struct shard *shard, struct keys_at *at); /* as shard_key_next, but also hidden keys */
 /* Returns them in an array, which the caller frees, for loops that remove keys. They go backwards, since removing the last item moves no
  * others. */
@@ -141,11 +141,11 @@ uint64_t field_hash(const struct shard *shard, const struct field *field, enum k
 struct key *shard_key_by_ref(const struct shard *shard, struct key_ref ref);
 struct key *shard_key_by_hash(const struct shard *shard, uint64_t key_hash);
 struct key *shard_key_of(const struct shard *shard, uint64_t key_hash, struct dot dot); /* quicker if the key still has this write */
-bool key_live(const struct key *key); /* `key` must not be NULL */
-bool key_is_only_note(const struct key *key); /* the note has outlived the value, or has come before it */
+bool key_live(const struct key *key);                                                   /* `key` must not be NULL */
+bool key_is_only_note(const struct key *key);      /* the note has outlived the value, or has come before it */
 uint64_t key_live_elements(const struct key *key); /* of the value: without expiry and notes */
-bool key_has_increments(const struct key *key); /* live or dead */
-bool key_may_count(const struct key *key); /* false: the key has no increments, not even dead ones */
+bool key_has_increments(const struct key *key);    /* live or dead */
+bool key_may_count(const struct key *key);         /* false: the key has no increments, not even dead ones */
 
 /* Call it after the last change of several elements. It frees what is empty, perhaps the key, and stores the rest as compactly as it can. */
 void key_settle(struct shard *shard, struct key *key, uint64_t hash, bool was_live);
@@ -167,21 +167,24 @@ static inline enum kind type_kind(enum key_type type) { return type_table[type].
 bool handle_find(struct shard *shard, struct key *key, uint64_t key_hash, uint64_t field_hash, struct bytes name, struct handle *out);
 /* Finds the element, or prepares to create it. `key` is what a lookup of `ref` returned. The names must outlive the handle. */
 void handle_make(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field_name,
-               struct handle *out);
+                 struct handle *out);
 /* The same for an element that is known not to exist. A search would read other elements, which are seldom in the processor's cache. */
-void handle_make_new(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field_name, struct handle *out);
+void handle_make_new(struct shard *shard, struct key_ref ref, struct key *key, uint64_t field_hash, struct bytes field_name,
+                     struct handle *out);
 /* For callers that have the key or field already: call handle_init, set `field`, then call handle_refresh, which sets
  * `element`. */
 void handle_init(struct handle *handle, struct key *key, uint64_t key_hash, uint64_t field_hash);
 void handle_refresh(struct handle *handle);
 /* Does all that for a field of this kind. Returns its name. */
-struct bytes handle_field(const struct shard *shard, struct key *key, uint64_t key_hash, enum kind kind, struct field *field, struct handle *out);
+struct bytes handle_field(const struct shard *shard, struct key *key, uint64_t key_hash, enum kind kind, struct field *field,
+                          struct handle *out);
 /* Every change of an element stands between these two calls. They update the sums and counts that the element is part of. */
 void handle_begin_change(struct shard *shard, struct handle *handle);
 void handle_end_change(struct shard *shard, struct handle *handle);
 /* The changes. The last three may move the item in memory, so they need a handle from handle_make. */
 void handle_drop_if(struct shard *shard, struct handle *handle, bool (*gone)(struct dot dot, const void *arg), const void *arg);
-void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg), const void *arg);
+void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg),
+                               const void *arg);
 void handle_reset_increments(struct handle *handle);
 void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value);
 /* merges the entry of another node: see increment_heard */
@@ -206,9 +209,7 @@ uint64_t key_each_beside(struct shard *shard, struct key *key, uint64_t key_hash
 static inline uint64_t cell_bits(uint64_t key_hash, uint64_t field_hash) {
     return (key_hash ^ element_of(field_hash)) * 0x9e3779b97f4a7c15u;
 }
-static inline unsigned cell_index(uint64_t key_hash, uint64_t field_hash) {
-    return (unsigned)(cell_bits(key_hash, field_hash) >> 56);
-}
+static inline unsigned cell_index(uint64_t key_hash, uint64_t field_hash) { return (unsigned)(cell_bits(key_hash, field_hash) >> 56); }
 
 /* ------------------------------------------ walk.c: elements in the order of their names */
 
@@ -217,8 +218,8 @@ static inline unsigned cell_index(uint64_t key_hash, uint64_t field_hash) {
  * faster, also for the node that reads them. If it is NULL, they are visited in the order of their hashes, too. */
 typedef bool element_visit(struct shard *shard, struct handle *handle, void *arg);
 bool shard_each_from(struct shard *shard, const struct element_name *from, const struct buf *name, element_visit *visit, void *arg);
-bool key_each_from(struct shard *shard, struct key *key, uint64_t hash, const struct element_name *from, const struct buf *name, element_visit *visit,
-                   void *arg);
+bool key_each_from(struct shard *shard, struct key *key, uint64_t hash, const struct element_name *from, const struct buf *name,
+                   element_visit *visit, void *arg);
 struct write {
     struct dot dot;
     uint64_t clock;
