@@ -68,6 +68,7 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
         *g = (struct ghost){.key_hash = handle->key_hash, .field_hash = handle->field_hash, .dot = one.dot};
         g->hash = element_hash(&(struct element){.siblings = &one, .sibling_count = 1}, shard->config.replicas, g->key_hash, g->field_hash);
         if (g->field_hash == KIND_EXPIRY) g->at_ms = expiry_time(one.data);
+        else g->timed = one.clock & MARK_TIMED;
     }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, dot_is_any, NULL);

@@ -311,15 +311,16 @@ static struct key *whole_key(struct shard *shard, uint64_t hash) {
     return key && key_live(key) && key_is_whole(shard, hash) ? key : NULL;
 }
 
-static int64_t weak_expiry(const struct key *key) {
+/* False if the key has a weak expiry that lasts as long. Also if this node has written a loser's expiry, which its next one would
+ * replace: that value shows again if a DEL removes only the winner. The winner's node writes the weak one then. */
+static bool may_write_weak(const struct shard *shard, const struct key *key, int64_t at_ms) {
     struct view view;
     const struct element *expiry = key_expiry_element(key, &view);
-    int64_t latest_ms = NO_TIME;
     for (uint32_t i = 0; i < expiry->sibling_count; i++) {
         const struct sibling *one = &expiry->siblings[i];
-        if (marks_of(one->clock) == MARK_WEAK && expiry_time(one->data) > latest_ms) latest_ms = expiry_time(one->data);
+        if (marks_of(one->clock) == MARK_WEAK ? expiry_time(one->data) >= at_ms : dot_replica(one->dot) == self_of(shard)) return false;
     }
-    return latest_ms;
+    return true;
 }
 
 /* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
@@ -335,7 +336,7 @@ static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
     bool lost = one->lost_ms != NO_TIME && end_ms == NO_TIME && !each_write(key, is_later, &survivor);
     bool weak = lost && lifetime_lacks_expiry(shard, key);
-    if (weak && weak_expiry(key) < one->lost_ms)
+    if (weak && may_write_weak(shard, key, one->lost_ms))
         key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, now_ms, false), now_ms);
     else if (lost && !weak && was_covered(shard, key, one))
         key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, clock_ms(one->lost_clock), true), now_ms);

@@ -154,9 +154,21 @@ void key_write_expiry(struct shard *shard, struct key_ref ref, int64_t at_ms, in
 }
 
 /* For a visible key. */
+/* SET and EXPIRE in one transaction are as good as SET with EX. */
+static void mark_timed(struct shard *shard, struct key_ref ref, struct key *key) {
+    struct handle handle;
+    if (!handle_find(shard, key, ref.hash, KIND_STRING, (struct bytes){0}, &handle)) return;
+    if (cache_of(shard)->watched) watched_pause(shard, true);
+    handle_begin_change(shard, &handle);
+    handle_mark_timed(&handle, element_newest(handle.element, shard->config.replicas)->dot);
+    handle_end_change(shard, &handle);
+    if (cache_of(shard)->watched) watched_pause(shard, false);
+}
+
 void give_expiry(struct shard *shard, struct key_ref ref, struct key *key, int64_t at_ms, int64_t now_ms) {
-    uint64_t n = next_dot(shard, now_ms);
-    write_expiry(shard, ref, key, at_ms, n, lifetime_expiry_clock(shard, key));
+    uint64_t n = next_dot(shard, now_ms), clock = lifetime_expiry_clock(shard, key);
+    if (marks_of(clock) == MARK_OWN && at_ms != EXPIRY_NEVER) mark_timed(shard, ref, key);
+    write_expiry(shard, ref, key, at_ms, n, clock);
 }
 
 void write_increase(struct shard *shard, struct key_ref ref, enum kind kind, struct bytes field, __int128 by, int64_t now_ms) {

@@ -31,11 +31,11 @@ static bool are_flags_of(uint64_t flags, uint64_t kind, bool in_pieces) {
     return flags == FLAG_NAMED || (in_pieces && (flags == 0 || flags == (FLAG_NAMED | FLAG_GOES_ON)));
 }
 
-static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind) {
+static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool timed) {
     struct unit u = {.field_hash = kind};
     if (kind == KIND_KEY || !unit_read_name(shard, r, &u)) return false;
     struct ghost *ghost = MORE(p, ghost);
-    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r)};
+    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r), .timed = timed};
     ghost->hash = wire_read_u64(r);
     if (kind == KIND_EXPIRY) ghost->at_ms = (int64_t)wire_read_u64(r);
     return !r->bad && dot_counter(ghost->dot) && ghost_takes_time(ghost->at_ms) && ghost_takes_dot(ghost->dot) && !dot_is_our_future(shard, ghost->dot);
@@ -44,7 +44,7 @@ static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct 
 static bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces) {
     if (kind < KIND_KEY || !kind_exists(kind) || unit_only_adds(&(struct unit){.field_hash = kind})) return false;
     uint64_t flags = wire_read_u64(r);
-    if (flags == FLAG_EVICTED) return read_ghost(shard, r, p, kind);
+    if ((flags & ~(uint64_t)FLAG_UNTIL) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags & FLAG_UNTIL);
     struct unit *u = MORE(p, unit);
     *u = (struct unit){.field_hash = kind, .flags = flags};
     if (!are_flags_of(u->flags, kind, in_pieces) || !unit_read_name(shard, r, u)) return false;

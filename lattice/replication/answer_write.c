@@ -134,7 +134,7 @@ static bool write_recorded(struct shard *shard, struct answer_writer *a, const s
 
 static void write_ghost(struct wire_writer *w, const struct ghost *ghost) {
     wire_u64(w, kind_of(ghost->field_hash));
-    wire_u64(w, FLAG_EVICTED);
+    wire_u64(w, FLAG_EVICTED | (ghost->timed ? FLAG_UNTIL : 0u));
     wire_element_hashes(w, ghost->key_hash, ghost->field_hash);
     wire_dot(w, ghost->dot);
     wire_u64(w, ghost->hash);

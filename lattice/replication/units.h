@@ -15,7 +15,7 @@ enum unit_flag {
     FLAG_ALL = 15,
     FLAG_GOES_ON = 16, /* more siblings of an element that began in the last piece */
     FLAG_EVICTED = 32, /* a ghost: its sender has the dot, and not the value */
-    FLAG_UNTIL = 64,   /* in a delta, a timed write: when its key expires on the sender, in case a DEL has removed that expiry here */
+    FLAG_UNTIL = 64,   /* a timed write. A delta then tells when its key expires on the sender, in case a DEL has removed that here */
 };
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */

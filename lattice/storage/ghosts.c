@@ -16,14 +16,10 @@ static uint64_t word_of(const struct ghost *g) {
 
 static struct ghost ghost_from(const void *record, bool others) {
     uint64_t words[4];
-    if (!others) {
-        memcpy(words, record, 24);
-        return (struct ghost){.key_hash = words[0], .field_hash = KIND_STRING, .dot.v = words[1] & ~GHOST_LEARNED, .hash = words[2],
-                              .learned = words[1] & GHOST_LEARNED};
-    }
-    memcpy(words, record, 32);
-    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot.v = words[2] & ~GHOST_LEARNED, .hash = words[3],
-                      .learned = words[2] & GHOST_LEARNED};
+    if (others) memcpy(words, record, 32);
+    else memcpy(words + 1, record, 24), words[0] = words[1], words[1] = KIND_STRING;
+    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot.v = words[2] & ~(GHOST_LEARNED | GHOST_TIMED), .hash = words[3],
+                      .timed = words[2] & GHOST_TIMED, .learned = words[2] & GHOST_LEARNED};
     if (kind_of(words[1]) != KIND_EXPIRY) return g;
     g.field_hash = KIND_EXPIRY;
     g.at_ms = words[1] >> 3 == TIME_NEVER ? EXPIRY_NEVER : (int64_t)(words[1] >> 3);
@@ -92,7 +88,7 @@ static uint64_t *cell_of(struct shard *shard, const struct ghost *g) { return &s
 static void count_learned(struct ghosts *g, uint64_t more) { __atomic_store_n(&g->learned, g->learned + more, __ATOMIC_RELAXED); }
 
 void ghosts_add(struct shard *shard, const struct ghost *g) {
-    uint64_t dot = g->dot.v | (g->learned ? GHOST_LEARNED : 0), words[4] = {g->key_hash, dot, g->hash};
+    uint64_t dot = g->dot.v | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0), words[4] = {g->key_hash, dot, g->hash};
     bool others = g->field_hash != KIND_STRING;
     if (others) words[1] = word_of(g), words[2] = dot, words[3] = g->hash;
     if (g->learned) count_learned(&shard->ghosts, 1);
@@ -223,6 +219,23 @@ bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash) {
     return ghosts_count(&shard->ghosts) && ghosts_have(shard, key_hash);
 }
 
+/* Ghosts have no clocks. So they cannot tell which of concurrent values wins, and with that which expiry counts. */
+static bool has_rivals(const struct shard *shard, uint64_t key_hash, const struct key *key) {
+    struct view view;
+    struct ghost ghost;
+    uint32_t values = key ? key_string_element(key, &view)->sibling_count : 0;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) values += ghost.field_hash == KIND_STRING;
+    return values > 1;
+}
+
+/* For a key with an evicted value and no expiry: true if it is an orphan (lifetime.h). */
+static bool is_all_timed(const struct shard *shard, uint64_t key_hash, const struct key *key) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (!ghost.timed && kind_of(ghost.field_hash) != KIND_NOTE) return false;
+    return !key || !key_live(key) || key_verdict(key) == VERDICT_ORPHAN;
+}
+
 bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry) {
     shard_assert_held(shard);
     if (!ghosts_count(&shard->ghosts)) return false;
@@ -233,22 +246,17 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
     uint16_t origin;
     int64_t at = ghosts_expiry(shard, ref.hash, &origin), other = key && key_has_expiry(key) ? key_expiry(key) : INT64_MIN;
     if (other > at) at = other;
+    if (at == INT64_MIN && is_all_timed(shard, ref.hash, key)) return false;
     *expiry = at == INT64_MIN ? EXPIRY_NEVER : at;
     return *expiry > now_ms;
 }
 
 bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
-    if (!shard_has_ghosts(shard, ref.hash)) return false;
+    if (!shard_has_ghosts(shard, ref.hash) || !ghosts_have_value(shard, ref.hash)) return false;
     const struct key *key = shard_key_by_ref(shard, ref);
-    struct view view;
-    struct ghost ghost;
-    uint32_t values = key ? key_string_element(key, &view)->sibling_count : 0;
-    bool expires = key && key_has_expiry(key);
-    for (struct ghost_walk w = ghosts_of(shard, ref.hash); ghosts_next(shard, &w, &ghost);) {
-        values += ghost.field_hash == KIND_STRING;
-        expires = expires || ghost.field_hash == KIND_EXPIRY;
-    }
-    return expires && values > 1;
+    uint16_t origin;
+    bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, ref.hash, &origin) != INT64_MIN;
+    return expires ? has_rivals(shard, ref.hash, key) : is_all_timed(shard, ref.hash, key);
 }
 
 int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint16_t *origin) {

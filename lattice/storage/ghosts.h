@@ -27,13 +27,15 @@ struct ghost {
     struct dot dot;
     uint64_t hash; /* of the element with this sibling alone: element_hash */
     int64_t at_ms; /* KIND_EXPIRY: its value */
+    bool timed;    /* a value with MARK_TIMED */
     bool learned;  /* a peer sent it: the value was never here */
 };
 
 /* An expiry fits into a ghost unless its time is absurd, and a dot unless its counter is. */
 bool ghost_takes_time(int64_t at_ms);
-#define GHOST_LEARNED (UINT64_C(1) << 47) /* stands in the dot */
-static inline bool ghost_takes_dot(struct dot dot) { return !(dot.v & GHOST_LEARNED); }
+#define GHOST_LEARNED (UINT64_C(1) << 47) /* these stand in the dot */
+#define GHOST_TIMED (UINT64_C(1) << 46)
+static inline bool ghost_takes_dot(struct dot dot) { return !(dot.v & (GHOST_LEARNED | GHOST_TIMED)); }
 /* Adds a ghost for a value that was here. Its element has just been removed. */
 void ghosts_add(struct shard *shard, const struct ghost *ghost);
 /* Adds a ghost that a peer sent, if neither it nor its value is here. False if one of them is. */

@@ -266,6 +266,12 @@ void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint
     put_compact(shard, handle, &with);
 }
 
+void handle_mark_timed(struct handle *handle, struct dot dot) {
+    struct sibling *write = (struct sibling *)(uintptr_t)element_find(handle->element, dot);
+    write->clock |= MARK_TIMED;
+    if (!handle->loose) packed_set_clock(write);
+}
+
 static void put_increment(struct shard *shard, struct handle *handle, const struct increment *i) {
     if (kind_has_field(kind_of(handle->field_hash))) stand_alone(shard, handle);
     bool room = handle->element->increment_count < PACKED_COUNTS_MAX || element_increment(handle->element, i->replica);

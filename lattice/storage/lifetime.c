@@ -182,7 +182,11 @@ int64_t lifetime_end(const struct key *key, uint16_t verdict) {
 bool lifetime_would_count(const struct shard *shard, const struct key *key, const struct sibling *expiry) {
     struct view view;
     const struct element *string = key_string_element(key, &view);
-    return weigh(shard, string, expiry, winner_of(shard, key, string)) >= COVERS;
+    const struct sibling *winner = winner_of(shard, key, string);
+    if (weigh(shard, string, expiry, winner) >= COVERS) return true;
+    for (uint32_t i = 0; i < string->sibling_count; i++)
+        if (marks_of(string->siblings[i].clock) != MARK_TIMED) return false;
+    return winner && key_expiry_element(key, &view)->sibling_count == 1; /* concurrent APPENDs have all kept the same one */
 }
 
 bool lifetime_has_losers(const struct shard *shard, const struct key *key) {

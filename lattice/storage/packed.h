@@ -89,6 +89,8 @@ void *packed_new(struct bytes name, const struct element *e, const struct elemen
 bool packed_renew(void **packed, struct bytes name, const struct element *e, const struct element *expiry, struct mem_account *account);
 void packed_free(void *packed, struct mem_account *account);
 
+/* Stores the clock of a write that packed_view has shown. It lies in front of the value. */
+static inline void packed_set_clock(const struct sibling *write) { memcpy(write->data - sizeof write->clock, &write->clock, sizeof write->clock); }
 /* Remove the expiry, remove the write, reset all counts, remove some counts. The item stays where it is. */
 void packed_drop_expiry(void *packed);
 void packed_drop_write(void *packed);

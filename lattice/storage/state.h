@@ -186,6 +186,7 @@ void handle_drop_if(struct shard *shard, struct handle *handle, bool (*gone)(str
 void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg),
                                const void *arg);
 void handle_reset_increments(struct handle *handle);
+void handle_mark_timed(struct handle *handle, struct dot dot); /* of a string; no other node may have seen that write yet */
 void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value);
 /* merges the entry of another node: see increment_heard */
 void handle_join_increment(struct shard *shard, struct handle *handle, const struct increment *from);

@@ -44,6 +44,7 @@ struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
     const struct node *node = world_node(r->world, index);
     struct visit v = {.r = r, .index = index, .story = s, .now_ms = node_now(node).wall_ms, .own = shard_own(node->shards[s->shard])};
     v.node = node;
+    if (v.now_ms < world_time_ms(r->world)) v.now_ms = world_time_ms(r->world); /* a key may end once a right clock says so */
     v.from_ms = gossip_later_ms(node->gossip, world_now_us(r->world));
     for (uint32_t i = 0; i < s->count; i++)
         if (deed_is_at(r, s, &s->deeds[i], index)) v.here |= deed_bit(i);
