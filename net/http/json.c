@@ -15,11 +15,14 @@ static size_t character(struct bytes text) {
     return code < least[len] || is_control || is_surrogate || code > 0x10ffff ? 0 : len;
 }
 
-void json_put_text(struct bytes text, struct buf *out) {
+void json_put_text(struct bytes text, struct buf *out) { json_put_lines(text, false, out); }
+
+void json_put_lines(struct bytes text, bool keeps_lines, struct buf *out) {
     buf_put_byte(out, '"');
     while (text.len) {
         size_t len = character(text);
-        if (!len) buf_printf(out, "\\\\x%02x", text.data[0]);
+        if (keeps_lines && text.data[0] == '\n') buf_put_str(out, "\\n");
+        else if (!len) buf_printf(out, "\\\\x%02x", text.data[0]);
         else if (text.data[0] == '"' || text.data[0] == '\\') buf_printf(out, "\\%c", text.data[0]);
         else buf_put(out, text.data, len);
         text = bytes_of(text.data + (len ? len : 1), text.len - (len ? len : 1));

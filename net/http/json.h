@@ -6,6 +6,8 @@
 
 /* Appends the text in quotes. Bytes that cannot be shown become \x01 as in redis-cli. */
 void json_put_text(struct bytes text, struct buf *out);
+/* The same, but it may write the end of a line as \n. Prometheus reads labels of this form. */
+void json_put_lines(struct bytes text, bool keeps_lines, struct buf *out);
 /* Appends ,"name": to continue an object. */
 void json_put_name(const char *name, struct buf *out);
 

@@ -62,7 +62,7 @@ static void put_name(const char *prefix, const struct metric *m, struct buf *out
  * malformed UTF-8. json_put_text leaves neither, and uses only the escapes that Prometheus knows. */
 static void put_label(const char *before, const char *name, const char *value, struct buf *out) {
     buf_printf(out, "%s%s=", before, name);
-    json_put_text(bytes_str(value), out);
+    json_put_lines(bytes_str(value), true, out);
 }
 
 /* name{label="value"} count */
