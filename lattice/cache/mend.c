@@ -82,7 +82,9 @@ static int64_t end_of_old_life(const struct key *key, int64_t lost_ms, int64_t n
     int64_t began_ms = begin_of(key), end_ms = lost && each_write(key, is_timed_or_from, &lost_ms) ? lost_ms : NO_TIME;
     for (uint32_t i = 0; i < expiry->sibling_count; i++) {
         const struct sibling *one = &expiry->siblings[i];
-        if (clock_ms(one->clock) < began_ms && !has_passed_at(one, began_ms)) return NO_TIME;
+        bool is_of_begin = clock_ms(one->clock) >= began_ms && marks_of(one->clock) != MARK_WEAK;
+        if (is_of_begin ? expiry_time(one->data) <= began_ms : clock_ms(one->clock) < began_ms && !has_passed_at(one, began_ms))
+            return NO_TIME;
         if (has_passed_at(one, began_ms) && expiry_time(one->data) > end_ms) end_ms = expiry_time(one->data);
     }
     return end_ms <= began_ms && end_ms <= now_ms ? end_ms : NO_TIME;
@@ -115,7 +117,8 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     bool is_weak = marks_of(expiry->clock) == MARK_WEAK;
     struct view view;
     bool has_string = key && key_string_element(key, &view)->sibling_count;
-    if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return; /* it was a loser's */
+    if (key && key_verdict(key) >= VERDICT_SIBLING && expiry_time(expiry->data) > key_expiry(key)) return; /* it did not count */
+    if (has_string && !is_weak && !lifetime_would_count(shard, key, expiry)) return;                       /* it was a loser's */
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(&cache_of(shard)->doubts, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
@@ -328,7 +331,8 @@ static bool begins_in_future(const struct key *key, int64_t now_ms) { return beg
 
 static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     struct key *key = whole_key(shard, one->key_hash);
-    int64_t end_ms = key ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
+    bool was_ahead = one->lost_dot.v && clock_ms(one->lost_clock) >= one->lost_ms && marks_of(one->lost_clock) != MARK_WEAK;
+    int64_t end_ms = key && !was_ahead ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
     if (end_ms != NO_TIME && begins_in_future(key, now_ms)) end_ms = NO_TIME;
     if (end_ms != NO_TIME) key_clear_expired_part(shard, key, end_ms, now_ms);
     key = whole_key(shard, one->key_hash);

@@ -110,6 +110,19 @@ static void follow_clock(struct run *r, uint32_t index) {
     }
 }
 
+/* False if a node with the key has never heard of this one, which then has the key from the object store alone. */
+static bool is_known_to_holders(struct run *r, struct story *s, uint32_t index) {
+    struct member_info info[MEMBERS_MAX];
+    uint64_t node = self_of(world_node(r->world, index)).node;
+    for (uint32_t other = 0; other < world_node_count(r->world); other++) {
+        if (other == index || !world_node(r->world, other) || !visit_of(r, other, s).here) continue;
+        size_t count = world_members(r->world, other, info, MEMBERS_MAX), k = 0;
+        while (k < count && k < MEMBERS_MAX && info[k].id.node != node) k++;
+        if (k == count) return false;
+    }
+    return true;
+}
+
 void apps_tick(struct run *r) {
     struct apps *a = r->apps;
     if (!a) return;
@@ -169,7 +182,9 @@ void apps_act(struct run *r, uint32_t index) {
     if (r->failed || !world_node(r->world, index)) return;
     uint32_t before = v.story->count;
     APP_TABLE[app].acts(&v);
-    if (a->members[index].outcast && v.story->count > before) excuse(r, v.story);
+    if (v.story->count == before) return;
+    if (a->members[index].outcast || (r->swarm.stores && world_node(r->world, index) && !is_known_to_holders(r, v.story, index)))
+        excuse(r, v.story);
 }
 
 void apps_flush_begins(struct run *r, uint32_t index) {
