@@ -227,7 +227,9 @@ void check_state(struct run *r, uint32_t index) {
     const struct node *node = world_node(r->world, index);
     check_progress(r, index);
     for (uint32_t s = 0; s < node->shard_count && !r->failed; s++) {
+        shard_lock(node->shards[s]);
         const char *wrong = shard_recount(node->shards[s], &r->facts);
+        shard_unlock(node->shards[s]);
         r->counts.recounts++;
         if (wrong) run_fail(r, index, "shard %u, counted again: %s", s, wrong);
         check_context(r, index, s);
