@@ -94,7 +94,8 @@ def test_a_restarted_node_hides_what_it_may_not_remove():
         assert cs[1].info("replication")["removes_expired"] == 0
         until(lambda: "hidden and not removed" in cluster.nodes[1].output())
         cs[1].set("own", "v", px=1)
-        until(lambda: cs[1].info("stats")["expired_keys"] == 1)  # its own: it has looked at all that is due
+        until(lambda: cs[1].info("stats")["expired_keys_held"] == 101)  # with its own, which a member might have prolonged
+        assert cs[1].info("stats")["expired_keys"] == 0
         cluster.start(0)
         cluster.start(2)
         know_the_time(cs)

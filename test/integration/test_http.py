@@ -42,7 +42,9 @@ class Web(Cluster):
         super().__init__(nodes, *options, **more)
 
     def start(self, i, *options, **more):
-        return super().start(i, "--http-port", str(self.http[i]), *options, **more)
+        server = super().start(i, "--http-port", str(self.http[i]), *options, **more)
+        until(lambda: "on HTTP port" in server.output())  # it opens after the port for clients
+        return server
 
 
 @pytest.fixture(scope="module")
