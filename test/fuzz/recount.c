@@ -36,8 +36,8 @@ static bool fits_one_piece(const struct element *e) {
 static size_t dot_bytes(struct dot dot) { return varint_len(dot_replica(dot)) + varint_len(dot_counter(dot)) + 8; }
 
 static size_t expiry_bytes(const struct sibling *s) {
-    uint64_t lead = ((uint64_t)expiry_time(s->data) - s->clock / 65536) % (UINT64_C(1) << 48);
-    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead) + varint_len(s->clock % 65536);
+    uint64_t lead = ((uint64_t)expiry_time(s->data) - clock_of(s->clock) / 65536) % (UINT64_C(1) << 48);
+    return EXPIRY_BYTES + varint_len(dot_replica(s->dot)) + varint_len(dot_counter(s->dot)) + varint_len(lead) + varint_len(s->clock % 65536 * 4 + (s->clock >> 62));
 }
 
 static size_t number_bytes(__int128 number) {
