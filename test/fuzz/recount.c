@@ -182,6 +182,7 @@ static void count_order(struct count *c, const struct shard *shard, const struct
 }
 
 static bool has_hint(const struct shard *shard, uint64_t key_hash) {
+    if (held_find(shard, key_hash)) return true; /* it waits for the members, not for a time */
     if (!due_covers(&cache_of(shard)->due, key_expiry(shard_key_by_hash(shard, key_hash)))) return true;
     for (size_t i = 0; i < cache_of(shard)->due.count; i++)
         if (cache_of(shard)->due.items[i].key_hash == key_hash) return true;
@@ -189,7 +190,7 @@ static bool has_hint(const struct shard *shard, uint64_t key_hash) {
 }
 
 static void count_loose(struct count *c, const struct shard *shard, const struct key *key) {
-    bool has_more = key->expiry.sibling_count > 1 || key->parts;
+    bool has_more = key->expiry.sibling_count > 1 || key->parts || key->verdict;
     CHECK(has_more || !fits_one_piece(&key->string));
     CHECK(!key->expiry.increment_count);
     add_piece(c, sizeof *key + key->name_len);
