@@ -11,6 +11,7 @@
  *
  * `lock` guards the questions. It is taken last, so shards may be locked. */
 #include "gossip/services/services.h"
+#include "gossip/services/unanswered.h"
 
 struct question {
     struct question *next;
@@ -128,13 +129,6 @@ void ask_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     }
 }
 
-/* Returns the place of the node among those that have not answered. NULL: it has, or was not asked. */
-static uint64_t *awaited_at(struct question *q, uint64_t node) {
-    for (uint32_t i = 0; i < q->awaited_count; i++)
-        if (q->awaited[i] == node) return &q->awaited[i];
-    return NULL;
-}
-
 void told_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t number = wire_read_u64(r), point = wire_read_u64(r);
     bool has = wire_read_u64(r) != 0, ended = false;
@@ -142,7 +136,7 @@ void told_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     pthread_mutex_lock(&g->services->asks.lock);
     struct question *q = g->services->asks.first;
     while (q && q->number != number) q = q->next;
-    uint64_t *place = q && !q->ended ? awaited_at(q, from->id.node) : NULL;
+    uint64_t *place = q && !q->ended ? unanswered_find(q->awaited, q->awaited_count, from->id.node) : NULL;
     if (place) {
         *place = q->awaited[--q->awaited_count];
         if (has) buf_put_bytes(&q->told, message_with(r)->bytes);

@@ -6,6 +6,7 @@
  * Subscribers come and go often, so it would cost much to tell all nodes of each. Instead, a node asks when a client wants to know. An
  * answer may be lost, so the client waits for a limited time only. */
 #include "gossip/services/services.h"
+#include "gossip/services/unanswered.h"
 
 #define CHANNELS_BYTES_MAX (UINT64_C(1) << 20)
 
@@ -87,18 +88,11 @@ void census_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     else transfer_send(g, from, &w);
 }
 
-/* Returns the place of the node among those that have not answered. NULL: it has, or was not asked. */
-static uint64_t *awaited_at(struct census *c, uint64_t node) {
-    for (uint32_t i = 0; i < c->awaited_count; i++)
-        if (c->awaited[i] == node) return &c->awaited[i];
-    return NULL;
-}
-
 void census_answer_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t number = wire_read_u64(r), count = wire_read_u64(r);
     struct census *c = g->services->censuses;
     while (c && c->number != number) c = c->next;
-    uint64_t *place = c && !r->bad ? awaited_at(c, from->id.node) : NULL;
+    uint64_t *place = c && !r->bad ? unanswered_find(c->awaited, c->awaited_count, from->id.node) : NULL;
     if (!place) return; /* the answer is late, or came before */
     if (count != c->count) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) c->subscribers[i] += wire_read_u64(r);
