@@ -11,7 +11,7 @@
 
 #include "gossip/members/state.h"
 
-/* What a table of members says about its sender. */
+/* The sender of a member table, as the table describes it. */
 struct card {
     uint64_t asks, token, epoch;
     char address[GOSSIP_ADDRESS_MAX];

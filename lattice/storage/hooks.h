@@ -14,7 +14,7 @@ struct payload {
     struct bytes value;
 };
 
-/* What another node, a disk or a store has sent of one element. */
+/* One element, as received from another node, a disk or a store. */
 struct arrival {
     struct key_ref key;
     uint64_t field_hash;

@@ -8,7 +8,7 @@
  *                                           expiry is an **orphan**, and absent. mend.c then writes the old expiry again, as a weak one.
  *   a weak expiry and          SADD k a     A weak expiry counts only while all writes are timed; of a string, the winner.
  *
- * Such a key has the loose form, and a **verdict** that says which expiry counts. So reads of other keys never look at marks.
+ * A **verdict** says which expiry counts in these cases. Only loose keys store one, so reads of other keys never look at marks.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_LIFETIME_H

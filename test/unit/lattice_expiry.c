@@ -94,7 +94,7 @@ static size_t remove_early(int at, uint64_t bytes) {
     return unconfirmed;
 }
 
-/* What gossip and the ticks do while all members are heard. */
+/* Stands in for gossip and the ticks while all members are reachable. */
 static void tidy(void) {
     for (int round = 0; round < 2; round++, now += LONG_WAIT) {
         for (int at = A; at < ALL; at++) look(at);
