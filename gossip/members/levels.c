@@ -39,7 +39,6 @@ static void tell_all(struct gossip *g) {
 
 static void set_level(struct gossip *g, unsigned level) {
     atomic_store(&g->levels.now, level);
-    atomic_thread_fence(memory_order_seq_cst); /* a thread that sees a shard's new level also sees that of the disk log and the store */
     for (uint32_t s = 0; s < g->config.shard_count; s++) shard_set_level(g->config.shards[s], level);
 }
 

@@ -7,7 +7,7 @@
 
 #include "lattice/cache/state.h"
 
-static inline bool has_marks(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED) >= LEVEL_LIFETIMES; }
+static inline bool has_marks(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_ACQUIRE) >= LEVEL_LIFETIMES; }
 
 /* Chooses the marks for a write to a key that ends at `at_ms`. */
 static inline void choose_marks(struct shard *shard, int64_t at_ms, int64_t now_ms) {

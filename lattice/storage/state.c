@@ -22,8 +22,9 @@ uint64_t shard_lock_count(const struct shard *shard) {
 }
 #endif
 
-unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_RELAXED); }
-void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELAXED); }
+/* A thread that sees a shard's new level must also see that of the disk log and the store, which were set before. */
+unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_ACQUIRE); }
+void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELEASE); }
 uint16_t shard_self(const struct shard *shard) { return shard->config.self; }
 uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->context.applied, shard->config.self); }
 const struct vclock *shard_applied(const struct shard *shard) { return &shard->context.applied; }
