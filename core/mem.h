@@ -47,8 +47,11 @@ struct mem_total {
     _Atomic uint64_t step;
     _Atomic uint64_t bytes, most; /* now; the most that it ever was */
     atomic_bool evicts; /* something was evicted to save memory, and may be missing */
-    _Atomic uint64_t ghosts, filled; /* evicted values now; how many came back */
-    _Atomic uint64_t revoked; /* keys that may not be written for a time */
+    _Atomic uint64_t ghosts, learned; /* evicted values now; how many ever came from a peer without their bytes */
+    _Atomic uint64_t revoked, revoked_bytes; /* keys that may not be written for a time */
+    _Atomic uint64_t revoked_bytes_max;      /* clients cannot add more; 0: there is no such limit */
+    _Atomic uint64_t log_bytes, reset_bytes; /* parts of `bytes` that are kept for other members, */
+    _Atomic uint64_t stuck_bytes, ended_bytes; /* the resets that wait for a member which is not heard, and the revocations that have ended */
     _Atomic uint64_t held_keys, held_bytes; /* expired keys that wait for their removal */
 };
 #define MEM_STEP 1024u

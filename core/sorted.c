@@ -69,7 +69,7 @@ void sorted_add(struct sorted *s, const void *record, struct mem_account *accoun
     if (!s->pages) set_pages(s, 0, account);
     else if (s->count >= page_count(s) * PAGE_MOST && s->bits < BITS_MOST) set_pages(s, s->bits + 1, account);
     struct sorted_page *page = &s->pages[page_of(s, key)];
-    uint32_t at = place_in(s, page, key);
+    uint32_t at = key == UINT64_MAX ? page->count : place_in(s, page, key + 1);
     if (page->count == page->cap) page_resize(s, page, page->count + 1, account);
     uint8_t *place = page->records + (size_t)at * s->width;
     memmove(place + s->width, place, (size_t)(page->count - at) * s->width);
@@ -102,16 +102,27 @@ void *sorted_next(const struct sorted *s, struct sorted_at *at) {
     return NULL;
 }
 
-void sorted_remove(struct sorted *s, struct sorted_at at, struct mem_account *account) {
-    struct sorted_page *page = &s->pages[at.page];
-    assert(at.at < page->count);
-    uint8_t *place = page->records + (size_t)at.at * s->width;
-    page->count--;
-    s->count--;
-    memmove(place, place + s->width, (size_t)(page->count - at.at) * s->width);
+/* Takes the records from `from` up to `to` out of the page. */
+static void close_gap(struct sorted *s, struct sorted_page *page, uint32_t from, uint32_t to, struct mem_account *account) {
+    memmove(page->records + (size_t)from * s->width, page->records + (size_t)to * s->width, (size_t)(page->count - to) * s->width);
+    page->count -= to - from;
+    s->count -= to - from;
     if (!s->count) sorted_fini(s, account);
     else if (page->count <= page->cap / 2) page_resize(s, page, page->count, account);
-    if (s->bits && s->count < page_count(s) * PAGE_MOST / 8) set_pages(s, s->bits - 1, account);
+    while (s->bits && s->count < page_count(s) * PAGE_MOST / 8) set_pages(s, s->bits - 1, account);
+}
+
+void sorted_remove(struct sorted *s, struct sorted_at at, struct mem_account *account) {
+    assert(at.at < s->pages[at.page].count);
+    close_gap(s, &s->pages[at.page], at.at, at.at + 1, account);
+}
+
+void sorted_remove_if(struct sorted *s, uint64_t key, bool (*gone)(const void *record, void *arg), void *arg, struct mem_account *account) {
+    struct sorted_at at = sorted_find(s, key);
+    uint32_t kept = at.at;
+    for (const void *record; (record = sorted_with(s, at, key)); at.at++)
+        if (!gone(record, arg)) memmove(s->pages[at.page].records + (size_t)kept++ * s->width, record, s->width);
+    if (kept != at.at) close_gap(s, &s->pages[at.page], kept, at.at, account);
 }
 
 void sorted_fini(struct sorted *s, struct mem_account *account) {

@@ -33,6 +33,7 @@ struct sorted_at {
     uint32_t at;
 };
 
+/* Puts the record behind those with the same key, so that many of them are added without moving each other. */
 void sorted_add(struct sorted *s, const void *record, struct mem_account *account);
 /* The place of the first record with this key. */
 struct sorted_at sorted_find(const struct sorted *s, uint64_t key);
@@ -43,6 +44,8 @@ void *sorted_with(const struct sorted *s, struct sorted_at at, uint64_t key);
 void *sorted_next(const struct sorted *s, struct sorted_at *at);
 /* Removes the record at the place. The one behind it is there then. */
 void sorted_remove(struct sorted *s, struct sorted_at at, struct mem_account *account);
+/* Removes the records with this key for which gone() is true, in one pass. It is called once for each. */
+void sorted_remove_if(struct sorted *s, uint64_t key, bool (*gone)(const void *record, void *arg), void *arg, struct mem_account *account);
 void sorted_fini(struct sorted *s, struct mem_account *account); /* leaves it without records */
 /* How much memory it takes, as it was asked for; adds the number of allocations to *pieces. */
 uint64_t sorted_bytes(const struct sorted *s, uint64_t *pieces);

@@ -33,7 +33,7 @@ static void equip_member(struct gossip *g, struct member *m) {
 static const struct listeners listeners = {
     .member = {[MEMBER_BEGINS] = {equip_member},
                [MEMBER_COMES] = {digests_begin, pulls_begin},
-               [MEMBER_LINKED] = {digests_linked, pulls_linked},
+               [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked},
                [MEMBER_HAS_ROOM] = {requests_serve},
                [MEMBER_CUT_OFF] = {pulls_forget},
                [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, digests_end},
@@ -80,6 +80,8 @@ void gossip_free(struct gossip *g) {
     awaited_free(g);
     posts_free(g);
     fetches_free(g);
+    fill_free(g);
+    handover_free(g);
     pulls_forget_all(g);
     vclock_fini(&g->replication->points.reached);
     expired_forget(g);
@@ -164,7 +166,9 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, pulls_tick(g));
     next = earlier(next, digests_tick(g));
     next = earlier(next, earlier(relay_due(g), earlier(awaited_tick(g), views_tick(g))));
-    next = earlier(next, earlier(fetches_tick(g), elsewhere_tick(g)));
+    next = earlier(next, earlier(elsewhere_tick(g), uses_tick(g)));
+    next = earlier(next, fill_tick(g));
+    next = earlier(next, fetches_tick(g));
     next = earlier(next, tokens_tick(g));
     next = earlier(next, transfers_tick(g));
     joining_is_over(g);
@@ -243,6 +247,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     g->now = gossip_now(g, now);
     bool taken = !atomic_load(&g->paused) && transfer_urgent(g, frame);
     if (taken) tokens_tick(g);
+    if (taken && g->services->fill.runs) fill_tick(g), fetches_send(g);
     bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
     sooner = sooner || g->transfer.interrupted;
     pthread_mutex_unlock(&g->lock);

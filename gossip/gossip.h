@@ -60,6 +60,7 @@ struct gossip_config {
     struct transport_port transport;
     struct replicas *replicas;
     struct shard **shards; /* must outlive it */
+    const struct mem_total *memory; /* that of the shards; NULL: no value is ever fetched without a client */
     uint32_t shard_count;
     struct replica_id self; /* the replica as which this process writes */
     uint16_t self_index;    /* its index in replicas */
@@ -70,6 +71,7 @@ struct gossip_config {
     const char *join;    /* addresses, separated by commas; "": none */
     int64_t batch_us;
     int64_t heartbeat_ms, suspect_ms, down_ms, gone_ms;
+    int64_t away_ms; /* eviction does not count on a member that was silent for so long */
     int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes */
     unsigned level;           /* the format level at which this node starts (levels.c); 0: the first */
     bool founds;              /* it goes to the highest level by itself when it is sure that the cluster is new */
@@ -81,7 +83,7 @@ struct gossip_config {
     /* Threads that call gossip_dirty call gossip_flush soon after, so gossip_dirty need not wake the gossip thread. */
     bool flushed_by_writers;
 
-    /* The next eight functions may be NULL. They are called with the lock of gossip held, and get applied.self. */
+    /* The next nine functions may be NULL. They are called with the lock of gossip held, and get applied.self. */
 
     /* This node's writes to a shard are about to be sent to peers. Called with the shard's lock as well. The object store copies them
      * now, since a peer may overwrite them as soon as it has them. */
@@ -96,6 +98,8 @@ struct gossip_config {
     bool (*stream_closed)(void *self, struct replica_id id, bool close, bool for_good);
     /* The cluster has no place for this node, or the node is stranded (gossip_is_stranded); or that has ended. */
     void (*refused)(void *self, bool refused);
+    /* No node has the values of an evicted key: see shard_end_lost. */
+    void (*lost)(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum);
     /* A client of another node has published a message. It must not call gossip. */
     void (*posted)(void *self, const struct post *post);
     /* Returns how many subscribers a channel has on this node. It must not call gossip. */
@@ -122,7 +126,7 @@ struct gossip_config {
 };
 #define GOSSIP_CONFIG_DEFAULT                                                             \
     .address = "", .join = "", .region = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
-    .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
+    .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
     .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000
 
 struct gossip;
@@ -187,18 +191,50 @@ int64_t gossip_turn_us(struct gossip *g, uint64_t key_hash, uint64_t self, uint6
  * already. Any thread, with any locks held. Needs gossip_flush, as writes do. */
 enum status gossip_post(struct gossip *g, const struct post *post) MUST_CHECK;
 
-/* Asks other nodes for an evicted key. `fetched` is called when it is there, or when no node has it. False: nobody has it, or nobody answers, as a
+/* Asks other nodes for an evicted key. `fetched` is called when it is there, is lost, or cannot be had now. False: it could not be had a
  * moment ago. Call it again for as long as a client waits. Any thread, with any locks held. Needs gossip_flush, as writes do. */
 bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us);
+/* The same for a thread that keeps the key's shard locked, and has said that it is slow. Call it again while the value is COMING. The caller ends a
+ * key that IS_LOST, with shard_end_lost. */
+enum fetch_news { FETCH_COMING, FETCH_CAME, FETCH_IS_LOST, FETCH_FAILED };
+enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool gives_up);
+/* Says whether there is room for evicted values. While there is, gossip fetches them. A node without a limit always has room. Any thread. */
+void gossip_fills(struct gossip *g, bool has_room);
+/* False while a node without a limit has just started, and has not asked all members for the values of its ghosts. */
+bool gossip_has_values(struct gossip *g);
+/* For a node that is about to stop: finds out how many keys only it has, and lets members with room fetch them. Call it again and again. It returns
+ * true each time that it has new numbers. */
+struct gossip_handover {
+    uint64_t keys;
+    bool sure;  /* else no member that has the data has answered, and `keys` counts all */
+    bool alone; /* there is no other member */
+    bool fills; /* a member is fetching them, or is still joining */
+};
+bool gossip_hand_over(struct gossip *g, struct gossip_handover *out);
+/* How much the resets of counters press on this node's memory (stable.c). Any thread. */
+enum press {
+    PRESS_NOT,
+    PRESS_ASK,     /* members are asked often what they have applied */
+    PRESS_FORGET,  /* also, members that lag are not waited for */
+    PRESS_GIVE_UP, /* also, members that are down are declared gone */
+};
+void gossip_press(struct gossip *g, enum press press);
+bool gossip_forgets_early(const struct gossip *g); /* false: PRESS_FORGET does nothing, since resets must wait for an object store */
 /* This node evicts values when it has no room for more than so many bytes; 0: it does not. So its shards must know which values other nodes have
  * (shard_set_elsewhere). Any thread. */
 void gossip_evicts(struct gossip *g, uint64_t room_bytes);
 /* Says whether this node refuses writes because nothing more can be evicted. A node that evicts tells the others. Any thread. */
 void gossip_too_small(struct gossip *g, bool too_small);
-/* Whether others can have what this node evicts. CUT_OFF: there are other members, and none is heard. LARGEST: some are heard, and none has more
- * room than this node. Only known after gossip_evicts. */
+/* Whether others can have what this node evicts. HEARD: a member with more room is heard. CUT_OFF: there are such members, and none is heard.
+ * LARGEST: there are other members, and none has more room. Only known after gossip_evicts. */
 enum company { COMPANY_UNKNOWN, COMPANY_ALONE, COMPANY_CUT_OFF, COMPANY_HEARD, COMPANY_LARGEST };
 enum company gossip_company(const struct gossip *g);
+enum {
+    COMPANY_PEERS = 1,     /* some member is heard */
+    COMPANY_ALL_EVICT = 2, /* all members have a limit */
+    COMPANY_BACKED = 4,    /* a member without a limit is heard, and has all values */
+};
+unsigned gossip_company_traits(const struct gossip *g);
 
 /* Asks all peers how many subscribers these channels have there, for PUBSUB NUMSUB. ERR_TOO_LARGE: the names are too long, and no peer was
  * asked. gossip_census_ended stores what the peers that have answered said, added up, and returns true if there is no other. */
@@ -354,6 +390,8 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(audit_mismatches, COUNTER, COUNT, "shards that differed from a peer's after the same writes; they are repaired")    \
     X(fetches_sent, COUNTER, COUNT, "times that a peer was asked for a value that this node had evicted")                 \
     X(fetches_answered, COUNTER, COUNT, "evicted values that peers sent back")                                            \
+    X(uses_sent, COUNTER, COUNT, "messages that told peers which keys clients use, so that full nodes keep these")        \
+    X(members_given_up, COUNTER, COUNT, "members declared gone before gossip-gone-ms, since too much was kept for them")  \
     X(asks_sent, COUNTER, COUNT, "times that a peer was asked for a key that was not here (ask-peers)")                   \
     X(asks_found, COUNTER, COUNT, "keys that a peer had when it was asked")                                               \
     X(digests_sent, COUNTER, COUNT, "digests sent, which tell peers what this node has applied")                          \

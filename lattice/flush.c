@@ -37,11 +37,13 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
 /* A shard has one context for all databases, and so it cannot tell which writes of the context were to this one. But if it holds no key of
  * another database, not even a hidden one, the writes to these are all dead, and one flush does. (It writes revocations again.) Otherwise each key is deleted. */
 void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms) {
+    static const struct table empty;
     const struct base *base = database ? base_find(shard, database) : NULL;
-    const struct table *table = base ? &base->keys : &shard->keys;
-    if (database && (!base || !table->count)) return;
-    bool evicted = !shard_is_whole(shard); /* of database 0 */
-    if (table->count + revoked_keys(shard) == shard_key_total(shard) && (!database || !evicted)) {
+    const struct table *table = base ? &base->keys : database ? &empty : &shard->keys;
+    uint64_t hash = 0;
+    bool evicted = evicted_next_of(shard, database, &hash);
+    if (database && !table->count && !evicted) return;
+    if (table->count + revoked_keys(shard) == shard_key_total(shard) && evicted_are_all_of(shard, database)) {
         shard_flush(shard, now_ms);
         return;
     }
@@ -51,7 +53,7 @@ void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms
     if (cache_of(shard)->watched) watched_flush(shard, true);
     while (count--)
         if (key_live(keys[count]) || key_has_leftovers(keys[count])) key_clear(shard, keys[count], now_ms);
-    for (uint64_t hash; !database && shard_evicted_keys(shard, 0, &hash, 1);) key_clear_all(shard, NULL, hash, now_ms);
+    while (evicted && evicted_next_of(shard, database, &hash)) key_clear_all(shard, shard_key_by_hash(shard, hash), hash, now_ms);
     if (cache_of(shard)->watched) watched_flush(shard, false);
     mem_free(keys);
     shard->paths.databases_deleted++;

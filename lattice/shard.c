@@ -36,10 +36,10 @@ static void shard_clear(struct shard *shard) {
     mem_free(replication_of(shard)->removed);
     buf_fini(&cache_of(shard)->position);
     buf_fini(&shard->doubted_notes);
-    mem_free(replication_of(shard)->dead_recent.names);
-    mem_free(replication_of(shard)->dead_waiting.names);
+    forget_fini(shard);
+    buf_fini(&replication_of(shard)->refills.hashes);
+    buf_fini(&cache_of(shard)->uses.untold);
     due_fini(&cache_of(shard)->due);
-    vclock_fini(&replication_of(shard)->dead_waiting_at);
     vclock_fini(&replication_of(shard)->forgotten);
     context_fini(&shard->context);
     feed_reset(shard);
@@ -47,9 +47,24 @@ static void shard_clear(struct shard *shard) {
     *shard->type_ages = (struct type_ages){0};
 }
 
+static void tell_share(_Atomic uint64_t *total, uint64_t was, uint64_t now) {
+    if (now != was) atomic_fetch_add_explicit(total, now - was, memory_order_relaxed);
+}
+
+static void tell_shares(struct shard *shard, struct shares now) {
+    struct mem_total *total = shard->config.total;
+    struct shares *was = &cache_of(shard)->shares;
+    tell_share(&total->log_bytes, was->log, now.log);
+    tell_share(&total->reset_bytes, was->resets, now.resets);
+    tell_share(&total->stuck_bytes, was->stuck, now.stuck);
+    tell_share(&total->ended_bytes, was->ended, now.ended);
+    *was = now;
+}
+
 void shard_free(struct shard *shard) {
     shard_clear(shard);
     if (shard->config.total) mem_tell(shard->config.total, shard->told_bytes, 0);
+    if (shard->config.total) tell_shares(shard, (struct shares){0});
     watched_free(shard);
     for (struct base *next; shard->bases; shard->bases = next) {
         next = shard->bases->next;
@@ -70,6 +85,7 @@ void shard_reset(struct shard *shard, uint16_t self) {
     storage_init(shard);
     cache_of(shard)->held = HELD_EMPTY;
     shard->config.self = self;
+    shard->told_quick = UINT64_MAX / 2; /* the total hears of it, however small the shard was */
     watched_reset(shard);
 }
 
@@ -85,6 +101,7 @@ static __attribute__((noinline)) void tell_total(struct shard *shard) {
     uint64_t now = shard_mem_bytes(shard);
     mem_tell(shard->config.total, shard->told_bytes, now);
     __atomic_store_n(&shard->told_bytes, now, __ATOMIC_RELAXED);
+    tell_shares(shard, (struct shares){shard_log_bytes(shard), dead_bytes(shard), replication_of(shard)->dead_stuck.bytes, revoked_ended_bytes(shard)});
     shard->told_quick = quick_bytes(shard);
 }
 
@@ -132,11 +149,12 @@ uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&sh
 
 bool shard_remembers(const struct shard *shard) {
     shard_assert_held(shard);
-    return replication_of(shard)->log.count || replication_of(shard)->dead_recent.count || replication_of(shard)->dead_waiting.count || cache_of(shard)->revoked.waiting;
+    return replication_of(shard)->log.count || dead_bytes(shard) || cache_of(shard)->revoked.waiting;
 }
 
-void shard_stable(struct shard *shard, const struct vclock *stable) {
+bool shard_stable(struct shard *shard, const struct vclock *stable) {
     shard_assert_held(shard);
-    forget_stable(shard, stable);
+    bool confirmed = forget_stable(shard, stable);
     revoked_stable(shard, stable);
+    return confirmed;
 }

@@ -102,8 +102,8 @@ enum status shard_skip_delta(const struct shard *shard, struct wire_reader *read
 enum status shard_read_piece(struct shard *shard, struct wire_reader *reader, struct shard **gathered) MUST_CHECK;
 
 /* Tells the shard that all members have applied the writes up to `stable`. It removes them from its log, and forgets
- * increments whose reset all members have applied. */
-void shard_stable(struct shard *shard, const struct vclock *stable);
+ * increments whose reset all members have applied. Returns false if resets wait for more (shard_resets_await). */
+bool shard_stable(struct shard *shard, const struct vclock *stable);
 bool shard_remembers(const struct shard *shard); /* whether shard_stable will have something to forget */
 
 #endif

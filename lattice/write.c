@@ -9,19 +9,10 @@
 /* Call it after each write of a part of a value. The tags are written after the part, because a note takes only earlier writes along (note.h). */
 static inline void part_written(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     if (cache_of(shard)->sweep.has_tags) note_repeat_tags(shard, ref, now_ms);
+    key_written(shard, ref, true);
 }
 
 /* ----------------------------------------------------------------- strings */
-
-#define USES_OF_BACK 2 /* a key that was evicted lately counts as used so often */
-
-static void key_written(struct shard *shard, struct key_ref ref) {
-    struct table *table = shard_table(shard, ref.name);
-    struct key *key = shard_key_by_ref(shard, ref);
-    table_set_notes(table, true, &shard->account); /* the first key makes the table */
-    bool comes_back = !heat_count(*table_note(table, ref.hash, key)) && heat_comes_back(&cache_of(shard)->heat, ref.hash);
-    for (int uses = comes_back ? USES_OF_BACK : 1; uses > 0; uses--) key_used(shard, key, ref.hash);
-}
 
 /* Returns the key for a write that replaces all of it. */
 static struct key *key_for_set(struct shard *shard, struct key_ref ref, int64_t now_ms) {
@@ -60,7 +51,7 @@ static void set_keeping_expiry(struct shard *shard, struct key_ref ref, struct b
 void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool keep_ttl, int64_t now_ms) {
     if (keep_ttl) set_keeping_expiry(shard, ref, value, now_ms);
     else write_element(shard, ref, key_for_set(shard, ref, now_ms), KIND_STRING, (struct bytes){0}, value, now_ms);
-    if (cache_of(shard)->watches_use) key_written(shard, ref);
+    key_written(shard, ref, false);
 }
 
 void shard_set_until(struct shard *shard, struct key_ref ref, struct bytes value, int64_t at_ms, int64_t now_ms) {
@@ -68,7 +59,7 @@ void shard_set_until(struct shard *shard, struct key_ref ref, struct bytes value
     if (cache_of(shard)->marks && at_ms != EXPIRY_NEVER) cache_of(shard)->marks |= MARK_TIMED;
     write_element(shard, ref, key, KIND_STRING, (struct bytes){0}, value, now_ms);
     if (at_ms != EXPIRY_NEVER) write_own_expiry(shard, ref, at_ms, now_ms);
-    if (cache_of(shard)->watches_use) key_written(shard, ref);
+    key_written(shard, ref, false);
 }
 
 void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int64_t now_ms) {

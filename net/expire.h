@@ -1,7 +1,7 @@
 /* Removes the expired keys of a node, and bounds the memory of those that wait for a member (lattice/cache/held.h).
  *
- * While a member is not heard, expired keys may take an eighth of maxmemory, or without a limit a quarter of the live data and at least
- * 64 MB. Beyond this **budget** the oldest are removed early. A node that hears no majority is the one most likely to have missed a longer
+ * While a member is not heard, expired keys may take what stuck resets and revocations leave of the budget (budget.h).
+ * Beyond that the oldest are removed early. A node that hears no majority is the one most likely to have missed a longer
  * expiry. So it keeps expired keys until it is full, or without a limit until they take the budget and all the memory that it used when
  * it was cut off.
  *
@@ -29,7 +29,6 @@ struct node;
 size_t node_expire(struct node *node, uint32_t first, uint32_t step);
 /* Removes held keys of about so many bytes, the oldest of each shard first. Returns how many. */
 size_t expire_early(struct node *node, uint64_t bytes);
-uint64_t expire_budget(const struct node *node);
 /* Returns how many keys were removed early since the last line in the log, once a minute at most; else 0. One thread calls it. */
 uint64_t expire_warns(struct node *node);
 

@@ -459,6 +459,29 @@ static int take_signals(void) {
     return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
+#define HAND_OVER_MS 20000
+#define HAND_OVER_LOOK_MS 200
+
+/* Lets members with room fetch the values that only this node has, and logs how many are left. */
+static void hand_over(struct app *a) {
+    struct gossip_handover found = {0};
+    int64_t end_us = node_now(a->node).mono_us + HAND_OVER_MS * 1000, said_us = 0;
+    for (bool has_news = false; !has_news || (found.keys && found.fills && node_now(a->node).mono_us < end_us);) {
+        int64_t now_us = node_now(a->node).mono_us;
+        if (has_news && now_us - said_us >= 1000000) {
+            log_line(LOG_NOTICE, "stopping: waiting for other nodes to fetch %llu values that only this node has", (unsigned long long)found.keys);
+            said_us = now_us;
+        }
+        replicator_run(a->replicator, a->node, -1, now_us + (has_news ? HAND_OVER_LOOK_MS * 1000 : 1000));
+        has_news = gossip_hand_over(a->node->gossip, &found);
+    }
+    if (found.keys && found.sure)
+        log_line(LOG_WARNING, "%llu values that only this node had are lost: the other nodes have evicted them, and %s", (unsigned long long)found.keys,
+                 found.fills ? "have not fetched them in time" : "have no room for them");
+    else if (found.keys && !found.alone)
+        log_line(LOG_WARNING, "up to %llu values that only this node had are lost: no other node has said which ones it has", (unsigned long long)found.keys);
+}
+
 /* Gives the peers LEAVE_MS to receive the last writes. A node without data on its disk leaves the cluster. A node that has a log or a
  * checkpoint is expected back: ANNEAL LEAVE tells the peers that it will not return. */
 static void leave(struct app *a) {
@@ -508,6 +531,7 @@ static int serve(struct app *a, int signals) {
     atomic_store(&a->host.scripts->ends, true);
     clients_stop(a->clients);
     jobs_fini(&a->jobs);
+    if (!durable_keeps(a->durable)) hand_over(a);
     leave(a);
     bool well = durable_close(a->durable);
     clients_free(a->clients); /* only now, since durable_close may still wake clients */

@@ -56,6 +56,10 @@
     X(maxmemory_human, TEXT, NONE, "the same, for people to read")                                \
     X(maxmemory_policy, TEXT, NONE, "what happens when there is no room")                         \
     X(maxmemory_short, GAUGE, YES, "whether nothing more can go, so that writes are refused: the node is too small") \
+    X(bookkeeping_budget_bytes, GAUGE, BYTES, "memory that may be kept for other members: the next three, and expired_keys_held_bytes") \
+    X(bookkeeping_log_bytes, GAUGE, BYTES, "the latest writes, from which a member catches up")   \
+    X(bookkeeping_resets_bytes, GAUGE, BYTES, "deleted and overwritten counters that not all members have confirmed") \
+    X(bookkeeping_revocations_bytes, GAUGE, BYTES, "revoked keys, also those of final-deletes")   \
     X(evicted_values, GAUGE, COUNT, "values that were evicted here, and that other nodes keep")
 
 #define PERSISTENCE(X)                                                                                             \
@@ -99,6 +103,7 @@
 
 #define CONNECTIONS(X)                                                                            \
     X(evicted_keys, COUNTER, COUNT, "keys that went because the data took more than maxmemory")        \
+    X(evicted_keys_lost, COUNTER, COUNT, "evicted keys that were deleted when they were asked for, since no node had their values") \
     X(expired_keys_held, GAUGE, COUNT, "expired keys that are hidden, and wait until no member can have prolonged them") \
     X(expired_keys_held_bytes, GAUGE, BYTES, "the memory that they take") \
     X(expired_keys_budget_bytes, GAUGE, BYTES, "the memory that they may take while a member is not heard") \
@@ -218,6 +223,10 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->mem_clients_normal = (int64_t)s->usage.client_buffer_bytes;
     s->maxmemory = config_integer(h->config, OPTION_MAXMEMORY);
     s->maxmemory_short = room_is_short(h->node);
+    s->bookkeeping_budget_bytes = (int64_t)budget_bytes(h->node);
+    s->bookkeeping_log_bytes = (int64_t)logs;
+    s->bookkeeping_resets_bytes = (int64_t)atomic_load(&h->node->memory.reset_bytes);
+    s->bookkeeping_revocations_bytes = (int64_t)atomic_load(&h->node->memory.revoked_bytes);
     s->evicted_values = (int64_t)atomic_load(&h->node->memory.ghosts);
     take_human(s->used_memory_human, s->used_memory);
     take_human(s->used_memory_peak_human, s->used_memory_peak);
@@ -280,7 +289,8 @@ static void take_stats(struct host *h, struct snapshot *s) {
     s->evicted_keys = atomic_load(&h->node->room.evicted);
     s->expired_keys_held = (int64_t)atomic_load(&h->node->memory.held_keys);
     s->expired_keys_held_bytes = (int64_t)atomic_load(&h->node->memory.held_bytes);
-    s->expired_keys_budget_bytes = (int64_t)expire_budget(h->node);
+    s->expired_keys_budget_bytes = (int64_t)budget_for_expired(h->node);
+    s->evicted_keys_lost = atomic_load(&h->node->room.lost);
     s->expired_keys_early = atomic_load(&h->node->expire.early);
     s->pubsub_channels = (int64_t)pubsub_names(h->channels, SUBJECT_CHANNEL);
     s->pubsub_patterns = (int64_t)pubsub_names(h->channels, SUBJECT_PATTERN);

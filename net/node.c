@@ -38,6 +38,12 @@ static size_t on_report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) {
     struct node *node = self;
     return node->report.write ? node->report.write(node->report.arg, numbers) : 0;
 }
+static void end_lost(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum) {
+    struct node *node = self;
+    if (!node_enter(node, shard)) return;
+    room_end_lost(node, node->shards[shard], key_hash, sum);
+    node_unlock(node, shard);
+}
 static bool is_sure(void *self) {
     struct node *node = self;
     if (node->archive && archive_owes(node->archive)) return false;
@@ -159,6 +165,8 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.replicas = node->replicas;
     gossip.shards = node->shards;
     gossip.shard_count = node->shard_count;
+    gossip.memory = &node->memory;
+    gossip.lost = end_lost;
     gossip.before_send = told;
     gossip.stream_closed = is_closed;
     gossip.refused = on_refused;
@@ -190,6 +198,8 @@ struct node *node_new(const struct node_config *config) {
     node->seed = cluster_seed(bytes_str(config->cluster_name));
     node->shard_count = config->shards;
     node->memory.step = MEM_STEP;
+    node->budget.least_bytes = config->log_bytes_max > BUDGET_LEAST_BYTES ? config->log_bytes_max : BUDGET_LEAST_BYTES;
+    room_init(&node->room);
     node->replicas = replicas_new();
     /* Fresh at every start: a dot that repeats would read as seen and removed. */
     struct replica_id self = {config->node_id, node->clock.entropy(node->clock.self)};
@@ -218,6 +228,7 @@ void node_free(struct node *node) {
     mem_free((void *)node->writes_seen);
     conflicts_free(node->conflicts);
     purges_fini(&node->purges);
+    room_fini(&node->room);
     replicas_free(node->replicas);
     pthread_mutex_destroy(&node->growing);
     mem_free(node);

@@ -10,6 +10,7 @@
 #include "core/port.h"
 #include "gossip/gossip.h"
 #include "lattice/cache/purges.h"
+#include "net/budget.h"
 #include "net/databases.h"
 #include "net/expire.h"
 #include "net/room.h"
@@ -52,6 +53,7 @@ struct node {
     _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
     struct room room;
+    struct budget budget;
     struct expire expire;
     struct gossip *gossip;
     struct conflicts *conflicts; /* the last concurrent writes that met */

@@ -41,7 +41,9 @@
       "what goes when the data take more than maxmemory: of all keys or of those that expire, the ones that are used least (lru and lfu are the "    \
       "same), any, or those that expire first; noeviction: writes that need memory are errors")                                                      \
     X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE, "20", 0, 60000, "",                                                         \
-      "how long a client waits for a value that this node has evicted and another one sends; 0: not at all")                                         \
+      "how long a read waits for a value that this node has evicted and another one sends; 0: no command waits")                                    \
+    X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE, "2000", 0, 60000, "",                                                     \
+      "how long a write, transaction or script waits for such a value, or for room, before it is refused; at least evicted-reads-ms")                \
     X("final-deletes", FINAL_DELETES, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 315360000, "",                                                 \
       "for how many seconds no write can bring back a key that a client has deleted, renamed, emptied or given an expiry in the past; rules "        \
       "are PREFIX SECONDS or match PATTERN SECONDS, each with any number of except PATTERN, such as: sess: 86400 except *_LOCK cart: 3600; "         \

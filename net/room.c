@@ -3,6 +3,7 @@
 #include "net/node.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
+#define SPARING_MOST 8u     /* shards in a row with only hot keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row where nothing can go, before all are tried in turn */
 
 /* LRU and LFU are the same here: test/bench/hits.c shows that this finds more keys than either of Redis's. */
@@ -16,23 +17,78 @@ static uint64_t step_for(const struct node *node, uint64_t most) {
     return !most || step > MEM_STEP ? MEM_STEP : step ? step : 1;
 }
 
+void room_init(struct room *room) {
+    pthread_mutex_init(&room->pins.lock, NULL);
+    room->pins.hashes.width = sizeof(uint64_t);
+}
+
+void room_fini(struct room *room) {
+    sorted_fini(&room->pins.hashes, &room->pins.account);
+    pthread_mutex_destroy(&room->pins.lock);
+}
+
+static bool watches_use(const struct node *node) {
+    uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
+    return atomic_load_explicit(&node->room.most, memory_order_relaxed) && goes_by_use(policy);
+}
+
 void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->memory.step, step_for(node, most));
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
     purges_limit(&node->purges, policy == ROOM_NOEVICTION ? 0 : most / 8);
-    if (room_watches_use(node)) atomic_store(&node->room.watched, true);
+    budget_set(node, policy != ROOM_NOEVICTION);
+    if (watches_use(node)) atomic_store(&node->room.watched, true);
     gossip_evicts(node->gossip, policy == ROOM_NOEVICTION ? 0 : most);
 }
 
-bool room_watches_use(const struct node *node) {
-    uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
-    return atomic_load_explicit(&node->room.most, memory_order_relaxed) && goes_by_use(policy);
+/* The uses of a node with room would be outdated when the first key goes. */
+void room_watch_use(struct node *node, struct shard *shard) {
+    if (!atomic_load_explicit(&node->room.watched, memory_order_relaxed)) return;
+    unsigned traits = gossip_company_traits(node->gossip);
+    bool shares = traits & COMPANY_ALL_EVICT && gossip_level(node->gossip) > LEVEL_FIRST;
+    bool fills_up = node_mem_about(node) > atomic_load(&node->room.most) / 2;
+    shard_watch_use(shard, watches_use(node));
+    shard_share_uses(shard, shares && fills_up && traits & COMPANY_PEERS, gossip_company(node->gossip) == COMPANY_LARGEST);
 }
 
-static struct eviction eviction_by(uint32_t policy) {
+void room_end_lost(struct node *node, struct shard *shard, uint64_t key_hash, uint64_t sum) {
+    if (shard_end_lost(shard, key_hash, sum, node_now(node).wall_ms)) atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
+}
+
+/* --------------------------------------------------------------------- pins */
+
+void room_pin(struct room *room, uint64_t key_hash) {
+    pthread_mutex_lock(&room->pins.lock);
+    sorted_add(&room->pins.hashes, &key_hash, &room->pins.account);
+    atomic_store(&room->pins.count, room->pins.hashes.count);
+    pthread_mutex_unlock(&room->pins.lock);
+}
+
+void room_unpin(struct room *room, uint64_t key_hash) {
+    pthread_mutex_lock(&room->pins.lock);
+    sorted_remove(&room->pins.hashes, sorted_find(&room->pins.hashes, key_hash), &room->pins.account);
+    atomic_store(&room->pins.count, room->pins.hashes.count);
+    pthread_mutex_unlock(&room->pins.lock);
+}
+
+static bool is_pinned(void *arg, uint64_t key_hash) {
+    struct room *room = arg;
+    if (!atomic_load_explicit(&room->pins.count, memory_order_relaxed)) return false;
+    pthread_mutex_lock(&room->pins.lock);
+    bool pinned = sorted_with(&room->pins.hashes, sorted_find(&room->pins.hashes, key_hash), key_hash);
+    pthread_mutex_unlock(&room->pins.lock);
+    return pinned;
+}
+
+/* ----------------------------------------------------------------- evicting */
+
+static struct eviction eviction_of(struct node *node, uint32_t policy, enum company company) {
+    static const enum evict_how hows[] = {[COMPANY_UNKNOWN] = EVICT_VALUES, [COMPANY_ALONE] = EVICT_KEYS, [COMPANY_CUT_OFF] = EVICT_UNSHARED,
+                                          [COMPANY_HEARD] = EVICT_VALUES, [COMPANY_LARGEST] = EVICT_SHARED};
     enum evict_by by = goes_by_use(policy) ? EVICT_UNUSED : policy == ROOM_VOLATILE_TTL ? EVICT_TTL : EVICT_RANDOM;
-    return (struct eviction){.by = by, .expiring = policy <= ROOM_VOLATILE_TTL};
+    return (struct eviction){.by = by, .how = hows[company], .expiring = policy <= ROOM_VOLATILE_TTL, .all_sizes = node->room.all_sizes,
+                             .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS, .is_pinned = is_pinned, .arg = &node->room};
 }
 
 /* Returns how many keys went. */
@@ -50,75 +106,104 @@ static uint32_t any_shard(const struct node *node, struct rng *rng) {
     return shard_key_count(node->shards[a]) >= shard_key_count(node->shards[b]) ? a : b;
 }
 
-static bool is_over(const struct node *node, uint64_t most) { return node_mem_about(node) > most; }
+/* By how much the node has to shrink. Without evictions, all bookkeeping counts. */
+static uint64_t bytes_over(const struct node *node, uint64_t most) {
+    uint64_t used = node_mem_about(node);
+    if (used > most && atomic_load_explicit(&node->room.policy, memory_order_relaxed) != ROOM_NOEVICTION) most += budget_excess(node);
+    return used > most ? used - most : 0;
+}
 
-static bool evict_until(struct node *node, uint64_t most, const struct eviction *how, struct rng *rng) {
-    uint32_t vain = 0, first = 0;
-    while (is_over(node, most) && vain < VAIN_MOST + node->shard_count) {
-        uint64_t over = node_mem_about(node) - most, bytes = over < AT_ONCE_BYTES ? over + MEM_STEP : AT_ONCE_BYTES;
+/* Returns how many shards it has looked at in vain. */
+static uint32_t evict_until(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    uint32_t vain = 0, all = 0, first = (uint32_t)rng_below(rng, node->shard_count);
+    for (uint64_t over; (over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count;) {
+        uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
         uint32_t shard = vain < VAIN_MOST ? any_shard(node, rng) : first++ % node->shard_count;
-        vain = evict_from(node, shard, how, rng, bytes) ? 0 : vain + 1;
+        how.spares_hot = vain < SPARING_MOST;
+        vain = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES) ? 0 : vain + 1;
+        all += vain > SPARING_MOST;
     }
-    return !is_over(node, most);
+    return all;
 }
 
 #define GHOST_BYTES 32u /* about */
-#define AGAIN_US 5000 /* twice as long after each time in vain, */
-#define AGAIN_DOUBLED 7u /* at most so often */
 
 /* Ghosts may take a quarter of the room. Beyond that, the coldest ones are deleted for all nodes. */
 static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     how.how = EVICT_GHOSTS;
     for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > most / 4 / GHOST_BYTES && vain < VAIN_MOST;)
-        vain = evict_from(node, any_shard(node, rng), &how, rng, AT_ONCE_BYTES) ? 0 : vain + 1;
+        vain = evict_from(node, any_shard(node, rng), &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
 }
 
-static bool end_round(struct node *node, bool made, int64_t now_us) {
-    struct room *room = &node->room;
-    uint32_t vain = atomic_load_explicit(&room->vain, memory_order_relaxed);
-    if (!made) atomic_store_explicit(&room->again_us, now_us + ((int64_t)AGAIN_US << vain), memory_order_relaxed);
-    if (made || vain < AGAIN_DOUBLED) atomic_store_explicit(&room->vain, made ? 0 : vain + 1, memory_order_relaxed);
+/* Removes expired keys that wait for their members, while they take more than `kept` and the node is full. */
+static void drop_expired(struct node *node, uint64_t most, uint64_t kept) {
+    for (;;) {
+        uint64_t used = node_mem_about(node), held = atomic_load_explicit(&node->memory.held_bytes, memory_order_relaxed);
+        if (used <= most || held <= kept || !expire_early(node, (used - most < held - kept ? used - most : held - kept) + MEM_STEP)) return;
+    }
+}
+
+/* While all members are heard, expired keys are about to go anyway, and may take twice their budget. */
+static uint64_t expired_bytes_kept(const struct node *node) {
+    enum expired_wait wait = gossip_expired_wait(node->gossip);
+    return wait == EXPIRED_WAIT_IN_MINORITY ? 0 : budget_for_expired(node) * (wait == EXPIRED_WAIT_IN_MAJORITY ? 1 : 2);
+}
+
+#define AGAIN_US 5000       /* after a long search; */
+#define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
+#define COMING_US 3000000   /* for so long a peer may only not have said yet what it has */
+#define SLACK_PART 32u      /* meanwhile writes are taken up to this part beyond maxmemory */
+
+/* A search through all shards takes a millisecond, so it is not repeated for each write. */
+static void end_round(struct room *room, bool made, uint32_t vain, int64_t now_us) {
+    int64_t short_us = atomic_load_explicit(&room->short_us, memory_order_relaxed);
+    if (made == (short_us != 0)) atomic_store_explicit(&room->short_us, short_us = made ? 0 : now_us, memory_order_relaxed);
+    int64_t pause_us = AGAIN_US + (made ? 0 : (now_us - short_us) / 16);
+    if (!made || vain >= VAIN_MOST) atomic_store_explicit(&room->again_us, now_us + (pause_us < AGAIN_US_MOST ? pause_us : AGAIN_US_MOST), memory_order_relaxed);
+}
+
+static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64_t now_us) {
+    enum company company = gossip_company(node->gossip);
+    struct eviction how = eviction_of(node, policy, company);
+    struct rng rng;
+    rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
+    if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
+    uint32_t vain = evict_until(node, most, how, &rng);
+    if (bytes_over(node, most) && company != COMPANY_UNKNOWN && (company != COMPANY_HEARD || !room_is_coming(node))) drop_expired(node, most, 0);
+    bool made = !bytes_over(node, most);
+    if (vain >= VAIN_MOST && company == COMPANY_HEARD) gossip_request_acks(node->gossip); /* values can go as soon as another node is known to have them */
+    end_round(&node->room, made, vain, now_us);
     return made;
-}
-
-/* Expired keys that wait for their members go before live keys are deleted, and before a write is refused. */
-static bool drop_expired(struct node *node, uint64_t most) {
-    while (is_over(node, most) && atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed))
-        if (!expire_early(node, node_mem_about(node) - most + MEM_STEP)) break;
-    return !is_over(node, most);
 }
 
 bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
-    if (!most || !is_over(node, most)) return true;
+    if (!most || node_mem_about(node) <= most) return true;
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
-    enum company company = gossip_company(node->gossip);
-    if (policy == ROOM_NOEVICTION) return drop_expired(node, most);
-    if (company == COMPANY_UNKNOWN) return false;
+    budget_keep(node);
+    if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) drop_expired(node, most, policy == ROOM_NOEVICTION ? 0 : expired_bytes_kept(node));
+    if (!bytes_over(node, most)) return true;
+    if (policy == ROOM_NOEVICTION) return false;
     int64_t now_us = node_now(node).mono_us;
-    if (now_us < atomic_load_explicit(&node->room.again_us, memory_order_relaxed)) return false;
-    struct eviction how = eviction_by(policy);
-    how.all_sizes = node->room.all_sizes;
-    struct rng rng;
-    rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
-    if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
-    bool made = company != COMPANY_ALONE && evict_until(node, most, &how, &rng);
-    if (!made && company != COMPANY_HEARD) {
-        how.how = company == COMPANY_CUT_OFF ? EVICT_UNSHARED : EVICT_KEYS;
-        bool waits = gossip_expired_wait(node->gossip) == EXPIRED_WAIT_BRIEFLY; /* they are about to go anyway */
-        made = (!waits && drop_expired(node, most)) || evict_until(node, most, &how, &rng) || drop_expired(node, most);
-    }
-    if (!made && company == COMPANY_HEARD) gossip_request_acks(node->gossip); /* values can go as soon as another node is known to have them */
-    return end_round(node, made, now_us);
+    if (now_us >= atomic_load_explicit(&node->room.again_us, memory_order_relaxed) && evict_round(node, most, policy, now_us)) return true;
+    return bytes_over(node, most) <= most / SLACK_PART && room_is_coming(node);
 }
 
-#define SHORT_AFTER 3u /* rounds in vain; before that, others may only not have said yet what they have */
+/* Where keys may be deleted, a volatile policy that finds none will find none in a moment either. */
+bool room_is_coming(const struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
+    int64_t short_us = atomic_load_explicit(&node->room.short_us, memory_order_relaxed);
+    if (policy == ROOM_NOEVICTION || !short_us) return policy != ROOM_NOEVICTION;
+    if (company == COMPANY_ALONE || (company != COMPANY_HEARD && company != COMPANY_UNKNOWN && policy <= ROOM_VOLATILE_TTL)) return false;
+    return node_now(node).mono_us - short_us < COMING_US;
+}
+
 #define WARN_US 60000000
 
 bool room_is_short(const struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
-    return most && is_over(node, most) &&
-           (atomic_load(&node->room.policy) == ROOM_NOEVICTION || atomic_load_explicit(&node->room.vain, memory_order_relaxed) >= SHORT_AFTER);
+    return most && bytes_over(node, most) && !room_is_coming(node);
 }
 
 bool room_warns(struct node *node) {
@@ -129,33 +214,13 @@ bool room_warns(struct node *node) {
     return true;
 }
 
-#define FILLS_MIN 16u
-#define FILLS_MOST 2048u
-#define FILLS_A_SHARD 64u
-
-static bool has_room(const struct node *node) {
-    uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
-    return !most || node_mem_about(node) < most / 10 * 9;
-}
-
-/* Asks for more at a time while values come, and for a few while none does: maybe nobody has them. */
-void room_fill(struct node *node) {
+void room_follow(struct node *node) {
     struct room *room = &node->room;
-    if (!atomic_load_explicit(&node->memory.evicts, memory_order_relaxed) || !has_room(node)) return;
-    uint64_t hashes[FILLS_A_SHARD], filled = atomic_load_explicit(&node->memory.filled, memory_order_relaxed);
-    room->fills = filled != room->filled ? room->fills * 2 : room->fills / 2;
-    room->fills = room->fills < FILLS_MIN ? FILLS_MIN : room->fills > FILLS_MOST ? FILLS_MOST : room->fills;
-    room->filled = filled;
-    struct rng rng;
-    struct now now = node_now(node);
-    rng_seed(&rng, atomic_fetch_add_explicit(&room->rounds, 1, memory_order_relaxed));
-    uint32_t first = (uint32_t)rng_below(&rng, node->shard_count), asked = 0;
-    for (uint32_t i = 0; i < node->shard_count && asked < room->fills; i++) {
-        uint32_t shard = (first + i) % node->shard_count;
-        if (!shard_try_lock(node->shards[shard])) continue;
-        size_t count = shard_evicted_keys(node->shards[shard], rng_percent(&rng, 50) ? rng_next(&rng) : 0, hashes, FILLS_A_SHARD);
-        shard_unlock(node->shards[shard]);
-        for (size_t k = 0; k < count && asked < room->fills; k++, asked++) gossip_fetch(node->gossip, shard, hashes[k], now.mono_us);
-    }
-    if (asked) gossip_flush(node->gossip);
+    uint64_t most = atomic_load_explicit(&room->most, memory_order_relaxed);
+    if (!most) return;
+    room_make(node);
+    uint64_t used = node_mem_about(node);
+    if (used <= most) budget_keep(node);
+    if (used <= most && atomic_load_explicit(&room->short_us, memory_order_relaxed)) atomic_store(&room->short_us, 0);
+    gossip_fills(node->gossip, used < most - most / 6 && !atomic_load_explicit(&room->stays_empty, memory_order_relaxed));
 }

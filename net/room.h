@@ -1,20 +1,25 @@
-/* Keeps the memory of a node below maxmemory: evicts keys by the policy.
+/* Keeps the memory of a node below maxmemory: evicts the coldest keys by the policy.
  *
- * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/storage/ghosts.h, gossip/services/fetch.c). If that frees
- * too little, what happens depends on the others:
+ * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/storage/ghosts.h, gossip/services/fetch.c). What
+ * happens to a cold key that cannot go in this way depends on the others:
  *
- *   no other members         the coldest keys are deleted, as in Redis
- *   none with more room      the same, for all nodes
- *   one has more room        the keys are safe there. This node is too small, and refuses writes
- *   none is heard            keys that no other node has are deleted
+ *   no other members            it is deleted, as in Redis
+ *   none has more room          it is deleted, for all nodes (lattice/cache/uses.h)
+ *   one with more room is heard it stays until that one has it. If nothing can go, this node is too small, and refuses writes
+ *   none of those is heard      it is deleted if it has a write that they lack
+ *
+ * Bookkeeping beyond its budget evicts nothing (budget.h).
  *
  * Threads: any, with no shard locked. */
 #ifndef ANNEAL_NET_ROOM_H
 #define ANNEAL_NET_ROOM_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "core/sorted.h"
 
 /* In the order of the choices of maxmemory-policy. */
 enum room_policy { ROOM_VOLATILE_LRU, ROOM_VOLATILE_LFU, ROOM_VOLATILE_RANDOM, ROOM_VOLATILE_TTL, ROOM_ALLKEYS_LRU, ROOM_ALLKEYS_LFU,
@@ -24,27 +29,43 @@ struct room {
     _Atomic uint64_t most; /* maxmemory; 0: there is no limit */
     _Atomic uint32_t policy;
     _Atomic uint64_t evicted; /* keys, so far */
+    _Atomic uint64_t lost;    /* evicted keys that were deleted because no node had their values */
     _Atomic uint64_t rounds;  /* gives each round of evictions other random numbers */
-    _Atomic int64_t again_us; /* nothing more could go, so it is not worth trying before this time */
-    _Atomic uint32_t vain;    /* how often in a row that was so */
+    _Atomic int64_t again_us; /* little or nothing could go, so it is not worth trying before this time */
+    _Atomic int64_t short_us; /* since when too little could go; 0: the last round has made room */
     atomic_bool watched;      /* shards have remembered how keys are used */
+    atomic_bool stays_empty;  /* no value is fetched without a client, for tests */
     int64_t warned_us;        /* see room_warns */
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
-    uint32_t fills;           /* how many keys room_fill asks for next; guarded by nothing, since one thread calls it */
-    uint64_t filled;          /* how many values had come back when it was last called */
+    struct {                  /* hashes of keys that stay, since clients wait for them. `lock` is taken last */
+        pthread_mutex_t lock;
+        struct sorted hashes;
+        struct mem_account account;
+        _Atomic uint64_t count;
+    } pins;
 };
 
 struct node;
+struct shard;
+void room_init(struct room *room);
+void room_fini(struct room *room);
 void room_set(struct node *node, uint64_t most, enum room_policy policy);
-/* Evicts until the data take no more than maxmemory. False: they still do, and nothing more can go. */
+/* Evicts until the data take no more than maxmemory. False: they still do, so clients cannot write what needs memory. */
 bool room_make(struct node *node);
-/* True if the data take more than maxmemory, and nothing more can go: clients cannot write what needs memory. */
+/* After room_make has failed: true if values can probably go in a moment, when a peer has confirmed them. */
+bool room_is_coming(const struct node *node);
+/* True if the data take more than maxmemory, and nothing more can go. */
 bool room_is_short(const struct node *node);
 /* The same, but true once a minute at most, for a line in the log. One thread calls it. */
 bool room_warns(struct node *node);
-/* Asks for values that were evicted here, or that came without their bytes, if there is room for them. One thread calls it about every 100 ms. */
-void room_fill(struct node *node);
-/* True if the shards must remember how keys are used. */
-bool room_watches_use(const struct node *node);
+/* Call it after messages of peers, and about every 100 ms. It makes room, keeps the budget, and says whether evicted values may come back. */
+void room_follow(struct node *node);
+/* Tells a shard, which is locked, whether and how it must remember the uses of keys. Call it about every 100 ms. */
+void room_watch_use(struct node *node, struct shard *shard);
+/* A key is not evicted until it was unpinned as often as it was pinned. Shards may be locked. */
+void room_pin(struct room *room, uint64_t key_hash);
+void room_unpin(struct room *room, uint64_t key_hash);
+/* Deletes a key of which no node has the values (shard_end_lost). The shard is locked. */
+void room_end_lost(struct node *node, struct shard *shard, uint64_t key_hash, uint64_t sum);
 
 #endif

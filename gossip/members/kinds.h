@@ -26,7 +26,12 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(15, COUNTED, census_answer_read, 0)                                                                                                  \
     X(16, ASK, ask_read, 0)                                                                                                                \
     X(17, TOLD, told_read, 0)                                                                                                              \
-    X(18, AFTER, publish_read_after, 0)
+    X(18, AFTER, publish_read_after, 0)                                                                                                    \
+    X(19, SEEK, fetch_read, KIND_URGENT)                                                                                                   \
+    X(20, HELD, fetched_read, KIND_URGENT)                                                                                                 \
+    X(21, USES, uses_read, 0)                                                                                                              \
+    X(22, LACKING, lacking_read, 0)                                                                                                        \
+    X(23, LACKED, lacked_read, 0)
 
 #define X(number, name, reader, flags) MESSAGE_##name = (number),
 enum message_kind { MESSAGES(X) MESSAGE_KINDS };

@@ -608,7 +608,7 @@ void members_declare_gone(struct gossip *g, struct member *m) {
     members_tell(g, MEMBER_CUT_OFF, m);
 }
 
-static bool has_majority(const struct gossip *g) {
+bool members_have_majority(const struct gossip *g) {
     uint32_t alive = 1, all = 1;
     for (uint32_t i = 0; i < g->known_count; i++) {
         if (!member_counts(g->known[i]) || g->known[i]->unidentified) continue;
@@ -699,7 +699,7 @@ void members_tick(struct gossip *g) {
     if (g->now.mono_us < g->own.next_heartbeat_us) return;
     g->own.next_heartbeat_us = g->now.mono_us + g->config.heartbeat_ms * MS;
     g->own.heartbeat++;
-    bool majority = has_majority(g);
+    bool majority = members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) member_judge(g, g->known[i], majority);
     absent_tick(g);
     relay_tick(g);

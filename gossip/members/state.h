@@ -234,6 +234,7 @@ struct gossip {
         int64_t next_heartbeat_us;
         int64_t since_us;     /* when gossip began to run */
         bool begun, joined;   /* it has; this node has the data of the others */
+        bool has_writes, has_values; /* the two steps to that (joining.c) */
         bool leaving;
         int64_t refused_us;   /* when a member last said that the cluster has no place for this node; 0: never */
         bool refused;         /* and no member has accepted it since */
@@ -397,6 +398,7 @@ void members_restore(struct gossip *g, struct bytes table);
 void members_start(struct gossip *g);
 bool members_are_joining(struct gossip *g); /* no node answers at some address of `join` */
 bool members_miss(const struct gossip *g); /* a present member was not heard for some heartbeats */
+bool members_have_majority(const struct gossip *g); /* more than half of them are not down */
 void members_declare_gone(struct gossip *g, struct member *m);
 void members_start_over(struct gossip *g); /* this node was declared gone: it drops its data, and goes on as a new replica */
 void members_free(struct gossip *g);

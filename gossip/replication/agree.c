@@ -1,6 +1,6 @@
 /* How nodes find out what they lack: digests and audits.
  *
- *   DIGEST := heartbeat flags [time] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
+ *   DIGEST := heartbeat flags [time] [pass] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
  *   AUDIT  := (shard + 1, vector hash, root)* 0
  *
  * A **vector** says how many writes of each replica a shard has applied. Every node broadcasts a digest at each heartbeat. It has the counters
@@ -14,8 +14,10 @@
 #include "gossip/replication/replication.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
- * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c). */
-enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128, DIGEST_FLAGS = 255 };
+ * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
+ * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. */
+enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
+       HAS_PASS = 256, DIGEST_FLAGS = 511 };
 
 #define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
@@ -112,10 +114,13 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (members_miss(g)) flags |= MISSES_MEMBERS;
     if (lacks_values(g)) flags |= LACKS_VALUES;
     if (shard_level(g->config.shards[0]) >= LEVEL_LIFETIMES) flags |= HAS_TIME;
+    uint64_t pass = flags & HAS_TIME && flags & LACKS_VALUES ? values_pass(g) : 0;
+    if (pass) flags |= HAS_PASS;
     message_begin(g, w, MESSAGE_DIGEST);
     wire_u64(w, g->own.heartbeat);
     wire_u64(w, flags);
     if (flags & HAS_TIME) wire_u64(w, (uint64_t)g->now.wall_ms);
+    if (pass) wire_u64(w, pass);
     wire_u64(w, extent == NEWS ? g->replication->digests.number : 0);
     wire_u64(w, g->replication->digests.number + is_broadcast);
     wire_u64(w, g->replication->digests.vector_sum);
@@ -282,19 +287,21 @@ static void set_durable(struct gossip *g, struct member *m, bool durable, uint64
 }
 
 /* As above: an older digest is ignored, and of two with the same heartbeat the one that lacks values counts. */
-static void set_lacking(struct member_digests *d, bool lacks, uint64_t heartbeat) {
+static void set_lacking(struct member_digests *d, bool lacks, uint64_t pass, uint64_t heartbeat) {
+    if (heartbeat == d->lacking_heartbeat && d->lacks_values && lacks && pass != d->pass) d->pass = 0;
     if (heartbeat < d->lacking_heartbeat || (heartbeat == d->lacking_heartbeat && d->lacks_values)) return;
+    d->pass = pass;
     d->lacking_heartbeat = heartbeat;
     d->lacks_values = lacks;
 }
 
 void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t heartbeat = wire_read_u64(r), flags = wire_read_u64(r), time = flags & HAS_TIME ? wire_read_u64(r) : 0;
-    uint64_t since = wire_read_u64(r), number = wire_read_u64(r);
+    uint64_t pass = flags & HAS_PASS ? wire_read_u64(r) : 0, since = wire_read_u64(r), number = wire_read_u64(r);
     uint64_t vector_sum = wire_read_u64(r), root_sum = wire_read_u64(r), count = wire_read_u64(r);
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
     if (!r->bad) set_durable(g, from, !(flags & NOT_DURABLE), heartbeat);
-    if (!r->bad) set_lacking(&from->replication->digests, flags & LACKS_VALUES, heartbeat);
+    if (!r->bad) set_lacking(&from->replication->digests, flags & LACKS_VALUES, pass, heartbeat);
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         uint64_t shard = wire_read_u64(r), waits = wire_read_u64(r);
         struct vclock said = {0};
@@ -307,6 +314,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         vclock_join(&from->replication->digests.latest[shard], &said); /* an older digest may come later */
         elsewhere_heard(g, from, (uint32_t)shard);
         uint64_t own = vclock_get(&said, from->replica);
+        if (waits) from->replication->digests.stores = true;
         if (own > waits && own - waits > from->replication->digests.stored[shard]) from->replication->digests.stored[shard] = own - waits;
         vclock_fini(&said);
         shard_view_look(g, (uint32_t)shard);

@@ -1,21 +1,32 @@
 /* Tells the shards which values other nodes have, so that this node may evict them (lattice/storage/ghosts.h).
  *
- *   ROOM := maxmemory asks short      of the sender, the least that it ever was; UINT64_MAX: it never had a limit. asks is 1 if it
- *                                     wants to know the receiver's, too. short is 1 if the sender is too small for the data
+ *   ROOM := maxmemory asks short pass (node maxmemory)*
+ *
+ *   maxmemory   of the sender, the least that it ever was; UINT64_MAX: it never had a limit
+ *   asks        1: the receiver shall answer unless it evicts, and so tells all soon; 2: it shall answer in any case
+ *   short       1 if the sender is too small for the data
+ *   pass        see below. The list is of members that the sender does not hear. Releases of format level 1 pass over both
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
- * with a lower one. A node drops values that a node before it has applied. Only the first one drops what any other has applied, so values
- * that fit nowhere go first where there is most room. Nodes that evict tell their maxmemory every second, and the others answer.
+ * with a lower one. A node drops values that a node before it has applied. Only those that no member exceeds drop what any other has applied,
+ * so values that fit nowhere go first where there is most room. Nodes that evict tell their maxmemory every second, and the others answer.
  * maxmemory may change while a node runs. So that the order never turns round, others judge a node by the least that it ever was, and the
- * node itself goes by the most. A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The
- * others then keep their values. */
+ * node itself goes by the most.
+ *
+ * A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then keep their values, until
+ * it has asked them for all that it lacks (services/fill.c). Its digests have the number of that **pass** while it learns no new ghosts, and
+ * its ROOM has the same number for each member that it has asked. */
 #include "gossip/replication/replication.h"
 
 #define ELSEWHERE_MS 1000
+#define COMPANY_MS 50
+#define NO_LIMIT UINT64_MAX
+
+enum { ASKS_NOT, ASKS_UNLIMITED, ASKS_ANY };
 
 void gossip_evicts(struct gossip *g, uint64_t room_bytes) {
     struct elsewhere *e = &g->replication->elsewhere;
-    uint64_t bytes = room_bytes ? room_bytes : UINT64_MAX, least = atomic_load(&e->least_bytes);
+    uint64_t bytes = room_bytes ? room_bytes : NO_LIMIT, least = atomic_load(&e->least_bytes);
     if (!least || bytes < least) atomic_store(&e->least_bytes, bytes);
     if (bytes > atomic_load(&e->most_bytes)) atomic_store(&e->most_bytes, bytes);
     if (atomic_exchange(&e->room_bytes, room_bytes) != room_bytes) gossip_hurry(g);
@@ -23,45 +34,64 @@ void gossip_evicts(struct gossip *g, uint64_t room_bytes) {
 
 void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->replication->elsewhere.too_small, too_small); }
 
+enum company gossip_company(const struct gossip *g) { return atomic_load_explicit(&g->replication->elsewhere.company, memory_order_relaxed); }
+unsigned gossip_company_traits(const struct gossip *g) { return atomic_load_explicit(&g->replication->elsewhere.traits, memory_order_relaxed); }
+
+/* ----------------------------------------------------------------- the members */
+
+uint64_t room_of_self(const struct gossip *g) {
+    uint64_t bytes = atomic_load_explicit(&g->replication->elsewhere.room_bytes, memory_order_relaxed);
+    return bytes ? bytes : NO_LIMIT;
+}
+
+uint64_t room_of(const struct member *m) { return m->replication->room.known ? m->replication->room.bytes : NO_LIMIT; }
+
+bool member_may_hold(const struct member *m) { return member_counts(m) && !m->replaced; }
+
+/* A member that was just found has had no time to say something. */
+bool member_is_away(const struct gossip *g, const struct member *m) {
+    int64_t since_us = m->transfer.fresh_us > m->found_us ? m->transfer.fresh_us : m->found_us;
+    return !m->present || g->now.mono_us - since_us >= g->config.away_ms * MS;
+}
+
+bool all_evict(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_may_hold(g->known[i]) && room_of(g->known[i]) == NO_LIMIT) return false;
+    return room_of_self(g) != NO_LIMIT;
+}
+
 static bool comes_before(const struct gossip *g, const struct member *m) {
     uint64_t ours = atomic_load(&g->replication->elsewhere.most_bytes);
     return m->replication->room.bytes != ours ? m->replication->room.bytes > ours : m->id.node < g->config.self.node;
 }
 
-/* True if no other member comes before this node. */
-static bool is_first(const struct gossip *g) {
-    for (uint32_t i = 0; i < g->known_count; i++) {
-        const struct member *m = g->known[i];
-        if (member_counts(m) && (!m->replication->room.known || comes_before(g, m))) return false;
-    }
-    return true;
-}
-
-enum company gossip_company(const struct gossip *g) {
-    return atomic_load_explicit(&g->replication->elsewhere.company, memory_order_relaxed);
+/* Where all nodes evict, a value is safe nowhere, and a node that waited for another one to have all values would wait for ever. */
+static bool has_values(const struct gossip *g, const struct member *m) {
+    const struct member_replication *r = m->replication;
+    return !r->digests.lacks_values || (r->digests.pass && r->digests.pass == r->room.pass) || gossip_company_traits(g) & COMPANY_ALL_EVICT;
 }
 
 /* True if this node may drop what the member has. */
-static bool is_relied_on(const struct gossip *g, const struct member *m, bool first) {
-    return member_counts(m) && m->replication->room.known && !m->replication->digests.lacks_values && (first || comes_before(g, m));
+static bool is_relied_on(const struct gossip *g, const struct member *m) {
+    return member_may_hold(m) && m->replication->room.known && has_values(g, m) && (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
 }
 
-void elsewhere_heard(struct gossip *g, const struct member *m, uint32_t shard) {
-    if (!atomic_load_explicit(&g->replication->elsewhere.room_bytes, memory_order_relaxed)) return;
-    if (!is_relied_on(g, m, false)) {
-        g->replication->elsewhere.next_us = 0; /* look at all members soon */
-        return;
-    }
-    if (!shard_view_enter(g, shard)) return;
+static void look_again(struct gossip *g) { g->replication->elsewhere.company_us = g->replication->elsewhere.next_us = 0; }
+
+void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
+    if (room_of_self(g) == NO_LIMIT) return;
+    bool relied_on = is_relied_on(g, m);
+    if (relied_on != m->replication->room.relied_on) look_again(g);
+    if (!relied_on || !shard_view_enter(g, shard)) return;
     shard_add_elsewhere(g->config.shards[shard], &m->replication->digests.latest[shard]);
     shard_unlock(g->config.shards[shard]);
 }
 
 /* A member has its own writes, and those that it has applied. */
-static void find_elsewhere(const struct gossip *g, uint32_t shard, bool first, struct vclock *out) {
+static void find_elsewhere(const struct gossip *g, uint32_t shard, struct vclock *out) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (!is_relied_on(g, m, first)) continue;
+        if (!m->replication->room.relied_on) continue;
         vclock_join(out, &m->replication->digests.latest[shard]);
         vclock_raise(out, m->replica, DOT_COUNTER_MAX);
     }
@@ -69,67 +99,118 @@ static void find_elsewhere(const struct gossip *g, uint32_t shard, bool first, s
 
 /* A member that has not told its maxmemory counts as one without. A node that has just started may not know yet who has more room: it deletes nothing
  * for good until it has joined. */
-static enum company find_company(struct gossip *g) {
-    uint32_t heard = 0, others = 0, larger = 0;
-    for (uint32_t i = 0; i < g->member_count; i++) heard += member_counts(g->members[i]);
+static void find_company(struct gossip *g) {
+    uint32_t others = 0, larger = 0, larger_heard = 0;
+    unsigned traits = all_evict(g) ? COMPANY_ALL_EVICT : 0;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (!member_counts(m)) continue;
+        if (!member_may_hold(m)) continue;
+        bool heard = !member_is_away(g, m), is_larger = room_of(m) > room_of_self(g);
         others++;
-        larger += !m->replication->room.known || m->replication->room.bytes > atomic_load(&g->replication->elsewhere.room_bytes);
+        larger += is_larger;
+        larger_heard += is_larger && heard;
+        if (heard && m->up) traits |= COMPANY_PEERS;
+        if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values) traits |= COMPANY_BACKED;
     }
-    if (heard && larger) return COMPANY_HEARD;
-    if (!joining_is_over(g)) return COMPANY_UNKNOWN;
-    return !others ? COMPANY_ALONE : heard ? COMPANY_LARGEST : COMPANY_CUT_OFF;
+    enum company company = larger_heard ? COMPANY_HEARD : !joining_is_over(g) ? COMPANY_UNKNOWN : !others ? COMPANY_ALONE
+                           : larger ? COMPANY_CUT_OFF : COMPANY_LARGEST;
+    if (company != gossip_company(g) || traits != gossip_company_traits(g)) g->replication->elsewhere.next_us = 0;
+    atomic_store(&g->replication->elsewhere.company, company);
+    atomic_store(&g->replication->elsewhere.traits, traits);
 }
 
-static void write_room(struct gossip *g, struct wire_writer *w, bool asks) {
+/* -------------------------------------------------------------------- messages */
+
+uint64_t values_pass(const struct gossip *g) {
+    const struct elsewhere *e = &g->replication->elsewhere;
+    return g->config.memory && atomic_load(&g->config.memory->learned) == e->pass_learned ? e->pass : 0;
+}
+
+#define TOLD_MAX 64u /* members that are not heard, in one message */
+
+static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, const struct member *to) {
     message_begin(g, w, MESSAGE_ROOM);
     uint64_t least = atomic_load(&g->replication->elsewhere.least_bytes);
-    wire_u64(w, least ? least : UINT64_MAX);
+    wire_u64(w, least ? least : NO_LIMIT);
     wire_u64(w, asks);
     wire_u64(w, atomic_load(&g->replication->elsewhere.too_small));
+    wire_u64(w, to ? to->replication->room.asked_in : 0);
+    for (uint32_t i = 0, told = 0; i < g->known_count && told < TOLD_MAX; i++) {
+        const struct member *m = g->known[i];
+        if (!member_may_hold(m) || !m->replication->room.known || (m->up && !member_is_away(g, m))) continue;
+        wire_u64(w, m->id.node);
+        wire_u64(w, m->replication->room.bytes);
+        told++;
+    }
+}
+
+void room_send(struct gossip *g, struct member *m, bool asks) {
+    struct wire_writer w;
+    write_room(g, &w, asks ? ASKS_ANY : ASKS_NOT, m);
+    transfer_send(g, m, &w);
+}
+
+void room_linked(struct gossip *g, struct member *m) {
+    m->replication->room.being_asked = false;
+    look_again(g);
+    if (m->up && room_of_self(g) != NO_LIMIT) room_send(g, m, true);
 }
 
 static void tell_room(struct gossip *g) {
     struct wire_writer w;
     if (g->now.mono_us - g->replication->elsewhere.told_us < ELSEWHERE_MS * MS || !publish_has_peers(g) || window_opens_us(g)) return;
     g->replication->elsewhere.told_us = g->now.mono_us;
-    write_room(g, &w, true);
+    write_room(g, &w, ASKS_UNLIMITED, NULL);
     transfer_broadcast(g, &w);
 }
 
-void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t bytes = wire_read_u64(r);
-    bool asks = wire_read_u64(r), too_small = !r->bad && r->at != r->end && wire_read_u64(r);
-    struct wire_writer w;
-    if (r->bad) return;
-    from->replication->room.known = true;
-    from->replication->room.bytes = bytes;
-    from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
-    if (!asks || atomic_load(&g->replication->elsewhere.room_bytes)) return; /* a node that evicts tells all soon */
-    write_room(g, &w, false);
-    transfer_send(g, from, &w);
+static void set_room(struct gossip *g, struct member *m, uint64_t bytes) {
+    if (!m->replication->room.known || m->replication->room.bytes != bytes) look_again(g);
+    m->replication->room.known = true;
+    m->replication->room.bytes = bytes;
 }
 
-/* A node that is cut off goes by what the others had when it last heard them, so that it can go on evicting. */
-int64_t elsewhere_tick(struct gossip *g) {
-    struct elsewhere *e = &g->replication->elsewhere;
-    if (!atomic_load(&e->room_bytes)) return INT64_MAX;
-    if (g->now.mono_us < e->next_us) return e->next_us;
-    e->next_us = g->now.mono_us + ELSEWHERE_MS * MS;
-    enum company company = find_company(g);
-    atomic_store(&e->company, company);
-    bool first = is_first(g);
-    if (company < COMPANY_HEARD) return e->next_us;
-    tell_room(g);
+static uint64_t read_if_there(struct wire_reader *r) { return !r->bad && r->at != r->end ? wire_read_u64(r) : 0; }
+
+void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    uint64_t bytes = wire_read_u64(r), asks = wire_read_u64(r), too_small = read_if_there(r), pass = read_if_there(r);
+    if (r->bad) return;
+    set_room(g, from, bytes);
+    from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
+    if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
+    while (!r->bad && r->at != r->end) {
+        struct member *m = member_of_node(g, wire_read_u64(r));
+        bytes = wire_read_u64(r);
+        if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_room(g, m, bytes);
+    }
+    if (asks == ASKS_ANY || (asks && room_of_self(g) == NO_LIMIT)) room_send(g, from, false);
+}
+
+/* A node that hears no larger one goes by what the others had when it last heard them, so that it can go on evicting. */
+static void tell_shards(struct gossip *g) {
+    bool keeps = gossip_company(g) != COMPANY_HEARD;
+    for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.relied_on = is_relied_on(g, g->members[i]);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct vclock held = {0};
         if (!shard_view_enter(g, s)) continue;
-        find_elsewhere(g, s, first, &held);
-        shard_set_elsewhere(g->config.shards[s], &held);
+        find_elsewhere(g, s, &held);
+        (keeps ? shard_add_elsewhere : shard_set_elsewhere)(g->config.shards[s], &held);
         shard_unlock(g->config.shards[s]);
         vclock_fini(&held);
     }
+}
+
+int64_t elsewhere_tick(struct gossip *g) {
+    struct elsewhere *e = &g->replication->elsewhere;
+    if (room_of_self(g) == NO_LIMIT) return INT64_MAX;
+    if (g->now.mono_us >= e->company_us) {
+        e->company_us = g->now.mono_us + COMPANY_MS * MS;
+        find_company(g);
+    }
+    if (g->now.mono_us < e->next_us) return e->next_us;
+    e->next_us = g->now.mono_us + ELSEWHERE_MS * MS;
+    if (!g->member_count) return e->next_us;
+    tell_room(g);
+    tell_shards(g);
     return e->next_us;
 }

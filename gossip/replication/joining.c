@@ -6,6 +6,9 @@
  *
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
  *
+ * A node without a limit also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
+ * the only copies.
+ *
  * After join_patience_ms the node takes what it has, unless it is stranded (foreign.c). */
 #include "gossip/replication/replication.h"
 
@@ -61,7 +64,33 @@ void joining_begin(struct gossip *g) {
     g->own.begun = true;
 }
 
-bool joining_is_over(struct gossip *g) { return g->own.joined = g->own.joined || has_joined(g); }
+/* Values of members that are down are not waited for. */
+static bool has_values(const struct gossip *g) {
+    if (room_of_self(g) != UINT64_MAX || !g->config.memory || !atomic_load(&g->config.memory->ghosts)) return true;
+    uint64_t pass = values_pass(g);
+    for (uint32_t i = 0; i < g->member_count && pass; i++) {
+        const struct member *m = g->members[i];
+        if (member_may_hold(m) && member_status_of(g, m) != MEMBER_DOWN && m->replication->room.asked_in != pass) return false;
+    }
+    return pass;
+}
+
+bool joining_has_writes(const struct gossip *g) { return g->own.has_writes; }
+
+bool joining_is_over(struct gossip *g) {
+    if (g->own.has_values) return true;
+    g->own.has_writes = g->own.has_writes || has_joined(g);
+    g->own.has_values = g->own.has_writes && has_values(g);
+    bool is_late = g->now.mono_us - g->own.since_us >= g->config.join_patience_ms * MS;
+    return g->own.joined = g->own.has_values || (g->own.has_writes && is_late);
+}
+
+bool gossip_has_values(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    bool has = g->own.has_values;
+    pthread_mutex_unlock(&g->lock);
+    return has;
+}
 
 bool gossip_has_joined(struct gossip *g) {
     pthread_mutex_lock(&g->lock);

@@ -104,6 +104,7 @@ static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writ
     }
     uint64_t own = shard_own(shard), before = v->published;
     if (w && own > before) add_delta(g, index, w);
+    else if (own > before) feed_skip(shard, FEED_PEERS);
     v->published = own;
     if (is_alone(g)) shard_stable(shard, shard_applied(shard));
     shard_unlock(shard);

@@ -131,6 +131,7 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         shard_view_look(g, s);
         if (!is_ahead(g, m, s) && !g->replication->shards[s].wants_everything) continue;
         if (!shard_view_enter(g, s)) continue;
+        if (!open && !g->own.joined && room_of_self(g) != UINT64_MAX) room_send(g, m, true); /* so that the answers fit */
         if (!open) message_begin(g, &w, MESSAGE_PULL);
         open = true;
         write_pull(g, &w, s, m);
@@ -212,11 +213,18 @@ static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard)
     return p->request_count < REQUESTS_MAX ? &p->requests[p->request_count++] : NULL;
 }
 
+/* A smaller node would evict most of a long answer, after it has needed the memory for all of it. So it gets values for half of the shard's
+ * share of its memory, and ghosts for the others. */
+static uint64_t value_bytes_for(const struct gossip *g, const struct member *m) {
+    return gossip_level(g) > LEVEL_FIRST && room_of(m) < room_of_self(g) ? room_of(m) / g->config.shard_count / 2 + 1 : 0;
+}
+
 void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     for (uint32_t s; message_next_shard(g, r, &s);) {
         uint64_t token = wire_read_u64(r);
         struct shard_summary summary;
         if (r->bad || !shard_read_summary(r, &summary)) break;
+        summary.value_bytes = value_bytes_for(g, from);
         struct bytes rest = wire_read_bytes(r);
         struct pull_request *request = r->bad ? NULL : request_slot(&from->replication->pulls, s);
         if (request) {

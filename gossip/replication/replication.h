@@ -37,6 +37,7 @@ struct shard_view {
     bool held;                          /* and there are some */
     uint64_t waits;                     /* own writes that are not in the object store yet */
     int64_t behind_since_us;            /* a peer has writes that are missing here, which are pulled after this time; 0: none has */
+    int64_t resets_us;                  /* since when its resets wait for members, while they press; 0: they do not */
     bool wants_cells;                   /* the next pull compares cells, since the peer's log is too short */
     bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
     struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
@@ -71,6 +72,9 @@ struct member_replication {
         bool wanted, wants_all; /* it asked for a digest; for one with whole vectors */
         bool not_durable;       /* it may lose what it has applied, because its disk fails: others must remember resets for it */
         bool lacks_values;      /* it has applied writes whose values it never got */
+        uint64_t pass;          /* and it has asked for them in this pass (elsewhere.c); 0: not for all */
+        bool stores;            /* it streams to an object store */
+        int64_t lags_until_us;  /* resets that press do not wait for it until then (stable.c) */
         uint64_t durable_heartbeat, lacking_heartbeat; /* when it last said whether these two are so */
     } digests;
     struct member_pulls {              /* pulls.c */
@@ -83,6 +87,10 @@ struct member_replication {
         bool known;                 /* it has told its maxmemory, */
         uint64_t bytes;             /* of which this is the least that it ever was; UINT64_MAX: there is no limit */
         int64_t too_small_until_us; /* it has said lately that it is too small for the data */
+        bool relied_on;             /* the shards were last told that they may drop what it has */
+        uint64_t pass;              /* its last pass that has asked this node */
+        uint64_t asked_in;          /* this node's last pass that has asked it */
+        bool being_asked;           /* it has been there since the present pass began */
     } room;
     struct told told;
 };
@@ -109,7 +117,9 @@ struct replication {
         struct vclock finished;   /* 1: no more writes of this replica can turn up */
         struct vclock first_seen; /* when this node learnt that the replica is another process of a member's node, in mono_us */
         bool needs_resets;        /* writes may turn up from a process that has missed resets, so all resets are remembered */
-        int64_t next_us;
+        _Atomic enum press press;
+        atomic_bool stores;       /* this node or a member streams to an object store */
+        int64_t next_us, last_us;
     } stable;
     struct {                   /* points.c */
         _Atomic uint64_t last; /* the point of this node's last digest */
@@ -119,8 +129,10 @@ struct replication {
         _Atomic uint64_t room_bytes;              /* maxmemory, if this node evicts; 0: it does not */
         _Atomic uint64_t least_bytes, most_bytes; /* that it ever was; UINT64_MAX: there was no limit; 0: not known yet */
         _Atomic enum company company;
+        _Atomic unsigned traits;
+        uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
         atomic_bool too_small; /* see gossip_too_small */
-        int64_t next_us, told_us;
+        int64_t next_us, told_us, company_us;
     } elsewhere;
     struct expired { /* expired.c */
         struct noted_shard {
@@ -194,7 +206,15 @@ node_listener points_start_over;
 
 /* elsewhere.c */
 int64_t elsewhere_tick(struct gossip *g);
-void elsewhere_heard(struct gossip *g, const struct member *m, uint32_t shard); /* the member has applied more */
+void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard); /* the member has applied more */
+uint64_t room_of_self(const struct gossip *g);                            /* UINT64_MAX: it does not evict */
+uint64_t room_of(const struct member *m);                                 /* the same, also if it has not told */
+bool member_may_hold(const struct member *m);                             /* values; false if it will not come back with its data */
+bool member_is_away(const struct gossip *g, const struct member *m);
+bool all_evict(const struct gossip *g);
+uint64_t values_pass(const struct gossip *g); /* the last pass, if no ghost has come since it began; else 0 */
+void room_send(struct gossip *g, struct member *m, bool asks);
+member_listener room_linked;
 message_reader room_read;
 
 /* expired.c */
@@ -205,6 +225,7 @@ void expired_forget(struct gossip *g);          /* ends the round without a resu
 /* joining.c: whether this node has the data of the others. */
 void joining_begin(struct gossip *g); /* gossip runs */
 bool joining_is_over(struct gossip *g);
+bool joining_has_writes(const struct gossip *g); /* all that it waits for, but perhaps as ghosts */
 int64_t founding_tick(struct gossip *g); /* calls levels_tick */
 
 #endif

@@ -1,7 +1,17 @@
-/* Finds the **stable** writes: all members have applied them, and they are in the object store. Shards may forget their resets. */
+/* Finds the **stable** writes: all members have applied them, and they are in the object store. Shards may forget their resets.
+ *
+ * Resets that take too much memory **press** (gossip_press). The node then does more and more about them:
+ *
+ *   1. It asks for digests all the time, so resets are forgotten within some milliseconds.
+ *   2. It waits for prompt members only, and forgets only the increments of these (lattice/replication/forget.c). Not so beside an object
+ *      store: it could get a later write, but not the reset.
+ *   3. With a majority, it declares the members gone that are down. */
 #include "gossip/replication/replication.h"
 
 #define STABLE_MS 200
+#define PRESSED_MS 3   /* for each member, between two requests for digests */
+#define PROMPT_MS 200  /* besides two round trips */
+#define LAGGING_MS 2000
 
 static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close, bool for_good) {
     return !g->config.stream_closed || g->config.stream_closed(g->config.applied.self, id, close, for_good);
@@ -109,19 +119,91 @@ static bool remembers(struct gossip *g, uint32_t s) {
     return any;
 }
 
-void stable_tick(struct gossip *g) {
-    if (g->now.mono_us < g->replication->stable.next_us) return;
-    g->replication->stable.next_us = g->now.mono_us + STABLE_MS * MS;
-    for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
-    if (members_need_resets(g)) return;
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        struct vclock stable;
-        if (!remembers(g, s)) continue;
-        stable_vector(g, s, &stable);
-        if (shard_view_enter(g, s)) {
-            shard_stable(g->config.shards[s], &stable);
-            shard_unlock(g->config.shards[s]);
-        }
-        vclock_fini(&stable);
+/* ------------------------------------------------------------ resets that press */
+
+void gossip_press(struct gossip *g, enum press press) {
+    _Atomic enum press *now = &g->replication->stable.press;
+    if (atomic_load_explicit(now, memory_order_relaxed) != press && atomic_exchange(now, press) == PRESS_NOT) wake_sleeper(g);
+}
+
+bool gossip_forgets_early(const struct gossip *g) { return !atomic_load_explicit(&g->replication->stable.stores, memory_order_relaxed); }
+
+static bool uses_store(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_needs_resets(g->known[i]) && (g->known[i]->replication->digests.stores || g->known[i]->unidentified)) return true;
+    return g->config.stored && g->config.stored(g->config.applied.self, 0) != UINT64_MAX;
+}
+
+static bool is_prompt(const struct gossip *g, const struct member *m) {
+    const struct member_digests *d = &m->replication->digests;
+    return m->up && member_counts(m) && !d->not_durable && g->now.mono_us >= d->lags_until_us;
+}
+
+/* The shard is locked. A peer that gets a reset as a delta needs its floors, so own resets are remembered until they are sent. */
+static void forget_early(struct gossip *g, uint32_t s) {
+    struct shard_view *v = &g->replication->shards[s];
+    struct shard *shard = g->config.shards[s];
+    struct vclock among = {0};
+    const struct vclock *awaited = shard_resets_await(shard);
+    bool waits = awaited && vclock_get(awaited, g->config.self_index) > v->published;
+    if (!v->resets_us) v->resets_us = g->now.mono_us;
+    for (uint32_t i = 0; awaited && i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (!is_prompt(g, m)) continue;
+        accept_vector(g, m, s);
+        if (vclock_covers(&m->replication->digests.accepted[s], awaited)) vclock_raise(&among, m->replica, 1);
+        else if (g->now.mono_us - v->resets_us < PROMPT_MS * MS + 2 * round_trip_us(m)) waits = true;
+        else m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_MS * MS;
     }
+    vclock_raise(&among, g->config.self_index, 1);
+    if (!waits) v->resets_us = 0;
+    if (awaited && !waits) shard_forget_among(shard, &among);
+    vclock_fini(&among);
+}
+
+/* A member with more room may have the only copies of values, and would lose them when it starts over. */
+static void give_up_members(struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count && members_have_majority(g); i++) {
+        struct member *m = g->known[i];
+        if (!member_counts(m) || m->unidentified || member_status_of(g, m) != MEMBER_DOWN) continue;
+        if (g->now.mono_us - m->heard_us < g->config.down_ms * MS || (!m->replaced && room_of(m) > room_of_self(g))) continue;
+        gossip_note(g, "member %016llx is declared gone before its time, since too much memory is kept for it: it will start over, empty",
+                    (unsigned long long)m->id.node);
+        g->stats.members_given_up++;
+        members_declare_gone(g, m);
+    }
+}
+
+static int64_t pause_us(const struct gossip *g, enum press press) {
+    int64_t us = PRESSED_MS * MS * (g->member_count + 1);
+    return press != PRESS_NOT && us < STABLE_MS * MS ? us : STABLE_MS * MS;
+}
+
+static void forget_in(struct gossip *g, uint32_t s, bool all_there, bool early) {
+    struct vclock stable = {0};
+    if (!early) g->replication->shards[s].resets_us = 0;
+    if (!(all_there || early) || !remembers(g, s)) return;
+    if (all_there) stable_vector(g, s, &stable);
+    else shard_view_look(g, s);
+    if (shard_view_enter(g, s)) {
+        if (all_there && shard_stable(g->config.shards[s], &stable)) g->replication->shards[s].resets_us = 0;
+        else if (early) forget_early(g, s);
+        shard_unlock(g->config.shards[s]);
+    }
+    vclock_fini(&stable);
+}
+
+void stable_tick(struct gossip *g) {
+    enum press press = atomic_load_explicit(&g->replication->stable.press, memory_order_relaxed);
+    bool is_first = !g->replication->stable.next_us;
+    g->replication->stable.next_us = g->replication->stable.last_us + pause_us(g, press);
+    if (!is_first && g->now.mono_us < g->replication->stable.next_us) return;
+    g->replication->stable.last_us = g->now.mono_us;
+    g->replication->stable.next_us = g->now.mono_us + pause_us(g, press);
+    atomic_store(&g->replication->stable.stores, uses_store(g));
+    if (press != PRESS_NOT) atomic_store(&g->replication->digests.ask_acks, true);
+    if (press == PRESS_GIVE_UP) give_up_members(g);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
+    bool all_there = !members_need_resets(g), early = press >= PRESS_FORGET && gossip_forgets_early(g);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, early);
 }

@@ -1,27 +1,42 @@
 /* Gets back values that this node has evicted (lattice/storage/ghosts.h).
  *
- *   FETCH   := (shard + 1, key hash)* 0            the sender has evicted these keys, and a client wants them
+ *   FETCH   := (shard + 1, key hash)* 0            the sender has evicted these keys, and wants them
  *   FETCHED := (shard + 1, key hash, key)* 0       what the asked node has of each; it may be nothing
+ *   SEEK    := number FETCH                        these two take their place from format level 2 on
+ *   HELD    := number FETCHED                      with what the asked node lacks of each key (shard_write_held)
  *
- * The nearest member is asked first. If it has evicted the key as well, or does not answer soon, the next one is asked. When all have answered and
- * none has the value, that is remembered for a while, so that clients that ask again get their answer at once.
+ * The nearest member is asked first. If it lacks the value as well, or does not answer soon, one more is asked, then two, then four. The
+ * receiver takes a value only in place of the ghost of the same write.
  *
- * Nothing else depends on these messages. The receiver takes a value only in place of the ghost of the same write.
+ * A key is **lost** if all members lack it. It is deleted then, so that it is absent for every command. Members are asked once
+ * more before that, since a value may have come to them after their answer. If a member cannot be asked, the fetch was **in vain**.
+ * That is remembered for a while, so that clients that ask again get their answer at once. But where all nodes evict, a value is safe
+ * nowhere, and a member that is away counts as lacking it, unless it has more room than all the others.
+ *
+ * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself.
  *
  * `lock` guards the table of fetches. It is taken last, so shards may be locked. */
-#include <assert.h>
-
 #include "gossip/services/services.h"
 
-#define TRIES 8u          /* members that are asked for one key */
 #define FETCHES_MAX 4096u /* at one time */
 #define ANSWER_BYTES (64u << 10) /* short keys are sent together, in messages of about this size */
 #define PATIENCE_MS 5     /* besides four round trips */
+#define FILL_PATIENCE_MS 500 /* if no client waits */
 #define REMEMBER_MS 1000
 #define GIVE_UP_MS 2000 /* if some do not answer */
 #define TICK_MS 5
+#define ROUNDS_MOST 7u /* each one takes twice as long as the one before, up to this one */
 
-enum fetch_state { FETCH_WANTED, FETCH_ASKED, FETCH_VAIN };
+enum fetch_state { FETCH_WANTED, FETCH_ASKED, FETCH_VAIN, FETCH_LOST };
+
+/* REMOVED: the member has replaced a part of the key, and that write is on its way. UNTOLD: it has answered by FETCHED. */
+enum reply { REPLY_NONE, REPLY_LACKS, REPLY_REMOVED, REPLY_UNTOLD };
+
+struct asked {
+    uint64_t node;
+    uint64_t number; /* of the first message that asked it. Answers to earlier ones may be outdated */
+    enum reply reply;
+};
 
 struct fetch {
     uint64_t key_hash;
@@ -29,16 +44,23 @@ struct fetch {
     enum fetch_state state;
     int64_t since_us; /* of the state */
     int64_t patience_us;
-    int64_t wanted_us; /* when gossip_fetch was last called for it */
-    uint32_t rounds;   /* how often all members were asked in vain, since messages may be lost */
-    uint64_t asked[TRIES]; /* nodes */
-    uint32_t tries;        /* how many were asked in this round */
-    uint32_t silent;       /* a bit for each of them that has not answered. Answers may come twice, so they are not counted */
+    int64_t wanted_us; /* when a client last wanted it; 0: none has */
+    uint32_t rounds;   /* how often members were asked again, since messages may be lost */
+    struct asked *asked;
+    uint32_t count;
+    uint64_t sum;  /* shard_evicted_sum of the ghosts that the members lack */
+    bool rechecks; /* members are being asked once more */
+    bool fills;    /* fill.c counts it */
+    bool by_mail;  /* a script waits for it */
+    struct buf mail;
+    uint64_t mail_from;
 };
 
 static bool has_hash(void *item, const void *hash) { return ((struct fetch *)item)->key_hash == *(const uint64_t *)hash; }
 
 static struct fetch *find(const struct fetches *f, uint64_t key_hash) { return table_find(&f->keys, key_hash, has_hash, &key_hash); }
+
+static bool is_over(const struct fetch *fetch) { return fetch->state >= FETCH_VAIN; }
 
 static void set_state(struct fetches *f, struct fetch *fetch, enum fetch_state state, int64_t now_us) {
     f->wanted -= fetch->state == FETCH_WANTED;
@@ -46,126 +68,264 @@ static void set_state(struct fetches *f, struct fetch *fetch, enum fetch_state s
     fetch->since_us = now_us;
     f->wanted += state == FETCH_WANTED;
     atomic_store(&f->any_wanted, f->wanted > 0);
+    if (!is_over(fetch)) return;
+    f->filling -= fetch->fills;
+    fetch->fills = false;
+}
+
+static void fetch_free(struct fetch *fetch) {
+    mem_free(fetch->asked);
+    buf_fini(&fetch->mail);
+    mem_free(fetch);
 }
 
 static void drop(struct fetches *f, struct fetch *fetch) {
     set_state(f, fetch, FETCH_VAIN, 0);
     table_remove(&f->keys, fetch->key_hash, fetch, &f->account);
-    mem_free(fetch);
+    fetch_free(fetch);
     if (!f->keys.count) table_fini(&f->keys, &f->account);
 }
 
+static void begin_anew(struct fetches *f, struct fetch *fetch, int64_t now_us) {
+    fetch->count = fetch->rounds = 0;
+    fetch->sum = 0;
+    fetch->rechecks = false;
+    set_state(f, fetch, FETCH_WANTED, now_us);
+}
+
+/* A fetch that has ended before `stale_us` begins anew. */
+static struct fetch *find_or_begin(struct fetches *f, uint32_t shard, uint64_t key_hash, int64_t now_us, int64_t stale_us) {
+    struct fetch *fetch = find(f, key_hash);
+    if (!fetch) {
+        fetch = mem_alloc(sizeof *fetch);
+        *fetch = (struct fetch){.key_hash = key_hash, .shard = shard, .state = FETCH_VAIN, .since_us = INT64_MIN};
+        table_insert(&f->keys, key_hash, fetch, &f->account);
+    }
+    if (is_over(fetch) && fetch->since_us <= stale_us) begin_anew(f, fetch, now_us);
+    return fetch;
+}
+
+/* If there are too many, the client asks again when others have ended. */
 bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) {
     struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
-    struct fetch *fetch = find(f, key_hash);
-    bool vain = fetch && fetch->state == FETCH_VAIN, runs = !vain && (fetch || f->keys.count < FETCHES_MAX);
-    if (vain && now_us - fetch->since_us > REMEMBER_MS * MS) {
-        drop(f, fetch);
-        fetch = NULL;
-        runs = true;
-    }
-    if (!fetch && runs) {
-        fetch = mem_alloc(sizeof *fetch);
-        *fetch = (struct fetch){.key_hash = key_hash, .shard = shard, .state = FETCH_VAIN, .wanted_us = now_us};
-        table_insert(&f->keys, key_hash, fetch, &f->account);
-        set_state(f, fetch, FETCH_WANTED, now_us);
-    }
-    if (fetch && runs) fetch->wanted_us = now_us;
+    bool waits = f->keys.count >= FETCHES_MAX && !find(f, key_hash);
+    struct fetch *fetch = waits ? NULL : find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS);
+    bool runs = !fetch || fetch->state != FETCH_VAIN;
+    if (fetch && !fetch->wanted_us && fetch->state == FETCH_ASKED) fetch->patience_us = PATIENCE_MS * MS;
+    if (fetch) fetch->wanted_us = now_us;
     pthread_mutex_unlock(&f->lock);
     if (runs) gossip_hurry(g);
     return runs;
 }
 
-/* ------------------------------------------------------------------- asking */
-
-static bool was_asked(const struct fetch *fetch, const struct member *m) {
-    for (uint32_t i = 0; i < fetch->tries; i++)
-        if (fetch->asked[i] == m->id.node) return true;
-    return false;
+uint32_t fetches_filling(struct gossip *g) {
+    struct fetches *f = &g->services->fetches;
+    pthread_mutex_lock(&f->lock);
+    uint32_t count = f->filling;
+    pthread_mutex_unlock(&f->lock);
+    return count;
 }
 
+void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash) {
+    struct fetches *f = &g->services->fetches;
+    pthread_mutex_lock(&f->lock);
+    struct fetch *fetch = find_or_begin(f, shard, key_hash, g->now.mono_us, INT64_MAX);
+    f->filling += !fetch->fills;
+    fetch->fills = true;
+    pthread_mutex_unlock(&f->lock);
+}
+
+/* ------------------------------------------------------------------- asking */
+
+static struct asked *asked_of(const struct fetch *fetch, uint64_t node) {
+    for (uint32_t i = 0; i < fetch->count; i++)
+        if (fetch->asked[i].node == node) return &fetch->asked[i];
+    return NULL;
+}
+
+static bool may_ask(const struct member *m) { return m->up && member_counts(m); }
 static bool is_nearer(const struct member *a, const struct member *b) { return a->near != b->near ? a->near : a->ack_us < b->ack_us; }
 
 static struct member *next_member(const struct gossip *g, const struct fetch *fetch) {
     struct member *best = NULL;
-    for (uint32_t i = 0; i < g->member_count && fetch->tries < TRIES; i++) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (m->up && member_counts(m) && !was_asked(fetch, m) && (!best || is_nearer(m, best))) best = m;
+        if (!may_ask(m) || asked_of(fetch, m->id.node)) continue;
+        if (!best || (member_is_away(g, m) != member_is_away(g, best) ? member_is_away(g, best) : is_nearer(m, best))) best = m;
     }
     return best;
 }
 
-#define ROUNDS_MOST 7u /* each one takes twice as long as the one before, up to this one */
-
-static struct member *next_round(const struct gossip *g, struct fetch *fetch) {
-    fetch->tries = fetch->silent = 0;
-    fetch->rounds += fetch->rounds < ROUNDS_MOST;
-    return next_member(g, fetch);
-}
-
+/* One look at all fetches. */
 struct asking {
+    struct gossip *g;
     struct member *member; /* NULL: no message has begun */
     struct wire_writer w;
+    uint64_t spared_bytes; /* members that are away and have at most so much room need not answer; 0: all must */
+    struct buf lost;       /* struct lost_key */
+    bool ended;
 };
 
-static void ask_end(struct gossip *g, struct asking *a) {
+struct lost_key {
+    uint64_t hash, sum;
+    uint32_t shard;
+};
+
+static void ask_end(struct asking *a) {
     if (!a->member) return;
     wire_u64(&a->w, 0);
-    transfer_send(g, a->member, &a->w);
+    transfer_send(a->g, a->member, &a->w);
     a->member = NULL;
 }
 
-static void ask(struct gossip *g, struct asking *a, struct member *m, struct fetch *fetch) {
-    if (a->member != m) {
-        ask_end(g, a);
+/* Mail has one key. */
+static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
+    struct gossip *g = a->g;
+    struct asked *asked = asked_of(fetch, m->id.node);
+    if (a->member != m || fetch->by_mail) {
+        ask_end(a);
         a->member = m;
-        message_begin(g, &a->w, MESSAGE_FETCH);
+        message_begin(g, &a->w, gossip_level(g) > LEVEL_FIRST ? MESSAGE_SEEK : MESSAGE_FETCH);
+        if (gossip_level(g) > LEVEL_FIRST) wire_u64(&a->w, ++g->services->fetches.number);
     }
     wire_u64(&a->w, fetch->shard + 1);
     wire_u64(&a->w, fetch->key_hash);
-    fetch->silent |= 1u << fetch->tries;
-    fetch->asked[fetch->tries++] = m->id.node;
-    int64_t patience_us = (PATIENCE_MS * MS + 4 * round_trip_us(m)) << fetch->rounds;
+    if (fetch->by_mail) ask_end(a);
+    if (!asked) {
+        fetch->asked = mem_realloc(fetch->asked, ++fetch->count * sizeof *asked);
+        asked = &fetch->asked[fetch->count - 1];
+        *asked = (struct asked){.node = m->id.node, .reply = REPLY_UNTOLD};
+    }
+    if (asked->reply != REPLY_NONE) asked->number = g->services->fetches.number;
+    asked->reply = REPLY_NONE;
+    int64_t patience_us = ((fetch->wanted_us ? PATIENCE_MS : FILL_PATIENCE_MS) * MS + 4 * round_trip_us(m)) << fetch->rounds;
     fetch->patience_us = patience_us < GIVE_UP_MS * MS ? patience_us : GIVE_UP_MS * MS;
     set_state(&g->services->fetches, fetch, FETCH_ASKED, g->now.mono_us);
     g->stats.fetches_sent++;
 }
 
-/* The table does not change on the way, except that old fetches are dropped at the end. */
-static bool look_at_all(struct gossip *g, bool all) {
-    struct fetches *f = &g->services->fetches;
-    struct asking asking = {0};
-    struct fetch *fetch, *old[64];
-    size_t old_count = 0;
-    bool failed = false;
-    for (size_t at = 0; (fetch = table_next(&f->keys, &at));) {
-        int64_t age_us = g->now.mono_us - fetch->since_us;
-        if (fetch->state == FETCH_VAIN && age_us > REMEMBER_MS * MS && old_count < 64) old[old_count++] = fetch;
-        if (fetch->state == FETCH_VAIN || (fetch->state == FETCH_ASKED && (!all || age_us < fetch->patience_us))) continue;
-        struct member *m = next_member(g, fetch);
-        if (!m && fetch->state == FETCH_ASKED && fetch->silent) m = next_round(g, fetch);
-        bool over = !m && (!fetch->silent || g->now.mono_us - fetch->wanted_us > GIVE_UP_MS * MS);
-        if (m) ask(g, &asking, m, fetch);
-        else set_state(f, fetch, over ? FETCH_VAIN : FETCH_ASKED, g->now.mono_us);
-        failed = failed || over;
+static uint64_t spared_bytes(const struct gossip *g) {
+    uint64_t most = room_of_self(g);
+    if (!all_evict(g)) return 0;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (may_ask(m) && !member_is_away(g, m) && room_of(m) > most) most = room_of(m);
     }
-    ask_end(g, &asking);
-    while (old_count) drop(f, old[--old_count]);
-    return failed;
+    return most;
+}
+
+static bool is_spared(const struct asking *a, const struct member *m) {
+    return !member_may_hold(m) || ((!m->up || member_is_away(a->g, m)) && room_of(m) <= a->spared_bytes);
+}
+
+/* All who can be asked have been. */
+struct replies {
+    uint32_t silent, removed;
+    bool all_lack;
+};
+
+static struct replies count_replies(const struct asking *a, const struct fetch *fetch) {
+    struct replies r = {.all_lack = joining_has_writes(a->g) && gossip_level(a->g) > LEVEL_FIRST};
+    for (uint32_t i = 0; i < a->g->known_count; i++) {
+        const struct member *m = a->g->known[i];
+        const struct asked *asked = asked_of(fetch, m->id.node);
+        enum reply reply = asked ? asked->reply : REPLY_NONE;
+        if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, m))) continue;
+        r.all_lack = false;
+        r.silent += reply == REPLY_NONE && may_ask(m);
+        r.removed += reply == REPLY_REMOVED && may_ask(m);
+    }
+    return r;
+}
+
+/* Asks the members that have not answered, or `rechecks` those that may keep values safe. Returns false if there are none. */
+static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
+    bool any = false;
+    for (uint32_t i = 0; i < a->g->member_count; i++) {
+        struct member *m = a->g->members[i];
+        const struct asked *asked = may_ask(m) ? asked_of(fetch, m->id.node) : NULL;
+        bool keeps = !a->spared_bytes || room_of(m) > room_of_self(a->g);
+        if (!asked || !(rechecks ? keeps : asked->reply == REPLY_NONE || asked->reply == REPLY_REMOVED)) continue;
+        ask(a, m, fetch);
+        any = true;
+    }
+    return any;
+}
+
+static void end(struct asking *a, struct fetch *fetch, enum fetch_state state) {
+    if (state == FETCH_LOST && !fetch->by_mail) buf_put(&a->lost, &(struct lost_key){fetch->key_hash, fetch->sum, fetch->shard}, sizeof(struct lost_key));
+    set_state(&a->g->services->fetches, fetch, state, a->g->now.mono_us);
+    a->ended = true;
+}
+
+static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
+    struct gossip *g = a->g;
+    uint32_t wave = fetch->count ? fetch->count : 1, sent = 0;
+    for (struct member *m; sent < wave && (m = next_member(g, fetch)); sent++) ask(a, m, fetch);
+    if (sent) return;
+    struct replies r = count_replies(a, fetch);
+    bool wanted = fetch->wanted_us && g->now.mono_us - fetch->wanted_us <= GIVE_UP_MS * MS;
+    if (r.all_lack) {
+        bool again = !fetch->rechecks && ask_again(a, fetch, true);
+        fetch->rechecks = true;
+        if (!again) end(a, fetch, FETCH_LOST);
+    } else if (!(r.silent && (wanted || fetch->fills)) && !(r.removed && wanted)) {
+        end(a, fetch, FETCH_VAIN);
+    } else if (is_late) {
+        fetch->rounds += fetch->rounds < ROUNDS_MOST;
+        ask_again(a, fetch, false);
+    } else {
+        set_state(&g->services->fetches, fetch, FETCH_ASKED, g->now.mono_us);
+    }
+}
+
+/* Fetches for filling are forgotten at once, since there may be millions. */
+static bool is_old(const struct fetch *fetch, int64_t now_us) {
+    return is_over(fetch) && !fetch->by_mail && (fetch->state == FETCH_LOST || !fetch->wanted_us || now_us - fetch->since_us > REMEMBER_MS * MS);
+}
+
+/* The table does not change on the way, except that old fetches are dropped at the end. */
+static void look_at_all(struct asking *a, bool all) {
+    struct fetches *f = &a->g->services->fetches;
+    struct fetch *fetch;
+    struct buf old = {0};
+    for (size_t at = 0; (fetch = table_next(&f->keys, &at));) {
+        bool is_late = fetch->state == FETCH_ASKED && all && a->g->now.mono_us - fetch->since_us >= fetch->patience_us;
+        if (is_late || fetch->state == FETCH_WANTED) go_on(a, fetch, is_late);
+        if (is_old(fetch, a->g->now.mono_us)) buf_put(&old, &fetch, sizeof fetch);
+    }
+    ask_end(a);
+    for (size_t at = 0; at < old.len; at += sizeof fetch) {
+        memcpy(&fetch, old.data + at, sizeof fetch);
+        drop(f, fetch);
+    }
+    buf_fini(&old);
 }
 
 static int64_t look(struct gossip *g, bool all) {
     struct fetches *f = &g->services->fetches;
+    struct asking a = {.g = g};
+    struct lost_key lost;
     pthread_mutex_lock(&f->lock);
-    bool failed = f->keys.count && look_at_all(g, all), more = f->keys.count > 0;
+    if (f->keys.count) a.spared_bytes = spared_bytes(g);
+    look_at_all(&a, all);
+    bool more = f->keys.count > 0;
     pthread_mutex_unlock(&f->lock);
-    if (failed && g->config.fetched) g->config.fetched(g->config.arg);
+    for (size_t at = 0; at < a.lost.len && g->config.lost; at += sizeof lost) {
+        memcpy(&lost, a.lost.data + at, sizeof lost);
+        g->config.lost(g->config.applied.self, lost.shard, lost.hash, lost.sum);
+    }
+    buf_fini(&a.lost);
+    if (a.ended && g->config.fetched) g->config.fetched(g->config.arg);
     return more ? g->now.mono_us + TICK_MS * MS : INT64_MAX;
 }
 
 void fetches_send(struct gossip *g) {
-    if (atomic_load_explicit(&g->services->fetches.any_wanted, memory_order_relaxed)) g->services->fetches.next_us = look(g, false);
+    struct fetches *f = &g->services->fetches;
+    if (!atomic_load_explicit(&f->any_wanted, memory_order_relaxed)) return;
+    int64_t next_us = look(g, false);
+    if (next_us < f->next_us) f->next_us = next_us;
 }
 
 int64_t fetches_tick(struct gossip *g) {
@@ -178,16 +338,18 @@ int64_t fetches_tick(struct gossip *g) {
 
 void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_writer w;
-    bool open = false;
+    bool open = false, held = message_with(r)->kind == MESSAGE_SEEK;
+    uint64_t number = held ? wire_read_u64(r) : 0;
     for (uint32_t s; message_next_shard(g, r, &s);) {
         uint64_t key_hash = wire_read_u64(r);
         if (r->bad) break;
         if (!shard_view_enter(g, s)) continue; /* a slow script has it; the sender asks again */
-        if (!open) message_begin(g, &w, MESSAGE_FETCHED);
+        if (!open) message_begin(g, &w, held ? MESSAGE_HELD : MESSAGE_FETCHED);
+        if (!open && held) wire_u64(&w, number);
         struct shard *shard = g->config.shards[s];
         wire_u64(&w, s + 1);
         wire_u64(&w, key_hash);
-        shard_write_key(shard, &w, key_hash);
+        (held ? shard_write_held : shard_write_key)(shard, &w, key_hash);
         shard_unlock(shard);
         open = w.body.len < ANSWER_BYTES;
         if (open) continue;
@@ -199,43 +361,130 @@ void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     transfer_send(g, from, &w);
 }
 
-/* The member has sent what it has of the key. If some of it is still missing, the next member is asked. */
-static void note_answer(struct gossip *g, uint64_t key_hash, const struct member *from, bool complete) {
-    struct fetches *f = &g->services->fetches;
+/* What a member has said of a key. */
+struct answer {
+    uint64_t key_hash, node, number;
+    bool complete;
+    enum reply reply;
+    uint64_t sum;
+};
+
+/* The shard is locked. False: the message is malformed. */
+static bool read_key(struct shard *shard, struct wire_reader *r, uint64_t kind, struct answer *a) {
+    enum status status = kind == MESSAGE_HELD ? shard_read_held(shard, r, a->key_hash, &a->sum) : shard_read_key(shard, r);
+    a->complete = !shard_has_ghosts(shard, a->key_hash);
+    a->reply = kind != MESSAGE_HELD ? REPLY_UNTOLD : a->sum ? REPLY_LACKS : REPLY_REMOVED;
+    return status == STATUS_OK;
+}
+
+/* If some of the key is still missing, the next members are asked. Answers about other ghosts than the present ones do not count. */
+static void note_answer(struct fetches *f, struct fetch *fetch, const struct answer *a, int64_t now_us) {
+    struct asked *asked = asked_of(fetch, a->node);
+    if (!asked || is_over(fetch) || (a->reply != REPLY_UNTOLD && (a->number < asked->number || a->number > f->number))) return;
+    if (a->sum && fetch->sum && a->sum != fetch->sum) {
+        begin_anew(f, fetch, now_us);
+        return;
+    }
+    if (a->sum) fetch->sum = a->sum;
+    asked->reply = a->reply;
+    set_state(f, fetch, FETCH_WANTED, now_us);
+}
+
+/* True if a script waits for this key. It gets the whole message, which has no other one. */
+static bool post_mail(struct fetches *f, const struct message *message, uint64_t key_hash) {
     pthread_mutex_lock(&f->lock);
     struct fetch *fetch = find(f, key_hash);
-    for (uint32_t i = 0; fetch && i < fetch->tries; i++)
-        if (fetch->asked[i] == from->id.node) fetch->silent &= ~(1u << i);
-    if (fetch && complete) drop(f, fetch);
-    else if (fetch && fetch->state == FETCH_ASKED && fetch->asked[fetch->tries - 1] == from->id.node) set_state(f, fetch, FETCH_WANTED, g->now.mono_us);
+    bool by_mail = fetch && fetch->by_mail;
+    if (by_mail && !fetch->mail.len) {
+        buf_put_bytes(&fetch->mail, message->bytes);
+        fetch->mail_from = message->from->id.node;
+    }
     pthread_mutex_unlock(&f->lock);
+    return by_mail;
 }
 
 void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    bool any = false;
-    for (uint32_t s; message_next_shard(g, r, &s);) {
-        uint64_t key_hash = wire_read_u64(r);
-        if (r->bad) break;
-        struct shard *shard = g->config.shards[s];
+    struct fetches *f = &g->services->fetches;
+    uint32_t count = 0, complete = 0;
+    uint64_t number = message_with(r)->kind == MESSAGE_HELD ? wire_read_u64(r) : 0;
+    for (uint32_t s; message_next_shard(g, r, &s); count++) {
+        struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number};
+        if (r->bad || (!count && post_mail(f, message_with(r), a.key_hash))) break;
         if (!shard_view_enter(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
-        if (shard_read_key(shard, r) != STATUS_OK) r->bad = true;
-        bool complete = !shard_has_ghosts(shard, key_hash);
-        shard_unlock(shard);
+        if (!read_key(g->config.shards[s], r, message_with(r)->kind, &a)) r->bad = true;
+        shard_unlock(g->config.shards[s]);
         if (r->bad) break;
-        note_answer(g, key_hash, from, complete);
-        any = any || complete;
-        g->stats.fetches_answered += complete;
+        pthread_mutex_lock(&f->lock);
+        struct fetch *fetch = find(f, a.key_hash);
+        if (fetch && a.complete && !fetch->by_mail) drop(f, fetch);
+        else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
+        pthread_mutex_unlock(&f->lock);
+        complete += a.complete;
+        if (a.complete) fill_came(g, s);
     }
-    if (any && g->config.fetched) g->config.fetched(g->config.arg);
+    g->stats.fetches_answered += complete;
+    if (count) fill_answered(g, message_with(r)->bytes.len / count);
+    if (complete && g->config.fetched) g->config.fetched(g->config.arg);
     fetches_send(g);
 }
 
-void fetches_init(struct gossip *g) { pthread_mutex_init(&g->services->fetches.lock, NULL); }
+/* ------------------------------------------------------ while a shard is locked */
+
+static bool read_mail(struct gossip *g, struct shard *shard, struct bytes mail, struct answer *a) {
+    struct wire_reader r;
+    if (wire_open(&r, mail, g->config.replicas) != STATUS_OK) return false;
+    uint64_t kind = wire_read_u64(&r);
+    if (kind == MESSAGE_HELD) a->number = wire_read_u64(&r);
+    for (int i = 0; i < 2; i++) (void)wire_read_u64(&r); /* shard, key hash */
+    bool good = read_key(shard, &r, kind, a);
+    wire_close(&r);
+    return good;
+}
+
+/* Reads the mail of the fetch, without the lock of the table meanwhile. True: the key is whole. */
+static bool take_mail(struct gossip *g, struct fetch *fetch, int64_t now_us) {
+    struct fetches *f = &g->services->fetches;
+    struct buf mail = fetch->mail;
+    struct answer a = {.key_hash = fetch->key_hash, .node = fetch->mail_from};
+    fetch->mail = (struct buf){0};
+    pthread_mutex_unlock(&f->lock);
+    bool good = read_mail(g, g->config.shards[fetch->shard], buf_bytes(&mail), &a);
+    buf_fini(&mail);
+    pthread_mutex_lock(&f->lock);
+    if (good && !a.complete) note_answer(f, fetch, &a, now_us);
+    return good && a.complete;
+}
+
+/* Only the thread that has the shard's lock can wait for mail of its keys. A fetch is not dropped while it does. */
+enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool gives_up) {
+    struct fetches *f = &g->services->fetches;
+    pthread_mutex_lock(&f->lock);
+    struct fetch *fetch = find(f, key_hash);
+    if (!fetch || !fetch->by_mail) {
+        fetch = find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS);
+        if (!is_over(fetch)) begin_anew(f, fetch, now_us);
+    }
+    fetch->by_mail = true;
+    fetch->wanted_us = now_us;
+    bool whole = fetch->mail.len && take_mail(g, fetch, now_us), asks = fetch->state == FETCH_WANTED;
+    enum fetch_news news = whole ? FETCH_CAME : fetch->state == FETCH_LOST ? FETCH_IS_LOST : is_over(fetch) || gives_up ? FETCH_FAILED : FETCH_COMING;
+    fetch->by_mail = news == FETCH_COMING;
+    if (news == FETCH_CAME || news == FETCH_IS_LOST) drop(f, fetch);
+    pthread_mutex_unlock(&f->lock);
+    if (asks) gossip_hurry(g), wake_sleeper(g);
+    return news;
+}
+
+/* The numbers of messages differ from those of earlier processes of this node, whose answers may still arrive. */
+void fetches_init(struct gossip *g) {
+    pthread_mutex_init(&g->services->fetches.lock, NULL);
+    g->services->fetches.number = g->config.self.incarnation >> 2;
+}
 
 void fetches_free(struct gossip *g) {
     struct fetches *f = &g->services->fetches;
     struct fetch *fetch;
-    for (size_t at = 0; (fetch = table_next(&f->keys, &at));) mem_free(fetch);
+    for (size_t at = 0; (fetch = table_next(&f->keys, &at));) fetch_free(fetch);
     table_fini(&f->keys, &f->account);
     pthread_mutex_destroy(&f->lock);
 }

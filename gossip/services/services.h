@@ -56,13 +56,42 @@ struct fetches {
     struct mem_account account;
     uint64_t wanted; /* how many of them wait for a member to ask */
     atomic_bool any_wanted;
+    uint32_t filling; /* how many of them fill.c waits for */
+    uint64_t number;  /* of the last message that asked */
     int64_t next_us; /* guarded by the lock of gossip */
+};
+
+/* A pass over all ghosts, which asks for their values (fill.c). */
+struct fill {
+    atomic_bool has_room; /* see gossip_fills */
+    bool runs;
+    uint32_t shard;        /* where it goes on, */
+    uint64_t hash;
+    uint64_t learned;      /* the ghosts that had come from peers when it began */
+    uint64_t answer_bytes; /* about, for each key */
+    int64_t ended_us, pause_us; /* the last pass; 0: there was none */
+    bool *refilled; /* for each shard: values have come back that the disk log lacks */
+    bool any_refilled;
+};
+
+/* This node is about to stop, and asks which keys the others lack (handover.c). */
+struct handover {
+    uint64_t number;  /* of the last question */
+    uint64_t *asked;  /* nodes, in this round. The last one has not answered yet, unless the round has ended */
+    uint32_t asked_count, answers;
+    struct buf lacked; /* struct lacked_key: those that all who have answered lack */
+    bool runs, fills, has_news;
+    int64_t asked_us;
+    struct gossip_handover found;
 };
 
 struct services {
     struct awaited awaited;
     struct posts posts;
     struct fetches fetches;
+    struct fill fill;
+    struct handover handover;
+    int64_t uses_us; /* when uses.c looks next for uses to tell */
     struct { /* asks.c */
         pthread_mutex_t lock;
         struct question *first;
@@ -97,7 +126,25 @@ void fetches_init(struct gossip *g);
 void fetches_send(struct gossip *g);    /* asks for what clients want */
 int64_t fetches_tick(struct gossip *g); /* returns when to call again */
 message_reader fetch_read, fetched_read;
+void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash); /* for no client */
+uint32_t fetches_filling(struct gossip *g);                              /* how many of those have not ended */
 void fetches_free(struct gossip *g);
+
+/* fill.c: gets all evicted values back, while there is room. */
+int64_t fill_tick(struct gossip *g); /* returns when to call again */
+void fill_came(struct gossip *g, uint32_t shard);
+void fill_answered(struct gossip *g, uint64_t bytes_a_key);
+void fill_soon(struct gossip *g); /* a pass begins without the pause after the last one */
+bool fill_has_room(const struct gossip *g);
+void fill_free(struct gossip *g);
+
+/* handover.c: values that only this node has, when it stops. */
+message_reader lacking_read, lacked_read;
+void handover_free(struct gossip *g);
+
+/* uses.c: which keys clients use, where all nodes evict. */
+int64_t uses_tick(struct gossip *g); /* returns when to call again */
+message_reader uses_read;
 
 /* asks.c: keys that this node does not have. */
 void asks_init(struct gossip *g);

@@ -1,23 +1,25 @@
-/* Makes room in a shard that is full: values that other nodes have become ghosts (ghosts.h), the coldest first.
+/* Makes room in a shard that is full: the coldest keys become ghosts (ghosts.h), or are deleted.
  *
- * To find a cold key, it looks at SAMPLES neighbours in the table, beginning anywhere. The table has the order of the hashes, so neighbours
+ * To find a cold key, it looks at SAMPLES neighbours in the tables, beginning anywhere. A table has the order of the hashes, so neighbours
  * have nothing in common. How cold they are is in neighbouring cells, too (heat.h). So it reads few cache lines, and not the keys.
  *
- * A key stays if no other node has one of its values yet, if it has increments, or if its ghosts would take more memory than the key. */
+ * A key gets no ghosts if no other node has one of its values yet, or if they would take more memory than the key. Increments get none
+ * either: their key stays as a partial one. */
 #include <assert.h>
 
 #include "lattice/storage/ghosts.h"
 #include "lattice/cache/writes.h"
-#include "lattice/replication/units.h"
 
 #define SAMPLES 32u
+#define SAMPLES_MOST (SAMPLES + DATABASES_MAX) /* each database has one at least */
+#define SLOTS_MOST 1024u /* that are read for one sample */
 #define PART_MOST 32u /* of a shard, such a part goes at a time. Else a small shard would also lose keys that are used */
-#define GHOST_BYTES 27u /* of a string, with the free places around it */
-#define OTHER_BYTES 36u /* of a field or an expiry */
+#define MANY_ELEMENTS 256u
+#define ELEMENTS_A_MS 1000u /* after a look at many elements in vain, a shard looks at no such key for some twenty times as long */
 
 uint64_t shard_mem_bytes(const struct shard *shard) {
     uint64_t hints = shard->expiring || evicted_expiries(shard) ? cache_of(shard)->due.cap * sizeof(struct due) : 0;
-    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + hints + held_queue_bytes(&cache_of(shard)->held) + purges_bytes(shard);
+    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + dead_listed_bytes(shard) + hints + held_queue_bytes(&cache_of(shard)->held) + purges_bytes(shard);
 }
 
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held) {
@@ -33,62 +35,147 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
 
 /* --------------------------------------------------------------- one key */
 
-struct evicted_key {
-    bool stays;
-    uint64_t bytes; /* that its ghosts will take */
+/* What a look at all elements of a key has found. */
+struct look {
+    bool sent_is_enough; /* see `heard` in struct eviction */
+    bool unshared;       /* no other node is known to have some write that a client made */
+    bool unconfirmed;    /* or some value that would become a ghost */
+    bool unfit;          /* a ghost has no room for some dot or time */
+    uint64_t frees, takes; /* the values' bytes, and those of their ghosts */
     struct ghost *ghosts;
-    size_t count, cap;
+    size_t count, elements;
+    bool counts; /* some element has increments */
 };
 
-static bool is_elsewhere(const struct shard *shard, const struct sibling *s) {
-    uint64_t counter = dot_counter(s->dot);
-    bool written = dot_replica(s->dot) != self_of(shard) || counter <= feed_read_by_all(shard); /* to the disk log and the object store */
-    return written && counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(s->dot));
+/* An own write must also have reached the disk log and the object store. */
+static bool is_elsewhere(const struct shard *shard, const struct look *l, struct dot dot) {
+    uint64_t counter = dot_counter(dot);
+    bool own = dot_replica(dot) == self_of(shard);
+    bool unsent = own && (counter > feed_read_by_all(shard) || (l->sent_is_enough && counter > feed_sent(shard)));
+    return !unsent && (l->sent_is_enough || counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(dot)));
 }
 
 static void look_at_element(struct shard *shard, struct handle *handle, void *arg) {
-    struct evicted_key *e = arg;
-    const struct element *element = handle->element;
-    if (element->increment_count) e->stays = true;
-    for (uint32_t i = 0; i < element->sibling_count && !e->stays; i++) {
-        const struct sibling *s = &element->siblings[i];
-        e->stays = !is_elsewhere(shard, s) || !ghost_takes_dot(s->dot) || (handle->field_hash == KIND_EXPIRY && !ghost_takes_time(expiry_time(s->data)));
-        e->bytes += handle->field_hash == KIND_STRING ? GHOST_BYTES : OTHER_BYTES;
-        e->count++;
+    struct look *l = arg;
+    const struct element *e = handle->element;
+    bool is_expiry = handle->field_hash == KIND_EXPIRY;
+    l->elements++;
+    l->counts = l->counts || e->increment_count;
+    for (const struct increment *i = e->increments; i && i < e->increments + e->increment_count; i++)
+        if (increment_live(i) && !is_elsewhere(shard, l, dot_make(i->replica, i->n))) l->unshared = true;
+    for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
+        bool there = is_elsewhere(shard, l, s->dot);
+        l->unshared = l->unshared || (!there && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
+        if (e->increment_count) continue;
+        l->unconfirmed = l->unconfirmed || !there;
+        l->unfit = l->unfit || !ghost_takes_dot(s->dot) || (is_expiry && !ghost_takes_time(expiry_time(s->data)));
+        l->frees += s->len + (handle->field ? field_name(handle->field).len : 0);
+        l->takes += handle->field_hash == KIND_STRING ? GHOST_STRING_BYTES : GHOST_OTHER_BYTES;
+        l->count++;
     }
 }
 
 /* Removes the siblings of an element, and notes their ghosts. */
 static void take_element(struct shard *shard, struct handle *handle, void *arg) {
-    struct evicted_key *e = arg;
-    const struct element *element = handle->element;
-    for (uint32_t i = 0; i < element->sibling_count; i++) {
-        struct sibling one = element->siblings[i];
-        struct ghost *g = &e->ghosts[e->count++];
-        *g = (struct ghost){.key_hash = handle->key_hash, .field_hash = handle->field_hash, .dot = one.dot};
-        g->hash = element_hash(&(struct element){.siblings = &one, .sibling_count = 1}, shard->config.replicas, g->key_hash, g->field_hash);
-        if (g->field_hash == KIND_EXPIRY) g->at_ms = expiry_time(one.data);
-        else g->timed = one.clock & MARK_TIMED;
-    }
+    struct look *l = arg;
+    const struct element *e = handle->element;
+    if (e->increment_count || !e->sibling_count) return;
+    for (uint32_t i = 0; i < e->sibling_count; i++) l->ghosts[l->count++] = ghost_of_sibling(shard, handle, &e->siblings[i]);
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, dot_is_any, NULL);
     handle_end_change(shard, handle);
 }
 
-/* Returns false if the key has to stay. */
-static bool evict_key(struct shard *shard, struct key *key, bool all_sizes) {
-    struct evicted_key e = {.stays = key_verdict(key)}; /* ghosts have no marks, so their latest expiry would count */
-    uint64_t hash = key_hash(shard, key);
+/* Ghosts have no marks, so the latest expiry of a key with a verdict would count. */
+static bool may_have_ghosts(const struct shard *shard, const struct key *key) {
+    return !key_verdict(key) && ghost_takes_database(shard, database_of(key_name(key)));
+}
+
+static bool gains(const struct key *key, const struct look *l) { return l->takes < (l->counts ? l->frees : key_mem_bytes(key, 2)); }
+
+static void make_ghosts(struct shard *shard, struct key *key, uint64_t hash, struct look *l) {
+    struct ghost few[2];
     bool was_live = key_live(key), was_held = held_find(shard, hash);
-    key_each(shard, key, look_at_element, &e);
-    if (e.stays || !e.count || (!all_sizes && e.bytes >= key_mem_bytes(key, 1))) return false;
-    e.ghosts = mem_alloc(e.count * sizeof *e.ghosts);
-    e.count = 0;
-    key_each(shard, key, take_element, &e);
+    l->ghosts = l->count > 2 ? mem_alloc(l->count * sizeof *l->ghosts) : few;
+    l->count = 0;
+    if (cache_of(shard)->watched) watched_hush(shard, true);
+    key_each(shard, key, take_element, l);
+    for (size_t i = 0; l->counts && i < l->count; i++) ghosts_add(shard, &l->ghosts[i]); /* first, since the rest must not look whole */
+    if (l->counts) key_note_partial(shard, hash);
     key_settle(shard, key, hash, was_live);
-    for (size_t i = 0; i < e.count; i++) ghosts_add(shard, &e.ghosts[i]);
-    mem_free(e.ghosts);
+    for (size_t i = 0; !l->counts && i < l->count; i++) ghosts_add(shard, &l->ghosts[i]);
+    if (cache_of(shard)->watched) watched_hush(shard, false);
+    if (l->ghosts != few) mem_free(l->ghosts);
+    l->ghosts = NULL;
     if (was_held) expiry_hint(shard, cache_of(shard)->expired_ms, hash);
+}
+
+/* A lease on a missing value ends early when its node needs the room, since a ghost could not tell when it is over. */
+static bool end_lease(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
+    uint16_t origin;
+    if (!key_is_only_note(key) || !key_is_whole(shard, hash) || !notes_may_go(shard, key, &origin)) return false;
+    if (origin != self_of(shard) && how->how != EVICT_KEYS && how->how != EVICT_SHARED) return false;
+    key_clear(shard, key, now_ms);
+    return true;
+}
+
+enum fate { FATE_STAYS, FATE_GHOSTS, FATE_DELETED };
+
+static enum fate fate_of(struct shard *shard, const struct eviction *how, struct key *key, struct look *l, int64_t now_ms) {
+    bool deletes = how->how == EVICT_KEYS || how->how == EVICT_SHARED;
+    bool worth = how->how != EVICT_KEYS && may_have_ghosts(shard, key) &&
+                 (how->all_sizes || (deletes ? key_is_large(key) : key_ghost_bytes(key) < key_mem_bytes(key, 2)));
+    if (!worth && how->how != EVICT_UNSHARED) return deletes && key_live(key) ? FATE_DELETED : FATE_STAYS;
+    if (now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS) return FATE_STAYS;
+    key_each(shard, key, look_at_element, l);
+    if (worth && l->count && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
+    if (key_live(key) && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;
+    if (l->elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l->elements / ELEMENTS_A_MS);
+    return FATE_STAYS;
+}
+
+static bool is_wanted_here(const struct shard *shard, const struct eviction *how, uint64_t hash) {
+    return watched_has(shard, hash) || (how->is_pinned && how->is_pinned(how->arg, hash));
+}
+
+static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
+    uint64_t hash = key_hash(shard, key);
+    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard};
+    if (is_wanted_here(shard, how, hash)) return false;
+    if (end_lease(shard, how, key, hash, now_ms)) return true;
+    enum fate fate = fate_of(shard, how, key, &look, now_ms);
+    if (fate == FATE_STAYS) return false;
+    heat_evicted(&cache_of(shard)->heat, hash);
+    if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
+    else key_clear_all(shard, key, hash, now_ms);
+    return true;
+}
+
+size_t shard_evict_all(struct shard *shard) {
+    shard_assert_held(shard);
+    size_t count, unshared = 0;
+    struct key **keys = keys_list(shard, &count);
+    while (count--) {
+        struct look look = {0};
+        uint64_t hash = key_hash(shard, keys[count]);
+        if (!key_live(keys[count]) || !may_have_ghosts(shard, keys[count]) || watched_has(shard, hash)) continue;
+        key_each(shard, keys[count], look_at_element, &look);
+        unshared += look.unconfirmed;
+        if (look.count && !look.unconfirmed && !look.unfit) make_ghosts(shard, keys[count], hash, &look);
+    }
+    mem_free(keys);
+    return unshared;
+}
+
+bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    return key && key_visible(key, now_ms) && key_is_whole(shard, key_hash);
+}
+
+bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
+    shard_assert_held(shard);
+    if (key_is_whole(shard, key_hash) || (sum && shard_evicted_sum(shard, key_hash) != sum)) return false;
+    key_clear_all(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
     return true;
 }
 
@@ -116,40 +203,18 @@ static unsigned worth_of_use(const struct heat *heat, uint16_t note) {
 
 static uint64_t worth_of(const struct shard *shard, const struct table *t, const struct eviction *how, size_t at, const struct key *key, struct rng *rng) {
     if (how->by == EVICT_TTL) return (uint64_t)key_expiry(key);
-    if (how->by == EVICT_RANDOM || !t->notes) return rng_next(rng);
+    if (how->by == EVICT_RANDOM) return rng_next(rng);
+    if (!t->notes) return rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
     return worth_of_use(&cache_of(shard)->heat, t->notes[at]);
 }
 
-/* Takes the one that is worth least out of the list. */
-static struct key *take_worst(struct candidate *found, size_t *count) {
-    size_t worst = 0;
-    uint64_t least = found->worth;
-    for (size_t i = 1; i < *count; i++) {
-        worst = found[i].worth < least ? i : worst;
-        least = found[i].worth < least ? found[i].worth : least;
-    }
-    struct key *key = found[worst].key;
-    found[worst] = found[--*count];
-    return key;
-}
+#define HOT_COUNT 4u
 
-/* One of the tables of the shard, where a larger one is more likely. Only keys of database 0 become ghosts. The node's own settings always stay. */
-static const struct table *any_table(const struct shard *shard, const struct eviction *how, struct rng *rng) {
-    uint64_t left = shard->bases && how->how != EVICT_VALUES ? rng_below(rng, shard_key_total(shard) + 1) : 0;
-    const struct table *t = &shard->keys;
-    for (const struct base *base = shard->bases; base && left > t->count; base = base->next) {
-        if (database_is_hidden(base->database)) continue;
-        left -= t->count;
-        t = &base->keys;
-    }
-    return t;
-}
-
-static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, struct candidate found[SAMPLES]) {
-    const struct table *t = any_table(shard, how, rng);
+/* Adds up to `most` neighbours. */
+static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found, size_t most) {
     size_t end = t->count ? table_end(t) : 0, from = end ? (size_t)rng_below(rng, end) : 0, count = 0;
     bool reads_keys = how->expiring || how->by == EVICT_TTL;
-    for (size_t i = 0; i < end && count < SAMPLES; i++) {
+    for (size_t i = 0; i < end && i < SLOTS_MOST && count < most; i++) {
         size_t at = from + i < end ? from + i : from + i - end;
         uint64_t slot = t->slots[at];
         struct key *key = table_slot_item(slot);
@@ -160,48 +225,69 @@ static size_t choose(const struct shard *shard, const struct eviction *how, stru
     return count;
 }
 
-static void look_for_unshared(struct shard *shard, struct handle *handle, void *found) {
-    uint64_t there = vclock_get(&cache_of(shard)->elsewhere, self_of(shard));
-    const struct element *e = handle->element;
-    const struct increment *mine = element_increment(e, self_of(shard));
-    for (uint32_t i = 0; i < e->sibling_count; i++) {
-        if (handle->field_hash == KIND_EXPIRY && marks_of(e->siblings[i].clock) == MARK_WEAK) continue; /* no client wrote it */
-        if (dot_replica(e->siblings[i].dot) == self_of(shard) && dot_counter(e->siblings[i].dot) > there) *(bool *)found = true;
+/* Where few keys expire, a sample may have none. The hints name some. */
+static size_t sample_hints(const struct shard *shard, struct rng *rng, struct candidate *found) {
+    const struct due_heap *hints = &cache_of(shard)->due;
+    size_t count = 0, from = hints->count ? (size_t)rng_below(rng, hints->count) : 0;
+    for (size_t i = 0; i < hints->count && i < SAMPLES && !count; i++) {
+        struct key *key = shard_key_by_hash(shard, hints->items[(from + i) % hints->count].key_hash);
+        if (key && key_expiry(key) != EXPIRY_NEVER && !database_is_hidden(database_of(key_name(key)))) found[count++] = (struct candidate){key, 0};
     }
-    if (mine && mine->n > there) *(bool *)found = true;
+    return count;
 }
 
-/* A lease on a missing value ends early when its node needs the room, since a ghost could not tell when it is over. */
-static bool end_lease(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
+/* Each database has its share of the sample. The node's own settings always stay. */
+static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, struct candidate found[SAMPLES_MOST]) {
+    uint64_t all = shard->keys.count;
+    if (how->expiring && !shard->timed) return 0;
+    for (const struct base *base = shard->bases; base; base = base->next) all += base->database < DATABASES_MAX ? base->keys.count : 0;
+    if (!all) return 0;
+    size_t count = sample(shard, &shard->keys, how, rng, found, (shard->keys.count * SAMPLES + all - 1) / all);
+    for (const struct base *base = shard->bases; base; base = base->next)
+        if (base->database < DATABASES_MAX) count += sample(shard, &base->keys, how, rng, found + count, (base->keys.count * SAMPLES + all - 1) / all);
+    return count || !how->expiring ? count : sample_hints(shard, rng, found);
+}
+
+/* Takes the one that is worth least out of the list. NULL: it is to be spared. */
+static struct key *take_worst(const struct eviction *how, struct candidate *found, size_t *count) {
+    size_t worst = 0;
+    uint64_t least = found->worth;
+    for (size_t i = 1; i < *count; i++) {
+        worst = found[i].worth < least ? i : worst;
+        least = found[i].worth < least ? found[i].worth : least;
+    }
+    struct key *key = found[worst].key;
+    found[worst] = found[--*count];
+    return how->spares_hot && how->by == EVICT_UNUSED && least >= HOT_COUNT * (HEAT_TICK_MAX + 1) ? NULL : key;
+}
+
+static bool may_delete_ghosts(const struct shard *shard, const struct eviction *how, uint64_t hash, int64_t *expiry) {
     uint16_t origin;
-    if (!key_is_only_note(key) || !key_is_whole(shard, key_hash(shard, key)) || !notes_may_go(shard, key, &origin)) return false;
-    if (origin != self_of(shard) && how->how != EVICT_KEYS) return false;
-    key_clear(shard, key, now_ms);
-    return true;
+    *expiry = how->expiring ? ghosts_expiry(shard, hash, &origin) : 0;
+    return *expiry != INT64_MIN && *expiry != EXPIRY_NEVER && !is_wanted_here(shard, how, hash);
 }
 
-static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
-    uint64_t hash = key_hash(shard, key);
-    bool unshared = false;
-    if (end_lease(shard, how, key, now_ms)) return true;
-    if (how->how == EVICT_VALUES && !evict_key(shard, key, how->all_sizes)) return false;
-    heat_evicted(&cache_of(shard)->heat, hash);
-    if (how->how == EVICT_VALUES) return true;
-    if (how->how == EVICT_UNSHARED) key_each(shard, key, look_for_unshared, &unshared);
-    if (!key_live(key) || (how->how == EVICT_UNSHARED && !unshared)) return false;
-    key_clear(shard, key, now_ms);
-    return true;
+/* Deletes the evicted keys on the hand's way that no peer uses; in a hurry, the next one. Returns how many. */
+static size_t delete_unused(struct shard *shard, const struct eviction *how, bool hurries, int64_t now_ms) {
+    size_t deleted = 0, looked = 0;
+    int64_t expiry;
+    for (uint64_t hash; !(hurries && (deleted || looked++ == SAMPLES)) && uses_next_cold(shard, hurries, &hash);) {
+        if (!may_delete_ghosts(shard, how, hash, &expiry)) continue;
+        key_clear_all(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+        deleted++;
+    }
+    return deleted;
 }
 
-/* Deletes any evicted key, or by EVICT_TTL the one of some that expires first. They are all cold. */
+/* Deletes any evicted key, or by EVICT_TTL the one of some that expires first. */
 static bool delete_ghosts(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
+    if (how->by == EVICT_UNUSED) return delete_unused(shard, how, true, now_ms);
     uint64_t hashes[SAMPLES], best = 0, least = UINT64_MAX;
     size_t count = shard_evicted_keys(shard, rng_next(rng), hashes, SAMPLES);
     if (!count) count = shard_evicted_keys(shard, 0, hashes, SAMPLES);
     for (size_t i = 0; i < count; i++) {
-        uint16_t origin;
-        int64_t expiry = how->expiring ? ghosts_expiry(shard, hashes[i], &origin) : 0;
-        if (how->expiring && (expiry == INT64_MIN || expiry == EXPIRY_NEVER)) continue;
+        int64_t expiry;
+        if (!may_delete_ghosts(shard, how, hashes[i], &expiry)) continue;
         uint64_t worth = how->by == EVICT_TTL ? (uint64_t)expiry : rng_next(rng) >> 1;
         if (worth >= least) continue;
         least = worth;
@@ -214,40 +300,53 @@ static bool delete_ghosts(struct shard *shard, const struct eviction *how, struc
 
 #define TOGETHER 8u
 
-/* Chooses several keys first, so that their cache misses overlap, and evicts them while the shard takes more than `aim`. Returns how many went. */
+/* The memory that eviction can lessen. A deleted counter leaves a reset, which goes by itself. */
+static uint64_t data_bytes(const struct shard *shard) {
+    uint64_t all = shard->account.held + shard->aside.held + dead_listed_bytes(shard);
+    return all > dead_bytes(shard) ? all - dead_bytes(shard) : 0;
+}
+
+/* Chooses several keys first, so that their cache misses overlap, and evicts them while the data take more than `aim`. Returns how many went. */
 static size_t evict_together(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t aim, int64_t now_ms) {
-    struct candidate found[SAMPLES];
+    struct candidate found[SAMPLES_MOST];
     struct key *keys[TOGETHER];
-    uint64_t hashes[TOGETHER], wanted = 1 + (shard_mem_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1);
+    uint64_t hashes[TOGETHER], wanted = 1 + (data_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1);
     size_t chosen = 0, evicted = 0, count;
     for (size_t i = 0; i < TOGETHER && i < wanted && (count = choose(shard, how, rng, found)); i++) {
         size_t same = 0;
-        table_fetch(keys[chosen] = take_worst(found, &count));
+        if (!(keys[chosen] = take_worst(how, found, &count))) continue;
+        table_fetch(keys[chosen]);
         while (keys[same] != keys[chosen]) same++;
         chosen += same == chosen;
     }
     for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i] = key_hash(shard, keys[i]), SHARD_HINT_PLACE);
     for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i], SHARD_HINT_KEY);
-    for (size_t i = 0; i < chosen && shard_mem_bytes(shard) > aim; i++) evicted += make_go(shard, how, keys[i], now_ms);
+    for (size_t i = 0; i < chosen && data_bytes(shard) > aim; i++) evicted += make_go(shard, how, keys[i], now_ms);
     return evicted;
 }
 
 /* For when the coldest keys have to stay: tries all of one sample. */
 static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
-    struct candidate found[SAMPLES];
-    for (size_t count = choose(shard, how, rng, found); count;)
-        if (make_go(shard, how, take_worst(found, &count), now_ms)) return true;
+    struct candidate found[SAMPLES_MOST];
+    struct key *key;
+    for (size_t count = choose(shard, how, rng, found); count && (key = take_worst(how, found, &count));)
+        if (make_go(shard, how, key, now_ms)) return true;
     return false;
 }
 
+#define KEYS_MOST 512u /* in one call */
+
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms) {
     shard_assert_held(shard);
-    uint64_t before = shard_mem_bytes(shard), aim = before - (bytes < before / PART_MOST ? bytes : before / PART_MOST);
+    uint64_t before = data_bytes(shard), part = before / PART_MOST + (before > 0), aim = before - (bytes < part ? bytes : part);
     size_t evicted = 0;
-    for (size_t some = 1; some && shard_mem_bytes(shard) > aim; evicted += some) {
+    for (size_t some = 1; some && evicted < KEYS_MOST && data_bytes(shard) > aim; evicted += some) {
         if (how->how == EVICT_GHOSTS) some = delete_ghosts(shard, how, rng, now_ms);
         else if (!(some = evict_together(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
     }
+    if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !(cache_of(shard)->uses.tells || cache_of(shard)->uses.hears)) return evicted;
+    uses_pass(shard, before - data_bytes(shard));
+    if (how->how == EVICT_SHARED && how->by == EVICT_UNUSED) delete_unused(shard, how, false, now_ms);
     return evicted;
 }
 
@@ -258,50 +357,4 @@ void shard_watch_use(struct shard *shard, bool on) {
     else heat_fini(&cache_of(shard)->heat, &shard->aside);
     table_set_notes(&shard->keys, on, &shard->account);
     for (struct base *base = shard->bases; base; base = base->next) table_set_notes(&base->keys, on, &shard->account);
-}
-
-/* ----------------------------------------------------- values that come back */
-
-/* The value of a sibling has arrived again. */
-static void fill(struct shard *shard, const struct unit *u, const struct payload *payload) {
-    struct sibling one = {payload->dot, payload->clock, (uint8_t *)(uintptr_t)payload->value.data, (uint32_t)payload->value.len};
-    uint64_t hash = element_hash(&(struct element){.siblings = &one, .sibling_count = 1}, shard->config.replicas, u->key_hash, u->field_hash);
-    struct ghost ghost;
-    for (struct ghost_walk w = ghosts_of(shard, u->key_hash); ghosts_next(shard, &w, &ghost);) {
-        if (ghost.dot.v != payload->dot.v || ghost.field_hash != u->field_hash || ghost.hash != hash) continue;
-        struct handle handle;
-        struct key_ref ref = {u->key, u->key_hash};
-        ghosts_drop_one(shard, &ghost);
-        handle_make(shard, ref, shard_key_by_ref(shard, ref), u->field_hash, u->field, &handle);
-        bool was_live = handle.key && key_live(handle.key);
-        handle_begin_change(shard, &handle);
-        handle_add(shard, &handle, payload->dot, payload->clock, payload->value);
-        handle_end_change(shard, &handle);
-        mend_joined(shard, &handle);
-        handle_settle(shard, &handle, was_live);
-        struct key *key = shard_key_by_ref(shard, ref);
-        if (key) key_used(shard, key, u->key_hash); /* so that it stays until a client has read it */
-        shard->ghosts.filled++;
-        if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->filled, 1, memory_order_relaxed);
-        return;
-    }
-}
-
-static void ghosts_fill(struct shard *shard, const struct parsed *p) {
-    for (size_t i = 0; i < p->unit_count; i++) {
-        const struct unit *u = &p->units[i];
-        for (uint32_t k = 0; k < u->dots_count; k++) fill(shard, u, &p->payloads[u->dots_at + k]);
-        if (u->dots_count && shard_key_by_hash(shard, u->key_hash)) key_note_partial(shard, u->key_hash);
-        unit_arrived(shard, p, u);
-    }
-    mend_merge_ends(shard);
-}
-
-enum status shard_read_key(struct shard *shard, struct wire_reader *reader) {
-    shard_assert_held(shard);
-    struct parsed p = {0};
-    bool good = read_wholes(shard, reader, &p, false);
-    if (good) ghosts_fill(shard, &p);
-    parsed_fini(&p);
-    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
 }

@@ -41,21 +41,37 @@ enum evict_by {
 };
 enum evict_how {
     EVICT_VALUES,   /* values that other nodes have; ghosts stay */
-    EVICT_UNSHARED, /* keys with a write that no other node has. They are deleted, since no node could give them back */
+    EVICT_UNSHARED, /* the same, but keys with a write that no other node has are deleted, since no node could give them back */
+    EVICT_SHARED,   /* for a node that no member exceeds: large values become ghosts, and other keys are deleted for all nodes (uses.h) */
     EVICT_KEYS,     /* any keys. They are deleted, for all nodes */
     EVICT_GHOSTS,   /* keys whose values are evicted already, in the same way */
 };
 struct eviction {
     enum evict_by by;
     enum evict_how how;
-    bool expiring;  /* only keys that expire */
-    bool all_sizes; /* also keys that take less memory than their ghosts, for tests */
+    bool expiring;   /* only keys that expire */
+    bool all_sizes;  /* also keys that take less memory than their ghosts, for tests */
+    bool spares_hot; /* keys that are used often stay: another shard may have colder ones */
+    bool heard;      /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
+    bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */
+    void *arg;
 };
-/* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if nothing is left that may go. */
+/* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if it finds nothing that may go. The resets that a deleted
+ * counter leaves count as free. */
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms);
+/* For DEBUG EVICT: evicts all values that other nodes have. Returns how many keys stay because no other node has them yet. */
+size_t shard_evict_all(struct shard *shard);
+bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* the key is visible, and nothing of it is evicted */
+/* Deletes a key of which no node has all values, if shard_evicted_sum still is `sum`. 0: whatever it is. */
+bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
 /* From now on, the shard remembers which keys are used, for EVICT_UNUSED; or no more. Call it again from time to time, since the
  * memory for that grows with the number of keys. */
 void shard_watch_use(struct shard *shard, bool on);
+/* Uses on other nodes (uses.h). `tells`: the shard collects uses for its peers. `hears`: it counts theirs. */
+void shard_share_uses(struct shard *shard, bool tells, bool hears);
+bool shard_has_uses(const struct shard *shard); /* needs no lock */
+void shard_write_uses(struct shard *shard, struct wire_writer *writer);
+void shard_read_uses(struct shard *shard, struct bytes uses);
 /* `held` says for each replica up to which counter some other member has its writes. A value with a later dot is not evicted. `set` forgets what
  * was said before. */
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held);
@@ -63,8 +79,6 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held);
 
 /* How often the key was used lately, up to 31. -1: the shard does not count that, since it never evicts. */
 int shard_key_uses(struct shard *shard, const struct key *key);
-/* Gives values back to ghosts. It takes only those that are exactly the evicted ones. */
-enum status shard_read_key(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
 
 /* -------------------------------------------------------------- revocations
  * A revoked key stays absent until a given time: writes that were made before it are removed, however late they arrive (revoked.h). */
@@ -73,8 +87,9 @@ enum status shard_read_key(struct shard *shard, struct wire_reader *reader) MUST
 bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int64_t now_ms);
 /* Until when the key is revoked. A time that has passed, or INT64_MIN, if it is not. Clients may not write it before then. */
 int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
-/* A shard takes only so many revocations from clients, and fewer for keys that it does not know. */
-enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN };
+/* A shard takes only so many revocations from clients, and fewer for keys that it does not know. TOO_LARGE: those of all
+ * shards take revoked_bytes_max. */
+enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN, REVOKED_TOO_LARGE };
 enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
 /* True if writes have arrived that may be void, or that need a write of this node for the lifetime of their key (mend.h). Call shard_remove_void then, before a client uses the shard. `sure`: the time is right, so nothing
  * that has come for a key is valid before the end of its revocation. Else the clocks of the writes decide, as they do after the end. */

@@ -2,23 +2,28 @@
 
 #include <string.h>
 
-#define HEAT_TICKS 64u /* while each key is used once, on average */
+#include "lattice/storage/state.h"
+
 #define SWEEPS 20u     /* counts are halved after so many times that */
 #define GONE_BITS_MIN 6u
 #define AGE_ARRIVED 16u /* of keys that peers wrote: what clients of this node use stays longer */
 #define AGE_MOST (HEAT_TICK_MAX / 2) /* older notes stay at this age, so that they never seem new again */
 
-void heat_tick(struct heat *h, struct table *keys) {
-    size_t end = table_end(keys), part = end / (HEAT_TICKS * SWEEPS) + 1;
-    h->tick++;
-    h->uses_left = (uint32_t)(keys->count / HEAT_TICKS);
+/* Each tick has its part of the table. So a table that nobody uses cools down like the others. */
+static void sweep(const struct heat *h, struct table *keys) {
+    size_t end = keys->notes ? table_end(keys) : 0, part = h->tick % (HEAT_TICKS * SWEEPS);
     keys->fresh = heat_note(h, AGE_ARRIVED, 0);
-    while (part--) {
-        if (h->swept >= end) h->swept = 0;
-        uint16_t *note = &keys->notes[h->swept++];
-        unsigned age = heat_age(h, *note);
-        *note = heat_note(h, age < AGE_MOST ? age : AGE_MOST, heat_count(*note) / 2);
+    for (size_t at = end * part / (HEAT_TICKS * SWEEPS); at < end * (part + 1) / (HEAT_TICKS * SWEEPS); at++) {
+        unsigned age = heat_age(h, keys->notes[at]);
+        keys->notes[at] = heat_note(h, age < AGE_MOST ? age : AGE_MOST, heat_count(keys->notes[at]) / 2);
     }
+}
+
+void heat_tick(struct heat *h, struct shard *shard) {
+    h->tick++;
+    h->uses_left = (uint32_t)(shard_key_total(shard) / HEAT_TICKS);
+    sweep(h, &shard->keys);
+    for (struct base *base = shard->bases; base; base = base->next) sweep(h, &base->keys);
 }
 
 static size_t gone_bytes(const struct heat *h) { return (size_t)1 << h->gone_bits; }

@@ -17,7 +17,6 @@
 struct heat {
     uint32_t tick;
     uint32_t uses_left; /* until the next tick */
-    size_t swept;       /* the slot at which the halving goes on */
     uint8_t *gone;      /* keys that were evicted lately: a part of the hash of each, at a place that another part says */
     unsigned gone_bits; /* there are 1 << gone_bits */
 };
@@ -26,7 +25,11 @@ struct heat {
 #define HEAT_COUNT_MAX ((1u << HEAT_COUNT_BITS) - 1)
 #define HEAT_TICK_MAX ((1u << (16 - HEAT_COUNT_BITS)) - 1)
 
-void heat_tick(struct heat *h, struct table *keys);
+#define HEAT_TICKS 64u /* while each key is used once, on average */
+
+struct shard;
+/* Ages the keys of all databases. */
+void heat_tick(struct heat *h, struct shard *shard);
 
 /* Makes room to remember about as many evicted keys as there are keys. */
 void heat_fit(struct heat *h, uint64_t keys, struct mem_account *account);
@@ -48,10 +51,10 @@ static inline uint16_t heat_note(const struct heat *h, unsigned age, unsigned co
 }
 
 /* The key that has this note was used. */
-static inline void heat_use(struct heat *h, struct table *keys, uint16_t *note) {
+static inline void heat_use(struct heat *h, struct shard *shard, uint16_t *note) {
     unsigned count = heat_count(*note);
     *note = heat_note(h, 0, count + (count < HEAT_COUNT_MAX));
-    if (h->uses_left-- == 0) heat_tick(h, keys);
+    if (h->uses_left-- == 0) heat_tick(h, shard);
 }
 
 #endif

@@ -1,6 +1,6 @@
 /* Passes the changes that storage and merges tell (storage/hooks.h) on to the features. */
-#include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
+#include "lattice/cache/writes.h"
 
 /* Clients wait for entries and items. Parts of consumer groups, and notes, wake none of them. */
 static void tell_listener(const struct shard *shard, const struct handle *handle) {
@@ -44,10 +44,12 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
 static void removed(struct shard *shard, const struct key *key, uint64_t hash, bool by_delete) {
     mend_removed(shard, key, hash);
     if (by_delete) shard_tell_gone(shard, hash);
+    if (by_delete && cache_of(shard)->uses.hears) heat_evicted(&cache_of(shard)->heat, hash); /* in a full cluster, most deletes are evictions */
 }
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
     mend_joined(shard, handle);
+    if (cache_of(shard)->uses.hears && handle->key) uses_written(shard, handle);
     if (until_ms && handle->key && !key_has_expiry(handle->key)) mend_expiry_missed(shard, handle->key_hash, *until_ms);
 }
 
@@ -60,13 +62,23 @@ static void arrived(struct shard *shard, const struct arrival *a) {
 }
 
 static void arrived_evicted(struct shard *shard, uint64_t hash, const int64_t *at_ms, bool is_new) {
+    static const enum key_type awaited[] = {KEY_LIST, KEY_ZSET, KEY_STREAM}; /* it may be an item for which a client waits */
+    const struct shard_listener *listener = cache_of(shard)->listener;
     if (is_new && at_ms) expiry_hint(shard, *at_ms, hash);
+    if (is_new && cache_of(shard)->watched) watched_unnamed(shard, hash);
+    for (size_t i = 0; is_new && listener && i < sizeof awaited / sizeof *awaited; i++) listener->added(listener->arg, hash, awaited[i], self_of(shard));
     if (is_new) held_changed(shard, shard_key_by_hash(shard, hash), hash);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }
 
 static void flushes(struct shard *shard, bool begins) {
     if (cache_of(shard)->watched) watched_flush(shard, begins);
+}
+
+static void refills(struct shard *shard, uint64_t hash, bool begins) {
+    const struct key *key = begins ? NULL : shard_key_by_hash(shard, hash);
+    if (cache_of(shard)->watched) watched_hush(shard, begins);
+    if (key) key_used(shard, key, hash); /* so that it stays until a client has read it */
 }
 
 const struct hooks cache_hooks = {
@@ -78,5 +90,6 @@ const struct hooks cache_hooks = {
     .arrived = arrived,
     .arrived_evicted = arrived_evicted,
     .flushes = flushes,
+    .refills = refills,
     .merge_ends = mend_merge_ends,
 };

@@ -9,6 +9,8 @@
 
 #define ROUNDS 3u /* see revoked_stable */
 #define TIDY_MS 10000
+#define KEY_BYTES 20u   /* of a revocation's key, besides its name */
+#define SLOTS_BYTES 24u /* in two tables */
 
 /* ------------------------------------------------------------------- the table */
 
@@ -18,8 +20,11 @@ struct revocation *revoked_find(const struct shard *shard, uint64_t key_hash) {
     return table_find(&cache_of(shard)->revoked.table, key_hash, is_of_key, &key_hash);
 }
 
-static void count_total(const struct shard *shard, uint64_t more) {
-    if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->revoked, more, memory_order_relaxed);
+static void count_total(const struct shard *shard, uint64_t more, uint64_t bytes) {
+    cache_of(shard)->revoked.bytes += bytes;
+    if (!shard->config.total) return;
+    atomic_fetch_add_explicit(&shard->config.total->revoked, more, memory_order_relaxed);
+    atomic_fetch_add_explicit(&shard->config.total->revoked_bytes, bytes, memory_order_relaxed);
 }
 
 static void forget(struct shard *shard, struct revocation *one) {
@@ -27,19 +32,20 @@ static void forget(struct shard *shard, struct revocation *one) {
     r->waiting -= one->goes_at != 0;
     r->unknown -= one->of_unknown;
     table_remove(&r->table, one->key_hash, one, &shard->aside);
+    count_total(shard, (uint64_t)-1, (uint64_t)0 - one->bytes);
     mem_give(&shard->aside, one, sizeof *one);
-    count_total(shard, (uint64_t)-1);
 }
 
 /* Returns the revocation, with an end that is not before until_ms. */
-static struct revocation *raise(struct shard *shard, uint64_t key_hash, uint64_t own_hash, int64_t until_ms) {
+static struct revocation *raise(struct shard *shard, uint64_t key_hash, struct key_ref own, int64_t until_ms) {
     struct revoked *r = &cache_of(shard)->revoked;
     struct revocation *one = revoked_find(shard, key_hash);
     if (!one) {
         one = mem_take(&shard->aside, sizeof *one);
-        *one = (struct revocation){.key_hash = key_hash, .own_hash = own_hash, .until_ms = until_ms};
+        *one = (struct revocation){.key_hash = key_hash, .own_hash = own.hash, .until_ms = until_ms,
+                                   .bytes = (uint32_t)(mem_held(own.name.len + KEY_BYTES) + mem_held(sizeof *one) + SLOTS_BYTES)};
         table_insert(&r->table, key_hash, one, &shard->aside);
-        count_total(shard, 1);
+        count_total(shard, 1, one->bytes);
     }
     if (until_ms <= one->until_ms) return one;
     one->until_ms = until_ms;
@@ -65,7 +71,7 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
     bool revokes = database_of(name) == DATABASE_REVOKED;
     const struct key *key = revokes ? shard_key_by_ref(shard, (struct key_ref){name, key_hash}) : NULL;
     if (revokes && (!key || key_expiry(key) == EXPIRY_NEVER)) return;
-    const struct revocation *one = revokes ? raise(shard, shard_ref(shard, database_shown(name)).hash, key_hash, key_expiry(key))
+    const struct revocation *one = revokes ? raise(shard, shard_ref(shard, database_shown(name)).hash, (struct key_ref){name, key_hash}, key_expiry(key))
                                            : revoked_find(shard, key_hash);
     if (one && (!revokes || !shard_is_whole(shard) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
 }
@@ -142,11 +148,17 @@ int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash) {
     return one ? one->until_ms : INT64_MIN;
 }
 
+static bool is_budget_spent(const struct mem_total *total) {
+    uint64_t most = total ? atomic_load_explicit(&total->revoked_bytes_max, memory_order_relaxed) : 0;
+    return most && atomic_load_explicit(&total->revoked_bytes, memory_order_relaxed) >= most;
+}
+
 enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     shard_assert_held(shard);
     int64_t expiry;
     if (revoked_find(shard, ref.hash)) return REVOCABLE;
     if (cache_of(shard)->revoked.table.count >= REVOKED_MOST) return REVOKED_TOO_MANY;
+    if (is_budget_spent(shard->config.total)) return REVOKED_TOO_LARGE;
     bool known = cache_of(shard)->revoked.unknown < REVOKED_UNKNOWN_MOST || shard_find(shard, ref, now_ms) || shard_is_evicted(shard, ref, now_ms, &expiry);
     return known ? REVOCABLE : REVOKED_TOO_MANY_UNKNOWN;
 }
@@ -169,7 +181,7 @@ bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int
     if (until_ms > had_ms) {
         struct key_ref own = name_revocation(shard, ref.name, &name);
         key_write_expiry(shard, own, until_ms, now_ms);
-        struct revocation *one = raise(shard, ref.hash, own.hash, until_ms);
+        struct revocation *one = raise(shard, ref.hash, own, until_ms);
         one->of_unknown = one->of_unknown || (!before && !existed);
         cache_of(shard)->revoked.unknown += !before && !existed;
     }
@@ -184,10 +196,11 @@ bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int
 bool revoked_stays(struct shard *shard, const struct key *key) {
     struct bytes name = key_name(key);
     if (database_of(name) != DATABASE_REVOKED) return false;
-    struct revocation *one = raise(shard, shard_ref(shard, database_shown(name)).hash, key_hash(shard, key), key_expiry(key));
+    struct revocation *one = raise(shard, shard_ref(shard, database_shown(name)).hash, (struct key_ref){name, key_hash(shard, key)}, key_expiry(key));
     if (!one->goes_at) {
         one->goes_at = cache_of(shard)->revoked.round + ROUNDS;
         cache_of(shard)->revoked.waiting++;
+        shard->told_quick -= one->bytes; /* as in forget_later */
     }
     return one->goes_at > cache_of(shard)->revoked.round;
 }
@@ -203,6 +216,11 @@ void revoked_stable(struct shard *shard, const struct vclock *stable) {
 uint64_t revoked_keys(const struct shard *shard) {
     const struct base *base = shard->bases ? base_find(shard, DATABASE_REVOKED) : NULL;
     return base ? base->keys.count : 0;
+}
+
+uint64_t revoked_ended_bytes(const struct shard *shard) {
+    const struct revoked *r = &cache_of(shard)->revoked;
+    return r->waiting ? r->bytes / r->table.count * r->waiting : 0;
 }
 
 void revoked_tidy(struct shard *shard, int64_t now_ms) {
@@ -249,7 +267,7 @@ void revoked_fini(struct shard *shard) {
     struct revoked *r = &cache_of(shard)->revoked;
     struct revocation *one;
     for (size_t at = 0; (one = table_next(&r->table, &at));) mem_give(&shard->aside, one, sizeof *one);
-    count_total(shard, (uint64_t)0 - r->table.count);
+    count_total(shard, (uint64_t)0 - r->table.count, (uint64_t)0 - r->bytes);
     table_fini(&r->table, &shard->aside);
     mem_free(r->arrived);
     vclock_fini(&r->round_at);

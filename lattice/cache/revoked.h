@@ -31,6 +31,7 @@ struct revocation {
     uint64_t own_hash; /* of the revocation's own name */
     int64_t until_ms;
     uint64_t goes_at;  /* the round from which it may be removed; 0: it has not ended yet */
+    uint32_t bytes;    /* about the memory that it takes, with its key */
     bool of_unknown;   /* made here, for a key that this node did not know */
 };
 
@@ -43,6 +44,7 @@ struct revoked {
         int64_t until_ms;
     } *arrived;                /* keys that may have void values since the last shard_remove_void */
     size_t arrived_count, arrived_cap;
+    uint64_t bytes;            /* of all */
     uint64_t waiting;          /* revocations that have ended */
     uint64_t round;            /* all members have applied what was applied here at the round before */
     struct vclock round_at;    /* what was applied here when this round began */
@@ -66,6 +68,7 @@ void revoked_stable(struct shard *shard, const struct vclock *stable);
 void revoked_copy(const struct shard *shard, struct buf *out);
 void revoked_write(struct shard *shard, struct buf *copy, int64_t now_ms);
 uint64_t revoked_keys(const struct shard *shard); /* how many keys the revocations take */
+uint64_t revoked_ended_bytes(const struct shard *shard); /* about the memory of those that only wait for members */
 void revoked_fini(struct shard *shard);
 
 #endif

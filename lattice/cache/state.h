@@ -9,11 +9,15 @@
 #include "lattice/cache/mend.h"
 #include "lattice/cache/purges.h"
 #include "lattice/cache/revoked.h"
+#include "lattice/cache/uses.h"
 #include "lattice/replication/state.h"
 
 struct shard_cache {
     struct shard_replication replication;
     const struct shard_listener *listener; /* NULL: there is none */
+    struct shares {                        /* as config.total knows them */
+        uint64_t log, resets, stuck, ended;
+    } shares;
     struct watched *watched;               /* keys that clients watch, the tracker and the observer; NULL: none of them */
     struct unread *unread;                 /* what groups of streams have not read; NULL: there are no notes */
     uint64_t told; /* the tracker was told last of the key with this hash; 0: since the shard was locked, nobody was told of a change */
@@ -30,6 +34,8 @@ struct shard_cache {
     struct sweep sweep;
     struct heat heat;
     bool watches_use;        /* the table of keys has notes for it */
+    struct uses uses;
+    int64_t large_ms;        /* keys with many elements are not looked at for eviction before this time */
     struct vclock elsewhere; /* for each replica, up to which counter another member has its writes */
     struct buf position;     /* of the item of a list that is being written */
     uint64_t writer;         /* position_writer_id of this node; 0: not computed yet */
@@ -79,6 +85,11 @@ void watched_shown(struct shard *shard, const struct key *key, uint64_t key_hash
 void watched_flush(struct shard *shard, bool begins);
 void watched_pause(struct shard *shard, bool pause);                                           /* changes do not count meanwhile */
 void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash, bool lives); /* the key exists now, or no longer */
+/* The value of a key is about to be evicted or to come back, or that is over. The observer is not told. */
+void watched_hush(struct shard *shard, bool hush);
+bool watched_has(const struct shard *shard, uint64_t key_hash); /* a client watches the key; `watched` may be NULL */
+void watched_ends(struct shard *shard, struct key_ref ref);      /* an evicted key is about to be deleted */
+void watched_unnamed(struct shard *shard, uint64_t key_hash);   /* a write has come without its name and value */
 uint64_t watched_state(const struct shard *shard, uint64_t key_hash);                          /* of a key that is watched */
 void watched_unlocks(struct shard *shard);
 void watched_reset(struct shard *shard); /* all keys have changed */

@@ -23,7 +23,7 @@ struct watched_key {
 struct watched {
     struct table keys;
     struct mem_account account; /* memory that is no data, and so is not counted as the shard's */
-    bool paused;
+    bool paused, hushed;
     const struct shard_tracker *tracker;   /* NULL: there is none */
     const struct shard_observer *observer; /* NULL: there is none */
     bool flushes;  /* the tracker was told that all keys change */
@@ -102,7 +102,7 @@ void shard_observe_changes(struct shard *shard, const struct shard_observer *obs
 
 static void show(struct shard *shard, struct shard_change change) {
     const struct watched *w = cache_of(shard)->watched;
-    if (!w->observer || w->flushes) return;
+    if (!w->observer || w->flushes || w->hushed) return;
     if (!cache_of(shard)->told) cache_of(shard)->told = 1; /* no key has this hash, but shard_unlock sees it */
     change.shard = shard->index;
     change.hidden = held_is_hidden(shard, change.key.hash);
@@ -158,6 +158,21 @@ void watched_flush(struct shard *shard, bool begins) {
 }
 
 void watched_pause(struct shard *shard, bool pause) { cache_of(shard)->watched->paused = pause; }
+
+void watched_hush(struct shard *shard, bool hush) { cache_of(shard)->watched->hushed = hush; }
+
+bool watched_has(const struct shard *shard, uint64_t key_hash) { return find(shard, key_hash); }
+
+void watched_ends(struct shard *shard, struct key_ref ref) {
+    tell(shard, ref);
+    show(shard, (struct shard_change){.key = ref, .kind = CHANGE_ENDS});
+}
+
+void watched_unnamed(struct shard *shard, uint64_t key_hash) {
+    struct watched_key *key = find(shard, key_hash);
+    if (key) key->state++;
+    tell(shard, (struct key_ref){0});
+}
 
 void watched_reset(struct shard *shard) {
     size_t at = 0;

@@ -4,9 +4,16 @@
 
 #include "lattice/values/score.h"
 
-void note_use(struct shard *shard, const struct key *key, uint64_t hash) {
-    struct table *table = shard_table(shard, key_name(key));
-    if (table->notes) heat_use(&cache_of(shard)->heat, table, table_note(table, hash, key));
+#define USES_OF_BACK 2 /* a key that was evicted lately counts as used so often */
+
+void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
+    struct table *table = shard_table(shard, ref.name);
+    struct key *key = shard_key_by_ref(shard, ref);
+    if (!key) return;
+    table_set_notes(table, true, &shard->account); /* the first key makes the table */
+    bool is_new = !heat_count(*table_note(table, ref.hash, key));
+    int uses = !is_new ? !only_if_new : heat_comes_back(&cache_of(shard)->heat, ref.hash) ? USES_OF_BACK : 1;
+    while (uses--) uses_found(shard, key, ref.hash);
 }
 
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
@@ -194,6 +201,7 @@ bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     bool evicted = key_lacks_values(shard, key, ref.hash);
     if (!key && !evicted) return false;
     bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
+    if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
     if (visible || evicted || key_has_leftovers(key)) key_clear_all(shard, key, ref.hash, now_ms);
     return visible;
 }

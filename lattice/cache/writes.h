@@ -23,9 +23,14 @@ static inline uint64_t marked_clock(struct shard *shard, uint64_t key_hash) {
     return shard->clock | cache_of(shard)->marks;
 }
 
-void note_use(struct shard *shard, const struct key *key, uint64_t hash);
 static inline void key_used(struct shard *shard, const struct key *key, uint64_t hash) {
-    if (cache_of(shard)->watches_use) note_use(shard, key, hash);
+    if (cache_of(shard)->watches_use) uses_found(shard, key, hash);
+}
+
+/* A client has written the key. Commands that change a part have found the key before, so their write counts only if the key is new. */
+void note_written(struct shard *shard, struct key_ref ref, bool only_if_new);
+static inline void key_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
+    if (cache_of(shard)->watches_use) note_written(shard, ref, only_if_new);
 }
 
 /* One write that removes everything that this node has seen of the key, also what is evicted. `key` is NULL if nothing else is here. The key may

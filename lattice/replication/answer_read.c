@@ -31,20 +31,22 @@ static bool are_flags_of(uint64_t flags, uint64_t kind, bool in_pieces) {
     return flags == FLAG_NAMED || (in_pieces && (flags == 0 || flags == (FLAG_NAMED | FLAG_GOES_ON)));
 }
 
-static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool timed) {
+static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, uint64_t flags) {
     struct unit u = {.field_hash = kind};
     if (kind == KIND_KEY || !unit_read_name(shard, r, &u)) return false;
     struct ghost *ghost = MORE(p, ghost);
-    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r), .timed = timed};
+    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r), .timed = flags & FLAG_UNTIL};
     ghost->hash = wire_read_u64(r);
     if (kind == KIND_EXPIRY) ghost->at_ms = (int64_t)wire_read_u64(r);
-    return !r->bad && dot_counter(ghost->dot) && ghost_takes_time(ghost->at_ms) && ghost_takes_dot(ghost->dot) && !dot_is_our_future(shard, ghost->dot);
+    uint64_t database = flags & FLAG_DATABASE ? wire_read_u64(r) : 0;
+    ghost->database = (uint8_t)database;
+    return !r->bad && database < DATABASES_MAX && dot_counter(ghost->dot) && ghost_takes_time(ghost->at_ms) && ghost_takes_dot(ghost->dot) && !dot_is_our_future(shard, ghost->dot);
 }
 
 static bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces) {
     if (kind < KIND_KEY || !kind_exists(kind) || unit_only_adds(&(struct unit){.field_hash = kind})) return false;
     uint64_t flags = wire_read_u64(r);
-    if ((flags & ~(uint64_t)FLAG_UNTIL) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags & FLAG_UNTIL);
+    if ((flags & ~(uint64_t)(FLAG_UNTIL | FLAG_DATABASE)) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags);
     struct unit *u = MORE(p, unit);
     *u = (struct unit){.field_hash = kind, .flags = flags};
     if (!are_flags_of(u->flags, kind, in_pieces) || !unit_read_name(shard, r, u)) return false;
@@ -137,6 +139,23 @@ static void add_gathered(struct shard *gathered, struct handle *handle, void *ar
     mem_free(p.payloads);
 }
 
+static void refill_gathered(struct shard *gathered, struct key *key, struct shard *to) {
+    struct wire_writer w;
+    struct wire_reader r;
+    struct buf message = {0};
+    struct parsed p = {0};
+    wire_init(&w, to->config.replicas);
+    shard_write_key(gathered, &w, key_hash(gathered, key)); /* names in lists and streams have no address that stays */
+    wire_finish(&w, &message);
+    wire_fini(&w);
+    if (wire_open(&r, buf_bytes(&message), to->config.replicas) == STATUS_OK) {
+        if (read_wholes(to, &r, &p, false)) refill(to, &p);
+        wire_close(&r);
+    }
+    parsed_fini(&p);
+    buf_fini(&message);
+}
+
 static void reserve(struct shard *shard, unsigned database, size_t count) {
     if (!count) return;
     struct table *table = table_make(shard, database);
@@ -151,6 +170,7 @@ static void gathered_move(struct shard *gathered, struct shard *to) {
     for (const struct base *base = gathered->bases; base; base = base->next) reserve(to, base->database, base->keys.count);
     while (count--) {
         struct unit all = {.key_hash = key_hash(gathered, keys[count]), .field_hash = KIND_KEY};
+        if (!key_is_whole(to, all.key_hash)) refill_gathered(gathered, keys[count], to);
         key_each(gathered, keys[count], add_gathered, to);
         gathered_forget(gathered, &all);
     }
@@ -281,14 +301,19 @@ static void reserve_keys(struct shard *shard, const struct parsed *p) {
 }
 
 void add_parsed(struct shard *shard, const struct parsed *p) {
+    refill(shard, p);
     reserve_keys(shard, p);
     for (size_t i = 0; i < p->unit_count; i++) unit_join(shard, p, &p->units[i]);
 }
 
-/* Values that the sender does not have either. They can come from another node. */
-static void add_ghosts(struct shard *shard, const struct parsed *p) {
+static int by_dot(const void *a, const void *b) { return dot_compare(&((const struct ghost *)a)->dot, &((const struct ghost *)b)->dot); }
+
+/* Values that the sender does not have either, or has left out. They can be fetched later. An answer may list a ghost twice. */
+static void add_ghosts(struct shard *shard, struct parsed *p) {
+    if (p->ghost_count) qsort(p->ghosts, p->ghost_count, sizeof *p->ghosts, by_dot);
     for (size_t i = 0; i < p->ghost_count; i++) {
         const struct ghost *ghost = &p->ghosts[i];
+        if (i && !by_dot(ghost, ghost - 1)) continue;
         if (context_has(&shard->context, ghost->dot)) {
             note_may_be_removed(shard, ghost->key_hash, ghost->field_hash, ghost->dot);
             continue;

@@ -52,7 +52,18 @@ struct answer_writer {
     uint32_t siblings;       /* if it has more siblings: how many of them were written */
     bool again;              /* also write which elements were removed: an earlier piece may have them */
     bool full;
+    size_t lean_from;        /* large values that would end beyond this length are left out; 0: none is */
+    bool left_out;
 };
+
+#define LARGE_BYTES 64u /* a shorter value takes about as much as its ghost */
+
+/* True if the asker can get a ghost in place of the element. */
+static bool may_leave_out(const struct shard *shard, const struct handle *handle) {
+    const struct element *e = handle->element;
+    return e->sibling_count == 1 && !e->increment_count && e->siblings->len >= LARGE_BYTES && kind_of(handle->field_hash) != KIND_NOTE &&
+           ghost_takes_dot(e->siblings->dot) && ghost_takes_database(shard, database_of(key_name(handle->key)));
+}
 
 /* False if the element must go into the next piece. Each piece has at least one element. */
 static bool has_room(struct answer_writer *a) {
@@ -77,7 +88,6 @@ static int compare_to_last(const struct answer_writer *a, const struct handle *h
 }
 
 static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
-    (void)shard;
     struct answer_writer *a = arg;
     const struct element *e = handle->element;
     struct element_name name = {handle->key_hash, handle->field_hash};
@@ -86,6 +96,7 @@ static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
     if (!e->sibling_count && !e->increment_count) return true;
     /* cells do not show whether the asker has the floors, so elements with floors are always sent */
     if (a->mask && !has_floors(e) && !mask_has(a->mask, handle->key_hash, handle->field_hash)) return true;
+    if (a->lean_from && may_leave_out(shard, handle) && a->wire->body.len + e->siblings->len > a->lean_from) return a->left_out = true;
     if (!has_room(a)) return false;
     uint32_t from = order == 0 && a->siblings < e->sibling_count ? a->siblings : 0, count = siblings_that_fit(a, e, from);
     bool done = from + count == e->sibling_count;
@@ -134,11 +145,37 @@ static bool write_recorded(struct shard *shard, struct answer_writer *a, const s
 
 static void write_ghost(struct wire_writer *w, const struct ghost *ghost) {
     wire_u64(w, kind_of(ghost->field_hash));
-    wire_u64(w, FLAG_EVICTED | (ghost->timed ? FLAG_UNTIL : 0u));
+    wire_u64(w, FLAG_EVICTED | (ghost->timed ? FLAG_UNTIL : 0u) | (ghost->database ? FLAG_DATABASE : 0u));
     wire_element_hashes(w, ghost->key_hash, ghost->field_hash);
     wire_dot(w, ghost->dot);
     wire_u64(w, ghost->hash);
     if (ghost->field_hash == KIND_EXPIRY) wire_u64(w, (uint64_t)ghost->at_ms);
+    if (ghost->database) wire_u64(w, ghost->database);
+}
+
+static void write_if_large(struct shard *shard, struct handle *handle, void *arg) {
+    const struct answer_writer *a = arg;
+    if (!may_leave_out(shard, handle) || (a->mask && !mask_has(a->mask, handle->key_hash, handle->field_hash))) return;
+    struct ghost ghost = ghost_of_sibling(shard, handle, handle->element->siblings);
+    write_ghost(a->wire, &ghost);
+}
+
+/* Writes ghosts of all values that may have been left out. The asker passes over those whose values it has. */
+static void write_left_out(struct shard *shard, struct answer_writer *a, enum scope scope, const struct record *records, size_t count) {
+    struct key *key;
+    struct handle handle;
+    for (struct keys_at at = {0}; scope != SCOPE_NAMED && (key = keys_next(shard, &at));) key_each(shard, key, write_if_large, a);
+    for (const struct record *r = records; scope == SCOPE_NAMED && r < records + count; r++) {
+        if (!(key = shard_key_by_hash(shard, r->key_hash))) continue;
+        if (kind_of(r->field_hash) == KIND_KEY) key_each(shard, key, write_if_large, a);
+        else if (handle_find(shard, key, r->key_hash, r->field_hash, r->name, &handle)) write_if_large(shard, &handle, a);
+    }
+}
+
+static void write_elements(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    struct answer_writer a = {.wire = w, .end = SIZE_MAX};
+    if (key) key_each_from(shard, key, key_hash, &(struct element_name){0}, NULL, write_whole, &a);
 }
 
 /* The receiver gets ghosts for values that are evicted here. They are in the last piece, so their list is as new as the context. */
@@ -181,7 +218,9 @@ struct rest {
     struct element_name at; /* as in struct answer_writer */
     struct buf name;
     uint32_t siblings;
-    uint64_t filled; /* evicted values that had come back when the first piece was written */
+    uint64_t filled; /* refills.count when the first piece was written */
+    uint64_t value_bytes; /* as in the summary, but only 1 after the first piece */
+    bool left_out;
     struct shard_refinement refinement;
     struct mask mask;
 };
@@ -198,7 +237,8 @@ static enum status rest_begin(struct shard *shard, const struct shard_summary *a
     r->scope = answer_scope(shard, asker);
     if (r->scope == SCOPE_CELLS && !asker->has_cells) return STATUS_ERR_GAP;
     r->refinement = asker->refinement;
-    r->filled = shard->ghosts.filled;
+    r->filled = replication_of(shard)->refills.count;
+    r->value_bytes = asker->value_bytes;
     if (r->scope == SCOPE_CELLS) r->mask = mask_new(shard, asker);
     vclock_copy(&r->first, r->scope == SCOPE_NAMED ? &asker->context.applied : &shard->context.applied);
     vclock_copy(&r->since, &r->first);
@@ -217,6 +257,7 @@ static void write_rest(const struct shard *shard, const struct rest *r, struct b
     wire_u64(&w, r->at.field_hash);
     wire_u64(&w, r->siblings);
     wire_u64(&w, r->filled);
+    wire_u64(&w, r->value_bytes ? 1u + r->left_out : 0);
     wire_u64(&w, r->refinement.bits);
     wire_bytes(&w, bytes_of(r->refinement.cells, sizeof r->refinement.cells));
     wire_bytes(&w, bytes_of(r->mask.bits, r->mask.bits ? mask_bytes(&r->refinement) : 0));
@@ -248,6 +289,9 @@ static bool read_rest(const struct shard *shard, struct bytes bytes, struct rest
     r->at.field_hash = wire_read_u64(&w);
     r->siblings = (uint32_t)wire_read_u64(&w);
     r->filled = wire_read_u64(&w);
+    uint64_t lean = wire_read_u64(&w);
+    r->value_bytes = lean != 0;
+    r->left_out = lean > 1;
     bool good = read_rest_mask(&w, r);
     buf_put_bytes(&r->name, wire_read_bytes(&w));
     good = good && !w.bad && r->scope <= SCOPE_ALL && element_of(r->at.field_hash) == r->at.field_hash;
@@ -256,14 +300,15 @@ static bool read_rest(const struct shard *shard, struct bytes bytes, struct rest
 }
 
 /* STATUS_ERR_GAP if the log no longer has all writes since the first piece. Then no vector says which ones are missing,
- * because the asker may be ahead of this node in some replicas. The same if an evicted value came back meanwhile: the pieces so far do not
- * have it, and the last one would not list its ghost. */
+ * because the asker may be ahead of this node in some replicas. The same if very many evicted values came back meanwhile. */
 static enum status rest_continue(const struct shard *shard, struct bytes bytes, struct rest *r) {
     if (!read_rest(shard, bytes, r)) return STATUS_ERR_MALFORMED;
     const struct vclock *forgotten = &replication_of(shard)->forgotten;
     bool named = vclock_covers(&r->first, forgotten) && vclock_covers(&r->since, forgotten) && vclock_covers(&r->until, forgotten);
     if (!vclock_covers(&shard->context.applied, &r->until)) return STATUS_ERR_GAP; /* the shard was reset */
-    if (r->filled != shard->ghosts.filled) return STATUS_ERR_GAP;
+    const uint64_t *hashes;
+    size_t count;
+    if (!refills_since(shard, r->filled, &hashes, &count)) return STATUS_ERR_GAP;
     return named && !shard_flushed_since(shard, &r->until) ? STATUS_OK : STATUS_ERR_GAP;
 }
 
@@ -307,6 +352,19 @@ static size_t piece_end(size_t from, uint64_t pass, size_t bytes_max) {
     return from + (bytes_max < PIECE_BYTES_MOST ? bytes_max : PIECE_BYTES_MOST);
 }
 
+/* The end of the last piece: ghosts, and the keys whose values have come back, since they may have been ghosts when their piece was written. */
+static void write_evicted(struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
+    struct record *all = r->pass ? records_beyond(shard, &r->first, &count) : NULL;
+    const uint64_t *hashes;
+    size_t refilled = 0;
+    if (refills_since(shard, r->filled, &hashes, &refilled))
+        for (size_t i = 0; i < refilled; i++) write_elements(shard, w, hashes[i]);
+    write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, count);
+    struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL};
+    if (r->left_out) write_left_out(shard, &a, (enum scope)r->scope, all ? all : records, count);
+    mem_free(all);
+}
+
 /* Writes one piece. False if it was the last one. */
 static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *r, size_t bytes_max) {
     bool by_names = r->scope == SCOPE_NAMED || r->pass, begins = !r->at.key_hash && !r->at.field_hash;
@@ -319,22 +377,21 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
     }
     size_t units = w->body.len;
     struct answer_writer a = {.wire = w, .mask = r->mask.bits && !r->pass ? &r->mask : NULL, .end = piece_end(units, r->pass, bytes_max),
-                              .at = r->at, .name = by_names ? NULL : &r->name, .siblings = r->siblings, .again = r->pass > 0};
+                              .at = r->at, .name = by_names ? NULL : &r->name, .siblings = r->siblings, .again = r->pass > 0,
+                              .lean_from = r->value_bytes && !r->pass ? units + r->value_bytes : 0};
     if (by_names)
         write_named(shard, &a, records, count);
     else
         shard_each_from(shard, &r->at, &r->name, write_whole, &a);
-    if (begins && !a.full) {
-        struct record *all = r->pass ? records_beyond(shard, &r->first, &count) : NULL;
-        write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, count);
-        mem_free(all);
-    }
+    r->left_out = r->left_out || a.left_out;
+    if (begins && !a.full) write_evicted(shard, w, r, records, count);
     mem_free(records);
     wire_u64(w, 0); /* 0 ends the units: KIND_FLUSH is no element */
     if (begins && !a.full) return false;
     memmove(w->body.data + head, w->body.data + units, w->body.len - units);
     w->body.len -= units - head;
     rest_move(r, &a);
+    refills_note(shard);
     return true;
 }
 
@@ -352,10 +409,16 @@ enum status shard_write_piece(struct shard *shard, struct wire_writer *w, const 
 
 void shard_write_key(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
     shard_assert_held(shard);
-    struct key *key = shard_key_by_hash(shard, key_hash);
-    struct answer_writer a = {.wire = w, .end = SIZE_MAX};
-    if (key) key_each_from(shard, key, key_hash, &(struct element_name){0}, NULL, write_whole, &a);
+    write_elements(shard, w, key_hash);
     wire_u64(w, 0);
+}
+
+void shard_write_held(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
+    shard_assert_held(shard);
+    write_elements(shard, w, key_hash);
+    write_ghosts(shard, w, SCOPE_NAMED, NULL, &(struct record){.key_hash = key_hash, .field_hash = KIND_KEY}, 1);
+    wire_u64(w, 0);
+    wire_vclock(w, &shard->context.applied);
 }
 
 enum status shard_write_answer(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker) {

@@ -271,12 +271,17 @@ enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, in
     uint64_t applied = vclock_get(&shard->context.applied, d.origin);
     bool gap = applied < d.lo;
     if (gap) status = STATUS_ERR_GAP;
+    if (applied >= d.hi && !shard_is_whole(shard)) { /* an image with ghosts may have come first */
+        refill(shard, &d.parsed);
+        shard->hooks->merge_ends(shard);
+    }
     if (gap || applied >= d.hi) goto out;
     /* The delta waited so long that its sender no longer counts. A doubt is enough to refuse it, since a pull then brings what members have. */
     if (shard->paths.resets_forgotten && parsed_is_void(shard, &d.parsed, increment_may_miss_reset)) {
         status = STATUS_ERR_GAP;
         goto out;
     }
+    if (applied > d.lo) refill(shard, &d.parsed);
     for (size_t i = 0; i < d.parsed.unit_count; i++) {
         if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
         apply_delta_unit(shard, &d, &d.parsed.units[i]);

@@ -12,8 +12,23 @@ uint64_t shard_tick(struct shard *shard, int64_t now_ms);
 void shard_write_at(struct shard *shard, uint64_t clock);
 
 uint64_t shard_log_bytes(const struct shard *shard); /* the part of shard_mem_bytes that is the log */
+/* Drops the oldest records of the log until it takes `bytes` at most. Own writes stay until all readers of the feed have them. */
+void shard_trim_log(struct shard *shard, uint64_t bytes);
+/* The writes that members must have applied before the next resets are forgotten. NULL: there are no resets. */
+const struct vclock *shard_resets_await(const struct shard *shard);
+/* For a shard whose resets take too much memory: only the replicas that have 1 in `among` have applied these writes. The shard forgets
+ * the reset increments of these replicas. */
+void shard_forget_among(struct shard *shard, const struct vclock *among);
+
 /* Appends what is here of a key, for a node on which it is evicted. */
 void shard_write_key(struct shard *shard, struct wire_writer *writer, uint64_t key_hash);
+/* Gives values back to ghosts. It takes only those that are exactly the evicted ones. */
+enum status shard_read_key(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
+/* The same two, but the sender also tells what it lacks of the key. *lacked is shard_evicted_sum if the sender lacks all that is still missing
+ * here. It is 0 if nothing is missing, or if the sender has removed some of it: then that removal is on its way. */
+void shard_write_held(struct shard *shard, struct wire_writer *writer, uint64_t key_hash);
+enum status shard_read_held(struct shard *shard, struct wire_reader *reader, uint64_t key_hash, uint64_t *lacked) MUST_CHECK;
+uint64_t shard_evicted_sum(const struct shard *shard, uint64_t key_hash); /* stands for the key's ghosts; 0: it has none */
 
 /* Appends a delta of all own writes after `after`. *upto becomes the counter of the last one. A delta always ends at the
  * newest write. It has the elements as they are now; if it ended earlier, the receiver would get values of later writes,
@@ -41,6 +56,7 @@ struct shard_summary {
     uint64_t cells[SHARD_CELLS];        /* sums of the elements' hashes; only the high 32 bits are sent if there are `fine` ones */
     struct shard_refinement refinement; /* the cells that `fine` has; 0 bits: none */
     uint32_t *fine;                     /* owned: the low 32 bits of each part's sum, cell by cell */
+    uint64_t value_bytes; /* not sent. The asker has little room: beyond so many bytes, its answer has ghosts for large values. 0: never */
 };
 void shard_summarise(const struct shard *shard, bool cells, struct shard_summary *out);
 /* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */

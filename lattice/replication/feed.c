@@ -50,6 +50,11 @@ enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *po
     return status;
 }
 
+void feed_skip(struct shard *shard, enum feed_reader reader) {
+    shard_assert_held(shard);
+    replication_of(shard)->feed.readers[reader] = (struct feed_place){.position = shard_own(shard)};
+}
+
 void feed_hold(struct shard *shard, enum feed_reader reader, uint64_t position) {
     shard_assert_held(shard);
     replication_of(shard)->feed.readers[reader] = (struct feed_place){.position = position, .holds = true};

@@ -28,6 +28,9 @@ enum feed_reader { FEED_PEERS, FEED_DISK, FEED_STORE, FEED_READERS };
  * STATUS_ERR_NOT_FOUND: there are no new writes. */
 enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *writer) MUST_CHECK;
 
+/* The reader passes over all writes so far, since there is nobody to give them to. */
+void feed_skip(struct shard *shard, enum feed_reader reader);
+
 /* Says that the reader has all own writes up to `position`: 0, or what its image had. From now on the log keeps the writes
  * that this reader has not read, even if all members have applied them. The shard also remembers what these writes reset. A
  * reader that never calls this may get

@@ -2,7 +2,10 @@
  * increments.
  *
  * Example: `a` counts 5, and `b` runs SET k 0. `b` keeps the dead entry of `a`, because another member may still send it
- * the 5. The entry is forgotten when all members have applied what `b` had applied when the entry died. */
+ * the 5. The entry is forgotten when all members have applied what `b` had applied when the entry died.
+ *
+ * Only `a` can add to its entry. So a shard that is short of memory waits for `a` alone (shard_forget_among). A member that was not waited
+ * for drops the entry when it pulls, since the answer has none (answer_read.c). Entries of replicas that are not heard are **stuck**. */
 #include <stdlib.h>
 
 #include "lattice/replication/state.h"
@@ -19,11 +22,26 @@ static void sort_names(struct element_names *g) {
     qsort(g->names, g->count, sizeof *g->names, by_name);
     for (size_t i = 0; i < g->count; i++)
         if (i == 0 || by_name(&g->names[i], &g->names[i - 1]) != 0) g->names[kept++] = g->names[i];
+    g->bytes = g->bytes / g->count * kept;
     g->count = kept;
 }
 
-void forget_later(struct shard *shard, const struct handle *handle) {
-    struct element_names *g = &replication_of(shard)->dead_recent;
+#define LISTED_BYTES 24u   /* a name in a list, with its share of the free places */
+#define SLOT_BYTES 12u     /* in a table */
+#define ENTRY_BYTES 28u    /* in the packed form */
+#define LOOSE_KEY_BYTES 208u /* a key with a part and its table */
+
+/* About the memory that the element takes only because of its dead increments. */
+static uint64_t dead_weight(const struct handle *handle) {
+    const struct element *e = handle->element;
+    if (element_live(e)) return LISTED_BYTES + ENTRY_BYTES;
+    uint64_t name = key_name(handle->key).len, around = handle->field && !key_live(handle->key) ? LOOSE_KEY_BYTES + name : 0;
+    if (handle->field) name = field_name(handle->field).len;
+    uint64_t entries = e->increment_count * (e->increment_count > PACKED_COUNTS_MAX ? sizeof *e->increments : ENTRY_BYTES);
+    return LISTED_BYTES + SLOT_BYTES + around + mem_held(4 + name + entries);
+}
+
+static void add_name(struct element_names *g, struct element_name name, uint64_t bytes) {
     /* Removing repeats first keeps the list about as short as the number of such elements, however long a member is down. */
     bool full = g->count == g->cap;
     if (full) sort_names(g);
@@ -31,24 +49,53 @@ void forget_later(struct shard *shard, const struct handle *handle) {
         g->cap = g->cap ? g->cap * 2 : 8;
         g->names = mem_realloc(g->names, g->cap * sizeof *g->names);
     }
-    g->names[g->count++] = (struct element_name){handle->key_hash, handle->field_hash};
+    g->names[g->count++] = name;
+    g->bytes += bytes;
+}
+
+void forget_later(struct shard *shard, const struct handle *handle) {
+    uint64_t bytes = dead_weight(handle);
+    add_name(&replication_of(shard)->dead_recent, (struct element_name){handle->key_hash, handle->field_hash}, bytes);
+    shard->told_quick -= bytes; /* the shard's size may stay the same, and the total must hear of its new shares all the same */
 }
 
 static bool has_name(const struct element_names *g, const struct element_name *name) {
     return g->count && bsearch(name, g->names, g->count, sizeof *name, by_name);
 }
 
-/* Removes the element's dead increments. False if some have to stay. */
-static bool forget_resets(struct shard *shard, const struct element_name *name) {
+struct forgetting {
+    const struct vclock *applied;
+    const struct vclock *among; /* NULL: all replicas */
+    struct element_names awaiting; /* elements whose floors wait for their increments */
+};
+
+static bool may_forget(const struct increment *i, const void *arg) {
+    const struct forgetting *f = arg;
+    return increment_over(i, f->applied) && (!f->among || vclock_get(f->among, i->replica));
+}
+
+/* Removes the element's dead increments. If some have to stay, it is listed again. */
+static void forget_resets(struct shard *shard, const struct element_name *name, struct forgetting *f) {
     struct key *key = shard_key_by_hash(shard, name->key_hash);
     struct handle handle;
-    if (!key || !handle_find(shard, key, name->key_hash, name->field_hash, IN_NO_RUN, &handle) || !handle.element->increment_count) return true;
+    if (!key || !handle_find(shard, key, name->key_hash, name->field_hash, IN_NO_RUN, &handle) || !handle.element->increment_count) return;
     bool was_live = key_live(key);
-    handle_drop_increments_if(shard, &handle, increment_over, &shard->context.applied);
-    bool all = !element_awaits(handle.element, &shard->context.applied);
-    shard->paths.resets_forgotten += all;
+    handle_drop_increments_if(shard, &handle, may_forget, f);
+    bool awaits = element_awaits(handle.element, f->applied);
+    shard->paths.resets_forgotten += !awaits;
+    shard->paths.resets_early += f->among != NULL;
+    if (awaits) add_name(&f->awaiting, *name, dead_weight(&handle));
+    else if (element_has_dead(handle.element)) add_name(&replication_of(shard)->dead_stuck, *name, dead_weight(&handle));
     handle_settle(shard, &handle, was_live);
-    return all;
+}
+
+/* Empties the list. */
+static void forget_listed(struct shard *shard, struct element_names *list, struct forgetting *f) {
+    struct element_names over = *list;
+    *list = (struct element_names){0};
+    for (size_t i = 0; i < over.count; i++)
+        if (!has_name(&replication_of(shard)->dead_recent, &over.names[i])) forget_resets(shard, &over.names[i], f);
+    mem_free(over.names);
 }
 
 /* True if a reader of the feed still needs a delta of these resets. A delta can only have resets that are remembered. If
@@ -60,29 +107,49 @@ static bool is_reset_unwritten(const struct shard *shard) {
 
 /* Forgets increments that died before `dead_waiting_at`, and have not changed since. All members have applied that. So no
  * member can send them again: each has applied the reset, and everything that it did before is applied here. */
-static void forget_dead(struct shard *shard, const struct vclock *stable) {
-    if (!vclock_covers(stable, &replication_of(shard)->dead_waiting_at)) return;
+static void forget_dead(struct shard *shard, const struct vclock *among) {
+    struct shard_replication *r = replication_of(shard);
     if (is_reset_unwritten(shard)) return;
-    sort_names(&replication_of(shard)->dead_recent);
-    struct element_names over = replication_of(shard)->dead_waiting;
-    size_t kept = 0;
-    for (size_t i = 0; i < over.count; i++)
-        if (!has_name(&replication_of(shard)->dead_recent, &over.names[i]) && !forget_resets(shard, &over.names[i]))
-            over.names[kept++] = over.names[i];
-    over.count = kept;
-    replication_of(shard)->dead_waiting = replication_of(shard)->dead_recent;
-    replication_of(shard)->dead_recent = over;
-    vclock_fini(&replication_of(shard)->dead_waiting_at);
-    vclock_copy(&replication_of(shard)->dead_waiting_at, &shard->context.applied);
+    struct forgetting f = {.applied = &shard->context.applied, .among = among};
+    sort_names(&r->dead_recent);
+    if (!among || !vclock_covers(&r->stuck_among, among)) forget_listed(shard, &r->dead_stuck, &f);
+    forget_listed(shard, &r->dead_waiting, &f);
+    r->dead_waiting = r->dead_recent;
+    r->dead_recent = f.awaiting;
+    vclock_fini(&r->dead_waiting_at);
+    vclock_copy(&r->dead_waiting_at, &shard->context.applied);
+    vclock_fini(&r->stuck_among);
+    if (among) vclock_copy(&r->stuck_among, among);
+    shard->told_quick = UINT64_MAX / 2; /* the shares have changed */
 }
 
-void forget_stable(struct shard *shard, const struct vclock *stable) {
+const struct vclock *shard_resets_await(const struct shard *shard) {
+    return dead_bytes(shard) ? &replication_of(shard)->dead_waiting_at : NULL;
+}
+
+void shard_forget_among(struct shard *shard, const struct vclock *among) {
+    shard_assert_held(shard);
+    forget_dead(shard, among);
+}
+
+void forget_fini(struct shard *shard) {
+    struct shard_replication *r = replication_of(shard);
+    mem_free(r->dead_recent.names);
+    mem_free(r->dead_waiting.names);
+    mem_free(r->dead_stuck.names);
+    vclock_fini(&r->dead_waiting_at);
+    vclock_fini(&r->stuck_among);
+}
+
+bool forget_stable(struct shard *shard, const struct vclock *stable) {
     uint64_t upto = feed_read_by_all(shard);
     struct dot dot;
-    forget_dead(shard, stable);
+    bool confirmed = vclock_covers(stable, &replication_of(shard)->dead_waiting_at);
+    if (confirmed) forget_dead(shard, NULL);
     if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&replication_of(shard)->log))
         vclock_join(&replication_of(shard)->forgotten, &shard->context.applied);
     while (records_peek(&replication_of(shard)->log, &dot) && (dot_replica(dot) != self_of(shard) || dot_counter(dot) <= upto) &&
            vclock_get(stable, dot_replica(dot)) >= dot_counter(dot))
         shard_log_drop(shard);
+    return confirmed;
 }

@@ -88,6 +88,17 @@ void shard_log_add(struct shard *shard, const struct record *record) {
     for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
 }
 
+void shard_trim_log(struct shard *shard, uint64_t bytes) {
+    shard_assert_held(shard);
+    const struct records *log = &replication_of(shard)->log;
+    uint64_t read = feed_read_by_all(shard) < feed_sent(shard) ? feed_read_by_all(shard) : feed_sent(shard);
+    if (bytes < shard->account.bytes / LOG_SHARE) bytes = shard->account.bytes / LOG_SHARE;
+    for (struct dot dot; log->bytes > bytes && records_peek(log, &dot); shard->paths.records_cut++) {
+        if (dot_replica(dot) == self_of(shard) && dot_counter(dot) > read) return;
+        shard_log_drop(shard);
+    }
+}
+
 uint64_t shard_log_bytes(const struct shard *shard) {
     return replication_of(shard)->log.bytes + replication_of(shard)->feed.delta.bytes.len;
 }

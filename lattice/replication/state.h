@@ -16,6 +16,14 @@ struct dots {
 struct element_names {
     struct element_name *names;
     size_t count, cap;
+    uint64_t bytes; /* about the memory that forgetting their dead increments will free */
+};
+
+/* Keys at which evicted values have come back, for answers in pieces (refill.c). */
+struct refills {
+    uint64_t count;    /* so far */
+    bool noted;        /* `hashes` has the last of them */
+    struct buf hashes;
 };
 
 /* The readers of this node's own writes: see feed.h. */
@@ -35,9 +43,11 @@ struct shard_replication {
     struct records log;      /* shard_reset clears this and all that follows */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
     /* Elements with dead increments, which are forgotten once all members have applied their resets. `dead_waiting`: they
-     * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. */
-    struct element_names dead_recent, dead_waiting;
-    struct vclock dead_waiting_at;
+     * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. `dead_stuck`: they
+     * died earlier, and wait for a replica that was not among `stuck_among` (shard_forget_among). */
+    struct element_names dead_recent, dead_waiting, dead_stuck;
+    struct vclock dead_waiting_at, stuck_among;
+    struct refills refills;
     bool clock_held;      /* all writes get the shard's clock until the lock is released: see shard_write_at */
     struct dots *removed; /* used by the current write */
     uint32_t removed_cap;
@@ -70,8 +80,17 @@ static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_ha
 /* A merge has left several values in the element. Needs a handle from handle_make. */
 void conflict_met(const struct shard *shard, const struct handle *handle);
 uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader needs the log's own records */
+static inline uint64_t feed_sent(const struct shard *shard) { return replication_of(shard)->feed.readers[FEED_PEERS].position; }
 void feed_reset(struct shard *shard);                 /* all readers begin anew; the log still keeps records for those that asked for it */
 void forget_later(struct shard *shard, const struct handle *handle);  /* the element has dead increments */
-void forget_stable(struct shard *shard, const struct vclock *stable); /* see shard_stable */
+void forget_fini(struct shard *shard);
+static inline uint64_t dead_bytes(const struct shard *shard) {
+    return replication_of(shard)->dead_recent.bytes + replication_of(shard)->dead_waiting.bytes + replication_of(shard)->dead_stuck.bytes;
+}
+static inline uint64_t dead_listed_bytes(const struct shard *shard) {
+    const struct shard_replication *r = replication_of(shard);
+    return (r->dead_recent.cap + r->dead_waiting.cap + r->dead_stuck.cap) * sizeof(struct element_name);
+}
+bool forget_stable(struct shard *shard, const struct vclock *stable); /* see shard_stable */
 
 #endif

@@ -16,6 +16,7 @@ enum unit_flag {
     FLAG_GOES_ON = 16, /* more siblings of an element that began in the last piece */
     FLAG_EVICTED = 32, /* a ghost: its sender has the dot, and not the value */
     FLAG_UNTIL = 64,   /* a timed write. A delta then tells when its key expires on the sender, in case a DEL has removed that here */
+    FLAG_DATABASE = 128, /* a ghost outside database 0, whose number follows; from format level 2 on */
 };
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
@@ -86,6 +87,15 @@ bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed
 bool delta_skip(const struct shard *shard, struct wire_reader *r);
 void add_parsed(struct shard *shard, const struct parsed *p);
 void gathered_add(struct shard *gathered, struct parsed *p); /* each element replaces what earlier pieces said of it */
+/* ------------------------------------------- refill.c: evicted values that come back */
+
+/* Replaces ghosts by the values of the message that are exactly theirs. */
+void refill(struct shard *shard, const struct parsed *p);
+/* An answer in pieces is on its way: from now on the shard notes at which keys values come back. */
+void refills_note(struct shard *shard);
+/* The keys at which values have come back since refills.count was `since`. False: the shard has not noted all of them. */
+bool refills_since(const struct shard *shard, uint64_t since, const uint64_t **hashes, size_t *count);
+
 /* Moves the shard's clock forward to the sender's. */
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms);
 

@@ -7,6 +7,13 @@
 #define TIME_BITS 60u
 #define TIME_NEVER ((UINT64_C(1) << TIME_BITS) - 1)
 
+#define GHOST_LEARNED (UINT64_C(1) << 47)
+#define GHOST_TIMED (UINT64_C(1) << 46)
+#define GHOST_UNWANTED (UINT64_C(1) << 45)
+#define GHOST_DATABASE_MAX 127u
+#define GHOST_DOT (~(DOT_COUNTER_MAX >> GHOST_COUNTER_BITS << GHOST_COUNTER_BITS))
+_Static_assert(DATABASES_MAX <= GHOST_DATABASE_MAX && (uint64_t)GHOST_DATABASE_MAX << GHOST_COUNTER_BITS < GHOST_UNWANTED, "a dot has room for them");
+
 bool ghost_takes_time(int64_t at_ms) { return at_ms == EXPIRY_NEVER || (at_ms >= 0 && (uint64_t)at_ms < TIME_NEVER); }
 
 static uint64_t word_of(const struct ghost *g) {
@@ -18,11 +25,22 @@ static struct ghost ghost_from(const void *record, bool others) {
     uint64_t words[4];
     if (others) memcpy(words, record, 32);
     else memcpy(words + 1, record, 24), words[0] = words[1], words[1] = KIND_STRING;
-    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot.v = words[2] & ~(GHOST_LEARNED | GHOST_TIMED), .hash = words[3],
-                      .timed = words[2] & GHOST_TIMED, .learned = words[2] & GHOST_LEARNED};
+    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot.v = words[2] & GHOST_DOT, .hash = words[3],
+                      .timed = words[2] & GHOST_TIMED, .learned = words[2] & GHOST_LEARNED,
+                      .database = (uint8_t)(words[2] >> GHOST_COUNTER_BITS & GHOST_DATABASE_MAX)};
     if (kind_of(words[1]) != KIND_EXPIRY) return g;
     g.field_hash = KIND_EXPIRY;
     g.at_ms = words[1] >> 3 == TIME_NEVER ? EXPIRY_NEVER : (int64_t)(words[1] >> 3);
+    return g;
+}
+
+struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *handle, const struct sibling *sibling) {
+    struct sibling one = *sibling;
+    struct ghost g = {.key_hash = handle->key_hash, .field_hash = handle->field_hash, .dot = one.dot,
+                      .database = (uint8_t)database_of(key_name(handle->key))};
+    g.hash = element_hash(&(struct element){.siblings = &one, .sibling_count = 1}, shard->config.replicas, g.key_hash, g.field_hash);
+    if (g.field_hash == KIND_EXPIRY) g.at_ms = expiry_time(one.data);
+    else g.timed = one.clock & MARK_TIMED;
     return g;
 }
 
@@ -88,7 +106,8 @@ static uint64_t *cell_of(struct shard *shard, const struct ghost *g) { return &s
 static void count_learned(struct ghosts *g, uint64_t more) { __atomic_store_n(&g->learned, g->learned + more, __ATOMIC_RELAXED); }
 
 void ghosts_add(struct shard *shard, const struct ghost *g) {
-    uint64_t dot = g->dot.v | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0), words[4] = {g->key_hash, dot, g->hash};
+    uint64_t dot = g->dot.v | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0) | (uint64_t)g->database << GHOST_COUNTER_BITS;
+    uint64_t words[4] = {g->key_hash, dot, g->hash};
     bool others = g->field_hash != KIND_STRING;
     if (others) words[1] = word_of(g), words[2] = dot, words[3] = g->hash;
     if (g->learned) count_learned(&shard->ghosts, 1);
@@ -100,67 +119,78 @@ void ghosts_add(struct shard *shard, const struct ghost *g) {
     atomic_fetch_add_explicit(&shard->config.total->ghosts, 1, memory_order_relaxed);
 }
 
-static void remove_one(struct shard *shard, const struct ghost *g) {
-    bool others = g->field_hash != KIND_STRING;
-    struct sorted *from = others ? &shard->ghosts.others : &shard->ghosts.strings;
-    struct sorted_at at = sorted_find(from, g->key_hash);
-    for (const void *record; (record = sorted_with(from, at, g->key_hash)); at.at++) {
-        struct ghost here = ghost_from(record, others);
-        if (here.dot.v != g->dot.v || here.field_hash != g->field_hash) continue;
-        sorted_remove(from, at, &shard->aside);
-        shard->ghosts.timed -= g->field_hash == KIND_EXPIRY;
-        if (here.learned) count_learned(&shard->ghosts, (uint64_t)-1);
-        *cell_of(shard, g) -= g->hash;
-        if (shard->config.total) atomic_fetch_sub_explicit(&shard->config.total->ghosts, 1, memory_order_relaxed);
-        return;
-    }
-    assert(false);
-}
-
 static void forget_partial(struct shard *shard, uint64_t key_hash) {
     struct sorted *partial = &shard->ghosts.partial;
     struct sorted_at at = sorted_find(partial, key_hash);
     if (sorted_with(partial, at, key_hash) && !ghosts_have(shard, key_hash)) sorted_remove(partial, at, &shard->aside);
 }
 
-struct found {
-    struct ghost *ghosts;
-    size_t count, cap;
+struct taking {
+    struct shard *shard;
+    bool others;
+    bool (*gone)(const struct ghost *ghost, void *arg);
+    void *arg;
+    size_t count;
 };
 
-void ghosts_drop_one(struct shard *shard, const struct ghost *ghost) {
-    remove_one(shard, ghost);
-    if (shard->ghosts.partial.count) forget_partial(shard, ghost->key_hash);
+static bool take_record(const void *record, void *arg) {
+    struct taking *t = arg;
+    struct ghost g = ghost_from(record, t->others);
+    if (!t->gone(&g, t->arg)) return false;
+    t->shard->ghosts.timed -= g.field_hash == KIND_EXPIRY;
+    if (g.learned) count_learned(&t->shard->ghosts, (uint64_t)-1);
+    *cell_of(t->shard, &g) -= g.hash;
+    t->count++;
+    return true;
 }
 
-static void remove_found(struct shard *shard, const struct found *f) {
-    for (size_t i = 0; i < f->count; i++) ghosts_drop_one(shard, &f->ghosts[i]);
-    mem_free(f->ghosts);
+size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg) {
+    struct taking t = {shard, false, gone, arg, 0};
+    sorted_remove_if(&shard->ghosts.strings, key_hash, take_record, &t, &shard->aside);
+    t.others = true;
+    sorted_remove_if(&shard->ghosts.others, key_hash, take_record, &t, &shard->aside);
+    if (t.count && shard->config.total) atomic_fetch_sub_explicit(&shard->config.total->ghosts, t.count, memory_order_relaxed);
+    if (t.count && shard->ghosts.partial.count) forget_partial(shard, key_hash);
+    return t.count;
 }
 
-static void find_more(struct found *f, const struct ghost *ghost) {
-    if (f->count == f->cap) f->ghosts = mem_realloc(f->ghosts, (f->cap = f->cap ? f->cap * 2 : 4) * sizeof *f->ghosts);
-    f->ghosts[f->count++] = *ghost;
+struct dropping {
+    uint64_t element; /* KIND_KEY: any */
+    bool (*in_scope)(const struct ghost *ghost, const void *scope);
+    const void *scope;
+    bool (*gone)(struct dot dot, const void *arg);
+    const void *arg;
+};
+
+static bool is_dropped(const struct ghost *ghost, void *arg) {
+    const struct dropping *d = arg;
+    return (d->element == KIND_KEY || ghost->field_hash == d->element) && (!d->in_scope || d->in_scope(ghost, d->scope)) && d->gone(ghost->dot, d->arg);
 }
 
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg) {
-    struct found found = {0};
-    struct ghost ghost;
-    uint64_t element = element_of(field_hash);
     if (!ghosts_count(&shard->ghosts)) return 0;
-    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if ((kind_of(field_hash) == KIND_KEY || ghost.field_hash == element) && gone(ghost.dot, arg)) find_more(&found, &ghost);
-    remove_found(shard, &found);
-    return found.count;
+    struct dropping d = {.element = kind_of(field_hash) == KIND_KEY ? KIND_KEY : element_of(field_hash), .gone = gone, .arg = arg};
+    return ghosts_take_if(shard, key_hash, is_dropped, &d);
 }
 
 void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg) {
-    struct found found = {0};
-    struct ghost ghost;
-    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
-        if ((!in_scope || in_scope(&ghost, scope)) && gone(ghost.dot, arg)) find_more(&found, &ghost);
-    remove_found(shard, &found);
+    struct dropping d = {KIND_KEY, in_scope, scope, gone, arg};
+    for (uint64_t hash = 0; ghosts_next_key(shard, hash, &hash);) {
+        ghosts_take_if(shard, hash, is_dropped, &d);
+        if (!++hash) break;
+    }
+}
+
+/* The key's first ghost has the note. */
+bool ghosts_set_wanted(struct shard *shard, uint64_t key_hash, bool wanted) {
+    const struct ghosts *g = &shard->ghosts;
+    uint64_t *words = sorted_with(&g->strings, sorted_find(&g->strings, key_hash), key_hash), *dot = words ? &words[1] : NULL;
+    if (!dot && (words = sorted_with(&g->others, sorted_find(&g->others, key_hash), key_hash))) dot = &words[2];
+    if (!dot) return false;
+    bool was = !(*dot & GHOST_UNWANTED);
+    *dot = wanted ? *dot & ~GHOST_UNWANTED : *dot | GHOST_UNWANTED;
+    return was;
 }
 
 void key_note_partial(struct shard *shard, uint64_t key_hash) {
@@ -170,7 +200,6 @@ void key_note_partial(struct shard *shard, uint64_t key_hash) {
 
 static bool is_here(struct shard *shard, const struct ghost *ghost) {
     struct handle handle;
-    if (dot_is_evicted(shard, ghost->key_hash, ghost->field_hash, ghost->dot)) return true;
     struct key *key = shard_key_by_hash(shard, ghost->key_hash);
     return key && handle_find(shard, key, ghost->key_hash, ghost->field_hash, (struct bytes){0}, &handle) && element_find(handle.element, ghost->dot);
 }
@@ -180,6 +209,7 @@ bool ghosts_learn(struct shard *shard, const struct ghost *ghost) {
     if (is_here(shard, ghost)) return false;
     learned.learned = true;
     ghosts_add(shard, &learned);
+    if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->learned, 1, memory_order_relaxed);
     if (shard_key_by_hash(shard, ghost->key_hash)) key_note_partial(shard, ghost->key_hash);
     shard->touched = true;
     return true;
@@ -197,19 +227,43 @@ void ghosts_fini(struct shard *shard) {
 
 uint64_t shard_evicted_count(const struct shard *shard) { return ghosts_count(&shard->ghosts); }
 
-static size_t keys_from(const struct sorted *s, uint64_t from, uint64_t *out, size_t count, size_t most) {
+static bool first_from(const struct sorted *s, uint64_t from, uint64_t *out) {
     struct sorted_at at = sorted_find(s, from);
-    for (const void *record; count < most && (record = sorted_next(s, &at)); at.at++) {
-        memcpy(&out[count], record, sizeof *out);
-        count += !count || out[count - 1] != out[count];
-    }
+    const void *record = sorted_next(s, &at);
+    if (record) memcpy(out, record, sizeof *out);
+    return record;
+}
+
+bool ghosts_next_key(const struct shard *shard, uint64_t from, uint64_t *key_hash) {
+    uint64_t found[2];
+    size_t count = first_from(&shard->ghosts.strings, from, found);
+    count += first_from(&shard->ghosts.others, from, found + count);
+    if (count) *key_hash = found[count == 2 && found[1] < found[0]];
     return count;
 }
 
 size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most) {
     shard_assert_held(shard);
-    size_t strings = keys_from(&shard->ghosts.strings, from, out, 0, most);
-    return keys_from(&shard->ghosts.others, from, out, strings, most);
+    size_t count = 0;
+    while (count < most && ghosts_next_key(shard, from, &out[count]) && (from = out[count++] + 1)) {}
+    return count;
+}
+
+bool evicted_next_of(const struct shard *shard, unsigned database, uint64_t *key_hash) {
+    struct ghost ghost;
+    while (ghosts_next_key(shard, *key_hash, key_hash)) {
+        struct ghost_walk w = ghosts_of(shard, *key_hash);
+        if (ghosts_next(shard, &w, &ghost) && ghost.database == database) return true;
+        if (!++*key_hash) break;
+    }
+    return false;
+}
+
+bool evicted_are_all_of(const struct shard *shard, unsigned database) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
+        if (ghost.database != database) return false;
+    return true;
 }
 
 bool shard_lacks_values(const struct shard *shard) { return __atomic_load_n(&shard->ghosts.learned, __ATOMIC_RELAXED) > 0; }

@@ -8,7 +8,7 @@
  * context has never comes again. Sums stay equal to those of the other nodes. A node that has the bytes can give them back at any time
  * (shard_read_key), however late.
  *
- * All ghosts are of keys of database 0. Their hashes do not tell the database, and FLUSHDB must know which ones to delete.
+ * A ghost also has the number of its database, since FLUSHDB must know which ones to delete.
  *
  * A ghost takes 24 bytes, one of a field or an expiry 32. Increments are never evicted: each replica's own total must survive, or its next
  * increment would start from nothing.
@@ -29,24 +29,36 @@ struct ghost {
     int64_t at_ms; /* KIND_EXPIRY: its value */
     bool timed;    /* a value with MARK_TIMED */
     bool learned;  /* a peer sent it: the value was never here */
+    uint8_t database;
 };
 
 /* An expiry fits into a ghost unless its time is absurd, and a dot unless its counter is. */
 bool ghost_takes_time(int64_t at_ms);
-#define GHOST_LEARNED (UINT64_C(1) << 47) /* these stand in the dot */
-#define GHOST_TIMED (UINT64_C(1) << 46)
-static inline bool ghost_takes_dot(struct dot dot) { return !(dot.v & (GHOST_LEARNED | GHOST_TIMED)); }
+#define GHOST_COUNTER_BITS 38U /* the flags and the database stand above them, in the dot */
+static inline bool ghost_takes_dot(struct dot dot) { return !(dot_counter(dot) >> GHOST_COUNTER_BITS); }
+/* Releases of format level 1 take every ghost for one of database 0. */
+static inline bool ghost_takes_database(const struct shard *shard, unsigned database) {
+    return !database || (database < DATABASES_MAX && shard_level(shard) > LEVEL_FIRST);
+}
+#define GHOST_STRING_BYTES 27U /* with the free places around it */
+#define GHOST_OTHER_BYTES 36U
+/* The ghost that a sibling of the element would leave. */
+struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *handle, const struct sibling *sibling);
 /* Adds a ghost for a value that was here. Its element has just been removed. */
 void ghosts_add(struct shard *shard, const struct ghost *ghost);
-/* Adds a ghost that a peer sent, if neither it nor its value is here. False if one of them is. */
+/* Adds a ghost that a peer sent, and that is not here yet. False if its value is. */
 bool ghosts_learn(struct shard *shard, const struct ghost *ghost);
 /* Removes the ghosts of an element, or of a whole key (KIND_KEY), for which gone() is true; it is called once for each. Returns how many. */
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg);
 /* The same for all ghosts for which in_scope() is true. NULL: all are. */
 void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg);
-
-void ghosts_drop_one(struct shard *shard, const struct ghost *ghost); /* it must be there */
+/* Removes the ghosts of a key for which gone() is true, in one pass, and returns how many. */
+size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg);
+/* Notes whether clients of other nodes use an evicted key, and returns what was noted before. A key that was just evicted counts as used. */
+bool ghosts_set_wanted(struct shard *shard, uint64_t key_hash, bool wanted);
+/* Finds the evicted key with the least hash from `from` on. False: there is none. */
+bool ghosts_next_key(const struct shard *shard, uint64_t from, uint64_t *key_hash);
 
 /* Goes through the ghosts of a key, or through all. The ghosts must not change meanwhile. */
 struct ghost_walk {

@@ -37,6 +37,8 @@ struct hooks {
     /* A dot has come without its value. at_ms: the time, if it is an expiry; else NULL. */
     void (*arrived_evicted)(struct shard *shard, uint64_t key_hash, const int64_t *at_ms, bool is_new);
     void (*flushes)(struct shard *shard, bool begins);
+    /* Evicted values are about to come back, or have come back, at this key. No client has changed it. */
+    void (*refills)(struct shard *shard, uint64_t key_hash, bool begins);
     void (*merge_ends)(struct shard *shard);
 };
 

@@ -118,7 +118,7 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
 /* True if only the evicted values of the key can tell when it ends: they are concurrent, or their expiry is missing. */
 bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref);
 bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash); /* something of the key is evicted */
-/* Stores the hashes of some evicted keys, in order from `from` on, and returns how many. A key may be there twice. */
+/* Stores the hashes of some evicted keys, in order from `from` on, and returns how many. */
 size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most);
 
 /* ----------------------------------------------------------- the whole shard */
@@ -146,6 +146,7 @@ uint64_t key_mem_bytes(const struct key *key, uint64_t samples);
     X(flush_resets, "keys with increments that a FLUSHALL here reset")                                                                     \
     X(databases_deleted, "FLUSHDBs that deleted each key of their database")                                                               \
     X(resets_forgotten, "elements whose dead increments were forgotten")                                                                   \
+    X(resets_early, "elements whose dead increments were looked at before all members had the reset")                                      \
     X(records_cut, "records cut from the log before they were stable")                                                                     \
     X(deltas_encoded, "deltas of own writes that were encoded")                                                                            \
     X(deltas_shared, "deltas of own writes that were encoded for another reader already")

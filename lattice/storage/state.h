@@ -49,7 +49,6 @@ struct ghosts {
     struct sorted partial; /* hashes of keys that are partial; some may be so no longer */
     uint64_t timed;        /* expiries among the ghosts */
     uint64_t learned;      /* ghosts that peers sent; read without the lock, so atomic */
-    uint64_t filled;       /* how many values came back */
 };
 #define GHOSTS_EMPTY ((struct ghosts){.strings.width = 24, .others.width = 32, .partial.width = 8})
 
@@ -259,6 +258,9 @@ static inline bool key_lacks_values(const struct shard *shard, const struct key 
     if (!ghosts_count(&shard->ghosts) || (key && key_live(key) && !key_is_partial(shard, hash))) return false;
     return shard_has_ghosts(shard, hash);
 }
+/* Moves *key_hash on to the next evicted key of the database, unless it is one. False: there is none. */
+bool evicted_next_of(const struct shard *shard, unsigned database, uint64_t *key_hash);
+bool evicted_are_all_of(const struct shard *shard, unsigned database);
 bool key_lacks_notes(const struct shard *shard, uint64_t key_hash);
 bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
 /* When a key that is not whole expires. `key` is NULL if nothing of it is here. *origin wrote the expiry that applies. */

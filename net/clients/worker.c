@@ -148,7 +148,7 @@ static void flush_if_due(struct host *h) {
 size_t worker_expire(struct worker *w) {
     if (w->number == 0) host_sample(w->host);
     if (atomic_load(&w->host->loading)) return 0;
-    if (w->number == 0) room_fill(w->host->node);
+    if (w->number == 0) room_follow(w->host->node);
     if (w->number == 0) gossip_too_small(w->host->node->gossip, room_is_short(w->host->node));
     int64_t began_us = node_now(w->host->node).mono_us;
     size_t removed = node_expire(w->host->node, w->number, atomic_load(&w->host->workers));

@@ -118,7 +118,7 @@ static int64_t take_events(struct replicator *r, struct node *node) {
         struct gossip_event event = event_of(&e);
         gossip_step(node->gossip, &event, node_now(node));
         peers_release(&e);
-        room_make(node);
+        room_follow(node);
     }
     return gossip_step(node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(node));
 }
@@ -138,7 +138,7 @@ static bool sleep_until(struct replicator *r, int64_t due_us, int64_t now_us, in
 static bool take_urgent(void *arg, struct bytes frame) {
     struct node *node = arg;
     bool taken = gossip_urgent(node->gossip, frame, node_now(node));
-    if (taken) room_make(node);
+    if (taken) room_follow(node);
     return taken;
 }
 

@@ -192,6 +192,7 @@ void node_start(struct sim_node *n) {
     config.gossip.flushed_by_writers = s->writers;
     config.gossip.heartbeat_ms = s->heartbeat_ms;
     config.gossip.suspect_ms = s->heartbeat_ms * 7 / 2;
+    config.gossip.away_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 3 / 2;
     config.gossip.down_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 10; /* a node that is cut off for long deletes keys to make room */
     config.gossip.gone_ms = s->gone_ms;
     if (s->upgrade) config.gossip.level = LEVEL_FIRST;
@@ -226,7 +227,7 @@ static void step(void *arg) {
     gossip_awake(n->node->gossip);
     s->next_us = gossip_step(n->node->gossip, &s->event, node_clock(n));
     if (!gossip_may_sleep(n->node->gossip)) s->next_us = gossip_step(n->node->gossip, &(struct gossip_event){0}, node_clock(n));
-    room_make(n->node);
+    room_follow(n->node);
     if (n->incarnation) node_recovered_step(n);
 }
 

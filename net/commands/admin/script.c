@@ -37,7 +37,8 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     const struct name *names = s->names.newest;
     struct call call = {.node = e->call->node, .command = c, .argv = argv, .argc = argc, .out = reply, .now_ms = e->call->now_ms,
                         .mono_us = e->call->mono_us, .session = s, .in_transaction = true, .in_script = true,
-                        .database = (uint8_t)session_database(s), .reads_only = e->reads_only, .is_full = e->full && !e->holding.writes};
+                        .database = (uint8_t)session_database(s), .reads_only = e->reads_only, .is_full = e->full && !e->holding.writes,
+                        .holding = &e->holding};
     e->call->passes_secret |= secret_is_in(&call);
     if (gate_admit(&call) != GATE_RUN) return NULL;
     e->held = holding_add(&e->holding, &call);

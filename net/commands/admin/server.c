@@ -218,6 +218,24 @@ static void debug_object(struct call *call) {
     resp_status(call->out, text);
 }
 
+static bool evict_all(struct call *call, uint32_t index, void *unshared) {
+    *(size_t *)unshared += shard_evict_all(call->node->shards[index]);
+    return true;
+}
+
+static void debug_evict(struct call *call) {
+    size_t unshared = 0;
+    if (!may_debug(call)) return;
+    if (gossip_company(call->node->gossip) == COMPANY_UNKNOWN || atomic_load(&call->node->room.policy) == ROOM_NOEVICTION) {
+        resp_error(call->out, "ERR DEBUG EVICT needs maxmemory, and a maxmemory-policy that evicts");
+        return;
+    }
+    atomic_store(&call->node->room.stays_empty, true);
+    gossip_fills(call->node->gossip, false);
+    call_each_shard(call, 0, evict_all, &unshared);
+    resp_integer(call->out, (int64_t)unshared);
+}
+
 #define CONFIG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT)
 #define DEBUG (COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT)
 
@@ -240,6 +258,8 @@ static const struct command rows[] = {
     COMMAND_HELP("config", "stale"),
     {"debug", NULL, -2, DEBUG | COMMAND_FAMILY | COMMAND_NO_SCRIPT, NO_KEYS, "admin noscript loading stale", "", "1.0.0", "Depends on subcommand.",
      "Tools for tests"},
+    {"debug|evict", debug_evict, 2, DEBUG | COMMAND_ALONE, NO_KEYS, "", "", "1.0.0", "O(N) for N keys",
+     "Evict all values that other nodes have, and fetch them only for clients from now on. Count the keys that they lack"},
     {"debug|gossip", debug_gossip, 3, DEBUG | COMMAND_ALONE, NO_KEYS, "", "(PAUSE | RESUME)", "1.0.0", "O(1)",
      "Stop and resume this node's gossip, in both directions"},
     {"debug|object", debug_object, 3, DEBUG, USES("RO access 2"), "", "key", "1.0.0", "O(1)", "Describe how a key is stored"},

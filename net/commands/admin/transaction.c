@@ -151,11 +151,9 @@ static void refuse_replies(const struct execution *e, struct session *s, size_t 
     s->closing = true;
 }
 
-/* A slow script has some of the keys. The transaction waits, or is discarded with the error BUSY. */
-static void set_aside(struct call *exec) {
-    size_t from = exec->out->len;
+/* Discards the transaction because of the error that begins at `from`. */
+static void abort_by_error(struct call *exec, size_t from) {
     struct buf why = {0};
-    if (command_set_aside(exec)) return;
     buf_put_str(&why, "EXECABORT Transaction discarded because of: ");
     buf_put(&why, exec->out->data + from + 1, exec->out->len - from - 3);
     buf_put_byte(&why, 0);
@@ -179,10 +177,13 @@ static bool execute(struct call *exec, struct transaction *t) {
     struct execution e = prepare(exec, t);
     struct command_locks locks;
     size_t before = e.out->len, *ends = t->alone ? mem_alloc((e.count + 1) * sizeof *ends) : NULL;
-    bool waits = gate_gather(exec, e.calls + 1, e.count) == GATE_WAIT;
-    if (waits || !command_lock(e.calls, e.count + 1, &locks)) {
+    bool locked = command_lock(e.calls, e.count + 1, &locks);
+    for (size_t i = 1; i <= e.count; i++) e.calls[i].locks = &locks;
+    enum verdict verdict = locked ? gate_gather(exec, e.calls + 1, e.count) : GATE_WAIT;
+    if (verdict != GATE_RUN) {
+        if (locked) command_unlock(e.calls, &locks);
         transaction_return(exec->session, t);
-        if (!waits) set_aside(exec);
+        if (verdict == GATE_REFUSE || (!locked && !command_set_aside(exec))) abort_by_error(exec, before); /* a slow script has some keys */
         mem_free(ends);
         mem_free(e.watched);
         mem_free(e.calls);
@@ -228,7 +229,7 @@ static const struct command rows[] = {
      "Run the commands since MULTI, with no other client in between"},
     {"discard", cmd_discard, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "2.0.0", "O(N) for N commands since MULTI",
      "Forget the commands since MULTI"},
-    {"watch", cmd_watch, -2, TRANSACTION, USES("RO 1:-1,1,0"), "stale fast allow_busy", "key [key ...]", "2.2.0", "O(1) for every key",
+    {"watch", cmd_watch, -2, TRANSACTION, USES("RO exact 1:-1,1,0"), "stale fast allow_busy", "key [key ...]", "2.2.0", "O(1) for every key",
      "Let the next EXEC do nothing if one of these keys has changed by then"},
     {"unwatch", cmd_unwatch, 1, COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT, NO_KEYS, "stale fast allow_busy", "", "2.2.0", "O(1)",
      "Forget the keys of WATCH"},

@@ -49,12 +49,15 @@ struct call {
     bool passes_secret;     /* its script has called a command with a password, which may stand in any of its own arguments */
     bool reads_only, is_full; /* its script may not write, or may not begin to add data */
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
+    enum { LATE_HERE, LATE_COMING, LATE_FAILED } late : 8; /* see call_has_late */
     bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
     uint8_t database;       /* the stored database of its keys */
     const uint8_t *first_key; /* the text of the first key if it is stored under another name, which first_ref has; or NULL */
     struct shard *shown;    /* instead of its own shard the node shows this one, with the key as another node has it (ask.c); NULL: it does not */
     struct description *description; /* room for call_description, while the call is in the gate; else NULL */
     struct finals *finals;  /* final.c's, while the handler runs */
+    struct holding *holding;           /* the shards of its script, or NULL; */
+    const struct command_locks *locks; /* else those of its transaction, or NULL */
     struct names *names;    /* for calls without a session, which has its own */
 };
 
@@ -247,6 +250,10 @@ static inline struct bytes place_text(const struct place *place, struct scratch 
 struct place call_place(const struct call *call, struct bytes key);
 /* True if the key exists, here or evicted. For keys with USE_EXISTS. *expiry is when it expires; may be NULL. */
 bool place_exists(const struct call *call, const struct place *place, int64_t *expiry);
+/* For keys that only the handler can name, as SORT's patterns do. False: the key is evicted. The handler then goes on as if it were absent, so
+ * that all such keys are asked for together, and changes nothing. In the end it takes its reply back, and calls call_await_late. */
+bool call_has_late(struct call *call, struct bytes key);
+void call_await_late(struct call *call); /* parks the client, whose command begins anew, or appends an error */
 /* call_place for the destination of COPY and MOVE, which may be in another stored database. It counts as no hit or miss. */
 struct place call_place_in(const struct call *call, unsigned database, struct bytes key);
 /* Only finds the shard, for writes that need not know the old value: key stays NULL. */

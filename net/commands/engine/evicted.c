@@ -1,75 +1,236 @@
 /* Commands whose keys this node has evicted.
  *
- * Such a command asks other nodes for the values, and its client is parked until they are here, or until evicted-reads-ms have passed
- * (clients/wait.h). Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `wait.begun` stays false.
+ * Such a command asks other nodes for the values, and its client is parked until they are here (clients/wait.h). Its keys are pinned meanwhile.
+ * Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `wait.begun` stays false.
  *
- * If the values do not come, a read takes the key to be absent. A write is refused, because it would store something that depends on the old
- * value. A command that needs less than the value (keys.h) runs at once, unless only the evicted tags of a key could tell whether it is purged. */
+ * If the values do not come within evicted-reads-ms, a plain read takes the key to be absent, as a miss of any cache. A **strict** command would
+ * store or return something wrong then. So it waits for evicted-writes-ms, and is refused after that. Strict are writes, all commands of scripts,
+ * reads that combine keys, and reads between WATCH and EXEC.
+ *
+ * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values. Otherwise the key may be lost, and so
+ * absent, which only a fetch finds out.
+ *
+ * A transaction or a script waits for all keys that it declares before it begins. A key that it names later is fetched **in place**: it may have
+ * written already, so it keeps its shards locked, and says that it is slow. */
+#include <time.h>
+
+#include "net/clients/events.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/holding.h"
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
 
+#define ROOM_LOOK_US 2000
+#define BEGUN_LOOK_US 5000 /* a client that waits for items is not woken when a fetch ends */
+#define IN_PLACE_US_LEAST 20
+#define IN_PLACE_US_MOST 1000
+
+enum lack { LACKS_NOTHING, LACKS_PROOF, LACKS_VALUE };
+
+static bool may_be_lost(const struct node *node) {
+    return !(gossip_company_traits(node->gossip) & COMPANY_BACKED) && gossip_company(node->gossip) != COMPANY_CUT_OFF;
+}
+
 /* A write that only asks whether the key exists goes by the expiry that is here. */
-static bool is_missing(const struct call *call, const struct key_use *use, struct shard *shard, struct key_ref ref) {
-    bool value = use_need(use) == NEEDS_VALUE;
+static enum lack lack_of(const struct call *call, enum need need, struct shard *shard, struct key_ref ref) {
     int64_t expiry;
-    if (shard_is_evicted(shard, ref, call->now_ms, &expiry) && (value || shard_may_be_purged(shard, ref.hash))) return true;
-    return (value || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref);
+    if (!shard_has_ghosts(shard, ref.hash)) return LACKS_NOTHING;
+    bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
+    if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
+    if ((need == NEEDS_VALUE || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref)) return LACKS_VALUE;
+    return evicted && may_be_lost(call->node) ? LACKS_PROOF : LACKS_NOTHING;
 }
 
-struct missing {
-    bool any, coming;
-};
-
-/* `locks`: the shards are not locked yet. */
-static struct missing look_for_missing(const struct call *call, const struct description *d, bool fetches, bool locks) {
-    struct missing missing = {0};
-    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
-        struct key_ref ref;
-        if (use_need(use) == NEEDS_NOTHING) continue;
-        uint32_t index = use_shard(call, use, &ref);
-        struct shard *shard = call->node->shards[index];
-        if (locks && !node_enter(call->node, index)) continue; /* a slow script has it; the command will wait for that first */
-        bool evicted = is_missing(call, use, shard, ref);
-        if (locks) shard_unlock(shard);
-        missing.any = missing.any || evicted;
-        if (evicted && fetches && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us)) missing.coming = true;
-    }
-    return missing;
+static bool is_strict(const struct call *call, unsigned use_flags) {
+    const struct transaction *t = call->session ? call->session->transaction : NULL;
+    return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_script || use_flags & USE_EXACT || (t && t->watches);
 }
 
-/* Its state is the time until which the values may come. */
-static const struct wait_reason VALUES = {.name = "evicted values", .state_bytes = sizeof(int64_t)};
-
-static bool wait_for_values(struct session *s, struct call *call) {
-    const int64_t *kept = wait_state(s, &VALUES);
-    int64_t until_us = kept ? *kept : call->mono_us + config_integer(s->host->config, OPTION_EVICTED_READS_MS) * 1000;
-    if (call->mono_us >= until_us) return false;
-    *(int64_t *)call_park(call, &VALUES, until_us) = until_us;
-    return true;
+/* 0: the client does not wait. */
+static int64_t patience_us(const struct call *call, bool strict) {
+    if (!call->session) return 0;
+    int64_t reads_ms = config_integer(call->session->host->config, OPTION_EVICTED_READS_MS);
+    int64_t writes_ms = config_integer(call->session->host->config, OPTION_EVICTED_WRITES_MS);
+    return (strict && reads_ms && writes_ms > reads_ms ? writes_ms : reads_ms) * 1000;
 }
 
-static bool may_fetch(const struct call *call) {
-    return call->session && !call->in_transaction && config_integer(call->session->host->config, OPTION_EVICTED_READS_MS);
-}
-
-enum verdict evicted_prepare(struct call *call, const struct description *d) {
-    struct missing missing = look_for_missing(call, d, may_fetch(call), false);
-    /* A client that waits for items is woken when they come. */
-    if (missing.coming && !call->session->wait.begun && wait_for_values(call->session, call)) return GATE_WAIT;
-    if (!missing.any || !(call->command->flags & COMMAND_WRITE)) return GATE_RUN;
-    resp_error(call->out, "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written");
+static enum verdict refuse(struct call *call) {
+    resp_error(call->out, gossip_level(call->node->gossip) > LEVEL_FIRST
+                              ? "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written"
+                              : "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written. If no node has "
+                                "it, ANNEAL UPGRADE makes the key absent");
     return GATE_REFUSE;
 }
 
-enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count) {
-    bool coming = false;
-    if (!may_fetch(waiter) || waiter->session->wait.begun) return GATE_RUN; /* a script that has moved to another thread has begun */
-    for (const struct call *call = calls; call < calls + count; call++) {
-        struct description d;
-        description_make(call, &d);
-        if (look_for_missing(call, &d, true, true).coming) coming = true;
-        description_fini(&d);
+/* -------------------------------------------------------------------- parking */
+
+struct awaited_values {
+    int64_t since_us; /* 0: nothing is missing */
+    struct sorted pinned;
+    struct mem_account account;
+};
+
+static void unpin_all(struct session *s, void *state) {
+    struct awaited_values *v = state;
+    struct sorted_at at = {0};
+    for (const uint64_t *hash; (hash = sorted_next(&v->pinned, &at)); at.at++) room_unpin(&s->host->node->room, *hash);
+    sorted_fini(&v->pinned, &v->account);
+}
+
+static const struct wait_reason VALUES = {.name = "evicted values", .state_bytes = sizeof(struct awaited_values), .cancel = unpin_all};
+
+static bool has(const struct sorted *hashes, uint64_t hash) { return sorted_with(hashes, sorted_find(hashes, hash), hash); }
+
+static void pin(struct node *node, struct awaited_values *v, uint64_t hash) {
+    v->pinned.width = sizeof hash;
+    if (has(&v->pinned, hash)) return;
+    sorted_add(&v->pinned, &hash, &v->account);
+    room_pin(&node->room, hash);
+}
+
+/* What the calls of one request lack. */
+struct missing {
+    bool fetches;
+    bool strict;             /* a strict call lacks a value */
+    bool coming, coming_strict;
+    struct sorted replaced;  /* keys that an earlier call of the transaction replaces as a whole */
+    struct mem_account account;
+    struct awaited_values *pins; /* if not NULL, the keys are pinned and nothing else is done */
+};
+
+static void look_at_key(const struct call *call, const struct key_use *use, struct missing *m) {
+    struct key_ref ref;
+    uint32_t index = use_shard(call, use, &ref);
+    if (use_need(use) == NEEDS_NOTHING) {
+        if (call->locks && use->flags & (USE_OW | USE_RM)) sorted_add(&m->replaced, &ref.hash, &m->account);
+        return;
     }
-    return coming && wait_for_values(waiter->session, waiter) ? GATE_WAIT : GATE_RUN;
+    if (m->pins) pin(call->node, m->pins, ref.hash);
+    bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
+    if (m->pins || has(&m->replaced, ref.hash) || (locks && !node_enter(call->node, index))) return; /* the command will wait for the slow script first */
+    enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
+    if (locks) node_unlock(call->node, index);
+    if (lack == LACKS_NOTHING) return;
+    bool strict = is_strict(call, use->flags), coming = m->fetches && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us);
+    m->strict = m->strict || (strict && lack == LACKS_VALUE);
+    m->coming = m->coming || coming;
+    m->coming_strict = m->coming_strict || (coming && strict);
+}
+
+static void look_at_calls(const struct call *calls, size_t count, struct missing *m) {
+    m->replaced.width = sizeof(uint64_t);
+    for (const struct call *call = calls; call < calls + count; call++) {
+        struct description own = {.made = false};
+        if (!call->description) description_make(call, &own);
+        const struct description *d = own.made ? &own : call_description(call);
+        for (size_t i = 0; i < d->keys && !(call->command->flags & COMMAND_ALONE); i++) look_at_key(call, &d->at[i], m);
+        description_fini(&own);
+    }
+    sorted_fini(&m->replaced, &m->account);
+}
+
+/* Returns NULL if the time is over. A client that waits for items goes on waiting until its own timeout. */
+static struct awaited_values *park(struct call *call, bool strict) {
+    struct session *s = call->session;
+    const struct awaited_values *kept = wait_state(s, &VALUES);
+    int64_t since_us = kept && kept->since_us ? kept->since_us : call->mono_us, until_us = since_us + patience_us(call, strict);
+    if (call->mono_us >= until_us && !(s->wait.begun && call->mono_us < s->wait.deadline_us)) return NULL;
+    int64_t look_us = BEGUN_LOOK_US + (call->mono_us - since_us < 1000000 ? (call->mono_us - since_us) / 4 : 250000);
+    struct awaited_values *v = call_park(call, &VALUES, s->wait.begun ? call->mono_us + look_us : until_us);
+    v->since_us = since_us;
+    return v;
+}
+
+static enum verdict await(struct call *waiter, const struct call *calls, size_t count) {
+    struct missing m = {.fetches = patience_us(waiter, false)};
+    look_at_calls(calls, count, &m);
+    bool begun = waiter->session && waiter->session->wait.begun;
+    struct awaited_values *v = m.coming || (m.strict && begun) ? park(waiter, m.coming_strict) : NULL;
+    if (v) look_at_calls(calls, count, &(struct missing){.pins = v});
+    if (v) return GATE_WAIT;
+    if (begun && (v = wait_state(waiter->session, &VALUES))) v->since_us = 0;
+    return m.strict ? refuse(waiter) : GATE_RUN;
+}
+
+enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count) {
+    if (waiter->in_transaction || (waiter->session && waiter->session->wait.begun)) return GATE_RUN; /* EXEC has done it; the script has begun */
+    return await(waiter, calls, count);
+}
+
+/* A command that has waited for values was admitted before, and its pinned keys may be what takes the room. */
+enum verdict evicted_await_room(struct call *call) {
+    static const struct wait_reason ROOM = {.name = "room", .state_bytes = sizeof(int64_t)};
+    if (wait_state(call->session, &VALUES)) return GATE_RUN;
+    const int64_t *kept = wait_state(call->session, &ROOM);
+    int64_t until_us = kept ? *kept : call->mono_us + patience_us(call, true);
+    if (call->mono_us >= until_us || !room_is_coming(call->node)) return GATE_REFUSE;
+    *(int64_t *)call_park(call, &ROOM, call->mono_us + ROOM_LOOK_US) = until_us;
+    return GATE_WAIT;
+}
+
+/* ------------------------------------------------------------------- in place */
+
+static void say_slow(const struct call *call, bool slow) {
+    struct session *s = call->session;
+    if (call->holding) {
+        holding_slow(call->holding); /* until the script ends */
+        return;
+    }
+    for (size_t i = 0; i < call->locks->count; i++) node_set_slow(call->node, call->locks->index[i], slow);
+    if (slow && s->takes_long) s->takes_long(s->owner);
+}
+
+static int64_t mono_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
+
+/* Only a server has other threads, which can fetch meanwhile. False: the value has not come. */
+static bool fetch_in_place(const struct call *call, uint32_t index, uint64_t hash) {
+    struct node *node = call->node;
+    if (!patience_us(call, true) || !call->session->host->ports.run || !(call->holding || call->locks)) return false;
+    int64_t began_us = mono_us(node), now_us = began_us;
+    enum fetch_news news;
+    say_slow(call, true);
+    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, now_us - began_us >= patience_us(call, true))) == FETCH_COMING) {
+        int64_t sleep_us = IN_PLACE_US_LEAST + (now_us - began_us) / 8;
+        nanosleep(&(struct timespec){.tv_nsec = 1000 * (sleep_us < IN_PLACE_US_MOST ? sleep_us : IN_PLACE_US_MOST)}, NULL);
+        now_us = mono_us(node);
+    }
+    say_slow(call, false);
+    if (news == FETCH_IS_LOST) room_end_lost(node, node->shards[index], hash, 0);
+    if (news != FETCH_FAILED && events_collected) command_notify_plainly(call);
+    if (shard_has_void(node->shards[index])) shard_remove_void(node->shards[index], call->now_ms, gossip_removes_expired(node->gossip));
+    return news != FETCH_FAILED;
+}
+
+enum verdict evicted_prepare(struct call *call, const struct description *d) {
+    if (!call->in_transaction) return await(call, call, 1);
+    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
+        struct key_ref ref;
+        if (use_need(use) == NEEDS_NOTHING || !is_strict(call, use->flags)) continue;
+        uint32_t index = use_shard(call, use, &ref);
+        enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
+        if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
+        if (!fetch_in_place(call, index, ref.hash) && lack == LACKS_VALUE) return refuse(call);
+    }
+    return GATE_RUN;
+}
+
+/* --------------------------------------------------- keys that a handler names */
+
+/* The first look finds out that the client has to wait, and later ones pin what is missing. */
+bool call_has_late(struct call *call, struct bytes key) {
+    struct key_ref ref;
+    if (!atomic_load_explicit(&call->node->memory.evicts, memory_order_relaxed)) return true;
+    uint32_t index = call_shard_of(call, key, &ref);
+    struct awaited_values *v = call->session && !call->in_transaction ? wait_state(call->session, &VALUES) : NULL;
+    if (v) pin(call->node, v, ref.hash);
+    if (lack_of(call, NEEDS_VALUE, call->node->shards[index], ref) == LACKS_NOTHING) return true;
+    if (call->late == LATE_FAILED) return false;
+    if (call->in_transaction && fetch_in_place(call, index, ref.hash)) return true;
+    bool coming = !call->in_transaction && patience_us(call, true) && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us);
+    call->late = coming ? LATE_COMING : LATE_FAILED;
+    return false;
+}
+
+void call_await_late(struct call *call) {
+    if (call->late != LATE_COMING || !park(call, true)) refuse(call);
 }

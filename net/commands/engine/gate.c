@@ -41,16 +41,17 @@ static enum verdict admit_nested(struct call *call, unsigned flags) {
     return GATE_RUN;
 }
 
-/* Commands that wait for EXEC need memory, too. A script holds shards, so room was made before it began. */
-static bool lacks_memory(const struct call *call, unsigned flags) {
-    const struct session *s = call->session;
-    if (call->in_script) return call->is_full && flags & COMMAND_ADDS;
-    if (!atomic_load_explicit(&call->node->room.most, memory_order_relaxed) || s->wait.begun) return false; /* the command has begun */
-    return (flags & COMMAND_ADDS || (transaction_is_open(s->transaction) && !(flags & COMMAND_AT_ONCE))) && !room_make(call->node);
-}
+static const char OOM[] = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/* Commands that wait for EXEC need memory, too. A script holds shards, so room is made before it begins, and it is refused at its first write. */
 static enum verdict admit_memory(struct call *call, unsigned flags) {
-    return lacks_memory(call, flags) ? refuse(call, "OOM command not allowed when used memory > 'maxmemory'.") : GATE_RUN;
+    const struct session *s = call->session;
+    if (call->in_script) return call->is_full && flags & COMMAND_ADDS ? refuse(call, OOM) : GATE_RUN;
+    if (!atomic_load_explicit(&call->node->room.most, memory_order_relaxed) || s->wait.begun) return GATE_RUN; /* the command has begun */
+    bool adds = flags & COMMAND_ADDS || (transaction_is_open(s->transaction) && !(flags & COMMAND_AT_ONCE));
+    if (!(adds || (flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT) || room_make(call->node)) return GATE_RUN;
+    enum verdict verdict = evicted_await_room(call);
+    return verdict != GATE_REFUSE ? verdict : adds ? refuse(call, OOM) : GATE_RUN;
 }
 
 /* A client that speaks RESP2 cannot tell replies from messages, so while it is subscribed it may run a few commands only. */

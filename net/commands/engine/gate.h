@@ -23,7 +23,8 @@ enum verdict gate_admit(struct call *call) MUST_CHECK;
 void gate_run(struct call *call);
 /* The same for a call whose shards a transaction or a script has locked. It cannot wait. */
 void gate_run_locked(struct call *call);
-/* So EXEC and EVAL wait beforehand, with nothing locked, for the values that their calls need. */
+/* So EXEC and EVAL wait beforehand for the values that their calls need, and are refused as a whole if these do not come. EXEC has locked the
+ * shards of its calls, and EVAL has not. */
 enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) MUST_CHECK;
 /* True if writes are refused because the disk log has failed. The error was appended. */
 bool gate_disk_failed(struct call *call);

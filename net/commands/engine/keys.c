@@ -25,6 +25,7 @@ const char *const key_flag_words[] = {"RO",
                                       "result",
                                       "moves",
                                       "unlisted",
+                                      "exact",
                                       NULL};
 
 static unsigned flag_of(struct bytes word) {

@@ -42,10 +42,11 @@ enum key_flag {
     USE_RESULT = 1 << 17,        /* the command's result replaces the key, and may be empty */
     USE_MOVES = 1 << 18,         /* the key lives on in another database */
     USE_UNLISTED = 1 << 19,      /* COMMAND does not show it */
+    USE_EXACT = 1 << 20,         /* a read that would give a wrong result if it took an evicted key for absent */
     /* A row's function sets these. */
-    USE_ELSEWHERE = 1 << 20,  /* the key is in the database with the number `database`, not in the client's */
-    USE_PATTERN = 1 << 21,    /* the argument has a *, and stands for keys that only the handler can name */
-    USE_OVERRIDDEN = 1 << 22, /* a later option names another key instead; only COMMAND GETKEYS shows this one */
+    USE_ELSEWHERE = 1 << 21,  /* the key is in the database with the number `database`, not in the client's */
+    USE_PATTERN = 1 << 22,    /* the argument has a *, and stands for keys that only the handler can name */
+    USE_OVERRIDDEN = 1 << 23, /* a later option names another key instead; only COMMAND GETKEYS shows this one */
 
     USE_SHOWN = USE_BLIND - 1,
     USE_WRITES = USE_UPDATE | USE_INSERT, /* a value, and does not only remove something */

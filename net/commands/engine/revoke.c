@@ -10,6 +10,9 @@ bool place_may_revoke(struct call *call, const struct place *place) {
     if (may == REVOKED_TOO_MANY) resp_error(call->out, "ERR too many keys are revoked; nothing was deleted");
     if (may == REVOKED_TOO_MANY_UNKNOWN)
         resp_error(call->out, "ERR too many keys are revoked that did not exist, and this one does not exist either; nothing was deleted");
+    if (may == REVOKED_TOO_LARGE)
+        resp_error(call->out, "ERR revocations take all the memory that they may, 3/32 of maxmemory; nothing was deleted. Raise maxmemory, or "
+                              "revoke for a shorter time");
     return may == REVOCABLE;
 }
 

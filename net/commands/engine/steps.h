@@ -11,7 +11,9 @@ enum verdict revoked_prepare(struct call *call, const struct description *d);
 /* Sets call->finals if keys of the call fit the option. The handler and final_finish must follow then. */
 enum verdict final_prepare(struct call *call, const struct description *d);
 void final_finish(struct call *call, const struct description *d);
-/* For gate_gather: nothing is locked. */
+/* For a call that finds no room, with nothing locked. GATE_REFUSE appends no reply. */
+enum verdict evicted_await_room(struct call *call);
+/* See gate_gather. */
 enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count);
 
 #endif

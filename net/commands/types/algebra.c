@@ -288,17 +288,17 @@ static void cmd_zdiffstore(struct call *call) { sorted_sets(call, DIFF, STORE); 
 static void cmd_zintercard(struct call *call) { sorted_sets(call, INTER, COUNT); }
 
 static const struct command set_rows[] = {
-    {"sinter", cmd_sinter, -2, COMMAND_READ, USES("RO access 1:-1,1,0"), "nondeterministic_output_order", "key [key ...]", "1.0.0",
+    {"sinter", cmd_sinter, -2, COMMAND_READ, USES("RO access exact 1:-1,1,0"), "nondeterministic_output_order", "key [key ...]", "1.0.0",
      "O(N*M) for M sets, the smallest with N members", "Get the members that all sets have"},
     {"sinterstore", cmd_sinterstore, -3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RW update result 1;RO access 2:-1,1,0"), "",
      "destination key [key ...]", "1.0.0", "O(N*M) for M sets, the smallest with N members", "Store the members that all sets have", TELLS("sinterstore")},
-    {"sintercard", cmd_sintercard, -3, COMMAND_READ, USES("RO access 1#0,1,1"), "", "numkeys key [key ...] [LIMIT limit]", "7.0.0",
+    {"sintercard", cmd_sintercard, -3, COMMAND_READ, USES("RO access exact 1#0,1,1"), "", "numkeys key [key ...] [LIMIT limit]", "7.0.0",
      "O(N*M) for M sets, the smallest with N members", "Count the members that all sets have"},
-    {"sunion", cmd_sunion, -2, COMMAND_READ, USES("RO access 1:-1,1,0"), "nondeterministic_output_order", "key [key ...]", "1.0.0",
+    {"sunion", cmd_sunion, -2, COMMAND_READ, USES("RO access exact 1:-1,1,0"), "nondeterministic_output_order", "key [key ...]", "1.0.0",
      "O(N) for N members in all sets", "Get the members that any of the sets has"},
     {"sunionstore", cmd_sunionstore, -3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2:-1,1,0"), "",
      "destination key [key ...]", "1.0.0", "O(N) for N members in all sets", "Store the members that any of the sets has", TELLS("sunionstore")},
-    {"sdiff", cmd_sdiff, -2, COMMAND_READ, USES("RO access 1:-1,1,0"), "nondeterministic_output_order", "key [key ...]", "1.0.0",
+    {"sdiff", cmd_sdiff, -2, COMMAND_READ, USES("RO access exact 1:-1,1,0"), "nondeterministic_output_order", "key [key ...]", "1.0.0",
      "O(N) for N members in all sets", "Get the members that only the first set has"},
     {"sdiffstore", cmd_sdiffstore, -3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2:-1,1,0"), "",
      "destination key [key ...]", "1.0.0", "O(N) for N members in all sets", "Store the members that only the first set has", TELLS("sdiffstore")},
@@ -306,13 +306,13 @@ static const struct command set_rows[] = {
 COMMAND_TABLE(set_algebra_commands, "set", set_rows);
 
 static const struct command sorted_rows[] = {
-    {"zunion", cmd_zunion, -3, COMMAND_READ, USES("RO access 1#0,1,1"), "",
+    {"zunion", cmd_zunion, -3, COMMAND_READ, USES("RO access exact 1#0,1,1"), "",
      "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE (SUM | MIN | MAX)] [WITHSCORES]", "6.2.0", "O(N*log(N)) for N members in all sets",
      "Get the members that any of the sorted sets has"},
-    {"zinter", cmd_zinter, -3, COMMAND_READ, USES("RO access 1#0,1,1"), "",
+    {"zinter", cmd_zinter, -3, COMMAND_READ, USES("RO access exact 1#0,1,1"), "",
      "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE (SUM | MIN | MAX)] [WITHSCORES]", "6.2.0",
      "O(N*M) for M sets, the smallest with N members", "Get the members that all sorted sets have"},
-    {"zdiff", cmd_zdiff, -3, COMMAND_READ, USES("RO access 1#0,1,1"), "", "numkeys key [key ...] [WITHSCORES]", "6.2.0",
+    {"zdiff", cmd_zdiff, -3, COMMAND_READ, USES("RO access exact 1#0,1,1"), "", "numkeys key [key ...] [WITHSCORES]", "6.2.0",
      "O(N*log(N)) for N members in all sets", "Get the members that only the first sorted set has"},
     {"zunionstore", cmd_zunionstore, -4, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2#0,1,1"), "",
      "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE (SUM | MIN | MAX)]", "2.0.0", "O(N*log(N)) for N members in all sets",
@@ -323,7 +323,7 @@ static const struct command sorted_rows[] = {
     {"zdiffstore", cmd_zdiffstore, -4, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2#0,1,1"), "",
      "destination numkeys key [key ...]", "6.2.0", "O(N*log(N)) for N members in all sets", "Store the members that only the first sorted set has",
      TELLS("zdiffstore")},
-    {"zintercard", cmd_zintercard, -3, COMMAND_READ, USES("RO access 1#0,1,1"), "", "numkeys key [key ...] [LIMIT limit]", "7.0.0",
+    {"zintercard", cmd_zintercard, -3, COMMAND_READ, USES("RO access exact 1#0,1,1"), "", "numkeys key [key ...] [LIMIT limit]", "7.0.0",
      "O(N*M) for M sets, the smallest with N members", "Count the members that all sorted sets have"},
 };
 COMMAND_TABLE(zset_algebra_commands, "sorted-set", sorted_rows);

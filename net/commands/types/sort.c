@@ -29,6 +29,7 @@ struct sort {
     struct item *items;
     size_t count;
     struct buf key; /* the name of the key that was looked up last */
+    bool lacks;     /* such a key is evicted */
     bool stores;
     struct bytes destination;
     struct buf stored; /* the texts to store, one after the other, and their lengths */
@@ -121,6 +122,7 @@ static bool find_value(struct sort *s, struct bytes pattern, struct bytes name, 
     buf_put(&s->key, keys.data, (size_t)(star - keys.data));
     buf_put_bytes(&s->key, name);
     buf_put(&s->key, star + 1, (size_t)(keys.data + keys.len - star - 1));
+    if (!call_has_late(s->call, buf_bytes(&s->key))) return s->lacks = true, false;
     struct place place = call_place(s->call, buf_bytes(&s->key));
     if (place.type != (field.data ? KEY_HASH : KEY_STRING) || key_is_purged(place.shard, place.key)) return false;
     if (!field.data) {
@@ -302,10 +304,13 @@ static bool is_sortable(struct call *call, const struct place *place) {
 
 static void cmd_sort(struct call *call) {
     struct sort s = {.call = call};
+    size_t start = call->out->len;
     if (read_options(&s)) {
         struct place place = call_place(call, call->argv[1]);
-        if (is_sortable(call, &place) && arrange(&s, &place) && put_all(&s) && s.stores) store(&s);
+        if (is_sortable(call, &place) && arrange(&s, &place) && put_all(&s) && s.stores && !s.lacks) store(&s);
     }
+    if (s.lacks) call->out->len = start;
+    if (s.lacks) call_await_late(call);
     sort_fini(&s);
 }
 

@@ -1,0 +1,128 @@
+/* Fetches evicted values without a client, while there is room for them.
+ *
+ * A **pass** goes through all ghosts, in the order of shards and hashes, and has some fetches under way at a time. When it has ended, this
+ * node has every value that a member had which was there all the time. The members may then rely on it (elsewhere.c), and a node that has just
+ * started is ready (joining.c). Another pass follows while ghosts are left: at once if new ghosts or members have come, else ever more seldom. */
+#include "gossip/services/services.h"
+
+#define UNDER_WAY_BYTES (2U << 20)
+#define UNDER_WAY_MAX 512U
+#define SMALL_PART 64U /* a node with a limit has at most this part of it under way */
+#define FIRST_ANSWER_BYTES (256U << 10)
+#define PAUSE_MS 1000
+#define PAUSE_MS_MAX 30000
+#define NEWS_MS 50
+
+void gossip_fills(struct gossip *g, bool has_room) {
+    atomic_bool *now = &g->services->fill.has_room;
+    if (atomic_load_explicit(now, memory_order_relaxed) != has_room) atomic_store(now, has_room);
+}
+
+bool fill_has_room(const struct gossip *g) { return room_of_self(g) == UINT64_MAX || atomic_load(&g->services->fill.has_room); }
+
+void fill_soon(struct gossip *g) { g->services->fill.pause_us = 0; }
+
+void fill_answered(struct gossip *g, uint64_t bytes_a_key) {
+    struct fill *f = &g->services->fill;
+    uint64_t before = f->answer_bytes ? f->answer_bytes : FIRST_ANSWER_BYTES;
+    f->answer_bytes = bytes_a_key > before ? bytes_a_key : (3 * before + bytes_a_key) / 4 + 1;
+}
+
+/* A node with a limit would only evict them again. */
+void fill_came(struct gossip *g, uint32_t shard) {
+    struct fill *f = &g->services->fill;
+    if (room_of_self(g) != UINT64_MAX || !g->config.applied.changed) return;
+    if (!f->refilled) f->refilled = mem_zero(g->config.shard_count, sizeof *f->refilled);
+    f->refilled[shard] = f->any_refilled = true;
+}
+
+/* The disk log has the ghosts, from the answers that brought them. It gets each shard once more, with the values. */
+static void save_values(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    bool any = f->any_refilled;
+    f->any_refilled = false;
+    for (uint32_t s = 0; any && s < g->config.shard_count; s++) {
+        if (!f->refilled[s]) continue;
+        f->refilled[s] = !shard_view_enter(g, s);
+        f->any_refilled = f->any_refilled || f->refilled[s];
+        if (f->refilled[s]) continue;
+        g->config.applied.changed(g->config.applied.self, s);
+        shard_unlock(g->config.shards[s]);
+    }
+}
+
+static bool is_there(const struct gossip *g, const struct member *m) { return m->up && member_counts(m) && !member_is_away(g, m); }
+
+static bool has_news(const struct gossip *g) {
+    uint64_t pass = values_pass(g);
+    for (uint32_t i = 0; i < g->member_count && pass; i++)
+        if (is_there(g, g->members[i]) && g->members[i]->replication->room.asked_in != pass) return true;
+    return !pass;
+}
+
+static void begin_pass(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    f->runs = true;
+    f->shard = 0;
+    f->hash = 0;
+    f->learned = atomic_load(&g->config.memory->learned);
+    for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.being_asked = is_there(g, g->members[i]);
+}
+
+static void end_pass(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    struct elsewhere *e = &g->replication->elsewhere;
+    f->runs = false;
+    f->ended_us = g->now.mono_us;
+    f->pause_us = f->pause_us ? 2 * f->pause_us : PAUSE_MS * MS;
+    if (f->pause_us > PAUSE_MS_MAX * MS) f->pause_us = PAUSE_MS_MAX * MS;
+    e->pass++;
+    e->pass_learned = f->learned;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (!m->replication->room.being_asked || !m->up) continue;
+        m->replication->room.asked_in = e->pass;
+        if (room_of(m) < room_of_self(g)) room_send(g, m, false);
+    }
+}
+
+static uint32_t under_way_max(const struct gossip *g) {
+    const struct fill *f = &g->services->fill;
+    uint64_t bytes = room_of_self(g) / SMALL_PART < UNDER_WAY_BYTES ? room_of_self(g) / SMALL_PART : UNDER_WAY_BYTES;
+    uint64_t most = bytes / (f->answer_bytes ? f->answer_bytes : FIRST_ANSWER_BYTES) + 1;
+    return most < UNDER_WAY_MAX ? (uint32_t)most : UNDER_WAY_MAX;
+}
+
+/* Asks for more when half of the fetches have ended, so that they go out together. */
+static void go_on(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    uint64_t hashes[UNDER_WAY_MAX];
+    uint32_t most = under_way_max(g), under_way = fetches_filling(g);
+    if (under_way > most / 2) return;
+    while (under_way < most && f->shard < g->config.shard_count && shard_view_enter(g, f->shard)) {
+        size_t wanted = most - under_way, count = shard_evicted_keys(g->config.shards[f->shard], f->hash, hashes, wanted);
+        shard_unlock(g->config.shards[f->shard]);
+        for (size_t i = 0; i < count; i++) fetch_to_fill(g, f->shard, hashes[i]);
+        under_way += (uint32_t)count;
+        f->hash = count == wanted ? hashes[count - 1] + 1 : 0;
+        f->shard += !f->hash;
+    }
+    if (!under_way && f->shard == g->config.shard_count) end_pass(g);
+}
+
+int64_t fill_tick(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    if (!g->config.memory) return INT64_MAX;
+    if (!f->runs) save_values(g);
+    bool wants = fill_has_room(g) && joining_has_writes(g);
+    if (!f->runs && (!wants || !atomic_load(&g->config.memory->ghosts))) return INT64_MAX;
+    if (!f->runs) {
+        int64_t due_us = f->ended_us + (has_news(g) ? NEWS_MS * MS : f->pause_us);
+        if (f->ended_us && g->now.mono_us < due_us) return due_us;
+        begin_pass(g);
+    }
+    if (wants) go_on(g);
+    return wants ? g->now.mono_us + MS : INT64_MAX;
+}
+
+void fill_free(struct gossip *g) { mem_free(g->services->fill.refilled); }

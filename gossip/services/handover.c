@@ -1,0 +1,152 @@
+/* A node that is about to stop may have the only copies of values, since the others have evicted them.
+ *
+ *   LACKING := number                                which keys have you evicted? Fetch them now if you have room
+ *   LACKED  := number fills (shard + 1, hash*, 0)* 0   these; `fills` is 1 if the sender has room
+ *
+ * In a round, the members are asked one after the other, the one with most room first, until no key is left that all of them lack. Usually
+ * the first one lacks nothing. From format level 2 on. */
+#include <stdlib.h>
+
+#include "core/order.h"
+#include "gossip/services/services.h"
+
+#define PATIENCE_MS 1000
+#define BATCH 256U
+
+struct lacked_key {
+    uint64_t hash; /* the first field, for order_u64 */
+    uint64_t shard;
+};
+
+static void write_evicted(struct shard *shard, struct wire_writer *w) {
+    uint64_t hashes[BATCH], from = 0;
+    for (size_t count = BATCH; count == BATCH;) {
+        count = shard_evicted_keys(shard, from, hashes, BATCH);
+        for (size_t i = 0; i < count; i++)
+            if (hashes[i]) wire_u64(w, hashes[i]);
+        if (count && !(from = hashes[count - 1] + 1)) break;
+    }
+    wire_u64(w, 0);
+}
+
+void lacking_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct wire_writer w;
+    uint64_t number = wire_read_u64(r);
+    if (r->bad) return;
+    fill_soon(g);
+    message_begin(g, &w, MESSAGE_LACKED);
+    wire_u64(&w, number);
+    wire_u64(&w, fill_has_room(g));
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        if (!shard_view_enter(g, s)) { /* a slow script has it, so this node cannot say */
+            wire_fini(&w);
+            return;
+        }
+        wire_u64(&w, s + 1);
+        write_evicted(g->config.shards[s], &w);
+        shard_unlock(g->config.shards[s]);
+    }
+    wire_u64(&w, 0);
+    transfer_send(g, from, &w);
+}
+
+/* ------------------------------------------------------ the node that stops */
+
+static bool was_asked(const struct handover *h, const struct member *m) {
+    for (uint32_t i = 0; i < h->asked_count; i++)
+        if (h->asked[i] == m->id.node) return true;
+    return false;
+}
+
+/* A member that is still joining lacks more than its ghosts. It is waited for, and not asked. */
+static struct member *next_member(struct gossip *g) {
+    struct handover *h = &g->services->handover;
+    struct member *best = NULL;
+    for (uint32_t i = 0; i < g->member_count && gossip_level(g) > LEVEL_FIRST; i++) {
+        struct member *m = g->members[i];
+        if (!m->up || !member_counts(m) || member_is_away(g, m) || was_asked(h, m)) continue;
+        if (!m->replication->told.joined)
+            h->fills = true;
+        else if (!best || room_of(m) > room_of(best))
+            best = m;
+    }
+    return best;
+}
+
+static uint64_t count_keys(struct gossip *g) {
+    const struct handover *h = &g->services->handover;
+    uint64_t count = 0;
+    struct lacked_key key;
+    for (uint32_t s = 0; !h->answers && s < g->config.shard_count; s++) count += shard_key_count(g->config.shards[s]);
+    for (size_t at = 0; at < h->lacked.len; at += sizeof key) {
+        memcpy(&key, h->lacked.data + at, sizeof key);
+        if (!shard_view_enter(g, (uint32_t)key.shard)) continue;
+        count += shard_holds_whole(g->config.shards[key.shard], key.hash, g->now.wall_ms);
+        shard_unlock(g->config.shards[key.shard]);
+    }
+    return count;
+}
+
+static void ask_next(struct gossip *g) {
+    struct handover *h = &g->services->handover;
+    struct wire_writer w;
+    struct member *m = h->answers && !h->lacked.len ? NULL : next_member(g);
+    h->number++;
+    if (!m) {
+        h->runs = false;
+        h->has_news = true;
+        h->found = (struct gossip_handover){.keys = count_keys(g), .sure = h->answers, .alone = true, .fills = h->fills};
+        for (uint32_t i = 0; i < g->known_count; i++) h->found.alone = h->found.alone && !member_counts(g->known[i]);
+        return;
+    }
+    h->asked = mem_realloc(h->asked, (h->asked_count + 1) * sizeof *h->asked);
+    h->asked[h->asked_count++] = m->id.node;
+    h->asked_us = g->now.mono_us;
+    message_begin(g, &w, MESSAGE_LACKING);
+    wire_u64(&w, h->number);
+    transfer_send(g, m, &w);
+}
+
+void lacked_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct handover *h = &g->services->handover;
+    struct buf both = {0};
+    uint64_t number = wire_read_u64(r), fills = wire_read_u64(r);
+    if (r->bad || !h->runs || number != h->number || from->id.node != h->asked[h->asked_count - 1]) return;
+    size_t before = h->lacked.len / sizeof(struct lacked_key);
+    for (uint32_t s; message_next_shard(g, r, &s);)
+        for (struct lacked_key key = {.shard = s}; (key.hash = wire_read_u64(r)) && !r->bad;)
+            if (!h->answers || bsearch(&key, h->lacked.data, before, sizeof key, order_u64)) buf_put(&both, &key, sizeof key);
+    if (r->bad) {
+        buf_fini(&both);
+        return;
+    }
+    if (both.len) qsort(both.data, both.len / sizeof(struct lacked_key), sizeof(struct lacked_key), order_u64);
+    buf_fini(&h->lacked);
+    h->lacked = both;
+    h->answers++;
+    h->fills = h->fills || fills;
+    ask_next(g);
+}
+
+bool gossip_hand_over(struct gossip *g, struct gossip_handover *out) {
+    struct handover *h = &g->services->handover;
+    pthread_mutex_lock(&g->lock);
+    g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
+    if (!h->runs && !h->has_news) {
+        handover_free(g);
+        *h = (struct handover){.number = h->number, .runs = true};
+        ask_next(g);
+    } else if (h->runs && g->now.mono_us - h->asked_us >= PATIENCE_MS * MS) {
+        ask_next(g);
+    }
+    bool has_news = h->has_news;
+    h->has_news = false;
+    *out = h->found;
+    pthread_mutex_unlock(&g->lock);
+    return has_news;
+}
+
+void handover_free(struct gossip *g) {
+    mem_free(g->services->handover.asked);
+    buf_fini(&g->services->handover.lacked);
+}

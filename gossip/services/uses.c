@@ -1,0 +1,43 @@
+/* Tells peers which keys clients use here, where all nodes evict (lattice/cache/uses.h). From format level 2 on.
+ *
+ *   USES := (shard + 1, uses)* 0 */
+#include "gossip/services/services.h"
+
+#define BUSY_MS 10
+
+static bool tell_uses(struct gossip *g) {
+    struct wire_writer w;
+    bool open = false;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        if (!shard_has_uses(g->config.shards[s]) || !shard_view_enter(g, s)) continue;
+        if (!open) message_begin(g, &w, MESSAGE_USES);
+        open = true;
+        wire_u64(&w, s + 1);
+        shard_write_uses(g->config.shards[s], &w);
+        shard_unlock(g->config.shards[s]);
+    }
+    if (!open) return false;
+    wire_u64(&w, 0);
+    transfer_broadcast(g, &w);
+    g->stats.uses_sent++;
+    return true;
+}
+
+/* A quiet node is not woken for this, since it has other steps often enough. */
+int64_t uses_tick(struct gossip *g) {
+    int64_t *next_us = &g->services->uses_us;
+    if (!(gossip_company_traits(g) & COMPANY_ALL_EVICT) || gossip_level(g) == LEVEL_FIRST || !publish_has_peers(g)) return INT64_MAX;
+    if (g->now.mono_us < *next_us) return *next_us;
+    if (!window_opens_us(g) && !tell_uses(g)) return INT64_MAX;
+    return *next_us = g->now.mono_us + BUSY_MS * MS;
+}
+
+void uses_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    (void)from;
+    for (uint32_t s; message_next_shard(g, r, &s);) {
+        struct bytes uses = wire_read_bytes(r);
+        if (r->bad || !shard_view_enter(g, s)) continue;
+        shard_read_uses(g->config.shards[s], uses);
+        shard_unlock(g->config.shards[s]);
+    }
+}

@@ -1,0 +1,110 @@
+#include "lattice/cache/uses.h"
+
+#include "lattice/cache/state.h"
+#include "lattice/storage/ghosts.h"
+
+#define EPOCH_TICKS 16U
+#define USE_BYTES 9U
+#define UNTOLD_MAX 1024U
+#define LARGE_TIMES 8U /* a large key takes so many times the memory of its ghosts */
+#define ROUND_BITS 20U /* parts of the hand's round are counted with so many bits */
+#define HURRIED_MAX 64U /* keys that a hand in a hurry spares in a row */
+
+uint64_t key_ghost_bytes(const struct key *key) {
+    uint64_t value = key_has_fields(key) ? key_live_elements(key) * GHOST_OTHER_BYTES : GHOST_STRING_BYTES;
+    return value + (key_has_expiry(key) ? GHOST_OTHER_BYTES : 0);
+}
+
+bool key_is_large(const struct key *key) { return key_ghost_bytes(key) * LARGE_TIMES <= key_mem_bytes(key, 2); }
+
+void shard_share_uses(struct shard *shard, bool tells, bool hears) {
+    shard_assert_held(shard);
+    cache_of(shard)->uses.tells = tells && cache_of(shard)->watches_use;
+    cache_of(shard)->uses.hears = hears && cache_of(shard)->watches_use;
+}
+
+/* ------------------------------------------------------------------ telling */
+
+static void tell(struct uses *uses, uint64_t hash, unsigned count) {
+    uint64_t bytes = htole64(hash);
+    if (uses->untold.len >= (size_t)UNTOLD_MAX * USE_BYTES) return;
+    buf_put(&uses->untold, &bytes, sizeof bytes);
+    buf_put_byte(&uses->untold, (uint8_t)count);
+    __atomic_store_n(&uses->any, true, __ATOMIC_RELAXED);
+}
+
+/* Peers take a new key for used once. So its second use is told at once, and so is each use that doubles the count. */
+void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
+    struct shard_cache *cache = cache_of(shard);
+    struct table *table = shard_table(shard, key_name(key));
+    if (!table->notes) return;
+    uint16_t *note = table_note(table, hash, key);
+    unsigned count = heat_count(*note) + 1;
+    bool is_news = heat_age(&cache->heat, *note) > cache->heat.tick % EPOCH_TICKS || (count <= HEAT_COUNT_MAX && !(count & (count - 1)));
+    if (cache->uses.tells && count > 1 && is_news) tell(&cache->uses, hash, count);
+    heat_use(&cache->heat, shard, note);
+}
+
+bool shard_has_uses(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->uses.any, __ATOMIC_RELAXED); }
+
+void shard_write_uses(struct shard *shard, struct wire_writer *writer) {
+    shard_assert_held(shard);
+    struct uses *uses = &cache_of(shard)->uses;
+    wire_bytes(writer, buf_bytes(&uses->untold));
+    buf_fini(&uses->untold);
+    __atomic_store_n(&uses->any, false, __ATOMIC_RELAXED);
+}
+
+/* ------------------------------------------------------------------ hearing */
+
+/* The key was used at least `count` times lately. Its age stays unless it is new, or this node would never tell of its own uses. */
+static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsigned count) {
+    const struct heat *heat = &cache_of(shard)->heat;
+    struct table *table = shard_table(shard, key_name(key));
+    if (!table->notes || key_is_large(key)) return;
+    uint16_t *note = table_note(table, hash, key);
+    unsigned had = heat_count(*note);
+    if (count > had) *note = heat_note(heat, had ? heat_age(heat, *note) : 0, count < HEAT_COUNT_MAX ? count : HEAT_COUNT_MAX);
+}
+
+/* The writer tells of its further uses, since most commands find a key before they change it. */
+void uses_written(struct shard *shard, const struct handle *handle) {
+    if (handle->field_hash == KIND_EXPIRY || !element_live(handle->element)) return;
+    warm(shard, handle->key, handle->key_hash, heat_comes_back(&cache_of(shard)->heat, handle->key_hash) ? 2 : 1);
+}
+
+void shard_read_uses(struct shard *shard, struct bytes uses) {
+    shard_assert_held(shard);
+    for (size_t at = 0; cache_of(shard)->uses.hears && at + USE_BYTES <= uses.len; at += USE_BYTES) {
+        uint64_t hash;
+        memcpy(&hash, uses.data + at, sizeof hash);
+        hash = le64toh(hash);
+        const struct key *key = shard_key_by_hash(shard, hash);
+        if (key) warm(shard, key, hash, uses.data[at + sizeof hash]);
+        if (!key || key_is_partial(shard, hash)) ghosts_set_wanted(shard, hash, true);
+    }
+}
+
+/* ----------------------------------------------------------------- the hand */
+
+/* Time also passes while the shard evicts. Else a node with few clients would tell its uses too seldom for the hands of its peers. */
+void uses_pass(struct shard *shard, uint64_t bytes) {
+    struct uses *uses = &cache_of(shard)->uses;
+    uint64_t part = (bytes << ROUND_BITS) / (2 * (shard->account.held + shard->aside.held + bytes));
+    for (uses->time += part * HEAT_TICKS; uses->time >> ROUND_BITS; uses->time -= 1U << ROUND_BITS) heat_tick(&cache_of(shard)->heat, shard);
+    uses->way = part << (64 - ROUND_BITS);
+}
+
+bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash) {
+    struct uses *uses = &cache_of(shard)->uses;
+    for (unsigned spared = 0; ghosts_next_key(shard, uses->hand, key_hash) || ghosts_next_key(shard, 0, key_hash); spared++) {
+        uint64_t step = *key_hash - uses->hand + 1;
+        if (!hurries && (!step || step > uses->way)) break;
+        uses->way -= hurries ? 0 : step;
+        uses->hand += step;
+        if (!ghosts_set_wanted(shard, *key_hash, false) || (hurries && spared == HURRIED_MAX)) return true;
+    }
+    uses->hand += uses->way;
+    uses->way = 0;
+    return false;
+}

@@ -1,0 +1,42 @@
+/* Uses of keys on other nodes. Where all nodes have a limit, eviction deletes keys for all of them, so it must know what is cold everywhere.
+ *
+ * Example: clients of node a read the counter k all the time. Node b is full, and has never been asked for k. Without a word from a, b would
+ * delete k first. So a shard **tells** the hash of a key that clients have found, once in each epoch (a quarter of heat.h's round), and
+ * peers **hear** it. They also hear each write.
+ *
+ *   a small key   is not worth a ghost, and neither is a counter. It is deleted when it is cold, so uses of all nodes count for it.
+ *   a large key   becomes a ghost when it is cold here, since a peer may keep its value. A hand goes round the ghosts, once while the shard
+ *                 evicts twice its size, and deletes those that no peer has used since it last came by (the CLOCK algorithm).
+ *
+ * Uses that are lost on the way make a key seem colder, and do no other harm.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_CACHE_USES_H
+#define ANNEAL_LATTICE_CACHE_USES_H
+
+#include "lattice/cache/features.h"
+
+struct handle;
+
+/* Part of a shard. Starts as {0}. */
+struct uses {
+    bool tells, hears;
+    bool any;          /* atomic: `untold` is not empty */
+    struct buf untold; /* for each use the key's hash, and its count */
+    uint64_t hand;     /* the hash at which the hand stands */
+    uint64_t way;      /* how far it has to go on from there */
+    uint64_t time;     /* the part of a round that has not become a tick yet */
+};
+
+void uses_found(struct shard *shard, const struct key *key, uint64_t hash); /* by a client of this node */
+void uses_written(struct shard *shard, const struct handle *handle);        /* by a peer */
+/* About the memory that the ghosts of the key would take. */
+uint64_t key_ghost_bytes(const struct key *key);
+bool key_is_large(const struct key *key);
+/* The shard has evicted so many bytes, so time passes, and the hand has a way to go. */
+void uses_pass(struct shard *shard, uint64_t bytes);
+/* Moves the hand to the next evicted key that no peer has used. False: there is none on its way. If ghosts take too much memory,
+ * it `hurries` on beyond that way. */
+bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash);
+
+#endif

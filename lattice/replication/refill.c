@@ -1,0 +1,152 @@
+/* Gives evicted values back to their ghosts (lattice/storage/ghosts.h).
+ *
+ * Any message may bring them: the answer to a fetch, a delta, an answer to a pull, an image. So the result does not depend on whether an
+ * image with ghosts is read before or after one with the values. */
+#include <stdlib.h>
+
+#include "lattice/replication/units.h"
+#include "lattice/storage/ghosts.h"
+
+#define REFILLS_NOTED_MAX 4096U
+
+/* A value of a message whose key has ghosts. */
+struct offer {
+    struct dot dot;
+    const struct unit *unit;
+    const struct payload *payload;
+    bool taken;
+};
+
+struct offers {
+    struct shard *shard;
+    struct offer *offers;
+    size_t offer_count, offer_cap;
+};
+
+static int by_key_and_dot(const void *a, const void *b) {
+    const struct offer *x = a, *y = b;
+    if (x->unit->key_hash != y->unit->key_hash) return x->unit->key_hash < y->unit->key_hash ? -1 : 1;
+    return dot_compare(&x->dot, &y->dot);
+}
+
+static bool is_offered(const struct ghost *ghost, void *of_one_key) {
+    const struct offers *o = of_one_key;
+    struct offer *offer = bsearch(&ghost->dot, o->offers, o->offer_count, sizeof *offer, dot_compare);
+    if (!offer || offer->taken || offer->unit->field_hash != ghost->field_hash) return false;
+    const struct payload *value = offer->payload;
+    struct sibling one = {value->dot, value->clock, (uint8_t *)value->value.data, (uint32_t)value->value.len};
+    struct element alone = {.siblings = &one, .sibling_count = 1};
+    offer->taken = element_hash(&alone, o->shard->config.replicas, ghost->key_hash, ghost->field_hash) == ghost->hash;
+    return offer->taken;
+}
+
+static void put_back(struct shard *shard, const struct offer *offer) {
+    const struct unit *u = offer->unit;
+    struct key_ref ref = {u->key, u->key_hash};
+    struct handle handle;
+    handle_make(shard, ref, shard_key_by_ref(shard, ref), u->field_hash, u->field, &handle);
+    bool was_live = handle.key && key_live(handle.key);
+    handle_begin_change(shard, &handle);
+    handle_add(shard, &handle, offer->dot, offer->payload->clock, offer->payload->value);
+    handle_end_change(shard, &handle);
+    shard->hooks->joined(shard, &handle, NULL);
+    handle_settle(shard, &handle, was_live);
+    shard->hooks->arrived(shard, &(struct arrival){ref, u->field_hash, u->field, offer->payload, 1});
+}
+
+static void count_refill(struct shard *shard, uint64_t key_hash) {
+    struct refills *r = &replication_of(shard)->refills;
+    r->count++;
+    r->noted = r->noted && r->hashes.len < REFILLS_NOTED_MAX * sizeof key_hash;
+    if (r->noted)
+        buf_put(&r->hashes, &key_hash, sizeof key_hash);
+    else
+        buf_fini(&r->hashes);
+}
+
+static void refill_key(struct offers *o) {
+    struct shard *shard = o->shard;
+    uint64_t key_hash = o->offers->unit->key_hash;
+    if (!ghosts_take_if(shard, key_hash, is_offered, o)) return;
+    shard->hooks->refills(shard, key_hash, true);
+    for (size_t i = 0; i < o->offer_count; i++)
+        if (o->offers[i].taken) put_back(shard, &o->offers[i]);
+    key_note_partial(shard, key_hash);
+    shard->hooks->refills(shard, key_hash, false);
+    count_refill(shard, key_hash);
+}
+
+void refill(struct shard *shard, const struct parsed *p) {
+    struct offers all = {0};
+    if (shard_is_whole(shard)) return;
+    for (size_t i = 0; i < p->unit_count; i++) {
+        const struct unit *u = &p->units[i];
+        if (!u->dots_count || !ghosts_have(shard, u->key_hash)) continue;
+        for (const struct payload *one = &p->payloads[u->dots_at]; one < &p->payloads[u->dots_at + u->dots_count]; one++)
+            *MORE(&all, offer) = (struct offer){one->dot, u, one, false};
+    }
+    if (all.offer_count) qsort(all.offers, all.offer_count, sizeof *all.offers, by_key_and_dot);
+    for (size_t from = 0, to = 0; from < all.offer_count; from = to) {
+        while (to < all.offer_count && all.offers[to].unit->key_hash == all.offers[from].unit->key_hash) to++;
+        refill_key(&(struct offers){.shard = shard, .offers = all.offers + from, .offer_count = to - from});
+    }
+    mem_free(all.offers);
+}
+
+void refills_note(struct shard *shard) { replication_of(shard)->refills.noted = true; }
+
+bool refills_since(const struct shard *shard, uint64_t since, const uint64_t **hashes, size_t *count) {
+    const struct refills *r = &replication_of(shard)->refills;
+    size_t noted = r->hashes.len / sizeof **hashes;
+    if (since > r->count || r->count - since > noted) return false;
+    *count = r->count - since;
+    *hashes = *count ? (const uint64_t *)(const void *)r->hashes.data + noted - *count : NULL;
+    return true;
+}
+
+/* ------------------------------------------------------- answers to a fetch */
+
+uint64_t shard_evicted_sum(const struct shard *shard, uint64_t key_hash) {
+    uint64_t sum = 0;
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) sum = (sum + ghost.hash) | 1;
+    return sum;
+}
+
+/* True if the sender has evicted each value that is missing here, or has not heard of it yet. */
+static bool lacks_all(const struct shard *shard, uint64_t key_hash, const struct parsed *p, const struct vclock *applied) {
+    struct dot *theirs = mem_alloc(p->ghost_count * sizeof *theirs);
+    struct ghost ghost;
+    bool all = true;
+    for (size_t i = 0; i < p->ghost_count; i++) theirs[i] = p->ghosts[i].dot;
+    qsort(theirs, p->ghost_count, sizeof *theirs, dot_compare);
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); all && ghosts_next(shard, &w, &ghost);)
+        all = dot_counter(ghost.dot) > vclock_get(applied, dot_replica(ghost.dot)) ||
+              bsearch(&ghost.dot, theirs, p->ghost_count, sizeof *theirs, dot_compare);
+    mem_free(theirs);
+    return all;
+}
+
+/* `lacked` is NULL if the sender does not tell what it lacks. */
+static enum status read_key(struct shard *shard, struct wire_reader *reader, uint64_t key_hash, uint64_t *lacked) {
+    shard_assert_held(shard);
+    struct parsed p = {0};
+    struct vclock applied = {0};
+    bool good = read_wholes(shard, reader, &p, false);
+    if (good && lacked) wire_read_vclock(reader, &applied);
+    good = good && !reader->bad;
+    if (good) {
+        refill(shard, &p);
+        shard->hooks->merge_ends(shard);
+    }
+    if (good && lacked) *lacked = lacks_all(shard, key_hash, &p, &applied) ? shard_evicted_sum(shard, key_hash) : 0;
+    vclock_fini(&applied);
+    parsed_fini(&p);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
+enum status shard_read_key(struct shard *shard, struct wire_reader *reader) { return read_key(shard, reader, 0, NULL); }
+
+enum status shard_read_held(struct shard *shard, struct wire_reader *reader, uint64_t key_hash, uint64_t *lacked) {
+    return read_key(shard, reader, key_hash, lacked);
+}

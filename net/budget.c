@@ -1,0 +1,83 @@
+#include "net/budget.h"
+
+#include "net/node.h"
+
+#define TRIM_US 2000 /* between two passes over all logs */
+
+struct shares {
+    uint64_t log, resets, held, revoked;
+    uint64_t stuck, ended; /* of the resets and of the revocations: the parts that wait for a member which is not heard */
+};
+
+static uint64_t load(const _Atomic uint64_t *number) { return atomic_load_explicit(number, memory_order_relaxed); }
+static uint64_t least(uint64_t a, uint64_t b) { return a < b ? a : b; }
+static uint64_t greatest(uint64_t a, uint64_t b) { return a > b ? a : b; }
+static uint64_t less(uint64_t a, uint64_t b) { return a > b ? a - b : 0; }
+
+static struct shares shares_of(const struct node *node) {
+    const struct mem_total *m = &node->memory;
+    struct shares s = {.log = load(&m->log_bytes),
+                       .resets = load(&m->reset_bytes),
+                       .held = load(&m->held_bytes),
+                       .revoked = load(&m->revoked_bytes),
+                       .ended = load(&m->ended_bytes)};
+    s.stuck = gossip_forgets_early(node->gossip) ? load(&m->stuck_bytes) : s.resets;
+    return s;
+}
+
+static uint64_t sum_of(const struct shares *s) { return s->log + s->resets + s->held + s->revoked; }
+
+static uint64_t budget_with(const struct node *node, const struct shares *s) {
+    uint64_t most = load(&node->room.most);
+    return most ? most / 8 : greatest(less(node_mem_about(node), sum_of(s)) / 4, node->budget.least_bytes);
+}
+
+uint64_t budget_bytes(const struct node *node) {
+    struct shares s = shares_of(node);
+    return budget_with(node, &s);
+}
+
+static uint64_t fixed_bytes_max(uint64_t budget) { return budget / 4 * 3; }
+
+void budget_set(struct node *node, bool evicts) {
+    atomic_store(&node->memory.revoked_bytes_max, evicts && load(&node->room.most) ? fixed_bytes_max(budget_bytes(node)) + 1 : 0);
+}
+
+uint64_t budget_for_expired(const struct node *node) {
+    struct shares s = shares_of(node);
+    uint64_t budget = budget_with(node, &s);
+    return budget - least(s.stuck + s.revoked, fixed_bytes_max(budget));
+}
+
+uint64_t budget_excess(const struct node *node) {
+    struct shares s = shares_of(node);
+    uint64_t budget = budget_with(node, &s);
+    return less(sum_of(&s), greatest(budget, least(s.stuck + s.revoked, load(&node->room.most) / 2)));
+}
+
+/* Each shard keeps the same part of its log. */
+static void trim_logs(struct node *node, uint64_t bytes, uint64_t aim) {
+    int64_t now_us = node_now(node).mono_us, last_us = atomic_load(&node->budget.trimmed_us);
+    if (now_us - last_us < TRIM_US || !atomic_compare_exchange_strong(&node->budget.trimmed_us, &last_us, now_us)) return;
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        struct shard *shard = node->shards[i];
+        if (!shard_try_lock(shard)) continue;
+        shard_trim_log(shard, (uint64_t)((unsigned __int128)shard_log_bytes(shard) * aim / bytes));
+        shard_unlock(shard);
+    }
+}
+
+/* A node that has room gives up no member. */
+static enum press press_of(const struct node *node, const struct shares *s, uint64_t budget) {
+    uint64_t most = load(&node->room.most), moving = less(s->resets, s->stuck);
+    bool is_full = node_mem_about(node) >= most - most / 8;
+    if (is_full && s->stuck + s->revoked >= fixed_bytes_max(budget) && s->stuck + s->ended >= budget / 4) return PRESS_GIVE_UP;
+    return moving > budget / 2 ? PRESS_FORGET : moving > budget / 4 ? PRESS_ASK : PRESS_NOT;
+}
+
+void budget_keep(struct node *node) {
+    struct shares s = shares_of(node);
+    uint64_t budget = budget_with(node, &s), for_log = greatest(less(budget, sum_of(&s) - s.log), budget / 8);
+    if (s.log > for_log) trim_logs(node, s.log, for_log / 4 * 3);
+    gossip_press(node->gossip, press_of(node, &s, budget));
+}

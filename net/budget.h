@@ -1,0 +1,39 @@
+/* Bounds the **bookkeeping** of a node: memory that it keeps for other members, and that eviction cannot free.
+ *
+ * Four things grow while a member is not heard: the log of writes, resets of counters, expired keys, and revocations. They share one **budget**: an
+ * eighth of maxmemory, or without a limit a quarter of the data and at least 64 MB. Beyond it, the cheapest is given up first:
+ *
+ *   1. The log. The member then catches up by comparing cells.
+ *   2. Resets of the increments of members that are heard (gossip/replication/stable.c). The others are **stuck**.
+ *   3. Expired keys, the oldest first (expire.h).
+ *   4. The member, if stuck resets and revocations take three quarters of the budget. A majority declares it gone.
+ *
+ * Revocations are promises, and stay. On a node that evicts, clients cannot add more than three quarters of the budget.
+ *
+ * Threads: any, with no shard locked. */
+#ifndef ANNEAL_NET_BUDGET_H
+#define ANNEAL_NET_BUDGET_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Part of a node. */
+struct budget {
+    uint64_t least_bytes; /* without a limit */
+    _Atomic int64_t trimmed_us;
+};
+#define BUDGET_LEAST_BYTES (UINT64_C(64) << 20)
+
+struct node;
+uint64_t budget_bytes(const struct node *node);
+/* Call it when maxmemory or its policy has changed. */
+void budget_set(struct node *node, bool evicts);
+/* The part of the budget that is left for expired keys. */
+uint64_t budget_for_expired(const struct node *node);
+/* The bookkeeping for which no key is evicted, since it is being given up. What cannot be given up counts, up to half of maxmemory. */
+uint64_t budget_excess(const struct node *node);
+/* Gives up logs, resets and members, as far as it is necessary. Cheap if it is not. */
+void budget_keep(struct node *node);
+
+#endif
