@@ -135,18 +135,37 @@ static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, 
         vain = evict_from(node, any_shard(node, rng), &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
 }
 
-/* Removes expired keys that wait for their members, while they take more than `kept` and the node is full. */
+/* By how much the expired keys that wait for their members have to shrink, if they may take `kept` on a full node. */
+static uint64_t expired_over(const struct node *node, uint64_t most, uint64_t kept) {
+    uint64_t used = node_mem_about(node), held = atomic_load_explicit(&node->memory.held_bytes, memory_order_relaxed);
+    return used <= most || held <= kept ? 0 : used - most < held - kept ? used - most : held - kept;
+}
+
 static void drop_expired(struct node *node, uint64_t most, uint64_t kept) {
-    for (;;) {
-        uint64_t used = node_mem_about(node), held = atomic_load_explicit(&node->memory.held_bytes, memory_order_relaxed);
-        if (used <= most || held <= kept || !expire_early(node, (used - most < held - kept ? used - most : held - kept) + MEM_STEP)) return;
+    for (uint64_t over; (over = expired_over(node, most, kept)) && expire_early(node, over + MEM_STEP);) {}
+}
+
+static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
+    struct rng rng;
+    rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
+    for (size_t some = 1; some && expired_over(node, most, kept);) {
+        uint32_t shard = (uint32_t)rng_below(&rng, node->shard_count);
+        if (!node_enter(node, shard)) return;
+        some = shard_evict_held(node->shards[shard], &rng, node_now(node).wall_ms);
+        node_unlock(node, shard);
     }
 }
 
-/* While all members are heard, expired keys are about to go anyway, and may take twice their budget. */
-static uint64_t expired_bytes_kept(const struct node *node) {
+/* An early removal reaches all nodes. So a node in front of a larger one evicts the values of expired keys instead. While all members are
+ * heard, expired keys are about to go anyway, and may take twice their budget. */
+static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
     enum expired_wait wait = gossip_expired_wait(node->gossip);
-    return wait == EXPIRED_WAIT_IN_MINORITY ? 0 : budget_for_expired(node) * (wait == EXPIRED_WAIT_IN_MAJORITY ? 1 : 2);
+    uint64_t budget = budget_for_expired(node);
+    enum company company = policy == ROOM_NOEVICTION ? COMPANY_ALONE : gossip_company(node->gossip);
+    bool is_smaller = company != COMPANY_LARGEST && company != COMPANY_ALONE;
+    if (is_smaller && expired_over(node, most, budget)) evict_expired(node, most, budget);
+    if (company == COMPANY_HEARD || company == COMPANY_UNKNOWN) return;
+    drop_expired(node, most, policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget);
 }
 
 #define AGAIN_US 5000       /* after a long search; */
@@ -169,7 +188,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     uint32_t vain = evict_until(node, most, how, &rng);
-    if (bytes_over(node, most) && company != COMPANY_UNKNOWN && (company != COMPANY_HEARD || !room_is_coming(node))) drop_expired(node, most, 0);
+    if (bytes_over(node, most) && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
     bool made = !bytes_over(node, most);
     if (vain >= VAIN_MOST && company == COMPANY_HEARD) gossip_request_acks(node->gossip); /* values can go as soon as another node is known to have them */
     end_round(&node->room, made, vain, now_us);
@@ -181,7 +200,7 @@ bool room_make(struct node *node) {
     if (!most || node_mem_about(node) <= most) return true;
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     budget_keep(node);
-    if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) drop_expired(node, most, policy == ROOM_NOEVICTION ? 0 : expired_bytes_kept(node));
+    if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) limit_expired(node, most, policy);
     if (!bytes_over(node, most)) return true;
     if (policy == ROOM_NOEVICTION) return false;
     int64_t now_us = node_now(node).mono_us;

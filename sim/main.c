@@ -41,6 +41,7 @@ static void collect(struct run *r, uint32_t index) {
     uint16_t known = 0;
     gossip_stats(node->gossip, &stats);
     add_all(&r->gossip, &stats, sizeof stats);
+    note_issued(r, node); /* a full node also writes without a client */
     for (uint32_t s = 0; s < node->shard_count; s++) add_all(&r->paths, shard_paths(node->shards[s]), sizeof r->paths);
     if (replicas_intern(node->replicas, none, &known) == STATUS_OK && known > 256) r->counts.chunks++;
 }

@@ -151,7 +151,7 @@ static void check_behind(struct gossip *g, uint32_t s) {
     v->behind_since_us = 0;
 }
 
-/* Asks the members of this region first, beginning with any of them. Then those of other regions, the nearest first. */
+/* Asks the members of this region first, beginning with any of them; smaller ones last, since they would send ghosts. Then those of other regions, the nearest first. */
 static void pull_from_all(struct gossip *g) {
     struct member *far[MEMBERS_MAX];
     uint32_t first = g->member_count ? (uint32_t)rng_below(&g->rng, g->member_count) : 0, count = 0;
@@ -159,12 +159,16 @@ static void pull_from_all(struct gossip *g) {
         struct member *m = g->members[(first + i) % g->member_count];
         if (!m->up || !member_counts(m)) continue;
         if (m->near) {
-            pull_from(g, m, 0);
+            if (room_of(m) >= room_of_self(g)) pull_from(g, m, 0);
             continue;
         }
         uint32_t at = count++;
         for (; at && m->ack_us < far[at - 1]->ack_us; at--) far[at] = far[at - 1];
         far[at] = m;
+    }
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[(first + i) % g->member_count];
+        if (m->up && member_counts(m) && m->near && room_of(m) < room_of_self(g)) pull_from(g, m, 0);
     }
     int64_t patience_us = count && !is_first_near(g) ? FAR_PATIENCE_MS * MS : 0;
     for (uint32_t i = 0; i < count; i++) pull_from(g, far[i], patience_us);

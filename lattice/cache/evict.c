@@ -44,6 +44,7 @@ struct look {
     uint64_t frees, takes; /* the values' bytes, and those of their ghosts */
     struct ghost *ghosts;
     size_t count, elements;
+    size_t beside; /* of `count`: expiries and notes */
     bool counts; /* some element has increments */
 };
 
@@ -54,6 +55,11 @@ static bool is_elsewhere(const struct shard *shard, const struct look *l, struct
     bool unsent = own && (counter > feed_read_by_all(shard) || (l->sent_is_enough && counter > feed_sent(shard)));
     return !unsent && (l->sent_is_enough || counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(dot)));
 }
+
+static bool is_beside(const struct handle *handle) { return handle->field_hash == KIND_EXPIRY || kind_of(handle->field_hash) == KIND_NOTE; }
+
+/* A key with increments keeps its expiry and its notes as well. */
+static size_t ghosts_in(const struct look *l) { return l->count - (l->counts ? l->beside : 0); }
 
 static void look_at_element(struct shard *shard, struct handle *handle, void *arg) {
     struct look *l = arg;
@@ -69,7 +75,8 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
         if (e->increment_count) continue;
         l->unconfirmed = l->unconfirmed || !there;
         l->unfit = l->unfit || !ghost_takes_dot(s->dot) || (is_expiry && !ghost_takes_time(expiry_time(s->data)));
-        l->frees += s->len + (handle->field ? field_name(handle->field).len : 0);
+        l->beside += is_beside(handle);
+        l->frees += is_beside(handle) ? GHOST_OTHER_BYTES : s->len + (handle->field ? field_name(handle->field).len : 0);
         l->takes += handle->field_hash == KIND_STRING ? GHOST_STRING_BYTES : GHOST_OTHER_BYTES;
         l->count++;
     }
@@ -79,7 +86,7 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
 static void take_element(struct shard *shard, struct handle *handle, void *arg) {
     struct look *l = arg;
     const struct element *e = handle->element;
-    if (e->increment_count || !e->sibling_count) return;
+    if (e->increment_count || !e->sibling_count || (l->counts && is_beside(handle))) return;
     for (uint32_t i = 0; i < e->sibling_count; i++) l->ghosts[l->count++] = ghost_of_sibling(shard, handle, &e->siblings[i]);
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, dot_is_any, NULL);
@@ -104,6 +111,7 @@ static void make_ghosts(struct shard *shard, struct key *key, uint64_t hash, str
     if (l->counts) key_note_partial(shard, hash);
     key_settle(shard, key, hash, was_live);
     for (size_t i = 0; !l->counts && i < l->count; i++) ghosts_add(shard, &l->ghosts[i]);
+    if (l->counts && key_lacks_verdict(shard, key = shard_key_by_hash(shard, hash))) key_renew_verdict(shard, key, hash);
     if (cache_of(shard)->watched) watched_hush(shard, false);
     if (l->ghosts != few) mem_free(l->ghosts);
     l->ghosts = NULL;
@@ -128,7 +136,7 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
     if (!worth && how->how != EVICT_UNSHARED) return deletes && key_live(key) ? FATE_DELETED : FATE_STAYS;
     if (now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS) return FATE_STAYS;
     key_each(shard, key, look_at_element, l);
-    if (worth && l->count && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
+    if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
     if (key_live(key) && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;
     if (l->elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l->elements / ELEMENTS_A_MS);
     return FATE_STAYS;
@@ -151,6 +159,20 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     return true;
 }
 
+size_t shard_evict_held(struct shard *shard, struct rng *rng, int64_t now_ms) {
+    shard_assert_held(shard);
+    uint64_t hashes[SAMPLES];
+    size_t count = 0, evicted = 0;
+    const struct sorted *held = &cache_of(shard)->held.keys;
+    struct sorted_at at = sorted_find(held, held->count > SAMPLES ? rng_next(rng) : 0);
+    for (const struct held_key *one; count < SAMPLES && (one = sorted_next(held, &at)); at.at++) hashes[count++] = one->key_hash;
+    while (count--) {
+        struct key *key = shard_key_by_hash(shard, hashes[count]);
+        evicted += key && key_live(key) && make_go(shard, &(struct eviction){.how = EVICT_VALUES}, key, now_ms);
+    }
+    return evicted;
+}
+
 size_t shard_evict_all(struct shard *shard) {
     shard_assert_held(shard);
     size_t count, unshared = 0;
@@ -160,8 +182,8 @@ size_t shard_evict_all(struct shard *shard) {
         uint64_t hash = key_hash(shard, keys[count]);
         if (!key_live(keys[count]) || !may_have_ghosts(shard, keys[count]) || watched_has(shard, hash)) continue;
         key_each(shard, keys[count], look_at_element, &look);
-        unshared += look.unconfirmed;
-        if (look.count && !look.unconfirmed && !look.unfit) make_ghosts(shard, keys[count], hash, &look);
+        unshared += look.unconfirmed && ghosts_in(&look);
+        if (ghosts_in(&look) && !look.unconfirmed && !look.unfit) make_ghosts(shard, keys[count], hash, &look);
     }
     mem_free(keys);
     return unshared;
@@ -193,12 +215,14 @@ struct candidate {
 };
 
 #define FRESH_TICKS 2u
+#define FRESH_COUNT 12u
 
-/* How often it was used lately. A key that was used a moment ago stays in any case: a client may wait for its value, which has just come from
- * another node. Of equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. */
+/* How often it was used lately. A key that was used a moment ago counts as used often, since it has had no time to be. Of
+ * equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. */
 static unsigned worth_of_use(const struct heat *heat, uint16_t note) {
     unsigned age = heat_age(heat, note);
-    return age < FRESH_TICKS ? UINT32_MAX - age : heat_count(note) * (HEAT_TICK_MAX + 1) + age;
+    if (age >= FRESH_TICKS) return heat_count(note) * (HEAT_TICK_MAX + 1) + age;
+    return (FRESH_COUNT + heat_count(note)) * (HEAT_TICK_MAX + 1) - age;
 }
 
 static uint64_t worth_of(const struct shard *shard, const struct table *t, const struct eviction *how, size_t at, const struct key *key, struct rng *rng) {

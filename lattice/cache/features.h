@@ -59,6 +59,8 @@ struct eviction {
 /* Evicts keys until about `bytes` are free, and returns how many. Fewer, or 0, if it finds nothing that may go. The resets that a deleted
  * counter leaves count as free. */
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms);
+/* Evicts the values of some expired keys that are held, if other nodes have them. Returns how many. */
+size_t shard_evict_held(struct shard *shard, struct rng *rng, int64_t now_ms);
 /* For DEBUG EVICT: evicts all values that other nodes have. Returns how many keys stay because no other node has them yet. */
 size_t shard_evict_all(struct shard *shard);
 bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* the key is visible, and nothing of it is evicted */

@@ -98,6 +98,13 @@ static bool is_behind(struct run *r, uint32_t index) {
     return s->behind;
 }
 
+/* A node that is short of memory forgets resets that a member still lacks. */
+static bool has_forgotten_early(const struct run *r, uint32_t shard) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        if (world_node(r->world, i) && shard_paths(world_node(r->world, i)->shards[shard])->resets_early) return true;
+    return r->paths.resets_early;
+}
+
 static struct bytes read_whole(struct run *r, uint32_t index, const char *type, const char *key) {
     const char *argv[5];
     int argc = words_to_read(type, key, argv);
@@ -130,6 +137,7 @@ void check_key(struct run *r, uint32_t index, uint32_t key) {
     struct model_cut cut = model_cut(r->model, shard, seen, count);
     cut.node = self_of(node).node;
     cut.behind = is_behind(r, index);
+    cut.forgetful = !r->is_over && has_forgotten_early(r, shard);
     bool checking = r->checking;
     r->counts.reads++;
     if (!r->failed && !key_is_allowed(r, index, &cut, key, name) && world_node(r->world, index)) {
@@ -200,7 +208,8 @@ static void check_context(struct run *r, uint32_t index, uint32_t shard) {
     for (uint32_t i = 1; i < c->applied.count; i++) right = right && was_issued(r, node, shard, dot_make((uint16_t)i, c->applied.counter[i]));
     for (uint32_t i = 1; i < c->prefix.count; i++) right = right && was_issued(r, node, shard, dot_make((uint16_t)i, c->prefix.counter[i]));
     for (uint32_t i = 0; i < c->extra_count; i++) right = right && was_issued(r, node, shard, c->extra[i]);
-    if (!right) run_fail(r, index, "shard %u claims to have seen writes that were never made", shard);
+    if (!right && !r->swarm.caps) /* such a node may evict keys and start over between two looks */
+        run_fail(r, index, "shard %u claims to have seen writes that were never made", shard);
     if (!r->failed && (c->extra_count || c->prefix.count)) check_ahead(r, index, shard, c);
     shard_summary_fini(&now);
 }
@@ -222,7 +231,7 @@ static void check_progress(struct run *r, uint32_t index) {
 }
 
 void check_state(struct run *r, uint32_t index) {
-    for (uint32_t i = 0; i < world_node_count(r->world) && r->swarm.rooms; i++) /* full nodes also write without a client: they end leases */
+    for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.rooms || r->swarm.budget); i++) /* full nodes also write without a client */
         if (world_node(r->world, i)) note_issued(r, world_node(r->world, i));
     const struct node *node = world_node(r->world, index);
     check_progress(r, index);
@@ -392,7 +401,8 @@ static bool all_are_whole(struct run *r) {
     bool whole = true;
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         if (!evicted_on(r, i)) continue;
-        client_expires(r, i); /* this also asks for values */
+        if (r->swarm.caps) client_limit(r, i, 0); /* it may have started just now */
+        client_expires(r, i);
         whole = false;
     }
     return whole;
@@ -428,9 +438,9 @@ static bool shows_as_node_0(struct run *r, uint32_t index) {
 
 void check_settled(struct run *r) {
     uint32_t nodes = world_node_count(r->world);
-    r->checking = true;
+    r->checking = r->is_over = true;
     world_heal(r->world);
-    for (uint32_t i = 0; i < nodes && r->swarm.rooms; i++) client_limit(r, i, 0);
+    for (uint32_t i = 0; i < nodes && (r->swarm.rooms || r->swarm.caps); i++) client_limit(r, i, 0);
     for (uint32_t i = 0; i < nodes; i++)
         if (world_node(r->world, i)) client_expires(r, i);
     settle(r);

@@ -32,7 +32,6 @@ static void limit(struct config *config, int64_t bytes, uint64_t policy) {
     snprintf(text, sizeof text, "%lld", (long long)bytes);
     set_option(config, "maxmemory", text);
     set_option(config, "maxmemory-policy", policies[policy % 4]);
-    set_option(config, "evicted-reads-ms", "0");
 }
 
 static void open_clients(void *arg) {
@@ -47,11 +46,13 @@ static void make_deletes_final(struct config *config) {
     set_option(config, "final-deletes", text);
 }
 
+bool client_goes_by_use(const struct run *r) { return r->seed % 3 < 2; }
+
 void client_limit(struct run *r, uint32_t index, int64_t bytes) {
     struct client *c = &r->clients[index];
     struct request q = {.r = r, .index = index};
     if (!world_enter(r->world, index, open_clients, &q)) return;
-    limit(c->config, bytes, r->seed + index);
+    limit(c->config, bytes, r->swarm.caps ? r->seed % 3 : r->seed + index);
     host_set_room(&c->host);
 }
 
@@ -59,7 +60,7 @@ void client_limit(struct run *r, uint32_t index, int64_t bytes) {
 static void limit_soon(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
     struct member_info info[2];
-    if (r->checking || c->limited || !c->session || world_members(r->world, index, info, 2) < 2) return;
+    if (r->checking || c->limited || !c->session || r->swarm.caps || world_members(r->world, index, info, 2) < 2) return;
     if (!info[1].connected || info[1].status != MEMBER_UP) return;
     client_limit(r, index, r->swarm.rooms);
     c->limited = true;
@@ -76,6 +77,8 @@ void client_up(struct run *r, uint32_t index) {
     if (c->session) return;
     c->config = config_new(option_table, OPTION_COUNT);
     world_node(r->world, index)->room.all_sizes = r->seed % 2;
+    if (r->swarm.rooms || r->swarm.caps) set_option(c->config, "evicted-reads-ms", "0");
+    if (r->swarm.caps && !r->is_over) limit(c->config, r->swarm.caps, r->seed % 3);
     host_init(&c->host, world_node(r->world, index), c->config, NULL);
     if (r->swarm.revokes) make_deletes_final(c->config);
     if (r->swarm.travels) ask_peers(c);
@@ -218,6 +221,8 @@ bool was_in_doubt(struct bytes reply) { return reply.len > 8 && !memcmp(reply.da
 
 bool was_missing(struct bytes reply) { return reply.len > 9 && !memcmp(reply.data, "-TRYAGAIN", 9); }
 
+#define KEY_BYTES_MAX 32u
+
 /* True if the command names a key whose value is evicted on the node. The server would keep the client waiting. Here the value is only asked for,
  * and a later command will find it. */
 static bool misses(struct run *r, uint32_t index, int argc, const char *const *argv) {
@@ -228,7 +233,10 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
     for (int i = 1; i < argc && node && (!blind || c->flags & COMMAND_READ); i++) {
         struct key_ref ref;
         int64_t expiry;
-        uint32_t shard = node_locate(node, bytes_str(argv[i]), &ref);
+        uint8_t stored[DATABASE_HEAD_BYTES + KEY_BYTES_MAX];
+        unsigned database = r->clients[index].session ? session_database(r->clients[index].session) : 0;
+        struct bytes key = bytes_str(argv[i]);
+        uint32_t shard = node_locate(node, database && key.len <= KEY_BYTES_MAX ? database_store(database, key, stored) : key, &ref);
         shard_lock(node->shards[shard]);
         bool evicted = !blind && shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
         evicted = evicted || shard_expiry_is_unsure(node->shards[shard], ref);
@@ -240,8 +248,8 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
 }
 
 struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv) {
-    if (r->swarm.rooms && index && world_node(r->world, index)) limit_soon(r, index);
-    if (r->swarm.rooms && misses(r, index, argc, argv)) {
+    if (swarm_limit(&r->swarm, index) && world_node(r->world, index)) limit_soon(r, index);
+    if ((r->swarm.rooms || r->swarm.caps) && misses(r, index, argc, argv)) {
         r->counts.missed++;
         return bytes_str("-TRYAGAIN evicted\r\n");
     }

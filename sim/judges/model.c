@@ -183,7 +183,7 @@ static bool lacks_reset(const struct model *m, const struct model_cut *cut, cons
 static bool is_gone_by(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
     if (!in_cut(b, cut) || !took(b, number)) return false;
     if (cut->behind && is_brought_back(&m->ops[number], cut)) return false;
-    return !took_dead(b, number) || !(cut->behind || lacks_reset(m, cut, b, number));
+    return !took_dead(b, number) || !(cut->behind || cut->forgetful || lacks_reset(m, cut, b, number));
 }
 
 static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {

@@ -88,6 +88,7 @@ struct model_cut {
     /* The node has lost data that others may think it has. If a write removed increments that had been reset before, these are open until
      * that earlier reset is in the cut. */
     bool behind;
+    bool forgetful; /* the same holds since nodes forget resets early */
 };
 struct model_cut model_cut(struct model *m, uint32_t shard, const struct model_seen *seen, uint32_t count);
 void model_cut_fini(struct model_cut *cut);

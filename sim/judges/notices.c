@@ -106,7 +106,7 @@ void notices_act(struct run *r, struct notices *n, uint32_t index, int64_t life_
     struct rng *rng = world_rng(r->world);
     /* Events are collected in a variable of the thread, which all nodes share here. A node must not end while it has some there. */
     if (r->swarm.ooms || r->swarm.blackouts) return;
-    if (!knows_the_time(r, index) || (r->swarm.rooms && index)) return; /* a read of an evicted value would wait */
+    if (!knows_the_time(r, index) || swarm_limit(&r->swarm, index)) return; /* a read of an evicted value would wait */
     if (n->last < 3 || rng_percent(rng, 25)) {
         write_key(r, n, index, life_ms);
     } else {

@@ -20,6 +20,8 @@
     X(refused, "commands that were refused and wrote nothing")                                         \
     X(copies, "copies compared with their originals")                                                  \
     X(missed, "commands that could not be done, because values were evicted")                          \
+    X(cached, "values that clients of a full cache read")                                              \
+    X(hot_keys, "keys that stayed because they were used all the time")                                \
     X(expired, "keys removed because they expired")                                                    \
     X(flushes, "FLUSHALLs")                                                                            \
     X(bulk, "commands that added to a large collection")                                               \
@@ -182,6 +184,18 @@ struct traveller {
     struct replica_id self; /* of the node when it began to read */
 };
 
+/* Clients of a full cache; see full.c. */
+#define FULL_KEYS 400u
+struct full {
+    struct refusals {
+        uint64_t incarnation;
+        int64_t since_us;
+        unsigned times;
+    } refusals[WORLD_NODES_MAX];
+    bool shown[WORLD_NODES_MAX][2][3][FULL_KEYS]; /* by node, database, shape and number */
+    bool has_hot[3];
+};
+
 struct run {
     uint64_t seed;
     struct swarm swarm;
@@ -214,6 +228,7 @@ struct run {
     } kept[WORLD_NODES_MAX];
     struct jobs jobs;
     struct tags tags;
+    struct full full;
     struct traveller traveller;
     uint64_t posted; /* messages of channels */
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
@@ -229,6 +244,7 @@ struct run {
     struct shard_paths paths;
     struct gossip_stats gossip;
     bool failed, verbose;
+    bool is_over; /* the faults have ended, and no node has a limit any more */
     bool checking; /* commands now come from the checks, not from clients, and are counted apart */
     const char *watch; /* a key to be printed whenever a node's view of it changes, or NULL */
     struct buf watched[WORLD_NODES_MAX];
@@ -247,6 +263,8 @@ void client_expires(struct run *r, uint32_t index);
 /* Lets the node make the writes of its own that it makes when a client uses a shard, such as mending an expiry after a merge. */
 void client_touches(struct run *r, uint32_t index);
 void client_limit(struct run *r, uint32_t index, int64_t bytes); /* sets maxmemory */
+bool client_goes_by_use(const struct run *r); /* the policy of all nodes, if all have a limit */
+void full_acts(struct run *r, uint32_t index); /* full.c */
 void client_sets(struct client *c, const char *name, const char *value); /* an option; inside world_enter */
 void client_wait(struct run *r, uint32_t index); /* sends a write and a WAIT; the WAIT's reply is checked when it comes */
 void client_pop(struct run *r, uint32_t index);

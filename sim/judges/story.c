@@ -63,10 +63,10 @@ bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *o
     return true;
 }
 
-/* A node takes writes whatever happens to the others. Only its own disk or memory is a reason not to. */
+/* A node takes writes whatever happens to the others. Only its own disk or memory, or a value that it lacks, is a reason not to. */
 static bool may_refuse(const struct visit *v, struct bytes reply) {
     const struct swarm *s = &v->r->swarm;
-    return was_lost(reply) || (s->disks && (s->fulls || s->disk_fails)) || (s->rooms && v->index);
+    return was_lost(reply) || (s->disks && (s->fulls || s->disk_fails)) || swarm_limit(s, v->index) || (s->rooms && was_missing(reply));
 }
 
 bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms) {

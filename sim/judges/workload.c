@@ -299,6 +299,7 @@ static void other_write(struct run *r, uint32_t index, const struct other *form)
     bool refused = reply.data[0] == '-' || (form->flags & IF && nothing);
     r->counts.unmodelled++;
     r->counts.refused += refused;
+    if (r->swarm.caps) return; /* the node may have deleted any key to make room */
     if (refused && !was_in_doubt(reply) && !was_lost(reply) && own_mutations(node) != before) run_fail(r, index, "%s %s was refused and wrote", argv[0], argv[1]);
     if (refused || !copies) return;
     r->counts.copies++;
@@ -393,7 +394,8 @@ void client_acts(struct run *r) {
     /* Likewise, a full node makes room before a write, and removes tags whose values are gone. */
     if (s->rooms && s->tags) client_ask(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"});
     if (rng_percent(rng, 2)) check_state(r, index);
-    if (s->apps && rng_percent(rng, (unsigned)s->apps)) apps_act(r, index);
+    if (s->pages && rng_percent(rng, (unsigned)s->pages)) full_acts(r, index);
+    else if (s->apps && rng_percent(rng, (unsigned)s->apps)) apps_act(r, index);
     else if (s->lives && rng_percent(rng, (unsigned)s->lives)) lifetime_acts(r, index);
     else if (s->revokes && rng_percent(rng, (unsigned)s->revokes)) revocations_act(r, index);
     else if (s->tags && rng_percent(rng, (unsigned)s->tags)) tags_act(r, index);

@@ -233,6 +233,10 @@ static void pick_rooms(uint64_t seed, struct swarm *s) {
     struct rng rng;
     rng_seed(&rng, seed ^ 0x4007);
     s->rooms = rng_percent(&rng, 12) ? 100 + any_size(&rng, 13) : 0;
+    s->larges = 1 + maybe(&rng, 30, 2);
+    s->caps = !s->rooms && rng_percent(&rng, 10) ? 8000 + any_size(&rng, 14) : 0;
+    s->budget = rng_percent(&rng, 25) ? any_size(&rng, 11) : 0;
+    s->pages = s->rooms ? upto(&rng, 30) : s->caps ? 50 + upto(&rng, 45) : 0;
 }
 
 /* As for `lives`, only one clock is wrong then. */
@@ -274,6 +278,21 @@ static void keep_values(struct swarm *s) {
     s->lives = s->transactions = s->caches = 0;
     if (s->revokes) s->skew_ms = s->jumps = s->drift = 0; /* without `lives`, all clocks would be wrong */
     s->gone_ms = INT64_C(86400000);
+}
+
+/* Eviction deletes keys that the model and most judges would miss. A member that never comes back might have the values of any ghost, so all do. */
+static void expect_deletes(struct swarm *s) {
+    s->lives = s->transactions = s->caches = s->apps = s->revokes = s->tags = s->jobs = s->travels = s->databases = s->waits = 0;
+    s->rooms = s->stores = s->pods = s->dead = s->ooms = s->rots = 0;
+    s->others = 100;
+}
+
+/* Nothing goes wrong, so keys that are used all the time must stay. */
+static void shape_calm(struct swarm *s) {
+    s->cuts = s->crashes = s->crashes_all = s->stops = s->slows = s->leaves = s->forgets = s->loss = s->corrupts = s->flushes = 0;
+    s->late = s->upgrade = s->regions = s->disks = s->big = 0;
+    s->latency_us = 500;
+    s->pause_us = 100000;
 }
 
 /* Sets, a very short log and a slow network. Nodes then repair by comparing cells (lattice/shard.h), and learn of other writes while the
@@ -330,7 +349,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     pick_jobs(seed, out);
     pick_rooms(seed, out);
     pick_apps(seed, out);
-    if (given->nodes != SWARM_UNSET) out->rooms = out->travels = 0; /* a run that was kept before there were limits, and tokens */
+    if (given->nodes != SWARM_UNSET) out->rooms = out->caps = out->budget = out->pages = out->travels = 0, out->larges = 1; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
     out->upgrade = out->founds = 0;
@@ -338,10 +357,14 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
     else if (shape < 15) shape_late_deltas(out);
+    else if (shape < 45 && (given->caps != SWARM_UNSET ? given->caps : out->caps)) shape_calm(out);
+    if (given->rooms > 0) out->caps = 0;
     for (int i = 0; i < swarm_count; i++) {
         int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
         if (value != SWARM_UNSET) *swarm_at(out, i) = value;
     }
+    if (out->caps) expect_deletes(out);
+    if (out->apps || out->rooms) out->budget = 0; /* expired keys would be removed early, and members be given up */
     if (out->apps) out->upgrade = 0; /* the promises of lifetimes hold only for writes of the highest format level */
     if (out->rooms) keep_values(out);
     if (out->apps && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */

@@ -90,7 +90,11 @@
     X(far_us, 0, 10000000, "time that a frame takes between the two regions that are the farthest apart")                           \
     X(dead, 0, 1000, "dead members that the first node knows when it starts")                                                       \
     X(pods, 0, 100, "percent of restarts with a new id and address, without disk and store")                                        \
-    X(rooms, 0, 1 << 30, "maxmemory of all nodes but the first; they evict values. No node then loses its memory. 0: no limit")            \
+    X(rooms, 0, 1 << 30, "maxmemory of all nodes but the large ones; they evict values. No node then loses its memory. 0: no limit")       \
+    X(larges, 1, 9, "the first so many nodes have no limit in such a run")                                                                 \
+    X(caps, 0, 1 << 30, "maxmemory of all nodes; they delete keys, so only the checks that expect that are made. 0: no limit")             \
+    X(pages, 0, 100, "percent of commands of clients of a full cache")                                                                     \
+    X(budget, 0, 1 << 30, "the least budget for bookkeeping of nodes without a limit; 0: the usual one")                                   \
     X(apps, 0, 100, "percent of commands of applications: sessions, rate limiters, settings; then at most one clock is wrong")      \
     X(upgrade, 0, 100, "percent of the commands after which an operator upgrades; 0: nodes start at the highest format level")      \
     X(founds, 0, 1, "1: nodes that start at the first format level take the highest by themselves if the cluster is new")           \
@@ -105,6 +109,8 @@ struct swarm {
 
 /* Picks all settings from the seed, except those that are set in `given`. */
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out);
+/* The maxmemory of a node; 0: it has none. */
+static inline int64_t swarm_limit(const struct swarm *s, uint32_t index) { return s->caps ? s->caps : index >= s->larges ? s->rooms : 0; }
 /* Makes all settings SWARM_UNSET. */
 void swarm_unset(struct swarm *s);
 

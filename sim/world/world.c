@@ -141,7 +141,8 @@ static void start(void *arg) {
     const struct starting *s = arg;
     struct sim_node *n = s->n;
     n->node = node_new(s->config);
-    if (n->world->swarm->rooms && n->index) room_set(n->node, (uint64_t)n->world->swarm->rooms, ROOM_ALLKEYS_LRU);
+    if (swarm_limit(n->world->swarm, n->index)) room_set(n->node, (uint64_t)swarm_limit(n->world->swarm, n->index), ROOM_ALLKEYS_LRU);
+    if (n->world->swarm->budget) n->node->budget.least_bytes = (uint64_t)n->world->swarm->budget;
     remember_past(n);
     hear_of_the_dead(n);
     if (node_recover(n)) {
