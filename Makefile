@@ -244,8 +244,8 @@ bench-maelstrom: $(BUILD)/anneal-maelstrom ## messages for each request of Maels
 bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue and an evicted value take from one node to another
 	@$(PYTHON) -B test/bench/across.py
 
-bench-full: $(BUILD)/anneal-server ## memory and speed of two nodes that are always full; TIME=30 seconds
-	@$(PYTHON) -B test/bench/full.py $(TIME)
+bench-full: $(if $(BINARY),,$(BUILD)/anneal-server) ## hits, memory and speed of full nodes, beside Redis; ONLY=mixed,join,writes MB=16 TIME=30 BINARY=...
+	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B test/bench/full.py $(TIME) $(if $(ONLY),--only $(ONLY)) $(if $(MB),--mb $(MB)) $(FULL_ARGS)
 
 bench-instructions: $(BUILD)/anneal-server ## instructions of common commands, with and without an expiry; BESIDE=another anneal-server
 	@sh test/deps/packages.sh valgrind

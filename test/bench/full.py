@@ -1,42 +1,257 @@
-"""Two nodes get new keys at full speed, first with room and then with maxmemory: full.py [SECONDS [DEPTH OF PIPELINES]], or make bench-full."""
+"""Full nodes beside redis-server with the same maxmemory and allkeys-lru: make bench-full. README.md has the method.
+
+    mixed    sessions, counters and pages on three nodes, of which one is down half of the time: refused writes, hits, memory
+    join     a small node joins a large one: memory
+    writes   two nodes get new keys at full speed, first with room and then with maxmemory: speed, memory
+
+ANNEAL_SERVER in the environment names another program than build/anneal-server."""
+import argparse
+import collections
+import concurrent.futures
+import contextlib
+import functools
+import math
 import subprocess
-import sys
 import time
 
 import redis
 
+import aside
 import servers
 
-SECONDS, DEPTH, MOST = int((sys.argv[1:] or [30])[0]), (sys.argv[2:] or ["16"])[0], 256 << 20
-LOAD = ["timeout", str(SECONDS + 60), "redis-benchmark", "-q", "-P", DEPTH, "-c", "20", "-n", "2000000000", "-r", "2000000000", "-d", "256", "-t", "set", "-p"]
+ANY_CPU = "0,1"
+TIMES_THE_MEMORY = 10
+PATIENCE_S = 120
 
 
-def run(seconds, options):
-    """Returns the SETs a second in the second half of the time."""
-    with servers.Server("anneal", options=options, cpus="0") as a, servers.Server("anneal", [a.port], options, cpus="1") as b:
-        clients = [redis.Redis(port=s.port) for s in (a, b)]
-        done = lambda: sum(c.info("stats")["total_commands_processed"] for c in clients)
-        time.sleep(4)  # until they know each other's limits
-        empty, used, grown = a.rss(), 0, 0
-        loads = [subprocess.Popen(LOAD + [str(s.port)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for s in (a, b)]
+def start(name, most, peers=(), **how):
+    """most: maxmemory, or 0. A node of anneal comes back when it has what its peers had. A redis-server is a replica of its peer."""
+    options = ["--maxmemory", str(most), "--maxmemory-policy", "allkeys-lru"] if most else []
+    options += ["--new-cluster-ms", "0", "--join-patience-ms", "60000"] if name == "anneal" else ["--replica-ignore-maxmemory", "no"]
+    return servers.Server(name, [peer.port for peer in peers], options, patience_s=PATIENCE_S, **{"cpus": ANY_CPU, **how})
+
+
+def info(server):
+    with redis.Redis("127.0.0.1", server.port, socket_timeout=PATIENCE_S) as client:
+        return client.info()
+
+
+@functools.cache
+def empty_rss(name, most):
+    """The resident memory of an empty node that has a peer."""
+    with start(name, 0) as first, start(name, most, [first]) as second:
+        time.sleep(1)
+        return second.rss()
+
+
+def growth(name, peak_rss, most):
+    grown = peak_rss - empty_rss(name, most)
+    return f"a process grew by {grown / 2**20:.1f} MB, {grown / most:.2f} of maxmemory"
+
+
+# ------------------------------------------------------------------------------ mixed
+
+class Outages:
+    """Three nodes of anneal, of which the last is killed and started again. Or one redis-server, which stays up."""
+
+    def __init__(self, name, most, stack):
+        self.name, self.most, self.stack = name, most, stack
+        self.live, self.peak_rss, self.killed, self.starting = [], 0, None, None
+        for _ in range(3 if name == "anneal" else 1):
+            self.live.append(self.started())
+        self.starter = stack.enter_context(concurrent.futures.ThreadPoolExecutor(1))
+        if name == "anneal":
+            time.sleep(4)  # until they know each other's limits
+
+    def started(self, **how):
+        return self.stack.enter_context(start(self.name, self.most, self.live, **how))
+
+    def measure(self):
+        self.peak_rss = max(self.peak_rss, *(node.peak_rss() for node in self.live))
+
+    def kill(self):
+        if self.name == "anneal":
+            self.measure()
+            self.killed = self.live.pop()
+            self.killed.kill()
+
+    def restart(self):
+        """The load goes on while the node joins."""
+        if self.killed:
+            self.starting = self.starter.submit(self.started, port=self.killed.port, folder=self.killed.folder)
+
+    def is_back(self, wait=False):
+        """True once for each restart, when the node has begun to serve."""
+        if not self.starting or not (wait or self.starting.done()):
+            return False
+        self.live.append(self.starting.result())
+        self.starting = None
+        return True
+
+    def ports(self):
+        return [node.port for node in self.live]
+
+
+Phase = collections.namedtuple("Phase", "requests hit_percent")
+
+
+def phase(application, nodes, requests, seconds, tally):
+    """Ends after so many requests or seconds, whichever comes first."""
+    hits, asked, deadline = tally.hits.total(), tally.asked.total(), time.monotonic() + seconds
+    application.spread_over(nodes.ports())
+    while tally.asked.total() < asked + requests and time.monotonic() < deadline:
+        application.round(tally)
+        if nodes.is_back():
+            application.spread_over(nodes.ports())
+    nodes.is_back(wait=True)
+    return Phase(tally.asked.total() - asked, 100 * (tally.hits.total() - hits) / (tally.asked.total() - asked))
+
+
+def errors(counter):
+    return f"{counter.total()}" + "".join(f", {n} {word}" for word, n in counter.most_common())
+
+
+def mixed_on(name, most, args, model):
+    """model: the phases of another server, whose numbers of requests are repeated, or None. Returns the hit ratio and the phases."""
+    application, warm, tally, phases = aside.Application(TIMES_THE_MEMORY * most, args.seed), aside.Tally(), aside.Tally(), []
+    with contextlib.ExitStack() as stack:
+        nodes = Outages(name, most, stack)
+        stack.callback(application.spread_over, [])
+        began = time.monotonic()
+        for i, step in enumerate([nodes.measure] + [nodes.kill, nodes.restart] * args.outages):
+            step()
+            requests, seconds = (model[i].requests, math.inf) if model else (len(application.keys), args.phase_seconds)
+            phases.append(phase(application, nodes, requests, seconds, tally if i else warm))
+        nodes.measure()
+        took, ends = time.monotonic() - began, [info(node) for node in nodes.live]
+    print(f"mixed, {name}: {tally.hit_percent(*aside.KINDS):.1f} % hits of {tally.asked.total()} requests, in {took:.0f} s")
+    print("    by kind: " + ", ".join(f"{kind}s {tally.hit_percent(kind):.1f}" for kind in aside.KINDS))
+    print("    by phase (warm-up, down, up, ...): " + ", ".join(f"{p.hit_percent:.1f} of {p.requests}" for p in phases))
+    print(f"    refused writes, of {warm.writes + tally.writes}: {errors(warm.refused + tally.refused)}")
+    print(f"    failed reads: {errors(warm.failed_reads + tally.failed_reads)}")
+    print("    keys in the end: " + ", ".join(str(end.get("db0", {}).get("keys", 0)) for end in ends))
+    print("    " + growth(name, nodes.peak_rss, most), flush=True)
+    return tally.hit_percent(*aside.KINDS), phases
+
+
+def mixed(args):
+    percent, phases = {}, None
+    for name in args.servers:
+        percent[name], phases = mixed_on(name, (args.mb or 16) << 20, args, phases)
+    if len(percent) == 2:
+        print(f"mixed: anneal's hit ratio minus Redis's is {percent['anneal'] - percent['redis']:+.1f} points")
+
+
+# ------------------------------------------------------------------------------- join
+
+def fill(server, keys):
+    client, tally = aside.Client(server.port), aside.Tally()
+    for at in range(0, len(keys), 100):
+        some = keys[at:at + 100]
+        client.socket.sendall(b"".join(key.request if key.kind == "counter" else aside.write_of(key) for key in some))
+        for _ in some:
+            tally.wrote(client.reply())
+    client.close()
+    assert not tally.refused, tally.refused
+
+
+def has_joined(small):
+    """A node of anneal answers LOADING until then."""
+    with contextlib.suppress(redis.BusyLoadingError):
+        return small.name == "anneal" or info(small)["master_link_status"] == "up"
+
+
+def join(args):
+    most = (args.mb or 16) << 20
+    keys = aside.Application(TIMES_THE_MEMORY * most, args.seed).keys
+    for name in args.servers:
+        with start(name, 0) as large:
+            fill(large, keys)
+            began = time.monotonic()
+            with start(name, most, [large]) as small:
+                while not has_joined(small):
+                    assert time.monotonic() < began + PATIENCE_S, "the small node does not join"
+                    time.sleep(0.05)
+                took = time.monotonic() - began
+                time.sleep(3)  # for the work that follows a join
+                peak_rss, used = small.peak_rss(), info(small)["used_memory"]
+        print(f"join, {name}: {len(keys)} keys in {took:.1f} s; used_memory ends at {used / most:.2f}; {growth(name, peak_rss, most)}",
+              flush=True)
+
+
+# ----------------------------------------------------------------------------- writes
+
+@contextlib.contextmanager
+def new_keys(server, seconds, depth):
+    command = ["timeout", str(seconds + 60), "redis-benchmark", "-q", "-P", str(depth), "-c", "20", "-n", "2000000000", "-r", "2000000000",
+               "-d", "256", "-t", "set", "-h", "127.0.0.1", "-p", str(server.port)]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
         try:
+            yield load
+        finally:
+            load.terminate()
+
+
+def writes_on(name, most, seconds, depth):
+    """Returns the SETs a second in the second half of the time. A replica of Redis takes no writes, so its two servers are not linked."""
+    with start(name, most, cpus="0") as a, start(name, most, [a] if name == "anneal" else [], cpus="1") as b:
+        def done():
+            return sum(info(node)["total_commands_processed"] for node in (a, b))
+
+        if name == "anneal":
+            time.sleep(4)  # until they know each other's limits
+        used = 0
+        with new_keys(a, seconds, depth) as first, new_keys(b, seconds, depth) as second:
             for _ in range(2):
                 began, before = time.monotonic(), done()
                 while time.monotonic() < began + seconds / 2:
                     time.sleep(0.2)
-                    used = max(used, *(c.info("memory")["used_memory"] for c in clients))
-                    grown = max(grown, a.rss() - empty, b.rss() - empty)
+                    used = max(used, info(a)["used_memory"], info(b)["used_memory"])
             rate = (done() - before) / (time.monotonic() - began)
-            assert all(load.poll() is None for load in loads), "a node has refused a write"
-        finally:
-            for load in loads:
-                load.terminate()
-                load.wait()
-        unit = MOST if options else used
-        print("%s: %.0f SETs a second. used_memory was %d MB at most (%.3f), and a process grew by %d MB (%.3f), in the end %.3f"
-              % ("full" if options else "with room", rate, used >> 20, used / unit, grown >> 20, grown / unit, (a.rss() - empty) / unit), flush=True)
-        return rate
+            refused = first.poll() is not None or second.poll() is not None
+        peak_rss, last_rss = max(a.peak_rss(), b.peak_rss()), max(a.rss(), b.rss())
+    if refused:
+        print(f"writes, {name}: a node has refused a write, which ends its load", flush=True)
+        return math.nan
+    print(f"writes, {name}, {'full' if most else 'with room'}: {rate:.0f} SETs a second", flush=True)
+    if most:
+        print(f"    used_memory was {used / most:.3f} of maxmemory at most")
+        print(f"    {growth(name, peak_rss, most)}, and ended at {(last_rss - empty_rss(name, most)) / most:.2f}")
+    return rate
 
 
-with_room = run(6, [])
-print("full nodes take %.2f as many writes" % (run(SECONDS, ["--maxmemory", str(MOST), "--maxmemory-policy", "allkeys-lru"]) / with_room))
+def writes(args):
+    for name in args.servers:
+        with_room = writes_on(name, 0, 6, args.depth)
+        full = writes_on(name, (args.mb or 256) << 20, args.seconds, args.depth)
+        print(f"writes, {name}: full nodes take {full / with_room:.2f} as many as nodes with room", flush=True)
+
+
+PARTS = {"mixed": mixed, "join": join, "writes": writes}
+
+
+def some_of(names):
+    def names_with_commas(text):
+        if not set(text.split(",")) <= set(names):
+            raise argparse.ArgumentTypeError("choose from " + ",".join(names))
+        return text.split(",")
+    return {"type": names_with_commas, "default": list(names), "metavar": ",".join(names)}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("seconds", nargs="?", type=int, default=30, help="of writes to full nodes [30]")
+    parser.add_argument("depth", nargs="?", type=int, default=16, help="of the pipelines of these writes [16]")
+    parser.add_argument("--only", **some_of(PARTS))
+    parser.add_argument("--servers", **some_of(["anneal", "redis"]))
+    parser.add_argument("--mb", type=int, help="maxmemory [16, and 256 for writes]")
+    parser.add_argument("--outages", type=int, default=2, help="how often a node is killed in mixed [2]")
+    parser.add_argument("--phase-seconds", type=float, default=7, help="the longest time of a phase of mixed [7]")
+    parser.add_argument("--seed", type=int, default=1)
+    args = parser.parse_args()
+    for part in args.only:
+        PARTS[part](args)
+
+
+if __name__ == "__main__":
+    main()

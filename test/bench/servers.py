@@ -7,6 +7,7 @@ import tempfile
 import time
 
 SERVER_CPU, CLIENT_CPU = "0", "1"
+ANNEAL = os.environ.get("ANNEAL_SERVER", "build/anneal-server")
 REDIS = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0"]
 
 
@@ -38,11 +39,11 @@ def memcached(binary):
 
 # name: binary, command line, protocol; a name is a peer of PEERS=
 TABLE = {
-    "anneal": (["build/anneal-server"], anneal, "resp"),
+    "anneal": ([ANNEAL], anneal, "resp"),
     "redis": (["redis-server"], redis_like, "resp"),
     "redis-again": (["redis-server"], redis_like, "resp"),
     "valkey": (["valkey-server", "build/valkey/usr/bin/valkey-server"], redis_like, "resp"),
-    "anneal-memcached": (["build/anneal-server"], anneal_memcached, "memcache"),
+    "anneal-memcached": ([ANNEAL], anneal_memcached, "memcache"),
     "memcached": (["memcached"], memcached, "memcache"),
 }
 
@@ -65,10 +66,10 @@ def free_port():
 
 
 class Server:
-    def __init__(self, name, join=(), options=(), folder=None, patience_s=10, cpus=SERVER_CPU):
+    def __init__(self, name, join=(), options=(), folder=None, patience_s=10, cpus=SERVER_CPU, port=None):
         """In a folder that is removed with it, unless it is given one."""
         _, make, self.protocol = TABLE[name]
-        self.name, self.port, self.process = name, free_port(), None
+        self.name, self.port, self.process = name, port or free_port(), None
         self.kept = folder is not None
         self.folder = folder or tempfile.mkdtemp(prefix="anneal-bench-")
         command = ["setpriv", "--pdeathsig", "TERM", "taskset", "-c", cpus] + make(find(name))(self.port, self.folder, join) + list(options)
@@ -113,6 +114,14 @@ class Server:
     def rss(self):
         with open("/proc/%d/statm" % self.process.pid) as f:
             return int(f.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+    def peak_rss(self):
+        with open("/proc/%d/status" % self.process.pid) as f:
+            return next(int(line.split()[1]) << 10 for line in f if line.startswith("VmHWM:"))
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
 
     def stop(self):
         if self.process is not None and self.process.poll() is None:
