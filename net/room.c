@@ -3,7 +3,9 @@
 #include "net/node.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
-#define SPARING_MOST 8u     /* shards in a row with only hot keys, before one of those goes */
+#define WARM_USES 4u
+#define HOT_USES 16u
+#define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row where nothing can go, before all are tried in turn */
 
 /* LRU and LFU are the same here: test/bench/hits.c shows that this finds more keys than either of Redis's. */
@@ -119,7 +121,7 @@ static uint32_t evict_until(struct node *node, uint64_t most, struct eviction ho
     for (uint64_t over; (over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count;) {
         uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
         uint32_t shard = vain < VAIN_MOST ? any_shard(node, rng) : first++ % node->shard_count;
-        how.spares_hot = vain < SPARING_MOST;
+        how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST ? HOT_USES : 0;
         vain = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES) ? 0 : vain + 1;
         all += vain > SPARING_MOST;
     }

@@ -232,8 +232,6 @@ static uint64_t worth_of(const struct shard *shard, const struct table *t, const
     return worth_of_use(&cache_of(shard)->heat, t->notes[at]);
 }
 
-#define HOT_COUNT 4u
-
 /* Adds up to `most` neighbours. */
 static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found, size_t most) {
     size_t end = t->count ? table_end(t) : 0, from = end ? (size_t)rng_below(rng, end) : 0, count = 0;
@@ -282,7 +280,7 @@ static struct key *take_worst(const struct eviction *how, struct candidate *foun
     }
     struct key *key = found[worst].key;
     found[worst] = found[--*count];
-    return how->spares_hot && how->by == EVICT_UNUSED && least >= HOT_COUNT * (HEAT_TICK_MAX + 1) ? NULL : key;
+    return how->spares && how->by == EVICT_UNUSED && least >= (uint64_t)how->spares * (HEAT_TICK_MAX + 1) ? NULL : key;
 }
 
 static bool may_delete_ghosts(const struct shard *shard, const struct eviction *how, uint64_t hash, int64_t *expiry) {

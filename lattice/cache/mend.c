@@ -28,9 +28,9 @@ static bool is_timed_or_from(struct write w, void *ms) { return w.clock & MARK_T
 
 static bool is_later(struct write w, void *clock) { return clock_of(w.clock) > *(const uint64_t *)clock; }
 
-static bool take_first(struct write w, void *clock) {
-    *(uint64_t *)clock = clock_of(w.clock);
-    return false;
+static bool take_latest(struct write w, void *clock) {
+    if (is_later(w, clock)) *(uint64_t *)clock = clock_of(w.clock);
+    return true;
 }
 
 /* During a merge, the context has the writes from before it. */
@@ -184,7 +184,7 @@ static void shrink(struct doubts *d) {
  * expiry also covers the younger writes that were here under it. */
 static void note_survivors(const struct shard *shard, const struct key *key, struct doubt *one) {
     struct known known = {&shard->context, one->covered};
-    each_write(key, take_first, &one->survivor);
+    each_write(key, take_latest, &one->survivor);
     if (one->lost_dot.v && key_has_expiry(key) && lifetime_verdict(shard, key) == VERDICT_NEVER &&
         each_write(key, is_timed_or_known, &known))
         one->covered = known.clock;

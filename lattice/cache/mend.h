@@ -26,7 +26,7 @@ struct doubts {
         struct dot lost_dot; /* its dot and clock; {0} if it can only count for timed writes */
         uint64_t lost_clock;
         uint64_t covered;  /* it counted for the writes up to this clock */
-        uint64_t survivor; /* the clock of one write that was left then */
+        uint64_t survivor; /* the clock of the latest write that was left then */
         bool lives_meet;   /* the key may have writes or expiries from before it was begun anew */
     } * items;
     size_t count, cap;

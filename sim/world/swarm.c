@@ -280,10 +280,11 @@ static void keep_values(struct swarm *s) {
     s->gone_ms = INT64_C(86400000);
 }
 
-/* Eviction deletes keys that the model and most judges would miss. A member that never comes back might have the values of any ghost, so all do. */
+/* Eviction deletes keys that the model and most judges would miss. A member that never comes back might have the values of any ghost, so all do.
+ * At the first format level, no key is found to be lost. */
 static void expect_deletes(struct swarm *s) {
     s->lives = s->transactions = s->caches = s->apps = s->revokes = s->tags = s->jobs = s->travels = s->databases = s->waits = 0;
-    s->rooms = s->stores = s->pods = s->dead = s->ooms = s->rots = 0;
+    s->rooms = s->stores = s->pods = s->dead = s->ooms = s->rots = s->upgrade = 0;
     s->others = 100;
 }
 
