@@ -50,6 +50,13 @@ void mem_tick(void) {
     if (mallctl) mallctl("arena.4096.decay", NULL, NULL, NULL, 0);
 }
 
+void mem_share_arena(void) {
+    static _Thread_local bool shares;
+    unsigned first = 0;
+    if (!shares && mallctl) mallctl("thread.arena", NULL, NULL, &first, sizeof first);
+    shares = true;
+}
+
 void mem_purge(void) {
     if (mallctl) mallctl("arena.4096.purge", NULL, NULL, NULL, 0); /* 4096: all arenas */
 }

@@ -17,6 +17,9 @@ void *mem_zero(size_t count, size_t size); /* zeroed */
 void *mem_realloc(void *old, size_t size);
 void mem_free(void *old);
 void mem_purge(void); /* gives free memory back to the operating system */
+/* From now on the calling thread allocates in the same arena as all others that have called this. Memory that one thread frees can then be used
+ * by another. A full cache needs that, and other nodes are faster without. Cheap after the first call. */
+void mem_share_arena(void);
 void mem_tick(void);  /* gives back what has been free for a second. Without this call, an idle process keeps it */
 
 /* Replaces malloc and free in the simulator, which lets processes run out of memory. `resize` works as realloc does. Its size is at

@@ -199,6 +199,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
 
 bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
+    if (most) mem_share_arena();
     if (!most || node_mem_about(node) <= most) return true;
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     budget_keep(node);

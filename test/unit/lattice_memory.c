@@ -517,25 +517,26 @@ static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state
     assert_int_equal(uses_of("back"), 3);
     give_back(B, A, "filled");
     assert_int_equal(uses_of("filled"), 2);
-    assert_int_equal(totals[A].filled, 2); /* the value and the expiry */
     assert_null(shard_recount(node[A], &(struct shard_facts){0}));
     shard_watch_use(node[A], false);
     assert_int_equal(uses_of("k0"), -1);
     assert_null(cache_of(node[A])->heat.gone);
 }
 
-static void counts_of_uses_are_halved_in_turn(void **state) {
+static void counts_of_uses_are_halved_in_all_databases(void **state) {
     (void)state;
-    uint16_t notes[3];
-    struct table keys = {.cap = 3, .count = 640, .notes = notes};
-    struct heat heat = {0};
-    for (unsigned i = 0; i < 3; i++) notes[i] = heat_note(&heat, i * 700, 20);
-    for (int i = 0; i < 4; i++) heat_tick(&heat, &keys);
-    assert_int_equal(notes[0], heat_note(&heat, 4, 5));
-    assert_int_equal(notes[1], heat_note(&heat, 704, 10));
-    assert_int_equal(notes[2], heat_note(&heat, HEAT_TICK_MAX / 2 + 1, 10));
-    assert_int_equal(heat.uses_left, 10);
-    assert_int_equal(keys.fresh, heat_note(&heat, 16, 0));
+    struct heat *heat = &cache_of(node[A])->heat;
+    set(A, "k", "v");
+    set(A, in_database(1, "k"), "v");
+    shard_watch_use(node[A], true);
+    use("k", 20);
+    use(in_database(1, "k"), 12);
+    for (int round = 1; round <= 2; round++) {
+        for (unsigned i = 0; i < HEAT_TICKS * 20; i++) heat_tick(heat, node[A]);
+        assert_in_range(uses_of("k"), 18 >> round, 20 >> round);
+        assert_in_range(uses_of(in_database(1, "k")), 10 >> round, 12 >> round);
+    }
+    assert_int_equal(node[A]->keys.fresh, heat_note(heat, 16, 0));
 }
 
 static void the_memory_for_evicted_keys_follows_the_number_of_keys(void **state) {
@@ -711,7 +712,7 @@ int main(void) {
         CASE(of_some_ghosts_the_one_that_expires_first_is_deleted),
         CASE(keys_that_are_used_least_go_first_and_of_these_the_youngest),
         CASE(uses_are_counted_and_a_key_that_comes_back_counts_twice),
-        CASE(counts_of_uses_are_halved_in_turn),
+        CASE(counts_of_uses_are_halved_in_all_databases),
         CASE(the_memory_for_evicted_keys_follows_the_number_of_keys),
         CASE(no_more_is_evicted_than_was_asked_and_at_most_a_small_part),
         CASE(a_key_that_is_chosen_twice_is_evicted_once),

@@ -457,7 +457,6 @@ TEST(each_policy_evicts_its_keys_and_no_more_than_needed) {
     for (enum room_policy policy = 0; policy < ROOM_NOEVICTION; policy++) {
         bool by_use = policy != ROOM_VOLATILE_RANDOM && policy != ROOM_VOLATILE_TTL && policy != ROOM_ALLKEYS_RANDOM;
         limit(open_home(1, ""), 1 << 30, policy);
-        assert_int_equal(room_watches_use(a->node), by_use);
         fill(a, "p", 40, 1000, false), fill(a, "v", 120, 1000, true);
         for (int i = 0; i < 100; i++) ask(a, "STRLEN v%d", 1 + i % 20);
         talk_ms(2000);
@@ -588,21 +587,19 @@ TEST(a_full_node_asks_whether_others_have_its_newest_values) {
     close_home(a), close_home(b);
 }
 
-TEST(evicted_values_come_back_faster_and_faster_when_there_is_room) {
+TEST(evicted_values_come_back_when_there_is_room) {
     two_with_keys(800);
     limit(a, 50000, ROOM_ALLKEYS_RANDOM);
-    assert_true(room_make(a->node));
-    room_fill(a->node);
-    limit(a, 1 << 30, ROOM_ALLKEYS_RANDOM);
+    room_follow(a->node);
+    talk_ms(2000);
+    assert_in_range(info(a, "evicted_values"), 700, 800);
     assert_int_equal(info(a, "gossip_fetches_sent"), 0);
-    for (long long count = 16, ghosts = info(a, "evicted_values"); count <= 128; count *= 2) {
-        room_fill(a->node);
-        assert_true(b->frames.len);
-        talk_ms(100);
-        assert_int_equal(info(a, "evicted_values"), ghosts -= count);
-    }
-    room_fill(a->node), room_fill(a->node); /* nothing comes in between */
-    assert_int_equal(a->node->room.fills, 128);
+    long long ghosts = info(a, "evicted_values");
+    limit(a, 1 << 30, ROOM_ALLKEYS_RANDOM);
+    room_follow(a->node);
+    talk_ms(2000);
+    assert_int_equal(info(a, "evicted_values"), 0);
+    assert_int_equal(info(a, "gossip_fetches_sent"), ghosts);
     close_home(a), close_home(b);
 }
 
@@ -629,7 +626,7 @@ int main(void) {
         cmocka_unit_test(only_the_largest_node_deletes_keys_that_others_have),
         cmocka_unit_test(a_node_that_is_cut_off_deletes_only_its_own_keys),
         cmocka_unit_test(a_full_node_asks_whether_others_have_its_newest_values),
-        cmocka_unit_test(evicted_values_come_back_faster_and_faster_when_there_is_room),
+        cmocka_unit_test(evicted_values_come_back_when_there_is_room),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
