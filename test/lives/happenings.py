@@ -1,5 +1,6 @@
 """What happens to a cluster. A happening is a function of a Life and random numbers. It returns when all nodes run and can hear each
-other again, and takes the data of at most one node between two calls of life.sync. To add one, write it and name it in `draw`."""
+other again, and takes the data of at most one node between two calls of life.sync, unless it waits for /readyz.
+To add one, write it and name it in `draw`."""
 import time
 
 from apps.sessions import TTL_S
@@ -47,6 +48,14 @@ def new_machine(life, rng):
     node.wipe()
     life.go_on(rng.uniform(0, 1))
     node.start()
+
+
+def large_nodes_restart_in_turn(life, rng):
+    """The operator waits for nothing but /readyz. Two rounds, because a node may happen to copy all values from the other large one."""
+    for node in 2 * [node for node in life.nodes if not life.plan.limits[node.i]]:
+        node.stop()
+        node.start()
+        until(life.patience_s, node.is_ready, lambda: f'{node.name} does not get ready')
 
 
 def freeze(life, rng):
@@ -110,6 +119,7 @@ def upgrade(life, rng):
     until(life.patience_s, lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
     life.expect_level(info(node)['format_level_highest'])
     life.expiry_since = time.monotonic()
+    life.set_limits()
     life.go_on(2)  # so the next happening meets keys that have the new promises
 
 

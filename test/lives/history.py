@@ -5,8 +5,10 @@ A process *knows* a write that it has acknowledged itself, and one that a Sync h
 against a read. So a slow machine makes fewer reads count, and no read wrong."""
 import bisect
 import collections
+import itertools
 import math
 
+from limits import Limits
 from shared import Error, sees
 
 FOR_EVER = math.inf
@@ -50,9 +52,11 @@ class Op:
 class History:
     """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade."""
 
-    def __init__(self, ops, syncs, expiry_since=-math.inf):
-        self.ops, self.syncs, self.expiry_since = ops, syncs, expiry_since
+    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits()):
+        self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
         self.syncs_sent = [sync.sent for sync in syncs]
+        bulk = sorted((op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value)
+        self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
 
     def spread_by(self, write):
         """The index of the Sync that brought a write to all nodes. None: it may be lost, with a process that had no log or with a disk."""
@@ -67,6 +71,23 @@ class History:
             return True
         at = self.spread_by(write)
         return at is not None and any(sync.done <= read.sent and read.start in sync.starts for sync in self.syncs[at:])
+
+    def keeps(self, read, writes):
+        """Whether a key must have outlasted eviction until a read, however cold it is. `writes` are all that went to the key."""
+        def spread(write):
+            at = self.spread_by(write) if write.answered else None
+            return FOR_EVER if at is None else self.syncs[at].done
+
+        limits = self.limits
+        if not limits.hold_for(read):
+            return True
+        outages = [outage for outage in limits.outages if outage.began <= read.done]
+        return bool(limits.large) and not any(limits.endangers(outage, op, spread(op))
+                                              for outage in outages for op in writes if op.sent <= read.done)
+
+    def bulk_bytes(self, since, until):
+        """How much ballast and uploads were sent to all nodes between two moments."""
+        return self.bulk_sums[bisect.bisect_right(self.bulk_sent, until)] - self.bulk_sums[bisect.bisect_left(self.bulk_sent, since)]
 
     def promises_expiry(self, ops):
         """`ops` are all requests for one key."""

@@ -2,7 +2,7 @@
 import collections
 
 import apps
-from history import Verdict
+from history import FOR_EVER, Verdict
 from shared import by
 
 # What a node says in the end. `data_bytes` is how much used_memory_dataset has grown since the cluster was empty.
@@ -16,10 +16,11 @@ PROCESS_BYTES = 64 << 20  # a process without data, its buffers and its log of d
 def judge_requests(history):
     verdict = Verdict()
     applications = {app.prefix: app for app in apps.ALL}
-    for key, ops in by(lambda op: op.key, [op for op in history.ops if not op.refused]):
-        applications[key.split(':')[0]].judge(history, sorted(ops, key=lambda op: op.sent), verdict)
-    for op in history.ops:  # the balancer sends nothing to a node that is loading, so no error is allowed
-        verdict.check('a request is taken', op.answered or (op.done is None and op.start.ended is not None), 'request not taken', op)
+    for key, ops in by(lambda op: op.key, history.ops):
+        applications[key.split(':')[0]].judge_all(history, sorted(ops, key=lambda op: op.sent), verdict)
+    for op in history.ops:  # the balancer sends nothing to a node that is loading, so LOADING is a fault too
+        taken = op.answered or (op.done is None and op.start.ended is not None)
+        verdict.check('a request is taken', taken or history.limits.may_refuse(op), 'request not taken', op)
     return verdict
 
 
@@ -33,22 +34,30 @@ def data_bytes_max(history):
 
 def untried(history, verdict):
     """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
-    missing = [promise for app in apps.ALL for promise in app.promises if not verdict.tried[promise]]
-    return missing + ['memory comes back'] * (uploaded_bytes(history) < 2 * data_bytes_max(history))
+    limits = history.limits
+    due = [promise for app in (apps.WITH_LIMITS if limits else apps.ALWAYS) for promise in app.promised(limits)]
+    missing = [promise for promise in due if not verdict.tried[promise]]
+    return missing + ['memory comes back'] * (not limits and uploaded_bytes(history) < 2 * data_bytes_max(history))
 
 
 def judge_nodes(history, ends, verdict):
     """For nodes that all hear each other, when all short times to live are over."""
     verdict.check('nodes agree', len({end.digest for end in ends}) == 1, 'nodes differ', {end.name: end.digest for end in ends})
-    data_max, rss_max = data_bytes_max(history), PROCESS_BYTES + 4 * uploaded_bytes(history)
     for end in ends:
-        found = len({op.key for op in history.ops if op.last and op.reply and op.start.node == end.name})
         verdict.check('nodes agree', not end.mismatches, 'nodes differ', end.name, 'counts', end.mismatches, 'mismatches')
-        verdict.check('memory comes back', end.keys <= found, 'memory kept', end.name, 'has', end.keys, 'keys, and shows', found)
-        verdict.check('memory comes back', end.data_bytes <= data_max, 'memory kept', end.name, 'has', end.data_bytes, 'of', data_max)
+        small = end.name in history.limits.small
+        rss_max = PROCESS_BYTES + (0 if small else 4 * history.bulk_bytes(-FOR_EVER, FOR_EVER))
         verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
-        verdict.check('nothing is evicted', not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
+        verdict.check('nothing is evicted', small or not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
+        if not history.limits:  # ballast stays
+            judge_memory_left(history, end, verdict)
     return verdict
+
+
+def judge_memory_left(history, end, verdict):
+    found, data_max = len({op.key for op in history.ops if op.last and op.reply and op.start.node == end.name}), data_bytes_max(history)
+    verdict.check('memory comes back', end.keys <= found, 'memory kept', end.name, 'has', end.keys, 'keys, and shows', found)
+    verdict.check('memory comes back', end.data_bytes <= data_max, 'memory kept', end.name, 'has', end.data_bytes, 'of', data_max)
 
 
 def judge(history, ends):

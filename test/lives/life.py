@@ -10,25 +10,58 @@ import apps
 import judges
 from apps.sessions import TTL_S
 from history import SLACK_S, History, Sync
+from limits import Limits, Outage
 from users import Agenda, Client, Worker
 from network import Loopback, Rule, make_network
-from nodes import Broken, Cluster, Node, digests, info, servers, until
+from nodes import Broken, Cluster, Connection, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
 
 
 class Machine(Node):
-    """A node as its operator would run it: it answers LOADING until it has caught up."""
+    """A node as its operator would run it: it answers LOADING until it has caught up. It notes in `outages` when it is away."""
 
-    def __init__(self, cluster, i, policy, program, options):
+    def __init__(self, cluster, i, policy, program, options, outages):
         super().__init__(cluster, i, policy)
-        self.program, self.options, self.has_users = program, options, True
+        self.program, self.options, self.outages, self.has_users = program, options, outages, True
         self.memcached_port = 11211 if cluster.network.apart else servers.free_port()
+        self.http_port = 8080 if cluster.network.apart else servers.free_port()
 
     def command(self):
         words = super().command()[1:]
         at = words.index('--join-patience-ms')
-        return [self.program, *words[:at], *words[at + 2:], '--memcached-port', str(self.memcached_port), *self.options]
+        ports = ['--memcached-port', str(self.memcached_port), '--http-port', str(self.http_port)]
+        return [self.program, *words[:at], *words[at + 2:], *ports, *self.options]
+
+    def is_ready(self):
+        with self.cluster.network.inside(self.i):
+            connection = Connection(self.http_port, 20)
+        try:
+            connection.socket.sendall(b'GET /readyz HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n')
+            return connection.file.readline().split()[1:2] == [b'200']
+        except OSError as e:
+            raise Broken(str(e))
+        finally:
+            connection.close()
+
+    def note_outage(self, how):
+        self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
+
+    def stop(self):
+        self.note_outage('stop')
+        super().stop()
+
+    def kill(self):
+        self.note_outage('kill')
+        super().kill()
+
+    def pause(self):
+        self.note_outage('freeze')
+        super().pause()
+
+    def wipe(self):
+        self.note_outage('wipe')
+        super().wipe()
 
 
 class Life:
@@ -39,11 +72,12 @@ class Life:
         self.plan, self.program = plan, program
         network = Loopback(plan.nodes, plan.seed) if loopback else make_network(plan.nodes, plan.seed)[0]
         self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions)
-        self.nodes = self.cluster.nodes
-        self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory)) for i, log in enumerate(plan.logs)]
+        self.nodes, self.outages, self.limits_since = self.cluster.nodes, [], math.inf
+        self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages)
+                       for i, log in enumerate(plan.logs)]
         os.makedirs(os.path.join(directory, 'store'))
         self.agenda, self.workers = Agenda(), []
-        self.applications = {app.prefix: app(plan, self.agenda) for app in apps.ALL}
+        self.applications = {}
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
         self.expiry_since = math.inf if plan.upgrade else -math.inf
 
@@ -72,6 +106,8 @@ class Life:
 
     def cut_off(self, nodes, seconds):
         self.note('cut off: ' + ', '.join(node.name for node in nodes))
+        divides_users = all(any(node.has_users for node in side) for side in (nodes, self.others(nodes)))
+        self.outages.append(Outage('cut', [node.name for node in nodes], time.monotonic(), divides_users=divides_users))
         if self.cluster.network.apart:
             self.cluster.set_rules({(a.i, b.i): Rule(blocked=True) for a in self.nodes for b in self.nodes if (a in nodes) != (b in nodes)})
             self.go_on(seconds)
@@ -80,6 +116,19 @@ class Life:
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'PAUSE')
             self.go_on(seconds)
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'RESUME')
+
+    def set_limits(self):
+        """Gives the nodes their memory limits, if the plan has any, and begins to fill the cache."""
+        if not any(self.plan.limits):
+            return
+        self.note('memory limits')
+        self.limits_since = time.monotonic()
+        self.outages.clear()  # no value was evicted during them
+        for node in self.nodes:
+            for name, value in self.plan.limit_options(node.i).items():
+                self.order(node, 'CONFIG', 'SET', name, value)
+                node.options += [f'--{name}', str(value)]
+        self.begin_applications(apps.WITH_LIMITS)
 
     def expect_level(self, level):
         """None: the program has no format levels."""
@@ -102,6 +151,10 @@ class Life:
 
         until(self.patience_s, lambda: self.check() or set(heard().values()) == {len(self.nodes) - 1}, lambda: f'peers up: {heard()}')
         self.syncs.append(until(self.patience_s, spread, lambda: 'writes do not reach all nodes'))
+        if any(self.plan.limits):  # a node may have a write, and only the ghost of its value
+            until(self.patience_s, lambda: all(node.is_ready() for node in self.nodes), lambda: 'not all nodes are ready')
+        for outage in self.outages:
+            outage.ended = min(outage.ended, time.monotonic())
         self.note('all nodes have all writes')
 
     # ------------------------------------------------------------- its course
@@ -115,14 +168,29 @@ class Life:
                 raise RuntimeError(f'the client of {worker.node.name} failed: {worker.failure}')
 
     def history(self):
-        return History(list(self.ops), self.syncs, self.expiry_since)
+        maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
+        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages)
+        return History(list(self.ops), self.syncs, self.expiry_since, limits)
+
+    def begin_applications(self, kinds):
+        for kind in kinds:
+            self.applications[kind.prefix] = kind(self.plan, self.agenda)
+            self.applications[kind.prefix].begin()
+
+    def read(self, client, key):
+        """All nodes hear each other, so TRYAGAIN must come to an end."""
+        def is_over():
+            op = self.applications[key.split(':')[0]].read(client, key)
+            return not (op and op.refused and 'TRYAGAIN' in op.reply)
+
+        until(self.patience_s, is_over, lambda: f'{client.node.name} gives no value of {key}, and no miss')
 
     def read_everywhere(self, keys, last=False):
         for node in self.nodes:
             client = Client(node, self.ops, last)
             try:
                 for key in keys:
-                    self.applications[key.split(':')[0]].read(client, key)
+                    self.read(client, key)
             finally:
                 client.close()
 
@@ -139,8 +207,9 @@ class Life:
         self.sync()
         self.expect_level(info(self.nodes[0]).get('format_level_highest'))
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
-        for app in self.applications.values():
-            app.begin()
+        self.begin_applications(apps.ALWAYS)
+        if not self.plan.upgrade:
+            self.set_limits()
         self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
         self.go_on(2)
         self.sync()

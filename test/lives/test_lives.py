@@ -6,7 +6,9 @@ import pytest
 
 sys.dont_write_bytecode = True
 import judges  # noqa: E402
+from apps.records import Found  # noqa: E402
 from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
+from limits import Limits, Outage  # noqa: E402
 from plan import Plan  # noqa: E402
 from shared import Error, Start  # noqa: E402
 
@@ -18,7 +20,7 @@ class Tale:
     """Two nodes: `a` keeps a log, `b` does not. A request takes 10 ms."""
 
     def __init__(self):
-        self.ops, self.syncs, self.expiry_since = [], [], -math.inf
+        self.ops, self.syncs, self.expiry_since, self.limits = [], [], -math.inf, Limits()
         self.running = {name: Start(name, 0, name == 'a', 0) for name in 'ab'}
 
     def ask(self, at, node, kind, key, reply, value=None, ttl_s=None, last=False):
@@ -37,8 +39,11 @@ class Tale:
         self.ask(0, 'a', 'login', SESSION, WHOLE, MEMBERS, 4)
         self.sync(0.5)
 
+    def limit(self, maxmemory, *outages, policy='allkeys-lru'):
+        self.limits = Limits(maxmemory, policy, outages=outages)
+
     def history(self):
-        return History(self.ops, self.syncs, self.expiry_since)
+        return History(self.ops, self.syncs, self.expiry_since, self.limits)
 
     def faults(self):
         return {kind for kind, _ in judges.judge_requests(self.history()).faults}
@@ -234,10 +239,110 @@ def test_no_write_that_survives_is_lost_at_any_level(tale, count, orders, faults
     assert tale.faults() == faults
 
 
+# --------------------------------------------------------------- a full cache
+
+MB = 1 << 20
+ALL_SMALL, ONE_LARGE, TWO_LARGE = {'a': MB, 'b': MB}, {'a': 0, 'b': MB}, {'a': 0, 'b': MB, 'c': 0}
+RECORD, ABSENT = 'record:1:hash:1', Found(0, [])
+
+
+def store_record(tale):
+    tale.ask(1, 'b', 'transaction', RECORD, ABSENT, (0, 1))
+    tale.sync(3)
+
+
+@pytest.mark.parametrize('reply, with_large, without', [
+    (Found(1, [0, 1]), set(), set()), (ABSENT, {'record lost'}, set()),
+    (Found(1, [0]), {'record lost', 'record not whole'}, {'record not whole'}),
+    (Found(1, [0, 1, 2]), {'record invented'}, {'record invented'}), (Found(1, [0, 1, 1]), {'record invented'}, {'record invented'}),
+    (Found(1, []), {'record lost', 'record there and absent'}, {'record there and absent'}),
+    (Error('TRYAGAIN'), set(), set()), (Error('OOM'), {'request not taken'}, {'request not taken'})])
+def test_a_cold_record_may_vanish_only_as_a_whole_and_only_without_a_large_node(tale, reply, with_large, without):
+    store_record(tale)
+    tale.ask(9, 'b', 'script', RECORD, reply, ())
+    for maxmemory, faults in (ONE_LARGE, with_large), (ALL_SMALL, without):
+        tale.limit(maxmemory)
+        assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('found, faults', [(ABSENT, set()), (Found(1, [0, 1]), {'record not whole'})])
+def test_a_new_part_stands_alone_only_if_the_record_had_vanished(tale, found, faults):
+    tale.limit(ALL_SMALL)
+    store_record(tale)
+    tale.ask(5, 'b', 'script', RECORD, found, (2,))
+    tale.ask(9, 'b', 'script', RECORD, Found(1, [2]), ())
+    assert tale.faults() == faults
+
+
+def test_a_write_that_gets_tryagain_must_change_nothing(tale):
+    tale.limit(ONE_LARGE)
+    store_record(tale)
+    tale.ask(5, 'b', 'script', RECORD, Error('TRYAGAIN'), (2,))
+    tale.ask(9, 'b', 'script', RECORD, Found(1, [0, 1, 2]), ())
+    assert tale.faults() == {'record invented'}
+
+
+@pytest.mark.parametrize('kind, at, faults', [('plain', 6, set()), ('plain', 20, {'record lost'}), ('script', 6, {'record lost'})])
+def test_only_a_plain_read_may_miss_and_only_while_the_large_node_is_away(tale, kind, at, faults):
+    tale.limit(ONE_LARGE, Outage('cut', 'a', 5, 8))
+    store_record(tale)
+    tale.ask(at, 'b', kind, RECORD, ABSENT, ())
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('maxmemory, outage, excused', [
+    (ONE_LARGE, Outage('wipe', 'a', 5, 8), True), (ONE_LARGE, Outage('stop', 'a', 5, 8), True),
+    (ONE_LARGE, Outage('stop', 'a', 5, 8, logged=True), False), (ONE_LARGE, Outage('wipe', 'b', 5, 8), False),
+    (ONE_LARGE, Outage('freeze', 'a', 0, 3), True), (ONE_LARGE, Outage('freeze', 'a', 5, 8), False),
+    (TWO_LARGE, Outage('wipe', 'a', 5, 8), False), (TWO_LARGE, Outage('kill', 'a', 2, 3), True),
+    (TWO_LARGE, Outage('stop', 'a', 2, 3), False), (TWO_LARGE, Outage('cut', 'a', 0, 3), False),
+    (TWO_LARGE, Outage('cut', 'b', 0, 3), True)])
+def test_a_key_may_be_lost_only_if_no_large_node_could_keep_it(tale, maxmemory, outage, excused):
+    tale.limit(maxmemory, outage)
+    store_record(tale)
+    tale.ask(1, 'b', 'count', 'ledger:count:0', 1)
+    tale.ask(20, 'b', 'script', RECORD, ABSENT, ())
+    tale.ask(20, 'b', 'read', 'ledger:count:0', None)
+    assert tale.faults() == (set() if excused else {'record lost', 'write lost'})
+
+
+@pytest.mark.parametrize('reply, faults', [(8, set()), (1, {'favourite evicted'}), (Error('TRYAGAIN'), {'favourite evicted'})])
+def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
+    tale.limit(ALL_SMALL)
+    tale.sync(1.5)
+    for at, count in (1, 6), (2, 7), (3, reply):
+        tale.ask(at, 'b', 'use', 'favourite:tally:b', count)
+    assert tale.faults() == faults
+    tale.limit(ALL_SMALL, policy='allkeys-random')
+    assert not tale.faults()
+    tale.limit(ALL_SMALL, Outage('cut', 'b', 2, 3, divides_users=True))
+    assert not tale.faults()
+    tale.limit(ALL_SMALL)
+    tale.ask(2.5, 'a', 'load', 'ballast:load', 'OK', MB)
+    assert not tale.faults()
+
+
+@pytest.mark.parametrize('used, faults', [((0.1, 1, 0.8), set()), ((1, 1.3), {'limit exceeded'}), ((1, 0.1), {'cache wiped'})])
+def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
+    tale.limit(ALL_SMALL)
+    for at, part in enumerate(used):
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', part * MB)
+    assert tale.faults() == faults
+
+
+def test_limits_are_drawn_for_all_nodes_some_or_none_and_change_nothing_else():
+    plans = [Plan(seed) for seed in range(100)]
+    assert {(any(plan.limits), all(plan.limits)) for plan in plans} == {(False, False), (True, False), (True, True)}
+    assert any(plan.upgrade and any(plan.limits) for plan in plans)
+    assert not any(plan.store and any(plan.limits) for plan in plans)
+    assert all(str(plan) == str(Plan(plan.seed, may_limit=False)) for plan in plans if not any(plan.limits))
+
+
 # --------------------------------------------------------- requests and nodes
 
-def test_an_error_is_a_fault(tale):
-    tale.ask(0, 'a', 'count', 'ledger:count:0', Error('OOM'))
+@pytest.mark.parametrize('error', ['OOM', 'TRYAGAIN'])
+def test_an_error_is_a_fault(tale, error):
+    tale.ask(0, 'a', 'count', 'ledger:count:0', Error(error))
     assert tale.faults() == {'request not taken'}
 
 

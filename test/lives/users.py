@@ -20,6 +20,7 @@ TIMEOUT_S = 120  # longer than a node is frozen: a request stays without a reply
 class Agenda:
     def __init__(self):
         self.jobs, self.numbers, self.lock = [], itertools.count(), threading.Lock()
+        self.habits = []
 
     def after(self, seconds, job, *args):
         """Some client will call job(client, *args)."""
@@ -32,6 +33,10 @@ class Agenda:
             self.after(seconds, turn, n + 1)
             job(client, n)
         self.after(0, turn, 0)
+
+    def on_each_node(self, seconds, job):
+        """The client of each node will call job(client) again and again, also while the balancer sends no users there."""
+        self.habits.append((seconds, job))
 
     def take(self):
         with self.lock:
@@ -55,7 +60,7 @@ class Client:
     def __init__(self, node, ops, last=False):
         self.node, self.start, self.ops, self.last = node, node.start_, ops, last
         self.memcached_connection, self.lag_s, self.lag_asked = None, 0, -FOR_EVER
-        self.connection = self.connect(node.port)
+        self.connection, self.db = self.connect(node.port), 0
 
     def connect(self, port):
         with self.node.cluster.network.inside(self.node.i):
@@ -77,14 +82,15 @@ class Client:
         self.ops.append(op)
         return op
 
-    def ask(self, kind, key, commands, meaning=lambda reply: reply, value=None, ttl_s=None):
+    def ask(self, kind, key, commands, meaning=lambda reply: reply, value=None, ttl_s=None, db=0):
         """Runs one command, or several in a transaction. The reply of the Op is meaning(*replies), or the first error."""
         several = len(commands) > 1
         wire = [['MULTI'], *commands, ['EXEC']] if several else commands
-        op = self.begin(kind, key, value, ttl_s)
+        wire = [['SELECT', db]] * (db != self.db) + wire
+        op, self.db = self.begin(kind, key, value, ttl_s), db
         self.connection.send(wire)
         replies = [self.connection.reply() for _ in wire]
-        op.reply = first_error(replies) or meaning(*(replies[-1] if several else replies))
+        op.reply = first_error(replies) or meaning(*(replies[-1] if several else replies[-1:]))
         op.done = time.monotonic()
         return op
 
@@ -114,6 +120,7 @@ class Worker(threading.Thread):
         super().__init__(daemon=True)
         self.node, self.agenda, self.ops, self.rng = node, agenda, ops, random.Random(f'{seed} {node.name}')
         self.stopping, self.failure, self.jobs_done = threading.Event(), None, 0
+        self.habits_due = {}
         self.start()
 
     def run(self):
@@ -132,8 +139,16 @@ class Worker(threading.Thread):
             while not self.stopping.wait(self.rng.random() * PAUSE_S) and client.start is self.node.start_:
                 if client.connection.ask('PING') != 'PONG':  # the balancer's health check
                     continue
+                self.keep_habits(client)
                 while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take()):
                     due[0](client, *due[1])
                     self.jobs_done += 1
+                    self.keep_habits(client)
         finally:
             client.close()
+
+    def keep_habits(self, client):
+        for seconds, job in self.agenda.habits:
+            if time.monotonic() >= self.habits_due.get(job, 0):
+                self.habits_due[job] = time.monotonic() + seconds
+                job(client)

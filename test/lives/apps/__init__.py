@@ -1,9 +1,14 @@
 """The applications that work on a cluster during its life. To add one, write a subclass of Application, and list it here."""
+from apps.ballast import Ballast
+from apps.favourites import Favourites
 from apps.ledger import Ledger
 from apps.limiters import Limiters
 from apps.pages import Pages
+from apps.records import Records
 from apps.sessions import Sessions
 from apps.settings import Settings
 from apps.uploads import Uploads
 
-ALL = (Sessions, Limiters, Pages, Settings, Uploads, Ledger)
+ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger)
+WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
+ALL = ALWAYS + WITH_LIMITS

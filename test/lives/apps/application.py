@@ -10,6 +10,11 @@ class Application:
         self.plan, self.agenda = plan, agenda
         self.rng = random.Random(f'{plan.seed} {self.prefix}')
 
+    @classmethod
+    def promised(cls, limits):
+        """The promises that a life with these Limits must try."""
+        return cls.promises
+
     def begin(self):
         """Puts the first jobs on the agenda."""
         raise NotImplementedError
@@ -21,6 +26,13 @@ class Application:
     def watched(self):
         """The keys to read on each node after each happening."""
         return []
+
+    @classmethod
+    def judge_all(cls, history, ops, verdict):
+        """Checks the requests for one key, also the refused ones."""
+        taken = [op for op in ops if not op.refused]
+        if taken:
+            cls.judge(history, taken, verdict)
 
     @staticmethod
     def judge(history, ops, verdict):

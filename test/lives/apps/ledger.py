@@ -29,6 +29,7 @@ class Ledger(Application):
             if read.kind != 'read' or not read.answered:
                 continue
             known, asked = [op for op in writes if history.knows(read, op)], [op for op in writes if op.sent <= read.done]
+            known = known if history.keeps(read, asked) else []
             if ':count:' in read.key:
                 count = int(read.reply.value) if read.reply else 0
                 least, most = len(known), len(asked)

@@ -47,5 +47,5 @@ class Pages(Application):
                 before = [op for op in sets if op.sent < read.sent][-1:]
                 verdict.check('a page ends', not read.reply, 'page outlives its time', read, 'after', before)
             fresh = [op for op in sets if ends[op] > read.done and history.knows(read, op)]
-            if expiry and fresh and not any(op.sent <= read.done for op in purges):
+            if expiry and fresh and history.keeps(read, sets) and not any(op.sent <= read.done for op in purges):
                 verdict.check('a hot page hits', read.reply, 'hot page missed', read, 'after', fresh[-1])

@@ -109,7 +109,8 @@ class Sessions(Application):
             if expiry and read.kind != 'login':
                 judge_end(read, writes, verdict)
             if expiry and not any(op.sent <= read.done for op in logouts):
-                judge_life(read, [op for op in writes if history.knows(read, op)], ends, verdict)
+                if read.reply or history.keeps(read, writes):
+                    judge_life(read, [op for op in writes if history.knows(read, op)], ends, verdict)
 
 
 def judge_end(read, writes, verdict):

@@ -37,7 +37,7 @@ class Settings(Application):
             if read.kind != 'read' or not read.answered:
                 continue
             value = read.reply and read.reply.value
-            if any(history.knows(read, op) for op in winners):
+            if any(history.knows(read, op) for op in winners) and history.keeps(read, chosen + defaults):
                 verdict.check('a setting stays', value == 'chosen', 'setting ends', read, 'after', defaults + chosen)
             if value == 'chosen':
                 verdict.check('a setting has no expiry', read.reply.left_s == FOR_EVER, 'setting ends', read, 'after', defaults + chosen)

@@ -1,0 +1,54 @@
+"""Ballast keeps the cache full: counters and pages that are written in bulk, in several databases, and never read.
+
+Nodes with equal limits get new counters without end. A small node in front of a larger one evicts no increments and keeps a ghost of each
+key, so there the names repeat."""
+import re
+
+from apps.application import Application
+
+DATABASES = (0, 1, 5)
+LOAD_EVERY_S, MEASURE_EVERY_S = 0.1, 0.5
+COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
+COUNTER_NAMES, PAGE_NAMES = 500, 1000  # in each database, where they repeat
+FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
+
+
+class Ballast(Application):
+    prefix = 'ballast'
+    promises = ('a full node stays full',)
+
+    def begin(self):
+        self.page = self.rng.randbytes(PAGE_BYTES)
+        self.agenda.every(LOAD_EVERY_S, self.load)
+        self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
+
+    def load(self, client, n):
+        endless = len(set(self.plan.limits)) == 1
+        counters, pages = (300, 4) if endless else (20, 10)
+        turn, db = divmod(n, len(DATABASES))
+
+        def names(kind, count, repeat):
+            return [f'ballast:{kind}:{i if endless else i % repeat}' for i in range(turn * count, (turn + 1) * count)]
+
+        commands = [['INCR', name] for name in names('counter', counters, COUNTER_NAMES)]
+        commands += [['SET', name, self.page] + ['EX', 3600] * (turn % 2) for name in names('page', pages, PAGE_NAMES)]
+        client.ask('load', 'ballast:load', commands, lambda *_: 'OK', counters * COUNTER_BYTES + pages * PAGE_BYTES, db=DATABASES[db])
+
+    def measure(self, client):
+        if self.plan.limits[client.node.i]:
+            client.ask('measure', f'ballast:memory:{client.start}', [['INFO', 'memory']],
+                       lambda text: int(re.search(r'^used_memory:(\d+)', text, re.M)[1]))
+
+    def read(self, client, key):
+        return None
+
+    @staticmethod
+    def judge(history, ops, verdict):
+        was_full = False
+        for op in ops:
+            if op.kind == 'measure' and op.answered:
+                limit = history.limits.maxmemory[op.start.node]
+                verdict.check('a node keeps its limit', op.reply <= MOST * limit, 'limit exceeded', op, 'of', limit)
+                if was_full:
+                    verdict.check('a full node stays full', op.reply >= LEAST * limit, 'cache wiped', op, 'of', limit)
+                was_full = was_full or op.reply >= FULL * limit
