@@ -118,7 +118,7 @@ class Life:
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'RESUME')
 
     def set_limits(self):
-        """Gives the nodes their memory limits, if the plan has any, and begins to fill the cache."""
+        """Gives the nodes their memory limits, if the plan has any, and puts the jobs that fill the cache on the agenda."""
         if not any(self.plan.limits):
             return
         self.note('memory limits')
@@ -126,8 +126,9 @@ class Life:
         self.outages.clear()  # no value was evicted during them
         for node in self.nodes:
             for name, value in self.plan.limit_options(node.i).items():
-                self.order(node, 'CONFIG', 'SET', name, value)
                 node.options += [f'--{name}', str(value)]
+                if node.start_:
+                    self.order(node, 'CONFIG', 'SET', name, value)
         self.begin_applications(apps.WITH_LIMITS)
 
     def expect_level(self, level):
@@ -202,14 +203,14 @@ class Life:
     def begin(self):
         if self.cluster.network.apart:
             self.cluster.set_rules({})
+        if not self.plan.upgrade:
+            self.set_limits()
         for node in self.nodes:
             node.start()
         self.sync()
         self.expect_level(info(self.nodes[0]).get('format_level_highest'))
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
         self.begin_applications(apps.ALWAYS)
-        if not self.plan.upgrade:
-            self.set_limits()
         self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
         self.go_on(2)
         self.sync()

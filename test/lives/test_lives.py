@@ -6,6 +6,7 @@ import pytest
 
 sys.dont_write_bytecode = True
 import judges  # noqa: E402
+from apps.ballast import Memory  # noqa: E402
 from apps.records import Found  # noqa: E402
 from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
 from limits import Limits, Outage  # noqa: E402
@@ -326,8 +327,15 @@ def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
 def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     tale.limit(ALL_SMALL)
     for at, part in enumerate(used):
-        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', part * MB)
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(part * MB, 0))
     assert tale.faults() == faults
+
+
+def test_a_node_that_was_declared_gone_may_be_empty(tale):
+    tale.limit(ALL_SMALL)
+    for at, memory in enumerate([Memory(MB, 0), Memory(0, 1)]):
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', memory)
+    assert not tale.faults()
 
 
 def test_limits_are_drawn_for_all_nodes_some_or_none_and_change_nothing_else():

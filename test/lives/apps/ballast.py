@@ -2,6 +2,7 @@
 
 Nodes with equal limits get new counters without end. A small node in front of a larger one evicts no increments and keeps a ghost of each
 key, so there the names repeat."""
+import collections
 import re
 
 from apps.application import Application
@@ -11,6 +12,13 @@ LOAD_EVERY_S, MEASURE_EVERY_S = 0.1, 0.5
 COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
 COUNTER_NAMES, PAGE_NAMES = 500, 1000  # in each database, where they repeat
 FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
+
+# A node that was declared gone starts over, empty. `starts_over` is how often it has done so.
+Memory = collections.namedtuple('Memory', 'used starts_over')
+
+
+def memory(info):
+    return Memory(*(int(re.search(rf'^{name}:(\d+)', info, re.M)[1]) for name in ('used_memory', 'gossip_resets')))
 
 
 class Ballast(Application):
@@ -36,19 +44,19 @@ class Ballast(Application):
 
     def measure(self, client):
         if self.plan.limits[client.node.i]:
-            client.ask('measure', f'ballast:memory:{client.start}', [['INFO', 'memory']],
-                       lambda text: int(re.search(r'^used_memory:(\d+)', text, re.M)[1]))
+            client.ask('measure', f'ballast:memory:{client.start}', [['INFO']], memory)
 
     def read(self, client, key):
         return None
 
     @staticmethod
     def judge(history, ops, verdict):
-        was_full = False
+        full_at_start = None
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 limit = history.limits.maxmemory[op.start.node]
-                verdict.check('a node keeps its limit', op.reply <= MOST * limit, 'limit exceeded', op, 'of', limit)
-                if was_full:
-                    verdict.check('a full node stays full', op.reply >= LEAST * limit, 'cache wiped', op, 'of', limit)
-                was_full = was_full or op.reply >= FULL * limit
+                verdict.check('a node keeps its limit', op.reply.used <= MOST * limit, 'limit exceeded', op, 'of', limit)
+                if full_at_start == op.reply.starts_over:
+                    verdict.check('a full node stays full', op.reply.used >= LEAST * limit, 'cache wiped', op, 'of', limit)
+                if op.reply.used >= FULL * limit:
+                    full_at_start = op.reply.starts_over
