@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import shutil
+import signal
 import urllib.error
 import urllib.request
 
@@ -86,6 +87,10 @@ def lost_pages(client, numbers, name="page", size=1000):
     return [i for part in parts for i, value in zip(part, client.mget(f"{name}:{i}" for i in part)) if value != page(i, size)]
 
 
+def count_views(client, turn):
+    for_each(client, range(500 * turn, 500 * turn + 500), "redis.call('INCR', 'views:' .. i)")
+
+
 def keeps_limit(client):
     until(lambda: field(client, "used_memory") <= NEAR * field(client, "maxmemory"), 5)
 
@@ -157,7 +162,8 @@ def test_a_majority_declares_a_member_gone_whose_counters_cannot_be_forgotten():
         agree(cache.clients)
         cache.nodes[2].kill()
         for_each(a, range(8000), "redis.call('DEL', 'tries:' .. i)")
-        until(lambda: field(a, "peers") == field(b, "peers") == 1)
+        store_pages(a, range(2000))  # a node that has room need not give up a member
+        until(lambda: all("gone" in str(client.execute_command("ANNEAL", "NODES")) for client in (a, b)))
         until(lambda: field(a, "bookkeeping_resets_bytes") <= field(a, "bookkeeping_budget_bytes"))
 
 
@@ -189,11 +195,24 @@ def test_a_node_that_replaces_another_takes_writes_at_once_and_keeps_its_limit(i
             assert client.set("more", page(0))
 
 
+@pytest.mark.parametrize("how", ["killed", "frozen", "cut off"])
+def test_a_node_that_counts_keeps_its_limit_while_its_only_peer_is_away(how):
+    with Cache(MB, MB) as cache, contextlib.ExitStack() as afterwards:
+        node = cache.clients[0]
+        if how == "killed":
+            cache.nodes[1].kill()
+        elif how == "frozen":
+            os.kill(cache.nodes[1].pid(), signal.SIGSTOP)
+            afterwards.callback(os.kill, cache.nodes[1].pid(), signal.SIGCONT)
+        else:
+            node.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        for turn in range(100):
+            count_views(node, turn)
+        assert field(node, "used_memory_peak") <= 2 * MB
+        keeps_limit(node)
+
+
 # ------------------------------------------------------------------ the coldest keys go
-
-def count_views(client, turn):
-    for_each(client, range(500 * turn, 500 * turn + 500), "redis.call('INCR', 'views:' .. i)")
-
 
 def test_nodes_that_fill_up_with_counters_stay_full():
     with Cache(MB, MB) as cache:
@@ -260,6 +279,15 @@ def test_a_small_node_serves_more_than_it_holds_in_any_database(swapped):
         large, small = (cache.client(i, db=0 if swapped else 1) for i in (0, 1))
         assert large.dbsize() == 3000 and small.dbsize() < 1100
         assert not lost_pages(small, range(3000))
+        keeps_limit(small)
+
+
+@pytest.mark.parametrize("i", [0, 1], ids=["least id", "greatest id"])
+def test_a_node_that_gets_its_limit_while_it_runs_evicts(i):
+    with Cache(LARGE, LARGE) as cache:
+        small = cache.clients[i]
+        small.execute_command("CONFIG", "SET", "maxmemory", MB, "maxmemory-policy", "allkeys-lru")
+        store_pages(small, range(2000))
         keeps_limit(small)
 
 
@@ -367,6 +395,11 @@ def test_a_transaction_whose_key_cannot_be_fetched_is_refused_as_a_whole(pair):
     assert pair.large.mget("before", "text", "after") == [None, page(1), None]
 
 
+def test_a_transaction_that_only_reads_does_not_take_an_evicted_key_for_absent(pair):
+    with pair.cut(), try_again():
+        pair.small.pipeline().exists("text").get("text").execute()
+
+
 def test_a_script_whose_declared_key_cannot_be_fetched_is_refused_as_a_whole(pair):
     with pair.cut(), try_again():
         pair.small.eval("redis.call('SET', KEYS[1], 1) return redis.call('STRLEN', KEYS[2])", 2, "before", "text")
@@ -412,9 +445,8 @@ def test_a_write_waits_longer_for_a_value_than_a_read(pair):
 
 
 def test_nothing_waits_for_a_value_if_reads_do_not(pair):
-    with pair.cut(), try_again():
-        pair.small.config_set("evicted-reads-ms", 0)
-        pair.small.config_set("evicted-writes-ms", 60_000 * PATIENCE)  # the client would give up first
+    pair.small.config_set("evicted-reads-ms", 0)
+    with try_again():
         pair.small.append("text", "+")
 
 
@@ -443,6 +475,26 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
         for client in cache.clients:
             for (name, *args), reply in ON_AN_ABSENT_KEY:
                 assert client.execute_command(name, next(gone), *args) == reply, name
+
+
+@pytest.mark.parametrize("expires", [False, True], ids=["cold", "expired"])
+def test_a_key_that_one_node_gives_up_while_another_extends_it_is_whole_or_absent(expires):
+    with Cache(MB, MB) as cache:
+        full, other = cache.clients
+        other.hset("session", "user", "ann")
+        if expires:
+            other.expire("session", 2)
+        agree(cache.clients)
+        other.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        if not other.pipeline().expire("session", 3600).hset("session", "cart", "book").execute()[0]:
+            pytest.skip("the machine is too slow to prolong the session")
+        until(lambda: not field(full, "peers_up") and not (expires and full.exists("session")))
+        for turn in range(40):
+            count_views(full, turn)
+        for_each(full, range(20_000), "redis.call('DEL', 'views:' .. i)")  # or the other node would evict the session too
+        other.execute_command("DEBUG", "GOSSIP", "RESUME")
+        agree(cache.clients)
+        assert other.hgetall("session") in ({}, {"user": "ann", "cart": "book"})
 
 
 def test_keys_whose_only_value_was_lost_are_counted_and_can_be_written_again():
@@ -490,12 +542,13 @@ def test_large_nodes_that_restart_in_turn_lose_no_value():
 LOST = "values that only this node had are lost"
 
 
-def test_a_node_that_stops_hands_over_the_values_that_only_it_has():
+@pytest.mark.parametrize("room", [LARGE, 100 * MB])
+def test_a_node_that_stops_hands_over_the_values_that_only_it_has(room):
     with Cache(LARGE, MB) as cache:
         large, small = cache.clients
         store_pages(large, PAGES)
         agree(cache.clients)
-        small.config_set("maxmemory", 100 * MB)
+        small.config_set("maxmemory", room)
         assert cache.nodes[0].stop() == 0
         assert small.dbsize() == len(PAGES) and not lost_pages(small, PAGES)
         assert LOST not in cache.nodes[0].output()
