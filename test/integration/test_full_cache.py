@@ -241,6 +241,17 @@ def test_small_counters_that_only_one_node_reads_stay(fill, reader, writer):
         assert field(cache.clients[writer], "evicted_keys")
 
 
+def test_a_counter_that_one_small_node_uses_stays_while_the_large_node_is_away():
+    with Cache(LARGE, MB, MB) as cache:
+        large, user, filler = cache.clients
+        large.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        until(lambda: field(user, "peers_up") == field(filler, "peers_up") == 1)
+        for turn in range(100):
+            assert user.incr("hot") == turn + 1
+            count_views(filler, turn)
+        large.execute_command("DEBUG", "GOSSIP", "RESUME")
+
+
 COLD = {
     "counter": "redis.call('INCR', 'cold:' .. i)",
     "string": "redis.call('SET', 'cold:' .. i, i)",
@@ -326,6 +337,7 @@ class Pair:
         """Values cannot be fetched. Afterwards the nodes agree again."""
         self.wait_for_values(20)
         self.large.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        evict_all(self.small)  # a fetch of the test before may have been answered late
         yield
         self.large.execute_command("DEBUG", "GOSSIP", "RESUME")
         agree(self.cache.clients)
