@@ -179,13 +179,23 @@ static int64_t do_what_is_due(struct gossip *g) {
 
 #define PAUSED_MS 100
 
+/* A pause is like a cut: a node that is short of memory goes on with all that needs no peer. Its peers pull the writes later. */
+static int64_t while_paused(struct gossip *g) {
+    int64_t next = g->now.mono_us + PAUSED_MS * MS;
+    if (room_of_self(g) == UINT64_MAX && !atomic_load(&g->replication->stable.press)) return next;
+    publish_hold_nothing(g);
+    publish_dirty(g);
+    stable_tick(g);
+    return earlier(earlier(next, elsewhere_tick(g)), g->replication->stable.next_us);
+}
+
 int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct now now) {
     pthread_mutex_lock(&g->lock);
     g->now = gossip_now(g, now);
     take_event(g, event);
     time_tick(g);
     expired_tick(g);
-    int64_t next = atomic_load(&g->paused) ? now.mono_us + PAUSED_MS * MS : do_what_is_due(g);
+    int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g);
     g->pace.planned_us = next;
     atomic_store_explicit(&g->services->posts.unheard, !g->member_count, memory_order_relaxed);
     pthread_mutex_unlock(&g->lock);

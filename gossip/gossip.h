@@ -211,14 +211,14 @@ struct gossip_handover {
     bool fills; /* a member is fetching them, or is still joining */
 };
 bool gossip_hand_over(struct gossip *g, struct gossip_handover *out);
-/* How much the resets of counters press on this node's memory (stable.c). Any thread. */
-enum press {
-    PRESS_NOT,
-    PRESS_ASK,     /* members are asked often what they have applied */
-    PRESS_FORGET,  /* also, members that lag are not waited for */
-    PRESS_GIVE_UP, /* also, members that are down are declared gone */
+/* What this node has to do about resets of counters that take too much memory (stable.c). Any thread. */
+enum {
+    PRESS_ASK = 1,     /* members are asked often what they have applied */
+    PRESS_FORGET = 2,  /* members that lag are not waited for, */
+    PRESS_AT_ONCE = 4, /* not even for a moment */
+    PRESS_GIVE_UP = 8, /* members that are down are declared gone */
 };
-void gossip_press(struct gossip *g, enum press press);
+void gossip_press(struct gossip *g, unsigned press);
 bool gossip_forgets_early(const struct gossip *g); /* false: PRESS_FORGET does nothing, since resets must wait for an object store */
 /* This node evicts values when it has no room for more than so many bytes; 0: it does not. So its shards must know which values other nodes have
  * (shard_set_elsewhere). Any thread. */

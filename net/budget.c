@@ -43,7 +43,14 @@ void budget_set(struct node *node, bool evicts) {
     atomic_store(&node->memory.revoked_bytes_max, evicts && load(&node->room.most) ? fixed_bytes_max(budget_bytes(node)) + 1 : 0);
 }
 
+static bool is_smaller(const struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    return (company == COMPANY_HEARD || company == COMPANY_CUT_OFF) && load(&node->room.most) &&
+           atomic_load_explicit(&node->room.policy, memory_order_relaxed) != ROOM_NOEVICTION;
+}
+
 uint64_t budget_for_expired(const struct node *node) {
+    if (is_smaller(node)) return load(&node->room.most) / 2;
     struct shares s = shares_of(node);
     uint64_t budget = budget_with(node, &s);
     return budget - least(s.stuck + s.revoked, fixed_bytes_max(budget));
@@ -52,7 +59,8 @@ uint64_t budget_for_expired(const struct node *node) {
 uint64_t budget_excess(const struct node *node) {
     struct shares s = shares_of(node);
     uint64_t budget = budget_with(node, &s);
-    return less(sum_of(&s), greatest(budget, least(s.stuck + s.revoked, load(&node->room.most) / 2)));
+    uint64_t fixed = s.stuck + s.revoked + (is_smaller(node) ? s.held : 0);
+    return less(sum_of(&s), greatest(budget, least(fixed, load(&node->room.most) / 2)));
 }
 
 /* Each shard keeps the same part of its log. */
@@ -68,11 +76,12 @@ static void trim_logs(struct node *node, uint64_t bytes, uint64_t aim) {
 }
 
 /* A node that has room gives up no member. */
-static enum press press_of(const struct node *node, const struct shares *s, uint64_t budget) {
+static unsigned press_of(const struct node *node, const struct shares *s, uint64_t budget) {
     uint64_t most = load(&node->room.most), moving = less(s->resets, s->stuck);
     bool is_full = node_mem_about(node) >= most - most / 8;
-    if (is_full && s->stuck + s->revoked >= fixed_bytes_max(budget) && s->stuck + s->ended >= budget / 4) return PRESS_GIVE_UP;
-    return moving > budget / 2 ? PRESS_FORGET : moving > budget / 4 ? PRESS_ASK : PRESS_NOT;
+    bool gives_up = is_full && s->stuck + s->revoked >= fixed_bytes_max(budget) && s->stuck + s->ended >= budget / 4;
+    return (moving > budget / 4 ? PRESS_ASK : 0U) | (moving > budget / 2 ? PRESS_FORGET : 0U) | (moving > budget ? PRESS_AT_ONCE : 0U) |
+           (gives_up ? PRESS_GIVE_UP : 0U);
 }
 
 void budget_keep(struct node *node) {

@@ -34,24 +34,31 @@ static bool watches_use(const struct node *node) {
     return atomic_load_explicit(&node->room.most, memory_order_relaxed) && goes_by_use(policy);
 }
 
+static void say_whether_it_fills(struct node *node, uint64_t most) {
+    gossip_fills(node->gossip, (!most || node_mem_about(node) < most - most / 6) && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed));
+}
+
 void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->memory.step, step_for(node, most));
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
     purges_limit(&node->purges, policy == ROOM_NOEVICTION ? 0 : most / 8);
+    say_whether_it_fills(node, most);
     budget_set(node, policy != ROOM_NOEVICTION);
     if (watches_use(node)) atomic_store(&node->room.watched, true);
     gossip_evicts(node->gossip, policy == ROOM_NOEVICTION ? 0 : most);
 }
 
-/* The uses of a node with room would be outdated when the first key goes. */
+/* Uses are shared where some node deletes keys: where all evict, and while the larger nodes are away. */
 void room_watch_use(struct node *node, struct shard *shard) {
     if (!atomic_load_explicit(&node->room.watched, memory_order_relaxed)) return;
     unsigned traits = gossip_company_traits(node->gossip);
-    bool shares = traits & COMPANY_ALL_EVICT && gossip_level(node->gossip) > LEVEL_FIRST;
+    enum company company = gossip_company(node->gossip);
+    bool tells = (traits & COMPANY_ALL_EVICT || company == COMPANY_CUT_OFF) && traits & COMPANY_PEERS && gossip_level(node->gossip) > LEVEL_FIRST;
     bool fills_up = node_mem_about(node) > atomic_load(&node->room.most) / 2;
     shard_watch_use(shard, watches_use(node));
-    shard_share_uses(shard, shares && fills_up && traits & COMPANY_PEERS, gossip_company(node->gossip) == COMPANY_LARGEST);
+    shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up, .hears = company != COMPANY_HEARD && company != COMPANY_ALONE,
+                                             .of_large = company == COMPANY_CUT_OFF});
 }
 
 void room_end_lost(struct node *node, struct shard *shard, uint64_t key_hash, uint64_t sum) {
@@ -158,16 +165,17 @@ static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
     }
 }
 
-/* An early removal reaches all nodes. So a node in front of a larger one evicts the values of expired keys instead. While all members are
- * heard, expired keys are about to go anyway, and may take twice their budget. */
+/* While all members are heard, expired keys are about to go anyway, and may take twice their budget. */
 static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
     enum expired_wait wait = gossip_expired_wait(node->gossip);
-    uint64_t budget = budget_for_expired(node);
     enum company company = policy == ROOM_NOEVICTION ? COMPANY_ALONE : gossip_company(node->gossip);
-    bool is_smaller = company != COMPANY_LARGEST && company != COMPANY_ALONE;
-    if (is_smaller && expired_over(node, most, budget)) evict_expired(node, most, budget);
-    if (company == COMPANY_HEARD || company == COMPANY_UNKNOWN) return;
-    drop_expired(node, most, policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget);
+    uint64_t budget = budget_for_expired(node);
+    if (company == COMPANY_LARGEST || company == COMPANY_ALONE) {
+        drop_expired(node, most, policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget);
+        return;
+    }
+    if (expired_over(node, most, budget_bytes(node))) evict_expired(node, most, budget_bytes(node));
+    if (company == COMPANY_CUT_OFF) drop_expired(node, most, budget);
 }
 
 #define AGAIN_US 5000       /* after a long search; */
@@ -244,5 +252,5 @@ void room_follow(struct node *node) {
     uint64_t used = node_mem_about(node);
     if (used <= most) budget_keep(node);
     if (used <= most && atomic_load_explicit(&room->short_us, memory_order_relaxed)) atomic_store(&room->short_us, 0);
-    gossip_fills(node->gossip, used < most - most / 6 && !atomic_load_explicit(&room->stays_empty, memory_order_relaxed));
+    say_whether_it_fills(node, most);
 }

@@ -60,8 +60,10 @@ bool all_evict(const struct gossip *g) {
     return room_of_self(g) != NO_LIMIT;
 }
 
+/* A node that has never had a limit relies on nobody. Where all evict, a larger node comes first even if this one had no limit once. */
 static bool comes_before(const struct gossip *g, const struct member *m) {
     uint64_t ours = atomic_load(&g->replication->elsewhere.most_bytes);
+    if (room_of(m) == NO_LIMIT || (gossip_company_traits(g) & COMPANY_ALL_EVICT && room_of(m) > room_of_self(g))) return true;
     return m->replication->room.bytes != ours ? m->replication->room.bytes > ours : m->id.node < g->config.self.node;
 }
 

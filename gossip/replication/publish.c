@@ -24,6 +24,7 @@
 #define MESSAGE_BYTES_MAX ((size_t)(MESSAGE_FRAMES_MAX - 1) * (GOSSIP_FRAME_BYTES_MAX / 2)) /* what does not fit is pulled, in pieces */
 
 bool publish_has_peers(const struct gossip *g) {
+    if (atomic_load_explicit(&g->paused, memory_order_relaxed)) return false;
     for (uint32_t i = 0; i < g->member_count; i++)
         if (g->members[i]->up && g->members[i]->near && member_counts(g->members[i])) return true;
     return g->relay.active;

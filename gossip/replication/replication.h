@@ -117,7 +117,7 @@ struct replication {
         struct vclock finished;   /* 1: no more writes of this replica can turn up */
         struct vclock first_seen; /* when this node learnt that the replica is another process of a member's node, in mono_us */
         bool needs_resets;        /* writes may turn up from a process that has missed resets, so all resets are remembered */
-        _Atomic enum press press;
+        _Atomic unsigned press;
         atomic_bool stores;       /* this node or a member streams to an object store */
         int64_t next_us, last_us;
     } stable;

@@ -11,6 +11,7 @@
 #define STABLE_MS 200
 #define PRESSED_MS 3   /* for each member, between two requests for digests */
 #define PROMPT_MS 200  /* besides two round trips */
+#define AT_ONCE_MS 15
 #define LAGGING_MS 2000
 
 static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close, bool for_good) {
@@ -121,9 +122,9 @@ static bool remembers(struct gossip *g, uint32_t s) {
 
 /* ------------------------------------------------------------ resets that press */
 
-void gossip_press(struct gossip *g, enum press press) {
-    _Atomic enum press *now = &g->replication->stable.press;
-    if (atomic_load_explicit(now, memory_order_relaxed) != press && atomic_exchange(now, press) == PRESS_NOT) wake_sleeper(g);
+void gossip_press(struct gossip *g, unsigned press) {
+    _Atomic unsigned *now = &g->replication->stable.press;
+    if (atomic_load_explicit(now, memory_order_relaxed) != press && ~atomic_exchange(now, press) & press & PRESS_ASK) wake_sleeper(g);
 }
 
 bool gossip_forgets_early(const struct gossip *g) { return !atomic_load_explicit(&g->replication->stable.stores, memory_order_relaxed); }
@@ -140,19 +141,20 @@ static bool is_prompt(const struct gossip *g, const struct member *m) {
 }
 
 /* The shard is locked. A peer that gets a reset as a delta needs its floors, so own resets are remembered until they are sent. */
-static void forget_early(struct gossip *g, uint32_t s) {
+static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
     struct shard_view *v = &g->replication->shards[s];
     struct shard *shard = g->config.shards[s];
     struct vclock among = {0};
     const struct vclock *awaited = shard_resets_await(shard);
     bool waits = awaited && vclock_get(awaited, g->config.self_index) > v->published;
+    int64_t patience_us = (press & PRESS_AT_ONCE ? AT_ONCE_MS : PROMPT_MS) * MS;
     if (!v->resets_us) v->resets_us = g->now.mono_us;
     for (uint32_t i = 0; awaited && i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (!is_prompt(g, m)) continue;
         accept_vector(g, m, s);
         if (vclock_covers(&m->replication->digests.accepted[s], awaited)) vclock_raise(&among, m->replica, 1);
-        else if (g->now.mono_us - v->resets_us < PROMPT_MS * MS + 2 * round_trip_us(m)) waits = true;
+        else if (g->now.mono_us - v->resets_us < patience_us + (press & PRESS_AT_ONCE ? 0 : 2 * round_trip_us(m))) waits = true;
         else m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_MS * MS;
     }
     vclock_raise(&among, g->config.self_index, 1);
@@ -174,12 +176,13 @@ static void give_up_members(struct gossip *g) {
     }
 }
 
-static int64_t pause_us(const struct gossip *g, enum press press) {
+static int64_t pause_us(const struct gossip *g, unsigned press) {
     int64_t us = PRESSED_MS * MS * (g->member_count + 1);
-    return press != PRESS_NOT && us < STABLE_MS * MS ? us : STABLE_MS * MS;
+    return press & PRESS_ASK && us < STABLE_MS * MS ? us : STABLE_MS * MS;
 }
 
-static void forget_in(struct gossip *g, uint32_t s, bool all_there, bool early) {
+static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned press) {
+    bool early = press & PRESS_FORGET && gossip_forgets_early(g);
     struct vclock stable = {0};
     if (!early) g->replication->shards[s].resets_us = 0;
     if (!(all_there || early) || !remembers(g, s)) return;
@@ -187,23 +190,23 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, bool early) 
     else shard_view_look(g, s);
     if (shard_view_enter(g, s)) {
         if (all_there && shard_stable(g->config.shards[s], &stable)) g->replication->shards[s].resets_us = 0;
-        else if (early) forget_early(g, s);
+        else if (early) forget_early(g, s, press);
         shard_unlock(g->config.shards[s]);
     }
     vclock_fini(&stable);
 }
 
 void stable_tick(struct gossip *g) {
-    enum press press = atomic_load_explicit(&g->replication->stable.press, memory_order_relaxed);
+    unsigned press = atomic_load_explicit(&g->replication->stable.press, memory_order_relaxed);
     bool is_first = !g->replication->stable.next_us;
     g->replication->stable.next_us = g->replication->stable.last_us + pause_us(g, press);
     if (!is_first && g->now.mono_us < g->replication->stable.next_us) return;
     g->replication->stable.last_us = g->now.mono_us;
     g->replication->stable.next_us = g->now.mono_us + pause_us(g, press);
     atomic_store(&g->replication->stable.stores, uses_store(g));
-    if (press != PRESS_NOT) atomic_store(&g->replication->digests.ask_acks, true);
-    if (press == PRESS_GIVE_UP) give_up_members(g);
+    if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
+    if (press & PRESS_GIVE_UP && !atomic_load(&g->paused)) give_up_members(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
-    bool all_there = !members_need_resets(g), early = press >= PRESS_FORGET && gossip_forgets_early(g);
-    for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, early);
+    bool all_there = !members_need_resets(g);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, press);
 }

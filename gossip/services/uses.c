@@ -1,4 +1,4 @@
-/* Tells peers which keys clients use here, where all nodes evict (lattice/cache/uses.h). From format level 2 on.
+/* Tells peers which keys clients use here, where some node deletes keys (lattice/cache/uses.h). From format level 2 on.
  *
  *   USES := (shard + 1, uses)* 0 */
 #include "gossip/services/services.h"
@@ -26,7 +26,7 @@ static bool tell_uses(struct gossip *g) {
 /* A quiet node is not woken for this, since it has other steps often enough. */
 int64_t uses_tick(struct gossip *g) {
     int64_t *next_us = &g->services->uses_us;
-    if (!(gossip_company_traits(g) & COMPANY_ALL_EVICT) || gossip_level(g) == LEVEL_FIRST || !publish_has_peers(g)) return INT64_MAX;
+    if (room_of_self(g) == UINT64_MAX || gossip_company_traits(g) & COMPANY_BACKED || gossip_level(g) == LEVEL_FIRST || !publish_has_peers(g)) return INT64_MAX;
     if (g->now.mono_us < *next_us) return *next_us;
     if (!window_opens_us(g) && !tell_uses(g)) return INT64_MAX;
     return *next_us = g->now.mono_us + BUSY_MS * MS;

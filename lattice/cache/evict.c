@@ -366,7 +366,7 @@ size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *
         if (how->how == EVICT_GHOSTS) some = delete_ghosts(shard, how, rng, now_ms);
         else if (!(some = evict_together(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
     }
-    if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !(cache_of(shard)->uses.tells || cache_of(shard)->uses.hears)) return evicted;
+    if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !(cache_of(shard)->uses.sharing.tells || cache_of(shard)->uses.sharing.hears)) return evicted;
     uses_pass(shard, before - data_bytes(shard));
     if (how->how == EVICT_SHARED && how->by == EVICT_UNUSED) delete_unused(shard, how, false, now_ms);
     return evicted;

@@ -69,8 +69,14 @@ bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_
 /* From now on, the shard remembers which keys are used, for EVICT_UNUSED; or no more. Call it again from time to time, since the
  * memory for that grows with the number of keys. */
 void shard_watch_use(struct shard *shard, bool on);
-/* Uses on other nodes (uses.h). `tells`: the shard collects uses for its peers. `hears`: it counts theirs. */
-void shard_share_uses(struct shard *shard, bool tells, bool hears);
+/* Uses on other nodes (uses.h). */
+struct sharing {
+    bool tells;    /* the shard collects uses for its peers: those that double a key's count, */
+    bool repeats;  /* and the first one in each epoch */
+    bool hears;    /* it counts the uses of peers for small keys, */
+    bool of_large; /* and for large ones, since it deletes these, too */
+};
+void shard_share_uses(struct shard *shard, struct sharing sharing);
 bool shard_has_uses(const struct shard *shard); /* needs no lock */
 void shard_write_uses(struct shard *shard, struct wire_writer *writer);
 void shard_read_uses(struct shard *shard, struct bytes uses);

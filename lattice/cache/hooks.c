@@ -44,12 +44,12 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
 static void removed(struct shard *shard, const struct key *key, uint64_t hash, bool by_delete) {
     mend_removed(shard, key, hash);
     if (by_delete) shard_tell_gone(shard, hash);
-    if (by_delete && cache_of(shard)->uses.hears) heat_evicted(&cache_of(shard)->heat, hash); /* in a full cluster, most deletes are evictions */
+    if (by_delete && cache_of(shard)->uses.sharing.hears) heat_evicted(&cache_of(shard)->heat, hash); /* in a full cluster, most deletes are evictions */
 }
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
     mend_joined(shard, handle);
-    if (cache_of(shard)->uses.hears && handle->key) uses_written(shard, handle);
+    if (cache_of(shard)->uses.sharing.hears && handle->key) uses_written(shard, handle);
     if (until_ms && handle->key && !key_has_expiry(handle->key)) mend_expiry_missed(shard, handle->key_hash, *until_ms);
 }
 

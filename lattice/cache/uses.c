@@ -17,10 +17,9 @@ uint64_t key_ghost_bytes(const struct key *key) {
 
 bool key_is_large(const struct key *key) { return key_ghost_bytes(key) * LARGE_TIMES <= key_mem_bytes(key, 2); }
 
-void shard_share_uses(struct shard *shard, bool tells, bool hears) {
+void shard_share_uses(struct shard *shard, struct sharing sharing) {
     shard_assert_held(shard);
-    cache_of(shard)->uses.tells = tells && cache_of(shard)->watches_use;
-    cache_of(shard)->uses.hears = hears && cache_of(shard)->watches_use;
+    cache_of(shard)->uses.sharing = cache_of(shard)->watches_use ? sharing : (struct sharing){0};
 }
 
 /* ------------------------------------------------------------------ telling */
@@ -40,8 +39,9 @@ void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
     if (!table->notes) return;
     uint16_t *note = table_note(table, hash, key);
     unsigned count = heat_count(*note) + 1;
-    bool is_news = heat_age(&cache->heat, *note) > cache->heat.tick % EPOCH_TICKS || (count <= HEAT_COUNT_MAX && !(count & (count - 1)));
-    if (cache->uses.tells && count > 1 && is_news) tell(&cache->uses, hash, count);
+    bool doubles = count <= HEAT_COUNT_MAX && !(count & (count - 1));
+    bool repeats = cache->uses.sharing.repeats && heat_age(&cache->heat, *note) > cache->heat.tick % EPOCH_TICKS;
+    if (cache->uses.sharing.tells && count > 1 && (doubles || repeats)) tell(&cache->uses, hash, count);
     heat_use(&cache->heat, shard, note);
 }
 
@@ -61,7 +61,7 @@ void shard_write_uses(struct shard *shard, struct wire_writer *writer) {
 static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsigned count) {
     const struct heat *heat = &cache_of(shard)->heat;
     struct table *table = shard_table(shard, key_name(key));
-    if (!table->notes || key_is_large(key)) return;
+    if (!table->notes || (!cache_of(shard)->uses.sharing.of_large && key_is_large(key))) return;
     uint16_t *note = table_note(table, hash, key);
     unsigned had = heat_count(*note);
     if (count > had) *note = heat_note(heat, had ? heat_age(heat, *note) : 0, count < HEAT_COUNT_MAX ? count : HEAT_COUNT_MAX);
@@ -75,7 +75,7 @@ void uses_written(struct shard *shard, const struct handle *handle) {
 
 void shard_read_uses(struct shard *shard, struct bytes uses) {
     shard_assert_held(shard);
-    for (size_t at = 0; cache_of(shard)->uses.hears && at + USE_BYTES <= uses.len; at += USE_BYTES) {
+    for (size_t at = 0; cache_of(shard)->uses.sharing.hears && at + USE_BYTES <= uses.len; at += USE_BYTES) {
         uint64_t hash;
         memcpy(&hash, uses.data + at, sizeof hash);
         hash = le64toh(hash);

@@ -20,7 +20,7 @@ struct handle;
 
 /* Part of a shard. Starts as {0}. */
 struct uses {
-    bool tells, hears;
+    struct sharing sharing;
     bool any;          /* atomic: `untold` is not empty */
     struct buf untold; /* for each use the key's hash, and its count */
     uint64_t hand;     /* the hash at which the hand stands */

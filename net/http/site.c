@@ -61,7 +61,7 @@ static const char *why_not_ready(struct site *site) {
     if (gossip_has_left(h->node->gossip)) return "left: the node has left the cluster, so other nodes do not get its writes";
     if (keeper && keeper_failure(keeper) != STATUS_OK) return "disk: the log cannot be written, so the node refuses writes";
     if (silent_ms(h) >= SILENT_MS) return "silent: a thread that serves clients does not answer";
-    if (!gossip_has_joined(h->node->gossip)) return "behind: the node has just started, and is still getting data from the others";
+    if (!gossip_has_joined(h->node->gossip) || atomic_load(&h->loading)) return "behind: the node has just started, and is still getting data from the others";
     if (!gossip_has_values(h->node->gossip)) return "values: the node has just started, and is still fetching values that its peers had evicted";
     return NULL;
 }

@@ -4,7 +4,7 @@
  * Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `wait.begun` stays false.
  *
  * If the values do not come within evicted-reads-ms, a plain read takes the key to be absent, as a miss of any cache. A **strict** command would
- * store or return something wrong then. So it waits for evicted-writes-ms, and is refused after that. Strict are writes, all commands of scripts,
+ * store or return something wrong then. So it waits for evicted-writes-ms, and is refused after that. Strict are writes, all commands of transactions and scripts,
  * reads that combine keys, and reads between WATCH and EXEC.
  *
  * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values. Otherwise the key may be lost, and so
@@ -43,7 +43,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
 
 static bool is_strict(const struct call *call, unsigned use_flags) {
     const struct transaction *t = call->session ? call->session->transaction : NULL;
-    return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_script || use_flags & USE_EXACT || (t && t->watches);
+    return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || (t && t->watches);
 }
 
 /* 0: the client does not wait. */
@@ -205,7 +205,7 @@ enum verdict evicted_prepare(struct call *call, const struct description *d) {
     if (!call->in_transaction) return await(call, call, 1);
     for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
         struct key_ref ref;
-        if (use_need(use) == NEEDS_NOTHING || !is_strict(call, use->flags)) continue;
+        if (use_need(use) == NEEDS_NOTHING) continue;
         uint32_t index = use_shard(call, use, &ref);
         enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
         if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
