@@ -219,7 +219,9 @@ enum {
     PRESS_GIVE_UP = 8, /* members that are down are declared gone */
 };
 void gossip_press(struct gossip *g, unsigned press);
-bool gossip_forgets_early(const struct gossip *g); /* false: PRESS_FORGET does nothing, since resets must wait for an object store */
+/* Which resets wait for a member that is away: none, those of its own increments, or all, since an object store must have them first. */
+enum resets_wait { RESETS_WAIT_NOT, RESETS_WAIT_OWN, RESETS_WAIT_ALL };
+enum resets_wait gossip_resets_wait(const struct gossip *g);
 /* This node evicts values when it has no room for more than so many bytes; 0: it does not. So its shards must know which values other nodes have
  * (shard_set_elsewhere). Any thread. */
 void gossip_evicts(struct gossip *g, uint64_t room_bytes);

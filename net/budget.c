@@ -21,7 +21,8 @@ static struct shares shares_of(const struct node *node) {
                        .held = load(&m->held_bytes),
                        .revoked = load(&m->revoked_bytes),
                        .ended = load(&m->ended_bytes)};
-    s.stuck = gossip_forgets_early(node->gossip) ? load(&m->stuck_bytes) : s.resets;
+    enum resets_wait wait = gossip_resets_wait(node->gossip);
+    s.stuck = wait == RESETS_WAIT_ALL ? s.resets : wait == RESETS_WAIT_OWN ? load(&m->stuck_bytes) : 0;
     return s;
 }
 

@@ -118,7 +118,8 @@ struct replication {
         struct vclock first_seen; /* when this node learnt that the replica is another process of a member's node, in mono_us */
         bool needs_resets;        /* writes may turn up from a process that has missed resets, so all resets are remembered */
         _Atomic unsigned press;
-        atomic_bool stores;       /* this node or a member streams to an object store */
+        _Atomic enum resets_wait wait;
+        bool stores; /* this node or a member streams to an object store */
         int64_t next_us, last_us;
     } stable;
     struct {                   /* points.c */

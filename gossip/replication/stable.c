@@ -12,7 +12,7 @@
 #define PRESSED_MS 3   /* for each member, between two requests for digests */
 #define PROMPT_MS 200  /* besides two round trips */
 #define AT_ONCE_MS 15
-#define LAGGING_MS 2000
+#define LAGGING_TIMES 10 /* a member that was waited for in vain is not waited for so many times as long */
 
 static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close, bool for_good) {
     return !g->config.stream_closed || g->config.stream_closed(g->config.applied.self, id, close, for_good);
@@ -127,7 +127,13 @@ void gossip_press(struct gossip *g, unsigned press) {
     if (atomic_load_explicit(now, memory_order_relaxed) != press && ~atomic_exchange(now, press) & press & PRESS_ASK) wake_sleeper(g);
 }
 
-bool gossip_forgets_early(const struct gossip *g) { return !atomic_load_explicit(&g->replication->stable.stores, memory_order_relaxed); }
+enum resets_wait gossip_resets_wait(const struct gossip *g) { return atomic_load_explicit(&g->replication->stable.wait, memory_order_relaxed); }
+
+static bool misses_member(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_needs_resets(g->known[i]) && member_is_away(g, g->known[i])) return true;
+    return false;
+}
 
 static bool uses_store(const struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++)
@@ -155,7 +161,7 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
         accept_vector(g, m, s);
         if (vclock_covers(&m->replication->digests.accepted[s], awaited)) vclock_raise(&among, m->replica, 1);
         else if (g->now.mono_us - v->resets_us < patience_us + (press & PRESS_AT_ONCE ? 0 : 2 * round_trip_us(m))) waits = true;
-        else m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_MS * MS;
+        else m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_TIMES * patience_us;
     }
     vclock_raise(&among, g->config.self_index, 1);
     if (!waits) v->resets_us = 0;
@@ -182,7 +188,7 @@ static int64_t pause_us(const struct gossip *g, unsigned press) {
 }
 
 static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned press) {
-    bool early = press & PRESS_FORGET && gossip_forgets_early(g);
+    bool early = press & PRESS_FORGET && !g->replication->stable.stores;
     struct vclock stable = {0};
     if (!early) g->replication->shards[s].resets_us = 0;
     if (!(all_there || early) || !remembers(g, s)) return;
@@ -203,7 +209,8 @@ void stable_tick(struct gossip *g) {
     if (!is_first && g->now.mono_us < g->replication->stable.next_us) return;
     g->replication->stable.last_us = g->now.mono_us;
     g->replication->stable.next_us = g->now.mono_us + pause_us(g, press);
-    atomic_store(&g->replication->stable.stores, uses_store(g));
+    g->replication->stable.stores = uses_store(g);
+    atomic_store(&g->replication->stable.wait, !misses_member(g) ? RESETS_WAIT_NOT : g->replication->stable.stores ? RESETS_WAIT_ALL : RESETS_WAIT_OWN);
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
     if (press & PRESS_GIVE_UP && !atomic_load(&g->paused)) give_up_members(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
