@@ -490,7 +490,7 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
 
 
 @pytest.mark.parametrize("expires", [False, True], ids=["cold", "expired"])
-def test_a_key_that_one_node_gives_up_while_another_extends_it_is_whole_or_absent(expires):
+def test_a_write_that_meets_the_eviction_of_its_key_acts_as_if_it_came_just_after_it(expires):
     with Cache(MB, MB) as cache:
         full, other = cache.clients
         other.hset("session", "user", "ann")
@@ -506,7 +506,8 @@ def test_a_key_that_one_node_gives_up_while_another_extends_it_is_whole_or_absen
         for_each(full, range(20_000), "redis.call('DEL', 'views:' .. i)")  # or the other node would evict the session too
         other.execute_command("DEBUG", "GOSSIP", "RESUME")
         agree(cache.clients)
-        assert other.hgetall("session") in ({}, {"user": "ann", "cart": "book"})
+        assert other.hgetall("session") == full.hgetall("session") in ({}, {"cart": "book"}, {"user": "ann", "cart": "book"})
+        assert other.ttl("session") != -1
 
 
 def test_keys_whose_only_value_was_lost_are_counted_and_can_be_written_again():
@@ -585,15 +586,16 @@ def peak_bytes(node):
 
 
 @pytest.mark.skipif(bool(os.environ.get("SAN")), reason="sanitizers keep memory of their own")
-@pytest.mark.parametrize("joins", [True, False], ids=["joins", "is written to"])
-def test_the_process_of_a_small_node_keeps_its_limit(joins):
-    with Cache(LARGE, 16 * MB, options=["--shards", "256"]) as cache:
+@pytest.mark.parametrize("joins, limit", [(True, 16 * MB), (False, 64 * MB)], ids=["joins", "is written to"])
+def test_the_process_of_a_small_node_keeps_its_limit(joins, limit):
+    """Writes on their way to a peer take up to 8 MB, so the promise needs a larger limit for a node that is written to."""
+    with Cache(LARGE, limit, options=["--shards", "256"]) as cache:
         large, small = cache.clients
         empty = peak_bytes(cache.nodes[1])
         if joins:
             cache.nodes[1].stop()
-        store_pages(large if joins else small, range(4000), size=20_000)
+        store_pages(large if joins else small, range(4000 if joins else 8000), size=20_000)
         if joins:
             cache.start(1)
         agree(cache.clients)
-        assert peak_bytes(cache.nodes[1]) - empty <= 1.25 * 16 * MB
+        assert peak_bytes(cache.nodes[1]) - empty <= 1.25 * limit

@@ -266,9 +266,10 @@ def test_a_cold_record_may_vanish_only_as_a_whole_and_only_without_a_large_node(
         assert tale.faults() == faults
 
 
-@pytest.mark.parametrize('found, faults', [(ABSENT, set()), (Found(1, [0, 1]), {'record not whole'})])
-def test_a_new_part_stands_alone_only_if_the_record_had_vanished(tale, found, faults):
-    tale.limit(ALL_SMALL)
+@pytest.mark.parametrize('found, maxmemory, faults', [(ABSENT, ALL_SMALL, set()), (Found(1, [0, 1]), ALL_SMALL, set()),
+                                                      (Found(1, [0, 1]), ONE_LARGE, {'record lost', 'record not whole'})])
+def test_a_new_part_stands_alone_only_where_the_record_may_vanish(tale, found, maxmemory, faults):
+    tale.limit(maxmemory)
     store_record(tale)
     tale.ask(5, 'b', 'script', RECORD, found, (2,))
     tale.ask(9, 'b', 'script', RECORD, Found(1, [2]), ())

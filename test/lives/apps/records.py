@@ -138,10 +138,10 @@ def judge_string(history, read, known, earlier, verdict):
 
 
 def judge_parts(history, read, known, earlier, verdict):
-    """Parts that one visit has seen or written together can only vanish together."""
+    """Parts that one visit has written together can only vanish together. So can those that it has seen, unless an eviction may have met it."""
     parts, due = set(read.reply.parts), {part for op in known for part in op.value}
     judge_presence(history, read, earlier, due <= parts, verdict)
     for op in earlier:
-        together = set(op.value) | set(op.reply.parts if op.reply else ())
+        together = set(op.value) | set(op.reply.parts if op.reply and history.keeps(read, earlier) else ())
         if parts & together and (op in known or parts & set(op.value)):
             verdict.check('a record is whole', together & due <= parts, 'record not whole', read, 'after', earlier)

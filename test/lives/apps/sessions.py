@@ -109,8 +109,11 @@ class Sessions(Application):
             if expiry and read.kind != 'login':
                 judge_end(read, writes, verdict)
             if expiry and not any(op.sent <= read.done for op in logouts):
-                if read.reply or history.keeps(read, writes):
-                    judge_life(read, [op for op in writes if history.knows(read, op)], ends, verdict)
+                known = [op for op in writes if history.knows(read, op)]
+                if history.keeps(read, writes):
+                    judge_life(read, known, ends, verdict)
+                elif read.reply and read.reply.value is not None:
+                    judge_rest(read, known, verdict)
 
 
 def judge_end(read, writes, verdict):
@@ -120,6 +123,14 @@ def judge_end(read, writes, verdict):
     elif read.last and read.reply:
         asked_s = max(op.ttl_s for op in writes)
         verdict.check('a session will end', ends_within(read, asked_s), 'session outlives its time', read, 'after', before)
+
+
+def judge_rest(read, known, verdict):
+    """A write that meets the eviction of its session is left alone, as if it had come just after it. Members of one write go together."""
+    left = set(read.reply.value)
+    for op in known:
+        lacks = set(op.value or ()) - left
+        verdict.check('a session is whole', not lacks or lacks == set(op.value), 'session not whole', read, 'lacks', sorted(lacks))
 
 
 def judge_life(read, known, ends, verdict):
