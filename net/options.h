@@ -42,7 +42,7 @@
       "same), any, or those that expire first; noeviction: writes that need memory are errors")                                                      \
     X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE, "20", 0, 60000, "",                                                         \
       "how long a read waits for a value that this node has evicted and another one sends; 0: no command waits")                                    \
-    X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE, "2000", 0, 60000, "",                                                     \
+    X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE, "3000", 0, 60000, "",                                                     \
       "how long a write, transaction or script waits for such a value, or for room, before it is refused; at least evicted-reads-ms")                \
     X("final-deletes", FINAL_DELETES, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 315360000, "",                                                 \
       "for how many seconds no write can bring back a key that a client has deleted, renamed, emptied or given an expiry in the past; rules "        \

@@ -180,7 +180,8 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
 
 #define AGAIN_US 5000       /* after a long search; */
 #define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
-#define COMING_US 3000000   /* for so long a peer may only not have said yet what it has */
+#define USES_US 800000      /* after the larger nodes have gone away, peers have so long to tell which of their keys are used */
+#define COMING_US 4000000   /* for so long a peer may only not have said yet what it has */
 #define SLACK_PART 32u      /* meanwhile writes are taken up to this part beyond maxmemory */
 
 /* A search through all shards takes a millisecond, so it is not repeated for each write. */
@@ -195,6 +196,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     enum company company = gossip_company(node->gossip);
     struct eviction how = eviction_of(node, policy, company);
     struct rng rng;
+    how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     uint32_t vain = evict_until(node, most, how, &rng);
@@ -251,6 +253,7 @@ void room_follow(struct node *node) {
     room_make(node);
     uint64_t used = node_mem_about(node);
     if (used <= most) budget_keep(node);
+    if (gossip_company(node->gossip) == COMPANY_HEARD) atomic_store_explicit(&room->heard_us, node_now(node).mono_us, memory_order_relaxed);
     if (used <= most && atomic_load_explicit(&room->short_us, memory_order_relaxed)) atomic_store(&room->short_us, 0);
     say_whether_it_fills(node, most);
 }

@@ -15,6 +15,7 @@
 #define PULL_TIMEOUT_MS 1000
 #define PULL_TIMEOUT_MS_MAX 16000
 #define PULLS_MAX 32u
+#define PULLS_PRESSED 2u /* a full node makes room for each answer, and deleted counters take memory until they are confirmed */
 #define ANSWERS_BYTES (64u << 10)        /* small answers are sent together, in messages of about this size */
 #define REQUESTS_OUTBOX_BYTES (1u << 20) /* no pull is answered while so much waits to be sent to the peer */
 
@@ -120,7 +121,7 @@ static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s, cons
 static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
     const struct shard_view *v = &g->replication->shards[s];
     return v->behind_since_us && v->behind_since_us + patience_us <= g->now.mono_us && !v->pull.token &&
-           g->replication->pulls.running < PULLS_MAX;
+           g->replication->pulls.running < (atomic_load(&g->replication->stable.press) & PRESS_AT_ONCE ? PULLS_PRESSED : PULLS_MAX);
 }
 
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {

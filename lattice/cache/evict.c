@@ -38,6 +38,7 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
 /* What a look at all elements of a key has found. */
 struct look {
     bool sent_is_enough; /* see `heard` in struct eviction */
+    bool own_only;       /* likewise */
     bool unshared;       /* no other node is known to have some write that a client made */
     bool unconfirmed;    /* or some value that would become a ghost */
     bool unfit;          /* a ghost has no room for some dot or time */
@@ -56,6 +57,8 @@ static bool is_elsewhere(const struct shard *shard, const struct look *l, struct
     return !unsent && (l->sent_is_enough || counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(dot)));
 }
 
+static bool counts_for(const struct shard *shard, const struct look *l, uint16_t writer) { return !l->own_only || writer == self_of(shard); }
+
 static bool is_beside(const struct handle *handle) { return handle->field_hash == KIND_EXPIRY || kind_of(handle->field_hash) == KIND_NOTE; }
 
 /* A key with increments keeps its expiry and its notes as well. */
@@ -68,10 +71,10 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
     l->elements++;
     l->counts = l->counts || e->increment_count;
     for (const struct increment *i = e->increments; i && i < e->increments + e->increment_count; i++)
-        if (increment_live(i) && !is_elsewhere(shard, l, dot_make(i->replica, i->n))) l->unshared = true;
+        if (increment_live(i) && counts_for(shard, l, i->replica) && !is_elsewhere(shard, l, dot_make(i->replica, i->n))) l->unshared = true;
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
         bool there = is_elsewhere(shard, l, s->dot);
-        l->unshared = l->unshared || (!there && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
+        l->unshared = l->unshared || (!there && counts_for(shard, l, dot_replica(s->dot)) && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
         if (e->increment_count) continue;
         l->unconfirmed = l->unconfirmed || !there;
         l->unfit = l->unfit || !ghost_takes_dot(s->dot) || (is_expiry && !ghost_takes_time(expiry_time(s->data)));
@@ -148,7 +151,7 @@ static bool is_wanted_here(const struct shard *shard, const struct eviction *how
 
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
-    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard};
+    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard, .own_only = how->own_only};
     if (is_wanted_here(shard, how, hash)) return false;
     if (end_lease(shard, how, key, hash, now_ms)) return true;
     enum fate fate = fate_of(shard, how, key, &look, now_ms);

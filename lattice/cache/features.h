@@ -52,6 +52,7 @@ struct eviction {
     bool expiring;   /* only keys that expire */
     bool all_sizes;  /* also keys that take less memory than their ghosts, for tests */
     unsigned spares; /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
+    bool own_only;   /* for EVICT_UNSHARED: only writes of this node count */
     bool heard;      /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
     bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */
     void *arg;

@@ -19,6 +19,9 @@ bool key_is_large(const struct key *key) { return key_ghost_bytes(key) * LARGE_T
 
 void shard_share_uses(struct shard *shard, struct sharing sharing) {
     shard_assert_held(shard);
+    struct heat *heat = &cache_of(shard)->heat;
+    bool begins = cache_of(shard)->watches_use && sharing.repeats && !cache_of(shard)->uses.sharing.repeats;
+    for (unsigned ticks = begins ? EPOCH_TICKS - heat->tick % EPOCH_TICKS : 0; ticks; ticks--) heat_tick(heat, shard); /* each next use is told */
     cache_of(shard)->uses.sharing = cache_of(shard)->watches_use ? sharing : (struct sharing){0};
 }
 

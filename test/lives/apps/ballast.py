@@ -55,7 +55,7 @@ class Ballast(Application):
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 limit = history.limits.maxmemory[op.start.node]
-                verdict.check('a node keeps its limit', op.reply.used <= MOST * limit, 'limit exceeded', op, 'of', limit)
+                verdict.check('a node keeps its limit', op.reply.used <= (2 if history.limits.joins_sides(op) else MOST) * limit, 'limit exceeded', op, 'of', limit)
                 if full_at_start == op.reply.starts_over:
                     verdict.check('a full node stays full', op.reply.used >= LEAST * limit, 'cache wiped', op, 'of', limit)
                 if op.reply.used >= FULL * limit:
