@@ -38,6 +38,7 @@ QUICK = [
     ("kept seeds", 9, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
     ("simulator", 35, f"{SEEDS} 1 {FEW} 1000 {FEW}"),
     ("differential", 10, f"{PYTHON} test/integration/differential.py {20000 if SAN else 200000} 1"),  # make differential draws a new seed
+    ("differential, evicted", 5, f"{PYTHON} test/integration/differential_evicted.py {1000 if SAN else 4000} 1"),
     ("integration", 50, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3' test/integration test/stress test/lives"),  # most wait
 ]
 REST = [

@@ -145,8 +145,9 @@ class Server:
 class Cluster:
     """Nodes of anneal that know each other; `with` ends them and removes their directories."""
 
-    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False):
-        """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port."""
+    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None):
+        """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port.
+        own: options that only some nodes get, by node."""
         self.dir = tempfile.mkdtemp(prefix="anneal-test-")
         self.clocks = set()
         for i, seconds in (clocks or {}).items():
@@ -154,7 +155,7 @@ class Cluster:
         self.ports = [free_port() for _ in range(nodes)]
         self.gossip = [free_port() for _ in range(nodes)]
         self.memcached = [free_port() for _ in range(nodes)] if memcached else []
-        self.options = list(options)
+        self.options, self.own = list(options), own or {}
         self.nodes = [None] * nodes
         for i in range(nodes):
             self.start(i)
@@ -183,7 +184,7 @@ class Cluster:
         join = ",".join(f"127.0.0.1:{p}" for p in self.gossip)
         command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory, "--join", join,
                    "--enable-debug-command", "local", "--join-patience-ms", "0"]
-        command += (["--new-cluster-ms", "0"] if knows_levels(binary) else []) + self.options + list(options)
+        command += (["--new-cluster-ms", "0"] if knows_levels(binary) else []) + self.options + self.own.get(i, []) + list(options)
         if self.memcached:
             command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be
