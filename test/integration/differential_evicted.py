@@ -12,7 +12,7 @@ import sys
 import time
 
 from differential import CHECKS, Connection, Difference, Transaction, explain, is_error, judge, must
-from evicted_grammar import DATABASES, OF_HELD_KEYS, SEVERAL, Rounds, several_of, values, words
+from evicted_grammar import DATABASES, OF_HELD_KEYS, SEVERAL, Rounds, Step, several_of, values, words
 from grammar import SCRIPTS
 from servers import PATIENCE, Cluster, until
 
@@ -181,6 +181,13 @@ def check_waiter(sides, first, waits, wakes):
 
 # -------------------------------------------------------------------------------- runs
 
+# Sequences that are too rare for a short run to draw.
+KEPT = [
+    b"SET k v; SELECT 1; WATCH k; SWAPDB 0 1; MULTI; EXEC",
+    b"SET k v; SELECT 1; MULTI; EVAL redis.call('SWAPDB',0,1) 0; GET k; EXEC",
+]
+
+
 def check_that_all_is_evicted(r, sides):
     """Keys of all types leave the small node in every database. Otherwise equal replies would prove nothing."""
     sides.begin(b"2")
@@ -237,6 +244,10 @@ def compare(cluster, count, seed, evicts):
                 r.choice(CHECKS)(r, sides.small, sides.redis["small"])
         for story in WAKES:
             check_waiter(sides, *story)
+        for sequence in KEPT:
+            playing = b"2", [Step("small", command.split()) for command in sequence.split(b";")]
+            sides.play(*playing)
+        playing = None
         fetched = number_in_info(sides.small.control, b"all", b"gossip_fetches_answered")
         must(fetched >= count // 10 or not evicts, b"INFO", fetched, "(too few values came back from the large node)")
     except Difference as difference:
