@@ -3,6 +3,8 @@
 #include "net/node.h"
 
 #define TRIM_US 2000 /* between two passes over all logs */
+#define WARN_US 10000000
+#define WARN_AGAIN_US 60000000
 
 struct shares {
     uint64_t log, resets, held, revoked;
@@ -90,4 +92,13 @@ void budget_keep(struct node *node) {
     uint64_t budget = budget_with(node, &s), for_log = greatest(less(budget, sum_of(&s) - s.log), budget / 8);
     if (s.log > for_log) trim_logs(node, s.log, for_log / 4 * 3);
     gossip_press(node->gossip, press_of(node, &s, budget));
+}
+
+bool budget_warns(struct node *node) {
+    uint64_t most = load(&node->room.most);
+    bool is_beyond = most && node_mem_about(node) > most + most / 4 && budget_excess(node) > most / 4;
+    int64_t now_us = is_beyond ? node_now(node).mono_us : 0, *due_us = &node->budget.warns_us;
+    bool warns = is_beyond && *due_us && now_us >= *due_us;
+    if (!is_beyond || warns || !*due_us) *due_us = !is_beyond ? 0 : now_us + (warns ? WARN_AGAIN_US : WARN_US);
+    return warns;
 }

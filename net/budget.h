@@ -22,6 +22,7 @@
 struct budget {
     uint64_t least_bytes; /* without a limit */
     _Atomic int64_t trimmed_us;
+    int64_t warns_us; /* see budget_warns; 0: the node keeps its limit */
 };
 #define BUDGET_LEAST_BYTES (UINT64_C(64) << 20)
 
@@ -36,5 +37,7 @@ uint64_t budget_for_expired(const struct node *node);
 uint64_t budget_excess(const struct node *node);
 /* Gives up logs, resets and members, as far as it is necessary. Cheap if it is not. */
 void budget_keep(struct node *node);
+/* True once a minute while bookkeeping has kept the node far beyond maxmemory for some seconds, for a line in the log. One thread calls it. */
+bool budget_warns(struct node *node);
 
 #endif

@@ -47,6 +47,11 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     budget_set(node, policy != ROOM_NOEVICTION);
     if (watches_use(node)) atomic_store(&node->room.watched, true);
     gossip_evicts(node->gossip, policy == ROOM_NOEVICTION ? 0 : most);
+    for (uint32_t i = 0; i < node->shard_count && watches_use(node); i++) { /* at once, since there is no tick while the node joins */
+        if (!shard_try_lock(node->shards[i])) continue;
+        room_watch_use(node, node->shards[i]);
+        shard_unlock(node->shards[i]);
+    }
 }
 
 /* Uses are shared where some node deletes keys: where all evict, and while the larger nodes are away. */

@@ -15,7 +15,6 @@
 #define PULL_TIMEOUT_MS 1000
 #define PULL_TIMEOUT_MS_MAX 16000
 #define PULLS_MAX 32u
-#define PULLS_PRESSED 2u /* a full node makes room for each answer, and deleted counters take memory until they are confirmed */
 #define ANSWERS_BYTES (64u << 10)        /* small answers are sent together, in messages of about this size */
 #define REQUESTS_OUTBOX_BYTES (1u << 20) /* no pull is answered while so much waits to be sent to the peer */
 
@@ -121,7 +120,7 @@ static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s, cons
 static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
     const struct shard_view *v = &g->replication->shards[s];
     return v->behind_since_us && v->behind_since_us + patience_us <= g->now.mono_us && !v->pull.token &&
-           g->replication->pulls.running < (atomic_load(&g->replication->stable.press) & PRESS_AT_ONCE ? PULLS_PRESSED : PULLS_MAX);
+           g->replication->pulls.running < PULLS_MAX;
 }
 
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
@@ -245,9 +244,11 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 /* The forms of an answer: see the top of this file. */
 enum { ANSWER_NEEDS_CELLS, ANSWER_FOLLOWS, ANSWER_NEEDS_FINER, ANSWER_PIECE, ANSWER_FORMS };
 
-static void write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request) {
+/* Returns true if it has written the end of an answer that the log did not reach back for. */
+static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request) {
     struct shard *shard = g->config.shards[request->shard];
-    if (!shard_view_enter(g, request->shard)) return; /* the peer asks again when it has waited long enough */
+    if (!shard_view_enter(g, request->shard)) return false; /* the peer asks again when it has waited long enough */
+    bool is_long = request->rest.len || request->summary.has_cells || !request->summary.context.applied.count;
     wire_u64(w, request->shard + 1);
     wire_u64(w, request->token);
     size_t before = w->body.len;
@@ -268,6 +269,7 @@ static void write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
         wire_u64(w, ANSWER_NEEDS_CELLS);
     }
     g->stats.pulls_answered++;
+    return is_long && !needs_finer && status == STATUS_OK && !request->rest.len;
 }
 
 void requests_serve(struct gossip *g, struct member *m) {
@@ -275,13 +277,15 @@ void requests_serve(struct gossip *g, struct member *m) {
     uint32_t served = 0;
     while (served < p->request_count && m->up && m->transfer.outbox.bytes < REQUESTS_OUTBOX_BYTES) {
         struct wire_writer w;
+        uint32_t caught_up[REQUESTS_MAX], count = 0;
         message_begin(g, &w, MESSAGE_ANSWER);
         for (; served < p->request_count && w.body.len < ANSWERS_BYTES; served++) {
-            write_answer(g, &w, &p->requests[served]);
+            if (write_answer(g, &w, &p->requests[served])) caught_up[count++] = p->requests[served].shard;
             pull_request_fini(&p->requests[served]);
         }
         wire_u64(&w, 0);
         transfer_send(g, m, &w);
+        while (count) uses_send_all(g, m, caught_up[--count]);
     }
     p->request_count -= served;
     if (served) memmove(p->requests, p->requests + served, p->request_count * sizeof *p->requests);

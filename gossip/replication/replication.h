@@ -133,7 +133,7 @@ struct replication {
         _Atomic unsigned traits;
         uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
         atomic_bool too_small; /* see gossip_too_small */
-        int64_t next_us, told_us, company_us;
+        int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
     struct expired { /* expired.c */
         struct noted_shard {
@@ -217,6 +217,11 @@ uint64_t values_pass(const struct gossip *g); /* the last pass, if no ghost has 
 void room_send(struct gossip *g, struct member *m, bool asks);
 member_listener room_linked;
 message_reader room_read;
+
+/* uses.c */
+int64_t uses_tick(struct gossip *g);
+void uses_send_all(struct gossip *g, struct member *m, uint32_t shard);
+message_reader uses_read;
 
 /* expired.c */
 void expired_tick(struct gossip *g);

@@ -91,7 +91,6 @@ struct services {
     struct fetches fetches;
     struct fill fill;
     struct handover handover;
-    int64_t uses_us; /* when uses.c looks next for uses to tell */
     struct { /* asks.c */
         pthread_mutex_t lock;
         struct question *first;
@@ -141,10 +140,6 @@ void fill_free(struct gossip *g);
 /* handover.c: values that only this node has, when it stops. */
 message_reader lacking_read, lacked_read;
 void handover_free(struct gossip *g);
-
-/* uses.c: which keys clients use, where all nodes evict. */
-int64_t uses_tick(struct gossip *g); /* returns when to call again */
-message_reader uses_read;
 
 /* asks.c: keys that this node does not have. */
 void asks_init(struct gossip *g);

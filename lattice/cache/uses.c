@@ -27,11 +27,15 @@ void shard_share_uses(struct shard *shard, struct sharing sharing) {
 
 /* ------------------------------------------------------------------ telling */
 
-static void tell(struct uses *uses, uint64_t hash, unsigned count) {
+static void put_use(struct buf *out, uint64_t hash, unsigned count) {
     uint64_t bytes = htole64(hash);
+    buf_put(out, &bytes, sizeof bytes);
+    buf_put_byte(out, (uint8_t)count);
+}
+
+static void tell(struct uses *uses, uint64_t hash, unsigned count) {
     if (uses->untold.len >= (size_t)UNTOLD_MAX * USE_BYTES) return;
-    buf_put(&uses->untold, &bytes, sizeof bytes);
-    buf_put_byte(&uses->untold, (uint8_t)count);
+    put_use(&uses->untold, hash, count);
     __atomic_store_n(&uses->any, true, __ATOMIC_RELAXED);
 }
 
@@ -39,7 +43,7 @@ static void tell(struct uses *uses, uint64_t hash, unsigned count) {
 void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
     struct shard_cache *cache = cache_of(shard);
     struct table *table = shard_table(shard, key_name(key));
-    if (!table->notes) return;
+    if (!table->notes) table_set_notes(table, true, &shard->account);
     uint16_t *note = table_note(table, hash, key);
     unsigned count = heat_count(*note) + 1;
     bool doubles = count <= HEAT_COUNT_MAX && !(count & (count - 1));
@@ -58,13 +62,29 @@ void shard_write_uses(struct shard *shard, struct wire_writer *writer) {
     __atomic_store_n(&uses->any, false, __ATOMIC_RELAXED);
 }
 
+static void put_table(const struct shard *shard, const struct table *table, struct buf *out) {
+    for (size_t at = 0; table->notes && at < table_end(table); at++)
+        if (table->slots[at] && heat_count(table->notes[at]) > 1)
+            put_use(out, key_hash(shard, table_slot_item(table->slots[at])), heat_count(table->notes[at]));
+}
+
+void shard_write_all_uses(struct shard *shard, struct wire_writer *writer) {
+    shard_assert_held(shard);
+    struct buf all = {0};
+    put_table(shard, &shard->keys, &all);
+    for (const struct base *base = shard->bases; base; base = base->next) put_table(shard, &base->keys, &all);
+    wire_bytes(writer, buf_bytes(&all));
+    buf_fini(&all);
+}
+
 /* ------------------------------------------------------------------ hearing */
 
 /* The key was used at least `count` times lately. Its age stays unless it is new, or this node would never tell of its own uses. */
 static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsigned count) {
     const struct heat *heat = &cache_of(shard)->heat;
     struct table *table = shard_table(shard, key_name(key));
-    if (!table->notes || (!cache_of(shard)->uses.sharing.of_large && key_is_large(key))) return;
+    if (!cache_of(shard)->uses.sharing.of_large && key_is_large(key)) return;
+    table_set_notes(table, true, &shard->account); /* the first key makes the table */
     uint16_t *note = table_note(table, hash, key);
     unsigned had = heat_count(*note);
     if (count > had) *note = heat_note(heat, had ? heat_age(heat, *note) : 0, count < HEAT_COUNT_MAX ? count : HEAT_COUNT_MAX);

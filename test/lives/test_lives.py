@@ -324,7 +324,8 @@ def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
     assert not tale.faults()
 
 
-@pytest.mark.parametrize('used, faults', [((0.1, 1, 0.8), set()), ((1, 1.3), {'limit exceeded'}), ((1, 0.1), {'cache wiped'})])
+@pytest.mark.parametrize('used, faults', [((0.1, 1, 0.8), set()), ((1, 1.3, 1), set()), ((1, 1.3, 1.3), {'limit exceeded'}),
+                                          ((1, 2.1), {'limit exceeded'}), ((1, 0.1), {'cache wiped'})])
 def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     tale.limit(ALL_SMALL)
     for at, part in enumerate(used):

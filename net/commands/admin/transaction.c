@@ -115,7 +115,8 @@ static bool is_swapped(const struct execution *e) {
     const struct call *watch = &e->calls[0];
     for (size_t i = 1; i < watch->argc; i += 2) {
         if (bytes_equal(watch->argv[i], watch->argv[i + 1])) continue;
-        if (call_place(watch, watch->argv[i]).key || call_place(watch, watch->argv[i + 1]).key) return true;
+        struct place was = call_place(watch, watch->argv[i]), is = call_place(watch, watch->argv[i + 1]);
+        if (place_exists(watch, &was, NULL) || place_exists(watch, &is, NULL)) return true;
     }
     return false;
 }

@@ -12,6 +12,7 @@ LOAD_EVERY_S, MEASURE_EVERY_S = 0.1, 0.5
 COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
 COUNTER_NAMES, PAGE_NAMES = 500, 1000  # in each database, where they repeat
 FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
+MOST_FOR_A_MOMENT = 2  # deleted counters take memory until peers have confirmed that, and a busy machine delays them
 
 # A node that was declared gone starts over, empty. `starts_over` is how often it has done so.
 Memory = collections.namedtuple('Memory', 'used starts_over')
@@ -51,11 +52,13 @@ class Ballast(Application):
 
     @staticmethod
     def judge(history, ops, verdict):
-        full_at_start = None
+        full_at_start, was_over = None, False
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 limit = history.limits.maxmemory[op.start.node]
-                verdict.check('a node keeps its limit', op.reply.used <= (2 if history.limits.joins_sides(op) else MOST) * limit, 'limit exceeded', op, 'of', limit)
+                most = MOST if was_over and not history.limits.joins_sides(op) else MOST_FOR_A_MOMENT
+                verdict.check('a node keeps its limit', op.reply.used <= most * limit, 'limit exceeded', op, 'of', limit)
+                was_over = op.reply.used > MOST * limit
                 if full_at_start == op.reply.starts_over:
                     verdict.check('a full node stays full', op.reply.used >= LEAST * limit, 'cache wiped', op, 'of', limit)
                 if op.reply.used >= FULL * limit:

@@ -1,7 +1,9 @@
 /* Tells peers which keys clients use here, where some node deletes keys (lattice/cache/uses.h). From format level 2 on.
  *
- *   USES := (shard + 1, uses)* 0 */
-#include "gossip/services/services.h"
+ *   USES := (shard + 1, uses)* 0
+ *
+ * A peer that is new, or was away for long, has missed them. It gets the counts of a whole shard behind the answer to its pull. */
+#include "gossip/replication/replication.h"
 
 #define BUSY_MS 10
 
@@ -23,10 +25,25 @@ static bool tell_uses(struct gossip *g) {
     return true;
 }
 
+static bool tells(const struct gossip *g) {
+    return room_of_self(g) != UINT64_MAX && !(gossip_company_traits(g) & COMPANY_BACKED) && gossip_level(g) > LEVEL_FIRST;
+}
+
+void uses_send_all(struct gossip *g, struct member *m, uint32_t shard) {
+    struct wire_writer w;
+    if (!tells(g) || room_of(m) == UINT64_MAX || !shard_view_enter(g, shard)) return;
+    message_begin(g, &w, MESSAGE_USES);
+    wire_u64(&w, shard + 1);
+    shard_write_all_uses(g->config.shards[shard], &w);
+    shard_unlock(g->config.shards[shard]);
+    wire_u64(&w, 0);
+    transfer_send(g, m, &w);
+}
+
 /* A quiet node is not woken for this, since it has other steps often enough. */
 int64_t uses_tick(struct gossip *g) {
-    int64_t *next_us = &g->services->uses_us;
-    if (room_of_self(g) == UINT64_MAX || gossip_company_traits(g) & COMPANY_BACKED || gossip_level(g) == LEVEL_FIRST || !publish_has_peers(g)) return INT64_MAX;
+    int64_t *next_us = &g->replication->elsewhere.uses_us;
+    if (!tells(g) || !publish_has_peers(g)) return INT64_MAX;
     if (g->now.mono_us < *next_us) return *next_us;
     if (!window_opens_us(g) && !tell_uses(g)) return INT64_MAX;
     return *next_us = g->now.mono_us + BUSY_MS * MS;
