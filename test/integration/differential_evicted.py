@@ -204,6 +204,9 @@ def difference_in(cluster, evicts, protocol, steps):
         Sides(cluster, evicts).play(protocol, steps)
     except Difference as difference:
         return difference
+    except (EOFError, OSError):
+        show("a server has ended, or does not answer, in this part of the round", protocol, steps)
+        raise
     return None
 
 
@@ -220,8 +223,8 @@ def shortened(cluster, evicts, protocol, steps, difference):
     return steps, difference
 
 
-def show(protocol, steps):
-    print(f"the round, shortened (RESP{protocol.decode()}; SEVERAL is a script of evicted_grammar.py):")
+def show(title, protocol, steps):
+    print(f"{title} (RESP{protocol.decode()}; SEVERAL is a script of evicted_grammar.py):")
     for step in steps:
         line = " ".join("SEVERAL" if word == SEVERAL else shlex.quote(repr(word)[2:-1]) for word in step.command)
         print(f"  {step.who}{'' if step.is_stock else ', evicted'}> {line}")
@@ -254,9 +257,14 @@ def compare(cluster, count, seed, evicts):
         explain(seed, names.total(), difference)
         if playing:
             steps, last = shortened(cluster, evicts, *playing, difference)
-            show(playing[0], steps)
+            show("the round, shortened", playing[0], steps)
             explain(seed, names.total(), last)
         return False
+    except (EOFError, OSError):
+        print(f"seed {seed}, after {names.total()} commands: a server has ended, or does not answer")
+        if playing:
+            show("the round", *playing)
+        raise
     print(f"{names.total()} commands compared, of {len(names)} names, {fetched} evicted values fetched, seed {seed}, "
           f"{time.monotonic() - started:.0f} s; {sum(sides.allowed.values())} accepted differences")
     return True
