@@ -185,6 +185,8 @@ def check_waiter(sides, first, waits, wakes):
 KEPT = [
     b"SET k v; SELECT 1; WATCH k; SWAPDB 0 1; MULTI; EXEC",
     b"SET k v; SELECT 1; MULTI; EVAL redis.call('SWAPDB',0,1) 0; GET k; EXEC",
+    b"SET k v; MULTI; SETEX k -1 w; GET k; EXEC",
+    b"RPUSH list 1; HSET u_1 n v; MULTI; SORT list BY nosort GET u_*->n; EXEC",
 ]
 
 
