@@ -181,12 +181,12 @@ def check_waiter(sides, first, waits, wakes):
 
 # -------------------------------------------------------------------------------- runs
 
-# Sequences that are too rare for a short run to draw.
+# Sequences that are too rare for a short run to draw. The first ones meet a node that has not run any script yet.
 KEPT = [
-    b"SET k v; SELECT 1; WATCH k; SWAPDB 0 1; MULTI; EXEC",
-    b"SET k v; SELECT 1; MULTI; EVAL redis.call('SWAPDB',0,1) 0; GET k; EXEC",
     b"SET k v; MULTI; SETEX k -1 w; GET k; EXEC",
     b"RPUSH list 1; HSET u_1 n v; MULTI; SORT list BY nosort GET u_*->n; EXEC",
+    b"SET k v; SELECT 1; WATCH k; SWAPDB 0 1; MULTI; EXEC",
+    b"SET k v; SELECT 1; MULTI; EVAL redis.call('SWAPDB',0,1) 0; GET k; EXEC",
 ]
 
 
@@ -239,6 +239,9 @@ def compare(cluster, count, seed, evicts):
     try:
         if evicts:
             check_that_all_is_evicted(r, sides)
+        for sequence in KEPT:
+            playing = b"2", [Step("small", command.split()) for command in sequence.split(b";")]
+            sides.play(*playing)
         while names.total() < count:
             playing = r.choice([b"2", b"3"]), rounds.round(ROUND)
             compared, states_are_equal = sides.play(*playing)
@@ -249,10 +252,6 @@ def compare(cluster, count, seed, evicts):
                 r.choice(CHECKS)(r, sides.small, sides.redis["small"])
         for story in WAKES:
             check_waiter(sides, *story)
-        for sequence in KEPT:
-            playing = b"2", [Step("small", command.split()) for command in sequence.split(b";")]
-            sides.play(*playing)
-        playing = None
         fetched = number_in_info(sides.small.control, b"all", b"gossip_fetches_answered")
         must(fetched >= count // 10 or not evicts, b"INFO", fetched, "(too few values came back from the large node)")
     except Difference as difference:
