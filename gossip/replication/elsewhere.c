@@ -34,8 +34,12 @@ void gossip_evicts(struct gossip *g, uint64_t room_bytes) {
 
 void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->replication->elsewhere.too_small, too_small); }
 
-enum company gossip_company(const struct gossip *g) { return atomic_load_explicit(&g->replication->elsewhere.company, memory_order_relaxed); }
-unsigned gossip_company_traits(const struct gossip *g) { return atomic_load_explicit(&g->replication->elsewhere.traits, memory_order_relaxed); }
+enum company gossip_company(const struct gossip *g) {
+    return atomic_load_explicit(&g->replication->elsewhere.company, memory_order_relaxed);
+}
+unsigned gossip_company_traits(const struct gossip *g) {
+    return atomic_load_explicit(&g->replication->elsewhere.traits, memory_order_relaxed);
+}
 
 /* ----------------------------------------------------------------- the members */
 
@@ -75,7 +79,8 @@ static bool has_values(const struct gossip *g, const struct member *m) {
 
 /* True if this node may drop what the member has. */
 static bool is_relied_on(const struct gossip *g, const struct member *m) {
-    return member_may_hold(m) && m->replication->room.known && has_values(g, m) && (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
+    return member_may_hold(m) && m->replication->room.known && has_values(g, m) &&
+           (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
 }
 
 static void look_again(struct gossip *g) { g->replication->elsewhere.company_us = g->replication->elsewhere.next_us = 0; }
@@ -112,10 +117,14 @@ static void find_company(struct gossip *g) {
         larger += is_larger;
         larger_heard += is_larger && heard;
         if (heard && m->up) traits |= COMPANY_PEERS;
-        if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values) traits |= COMPANY_BACKED;
+        if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
+            traits |= COMPANY_BACKED;
     }
-    enum company company = larger_heard ? COMPANY_HEARD : !joining_is_over(g) ? COMPANY_UNKNOWN : !others ? COMPANY_ALONE
-                           : larger ? COMPANY_CUT_OFF : COMPANY_LARGEST;
+    enum company company = larger_heard          ? COMPANY_HEARD
+                           : !joining_is_over(g) ? COMPANY_UNKNOWN
+                           : !others             ? COMPANY_ALONE
+                           : larger              ? COMPANY_CUT_OFF
+                                                 : COMPANY_LARGEST;
     if (company != gossip_company(g) || traits != gossip_company_traits(g)) g->replication->elsewhere.next_us = 0;
     atomic_store(&g->replication->elsewhere.company, company);
     atomic_store(&g->replication->elsewhere.traits, traits);

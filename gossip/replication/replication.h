@@ -132,7 +132,7 @@ struct replication {
         _Atomic enum company company;
         _Atomic unsigned traits;
         uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
-        atomic_bool too_small; /* see gossip_too_small */
+        atomic_bool too_small;       /* see gossip_too_small */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
     struct expired { /* expired.c */
@@ -232,6 +232,6 @@ void expired_forget(struct gossip *g);          /* ends the round without a resu
 void joining_begin(struct gossip *g); /* gossip runs */
 bool joining_is_over(struct gossip *g);
 bool joining_has_writes(const struct gossip *g); /* all that it waits for, but perhaps as ghosts */
-int64_t founding_tick(struct gossip *g); /* calls levels_tick */
+int64_t founding_tick(struct gossip *g);         /* calls levels_tick */
 
 #endif

@@ -9,8 +9,8 @@
 #include "gossip/replication/replication.h"
 
 #define STABLE_MS 200
-#define PRESSED_MS 3   /* for each member, between two requests for digests */
-#define PROMPT_MS 200  /* besides two round trips */
+#define PRESSED_MS 3  /* for each member, between two requests for digests */
+#define PROMPT_MS 200 /* besides two round trips */
 #define AT_ONCE_MS 15
 #define LAGGING_TIMES 10 /* a member that was waited for in vain is not waited for so many times as long */
 
@@ -127,7 +127,9 @@ void gossip_press(struct gossip *g, unsigned press) {
     if (atomic_load_explicit(now, memory_order_relaxed) != press && ~atomic_exchange(now, press) & press & PRESS_ASK) wake_sleeper(g);
 }
 
-enum resets_wait gossip_resets_wait(const struct gossip *g) { return atomic_load_explicit(&g->replication->stable.wait, memory_order_relaxed); }
+enum resets_wait gossip_resets_wait(const struct gossip *g) {
+    return atomic_load_explicit(&g->replication->stable.wait, memory_order_relaxed);
+}
 
 static bool misses_member(const struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++)
@@ -159,9 +161,12 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
         struct member *m = g->members[i];
         if (!is_prompt(g, m)) continue;
         accept_vector(g, m, s);
-        if (vclock_covers(&m->replication->digests.accepted[s], awaited)) vclock_raise(&among, m->replica, 1);
-        else if (g->now.mono_us - v->resets_us < patience_us + (press & PRESS_AT_ONCE ? 0 : 2 * round_trip_us(m))) waits = true;
-        else m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_TIMES * patience_us;
+        if (vclock_covers(&m->replication->digests.accepted[s], awaited))
+            vclock_raise(&among, m->replica, 1);
+        else if (g->now.mono_us - v->resets_us < patience_us + (press & PRESS_AT_ONCE ? 0 : 2 * round_trip_us(m)))
+            waits = true;
+        else
+            m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_TIMES * patience_us;
     }
     vclock_raise(&among, g->config.self_index, 1);
     if (!waits) v->resets_us = 0;
@@ -192,11 +197,15 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
     struct vclock stable = {0};
     if (!early) g->replication->shards[s].resets_us = 0;
     if (!(all_there || early) || !remembers(g, s)) return;
-    if (all_there) stable_vector(g, s, &stable);
-    else shard_view_look(g, s);
+    if (all_there)
+        stable_vector(g, s, &stable);
+    else
+        shard_view_look(g, s);
     if (shard_view_enter(g, s)) {
-        if (all_there && shard_stable(g->config.shards[s], &stable)) g->replication->shards[s].resets_us = 0;
-        else if (early) forget_early(g, s, press);
+        if (all_there && shard_stable(g->config.shards[s], &stable))
+            g->replication->shards[s].resets_us = 0;
+        else if (early)
+            forget_early(g, s, press);
         shard_unlock(g->config.shards[s]);
     }
     vclock_fini(&stable);
@@ -210,7 +219,9 @@ void stable_tick(struct gossip *g) {
     g->replication->stable.last_us = g->now.mono_us;
     g->replication->stable.next_us = g->now.mono_us + pause_us(g, press);
     g->replication->stable.stores = uses_store(g);
-    atomic_store(&g->replication->stable.wait, !misses_member(g) ? RESETS_WAIT_NOT : g->replication->stable.stores ? RESETS_WAIT_ALL : RESETS_WAIT_OWN);
+    atomic_store(&g->replication->stable.wait, !misses_member(g)               ? RESETS_WAIT_NOT
+                                               : g->replication->stable.stores ? RESETS_WAIT_ALL
+                                                                               : RESETS_WAIT_OWN);
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
     if (press & PRESS_GIVE_UP && !atomic_load(&g->paused)) give_up_members(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);

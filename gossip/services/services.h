@@ -58,26 +58,26 @@ struct fetches {
     atomic_bool any_wanted;
     uint32_t filling; /* how many of them fill.c waits for */
     uint64_t number;  /* of the last message that asked */
-    int64_t next_us; /* guarded by the lock of gossip */
+    int64_t next_us;  /* guarded by the lock of gossip */
 };
 
 /* A pass over all ghosts, which asks for their values (fill.c). */
 struct fill {
     atomic_bool has_room; /* see gossip_fills */
     bool runs;
-    uint32_t shard;        /* where it goes on, */
+    uint32_t shard; /* where it goes on, */
     uint64_t hash;
-    uint64_t learned;      /* the ghosts that had come from peers when it began */
-    uint64_t answer_bytes; /* about, for each key */
+    uint64_t learned;           /* the ghosts that had come from peers when it began */
+    uint64_t answer_bytes;      /* about, for each key */
     int64_t ended_us, pause_us; /* the last pass; 0: there was none */
-    bool *refilled; /* for each shard: values have come back that the disk log lacks */
+    bool *refilled;             /* for each shard: values have come back that the disk log lacks */
     bool any_refilled;
 };
 
 /* This node is about to stop, and asks which keys the others lack (handover.c). */
 struct handover {
-    uint64_t number;  /* of the last question */
-    uint64_t *asked;  /* nodes, in this round. The last one has not answered yet, unless the round has ended */
+    uint64_t number; /* of the last question */
+    uint64_t *asked; /* nodes, in this round. The last one has not answered yet, unless the round has ended */
     uint32_t asked_count, answers;
     struct buf lacked; /* struct lacked_key: those that all who have answered lack */
     bool runs, fills, has_news;

@@ -44,7 +44,8 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
 static void removed(struct shard *shard, const struct key *key, uint64_t hash, bool by_delete) {
     mend_removed(shard, key, hash);
     if (by_delete) shard_tell_gone(shard, hash);
-    if (by_delete && cache_of(shard)->uses.sharing.hears) heat_evicted(&cache_of(shard)->heat, hash); /* in a full cluster, most deletes are evictions */
+    if (by_delete && cache_of(shard)->uses.sharing.hears)
+        heat_evicted(&cache_of(shard)->heat, hash); /* in a full cluster, most deletes are evictions */
 }
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
@@ -66,7 +67,8 @@ static void arrived_evicted(struct shard *shard, uint64_t hash, const int64_t *a
     const struct shard_listener *listener = cache_of(shard)->listener;
     if (is_new && at_ms) expiry_hint(shard, *at_ms, hash);
     if (is_new && cache_of(shard)->watched) watched_unnamed(shard, hash);
-    for (size_t i = 0; is_new && listener && i < sizeof awaited / sizeof *awaited; i++) listener->added(listener->arg, hash, awaited[i], self_of(shard));
+    for (size_t i = 0; is_new && listener && i < sizeof awaited / sizeof *awaited; i++)
+        listener->added(listener->arg, hash, awaited[i], self_of(shard));
     if (is_new) held_changed(shard, shard_key_by_hash(shard, hash), hash);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }

@@ -18,8 +18,8 @@ struct shard_cache {
     struct shares {                        /* as config.total knows them */
         uint64_t log, resets, stuck, ended;
     } shares;
-    struct watched *watched;               /* keys that clients watch, the tracker and the observer; NULL: none of them */
-    struct unread *unread;                 /* what groups of streams have not read; NULL: there are no notes */
+    struct watched *watched; /* keys that clients watch, the tracker and the observer; NULL: none of them */
+    struct unread *unread;   /* what groups of streams have not read; NULL: there are no notes */
     uint64_t told; /* the tracker was told last of the key with this hash; 0: since the shard was locked, nobody was told of a change */
     struct due_heap due; /* when keys expire. shard_reset clears this and all that follows */
     int64_t expired_ms;  /* when shard_expire_due was called last */
@@ -33,7 +33,7 @@ struct shard_cache {
     struct revoked revoked;
     struct sweep sweep;
     struct heat heat;
-    bool watches_use;        /* the table of keys has notes for it */
+    bool watches_use; /* the table of keys has notes for it */
     struct uses uses;
     int64_t large_ms;        /* keys with many elements are not looked at for eviction before this time */
     struct vclock elsewhere; /* for each replica, up to which counter another member has its writes */
@@ -87,10 +87,10 @@ void watched_pause(struct shard *shard, bool pause);                            
 void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash, bool lives); /* the key exists now, or no longer */
 /* The value of a key is about to be evicted or to come back, or that is over. The observer is not told. */
 void watched_hush(struct shard *shard, bool hush);
-bool watched_has(const struct shard *shard, uint64_t key_hash); /* a client watches the key; `watched` may be NULL */
-void watched_ends(struct shard *shard, struct key_ref ref);      /* an evicted key is about to be deleted */
-void watched_unnamed(struct shard *shard, uint64_t key_hash);   /* a write has come without its name and value */
-uint64_t watched_state(const struct shard *shard, uint64_t key_hash);                          /* of a key that is watched */
+bool watched_has(const struct shard *shard, uint64_t key_hash);       /* a client watches the key; `watched` may be NULL */
+void watched_ends(struct shard *shard, struct key_ref ref);           /* an evicted key is about to be deleted */
+void watched_unnamed(struct shard *shard, uint64_t key_hash);         /* a write has come without its name and value */
+uint64_t watched_state(const struct shard *shard, uint64_t key_hash); /* of a key that is watched */
 void watched_unlocks(struct shard *shard);
 void watched_reset(struct shard *shard); /* all keys have changed */
 void watched_free(struct shard *shard);

@@ -6,8 +6,8 @@
 #define EPOCH_TICKS 16U
 #define USE_BYTES 9U
 #define UNTOLD_MAX 1024U
-#define LARGE_TIMES 8U /* a large key takes so many times the memory of its ghosts */
-#define ROUND_BITS 20U /* parts of the hand's round are counted with so many bits */
+#define LARGE_TIMES 8U  /* a large key takes so many times the memory of its ghosts */
+#define ROUND_BITS 20U  /* parts of the hand's round are counted with so many bits */
 #define HURRIED_MAX 64U /* keys that a hand in a hurry spares in a row */
 
 uint64_t key_ghost_bytes(const struct key *key) {
@@ -21,7 +21,8 @@ void shard_share_uses(struct shard *shard, struct sharing sharing) {
     shard_assert_held(shard);
     struct heat *heat = &cache_of(shard)->heat;
     bool begins = cache_of(shard)->watches_use && sharing.repeats && !cache_of(shard)->uses.sharing.repeats;
-    for (unsigned ticks = begins ? EPOCH_TICKS - heat->tick % EPOCH_TICKS : 0; ticks; ticks--) heat_tick(heat, shard); /* each next use is told */
+    for (unsigned ticks = begins ? EPOCH_TICKS - heat->tick % EPOCH_TICKS : 0; ticks; ticks--)
+        heat_tick(heat, shard); /* each next use is told */
     cache_of(shard)->uses.sharing = cache_of(shard)->watches_use ? sharing : (struct sharing){0};
 }
 
@@ -114,7 +115,8 @@ void shard_read_uses(struct shard *shard, struct bytes uses) {
 void uses_pass(struct shard *shard, uint64_t bytes) {
     struct uses *uses = &cache_of(shard)->uses;
     uint64_t part = (bytes << ROUND_BITS) / (2 * (shard->account.held + shard->aside.held + bytes));
-    for (uses->time += part * HEAT_TICKS; uses->time >> ROUND_BITS; uses->time -= 1U << ROUND_BITS) heat_tick(&cache_of(shard)->heat, shard);
+    for (uses->time += part * HEAT_TICKS; uses->time >> ROUND_BITS; uses->time -= 1U << ROUND_BITS)
+        heat_tick(&cache_of(shard)->heat, shard);
     uses->way = part << (64 - ROUND_BITS);
 }
 

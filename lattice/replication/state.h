@@ -21,8 +21,8 @@ struct element_names {
 
 /* Keys at which evicted values have come back, for answers in pieces (refill.c). */
 struct refills {
-    uint64_t count;    /* so far */
-    bool noted;        /* `hashes` has the last of them */
+    uint64_t count; /* so far */
+    bool noted;     /* `hashes` has the last of them */
     struct buf hashes;
 };
 
@@ -81,8 +81,8 @@ static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_ha
 void conflict_met(const struct shard *shard, const struct handle *handle);
 uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader needs the log's own records */
 static inline uint64_t feed_sent(const struct shard *shard) { return replication_of(shard)->feed.readers[FEED_PEERS].position; }
-void feed_reset(struct shard *shard);                 /* all readers begin anew; the log still keeps records for those that asked for it */
-void forget_later(struct shard *shard, const struct handle *handle);  /* the element has dead increments */
+void feed_reset(struct shard *shard); /* all readers begin anew; the log still keeps records for those that asked for it */
+void forget_later(struct shard *shard, const struct handle *handle); /* the element has dead increments */
 void forget_fini(struct shard *shard);
 static inline uint64_t dead_bytes(const struct shard *shard) {
     return replication_of(shard)->dead_recent.bytes + replication_of(shard)->dead_waiting.bytes + replication_of(shard)->dead_stuck.bytes;

@@ -32,6 +32,7 @@ void worker_fini(struct worker *w) {
 void worker_split(struct session *s) {
     struct worker *usual = s->worker, *own = mem_alloc(sizeof *own);
     struct session **at = &usual->unsettled;
+    if (!usual->interpreter) usual->interpreter = interpreter_new(s->host->scripts); /* a transaction may be slow, too */
     *own = (struct worker){.host = s->host, .interpreter = usual->interpreter};
     pthread_mutex_init(&own->ready_lock, NULL);
     hotkeys_init(&own->hotkeys, 0);

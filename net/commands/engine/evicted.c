@@ -209,7 +209,7 @@ enum verdict evicted_prepare(struct call *call, const struct description *d) {
         uint32_t index = use_shard(call, use, &ref);
         enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
         if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
-        if (!fetch_in_place(call, index, ref.hash) && lack == LACKS_VALUE) return refuse(call);
+        if (!fetch_in_place(call, index, ref.hash)) return refuse(call);
     }
     return GATE_RUN;
 }
