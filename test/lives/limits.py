@@ -45,7 +45,7 @@ class Limits:
         return self.hold_for(read) and (read.done - read.sent >= READS_WAIT_S or any(o.overlaps(read.sent, read.done) for o in hiding))
 
     def joins_sides(self, op):
-        """Whether two sides that were both full may be merging. The counters that they delete for that take memory until they are confirmed."""
+        """Whether two full sides may be merging. The counters that they delete for that take memory until they are confirmed."""
         return not self.large and any(o.divides_users and o.overlaps(op.sent, op.done) for o in self.outages)
 
     def strands_small_nodes(self, outage):

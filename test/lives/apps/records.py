@@ -138,7 +138,7 @@ def judge_string(history, read, known, earlier, verdict):
 
 
 def judge_parts(history, read, known, earlier, verdict):
-    """Parts that one visit has written together can only vanish together. So can those that it has seen, unless an eviction may have met it."""
+    """Parts that one visit has written can only vanish together. So can those that it has seen, unless an eviction may have met it."""
     parts, due = set(read.reply.parts), {part for op in known for part in op.value}
     judge_presence(history, read, earlier, due <= parts, verdict)
     for op in earlier:
