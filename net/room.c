@@ -162,10 +162,10 @@ static void drop_expired(struct node *node, uint64_t most, uint64_t kept) {
 static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
     struct rng rng;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
-    for (size_t some = 1; some && expired_over(node, most, kept);) {
+    for (uint32_t vain = 0; vain < VAIN_MOST && expired_over(node, most, kept);) {
         uint32_t shard = (uint32_t)rng_below(&rng, node->shard_count);
         if (!node_enter(node, shard)) return;
-        some = shard_evict_held(node->shards[shard], &rng, node_now(node).wall_ms);
+        vain = shard_evict_held(node->shards[shard], &rng, node_now(node).wall_ms) ? 0 : vain + 1;
         node_unlock(node, shard);
     }
 }
