@@ -1,4 +1,5 @@
-/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c, elsewhere.c). */
+/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c, elsewhere.c).
+ * The node has format level 1 here, so it sends FETCH. The rules of SEEK, and lost keys, are in gossip_lost.c. */
 #include "lattice/cache/state.h" /* to see which writes a shard believes to be elsewhere */
 
 #include "gossip_puppets.h"
@@ -13,6 +14,7 @@ static void start_evicted(int members) {
     struct vclock held = {0};
     struct rng rng;
     config.fetched = on_fetched;
+    config.level = puppets.level = LEVEL_FIRST;
     start_with(members);
     key = write_arrives(9, 1, "k");
     rng_seed(&rng, 1);
@@ -55,7 +57,7 @@ static void the_nearest_member_is_asked_first_and_the_next_one_if_it_has_nothing
     gossip_flush(g);
     static const int order[] = {2, 1, 3, 8};
     for (int i = 0; i < 4; i++) {
-        expect(asked(order[i]));
+        expect(i < 2 ? asked(order[i]) : i == 2 ? text_of("%s; %s", asked(3), asked(8)) : "");
         assert_true(want(key));
         answer(order[i], i == 3);
     }
@@ -68,21 +70,24 @@ static void the_nearest_member_is_asked_first_and_the_next_one_if_it_has_nothing
     assert_int_equal(stage.due_us, START_US + 200 * MS); /* it does not look every few milliseconds any more */
 }
 
-static void a_value_that_eight_members_lack_is_not_asked_for_again_for_a_second(void **state) {
+static void a_value_that_all_members_lack_is_not_asked_for_again_for_a_second(void **state) {
     (void)state;
     start_evicted(0);
     for (int node = 11; node <= 19; node++) meet(node);
     assert_true(want(key));
-    for (int node = 11; node <= 18; node++) {
-        expect(asked(node));
-        answer(node, false);
+    static const int waves[] = {1, 1, 2, 4, 1, 0, 0, 0, 0}; /* how many are asked before each answer */
+    for (int i = 0, next = 11; i < 9; i++) {
+        const char *wave = "";
+        for (int k = 0; k < waves[i]; k++) wave = text_of("%s%s%s", wave, k ? "; " : "", asked(next++));
+        expect(wave);
+        answer(11 + i, false);
     }
     expect("fetched");
     assert_false(g->services->fetches.any_wanted);
-    run_until(1000);
+    run_until(999);
     assert_false(want(key));
     expect("");
-    run_until(1001);
+    run_until(1000);
     for (int client = 0; client < 2; client++) assert_true(gossip_fetch(g, 1, key, stage.now_us));
     tick();
     expect(asked(11));
@@ -103,10 +108,12 @@ static void silent_members_are_asked_in_rounds_that_take_twice_as_long_each(void
     start_evicted(2);
     watch(SENT(FETCH) | CALLS | TIMES);
     assert_true(want(7));
-    for (int i = 0; i < 20; i++) {
-        expect(text_of("%" PRId64 " n%d: fetch 2 7 0", elapsed_ms(), 1 + i % 2));
+    run(5);
+    expect("0 n1: fetch 2 7 0; 5 n2: fetch 2 7 0");
+    for (int round = 0; round < 10; round++) {
         assert_true(want(7));
-        run(5 << (i < 14 ? i / 2 : 7));
+        run(5 << (round < 7 ? round : 7));
+        expect(text_of("%" PRId64 " n1: fetch 2 7 0; %" PRId64 " n2: fetch 2 7 0", elapsed_ms(), elapsed_ms()));
     }
 }
 
@@ -122,16 +129,19 @@ static void a_distant_member_gets_four_round_trips_but_2_s_at_most(void **state)
     expect("5205 fetched");
 }
 
-static void a_late_refusal_does_not_cut_short_the_wait_for_the_next_member(void **state) {
+static void a_late_refusal_does_not_cut_short_the_wait_for_the_last_member(void **state) {
     (void)state;
     start_evicted(3);
     assert_true(want(key));
     run(5);
-    answer(1, false);
     expect(text_of("%s; %s", asked(1), asked(2)));
+    answer(1, false);
+    expect(asked(3));
     answer(2, false);
-    run(5); /* the third one is silent, so a new round begins */
-    expect(text_of("%s; %s", asked(3), asked(1)));
+    run(4);
+    expect("");
+    run(1); /* only the silent one is asked again */
+    expect(asked(3));
 }
 
 static void a_repeated_refusal_does_not_stand_for_a_silent_member(void **state) {
@@ -141,7 +151,7 @@ static void a_repeated_refusal_does_not_stand_for_a_silent_member(void **state) 
     answer(1, false);
     answer(1, false);
     run(5);
-    expect(text_of("%s; %s; %s", asked(1), asked(2), asked(1)));
+    expect(text_of("%s; %s; %s", asked(1), asked(2), asked(2)));
     assert_true(want(key));
     answer(2, true);
     expect("fetched");
@@ -152,12 +162,12 @@ static void a_refusal_of_an_earlier_round_does_not_stand_for_a_silent_member(voi
     start_evicted(2);
     assert_true(want(key));
     run(10);
-    expect(text_of("%s; %s; %s", asked(1), asked(2), asked(1)));
+    expect(text_of("%s; %s; %s; %s", asked(1), asked(2), asked(1), asked(2)));
     answer(2, false);
     run(10);
     answer(2, false);
     run(20);
-    expect(text_of("%s; %s", asked(2), asked(1)));
+    expect(text_of("%s; %s", asked(1), asked(1)));
     assert_true(want(key));
 }
 
@@ -170,7 +180,7 @@ static void the_last_refusal_may_be_late(void **state) {
     answer(2, false);
     answer(1, false);
     run(100);
-    expect("10 fetched");
+    expect("5 fetched");
 }
 
 static void a_silent_member_is_given_up_2_s_after_the_last_client_asked(void **state) {
@@ -207,13 +217,15 @@ static void keys_for_one_member_share_a_message(void **state) {
 static void at_most_4096_values_are_wanted_and_old_failures_are_forgotten(void **state) {
     (void)state;
     start_evicted(0);
-    for (uint64_t i = 1; i <= 4097; i++) assert_int_equal(gossip_fetch(g, 0, i * UINT64_C(0x9e3779b97f4a7c15), stage.now_us), i <= 4096);
+    for (uint64_t i = 1; i <= 4097; i++) assert_true(gossip_fetch(g, 0, i * UINT64_C(0x9e3779b97f4a7c15), stage.now_us)); /* the last client waits */
+    assert_int_equal(g->services->fetches.keys.count, 4096);
     tick();
     expect("fetched");
-    stage.now_us += 1000 * MS;
+    stage.now_us += 995 * MS;
+    run(0);
     run(5);
-    assert_int_equal(g->services->fetches.keys.count, 4096 - 64);
-    run(63 * 5);
+    assert_int_equal(g->services->fetches.keys.count, 4096);
+    run(5);
     assert_int_equal(g->services->fetches.account.bytes, 0);
 }
 
@@ -269,21 +281,22 @@ static void a_node_tells_the_least_room_that_it_ever_had(void **state) {
     say(1, MESSAGE_ROOM, "100 0");
     say(1, MESSAGE_ROOM, "100 1");
     run_until(1050);
-    expect("0 n1: room " NO_LIMIT " 0 0");
+    expect("0 n1: room " NO_LIMIT " 0 0 0");
     for (int i = 0; i < 2; i++) {
         assert_true(gossip_may_sleep(g));
         gossip_evicts(g, 500);
         expect(i ? "" : "1050 wake");
         say(1, MESSAGE_ROOM, "100 1");
-        expect(i ? "" : "1050 all: room 500 1 0");
+        expect(i ? "" : "1050 all: room 500 1 0 0");
     }
     gossip_awake(g);
+    puppets.talks[1] = true;
     gossip_evicts(g, 300);
     gossip_evicts(g, 900);
     gossip_too_small(g, true);
     run_until(3100);
     digest_from(1, .has = {"@1:1"});
-    expect("2050 all: room 300 1 1; 3050 all: room 300 1 1");
+    expect("2050 all: room 300 1 1 0; 3050 all: room 300 1 1 0");
 }
 
 static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
@@ -300,17 +313,18 @@ static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
 
 static uint64_t elsewhere(uint32_t shard, int node) { return vclock_get(&cache_of(puppets.shards[shard])->elsewhere, index_of(node)); }
 
-static void a_node_relies_on_those_with_more_room_and_the_first_one_on_all(void **state) {
+static void a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all(void **state) {
     (void)state;
     static const int nodes[] = {2, 8};
     static const struct {
-        int room[2], flags; /* 0: not told. This node has 500 */
+        int room[2], flags; /* 0: not told; -1: no limit. This node has 500 */
         bool relied_on[2];
         enum company company;
     } rows[] = {
         {{501, 499}, 0, {true, false}, COMPANY_HEARD},   {{499, 501}, 0, {false, true}, COMPANY_HEARD},
-        {{500, 500}, 0, {true, false}, COMPANY_LARGEST}, {{499, 500}, 0, {true, true}, COMPANY_LARGEST},
-        {{499, 0}, 0, {false, false}, COMPANY_HEARD},    {{501, 501}, LACKS_VALUES, {false, false}, COMPANY_HEARD},
+        {{500, 500}, 0, {true, true}, COMPANY_LARGEST}, {{499, 500}, 0, {true, true}, COMPANY_LARGEST},
+        {{499, 0}, 0, {false, false}, COMPANY_HEARD},    {{501, 501}, LACKS_VALUES, {true, true}, COMPANY_HEARD}, /* all evict */
+        {{501, -1}, 0, {true, true}, COMPANY_HEARD},     {{501, -1}, LACKS_VALUES, {false, false}, COMPANY_HEARD},
     };
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         if (i) begin_anew();
@@ -318,7 +332,7 @@ static void a_node_relies_on_those_with_more_room_and_the_first_one_on_all(void 
         tell_of(3, 3, 1, 1, LEFT);
         for (int k = 0; k < 2; k++) {
             meet(nodes[k]);
-            if (rows[i].room[k]) say(nodes[k], MESSAGE_ROOM, "%d 0", rows[i].room[k]);
+            if (rows[i].room[k]) say(nodes[k], MESSAGE_ROOM, "%" PRIu64 " 0", (uint64_t)rows[i].room[k]);
             digest_from(nodes[k], .flags = rows[i].flags, .has = {NULL, k ? "@11:7" : "@10:7"});
             assert_int_equal(elsewhere(1, 10 + k), 0);
         }
@@ -338,7 +352,7 @@ static void a_node_judges_itself_by_the_most_room_that_it_ever_had(void **state)
     (void)state;
     start_with(2);
     say(1, MESSAGE_ROOM, "600 0");
-    say(2, MESSAGE_ROOM, "900 0");
+    say(2, MESSAGE_ROOM, NO_LIMIT " 0");
     gossip_evicts(g, 700);
     gossip_evicts(g, 500);
     tick();
@@ -365,11 +379,11 @@ static void a_node_that_is_cut_off_goes_by_what_it_heard_last(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(the_nearest_member_is_asked_first_and_the_next_one_if_it_has_nothing),
-        puppet_test(a_value_that_eight_members_lack_is_not_asked_for_again_for_a_second),
+        puppet_test(a_value_that_all_members_lack_is_not_asked_for_again_for_a_second),
         puppet_test(a_value_that_comes_before_the_question_has_left_is_not_asked_for),
         puppet_test(silent_members_are_asked_in_rounds_that_take_twice_as_long_each),
         puppet_test(a_distant_member_gets_four_round_trips_but_2_s_at_most),
-        puppet_test(a_late_refusal_does_not_cut_short_the_wait_for_the_next_member),
+        puppet_test(a_late_refusal_does_not_cut_short_the_wait_for_the_last_member),
         puppet_test(a_repeated_refusal_does_not_stand_for_a_silent_member),
         puppet_test(a_refusal_of_an_earlier_round_does_not_stand_for_a_silent_member),
         puppet_test(the_last_refusal_may_be_late),
@@ -381,7 +395,7 @@ int main(void) {
         puppet_test(malformed_fetches_and_answers_are_refused),
         puppet_test(a_node_tells_the_least_room_that_it_ever_had),
         puppet_test(a_member_is_too_small_for_3_s_after_it_said_so),
-        puppet_test(a_node_relies_on_those_with_more_room_and_the_first_one_on_all),
+        puppet_test(a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all),
         puppet_test(a_node_judges_itself_by_the_most_room_that_it_ever_had),
         puppet_test(a_node_that_is_cut_off_goes_by_what_it_heard_last),
     };

@@ -18,7 +18,16 @@
 
 /* Events that `watch` can record, besides SENT(kind). RECORDS and CLOCKS add details to tables.
  * TIMES puts the milliseconds since the start before each event. */
-enum { LINKS = 1 << 20, LOG = 1 << 21, CALLS = 1 << 22, SAVES = 1 << 23, RECORDS = 1 << 24, CLOCKS = 1 << 25, TIMES = 1 << 26, WAKES = 1 << 27 };
+#define EVENT(bit) (UINT64_C(1) << (32 + (bit)))
+#define LINKS EVENT(0)
+#define LOG EVENT(1)
+#define CALLS EVENT(2)
+#define SAVES EVENT(3)
+#define RECORDS EVENT(4)
+#define CLOCKS EVENT(5)
+#define TIMES EVENT(6)
+#define WAKES EVENT(7)
+_Static_assert(MESSAGE_KINDS <= 32, "SENT has a bit for each kind");
 
 static struct puppets {
     struct shard *shards[SHARDS], *theirs[FEW][SHARDS];
@@ -26,7 +35,8 @@ static struct puppets {
     bool talks[FEW]; /* the puppet sends something at each tick */
     bool busy;       /* links take no frames */
     char links[GOSSIP_LINKS][GOSSIP_ADDRESS_MAX];
-    unsigned watched;
+    uint64_t watched;
+    unsigned level; /* of their frames, to which the node rises */
 } puppets;
 
 static inline struct replica_id id_of(int node) { return (struct replica_id){(uint64_t)node, 1 + (node < FEW ? puppets.restarts[node] : 0)}; }
@@ -36,14 +46,14 @@ static inline uint16_t index_of(int node) { return intern(id_of(node)); }
 
 #define event(kind, ...) (begin_event(kind) ? append(__VA_ARGS__) : (void)0)
 
-static inline bool begin_event(unsigned kind) {
+static inline bool begin_event(uint64_t kind) {
     if (!(puppets.watched & kind)) return false;
     if (stage.events.len) append("; ");
     if (puppets.watched & TIMES) append("%" PRId64 " ", elapsed_ms());
     return true;
 }
 
-static inline void watch(unsigned kinds) {
+static inline void watch(uint64_t kinds) {
     puppets.watched = kinds;
     stage.events.len = 0;
 }
@@ -206,7 +216,7 @@ static inline void deliver(int node, struct wire_writer w, uint32_t parts, bool 
     struct buf part = {0}, frame = {0};
     put_header(&part, id_of(node), (struct header){.number = ++puppets.messages, .count = parts});
     wire_finish(&w, &part);
-    frame_seal(&config.keys, &(struct sealer){.count = puppets.messages}, seal_version(LEVEL_HIGHEST), buf_bytes(&part), &frame);
+    frame_seal(&config.keys, &(struct sealer){.count = puppets.messages}, seal_version(puppets.level), buf_bytes(&part), &frame);
     if (urgent) assert_true(gossip_urgent(g, buf_bytes(&frame), now(NULL)));
     else step((struct gossip_event){.kind = GOSSIP_FRAME, .frame = buf_bytes(&frame)});
     wire_fini(&w);
@@ -317,6 +327,7 @@ static inline uint64_t write_arrives(int node, uint32_t index, const char *key) 
 static inline int set_up(void **state) {
     (void)state;
     memset(&puppets, 0, sizeof puppets);
+    puppets.level = LEVEL_HIGHEST;
     stage_begin(id_of(SELF), "n5", puppets.shards, SHARDS);
     config.transport = (struct transport_port){on_dial, on_hangup, on_send, on_broadcast, NULL};
     config.note = on_note, config.acked = on_acked, config.wake = on_wake, config.applied.members = on_save;

@@ -194,18 +194,18 @@ STORY(a_writer_wakes_the_thread_only_for_writes_that_must_wait) {
 }
 
 STORY(questions_of_clients_go_out_with_a_flush_or_a_step) {
-    begin("a", SENT(FETCH) | SENT(ASK));
+    begin("a", SENT(SEEK) | SENT(ASK));
     answers_after('a', 1);
     for (int flushes = 0; flushes < 2; flushes++) {
         struct question *question = gossip_ask(g, 0, 7, 100 * MS);
         assert_true(gossip_fetch(g, 0, 7u + (unsigned)flushes, stage.now_us));
         if (flushes) gossip_flush(g);
         else tick();
-        expect("a: fetch; a: ask");
+        expect("a: seek; a: ask");
         gossip_ask_end(g, question);
     }
     pass(12);
-    expect("10 a: fetch");
+    expect("10 a: seek");
 }
 
 STORY(frames_for_which_clients_wait_are_taken_by_any_thread) {
@@ -215,7 +215,7 @@ STORY(frames_for_which_clients_wait_are_taken_by_any_thread) {
     t.urgent = true;
     for (enum message_kind kind = 0; kind < MESSAGE_KINDS; kind++) {
         sends('a', finished(begun(kind, "0")));
-        assert_int_equal(t.taken, (SENT(DELTAS) | SENT(POSTS) | SENT(FETCH) | SENT(FETCHED)) >> kind & 1);
+        assert_int_equal(t.taken, (SENT(DELTAS) | SENT(POSTS) | SENT(FETCH) | SENT(FETCHED) | SENT(SEEK) | SENT(HELD)) >> kind & 1);
     }
     assert_int_equal(info_of('a').silent_ms, 0);
     says('s', DELTAS, "0");

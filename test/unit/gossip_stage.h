@@ -28,7 +28,7 @@
 
 /* Flags of a record of a member (gossip/members/members.c), and of a digest (gossip/replication/agree.c). */
 enum { LEFT = 1, GONE = 2, RECOVERED = 4, ABSENT = 8 };
-enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64 };
+enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_PASS = 256 };
 
 static struct gossip *g;
 static struct gossip_config config; /* a case may change it before the node is made */
@@ -37,7 +37,7 @@ static struct stage {
     uint64_t dice;
     struct buf events;
     struct sent_digest {
-        uint64_t flags, since, number, vector_sum, root_sum, wall_ms, taken, point, joined;
+        uint64_t flags, since, number, vector_sum, root_sum, wall_ms, taken, point, joined, pass;
         uint64_t own[SHARDS_MOST]; /* writes of the node */
     } digest;                      /* the last one */
 } stage;
@@ -70,20 +70,23 @@ static inline const char *take_events(void) {
 
 static inline const char *kind_name(uint64_t kind) {
     static const char *const names[MESSAGE_KINDS] = {"table", "deltas", "digest",  "pull", "answer", "audit",   "taken", "bundle", "awaited", "posts",
-                                                     "views", "fetch",  "fetched", "room", "count",  "counted", "ask",   "told",   "after"};
+                                                     "views", "fetch",  "fetched", "room", "count",  "counted", "ask",   "told",   "after",
+                                                     "seek",  "held",   "uses",    "lacking", "lacked"};
     assert_true(kind < MESSAGE_KINDS);
     return names[kind];
 }
 
 /* A digest is read into stage.digest in three steps. This one returns how many shards follow. */
 static inline uint64_t read_digest_head(struct wire_reader *r) {
-    uint64_t head[6];
+    uint64_t head[6], pass = 0;
     enum { HAS_TIME = 128 };
     for (int i = 0; i < 6; i++) {
         head[i] = wire_read_u64(r);
         if (i == 1 && head[i] & HAS_TIME) assert_int_equal(wire_read_u64(r), g->now.wall_ms);
+        if (i == 1 && head[i] & HAS_PASS) pass = wire_read_u64(r);
     }
-    stage.digest = (struct sent_digest){.flags = head[1] & ~(uint64_t)HAS_TIME, .since = head[2], .number = head[3], .vector_sum = head[4], .root_sum = head[5]};
+    stage.digest = (struct sent_digest){.flags = head[1] & ~(uint64_t)HAS_TIME, .since = head[2], .number = head[3], .vector_sum = head[4], .root_sum = head[5],
+                                        .pass = pass};
     return wire_read_u64(r);
 }
 

@@ -130,10 +130,10 @@ static void a_new_node_joins_a_peer_that_tells_no_point(void **state) {
     struct member *peer = b.gossip->members[0];
     vclock_fini(&b.gossip->replication->points.reached);
     peer->replication->told.point = 0;
-    b.gossip->own.joined = false;
+    b.gossip->own.joined = b.gossip->own.has_writes = b.gossip->own.has_values = false;
     assert_true(gossip_has_joined(b.gossip));
     vclock_raise(&peer->replication->digests.latest[1], peer->replica, 1);
-    b.gossip->own.joined = false;
+    b.gossip->own.joined = b.gossip->own.has_writes = b.gossip->own.has_values = false;
     assert_false(gossip_has_joined(b.gossip));
 }
 

@@ -72,6 +72,22 @@ static void pull(struct cast *c, int from, int to) {
     shard_summary_fini(&seen);
 }
 
+/* `to` gets all writes of `from` as a delta. */
+static void push(struct cast *c, int from, int to) {
+    struct wire_writer w;
+    struct wire_reader r;
+    struct buf message = {0};
+    uint64_t upto;
+    wire_init(&w, c->replicas[from]);
+    assert_int_equal(shard_write_delta(c->shard[from], &w, 0, &upto), STATUS_OK);
+    wire_finish(&w, &message);
+    wire_fini(&w);
+    assert_int_equal(wire_open(&r, buf_bytes(&message), c->replicas[to]), STATUS_OK);
+    assert_int_equal(shard_read_delta(c->shard[to], &r, NOW), STATUS_OK);
+    wire_close(&r);
+    buf_fini(&message);
+}
+
 static void fetch(struct cast *c, int from, int to, const char *name) {
     struct wire_writer w;
     struct wire_reader r;
@@ -200,7 +216,7 @@ static void a_counter_keeps_its_total(void **state) {
     pull(&c, A, B);
     assert_int_equal(evict(&c, A, B, EVICT_VALUES), 1);
     shard_increase(c.shard[B], ref(&c, B, "text"), fixed_from_i64(7), NOW);
-    pull(&c, B, A); /* the increment is here, and the number that it adds to is not */
+    push(&c, B, A); /* the increment is here, and the number that it adds to is not */
     assert_true(!shard_find(c.shard[A], ref(&c, A, "text"), NOW) && is_evicted(&c, A, "text", NOW));
     fetch(&c, B, A, "text");
     assert_true(shows(&c, A, "text", "17") && shows(&c, A, "n", "5"));

@@ -483,7 +483,7 @@ static void keys_that_are_used_least_go_first_and_of_these_the_youngest(void **s
     (void)state;
     static const struct {
         unsigned age, count;
-    } order[] = {{2, 0}, {900, 0}, {2, 1}, {5, 1}, {3, 30}, {1, 9}, {0, 0}}; /* the last two were used a moment ago */
+    } order[] = {{2, 0}, {900, 0}, {2, 1}, {5, 1}, {3, 11}, {1, 0}, {0, 0}, {3, 12}, {1, 9}, {3, 30}}; /* a use a moment ago counts 12 times */
     shard_watch_use(node[A], true);
     fill(COUNT(order));
     for (int i = 0; i < (int)COUNT(order); i++)
@@ -516,7 +516,7 @@ static void uses_are_counted_and_a_key_that_comes_back_counts_twice(void **state
     set(A, "back", "v");
     assert_int_equal(uses_of("back"), 3);
     give_back(B, A, "filled");
-    assert_int_equal(uses_of("filled"), 2);
+    assert_int_equal(uses_of("filled"), 1); /* its client has not read it yet */
     assert_null(shard_recount(node[A], &(struct shard_facts){0}));
     shard_watch_use(node[A], false);
     assert_int_equal(uses_of("k0"), -1);
@@ -564,12 +564,13 @@ static void no_more_is_evicted_than_was_asked_and_at_most_a_small_part(void **st
 
 static void a_key_that_is_chosen_twice_is_evicted_once(void **state) {
     (void)state;
-    for (int i = 0; i < 20; i++) set_until(A, nth(i), 5000 + i);
-    for (int i = 0; i < 5000; i++) incr(A, "a long log");
+    for (int i = 0; i < 1000; i++) set(A, text_of("ghost %d", i), "v"); /* so that 600 bytes are a small part of the shard */
+    evict_all(A);
+    for (int i = 0; i < 28; i++) set_until(A, nth(i), 5000 + i);
     size_t count = shard_evict(node[A], &(struct eviction){.by = EVICT_TTL, .how = EVICT_KEYS}, &rng, 600, 2000);
-    assert_int_equal(count, 6); /* each frees 128 bytes, and adds a record of 9 */
+    assert_int_equal(count, 4); /* each frees 160 bytes */
     assert_int_equal(node[A]->clock >> 16, 2000);
-    for (int i = 0; i < 20; i++) assert_int_equal(exists(A, nth(i)), i >= (int)count);
+    for (int i = 0; i < 28; i++) assert_int_equal(exists(A, nth(i)), i >= (int)count);
 }
 
 static void a_key_of_which_only_a_part_comes_back_stays_hidden(void **state) {
@@ -602,7 +603,7 @@ static void keys_of_all_databases_are_deleted_alike_but_no_settings(void **state
     assert_int_equal(shard_key_count(node[A]), 1);
 }
 
-static void only_keys_with_own_writes_that_no_peer_has_are_unshared(void **state) {
+static void only_keys_with_writes_that_no_larger_node_has_are_unshared(void **state) {
     (void)state;
     for (int counter = 0; counter < 2; counter++, start_again()) {
         for (int i = 0; i < 2; i++) {
@@ -614,8 +615,11 @@ static void only_keys_with_own_writes_that_no_peer_has_are_unshared(void **state
         }
         push(B, A);
         push(C, A);
-        assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_UNSHARED}), 1);
+        assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_UNSHARED, .own_only = true}), 1);
         assert_true(exists(A, "k0") && exists(A, "of b"));
+        assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_UNSHARED}), 1);
+        assert_true(exists(A, "k0"));
+        assert_int_equal(shard_evicted_count(node[A]), 0);
     }
 }
 
@@ -719,7 +723,7 @@ int main(void) {
         CASE(a_key_of_which_only_a_part_comes_back_stays_hidden),
         CASE(the_only_key_of_another_database_is_found_for_eviction),
         CASE(keys_of_all_databases_are_deleted_alike_but_no_settings),
-        CASE(only_keys_with_own_writes_that_no_peer_has_are_unshared),
+        CASE(only_keys_with_writes_that_no_larger_node_has_are_unshared),
         CASE(a_full_node_ends_its_own_leases_first),
         CASE(a_flush_removes_ghosts_with_database_0),
         CASE(an_evicted_expiry_or_note_is_no_key),

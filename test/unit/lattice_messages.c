@@ -155,9 +155,9 @@ static void malformed_pulls_are_refused(void **state) {
         {SUMMARY, "1 B:1 %s", "1 x2048", {"1 x2047", "1 x2049", "3 x1024", "2 x1024 1 x32 x0"}},
         {SUMMARY, "1 B:1 2 x1024 1 '@@@@@@@@@@@@@@@@@@@@@@@@@@@@@@@@ %s", "x256", {"x255", "x257"}}, /* @ has one bit: 32 cells of 2 parts */
         {REFINEMENT, "%s", "12 x32", {"0 x32", "13 x32", "1 x31", "1 x33"}},
-        {REST, "WHOLE 0 0 0 1 A:1 5 STRING 0 0 %s x0", "12 x32 x0", {"13 x32 x0", "0 x31 x0", "0 x32 x32"}},
-        {REST, "CELLS 0 0 0 0 5 STRING 0 0 0 x32 %s x0", "x32", {"x0", "x33"}},
-        {REST, "%s 0 0 0 x32 x0 x0", "WHOLE 0 0 0 0 5 STRING", {"3 0 0 0 0 5 STRING", "WHOLE 0 0 0 0 5 INCR"}},
+        {REST, "WHOLE 0 0 0 1 A:1 5 STRING 0 0 0 %s x0", "12 x32 x0", {"13 x32 x0", "0 x31 x0", "0 x32 x32"}},
+        {REST, "CELLS 0 0 0 0 5 STRING 0 0 0 0 x32 %s x0", "x32", {"x0", "x33"}},
+        {REST, "%s 0 0 0 0 x32 x0 x0", "WHOLE 0 0 0 0 5 STRING", {"3 0 0 0 0 5 STRING", "WHOLE 0 0 0 0 5 INCR"}},
     };
     check_refusals(rows, COUNT(rows));
 }
@@ -566,8 +566,8 @@ static void what_is_removed_between_two_pieces_is_told_once(void **state) {
 
 static void a_long_answer_begins_anew_if_its_pieces_cannot_be_mended(void **state) {
     (void)state;
-    enum { NOTHING, FLUSHED, RESET, CUT, FILLED };
-    for (int meanwhile = NOTHING; meanwhile <= FILLED; meanwhile++, start_again()) {
+    enum { NOTHING, FILLED, FLUSHED, RESET, CUT, FILLED_OFTEN };
+    for (int meanwhile = NOTHING; meanwhile <= FILLED_OFTEN; meanwhile++, start_again()) {
         for (int i = 0; i < 3; i++) set(B, nth(i), "v");
         push(B, C);
         evict_all(B);
@@ -579,10 +579,12 @@ static void a_long_answer_begins_anew_if_its_pieces_cannot_be_mended(void **stat
         if (meanwhile == RESET) shard_reset(node[B], 1);
         if (meanwhile == CUT) set(B, "k", "v");
         if (meanwhile == FILLED) give_back(C, B, "k2");
+        for (int i = 0; meanwhile == FILLED_OFTEN && i <= 4096; i++) evict_all(B), give_back(C, B, "k2");
         if (meanwhile != FLUSHED) forget_dead(&cast, B);
-        end_pull(1, meanwhile ? STATUS_ERR_GAP : STATUS_OK);
+        end_pull(1, meanwhile > FILLED ? STATUS_ERR_GAP : STATUS_OK);
+        assert_int_equal(exists(A, "k2"), meanwhile == FILLED);
     }
-    struct buf ahead = message_of("WHOLE 0 0 0 1 A:1 5 STRING 0 0 0 x32 x0 x0");
+    struct buf ahead = message_of("WHOLE 0 0 0 1 A:1 5 STRING 0 0 0 0 x32 x0 x0");
     assert_int_equal(continued(buf_bytes(&ahead)), STATUS_ERR_GAP);
     buf_fini(&ahead);
 }

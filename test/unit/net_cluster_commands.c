@@ -178,26 +178,32 @@ static void evict_all(void) {
     }
 }
 
-static void commands_wait_for_evicted_values(void **state) {
-    (void)state;
-    static const char *const rows[][3] = {{"STRLEN k", "", ":100"}, {"SET k v GET", "", "0...0"}, {"SET k v NX", "nil", ""}, {"EXISTS k", ":1", ""},
+/* Without a node that has no limit, an evicted key may be lost. Then commands that only ask whether it exists wait as well. */
+static void wait_for_evicted_values(bool may_be_lost) {
+    static const char *const rows[][3] = {{"STRLEN k", "", ":100"}, {"SET k v GET", "", "0...0"}, {"SET k v NX", NULL, "nil"}, {"EXISTS k", NULL, ":1"},
                                           {"MULTI; APPEND k x; ECHO x; EXEC", "+OK +QUEUED +QUEUED", "[:101 x]"},
                                           {"EVAL \"return redis.call('STRLEN', 'k')\" 1 k", "", ":100"},
                                           {"MGET 1 2 3 4 5 6 7 8 9 1 2 3 4 5 6 7 8 9 k", "", "[nil ... 0...0]"},
                                           {"PURGE t; SET k v NX", "+OK", "+OK"}, {"PURGE t; SET k v EX 9", "+OK +OK", ""}, {"PURGE t; EXISTS k", "+OK", ":0"}};
+    talk(&a, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", "+OK");
+    if (may_be_lost) talk(&d, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", "+OK");
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         pass_ms(1000);
         talk(&d, text_of("SET k %s TAG t", zeros(100)), "+OK");
         evict_all();
-        talk(&a, rows[i][0], rows[i][1]);
+        bool at_once = !rows[i][1] && !may_be_lost;
+        talk(&a, rows[i][0], at_once ? rows[i][2] : rows[i][1] ? rows[i][1] : "");
         pass_ms(5);
-        talk(&a, "", rows[i][2]);
+        talk(&a, "", at_once ? "" : rows[i][2]);
     }
     talk(&d, text_of("SET l %s", zeros(100)), "+OK");
     evict_all();
     takes(&a, "GET l", 20000, "nil");
-    takes(&a, "APPEND l x", 20000, "-TRYAGAIN the old value was evicted here...");
+    takes(&a, "APPEND l x", 3000000, "-TRYAGAIN the old value was evicted here...");
 }
+
+static void commands_wait_for_evicted_values(void **state) { (void)state, wait_for_evicted_values(false); }
+static void commands_wait_for_proof_that_a_key_exists_where_all_nodes_evict(void **state) { (void)state, wait_for_evicted_values(true); }
 
 static void an_item_is_left_to_clients_of_its_own_node_for_a_moment(void **state) {
     (void)state;
@@ -302,7 +308,8 @@ int main(void) {
         PAIR(wait_and_numsub_ask_the_other_node, ""),
         PAIR(a_token_is_awaited, ""),
         PAIR(reads_of_one_key_ask_the_other_node, "ask-peers k 5000"),
-        PAIR(commands_wait_for_evicted_values, "maxmemory 1gb\nmaxmemory-policy allkeys-lru"),
+        PAIR(commands_wait_for_evicted_values, ""),
+        PAIR(commands_wait_for_proof_that_a_key_exists_where_all_nodes_evict, ""),
         PAIR(an_item_is_left_to_clients_of_its_own_node_for_a_moment, ""),
         PAIR(one_of_two_concurrent_commands_wins_all_keys, ""),
         TALK(ready_clients_are_served_in_order),

@@ -515,16 +515,16 @@ TEST(a_small_limit_makes_the_sum_of_memory_more_exact) {
 }
 
 TEST(a_node_where_nothing_can_go_tries_less_and_less_often) {
-    static const int waits_ms[] = {5, 10, 20, 40, 80, 160, 320, 640, 640};
     fill(open_home(1, ""), "p", 20, 1000, false);
     limit(a, 10000, ROOM_VOLATILE_RANDOM);
     uint64_t before = a->node->room.rounds;
-    for (size_t i = 0; i < COUNT(waits_ms); i++, clock_us++) {
+    for (int64_t i = 0, began_us = clock_us; clock_us - began_us < 6000000; i++, clock_us++) {
+        int64_t pause_us = 5000 + (clock_us - began_us) / 16;
         assert_false(room_make(a->node));
-        clock_us += waits_ms[i] * 1000 - 1;
+        clock_us += (pause_us < 320000 ? pause_us : 320000) - 1;
         assert_false(room_make(a->node));
-        assert_int_equal(a->node->room.rounds, before + i + 1);
-        assert_int_equal(room_is_short(a->node), i >= 2);
+        assert_int_equal(a->node->room.rounds, before + (uint64_t)i + 1);
+        assert_true(room_is_short(a->node)); /* no peer can make room */
     }
     for (uint64_t most = 10000; most; most -= 5000) {
         room_set(a->node, most, ROOM_ALLKEYS_RANDOM);
