@@ -98,11 +98,39 @@ static void pages_stay_short_and_memory_follows_the_records(void **state) {
     assert_int_equal(account.bytes, 0);
 }
 
+static bool is_odd(const void *record, void *calls) { return ++*(int *)calls, ((const struct record *)record)->value % 2; }
+static bool is_any(const void *record, void *arg) { return (void)record, (void)arg, true; }
+
+static void some_records_of_a_key_are_removed_and_the_others_keep_their_order(void **state) {
+    (void)state;
+    static const uint64_t keys[] = {0, 1, UINT64_C(1) << 63, UINT64_MAX - 1, UINT64_MAX};
+    struct sorted s = {.width = sizeof(struct record)};
+    struct mem_account account = {0};
+    int calls = 0;
+    sorted_remove_if(&s, 0, is_odd, &calls, &account);
+    for (uint64_t i = 0; i < 5 * 200; i++) sorted_add(&s, &(struct record){keys[i % 5], i / 5}, &account);
+    sorted_remove_if(&s, 2, is_odd, &calls, &account);
+    assert_int_equal(calls, 0);
+    for (int k = 0; k < 5; k++) {
+        sorted_remove_if(&s, keys[k], is_odd, &calls, &account);
+        assert_int_equal(calls, 200 * (k + 1));
+        assert_int_equal(s.count, 1000 - 100 * (k + 1));
+    }
+    struct sorted_at at = {0};
+    for (uint64_t i = 0; i < 500; i++, at.at++) assert_memory_equal(sorted_next(&s, &at), (&(struct record){keys[i / 100], i % 100 * 2}), s.width);
+    sorted_add(&s, &(struct record){7, 0}, &account);
+    for (int k = 0; k < 5; k++) sorted_remove_if(&s, keys[k], is_any, NULL, &account);
+    assert_int_equal(s.bits, 0);
+    sorted_remove_if(&s, 7, is_any, NULL, &account);
+    assert_int_equal(account.bytes, 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_are_found_as_in_an_array),
         cmocka_unit_test(a_record_takes_little_more_than_its_size),
         cmocka_unit_test(pages_stay_short_and_memory_follows_the_records),
+        cmocka_unit_test(some_records_of_a_key_are_removed_and_the_others_keep_their_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

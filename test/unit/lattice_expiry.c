@@ -224,6 +224,27 @@ static void a_write_wins_over_del_and_keeps_its_expiry(void) {
     lives_until(END);
 }
 
+/* The first DEL removes the expiry. The second one removes the older of the two writes that are left then. */
+static void a_write_wins_over_two_dels_that_arrive_together_and_keeps_its_expiry(void) {
+    make_key_on_all();
+    write_more(A);
+    carry(A, C);
+    carry(A, D);
+    now += 10;
+    write_more(C);
+    del(B, "k");
+    del(D, "k");
+    for (int from = B; from <= D; from += 2) {
+        end_command(from);
+        (by_pull ? pull : push)(from, C);
+    }
+    shard_remove_void(node[C], now, true);
+    check(exists(C, "k") && key_expiry(stored(C, "k")) == END, C, "the key has lost its expiry");
+    meet();
+    has_size(1);
+    lives_until(END);
+}
+
 static void a_write_wins_over_flushall_and_keeps_its_expiry(void) {
     make_key_on_all();
     write_more(B);
@@ -632,6 +653,7 @@ static void nodes_agree_on_the_end_of_a_key_whatever_happens(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         STORY(a_write_wins_over_del_and_keeps_its_expiry),
+        STORY(a_write_wins_over_two_dels_that_arrive_together_and_keeps_its_expiry),
         STORY(a_write_wins_over_flushall_and_keeps_its_expiry),
         STORY(a_write_that_has_survived_can_be_prolonged),
         STORY(a_write_beside_the_removal_of_its_key_ends_too),

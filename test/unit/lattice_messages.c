@@ -14,7 +14,8 @@ static uint64_t number_of(const char *word) {
         uint64_t value;
     } names[] = {{"FLUSH", KIND_FLUSH}, {"KEY", KIND_KEY},         {"STRING", KIND_STRING},     {"INCR", KIND_STRING_INC}, {"EXPIRY", KIND_EXPIRY},
                  {"FIELD", KIND_FIELD}, {"MEMBER", KIND_MEMBER},   {"ITEM", KIND_ITEM},         {"NAMED", FLAG_NAMED},     {"LIVE", FLAG_LIVE},
-                 {"BY_LOG", SCOPE_NAMED}, {"REMOVED", FLAG_REMOVED}, {"COUNTS", FLAG_INCREMENTS}, {"EVICTED", FLAG_EVICTED}, {"CELLS", SCOPE_CELLS},
+                 {"BY_LOG", SCOPE_NAMED}, {"REMOVED", FLAG_REMOVED}, {"COUNTS", FLAG_INCREMENTS}, {"EVICTED", FLAG_EVICTED}, {"BASE", FLAG_DATABASE},
+                 {"CELLS", SCOPE_CELLS},
                  {"WHOLE", SCOPE_ALL},  {"ONE", 2 * FIXED_ONE},    {"TWO", 4 * FIXED_ONE}};
     if (isdigit(*word)) return strtoull(word, NULL, 0);
     if (*word == '@') return CLOCK(1000) + number_of(word + 1);
@@ -46,7 +47,7 @@ static struct buf message_of(const char *words) {
 
 /* --------------------------------------------------------------- refusals */
 
-enum sort { DELTA, SKIPPED, ANSWER, PIECE, VALUE, SHOWN, SUMMARY, REFINEMENT, REST };
+enum sort { DELTA, SKIPPED, ANSWER, PIECE, VALUE, HELD, SHOWN, SUMMARY, REFINEMENT, REST };
 
 static bool is_read(enum sort sort, struct wire_reader *r) {
     struct shard *other = NULL;
@@ -57,6 +58,7 @@ static bool is_read(enum sort sort, struct wire_reader *r) {
     if (sort == ANSWER) status = shard_read_answer(node[A], r, &summary, now);
     if (sort == PIECE) status = shard_read_piece(node[A], r, &other);
     if (sort == VALUE) status = shard_read_key(node[A], r);
+    if (sort == HELD) status = shard_read_held(node[A], r, named("k").hash, &(uint64_t){0});
     if (sort == SHOWN && (other = shard_shown(node[A], r))) status = STATUS_OK;
     if (sort == REFINEMENT && shard_read_refinement(r, &summary.refinement)) status = STATUS_OK;
     if (sort == SUMMARY && shard_read_summary(r, &summary)) status = STATUS_OK;
@@ -141,6 +143,10 @@ static void malformed_answers_are_refused(void **state) {
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s B:1 77 0", "FIELD EVICTED #h .f", {"KEY EVICTED #h", "FIELD EVICTED #h MEMBER"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED #e %s 77 0", "B:1", {"B:0", "A:2", "B:0x800000000001"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 EXPIRY EVICTED #e B:1 77 %s 0", "0", {"0xfffffffffffffff", "0xffffffffffffffff"}},
+        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED+BASE #e B:1 77 %s 0", "99", {"100", "127", "256", "'1"}},
+        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED #e %s 77 0", "B:1", {"B:0x4000000000"}},
+        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING %s 'k 1 B:1 @0 'v 0 0", "NAMED", {"NAMED+BASE"}},
+        {HELD, "STRING EVICTED #k B:1 77 0 %s", "1 B:1", {"", "2 B:1", "'x"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s 0", "", {"KEY 0 #k", "STRING 0 #k", "STRING 0"}},
         {PIECE, "%s 0", "KEY 0 #k STRING 0 #k STRING 17 'k 0 0", {"STRING EVICTED #e B:1 77", "KEY NAMED 'k 0 0", "STRING NAMED+LIVE 'k 0 0"}},
         {VALUE, "%s 0", "STRING NAMED 'k 1 B:1 @0 'v 0", {"STRING 0 #k"}},

@@ -54,6 +54,7 @@ static inline int nodes_stop(void **state) {
     for (int at = A; at < ALL; at++) {
         purges_fini(&purges[at]);
         assert_int_equal(totals[at].bytes | totals[at].ghosts | totals[at].revoked, 0);
+        assert_int_equal(totals[at].log_bytes | totals[at].reset_bytes | totals[at].stuck_bytes | totals[at].revoked_bytes | totals[at].ended_bytes, 0);
     }
     assert_no_leak();
     return 0;

@@ -53,6 +53,7 @@ struct world {
     int by_cells;
     bool evicts; /* all nodes but the first drop values that the first one has */
     int evicted;
+    int forgotten_early; /* resets */
     struct vclock heard[REPLICAS_MOST][REPLICAS_MOST]; /* [at][of]: by node, what `of` had applied */
 };
 
@@ -399,6 +400,22 @@ static void stabilise(struct world *w, int at) {
     vclock_fini(&stable);
 }
 
+/* As a node that is short of memory: it waits for any of the members, and only until its own resets are pushed. */
+static void forget_early(struct world *w, int at) {
+    const struct vclock *awaited = shard_resets_await(w->shard[at]);
+    struct vclock among = {0};
+    if (!awaited || vclock_get(awaited, index_at(w, at, at)) > w->pushed[at]) return;
+    for (int of = 0; of < w->nodes; of++) {
+        bool confirms = true;
+        for (int r = 0; r < w->nodes; r++) confirms = confirms && vclock_get(&w->heard[at][of], (uint16_t)r) >= vclock_get(awaited, index_at(w, at, r));
+        if (of == at || confirms) vclock_raise(&among, index_at(w, at, of), 1);
+    }
+    uint64_t before = shard_paths(w->shard[at])->resets_early;
+    shard_forget_among(w->shard[at], &among);
+    w->forgotten_early += (int)(shard_paths(w->shard[at])->resets_early - before);
+    vclock_fini(&among);
+}
+
 static void heal(struct world *w) {
     for (int round = 0; round < 3; round++)
         for (int to = 0; to < w->nodes; to++)
@@ -561,7 +578,10 @@ static uint64_t count_with_expired(struct shard *s) {
     return count;
 }
 
-static int run(uint64_t seed, bool evicts) {
+enum { EVICTS = 1, FORGETS_EARLY = 2 };
+
+static int run(uint64_t seed, unsigned ways) {
+    bool evicts = ways & EVICTS;
     struct world *w = test_malloc(sizeof *w);
     world_init(w, seed);
     w->evicts = evicts;
@@ -575,6 +595,7 @@ static int run(uint64_t seed, bool evicts) {
             if (asker != from) pull(w, asker, from);
         }
         stabilise(w, (int)rng_below(&w->rng, (uint64_t)w->nodes));
+        if (ways & FORGETS_EARLY) forget_early(w, (int)rng_below(&w->rng, (uint64_t)w->nodes));
         for (int i = 0; i < 3 && w->net_count; i++)
             if (rng_percent(&w->rng, 60)) deliver(w);
         if (evicts && w->nodes > 1 && rng_percent(&w->rng, 60)) evict(w, 1 + (int)rng_below(&w->rng, (uint64_t)w->nodes - 1));
@@ -598,7 +619,7 @@ static int run(uint64_t seed, bool evicts) {
     for (int round = 0; round < 4; round++)
         for (int i = 0; i < w->nodes; i++) stabilise(w, i);
     for (int i = 0; i < w->nodes; i++) assert_int_equal(shard_mem_bytes(w->shard[i]), 0);
-    int covered = evicts ? w->evicted : w->by_cells;
+    int covered = ways & FORGETS_EARLY ? w->forgotten_early : evicts ? w->evicted : w->by_cells;
     world_fini(w);
     test_free(w);
     return covered;
@@ -607,14 +628,14 @@ static int run(uint64_t seed, bool evicts) {
 static uint64_t seed_now;
 static bool seed_runs;
 
-static void settle(bool evicts) {
+static void settle(unsigned ways) {
     int covered = 0;
     const char *one = getenv("SEED"), *many = getenv("SEEDS");
-    uint64_t first = one ? strtoull(one, NULL, 10) : 1, count = one ? 1 : many ? strtoull(many, NULL, 10) : 3000;
+    uint64_t first = one ? strtoull(one, NULL, 10) : 1, count = one ? 1 : many ? strtoull(many, NULL, 10) : ways & FORGETS_EARLY ? 1000 : 3000;
     for (seed_now = first; seed_now < first + count; seed_now++) {
         if (one) print_message("seed %llu\n", (unsigned long long)seed_now);
         seed_runs = true;
-        covered += run(seed_now, evicts);
+        covered += run(seed_now, ways);
         seed_runs = false;
     }
     if (!one) assert_true(covered > 0);
@@ -622,12 +643,17 @@ static void settle(bool evicts) {
 
 static void replicas_settle_on_what_causality_demands(void **state) {
     (void)state;
-    settle(false);
+    settle(0);
 }
 
 static void replicas_that_evict_values_settle_on_the_same(void **state) {
     (void)state;
-    settle(true);
+    settle(EVICTS);
+}
+
+static void replicas_that_forget_resets_early_settle_on_the_same(void **state) {
+    (void)state;
+    settle(FORGETS_EARLY);
 }
 
 /* A shard with something of every type, and the delta that tells of it. */
@@ -934,6 +960,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(replicas_settle_on_what_causality_demands, tell_seed),
         cmocka_unit_test_teardown(replicas_that_evict_values_settle_on_the_same, tell_seed),
+        cmocka_unit_test_teardown(replicas_that_forget_resets_early_settle_on_the_same, tell_seed),
         cmocka_unit_test(a_reset_keeps_an_earlier_one_that_covers_more),
         cmocka_unit_test(damaged_messages_are_refused_whole),
         cmocka_unit_test(expiries_follow_the_table),
