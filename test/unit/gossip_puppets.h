@@ -241,7 +241,7 @@ static inline void tell_of(int sender, int node, int epoch, int heartbeat, int f
 }
 
 struct digest {
-    int from, flags, heartbeat, since, point;
+    int from, flags, heartbeat, since, point, pass;
     int64_t ahead_ms;
     const char *has[SHARDS]; /* one dot for each shard, or NULL */
     const char *reached;     /* one dot; NULL: the digest has no whole vectors */
@@ -250,7 +250,8 @@ struct digest {
 #define digest_from(...) say_digest((struct digest){.from = __VA_ARGS__})
 
 static inline void say_digest(struct digest d) {
-    say(d.from, MESSAGE_DIGEST, "%d %d %d %d 1 1 %d %s %s %" PRId64 " 0 ' %d %d %s", d.heartbeat, d.flags, d.since, d.since, !!d.has[0] + !!d.has[1],
+    const char *flags = d.pass ? text_of("%d %d", d.flags | HAS_PASS, d.pass) : text_of("%d", d.flags);
+    say(d.from, MESSAGE_DIGEST, "%d %s %d %d 1 1 %d %s %s %" PRId64 " 0 ' %d %d %s", d.heartbeat, flags, d.since, d.since, !!d.has[0] + !!d.has[1],
         d.has[0] ? text_of("0 0 1 %s", d.has[0]) : "", d.has[1] ? text_of("1 0 1 %s", d.has[1]) : "", true_ms() + d.ahead_ms, d.point, !d.joining,
         d.reached ? text_of("1 %s", d.reached) : "");
 }

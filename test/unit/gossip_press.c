@@ -1,0 +1,109 @@
+/* What a node does when resets of counters take too much memory (gossip/replication/stable.c). */
+#include "gossip_puppets.h"
+
+static bool remembers_reset(void) { return shard_resets_await(puppets.shards[0]); }
+
+/* This node counts, and deletes the counter: these are its writes 1 and 2. */
+static void start_with_reset(int members) {
+    struct shard *shard = puppets.shards[0];
+    struct key_ref ref = shard_ref(shard, bytes_str("n"));
+    start_with(members);
+    for (int node = 1; node <= members; node++) puppets.talks[node] = true;
+    shard_lock(shard);
+    shard_increase(shard, ref, FIXED_ONE, true_ms());
+    shard_delete(shard, ref, true_ms());
+    shard_unlock(shard);
+    gossip_dirty(g, 0);
+    tick();
+}
+
+static void confirms(int node) { digest_from(node, .heartbeat = 2, .flags = IS_STORED | IS_ANSWER, .has = {"@5:2"}); }
+
+static void members_are_asked_often_what_they_have_applied(void **state) {
+    (void)state;
+    for (unsigned press = 0; press <= PRESS_ASK; press++) {
+        if (press) begin_anew();
+        start_with_reset(1);
+        gossip_press(g, press);
+        watch(SENT(DIGEST));
+        tick();
+        for (int ms = 0; ms < 120; ms += 2, run(2)) digest_from(1, .heartbeat = 2, .flags = IS_STORED | IS_ANSWER);
+        assert_in_range(count_in(take_events(), "asks"), press ? 10 : 0, press ? 21 : 1);
+        confirms(1);
+        run(12);
+        assert_int_equal(remembers_reset(), !press);
+    }
+}
+
+static void a_member_that_lags_is_waited_for_less_the_more_resets_press(void **state) {
+    (void)state;
+    static const struct {
+        unsigned press;
+        int from_ms, to_ms;
+    } rows[] = {{PRESS_ASK, 2000, 2000}, {PRESS_ASK | PRESS_FORGET, 200, 250}, {PRESS_ASK | PRESS_FORGET | PRESS_AT_ONCE, 15, 50}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        if (i) begin_anew();
+        start_with_reset(2);
+        confirms(1);
+        gossip_press(g, rows[i].press);
+        for (tick(); remembers_reset() && elapsed_ms() < 2000;) run(1);
+        assert_in_range(elapsed_ms(), rows[i].from_ms, rows[i].to_ms);
+    }
+}
+
+static uint64_t stores_all(void *self, uint32_t shard) { return (void)self, (void)shard, 2; }
+
+static void no_reset_is_forgotten_early_beside_an_object_store(void **state) {
+    (void)state;
+    enum { NO_STORE, OWN_STORE, STORE_OF_MEMBER };
+    for (int store = NO_STORE; store <= STORE_OF_MEMBER; store++) {
+        if (store) begin_anew();
+        if (store == OWN_STORE) config.stored = stores_all;
+        start_with_reset(2);
+        confirms(1);
+        if (store == STORE_OF_MEMBER) say(1, MESSAGE_DIGEST, "3 0 0 0 1 1 1 1 1 0 %" PRId64 " 0 ' 0 1", true_ms()); /* one write waits */
+        run(200);
+        assert_int_equal(gossip_resets_wait(g), RESETS_WAIT_NOT);
+        puppets.talks[2] = false;
+        gossip_press(g, PRESS_ASK | PRESS_FORGET | PRESS_AT_ONCE);
+        run(2000);
+        assert_int_equal(remembers_reset(), store != NO_STORE);
+        assert_int_equal(gossip_resets_wait(g), store ? RESETS_WAIT_ALL : RESETS_WAIT_OWN);
+    }
+}
+
+/* Member 2 falls silent. */
+static void only_a_majority_gives_up_a_member_and_never_a_larger_one(void **state) {
+    (void)state;
+    static const struct {
+        unsigned press;
+        uint64_t own, theirs; /* room; 0: there is no limit */
+        bool majority, gone;
+    } rows[] = {{PRESS_GIVE_UP, 500, 500, true, true},   {PRESS_GIVE_UP, 0, 0, true, true},
+                {PRESS_GIVE_UP, 500, 501, true, false},  {PRESS_GIVE_UP, 500, 0, true, false},
+                {PRESS_GIVE_UP, 500, 500, false, false}, {PRESS_ASK | PRESS_FORGET, 500, 500, true, false}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        if (i) begin_anew();
+        start_with_reset(2);
+        gossip_evicts(g, rows[i].own);
+        if (rows[i].theirs) say(2, MESSAGE_ROOM, "%" PRIu64 " 0", rows[i].theirs);
+        puppets.talks[1] = rows[i].majority;
+        puppets.talks[2] = false;
+        gossip_press(g, rows[i].press);
+        run_until(config.down_ms - 1);
+        assert_int_equal(g->stats.members_given_up, 0);
+        run(2000);
+        assert_int_equal(g->stats.members_given_up, rows[i].gone);
+        assert_int_equal(member(2)->gone, rows[i].gone);
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        puppet_test(members_are_asked_often_what_they_have_applied),
+        puppet_test(a_member_that_lags_is_waited_for_less_the_more_resets_press),
+        puppet_test(no_reset_is_forgotten_early_beside_an_object_store),
+        puppet_test(only_a_majority_gives_up_a_member_and_never_a_larger_one),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
