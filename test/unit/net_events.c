@@ -130,6 +130,41 @@ static void changes_of_other_nodes_are_told(void **state) {
     hear("expired b");
 }
 
+static struct shard *lock_shard_of(struct node *node, const char *key) {
+    struct shard *shard = node->shards[node_shard_of(node, bytes_str(key))];
+    shard_lock(shard);
+    return shard;
+}
+
+static void evict(const char *key) {
+    struct shard *shard = lock_shard_of(p->node, key);
+    shard_set_elsewhere(shard, shard_applied(shard));
+    assert_int_equal(shard_evict_all(shard), 0);
+    assert_true(shard_has_ghosts(shard, shard_ref(shard, bytes_str(key)).hash));
+    shard_unlock(shard);
+}
+
+/* A delta that comes again gives the values back. */
+static void neither_an_eviction_nor_a_value_that_comes_back_is_told(void **state) {
+    (void)state;
+    told("SET a 1 EX 100", "new a, set a, expire a");
+    told("HSET h f 1 g 2", "new h, hset h");
+    evict("a"), evict("h");
+    hear("");
+    told("GET a", "");
+    says(&c, "GET a\r\nHLEN h\r\n", "$1\r\n1\r\n:2\r\n");
+    hear("");
+}
+
+static void the_deletion_of_an_evicted_key_is_told(void **state) {
+    (void)state;
+    told("SET a 1", "new a, set a");
+    evict("a");
+    does("CONFIG SET evicted-reads-ms 0", "");
+    does("DEL a", "del a");
+    does("DEL a", "");
+}
+
 static void nothing_is_told_while_the_option_is_empty(void **state) {
     (void)state;
     does("CONFIG SET notify-keyspace-events \"\"", "");
@@ -151,6 +186,8 @@ int main(void) {
         TEST(commands_have_the_events_of_redis),
         TEST(a_key_that_expired_is_told_when_it_is_removed),
         TEST(changes_of_other_nodes_are_told),
+        TEST(neither_an_eviction_nor_a_value_that_comes_back_is_told),
+        TEST(the_deletion_of_an_evicted_key_is_told),
         TEST(nothing_is_told_while_the_option_is_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
