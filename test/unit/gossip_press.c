@@ -77,7 +77,7 @@ static void only_a_majority_gives_up_a_member_and_never_a_larger_one(void **stat
     (void)state;
     static const struct {
         unsigned press;
-        uint64_t own, theirs; /* room; 0: there is no limit */
+        unsigned own, theirs; /* room; 0: there is no limit */
         bool majority, gone;
     } rows[] = {{PRESS_GIVE_UP, 500, 500, true, true},   {PRESS_GIVE_UP, 0, 0, true, true},
                 {PRESS_GIVE_UP, 500, 501, true, false},  {PRESS_GIVE_UP, 500, 0, true, false},
@@ -86,7 +86,7 @@ static void only_a_majority_gives_up_a_member_and_never_a_larger_one(void **stat
         if (i) begin_anew();
         start_with_reset(2);
         gossip_evicts(g, rows[i].own);
-        if (rows[i].theirs) say(2, MESSAGE_ROOM, "%" PRIu64 " 0", rows[i].theirs);
+        if (rows[i].theirs) say(2, MESSAGE_ROOM, "%u 0", rows[i].theirs);
         puppets.talks[1] = rows[i].majority;
         puppets.talks[2] = false;
         gossip_press(g, rows[i].press);

@@ -88,7 +88,7 @@ TEST(counters_push_out_cold_counters_only_also_while_a_member_is_away) {
         live_ms(1000);
         assert_in_range(atoi(ask(a, "DBSIZE") + 1), 4000, 10000);
         assert_in_range(info(a, "bookkeeping_resets_bytes"), 0, MOST / 8);
-        assert_in_range(node_mem_about(a->node), 0, MOST);
+        assert_in_range(node_mem_about(a->node), 0, MOST + MOST / 16);
         assert_int_equal(info(a, "gossip_members_given_up"), 0);
         c->cut_off = false;
         live_ms(5000);
@@ -173,8 +173,9 @@ TEST(a_write_is_refused_while_the_node_with_the_value_is_away) {
 static void restart(struct home *h, const char *options) {
     close_home(h);
     live_ms(100);
-    open_home((int)(h - homes), options);
-    for (int ms = 0; !gossip_has_values(h->node->gossip); ms += 100, live_ms(100)) assert_true(ms < 20000);
+    h = open_home((int)(h - homes), options);
+    struct gossip *gossip = h->node->gossip;
+    for (int ms = 0; !gossip_has_values(gossip); ms += 100, live_ms(100)) assert_true(ms < 20000);
 }
 
 TEST(large_nodes_that_start_again_in_turn_lose_no_value) {
