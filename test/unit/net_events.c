@@ -179,6 +179,13 @@ static void nothing_is_told_while_the_option_is_empty(void **state) {
          "+OK\r\n*2\r\n$22\r\nnotify-keyspace-events\r\n$3\r\nAKE\r\n");
 }
 
+static void a_write_to_an_evicted_key_makes_no_new_key(void **state) {
+    (void)state;
+    told("SET a 1", "new a, set a");
+    evict("a");
+    does("SET a 2", "set a");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, start, stop)
 
 int main(void) {
@@ -189,6 +196,7 @@ int main(void) {
         TEST(neither_an_eviction_nor_a_value_that_comes_back_is_told),
         TEST(the_deletion_of_an_evicted_key_is_told),
         TEST(nothing_is_told_while_the_option_is_empty),
+        TEST(a_write_to_an_evicted_key_makes_no_new_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -222,6 +222,17 @@ TEST(a_node_that_stops_hands_over_the_values_that_only_it_has) {
     }
 }
 
+TEST(a_node_that_is_a_little_too_full_deletes_few_counters) {
+    open_home(1, LIMITED);
+    live_ms(3000);
+    for (int i = 0; !a->node->room.evicted; i++) {
+        ask(a, "INCR n%d", i);
+        if (i % 100 == 0) live_ms(100);
+    }
+    assert_in_range(a->node->room.evicted, 1, 100);
+    close_all();
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -234,6 +245,7 @@ int main(void) {
         cmocka_unit_test(large_nodes_that_start_again_in_turn_lose_no_value),
         cmocka_unit_test(a_small_node_that_joins_never_holds_much_more_than_its_limit),
         cmocka_unit_test(a_node_that_stops_hands_over_the_values_that_only_it_has),
+        cmocka_unit_test(a_node_that_is_a_little_too_full_deletes_few_counters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
