@@ -63,7 +63,8 @@ uint64_t budget_excess(const struct node *node) {
     struct shares s = shares_of(node);
     uint64_t budget = budget_with(node, &s);
     uint64_t fixed = s.stuck + s.revoked + (is_smaller(node) ? s.held : 0);
-    return less(sum_of(&s), greatest(budget, least(fixed, load(&node->room.most) / 2)));
+    uint64_t moving = less(s.resets, s.stuck); /* else a deleted counter would free nothing, and many would go at once */
+    return moving + less(sum_of(&s) - moving, greatest(budget, least(fixed, load(&node->room.most) / 2)));
 }
 
 /* Each shard keeps the same part of its log. */
@@ -96,7 +97,8 @@ void budget_keep(struct node *node) {
 
 bool budget_warns(struct node *node) {
     uint64_t most = load(&node->room.most);
-    bool is_beyond = most && node_mem_about(node) > most + most / 4 && budget_excess(node) > most / 4;
+    uint64_t used = node_mem_about(node), excess = budget_excess(node);
+    bool is_beyond = most && used > most + most / 4 && excess > most / 4 && excess > (used - most) / 2;
     int64_t now_us = is_beyond ? node_now(node).mono_us : 0, *due_us = &node->budget.warns_us;
     bool warns = is_beyond && *due_us && now_us >= *due_us;
     if (!is_beyond || warns || !*due_us) *due_us = !is_beyond ? 0 : now_us + (warns ? WARN_AGAIN_US : WARN_US);

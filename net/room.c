@@ -207,7 +207,8 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     uint32_t vain = evict_until(node, most, how, &rng);
     if (bytes_over(node, most) && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
     bool made = !bytes_over(node, most);
-    if (vain >= VAIN_MOST && company == COMPANY_HEARD) gossip_request_acks(node->gossip); /* values can go as soon as another node is known to have them */
+    /* Values can go as soon as another node is known to have them. */
+    if ((!made || vain >= VAIN_MOST) && company == COMPANY_HEARD) gossip_request_acks(node->gossip);
     end_round(&node->room, made, vain, now_us);
     return made;
 }

@@ -198,22 +198,29 @@ static void collect_parsed(struct answer *a) {
     }
 }
 
+static int by_dot(const void *a, const void *b) { return dot_compare(&((const struct ghost *)a)->dot, &((const struct ghost *)b)->dot); }
+
 static void collect_sent(struct answer *a) {
     struct key *key;
     if (!a->gathered) collect_parsed(a);
     for (struct keys_at at = {0}; a->gathered && (key = keys_next(a->gathered, &at));) key_each(a->gathered, key, note_sent, a);
-    for (size_t i = 0; i < a->parsed.ghost_count; i++) {
-        a->sent = array_more(a->sent, &a->sent_count, &a->sent_cap, sizeof *a->sent);
-        a->sent[a->sent_count - 1] = a->parsed.ghosts[i].dot;
-    }
+    if (a->parsed.ghost_count) qsort(a->parsed.ghosts, a->parsed.ghost_count, sizeof *a->parsed.ghosts, by_dot);
     if (a->sent_count) qsort(a->sent, a->sent_count, sizeof *a->sent, dot_compare);
     if (a->entry_count) qsort(a->entries, a->entry_count, sizeof *a->entries, by_entry);
+}
+
+static bool has_value(const struct answer *a, struct dot dot) {
+    return a->sent_count && bsearch(&dot, a->sent, a->sent_count, sizeof dot, dot_compare);
+}
+
+static bool has_ghost(const struct parsed *p, struct dot dot) {
+    return p->ghost_count && bsearch(&(struct ghost){.dot = dot}, p->ghosts, p->ghost_count, sizeof *p->ghosts, by_dot);
 }
 
 /* True if the sender has removed the write: its context has the dot, and the answer does not. */
 static bool is_unsent(struct dot dot, const void *arg) {
     const struct answer *a = arg;
-    return context_has(&a->context, dot) && !(a->sent_count && bsearch(&dot, a->sent, a->sent_count, sizeof dot, dot_compare));
+    return context_has(&a->context, dot) && !has_value(a, dot) && !has_ghost(&a->parsed, dot);
 }
 
 /* For cells that were equal when this node asked, and are not in the answer. What was here then, the sender has, too. What
@@ -260,8 +267,9 @@ static bool in_mask(const struct handle *handle, const void *arg) {
 static bool off_mask(const struct handle *handle, const void *arg) { return !in_mask(handle, arg); }
 
 static void remove_unsent(struct shard *shard, struct answer *a) {
-    if (!shard_key_total(shard) && !ghosts_count(&shard->ghosts)) return;
-    collect_sent(a);
+    bool is_empty = !shard_key_total(shard) && !ghosts_count(&shard->ghosts);
+    if (!is_empty || a->parsed.ghost_count) collect_sent(a); /* add_ghosts needs it as well */
+    if (is_empty) return;
     struct removal unsent = {is_unsent, a, is_forgotten}, late = {is_learned_late, a, is_forgotten_late};
     if (a->scope == SCOPE_ALL) remove_from_shard(shard, &unsent, NULL, NULL);
     if (a->scope == SCOPE_CELLS) {
@@ -306,11 +314,9 @@ void add_parsed(struct shard *shard, const struct parsed *p) {
     for (size_t i = 0; i < p->unit_count; i++) unit_join(shard, p, &p->units[i]);
 }
 
-static int by_dot(const void *a, const void *b) { return dot_compare(&((const struct ghost *)a)->dot, &((const struct ghost *)b)->dot); }
-
 /* Values that the sender does not have either, or has left out. They can be fetched later. An answer may list a ghost twice. */
-static void add_ghosts(struct shard *shard, struct parsed *p) {
-    if (p->ghost_count) qsort(p->ghosts, p->ghost_count, sizeof *p->ghosts, by_dot);
+static void add_ghosts(struct shard *shard, const struct answer *a) {
+    const struct parsed *p = &a->parsed;
     for (size_t i = 0; i < p->ghost_count; i++) {
         const struct ghost *ghost = &p->ghosts[i];
         if (i && !by_dot(ghost, ghost - 1)) continue;
@@ -318,7 +324,8 @@ static void add_ghosts(struct shard *shard, struct parsed *p) {
             note_may_be_removed(shard, ghost->key_hash, ghost->field_hash, ghost->dot);
             continue;
         }
-        bool is_new = ghosts_learn(shard, ghost);
+        bool is_new = !has_value(a, ghost->dot);
+        if (is_new) ghosts_learn(shard, ghost);
         shard->hooks->arrived_evicted(shard, ghost->key_hash, ghost->field_hash == KIND_EXPIRY ? &ghost->at_ms : NULL, is_new);
     }
 }
@@ -378,7 +385,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     remove_unsent(shard, &a);
     if (gathered) gathered_move(gathered, shard);
     else add_parsed(shard, &a.parsed);
-    add_ghosts(shard, &a.parsed);
+    add_ghosts(shard, &a);
     remove_with_notes(shard);
     shard->hooks->merge_ends(shard);
     tables_trim(shard); /* room was made for keys that were removed before they came */

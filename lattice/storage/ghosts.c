@@ -198,21 +198,13 @@ void key_note_partial(struct shard *shard, uint64_t key_hash) {
     sorted_add(&shard->ghosts.partial, &key_hash, &shard->aside);
 }
 
-static bool is_here(struct shard *shard, const struct ghost *ghost) {
-    struct handle handle;
-    struct key *key = shard_key_by_hash(shard, ghost->key_hash);
-    return key && handle_find(shard, key, ghost->key_hash, ghost->field_hash, (struct bytes){0}, &handle) && element_find(handle.element, ghost->dot);
-}
-
-bool ghosts_learn(struct shard *shard, const struct ghost *ghost) {
+void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
     struct ghost learned = *ghost;
-    if (is_here(shard, ghost)) return false;
     learned.learned = true;
     ghosts_add(shard, &learned);
     if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->learned, 1, memory_order_relaxed);
     if (shard_key_by_hash(shard, ghost->key_hash)) key_note_partial(shard, ghost->key_hash);
     shard->touched = true;
-    return true;
 }
 
 void ghosts_fini(struct shard *shard) {

@@ -46,8 +46,8 @@ static inline bool ghost_takes_database(const struct shard *shard, unsigned data
 struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *handle, const struct sibling *sibling);
 /* Adds a ghost for a value that was here. Its element has just been removed. */
 void ghosts_add(struct shard *shard, const struct ghost *ghost);
-/* Adds a ghost that a peer sent, and that is not here yet. False if its value is. */
-bool ghosts_learn(struct shard *shard, const struct ghost *ghost);
+/* Adds a ghost that a peer sent, and of which neither the ghost nor the value is here yet. */
+void ghosts_learn(struct shard *shard, const struct ghost *ghost);
 /* Removes the ghosts of an element, or of a whole key (KIND_KEY), for which gone() is true; it is called once for each. Returns how many. */
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg);
 /* The same for all ghosts for which in_scope() is true. NULL: all are. */
