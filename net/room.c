@@ -142,10 +142,11 @@ static uint32_t evict_until(struct node *node, uint64_t most, struct eviction ho
 
 #define GHOST_BYTES 32u /* about */
 
-/* Ghosts may take a quarter of the room. Beyond that, the coldest ones are deleted for all nodes. */
+/* Ghosts may take a sixteenth of the room: they do not fit the holes that values leave, so the process grows by as much. Beyond that, the
+ * coldest ones are deleted for all nodes. */
 static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     how.how = EVICT_GHOSTS;
-    for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > most / 4 / GHOST_BYTES && vain < VAIN_MOST;)
+    for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > most / 16 / GHOST_BYTES && vain < VAIN_MOST;)
         vain = evict_from(node, any_shard(node, rng), &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
 }
 

@@ -14,6 +14,7 @@
 #define SAMPLES_MOST (SAMPLES + DATABASES_MAX) /* each database has one at least */
 #define SLOTS_MOST 1024u /* that are read for one sample */
 #define PART_MOST 32u /* of a shard, such a part goes at a time. Else a small shard would also lose keys that are used */
+#define ANYWHERE SIZE_MAX /* where a sample begins */
 #define MANY_ELEMENTS 256u
 #define ELEMENTS_A_MS 1000u /* after a look at many elements in vain, a shard looks at no such key for some twenty times as long */
 
@@ -235,11 +236,12 @@ static uint64_t worth_of(const struct shard *shard, const struct table *t, const
     return worth_of_use(&cache_of(shard)->heat, t->notes[at]);
 }
 
-/* Adds up to `most` neighbours. */
-static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, struct candidate *found, size_t most) {
-    size_t end = t->count ? table_end(t) : 0, from = end ? (size_t)rng_below(rng, end) : 0, count = 0;
+/* Adds up to `most` neighbours, from the slot *next on, and moves that behind them. */
+static size_t sample(const struct shard *shard, const struct table *t, const struct eviction *how, struct rng *rng, size_t *next, struct candidate *found,
+                     size_t most) {
+    size_t end = t->count ? table_end(t) : 0, from = !end ? 0 : *next < end ? *next : (size_t)rng_below(rng, end), count = 0, i = 0;
     bool reads_keys = how->expiring || how->by == EVICT_TTL;
-    for (size_t i = 0; i < end && i < SLOTS_MOST && count < most; i++) {
+    for (; i < end && i < SLOTS_MOST && count < most; i++) {
         size_t at = from + i < end ? from + i : from + i - end;
         uint64_t slot = t->slots[at];
         struct key *key = table_slot_item(slot);
@@ -247,6 +249,7 @@ static size_t sample(const struct shard *shard, const struct table *t, const str
         found[count] = (struct candidate){key, worth_of(shard, t, how, at, key, rng)};
         count += slot != 0; /* without a branch, which the processor could not predict */
     }
+    *next = from + i < end ? from + i : from + i - end;
     return count;
 }
 
@@ -261,15 +264,17 @@ static size_t sample_hints(const struct shard *shard, struct rng *rng, struct ca
     return count;
 }
 
-/* Each database has its share of the sample. The node's own settings always stay. */
-static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, struct candidate found[SAMPLES_MOST]) {
+/* Each database has its share of the sample. The node's own settings always stay. Samples of database 0 follow each other, so they and the ghosts
+ * of their victims are near each other in memory. */
+static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, size_t *next, struct candidate found[SAMPLES_MOST]) {
     uint64_t all = shard->keys.count;
     if (how->expiring && !shard->timed) return 0;
     for (const struct base *base = shard->bases; base; base = base->next) all += base->database < DATABASES_MAX ? base->keys.count : 0;
     if (!all) return 0;
-    size_t count = sample(shard, &shard->keys, how, rng, found, (shard->keys.count * SAMPLES + all - 1) / all);
+    size_t count = sample(shard, &shard->keys, how, rng, next, found, (shard->keys.count * SAMPLES + all - 1) / all);
     for (const struct base *base = shard->bases; base; base = base->next)
-        if (base->database < DATABASES_MAX) count += sample(shard, &base->keys, how, rng, found + count, (base->keys.count * SAMPLES + all - 1) / all);
+        if (base->database < DATABASES_MAX)
+            count += sample(shard, &base->keys, how, rng, &(size_t){ANYWHERE}, found + count, (base->keys.count * SAMPLES + all - 1) / all);
     return count || !how->expiring ? count : sample_hints(shard, rng, found);
 }
 
@@ -324,6 +329,7 @@ static bool delete_ghosts(struct shard *shard, const struct eviction *how, struc
 }
 
 #define TOGETHER 8u
+#define FETCHED_MOST 512u /* bytes of a key; the processor fetches the rest by itself */
 
 /* The memory that eviction can lessen. A deleted counter leaves a reset, which goes by itself. */
 static uint64_t data_bytes(const struct shard *shard) {
@@ -336,16 +342,18 @@ static size_t evict_together(struct shard *shard, const struct eviction *how, st
     struct candidate found[SAMPLES_MOST];
     struct key *keys[TOGETHER];
     uint64_t hashes[TOGETHER], wanted = 1 + (data_bytes(shard) - aim) * shard_key_total(shard) / (shard->account.held + 1);
-    size_t chosen = 0, evicted = 0, count;
-    for (size_t i = 0; i < TOGETHER && i < wanted && (count = choose(shard, how, rng, found)); i++) {
+    size_t chosen = 0, evicted = 0, next = ANYWHERE, count;
+    for (size_t i = 0; i < TOGETHER && i < wanted && (count = choose(shard, how, rng, &next, found)); i++) {
         size_t same = 0;
         if (!(keys[chosen] = take_worst(how, found, &count))) continue;
-        table_fetch(keys[chosen]);
         while (keys[same] != keys[chosen]) same++;
         chosen += same == chosen;
     }
+    for (size_t i = 0; i < chosen; i++) table_fetch(keys[i]);
     for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i] = key_hash(shard, keys[i]), SHARD_HINT_PLACE);
     for (size_t i = 0; i < chosen; i++) shard_hint(shard, hashes[i], SHARD_HINT_KEY);
+    for (size_t i = 0; i < chosen; i++) /* the value is hashed for its ghost */
+        for (size_t at = 128, bytes = key_mem_bytes(keys[i], 2); at < bytes && at < FETCHED_MOST; at += 64) table_fetch((const char *)keys[i] + at);
     for (size_t i = 0; i < chosen && data_bytes(shard) > aim; i++) evicted += make_go(shard, how, keys[i], now_ms);
     return evicted;
 }
@@ -354,7 +362,7 @@ static size_t evict_together(struct shard *shard, const struct eviction *how, st
 static bool evict_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
     struct candidate found[SAMPLES_MOST];
     struct key *key;
-    for (size_t count = choose(shard, how, rng, found); count && (key = take_worst(how, found, &count));)
+    for (size_t count = choose(shard, how, rng, &(size_t){ANYWHERE}, found); count && (key = take_worst(how, found, &count));)
         if (make_go(shard, how, key, now_ms)) return true;
     return false;
 }
