@@ -6,7 +6,7 @@
 #define EPOCH_TICKS 16U
 #define USE_BYTES 9U
 #define UNTOLD_MAX 1024U
-#define LARGE_TIMES 8U  /* a large key takes so many times the memory of its ghosts */
+#define LARGE_TIMES 16U /* a large key takes so many times the memory of its ghosts, as these may take a sixteenth of the room */
 #define ROUND_BITS 20U  /* parts of the hand's round are counted with so many bits */
 #define HURRIED_MAX 64U /* keys that a hand in a hurry spares in a row */
 

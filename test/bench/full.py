@@ -182,9 +182,9 @@ def join(args):
 # ----------------------------------------------------------------------------- writes
 
 @contextlib.contextmanager
-def new_keys(server, seconds, depth):
-    command = ["timeout", str(seconds + 60), "redis-benchmark", "-q", "-P", str(depth), "-c", "20", "-n", "2000000000", "-r", "2000000000",
-               "-d", "256", "-t", "set", "-h", "127.0.0.1", "-p", str(server.port)]
+def new_keys(server, seconds, args):
+    command = ["timeout", str(seconds + 60), "redis-benchmark", "-q", "-P", str(args.depth), "-c", "20", "-n", "2000000000", "-r", "2000000000",
+               "-d", str(args.bytes), "-t", "set", "-h", "127.0.0.1", "-p", str(server.port)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
         try:
             yield load
@@ -192,7 +192,7 @@ def new_keys(server, seconds, depth):
             load.terminate()
 
 
-def writes_on(name, most, seconds, depth):
+def writes_on(name, most, seconds, args):
     """Returns the SETs a second in the second half of the time. A replica of Redis takes no writes, so its two servers are not linked."""
     with start(name, most, cpus="0") as a, start(name, most, [a] if name == "anneal" else [], cpus="1") as b:
         def done():
@@ -201,7 +201,7 @@ def writes_on(name, most, seconds, depth):
         if name == "anneal":
             time.sleep(4)  # until they know each other's limits
         used = 0
-        with new_keys(a, seconds, depth) as first, new_keys(b, seconds, depth) as second:
+        with new_keys(a, seconds, args) as first, new_keys(b, seconds, args) as second:
             for _ in range(2):
                 began, before = time.monotonic(), done()
                 while time.monotonic() < began + seconds / 2:
@@ -222,8 +222,8 @@ def writes_on(name, most, seconds, depth):
 
 def writes(args):
     for name in args.servers:
-        with_room = writes_on(name, 0, 6, args.depth)
-        full = writes_on(name, (args.mb or 256) << 20, args.seconds, args.depth)
+        with_room = writes_on(name, 0, 6, args)
+        full = writes_on(name, (args.mb or 256) << 20, args.seconds, args)
         print(f"writes, {name}: full nodes take {full / with_room:.2f} as many as nodes with room", flush=True)
 
 
@@ -242,6 +242,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("seconds", nargs="?", type=int, default=30, help="of writes to full nodes [30]")
     parser.add_argument("depth", nargs="?", type=int, default=16, help="of the pipelines of these writes [16]")
+    parser.add_argument("--bytes", type=int, default=256, help="of their values [256]")
     parser.add_argument("--only", **some_of(PARTS))
     parser.add_argument("--servers", **some_of(["anneal", "redis"]))
     parser.add_argument("--mb", type=int, help="maxmemory [16, and 256 for writes]")
