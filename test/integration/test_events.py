@@ -53,6 +53,7 @@ def is_same(command, ours, theirs):
     return a == b or a == list(dict.fromkeys(b)) or a == [e for e in b if e[0] not in (b"ltrim", b"pfadd", b"xgroup-createconsumer")]
 
 
+@pytest.mark.long
 def test_events_are_those_of_redis():
     """Random commands; after each, both servers must have told the same. SEED=2 in the environment gives other commands."""
     seed = int(os.environ.get("SEED", 1))

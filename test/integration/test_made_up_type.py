@@ -10,6 +10,8 @@ import redis
 from servers import ROOT, Cluster, agree, connected, until
 from stores import checkpointed, connect, flushed, on_directory, wipe
 
+pytestmark = pytest.mark.long
+
 MADE_UP = pathlib.Path(__file__).with_name("made_up")
 FOLDERS = ("core", "lattice", "gossip", "persist", "net", "sim")
 
