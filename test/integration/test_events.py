@@ -3,6 +3,7 @@ import os
 import random
 import re
 
+import pytest
 import redis
 
 from differential import Connection, normal
