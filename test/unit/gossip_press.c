@@ -51,6 +51,30 @@ static void a_member_that_lags_is_waited_for_less_the_more_resets_press(void **s
     }
 }
 
+/* After two megabytes, the next writes of a shard wait for 200 ms. */
+static void a_reset_is_not_forgotten_before_it_is_sent(void **state) {
+    (void)state;
+    struct shard *shard = puppets.shards[0];
+    struct key_ref ref = shard_ref(shard, bytes_str("n"));
+    struct bytes large = {mem_zero(1, 2 << 20), 2 << 20};
+    start_with(1);
+    puppets.talks[1] = true;
+    for (int i = 0; i < 2; i++) {
+        shard_lock(shard);
+        if (i == 0) shard_set_field(shard, shard_ref(shard, bytes_str("h")), bytes_str("f"), large, true_ms());
+        if (i == 1) shard_increase(shard, ref, FIXED_ONE, true_ms()), shard_delete(shard, ref, true_ms());
+        shard_unlock(shard);
+        gossip_dirty(g, 0);
+        run(5);
+    }
+    gossip_press(g, PRESS_ASK | PRESS_FORGET | PRESS_AT_ONCE);
+    run(120);
+    assert_true(remembers_reset());
+    run(1000);
+    assert_false(remembers_reset());
+    mem_free((void *)(uintptr_t)large.data);
+}
+
 static uint64_t stores_all(void *self, uint32_t shard) { return (void)self, (void)shard, 2; }
 
 static void no_reset_is_forgotten_early_beside_an_object_store(void **state) {
@@ -102,6 +126,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(members_are_asked_often_what_they_have_applied),
         puppet_test(a_member_that_lags_is_waited_for_less_the_more_resets_press),
+        puppet_test(a_reset_is_not_forgotten_before_it_is_sent),
         puppet_test(no_reset_is_forgotten_early_beside_an_object_store),
         puppet_test(only_a_majority_gives_up_a_member_and_never_a_larger_one),
     };

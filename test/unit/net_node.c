@@ -543,14 +543,16 @@ static void two_with_keys(int count) {
 
 TEST(only_the_largest_node_deletes_keys_that_others_have) {
     for (int largest = 0; largest < 2; largest++) {
-        two_with_keys(400);
+        two_with_keys(0);
+        fill(b, "p", 400, 2000, false); /* large enough to become ghosts where all evict */
+        talk_ms(2000);
         limit(b, largest ? 10000 : 1 << 30, ROOM_ALLKEYS_RANDOM);
-        limit(a, 30000, ROOM_ALLKEYS_RANDOM);
+        limit(a, 100000, ROOM_ALLKEYS_RANDOM);
         assert_true(room_make(a->node));
         assert_in_range(info(a, "evicted_values"), 300, 400);
         limit(a, node_mem_about(a->node) - 3000, ROOM_ALLKEYS_RANDOM);
         assert_true(room_make(a->node));
-        assert_int_equal(info(a, "evicted_values") < 250, largest); /* ghosts may take a quarter of the room */
+        assert_int_equal(info(a, "evicted_values") < 250, largest); /* ghosts may take a sixteenth of the room */
         talk_ms(1000);
         assert_int_equal(existing(b, "p", 1, 400) < 400, largest);
         if (!largest) limit(a, 100, ROOM_ALLKEYS_RANDOM), assert_false(room_make(a->node));
