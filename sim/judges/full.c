@@ -64,8 +64,9 @@ static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
         if (reply.data[0] != '-') *f = (struct refusals){0};
         return;
     }
-    if (f->incarnation != self_of(node).incarnation) *f = (struct refusals){.incarnation = self_of(node).incarnation, .since_us = now_us};
-    if (++f->times > REFUSED_TIMES_MAX && now_us - f->since_us > REFUSED_US_MAX && gossip_has_joined(node->gossip))
+    if (f->incarnation != self_of(node).incarnation || !gossip_has_joined(node->gossip)) /* until then, the server answers LOADING */
+        *f = (struct refusals){.incarnation = self_of(node).incarnation, .since_us = now_us};
+    if (++f->times > REFUSED_TIMES_MAX && now_us - f->since_us > REFUSED_US_MAX)
         run_fail(r, index, "has answered OOM to %u writes in a row, for %lld s", f->times, (long long)(now_us - f->since_us) / 1000000);
 }
 

@@ -44,9 +44,13 @@ class Limits:
         hiding = [outage for outage in self.outages if outage.how in ('cut', 'freeze') or outage.away & self.large]
         return self.hold_for(read) and (read.done - read.sent >= READS_WAIT_S or any(o.overlaps(read.sent, read.done) for o in hiding))
 
-    def joins_sides(self, op):
-        """Whether two full sides may be merging. The counters that they delete for that take memory until they are confirmed."""
-        return not self.large and any(o.divides_users and o.overlaps(op.sent, op.done) for o in self.outages)
+    def joins_sides(self, op, syncs):
+        """Whether two full sides may be merging. The counters that are deleted meanwhile take memory until a node has caught up."""
+        def catches_up(outage):
+            over = min((sync.done for sync in syncs if sync.sent >= outage.ended), default=outage.ended)
+            return outage.how in ('cut', 'freeze') and outage.ended <= op.done and op.sent <= over
+
+        return not self.large and any(catches_up(o) or (o.divides_users and o.overlaps(op.sent, op.done)) for o in self.outages)
 
     def strands_small_nodes(self, outage):
         """Whether some small node reaches no large one. It deletes cold keys then that no large node has."""

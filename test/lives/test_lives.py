@@ -333,6 +333,15 @@ def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     assert tale.faults() == faults
 
 
+@pytest.mark.parametrize('caught_up, faults', [(5, set()), (1.5, {'limit exceeded'})])
+def test_a_node_may_exceed_its_limit_until_it_has_caught_up(tale, caught_up, faults):
+    tale.limit(ALL_SMALL, Outage('freeze', 'a', 0, 1))
+    tale.sync(caught_up)
+    for at in 2, 3, 4:
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(1.5 * MB, 0))
+    assert tale.faults() == faults
+
+
 def test_a_node_that_was_declared_gone_may_be_empty(tale):
     tale.limit(ALL_SMALL)
     for at, memory in enumerate([Memory(MB, 0), Memory(0, 1)]):

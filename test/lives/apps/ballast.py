@@ -56,7 +56,7 @@ class Ballast(Application):
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 limit = history.limits.maxmemory[op.start.node]
-                most = MOST if was_over and not history.limits.joins_sides(op) else MOST_FOR_A_MOMENT
+                most = MOST if was_over and not history.limits.joins_sides(op, history.syncs) else MOST_FOR_A_MOMENT
                 verdict.check('a node keeps its limit', op.reply.used <= most * limit, 'limit exceeded', op, 'of', limit)
                 was_over = op.reply.used > MOST * limit
                 if full_at_start == op.reply.starts_over:
