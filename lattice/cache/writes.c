@@ -64,7 +64,8 @@ struct key *key_for_write(struct shard *shard, struct key_ref ref, int64_t now_m
     stays = stays && !key_lacks_values(shard, key, ref.hash);
     choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
     if (stays) return key;
-    if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms)) watched_ends(shard, ref); /* so the key is not told as new */
+    if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms))
+        watched_ends(shard, ref); /* so the key is not told as new */
     key_clear_all(shard, key, ref.hash, now_ms);
     return shard_key_by_ref(shard, ref);
 }

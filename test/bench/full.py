@@ -183,8 +183,8 @@ def join(args):
 
 @contextlib.contextmanager
 def new_keys(server, seconds, args):
-    command = ["timeout", str(seconds + 60), "redis-benchmark", "-q", "-P", str(args.depth), "-c", "20", "-n", "2000000000", "-r", "2000000000",
-               "-d", str(args.bytes), "-t", "set", "-h", "127.0.0.1", "-p", str(server.port)]
+    command = ["timeout", str(seconds + 60), "redis-benchmark", "-q", "-P", str(args.depth), "-c", "20", "-n", "2000000000",
+               "-r", "2000000000", "-d", str(args.bytes), "-t", "set", "-h", "127.0.0.1", "-p", str(server.port)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
         try:
             yield load
