@@ -190,12 +190,10 @@ static void write_ghosts(const struct shard *shard, struct wire_writer *w, enum 
 }
 
 static void write_named(struct shard *shard, struct answer_writer *a, struct record *records, size_t count) {
-    void *names = records_find_names(shard, records, count);
     for (size_t i = 0; i < count; i++) {
         if (i % LOOK_AHEAD == 0) shard_expect_keys(shard, &records[i], count - i < LOOK_AHEAD ? count - i : LOOK_AHEAD);
         if (!write_recorded(shard, a, &records[i])) break;
     }
-    mem_free(names);
 }
 
 /* ------------------------------------------------------- answers in pieces
@@ -361,7 +359,9 @@ static void write_evicted(struct shard *shard, struct wire_writer *w, const stru
         for (size_t i = 0; i < refilled; i++) write_elements(shard, w, hashes[i]);
     write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, count);
     struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL};
+    void *names = r->left_out && all ? records_find_names(shard, all, count) : NULL;
     if (r->left_out) write_left_out(shard, &a, (enum scope)r->scope, all ? all : records, count);
+    mem_free(names);
     mem_free(all);
 }
 
@@ -370,6 +370,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
     bool by_names = r->scope == SCOPE_NAMED || r->pass, begins = !r->at.key_hash && !r->at.field_hash;
     size_t count = 0, head = w->body.len;
     struct record *records = by_names ? records_beyond(shard, &r->since, &count) : NULL;
+    void *names = by_names ? records_find_names(shard, records, count) : NULL; /* the records point into it */
     if (begins) {
         vclock_fini(&r->until);
         vclock_copy(&r->until, &shard->context.applied);
@@ -385,6 +386,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
         shard_each_from(shard, &r->at, &r->name, write_whole, &a);
     r->left_out = r->left_out || a.left_out;
     if (begins && !a.full) write_evicted(shard, w, r, records, count);
+    mem_free(names);
     mem_free(records);
     wire_u64(w, 0); /* 0 ends the units: KIND_FLUSH is no element */
     if (begins && !a.full) return false;

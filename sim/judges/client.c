@@ -223,6 +223,17 @@ bool was_missing(struct bytes reply) { return reply.len > 9 && !memcmp(reply.dat
 
 #define KEY_BYTES_MAX 32u
 
+struct wanted {
+    struct node *node;
+    uint32_t shard;
+    uint64_t key_hash;
+};
+
+static void fetch(void *arg) {
+    const struct wanted *w = arg;
+    gossip_fetch(w->node->gossip, w->shard, w->key_hash, node_now(w->node).mono_us);
+}
+
 /* True if the command names a key whose value is evicted on the node. The server would keep the client waiting. Here the value is only asked for,
  * and a later command will find it. */
 static bool misses(struct run *r, uint32_t index, int argc, const char *const *argv) {
@@ -241,7 +252,7 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
         bool evicted = !blind && shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
         evicted = evicted || shard_expiry_is_unsure(node->shards[shard], ref);
         shard_unlock(node->shards[shard]);
-        if (evicted) gossip_fetch(node->gossip, shard, ref.hash, node_now(node).mono_us);
+        if (evicted && !world_enter(r->world, index, fetch, &(struct wanted){node, shard, ref.hash})) return true;
         any = any || evicted;
     }
     return any;
@@ -423,7 +434,7 @@ bool next_text(struct bytes *reply, char *out, size_t size) {
         assert(end);
         size_t line = (size_t)(end - (const char *)reply->data);
         char kind = (char)reply->data[0];
-        long long number = atoll((const char *)reply->data + 1);
+        long long number = kind == '$' ? atoll((const char *)reply->data + 1) : 0;
         const char *text = (const char *)reply->data + 1;
         size_t len = line - 1, used = line + 2;
         if (kind == '$' && number >= 0) {

@@ -191,6 +191,8 @@ struct script_job {
 static void job_free(struct job *job) {
     struct script_job *j = (struct script_job *)job;
     names_forget(&j->session.names, NULL);
+    matcher_drop(j->session.final_keys);
+    matcher_drop(j->session.asked_keys);
     mem_free(j->session.wrote);
     buf_fini(&j->words);
     buf_fini(&j->out);
