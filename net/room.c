@@ -133,7 +133,7 @@ static uint32_t evict_until(struct node *node, uint64_t most, struct eviction ho
     for (uint64_t over; (over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count;) {
         uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
         uint32_t shard = vain < VAIN_MOST ? any_shard(node, rng) : first++ % node->shard_count;
-        how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST ? HOT_USES : 0;
+        how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         vain = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES) ? 0 : vain + 1;
         all += vain > SPARING_MOST;
     }
