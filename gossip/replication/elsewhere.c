@@ -77,8 +77,11 @@ static bool has_values(const struct gossip *g, const struct member *m) {
     return !r->digests.lacks_values || (r->digests.pass && r->digests.pass == r->room.pass) || gossip_company_traits(g) & COMPANY_ALL_EVICT;
 }
 
-/* True if this node may drop what the member has. */
+/* True if this node may drop what the member has. When the larger nodes are away, it deletes the keys that are nowhere else. So a member
+ * of its own size does not count, or that one alone could delete counters, and might not be full yet. */
 static bool is_relied_on(const struct gossip *g, const struct member *m) {
+    bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
+    if (has_larger && room_of(m) <= room_of_self(g)) return false;
     return member_may_hold(m) && m->replication->room.known && has_values(g, m) &&
            (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
 }
