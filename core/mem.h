@@ -39,11 +39,13 @@ struct mem_account {
     uint64_t held;   /* bytes with that overhead: by so much the process grows */
 };
 
-/* How many bytes malloc takes for an allocation of `size` bytes. jemalloc has no headers, and four sizes between two powers of two. */
-static inline size_t mem_held(size_t size) {
+/* How many bytes an allocation of `size` bytes may use. jemalloc has no headers, and four sizes between two powers of two. */
+static inline size_t mem_usable(size_t size) {
     size_t step = size > 128 ? (size_t)1 << (61 - __builtin_clzll(size - 1)) : 16;
     return size <= 8 ? 8 : (size + step - 1) & ~(step - 1);
 }
+/* How many bytes malloc takes for it. Large ones begin anywhere in their first page, so they take one more. */
+static inline size_t mem_held(size_t size) { return mem_usable(size) + (size > 14336 ? 4096 : 0); }
 
 /* The sum of several accounts. They add what they hold more or less than last time, when it is at least `step` bytes. Any thread. */
 struct mem_total {

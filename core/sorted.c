@@ -30,7 +30,7 @@ static uint32_t place_in(const struct sorted *s, const struct sorted_page *page,
 
 /* Gives the page room for `count` records, and for as many more as its memory takes anyway. */
 static void page_resize(const struct sorted *s, struct sorted_page *page, uint32_t count, struct mem_account *account) {
-    uint32_t cap = count ? (uint32_t)(mem_held((size_t)count * s->width) / s->width) : 0;
+    uint32_t cap = count ? (uint32_t)(mem_usable((size_t)count * s->width) / s->width) : 0;
     if (cap == page->cap) return;
     size_t was = (size_t)page->cap * s->width, bytes = (size_t)cap * s->width;
     if (cap) {

@@ -594,7 +594,9 @@ def test_the_process_of_a_small_node_keeps_its_limit(joins, limit):
         empty = peak_bytes(cache.nodes[1])
         if joins:
             cache.nodes[1].stop()
-        store_pages(large if joins else small, range(4000 if joins else 8000), size=20_000)
+        for first in range(0, 4000 if joins else 8000, 200):
+            store_pages(large if joins else small, range(first, first + 200), size=20_000)
+            assert joins or small.wait(1, 30000) == 1
         if joins:
             cache.start(1)
         agree(cache.clients)
