@@ -268,6 +268,11 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_COUNTED: put_number(&r), put_awaited(&r); break;
     case MESSAGE_VIEWS: put_views(&r); break;
     case MESSAGE_AFTER: put_after(&r); break;
+    case MESSAGE_SEEK: put_number(&r), put_fetch(&r, false); break;
+    case MESSAGE_HELD: put_number(&r), put_fetch(&r, true); break;
+    case MESSAGE_USES: put_shard(&r), put_sums(&r, 9 * (size_t)some(&r)), put(&r, 0); break;
+    case MESSAGE_LACKING: put_number(&r); break;
+    case MESSAGE_LACKED: put_number(&r), put_number(&r), put_shard(&r), put_number(&r), put(&r, 0), put(&r, 0); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);
