@@ -56,12 +56,14 @@ void client_limit(struct run *r, uint32_t index, int64_t bytes) {
     host_set_room(&c->host);
 }
 
-/* Limits the memory of a node once it hears another one. Before that, it deletes for good what does not fit, and the model would not know. */
+/* Limits the memory of a node once it hears another one, and knows of the first large one. Before that, it deletes for good what does not fit, and the model would not know. */
 static void limit_soon(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
-    struct member_info info[2];
-    if (r->checking || c->limited || !c->session || r->swarm.caps || world_members(r->world, index, info, 2) < 2) return;
-    if (!info[1].connected || info[1].status != MEMBER_UP) return;
+    struct member_info info[16];
+    if (r->checking || c->limited || !c->session || r->swarm.caps) return;
+    size_t count = world_members(r->world, index, info, 16), large = 1;
+    while (large < count && large < 16 && info[large].id.node != 1) large++;
+    if (large >= count || large == 16 || !info[1].connected || info[1].status != MEMBER_UP) return;
     client_limit(r, index, r->swarm.rooms);
     c->limited = true;
 }
