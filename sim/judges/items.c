@@ -109,8 +109,13 @@ void items_judge(const struct visit *v) {
     bool plain = !deletes && makes == 1;
     if (plain && latest_of(s, deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, deeds_of(s, DEED_TERM))) <= v->now_ms + margin_ms(v->r))
         return;
-    for (uint32_t i = 0; i < s->count && !plain; i++)
-        if (wanted & deed_bit(i) && lives_at_least_until(s, i) <= v->now_ms + margin_ms(v->r)) wanted &= ~deed_bit(i);
+    uint64_t standing = wanted & ~seen_by(s, UINT64_MAX);
+    for (uint32_t i = 0; i < s->count && !plain; i++) {
+        if (!(wanted & deed_bit(i)) || lives_at_least_until(s, i) > v->now_ms + margin_ms(v->r)) continue;
+        /* Of concurrent SETs, the winner's expiry counts. */
+        if (SHAPES[s->shape].shows == LAST && standing & deed_bit(i) && v->until_ms == ABSENT) return;
+        wanted &= ~deed_bit(i);
+    }
     if (!wanted) return;
     uint64_t optional = s->has_base && !plain ? makes : 0; /* of concurrent SETs only one counts */
     if (v->until_ms == ABSENT || wanted & ~optional & ~items_shown(v))
