@@ -274,6 +274,15 @@ static bool has_rivals(const struct shard *shard, uint64_t key_hash, const struc
     return values > 1;
 }
 
+/* An expiry that came apart from an evicted string may belong to a value that this one has replaced. */
+static bool has_loose_expiry(const struct shard *shard, uint64_t key_hash, const struct key *key) {
+    struct ghost ghost;
+    if (!key || !key_has_expiry(key)) return false;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == KIND_STRING && !ghost.timed) return true;
+    return false;
+}
+
 /* For a key with an evicted value and no expiry: true if it is an orphan (lifetime.h). */
 static bool is_all_timed(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     struct ghost ghost;
@@ -302,7 +311,7 @@ bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
     const struct key *key = shard_key_by_ref(shard, ref);
     uint16_t origin;
     bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, ref.hash, &origin) != INT64_MIN;
-    return expires ? has_rivals(shard, ref.hash, key) : is_all_timed(shard, ref.hash, key);
+    return expires ? has_rivals(shard, ref.hash, key) || has_loose_expiry(shard, ref.hash, key) : is_all_timed(shard, ref.hash, key);
 }
 
 int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint16_t *origin) {
