@@ -211,7 +211,7 @@ struct gossip_handover {
     bool fills; /* a member is fetching them, or is still joining */
 };
 bool gossip_hand_over(struct gossip *g, struct gossip_handover *out);
-/* What this node has to do about resets of counters that take too much memory (stable.c). Any thread. */
+/* Measures against resets of counters that take too much memory (stable.c). Any thread. */
 enum {
     PRESS_ASK = 1,     /* members are asked often what they have applied */
     PRESS_FORGET = 2,  /* members that lag are not waited for, */

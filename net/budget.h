@@ -33,7 +33,7 @@ void budget_set(struct node *node, bool evicts);
 /* The part of the budget that is left for expired keys. An early removal reaches all nodes. So a node in front of a larger one evicts the values of
  * expired keys instead, and lets the rest take half of maxmemory. */
 uint64_t budget_for_expired(const struct node *node);
-/* The bookkeeping for which no key is evicted, since it is being given up. What cannot be given up counts, up to half of maxmemory. */
+/* Bytes of bookkeeping that cause no eviction. Stuck resets and revocations do cause it, up to half of maxmemory. */
 uint64_t budget_excess(const struct node *node);
 /* Gives up logs, resets and members, as far as it is necessary. Cheap if it is not. */
 void budget_keep(struct node *node);

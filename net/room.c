@@ -90,7 +90,7 @@ static bool is_pinned(void *arg, uint64_t key_hash) {
     struct room *room = arg;
     if (!atomic_load_explicit(&room->pins.count, memory_order_relaxed)) return false;
     pthread_mutex_lock(&room->pins.lock);
-    bool pinned = sorted_with(&room->pins.hashes, sorted_find(&room->pins.hashes, key_hash), key_hash);
+    bool pinned = sorted_has(&room->pins.hashes, key_hash);
     pthread_mutex_unlock(&room->pins.lock);
     return pinned;
 }

@@ -361,7 +361,7 @@ void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     transfer_send(g, from, &w);
 }
 
-/* What a member has said of a key. */
+/* A member's reply to a fetch. */
 struct answer {
     uint64_t key_hash, node, number;
     bool complete;

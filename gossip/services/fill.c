@@ -51,12 +51,10 @@ static void save_values(struct gossip *g) {
     }
 }
 
-static bool is_there(const struct gossip *g, const struct member *m) { return m->up && member_counts(m) && !member_is_away(g, m); }
-
 static bool has_news(const struct gossip *g) {
     uint64_t pass = values_pass(g);
     for (uint32_t i = 0; i < g->member_count && pass; i++)
-        if (is_there(g, g->members[i]) && g->members[i]->replication->room.asked_in != pass) return true;
+        if (member_answers(g, g->members[i]) && g->members[i]->replication->room.asked_in != pass) return true;
     return !pass;
 }
 
@@ -66,7 +64,7 @@ static void begin_pass(struct gossip *g) {
     f->shard = 0;
     f->hash = 0;
     f->learned = atomic_load(&g->config.memory->learned);
-    for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.being_asked = is_there(g, g->members[i]);
+    for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.being_asked = member_answers(g, g->members[i]);
 }
 
 static void end_pass(struct gossip *g) {

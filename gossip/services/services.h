@@ -133,6 +133,9 @@ void fetches_free(struct gossip *g);
 int64_t fill_tick(struct gossip *g); /* returns when to call again */
 void fill_came(struct gossip *g, uint32_t shard);
 void fill_answered(struct gossip *g, uint64_t bytes_a_key);
+static inline bool member_answers(const struct gossip *g, const struct member *m) {
+    return m->up && member_counts(m) && !member_is_away(g, m);
+}
 void fill_soon(struct gossip *g); /* a pass begins without the pause after the last one */
 bool fill_has_room(const struct gossip *g);
 void fill_free(struct gossip *g);

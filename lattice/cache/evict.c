@@ -36,7 +36,7 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
 
 /* --------------------------------------------------------------- one key */
 
-/* What a look at all elements of a key has found. */
+/* A summary of the elements of one key, which decides whether it can be evicted. */
 struct look {
     bool sent_is_enough; /* see `heard` in struct eviction */
     bool own_only;       /* likewise */

@@ -1,4 +1,4 @@
-/* What a node does when resets of counters take too much memory (gossip/replication/stable.c). */
+/* Resets of counters that take too much memory (gossip/replication/stable.c). */
 #include "gossip_puppets.h"
 
 static bool remembers_reset(void) { return shard_resets_await(puppets.shards[0]); }

@@ -1,4 +1,4 @@
-/* What a shard gives up when it keeps too much for other members: resets and the log. And what it tells its node about them. */
+/* A shard's bookkeeping: forgetting resets early, trimming the log, and counting the bytes of both. */
 #include "test/unit/lattice_pull.h"
 
 /* `letters` names the replicas that have confirmed all that the node has, as in "AB". */

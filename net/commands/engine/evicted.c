@@ -1,6 +1,6 @@
 /* Commands whose keys this node has evicted.
  *
- * Such a command asks other nodes for the values, and its client is parked until they are here (clients/wait.h). Its keys are pinned meanwhile.
+ * The node fetches the values from its peers, and parks the client until they are here (clients/wait.h). The keys are pinned meanwhile.
  * Then the command runs as usual. It is run from the beginning, since it has not been run yet, so `wait.begun` stays false.
  *
  * If the values do not come within evicted-reads-ms, a plain read takes the key to be absent, as a miss of any cache. A **strict** command would
@@ -79,16 +79,14 @@ static void unpin_all(struct session *s, void *state) {
 
 static const struct wait_reason VALUES = {.name = "evicted values", .state_bytes = sizeof(struct awaited_values), .cancel = unpin_all};
 
-static bool has(const struct sorted *hashes, uint64_t hash) { return sorted_with(hashes, sorted_find(hashes, hash), hash); }
-
 static void pin(struct node *node, struct awaited_values *v, uint64_t hash) {
     v->pinned.width = sizeof hash;
-    if (has(&v->pinned, hash)) return;
+    if (sorted_has(&v->pinned, hash)) return;
     sorted_add(&v->pinned, &hash, &v->account);
     room_pin(&node->room, hash);
 }
 
-/* What the calls of one request lack. */
+/* The evicted keys of one command or transaction. */
 struct missing {
     bool fetches;
     bool strict;             /* a strict call lacks a value */
@@ -107,7 +105,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     }
     if (m->pins) pin(call->node, m->pins, ref.hash);
     bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
-    if (m->pins || has(&m->replaced, ref.hash) || (locks && !node_enter(call->node, index))) return; /* the command will wait for the slow script first */
+    if (m->pins || sorted_has(&m->replaced, ref.hash) || (locks && !node_enter(call->node, index))) return; /* the command will wait for the slow script first */
     enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
     if (locks) node_unlock(call->node, index);
     if (lack == LACKS_NOTHING) return;
