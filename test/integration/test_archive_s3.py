@@ -348,7 +348,7 @@ def test_a_store_without_conditions_is_refused_unless_the_operator_says_so(s3, p
 
 
 def is_refused(client, code):
-    until("the node tells of the refusal", lambda: code in str(store_info(client)["last_error"]))
+    until("the node tells of the refusal", lambda: code in str(store_info(client).get("last_error")))
 
 
 @pytest.mark.parametrize("requests, status, code", [("PUT", 403, "AccessDenied"), ("PUT", 403, "QuotaExceeded"), ("", 404, "NoSuchBucket")])
