@@ -38,7 +38,7 @@ static const struct listeners listeners = {
                [MEMBER_CUT_OFF] = {pulls_forget},
                [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
-    .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, points_start_over, tokens_start_over}};
+    .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
 
 struct gossip *gossip_new(const struct gossip_config *config) {
     assert(config->shard_count > 0);
@@ -62,6 +62,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     memcpy(g->transfer.sealer.prefix, prefix, sizeof prefix);
     g->now = clock->now(clock->self);
     g->own.epoch = g->now.wall_ms > 0 ? (uint64_t)g->now.wall_ms : 0;
+    past_set_self(config->replicas, config->self_index);
     levels_start(g);
     time_start(g);
     g->replication->shards = mem_zero(config->shard_count, sizeof *g->replication->shards);
@@ -86,6 +87,7 @@ void gossip_free(struct gossip *g) {
     vclock_fini(&g->replication->points.reached);
     expired_forget(g);
     asks_free(g);
+    retire_start_over(g);
     vclock_fini(&g->replication->stable.finished);
     vclock_fini(&g->replication->stable.first_seen);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
@@ -163,6 +165,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     foreign_tick(g);
     next = earlier(next, founding_tick(g));
     stable_tick(g);
+    next = earlier(next, histories_tick(g));
     next = earlier(next, pulls_tick(g));
     next = earlier(next, digests_tick(g));
     next = earlier(next, earlier(relay_due(g), earlier(awaited_tick(g), views_tick(g))));
@@ -172,6 +175,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, tokens_tick(g));
     next = earlier(next, transfers_tick(g));
     joining_is_over(g);
+    next = earlier(next, retire_tick(g));
     asks_send(g);
     if (atomic_load(&g->pace.any_dirty)) next = earlier(next, g->pace.not_before_us);
     return earlier(next, earlier(g->own.next_heartbeat_us, g->replication->stable.next_us));
@@ -363,22 +367,24 @@ uint64_t gossip_digest(struct gossip *g, int64_t shard) {
     return sum;
 }
 
-static bool vclock_equal(const struct vclock *a, const struct vclock *b) {
-    return a->count == b->count && (!a->count || memcmp(a->counter, b->counter, a->count * sizeof *a->counter) == 0);
+/* Counts the writes of `a` that `b` lacks, without those of `but`. A step counts as one. */
+static uint64_t count_beyond(const struct gossip *g, const struct vclock *a, const struct vclock *b, uint32_t but) {
+    uint64_t count = 0;
+    VCLOCK_EACH(e, a) {
+        uint64_t has = vclock_get(b, e->replica);
+        if (e->counter > has && e->replica != but) count += replica_is_past(g->config.replicas, e->replica) ? 1 : e->counter - has;
+    }
+    return count;
 }
 
 /* Goes by the views of the shards as look_at_shards has left them. A view lacks own writes that wait to be sent, which a peer may have pulled. */
 static void fill_counts(struct gossip *g, const struct member *m, struct member_info *out) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         const struct vclock *ours = &g->replication->shards[s].applied, *theirs = &m->replication->digests.latest[s];
-        if (vclock_equal(ours, theirs)) continue;
-        for (uint32_t k = 1; k < theirs->count || k < ours->count; k++) {
-            uint64_t have = vclock_get(ours, (uint16_t)k), has = vclock_get(theirs, (uint16_t)k);
-            uint64_t lacks = have > has ? have - has : 0;
-            out->behind += lacks;
-            if (k == g->config.self_index) out->unacked += lacks;
-            else if (has > have) out->missing += has - have;
-        }
+        uint64_t own = vclock_get(ours, g->config.self_index), acked = vclock_get(theirs, g->config.self_index);
+        out->behind += count_beyond(g, ours, theirs, 0);
+        out->missing += count_beyond(g, theirs, ours, g->config.self_index);
+        out->unacked += own > acked ? own - acked : 0;
     }
     out->same = m->beat_us && m->replication->digests.root_sum == g->replication->digests.root_sum;
 }

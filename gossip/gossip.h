@@ -24,8 +24,10 @@
 #include "core/metric.h"
 #include "core/port.h"
 #include "gossip/members/seal.h"
+#include "gossip/replication/retire.h"
 #include "lattice/storage/level.h"
 #include "lattice/shard.h"
+#include "lattice/values/past.h"
 
 #define GOSSIP_LINKS 256       /* connections that this node makes, to peers and to addresses of `join` */
 #define GOSSIP_JOINS_MAX 50    /* addresses of `join`; any further ones are ignored */
@@ -63,7 +65,7 @@ struct gossip_config {
     const struct mem_total *memory; /* that of the shards; NULL: no value is ever fetched without a client */
     uint32_t shard_count;
     struct replica_id self; /* the replica as which this process writes */
-    uint16_t self_index;    /* its index in replicas */
+    uint32_t self_index;    /* its index in replicas */
     struct keyring keys;
     const char *address; /* where peers reach this node */
     const char *region;  /* the name of this node's region; "": nodes without a region are one of their own (relay.c) */
@@ -71,6 +73,8 @@ struct gossip_config {
     const char *join;    /* addresses, separated by commas; "": none */
     int64_t batch_us;
     int64_t heartbeat_ms, suspect_ms, down_ms, gone_ms;
+    int64_t replaced_ms; /* gone_ms for a member without a disk that another node has replaced */
+    struct retire_config retire; /* its functions get applied.self */
     int64_t away_ms; /* eviction does not count on a member that was silent for so long */
     int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes */
     unsigned level;           /* the format level at which this node starts (levels.c); 0: the first */
@@ -127,7 +131,7 @@ struct gossip_config {
 #define GOSSIP_CONFIG_DEFAULT                                                             \
     .address = "", .join = "", .region = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
-    .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000
+    .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 
 struct gossip;
 struct gossip *gossip_new(const struct gossip_config *config);
@@ -400,6 +404,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(digests_received, COUNTER, COUNT, "digests received")                                                               \
     X(time_steps, COUNTER, COUNT, "times that the cluster's time moved by more than a second")                            \
     X(resets, COUNTER, COUNT, "times that this node was declared gone and started over, empty")                           \
+    X(replicas_retired, COUNTER, COUNT, "past starts of nodes that this node has retired, so that they cost nothing")     \
     X(voids, COUNTER, COUNT, "members told to start over because they lack resets that the others have forgotten")        \
     X(members_refused, COUNTER, COUNT, "nodes refused because the cluster had no place for another member")               \
     X(twins, COUNTER, COUNT, "times that another process claimed this node's id")

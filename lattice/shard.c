@@ -37,6 +37,7 @@ static void shard_clear(struct shard *shard) {
     buf_fini(&cache_of(shard)->position);
     buf_fini(&shard->doubted_notes);
     forget_fini(shard);
+    buf_fini(&replication_of(shard)->planned_resets);
     buf_fini(&replication_of(shard)->refills.hashes);
     buf_fini(&cache_of(shard)->uses.untold);
     due_fini(&cache_of(shard)->due);
@@ -75,7 +76,7 @@ void shard_free(struct shard *shard) {
     mem_free(shard);
 }
 
-void shard_reset(struct shard *shard, uint16_t self) {
+void shard_reset(struct shard *shard, uint32_t self) {
     shard_assert_held(shard);
     purges_reset(shard);
     shard_clear(shard);
@@ -139,6 +140,7 @@ static __attribute__((noinline, cold)) void release_watched(struct shard *shard)
 
 void shard_unlock(struct shard *shard) {
     shard_assert_held(shard);
+    if (replication_of(shard)->planned_resets.len) fold_add_floors(shard);
     if (shard->config.total && has_changed(shard)) tell_total(shard);
     replication_of(shard)->clock_held = false;
     if (cache_of(shard)->told) release_watched(shard);

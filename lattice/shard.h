@@ -16,7 +16,7 @@
 struct shard *shard_new(uint32_t index, const struct shard_config *config);
 void shard_free(struct shard *shard);
 /* Empties the shard. Its next writes are those of replica `self`. A node does this when the others have declared it gone. */
-void shard_reset(struct shard *shard, uint16_t self);
+void shard_reset(struct shard *shard, uint32_t self);
 uint64_t shard_mem_about(const struct shard *shard); /* about shard_mem_bytes, when it was last unlocked; needs no lock */
 
 void shard_lock(struct shard *shard);

@@ -1,5 +1,4 @@
 /* anneal-server: reads the options, starts a node, its peers and its clients, and waits for a signal that ends it. */
-#include <arpa/inet.h>
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
@@ -23,26 +22,12 @@
 #include "net/resp/client.h"
 #include "net/server/clients.h"
 #include "net/server/tcp_posix.h"
+#include "net/start_posix.h"
 
 #define VERSION "0.1.0"
 #define CONFIG_FILE_BYTES_MAX (1u << 20)
 #define LEAVE_MS 1000
 #define FILES_OF_OURS 64 /* file descriptors for logs, checkpoints and objects in a directory */
-
-struct app {
-    struct config *config;
-    const char *config_file; /* NULL: none */
-    struct node *node;
-    struct host host;
-    struct replicator *replicator;
-    struct clients *clients;
-    struct jobs jobs; /* slow scripts */
-    struct web *web; /* NULL: there is no http-port */
-    struct durable *durable;
-    char address[GOSSIP_ADDRESS_MAX];
-    struct buf join, cluster_name, region;
-    struct buf error;
-};
 
 /* --------------------------------------------------------------- starting */
 
@@ -119,46 +104,6 @@ static bool load_options(struct app *a, int argc, char **argv) {
     return config_load_args(a->config, argc - first, argv + first, &a->error) == STATUS_OK;
 }
 
-/* Returns the text of an option, which the caller must free. */
-static char *option_text(const struct app *a, int option) {
-    struct buf text = {0};
-    config_string(a->config, option, &text);
-    buf_put_byte(&text, 0);
-    return (char *)text.data;
-}
-
-static bool is_loopback(const char *host) {
-    struct in_addr v4;
-    return strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 || strncmp(host, "[::1]", 5) == 0 ||
-           (strncmp(host, "127.", 4) == 0 && inet_pton(AF_INET, host, &v4) == 1) ||
-           (strncmp(host, "127.", 4) == 0 && strchr(host, ':'));
-}
-
-static bool load_keys(struct app *a, struct keyring *keys) {
-    char *path = option_text(a, OPTION_CLUSTER_KEY_FILE), *bind = option_text(a, OPTION_GOSSIP_BIND);
-    bool loaded = true;
-    if (*path) {
-        struct buf text = {0}, why = {0};
-        loaded = os_read_file(path, 1 << 16, &text, &a->error) == STATUS_OK;
-        if (loaded && keyring_parse(keys, KEYRING_GOSSIP, buf_bytes(&text), &why) != STATUS_OK) {
-            buf_printf(&a->error, "cluster-key-file %s, %.*s", path, (int)why.len, (char *)why.data);
-            loaded = false;
-        }
-        if (text.data) memset(text.data, 0, text.len);
-        buf_fini(&text);
-        buf_fini(&why);
-    } else {
-        keyring_well_known(keys, KEYRING_GOSSIP);
-        loaded = is_loopback(bind) && is_loopback(a->address);
-        if (!loaded)
-            buf_printf(&a->error, "gossip beyond loopback (%s, %s) needs a key: openssl rand -hex 32 > cluster.key, the same file on all "
-                                  "nodes, and --cluster-key-file cluster.key", bind, a->address);
-    }
-    mem_free(path);
-    mem_free(bind);
-    return loaded;
-}
-
 /* gossip-port 0 means port + 10000, or any free port if `port` is 0 as well. */
 static bool gossip_ports(struct app *a, struct peer_ports *out) {
     int64_t port = config_integer(a->config, OPTION_GOSSIP_PORT), client = config_integer(a->config, OPTION_PORT);
@@ -199,7 +144,9 @@ static bool open_peers(struct app *a) {
     config.host = bind;
     config.frame_bytes_max = GOSSIP_FRAME_BYTES_MAX;
     config.strangers_max = strangers_max();
-    bool opened = are_addresses(a, "gossip-advertise", advertise) && gossip_ports(a, &config.ports);
+    config_string(a->config, OPTION_JOIN, &a->join);
+    buf_put_byte(&a->join, 0);
+    bool opened = are_addresses(a, "join", (char *)a->join.data) && are_addresses(a, "gossip-advertise", advertise) && gossip_ports(a, &config.ports);
     if (opened) {
         a->replicator = replicator_open(&config, &status);
         opened = a->replicator != NULL;
@@ -215,80 +162,6 @@ static bool open_peers(struct app *a) {
     mem_free(bind);
     mem_free(advertise);
     return opened;
-}
-
-static void on_wake(void *arg) { replicator_wake(((struct app *)arg)->replicator); }
-static void on_acked(void *arg) {
-    struct app *a = arg;
-    if (a->clients) clients_wake(a->clients);
-}
-static void on_note(void *arg, const char *text) {
-    (void)arg;
-    log_line(LOG_NOTICE, "%s", text);
-}
-
-static bool read_node_id(struct app *a, uint64_t *given) {
-    char *text = option_text(a, OPTION_NODE_ID), *end = text;
-    *given = strtoull(text, &end, 16);
-    bool good = !*text || (end - text == 16 && !*end && *given);
-    if (!good) buf_put_str(&a->error, "node-id must be 16 hex digits, not all zero");
-    mem_free(text);
-    return good;
-}
-
-static bool is_region(struct app *a, const char *name) {
-    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
-    if (!name[len] && len < GOSSIP_REGION_MAX) return true;
-    buf_printf(&a->error, "region: \"%.40s\" is not a name of at most %d letters, digits, dots and dashes", name, GOSSIP_REGION_MAX - 1);
-    return false;
-}
-
-/* A checkpoint in the object store has what its node holds. Evicted values would be missing there. */
-static bool may_evict(struct app *a) {
-    char *store = option_text(a, OPTION_OBJECT_STORE);
-    bool may = !*store || config_integer(a->config, OPTION_MAXMEMORY_POLICY) == ROOM_NOEVICTION;
-    mem_free(store);
-    if (!may) buf_put_str(&a->error, "maxmemory-policy must be noeviction on a node with an object store");
-    return may;
-}
-
-static bool make_node(struct app *a) {
-    uint64_t given, id;
-    char *dir = option_text(a, OPTION_DIR);
-    bool good = read_node_id(a, &given) && os_claim_dir(dir, given, &id, &a->error) == STATUS_OK;
-    mem_free(dir);
-    struct node_config config = {.gossip = {GOSSIP_CONFIG_DEFAULT}};
-    config_string(a->config, OPTION_CLUSTER_NAME, &a->cluster_name);
-    config_string(a->config, OPTION_JOIN, &a->join);
-    buf_put_byte(&a->cluster_name, 0);
-    config_string(a->config, OPTION_REGION, &a->region);
-    buf_put_byte(&a->join, 0);
-    buf_put_byte(&a->region, 0);
-    if (!good || !load_keys(a, &config.gossip.keys) || !are_addresses(a, "join", (char *)a->join.data) || !is_region(a, (char *)a->region.data)) return false;
-    if (!may_evict(a)) return false;
-    config.clock = os_clock();
-    config.shards = (uint32_t)config_integer(a->config, OPTION_SHARDS);
-    config.cluster_name = (char *)a->cluster_name.data;
-    config.node_id = id;
-    config.log_bytes_max = (uint64_t)config_integer(a->config, OPTION_GOSSIP_LOG_BYTES);
-    config.gossip.transport = replicator_port(a->replicator);
-    config.gossip.address = a->address;
-    config.gossip.join = (char *)a->join.data;
-    config.gossip.region = (char *)a->region.data;
-    config.gossip.region_batch_us = config_integer(a->config, OPTION_REGION_BATCH_MS) * 1000;
-    config.gossip.batch_us = config_integer(a->config, OPTION_GOSSIP_BATCH_US);
-    config.gossip.gone_ms = config_integer(a->config, OPTION_GOSSIP_GONE_MS);
-    config.gossip.join_patience_ms = config_integer(a->config, OPTION_JOIN_PATIENCE_MS);
-    config.gossip.level = LEVEL_FIRST;
-    config.gossip.founds = true;
-    config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);
-    config.gossip.wake = on_wake;
-    config.gossip.flushed_by_writers = true;
-    config.gossip.acked = config.gossip.fetched = on_acked;
-    config.gossip.note = on_note;
-    config.gossip.arg = a;
-    a->node = node_new(&config);
-    return true;
 }
 
 /* ---------------------------------------------------------------- running */

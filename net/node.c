@@ -94,10 +94,36 @@ static void keep_reset(void *self) {
     if (node->archive) archive_reset(node->archive, replicas_id(node->replicas, shard_self(node->shards[0])));
 }
 
-static void keep_members(void *self, struct bytes table) {
+static void keep_members(void *self, struct bytes members) {
     struct node *node = self;
-    if (node->keeper) keeper_members(node->keeper, table);
-    if (node->archive) archive_members(node->archive, table);
+    struct buf table = {0};
+    buf_put_bytes(&table, members);
+    past_append(node->replicas, &table);
+    if (node->keeper) keeper_members(node->keeper, buf_bytes(&table));
+    if (node->archive) archive_members(node->archive, buf_bytes(&table));
+    buf_fini(&table);
+}
+
+static bool secure(void *self, bool anew) {
+    struct node *node = self;
+    bool on_disk = !node->keeper || keeper_secure(node->keeper, anew);
+    return on_disk && (!node->archive || archive_is_secure(node->archive));
+}
+static bool logs(void *self) {
+    struct node *node = self;
+    struct keeper_status status = {0};
+    if (node->keeper) keeper_status(node->keeper, &status);
+    return status.logs;
+}
+/* No segment has a step, so the store needs the whole shard. */
+static void store_step(void *self, uint32_t shard) {
+    struct archive *archive = ((struct node *)self)->archive;
+    if (archive) archive_owe(archive, shard);
+}
+/* A checkpoint keeps the store within the history, and lets the segments of retired replicas go. */
+static void store_retired(void *self) {
+    struct archive *archive = ((struct node *)self)->archive;
+    if (archive) archive_save(archive);
 }
 
 static void keep_level(void *self, unsigned level) {
@@ -125,6 +151,7 @@ void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
 static void save_own_id(struct node *node) {
     struct buf table = {0};
     gossip_write_members(node->gossip, &table);
+    past_append(node->replicas, &table);
     keeper_members(node->keeper, buf_bytes(&table));
     buf_fini(&table);
 }
@@ -158,7 +185,7 @@ void node_found_level(void *self, unsigned level) { gossip_level_found(((struct 
 void node_heard_members(void *self, struct bytes table) { gossip_add_members(((struct node *)self)->gossip, table); }
 
 static struct gossip *start_gossip(struct node *node, const struct node_config *config, struct replica_id self,
-                                   uint16_t index) {
+                                   uint32_t index) {
     struct gossip_config gossip = config->gossip;
     gossip.clock = node->clock;
     if (!gossip.transport.send) gossip.transport = (struct transport_port){dial_nobody, hangup_nobody, send_nobody, broadcast_nobody, NULL};
@@ -182,6 +209,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.applied.reset = keep_reset;
     gossip.applied.members = keep_members;
     gossip.applied.level = keep_level;
+    gossip.retire = (struct retire_config){config->gossip.retire.after_ms, secure, logs, store_step, store_retired};
     gossip.applied.self = node;
     gossip.self = self;
     gossip.self_index = index;
@@ -203,7 +231,7 @@ struct node *node_new(const struct node_config *config) {
     node->replicas = replicas_new();
     /* Fresh at every start: a dot that repeats would read as seen and removed. */
     struct replica_id self = {config->node_id, node->clock.entropy(node->clock.self)};
-    uint16_t index;
+    uint32_t index;
     if (replicas_intern(node->replicas, self, &index) != STATUS_OK) assert(false);
     node->conflicts = conflicts_new();
     purges_init(&node->purges, node_shard_of(node, bytes_str(PURGES_KEY)));
@@ -296,10 +324,7 @@ uint64_t node_write_count(const struct node *node) {
     uint64_t writes = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (lock_unless_slow(node, i)) {
-            const struct vclock *applied = shard_applied(node->shards[i]);
-            uint64_t sum = 0;
-            for (uint32_t k = 0; k < applied->count; k++) sum += applied->counter[k];
-            atomic_store(&node->writes_seen[i], sum);
+            atomic_store(&node->writes_seen[i], shard_write_count(node->shards[i]));
             shard_unlock(node->shards[i]);
         }
         writes += atomic_load(&node->writes_seen[i]);

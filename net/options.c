@@ -58,7 +58,7 @@ const struct config_foreign redis_options[] = {
     IDLE("replica-announced"), IDLE("replica-ignore-disk-write-errors"), IDLE("replica-ignore-maxmemory"), IDLE("replica-lazy-flush"),
     IDLE("replica-priority"), IDLE("replica-read-only"), IDLE("replica-serve-stale-data"), IDLE("sanitize-dump-payload"),
     IDLE("server_cpulist"), IDLE("set-max-intset-entries"), IDLE("set-proc-title"), IDLE("shutdown-on-sigint"), IDLE("shutdown-on-sigterm"),
-    IDLE("shutdown-timeout"), IDLE("slave-announce-ip"), IDLE("slave-announce-port"), IDLE("slave-ignore-maxmemory"),
+    IDLE("slave-announce-ip"), IDLE("slave-announce-port"), IDLE("slave-ignore-maxmemory"),
     IDLE("slave-lazy-flush"), IDLE("slave-priority"), IDLE("slave-read-only"), IDLE("slave-serve-stale-data"),
     IDLE("socket-mark-id"), IDLE("stop-writes-on-bgsave-error"),
     IDLE("stream-node-max-bytes"), IDLE("stream-node-max-entries"), IDLE("syslog-facility"), IDLE("syslog-ident"), IDLE("tls-auth-clients"),

@@ -115,6 +115,12 @@
     X("gossip-gone-ms", GOSSIP_GONE_MS, CONFIG_INTEGER, 0, "86400000", 1000, INT64_MAX, "",                                                          \
       "a node that was not heard for this many milliseconds is declared gone; if it comes back, it starts over empty and copies the data of "        \
       "the others")                                                                                                                                  \
+    X("gossip-replaced-ms", GOSSIP_REPLACED_MS, CONFIG_INTEGER, 0, "60000", 1000, INT64_MAX, "",                                                     \
+      "the same for a node without a disk, once a new node has taken its place")                                                                     \
+    X("retire-after-ms", RETIRE_AFTER_MS, CONFIG_INTEGER, 0, "10000", 0, 86400000, "",                                                               \
+      "what is kept for an ended process is given up after this many milliseconds, and 10 s more for each MB of data; 0: never")                     \
+    X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \
+      "seconds for which a node that stops waits until other nodes have its writes")                                                                 \
     X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "no", 0, 0, "", "log every write to a file in dir, and load it at the next start")                   \
     X("appendfsync", APPENDFSYNC, CONFIG_CHOICE, CONFIG_LIVE, "everysec", 0, 0, "no|everysec|always",                                                \
       "when the log is flushed to the disk: when the system likes, every second, or before each reply")                                              \

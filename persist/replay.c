@@ -110,7 +110,7 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
 
 static void read_image(const struct replay_sink *s, struct shard *gathered, struct bytes payload) {
     struct wire_reader reader;
-    enum status status = wire_open(&reader, payload, s->to.replicas);
+    enum status status = wire_open_stored(&reader, payload, s->to.replicas);
     if (status == STATUS_OK) {
         uint64_t number = wire_read_u64(&reader);
         status = reader.bad ? STATUS_ERR_MALFORMED : apply(s, &reader, number, true, gathered);
@@ -123,7 +123,7 @@ void replay_read_image(const struct replay_sink *s, struct bytes payload) { read
 
 static enum status read_piece(const struct replay_sink *s, struct replay_pieces *p, struct bytes payload) {
     struct wire_reader reader;
-    enum status status = wire_open(&reader, payload, s->to.replicas);
+    enum status status = wire_open_stored(&reader, payload, s->to.replicas);
     if (status != STATUS_OK) return status;
     uint64_t number = wire_read_u64(&reader);
     if (reader.bad || number < 1 || number > s->to.shard_count) {
@@ -165,7 +165,7 @@ void replay_read_piece(const struct replay_sink *s, struct replay_pieces *p, str
 
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
     struct wire_reader reader;
-    if (wire_open(&reader, payload, s->to.replicas) != STATUS_OK) {
+    if (wire_open_stored(&reader, payload, s->to.replicas) != STATUS_OK) {
         s->counts->malformed++;
         return;
     }

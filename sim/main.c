@@ -38,7 +38,7 @@ static void collect(struct run *r, uint32_t index) {
     const struct node *node = world_node(r->world, index);
     struct gossip_stats stats;
     struct replica_id none = {0};
-    uint16_t known = 0;
+    uint32_t known = 0;
     gossip_stats(node->gossip, &stats);
     add_all(&r->gossip, &stats, sizeof stats);
     note_issued(r, node); /* a full node also writes without a client */

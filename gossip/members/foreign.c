@@ -216,3 +216,10 @@ bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes mes
 void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level) {
     hear(g, sender, seal_version(level), &(struct card){.epoch = g->levels.started_ms - 1});
 }
+
+#define UNANSWERED_MAX 10U
+
+void foreign_unanswered(struct gossip *g, const char *address, uint32_t times) {
+    if (times == UNANSWERED_MAX && !foreign_is_heard(g))
+        gossip_note(g, "%s accepts connections but does not answer. Does it have the same cluster-key-file, cluster-name and shards?", address);
+}

@@ -31,7 +31,10 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(20, HELD, fetched_read, KIND_URGENT)                                                                                                 \
     X(21, USES, uses_read, 0)                                                                                                              \
     X(22, LACKING, lacking_read, 0)                                                                                                        \
-    X(23, LACKED, lacked_read, 0)
+    X(23, LACKED, lacked_read, 0)                                                                                                          \
+    X(24, HISTORY, history_read, 0)                                                                                                        \
+    X(25, PLAN, plan_read, 0)                                                                                                              \
+    X(26, AGREED, agreed_read, 0)
 
 #define X(number, name, reader, flags) MESSAGE_##name = (number),
 enum message_kind { MESSAGES(X) MESSAGE_KINDS };

@@ -69,8 +69,8 @@ void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
     from->levels.highest = levels_highest_of(asks);
     from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
     if (from->levels.highest < LEVEL_HIGHEST) g->levels.met_older = true;
-    for (uint32_t i = 0; i < g->links.join_count; i++) /* the link to that address may wait for seconds before it is tried again */
-        if (!g->links.joins[i].is_self && strcmp(g->links.joins[i].address, from->address) == 0) g->links.joins[i].answered = true;
+    for (uint32_t i = 0; i < g->joins.count; i++) /* the link to that address may wait for seconds before it is tried again */
+        if (!g->joins.at[i].is_self && strcmp(g->joins.at[i].address, from->address) == 0) g->joins.at[i].answered = true;
     g->levels.next_us = 0;
 }
 
@@ -107,17 +107,17 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
 static bool has_answered(const struct join *j) { return j->is_self || j->self_us || j->answered; }
 
 static const struct join *unanswered_join(const struct gossip *g) {
-    for (uint32_t i = 0; i < g->links.join_count; i++)
-        if (!has_answered(&g->links.joins[i])) return &g->links.joins[i];
+    for (uint32_t i = 0; i < g->joins.count; i++)
+        if (!has_answered(&g->joins.at[i])) return &g->joins.at[i];
     return NULL;
 }
 
 /* Returns how long this node waits to be dialled: not at all if it has joined another node. */
 static int64_t wait_us(const struct gossip *g) {
     int64_t waits = 1;
-    for (uint32_t i = 0; i < g->links.join_count; i++) {
-        if (g->links.joins[i].answered) return 0;
-        if (g->links.joins[i].self_us) waits = SELF_FOUND_WAITS;
+    for (uint32_t i = 0; i < g->joins.count; i++) {
+        if (g->joins.at[i].answered) return 0;
+        if (g->joins.at[i].self_us) waits = SELF_FOUND_WAITS;
     }
     return waits * g->config.new_cluster_ms * MS;
 }

@@ -51,8 +51,6 @@ static bool id_equal(struct replica_id a, struct replica_id b) {
     return a.node == b.node && a.incarnation == b.incarnation;
 }
 
-static bool is_nobody(struct replica_id id) { return id.node == 0 && id.incarnation == 0; }
-
 struct member *member_find(struct gossip *g, struct replica_id id) {
     struct member *m = member_known(g, id);
     return m && m->present ? m : NULL;
@@ -117,15 +115,6 @@ void member_dial(struct gossip *g, struct member *m) {
     if (m->link >= 0) g->links.member[m->link] = m;
 }
 
-void members_hangup_join(struct gossip *g, struct join *j) {
-    if (j->link >= 0) {
-        g->config.transport.hangup(g->config.transport.self, j->link);
-        g->links.join[j->link] = NULL;
-    }
-    j->link = -1;
-    j->up = false;
-}
-
 /* ------------------------------------------------------------- the table */
 
 void member_cut_off(struct gossip *g, struct member *m) {
@@ -142,7 +131,7 @@ static void note_change(struct gossip *g, struct member *m) {
 
 struct record {
     struct replica_id id;
-    uint16_t replica;
+    uint32_t replica;
     struct bytes address, region;
     uint64_t epoch, heartbeat, flags;
     bool unidentified; /* no member told this: writes of the process are here */
@@ -226,7 +215,7 @@ static bool is_later(const struct record *r, uint64_t epoch, struct replica_id i
 
 #define UNIDENTIFIED_MAX 32u /* more need not be listed: one is enough to keep all resets */
 
-void members_add_unidentified(struct gossip *g, struct replica_id id, uint16_t replica) {
+void members_add_unidentified(struct gossip *g, struct replica_id id, uint32_t replica) {
     uint32_t count = 0;
     for (uint32_t i = 0; i < g->known_count; i++) count += g->known[i]->unidentified;
     if (count < UNIDENTIFIED_MAX) member_add(g, &(struct record){.id = id, .replica = replica, .unidentified = true});
@@ -236,7 +225,7 @@ void members_add_unidentified(struct gossip *g, struct replica_id id, uint16_t r
 void members_start_over(struct gossip *g) {
     struct clock_port *clock = &g->config.clock;
     struct replica_id id = {g->config.self.node, clock->entropy(clock->self)};
-    uint16_t index;
+    uint32_t index;
     if (replicas_intern(g->config.replicas, id, &index) != STATUS_OK) {
         gossip_note(g, "the cluster has declared this node gone, and it cannot start over by itself, because no replica id is free: restart it");
         return;
@@ -329,7 +318,7 @@ void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool m
 
 /* -------------------------------------------------------------- messages */
 
-static void write_record(struct wire_writer *w, uint16_t replica, const char *address, const char *region, uint64_t epoch,
+static void write_record(struct wire_writer *w, uint32_t replica, const char *address, const char *region, uint64_t epoch,
                          uint64_t heartbeat, uint64_t flags) {
     char place[GOSSIP_ADDRESS_MAX + GOSSIP_REGION_MAX];
     snprintf(place, sizeof place, "%s%s%s", address, *region ? "/" : "", region);
@@ -378,6 +367,17 @@ static void write_members(struct gossip *g, struct wire_writer *w, enum named na
     time_write(g, w);
 }
 
+void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token) { write_members(g, w, NAMES_NEWS, ASKS_ANSWER, token, 0); }
+
+void members_write_probe(struct gossip *g, struct wire_writer *w) {
+    message_begin(g, w, MESSAGE_MEMBERS);
+    wire_u64(w, ASKS_ANSWER | levels_asks(g));
+    wire_u64(w, 0);
+    wire_u64(w, 0);
+    wire_u64(w, 1);
+    write_record(w, g->config.self_index, g->config.address, "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
+}
+
 static void send_table(struct gossip *g, struct member *m, enum named named, bool wants_answer) {
     struct wire_writer w;
     write_members(g, &w, named, (wants_answer ? ASKS_ANSWER : 0u) | (m->refused ? ASKS_REFUSES : 0u), 0, m->owed_token);
@@ -409,19 +409,6 @@ static bool parse_record(struct gossip *g, struct wire_reader *r, struct record 
     if (out->address.len >= GOSSIP_ADDRESS_MAX || out->region.len >= GOSSIP_REGION_MAX) r->bad = true;
     if (!r->bad) out->id = replicas_id(g->config.replicas, out->replica);
     return !r->bad;
-}
-
-static void token_answered(struct gossip *g, uint64_t token, struct replica_id sender) {
-    if (!token || token > g->links.join_count) return;
-    struct join *j = &g->links.joins[token - 1];
-    j->found = sender;
-    j->unanswered = 0;
-    if (id_equal(sender, g->config.self)) {
-        j->self_us = g->now.mono_us;
-        members_hangup_join(g, j);
-    } else {
-        j->answered = true;
-    }
 }
 
 /* ------------------------------------------------------- refusing members */
@@ -458,7 +445,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     uint64_t asks = wire_read_u64(r), token = wire_read_u64(r), answered = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     if (id_equal(sender, g->config.self)) { /* this node has dialled itself */
-        token_answered(g, token, sender);
+        joins_answered(g, token, sender);
         g->stats.frames_own++;
         return;
     }
@@ -473,7 +460,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         foreign_refuses(g, sender, levels_highest_of(asks));
         return;
     }
-    token_answered(g, answered, sender);
+    joins_answered(g, answered, sender);
     if (asks & ASKS_REFUSES) {
         g->own.refused_us = g->now.mono_us;
         look_whether_refused(g);
@@ -553,55 +540,6 @@ void members_link(struct gossip *g, int link, bool up) {
     }
 }
 
-/* True if an address of the option `join` needs no link: a member was found there, or this node itself. If it was this node, the
- * address is tried again later, since a name can have several IP addresses. */
-static bool is_settled(struct gossip *g, const struct join *j) {
-    struct member *m = is_nobody(j->found) ? NULL : member_find(g, j->found);
-    if (j->self_us && g->now.mono_us - j->self_us < g->config.down_ms * MS) return true;
-    return j->is_self || (m && member_counts(m) && (m->up || member_status_of(g, m) < MEMBER_DOWN));
-}
-
-bool members_are_joining(struct gossip *g) {
-    bool any = false;
-    for (uint32_t i = 0; i < g->links.join_count; i++) any = any || !is_settled(g, &g->links.joins[i]);
-    return any;
-}
-
-#define UNANSWERED_MAX 10u
-#define PROBE_EVERY 4u
-
-/* Release c0ae976 drops this node's frames in silence. It answers a join message in its own version, and so shows what it is (foreign.c). */
-static void probe(struct gossip *g, const struct join *j) {
-    struct wire_writer w;
-    message_begin(g, &w, MESSAGE_MEMBERS);
-    wire_u64(&w, ASKS_ANSWER | levels_asks(g));
-    wire_u64(&w, 0);
-    wire_u64(&w, 0);
-    wire_u64(&w, 1);
-    write_record(&w, g->config.self_index, g->config.address, "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
-    transfer_send_link_as(g, j->link, &w, seal_version(LEVEL_FIRST) - 1);
-}
-
-static void join_tick(struct gossip *g, struct join *j) {
-    if (is_settled(g, j)) {
-        members_hangup_join(g, j);
-        return;
-    }
-    j->found = (struct replica_id){0};
-    if (j->link < 0) {
-        j->link = members_dial(g, j->address, false);
-        if (j->link >= 0) g->links.join[j->link] = j;
-    }
-    if (!j->up || (j->said_us && g->now.mono_us - j->said_us < g->config.heartbeat_ms * MS)) return;
-    j->said_us = g->now.mono_us;
-    struct wire_writer w;
-    write_members(g, &w, NAMES_NEWS, ASKS_ANSWER, (uint64_t)(j - g->links.joins) + 1, 0);
-    transfer_send_link(g, j->link, &w);
-    if (j->unanswered % PROBE_EVERY == 1 && g->config.founds && !j->answered) probe(g, j);
-    if (++j->unanswered == UNANSWERED_MAX && !foreign_is_heard(g))
-        gossip_note(g, "%s accepts connections but does not answer. Does it have the same cluster-key-file, cluster-name and shards?", j->address);
-}
-
 void members_declare_gone(struct gossip *g, struct member *m) {
     m->gone = true;
     note_change(g, m);
@@ -618,21 +556,12 @@ bool members_have_majority(const struct gossip *g) {
     return alive * 2 > all;
 }
 
-/* True if a member has this address, even if it has left or is gone. */
-static bool is_address_known(const struct gossip *g, const char *address) {
-    for (uint32_t i = 0; i < g->known_count; i++)
-        if (!g->known[i]->unidentified && strcmp(g->known[i]->address, address) == 0) return true;
-    return false;
-}
-
 /* True if a member has been silent for long enough to be declared gone. It must be down as well, even if gone_ms is shorter: members
  * that are not down count for the majority, so otherwise two halves of a cluster could declare each other gone. */
 static bool is_gone(struct gossip *g, const struct member *m) {
     int64_t silent_ms = (g->now.mono_us - m->heard_us) / MS;
     if (!member_counts(m) || silent_ms < g->config.gone_ms || silent_ms < g->config.down_ms) return false;
-    for (uint32_t i = 0; i < g->links.join_count && m->unidentified; i++)
-        if (!is_settled(g, &g->links.joins[i]) && !is_address_known(g, g->links.joins[i].address)) return false; /* the unidentified node may be at this address */
-    return true;
+    return !m->unidentified || !joins_may_hide_node(g);
 }
 
 #define REDIAL_BEATS 2
@@ -695,7 +624,7 @@ static void send_tables(struct gossip *g) {
 }
 
 void members_tick(struct gossip *g) {
-    for (uint32_t i = 0; i < g->links.join_count; i++) join_tick(g, &g->links.joins[i]);
+    joins_tick(g);
     if (g->now.mono_us < g->own.next_heartbeat_us) return;
     g->own.next_heartbeat_us = g->now.mono_us + g->config.heartbeat_ms * MS;
     g->own.heartbeat++;
@@ -708,18 +637,8 @@ void members_tick(struct gossip *g) {
 }
 
 void members_start(struct gossip *g) {
-    const char *at = g->config.join;
     g->foreign.knocker.link = -1;
-    while (*at) {
-        size_t len = strcspn(at, ", ");
-        if (len && len < GOSSIP_ADDRESS_MAX && g->links.join_count < GOSSIP_JOINS_MAX) {
-            struct join *j = &g->links.joins[g->links.join_count++];
-            *j = (struct join){.link = -1};
-            memcpy(j->address, at, len);
-            j->is_self = strcmp(j->address, g->config.address) == 0;
-        }
-        at += len + (at[len] != 0);
-    }
+    joins_start(g);
 }
 
 void members_free(struct gossip *g) {
@@ -728,7 +647,7 @@ void members_free(struct gossip *g) {
         member_cut_off(g, g->known[i]);
         mem_free(g->known[i]);
     }
-    for (uint32_t i = 0; i < g->links.join_count; i++) members_hangup_join(g, &g->links.joins[i]);
+    joins_free(g);
     members_hangup_join(g, &g->foreign.knocker);
 }
 

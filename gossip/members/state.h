@@ -12,6 +12,7 @@
 #include "core/mem.h"
 #include "core/rng.h"
 #include "gossip/gossip.h"
+#include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
 
 #define MEMBERS_MAX 200 /* present members */
@@ -84,7 +85,7 @@ enum way { DIRECT, BROADCAST, RELAYED, WAYS };
 
 struct member {
     struct replica_id id; /* the node, and the replica as which it writes now */
-    uint16_t replica;     /* its index in g->config.replicas */
+    uint32_t replica;     /* its index in g->config.replicas */
     char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX];
     bool near;          /* it is in this node's region */
     uint64_t epoch;     /* grows when the node starts again: of two records of a node, the one with the greater epoch is newer */
@@ -140,18 +141,6 @@ struct member {
     struct clock_heard clock;
     struct member_replication *replication; /* these two belong to the rooms above */
     struct member_services *services;
-};
-
-/* An address of the option `join`. It has a link of its own until a member is found there. */
-struct join {
-    char address[GOSSIP_ADDRESS_MAX];
-    int link;
-    bool up, is_self;
-    bool answered;           /* another node has answered there at some time */
-    int64_t self_us;         /* when this node last found itself there; 0: never */
-    struct replica_id found; /* who answered; {0}: nobody yet */
-    int64_t said_us;         /* when the last join message was sent */
-    uint32_t unanswered;     /* join messages since the last answer */
 };
 
 /* The cluster's time (time.c). Any thread reads the atomic fields. */
@@ -244,11 +233,10 @@ struct gossip {
         uint32_t next_absent; /* tables tell of a few absent members at a time, from this one on */
     } own; /* this node as a member (members.c) */
     struct {
-        struct join joins[GOSSIP_JOINS_MAX];
-        uint32_t join_count;
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */
         struct join *join[GOSSIP_LINKS];
     } links; /* members.c */
+    struct joins joins;
     struct {
         struct sealer sealer;
         uint64_t message_number, inbox_bytes;
@@ -355,6 +343,7 @@ bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes mes
 void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level); /* a node of a level that this one does not know */
 bool foreign_strands(const struct gossip *g, struct buf *why); /* see gossip_is_stranded */
 bool foreign_is_heard(const struct gossip *g);
+void foreign_unanswered(struct gossip *g, const char *address, uint32_t times); /* a connection to this address of `join` brings no answer */
 void foreign_tick(struct gossip *g);
 
 /* absent.c: finds members by node id, and decides which are present. */
@@ -371,7 +360,8 @@ void absent_tick(struct gossip *g); /* called at every heartbeat */
 /* members.c */
 struct member *member_find(struct gossip *g, struct replica_id id); /* only if it is present */
 int members_dial(struct gossip *g, const char *address, bool broadcasts); /* returns the link; -1: there is none */
-void members_hangup_join(struct gossip *g, struct join *j);
+void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token); /* begins a table that asks for an answer with this token */
+void members_write_probe(struct gossip *g, struct wire_writer *w);                /* the same in the form of release c0ae976 */
 void member_dial(struct gossip *g, struct member *m);
 void member_hangup(struct gossip *g, struct member *m);
 void member_cut_off(struct gossip *g, struct member *m); /* hangs up, and drops all messages */
@@ -385,7 +375,7 @@ bool member_is_heard(const struct gossip *g, const struct member *m); /* its own
 int64_t round_trip_us(const struct member *m); /* how long a message there and back takes; a second at most */
 void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool misses_members); /* it has sent its heartbeat */
 void members_tell(struct gossip *g, enum member_news news, struct member *m); /* calls the listeners */
-void members_add_unidentified(struct gossip *g, struct replica_id id, uint16_t replica);
+void members_add_unidentified(struct gossip *g, struct replica_id id, uint32_t replica);
 message_reader members_read;
 void members_send(struct gossip *g, struct member *m, bool wants_answer);
 void members_tick(struct gossip *g);
@@ -396,7 +386,6 @@ void members_write(struct gossip *g, struct buf *out);  /* appends the table, in
 struct replica_id members_owner(struct gossip *g, struct bytes table); /* the process of this node that saved it; {0}: none did */
 void members_restore(struct gossip *g, struct bytes table);
 void members_start(struct gossip *g);
-bool members_are_joining(struct gossip *g); /* no node answers at some address of `join` */
 bool members_miss(const struct gossip *g); /* a present member was not heard for some heartbeats */
 bool members_have_majority(const struct gossip *g); /* more than half of them are not down */
 void members_declare_gone(struct gossip *g, struct member *m);

@@ -101,7 +101,7 @@ void time_read(struct gossip *g, struct wire_reader *r) {
     uint64_t count = r->bad || r->at == r->end ? 0 : wire_read_u64(r);
     if (count > MEMBERS_MAX) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
-        uint16_t replica = dot_replica(wire_read_dot(r));
+        uint32_t replica = dot_replica(wire_read_dot(r));
         int64_t offset_ms = read_clock(g, r);
         struct member *m = r->bad ? NULL : member_find(g, replicas_id(g->config.replicas, replica));
         if (m) hear(&m->clock, offset_ms, true, g->now.mono_us);

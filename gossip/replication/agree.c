@@ -1,6 +1,6 @@
 /* How nodes find out what they lack: digests and audits.
  *
- *   DIGEST := heartbeat flags [time] [pass] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
+ *   DIGEST := heartbeat flags [time] [pass] [history] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
  *   AUDIT  := (shard + 1, vector hash, root)* 0
  *
  * A **vector** says how many writes of each replica a shard has applied. Every node broadcasts a digest at each heartbeat. It has the counters
@@ -15,9 +15,9 @@
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
  * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
- * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. */
+ * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c. */
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
-       HAS_PASS = 256, DIGEST_FLAGS = 511 };
+       HAS_PASS = 256, HAS_HISTORY = 512, DIGEST_FLAGS = 1023 };
 
 #define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
@@ -27,10 +27,9 @@ enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORE
 /* Nodes number the replicas differently. So the hash uses their ids, and a sum, which does not depend on the order. */
 static uint64_t vector_hash(const struct gossip *g, uint32_t shard, const struct vclock *v) {
     uint64_t sum = 0;
-    for (uint32_t i = 1; i < v->count; i++) {
-        if (!v->counter[i]) continue;
-        struct replica_id id = replicas_id(g->config.replicas, (uint16_t)i);
-        sum += mix(mix(mix(id.node, id.incarnation), v->counter[i]), shard);
+    VCLOCK_EACH(e, v) {
+        struct replica_id id = replicas_id(g->config.replicas, e->replica);
+        sum += mix(mix(mix(id.node, id.incarnation), e->counter), shard);
     }
     return sum;
 }
@@ -41,8 +40,9 @@ void shard_view_changed(struct gossip *g, uint32_t shard) {
 }
 
 static void note_changes(struct shard_view *v, const struct vclock *before) {
-    for (uint32_t i = 0; i < v->applied.count; i++)
-        if (v->applied.counter[i] != vclock_get(before, (uint16_t)i)) vclock_raise(&v->changed_at, (uint16_t)i, v->changed);
+    VCLOCK_EACH(e, &v->applied)
+        if (e->counter != vclock_get(before, e->replica)) vclock_raise(&v->changed_at, e->replica, v->changed);
+    if (v->changed_at.count > v->applied.count && v->applied.heirs) vclock_drop_retired(&v->changed_at, v->applied.heirs);
 }
 
 void shard_view_look(struct gossip *g, uint32_t index) {
@@ -84,15 +84,17 @@ uint64_t count_waiting(const struct gossip *g, uint32_t shard) {
 /* A digest contains all vectors, or only the news: the counters that have changed since the last digest that was broadcast. */
 enum extent { ALL, NEWS };
 
-/* Of the news, only the counters that have changed, since there is one for every process that ever wrote. This node's own counter is always
- * there, since accept_vector needs it. */
+/* Of the news, only the counters that have changed. This node's own counter is always there, since accept_vector needs it. */
+static bool is_told(const struct gossip *g, const struct shard_view *v, uint32_t replica, enum extent extent) {
+    return extent == ALL || replica == g->config.self_index || vclock_get(&v->changed_at, replica) > g->replication->digests.change;
+}
+
 static void write_vector(const struct gossip *g, struct wire_writer *w, const struct shard_view *v, enum extent extent) {
-    struct vclock said;
-    vclock_copy(&said, &v->applied);
-    for (uint32_t i = 0; i < said.count && extent == NEWS; i++)
-        if (vclock_get(&v->changed_at, (uint16_t)i) <= g->replication->digests.change && i != g->config.self_index) said.counter[i] = 0;
-    wire_vclock(w, &said);
-    vclock_fini(&said);
+    uint64_t count = 0;
+    VCLOCK_EACH(e, &v->applied) count += is_told(g, v, e->replica, extent);
+    wire_u64(w, count);
+    VCLOCK_EACH(e, &v->applied)
+        if (is_told(g, v, e->replica, extent)) wire_dot(w, dot_make(e->replica, e->counter));
 }
 
 static bool lacks_values(const struct gossip *g) {
@@ -116,11 +118,14 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (shard_level(g->config.shards[0]) >= LEVEL_LIFETIMES) flags |= HAS_TIME;
     uint64_t pass = flags & HAS_TIME && flags & LACKS_VALUES ? values_pass(g) : 0;
     if (pass) flags |= HAS_PASS;
+    uint64_t history = history_sum(g);
+    if (history) flags |= HAS_HISTORY;
     message_begin(g, w, MESSAGE_DIGEST);
     wire_u64(w, g->own.heartbeat);
     wire_u64(w, flags);
     if (flags & HAS_TIME) wire_u64(w, (uint64_t)g->now.wall_ms);
     if (pass) wire_u64(w, pass);
+    if (history) wire_u64(w, history);
     wire_u64(w, extent == NEWS ? g->replication->digests.number : 0);
     wire_u64(w, g->replication->digests.number + is_broadcast);
     wire_u64(w, g->replication->digests.vector_sum);
@@ -297,9 +302,11 @@ static void set_lacking(struct member_digests *d, bool lacks, uint64_t pass, uin
 
 void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t heartbeat = wire_read_u64(r), flags = wire_read_u64(r), time = flags & HAS_TIME ? wire_read_u64(r) : 0;
-    uint64_t pass = flags & HAS_PASS ? wire_read_u64(r) : 0, since = wire_read_u64(r), number = wire_read_u64(r);
+    uint64_t pass = flags & HAS_PASS ? wire_read_u64(r) : 0, history = flags & HAS_HISTORY ? wire_read_u64(r) : 0;
+    uint64_t since = wire_read_u64(r), number = wire_read_u64(r);
     uint64_t vector_sum = wire_read_u64(r), root_sum = wire_read_u64(r), count = wire_read_u64(r);
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
+    if (!r->bad && history) from->replication->history.told = history;
     if (!r->bad) set_durable(g, from, !(flags & NOT_DURABLE), heartbeat);
     if (!r->bad) set_lacking(&from->replication->digests, flags & LACKS_VALUES, pass, heartbeat);
     for (uint64_t i = 0; i < count && !r->bad; i++) {

@@ -48,9 +48,9 @@ static bool has_writes_of_others(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         shard_view_look(g, s);
         const struct vclock *applied = &g->replication->shards[s].applied;
-        for (uint32_t r = 1; r < applied->count; r++) {
-            if (!applied->counter[r] || r == g->config.self_index) continue;
-            const struct member *m = member_known(g, replicas_id(g->config.replicas, (uint16_t)r));
+        VCLOCK_EACH(e, applied) {
+            if (e->replica == g->config.self_index) continue;
+            const struct member *m = member_known(g, replicas_id(g->config.replicas, e->replica));
             if (!m || !m->levels.highest) return true;
         }
     }

@@ -57,6 +57,7 @@ static void reach(struct gossip *g, struct member *m) {
     struct told *t = &m->replication->told;
     vclock_raise(&g->replication->points.reached, m->replica, t->goal);
     if (!t->others_at || t->goal < t->others_at) return;
+    vclock_drop_retired(&t->others, g->config.replicas);
     vclock_join(&g->replication->points.reached, &t->others);
     vclock_fini(&t->others);
     t->others_at = 0;

@@ -199,8 +199,8 @@ void publish_read(struct gossip *g, struct wire_reader *r, struct member *from) 
 /* True if this node has applied all writes of other nodes that the sender had. If not, it will pull. */
 static bool has_caught_up(struct gossip *g, uint32_t index, const struct vclock *theirs, struct member *from) {
     shard_view_look(g, index);
-    for (uint32_t i = 1; i < theirs->count; i++) {
-        if (i == from->replica || theirs->counter[i] <= vclock_get(&g->replication->shards[index].applied, (uint16_t)i)) continue;
+    VCLOCK_EACH(e, theirs) {
+        if (e->replica == from->replica || e->counter <= vclock_get(&g->replication->shards[index].applied, e->replica)) continue;
         g->stats.deltas_gap++;
         vclock_raise(&from->replication->digests.latest[index], from->replica, vclock_get(theirs, from->replica));
         shard_view_behind(g, index, 0);

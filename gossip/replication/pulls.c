@@ -126,6 +126,7 @@ static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     struct wire_writer w;
     bool open = false;
+    if (!history_is_known(g, m)) return;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (!wants_pull(g, s, patience_us)) continue;
         shard_view_look(g, s);
@@ -322,6 +323,12 @@ static bool read_piece(struct gossip *g, struct wire_reader *r, uint32_t s, stru
     return true;
 }
 
+static uint64_t sum_steps(const struct gossip *g, const struct shard *shard) {
+    uint64_t sum = 0;
+    VCLOCK_EACH(e, shard_applied(shard)) sum += replica_is_past(g->config.replicas, e->replica) ? e->counter : 0;
+    return sum;
+}
+
 /* Returns false if the rest of the message cannot be read. */
 static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uint64_t token, struct member *from) {
     struct shard_view *v = &g->replication->shards[s];
@@ -347,13 +354,15 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         return true;
     }
     if (!shard_view_enter(g, s)) return pull_end(g, v), false; /* it pulls again, also for the answers behind this one */
+    uint64_t steps = sum_steps(g, shard);
     enum status status = shard_read_last_piece(shard, r, &v->pull.asked, v->pull.received, g->now.wall_ms);
     if (status == STATUS_OK && g->config.applied.changed) g->config.applied.changed(g->config.applied.self, s);
+    if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);
     shard_unlock(shard);
     pull_end(g, v);
     if (status == STATUS_ERR_STALE) refuse_outdated(g, from);
     if (status != STATUS_OK) {
-        r->bad = status != STATUS_ERR_STALE;
+        r->bad = status != STATUS_ERR_STALE && status != STATUS_ERR_GAP;
         return false;
     }
     g->stats.answers_received++;

@@ -93,6 +93,16 @@ struct member_replication {
         bool being_asked;           /* it has been there since the present pass began */
     } room;
     struct told told;
+    struct member_history {    /* history.c */
+        uint64_t told, merged; /* checksums of its history: in its last digest, and when it was last merged here */
+        int64_t asked_us;
+        bool forked;
+    } history;
+    struct agreement { /* retire.c */
+        uint64_t sum;  /* of the plan to which it has agreed, */
+        uint64_t point; /* after this point */
+        int64_t at_us; /* when it last said so */
+    } agreement;
 };
 
 struct replication {
@@ -149,6 +159,22 @@ struct replication {
         int64_t next_us;
         _Atomic enum expired_wait wait;
     } expired;
+    struct history {           /* history.c */
+        uint64_t changes, sum; /* past_changes, and the checksum at that time */
+        int64_t ask_us;        /* no member is asked before */
+        unsigned misses;       /* questions since the last answer */
+    } history;
+    struct retire {              /* retire.c */
+        struct vclock unretired; /* 1: the replica was not retired when it was last looked at */
+        uint32_t listed;         /* the replicas up to this index were looked at */
+        struct dot step;         /* the plan of this node; {0}: it has none */
+        struct vclock ended;     /* 1: the plan retires the replica */
+        uint64_t sum;
+        bool taking;    /* all have agreed, */
+        uint32_t shard; /* and this shard gets the step next */
+        struct dot securing, secured; /* plans of any node, for which config.retire.secure was called, and has returned true */
+        int64_t waiting_us, next_us;
+    } retire;
 };
 
 static inline uint64_t mix(uint64_t a, uint64_t b) {
@@ -192,6 +218,9 @@ node_listener pulls_forget_all;
 void stable_tick(struct gossip *g);
 bool members_need_resets(struct gossip *g);      /* finds out whether all resets must be remembered */
 bool applied_is_durable(const struct gossip *g); /* the writes that are applied here survive a restart, as far as they are meant to */
+bool stable_is_finished(struct gossip *g, uint32_t replica); /* none of its writes can turn up from the object store */
+bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms); /* so long ago this was first asked of it */
+void stable_forget_now(struct gossip *g);        /* for a node without members: forgets all resets */
 member_listener stable_missed;
 node_listener stable_start_over;
 
@@ -227,6 +256,18 @@ message_reader uses_read;
 void expired_tick(struct gossip *g);
 void expired_look_at_members(struct gossip *g); /* call it when members were restored, before expired keys are removed */
 void expired_forget(struct gossip *g);          /* ends the round without a result, and frees it */
+
+/* history.c */
+uint64_t history_sum(struct gossip *g); /* for digests; 0: there is none */
+bool history_is_known(struct gossip *g, const struct member *m);
+int64_t histories_tick(struct gossip *g);
+message_reader history_read;
+node_listener history_start_over;
+
+/* retire.c */
+int64_t retire_tick(struct gossip *g);
+message_reader plan_read, agreed_read;
+node_listener retire_start_over; /* also frees all */
 
 /* joining.c: whether this node has the data of the others. */
 void joining_begin(struct gossip *g); /* gossip runs */

@@ -18,23 +18,26 @@ static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close,
     return !g->config.stream_closed || g->config.stream_closed(g->config.applied.self, id, close, for_good);
 }
 
+bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms) {
+    struct vclock *seen = &g->replication->stable.first_seen;
+    if (!vclock_get(seen, replica)) vclock_raise(seen, replica, (uint64_t)g->now.mono_us);
+    return (g->now.mono_us - (int64_t)vclock_get(seen, replica)) / MS >= ms;
+}
+
 /* True if the replica's node has left or is gone, and this was known for down_ms. If a newer process of the node were alive, it would
  * have been heard by now. */
-static bool is_gone_for_long(struct gossip *g, const struct member *m, uint16_t replica) {
-    struct vclock *seen = &g->replication->stable.first_seen;
-    if (member_may_write(m)) return false;
-    if (!vclock_get(seen, replica)) vclock_raise(seen, replica, (uint64_t)g->now.mono_us);
-    return g->now.mono_us - (int64_t)vclock_get(seen, replica) >= g->config.down_ms * MS;
+static bool is_gone_for_long(struct gossip *g, const struct member *m, uint32_t replica) {
+    return !member_may_write(m) && stable_was_seen_for(g, replica, g->config.down_ms);
 }
 
 /* For a replica whose writes are here, but which is no member: true if no more of its writes can turn up from the object store.
  *
  * Usually a newer process of its node is a member, and takes care of these writes. So its stream in the store is closed only if the
  * node has left or is gone. If the node is unknown, it is added as an unidentified member, and counts as down. */
-static bool is_finished(struct gossip *g, uint16_t replica) {
+bool stable_is_finished(struct gossip *g, uint32_t replica) {
     struct replica_id id = replicas_id(g->config.replicas, replica);
     struct member *m = member_of_node(g, id.node);
-    if (replica == g->config.self_index || vclock_get(&g->replication->stable.finished, replica) ||
+    if (replica == g->config.self_index || is_past(id) || replica_is_retired(g->config.replicas, replica) || vclock_get(&g->replication->stable.finished, replica) ||
         (m && replica_id_compare(m->id, id) == 0))
         return true;
     bool ours = id.node == g->config.self.node, unknown = !ours && !m;
@@ -48,6 +51,7 @@ static bool is_finished(struct gossip *g, uint16_t replica) {
 }
 
 static void member_look(struct gossip *g, struct member *m) {
+    if (replica_is_retired(g->config.replicas, m->replica) && !member_may_write(m)) m->stream_closed = true;
     if (m->stream_closed) return;
     if (!member_may_write(m))
         m->stream_closed = is_stream_closed(g, m->id, true, true);
@@ -70,8 +74,8 @@ bool members_need_resets(struct gossip *g) {
         shard_view_look(g, s);
         vclock_join(&known, &g->replication->shards[s].applied);
     }
-    for (uint32_t r = 1; r < known.count; r++)
-        if (known.counter[r] && !is_finished(g, (uint16_t)r)) g->replication->stable.needs_resets = true;
+    VCLOCK_EACH(e, &known)
+        if (!stable_is_finished(g, e->replica)) g->replication->stable.needs_resets = true;
     vclock_fini(&known);
     return g->replication->stable.needs_resets;
 }
@@ -94,8 +98,10 @@ static void look_at_store(struct gossip *g, uint32_t shard) {
     v->waits = waits;
 }
 
-static void lower(struct vclock *v, uint16_t replica, uint64_t counter) {
-    if (vclock_get(v, replica) > counter) v->counter[replica] = counter;
+static void lower(struct vclock *v, uint32_t replica, uint64_t counter) {
+    if (vclock_get(v, replica) <= counter) return;
+    vclock_drop(v, replica);
+    vclock_raise(v, replica, counter);
 }
 
 /* Finds the writes that every member has applied and that are in the object store. */
@@ -107,7 +113,7 @@ static void stable_vector(struct gossip *g, uint32_t s, struct vclock *out) {
         struct member *m = g->members[i];
         if (!member_needs_resets(m)) continue;
         accept_vector(g, m, s);
-        for (uint32_t k = 0; k < out->count; k++) lower(out, (uint16_t)k, vclock_get(&m->replication->digests.accepted[s], (uint16_t)k));
+        vclock_meet(out, &m->replication->digests.accepted[s]);
         lower(out, m->replica, m->replication->digests.stored[s]);
     }
 }
@@ -209,6 +215,11 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
         shard_unlock(g->config.shards[s]);
     }
     vclock_fini(&stable);
+}
+
+/* The first pass notes which resets there are, and the second one forgets them. */
+void stable_forget_now(struct gossip *g) {
+    for (uint32_t s = members_need_resets(g) ? UINT32_MAX : 0; s < 2 * g->config.shard_count; s++) forget_in(g, s / 2, true, 0);
 }
 
 void stable_tick(struct gossip *g) {

@@ -50,10 +50,12 @@ enum status gossip_token(struct gossip *g, int64_t since_us, struct gossip_token
 
 static bool has_reached(const struct gossip *g, const struct gossip_token *token) {
     if (replica_id_compare(token->of, g->config.self) == 0) return true;
-    const struct vclock *reached = &g->replication->points.reached;
-    for (uint32_t i = 1; i < reached->count; i++)
-        if (reached->counter[i] > token->point && replica_id_compare(replicas_id(g->config.replicas, (uint16_t)i), token->of) == 0) return true;
-    return false;
+    uint32_t replica = replicas_find(g->config.replicas, token->of);
+    if (!replica || vclock_get(&g->replication->points.reached, replica) > token->point) return replica;
+    bool inherited = replica_is_retired(g->config.replicas, replica); /* its heir comes with all that any member had */
+    for (uint32_t s = 0; s < g->config.shard_count && inherited; s++)
+        inherited = vclock_get(&g->replication->shards[s].applied, replica) == DOT_COUNTER_MAX;
+    return inherited;
 }
 
 #define WANTED_MS 3000 /* a client that waits for longer calls again before */

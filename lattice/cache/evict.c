@@ -58,7 +58,7 @@ static bool is_elsewhere(const struct shard *shard, const struct look *l, struct
     return !unsent && (l->sent_is_enough || counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(dot)));
 }
 
-static bool counts_for(const struct shard *shard, const struct look *l, uint16_t writer) { return !l->own_only || writer == self_of(shard); }
+static bool counts_for(const struct shard *shard, const struct look *l, uint32_t writer) { return !l->own_only || writer == self_of(shard); }
 
 static bool is_beside(const struct handle *handle) { return handle->field_hash == KIND_EXPIRY || kind_of(handle->field_hash) == KIND_NOTE; }
 
@@ -124,7 +124,7 @@ static void make_ghosts(struct shard *shard, struct key *key, uint64_t hash, str
 
 /* A lease on a missing value ends early when its node needs the room, since a ghost could not tell when it is over. */
 static bool end_lease(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
-    uint16_t origin;
+    uint32_t origin;
     if (!key_is_only_note(key) || !key_is_whole(shard, hash) || !notes_may_go(shard, key, &origin)) return false;
     if (origin != self_of(shard) && how->how != EVICT_KEYS && how->how != EVICT_SHARED) return false;
     key_clear(shard, key, now_ms);
@@ -292,7 +292,7 @@ static struct key *take_worst(const struct eviction *how, struct candidate *foun
 }
 
 static bool may_delete_ghosts(const struct shard *shard, const struct eviction *how, uint64_t hash, int64_t *expiry) {
-    uint16_t origin;
+    uint32_t origin;
     *expiry = how->expiring ? ghosts_expiry(shard, hash, &origin) : 0;
     return *expiry != INT64_MIN && *expiry != EXPIRY_NEVER && !is_wanted_here(shard, how, hash);
 }

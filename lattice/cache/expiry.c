@@ -22,7 +22,7 @@ static void finish(struct pass *p, struct key *key, uint64_t hash) {
 }
 
 /* When this node may remove a key that has been due since at_ms. */
-static int64_t turn_ms(const struct pass *p, uint16_t origin, int64_t at_ms) {
+static int64_t turn_ms(const struct pass *p, uint32_t origin, int64_t at_ms) {
     int64_t sure_ms = at_ms + cache_of(p->shard)->held.doubt_ms;
     if (origin == self_of(p->shard)) return sure_ms < p->now_ms + LOOK_AGAIN_MS ? sure_ms : p->now_ms + LOOK_AGAIN_MS;
     return p->grace_ms == GRACE_FOREVER ? p->now_ms + LOOK_AGAIN_MS : at_ms + p->grace_ms;
@@ -32,7 +32,7 @@ static int64_t turn_ms(const struct pass *p, uint16_t origin, int64_t at_ms) {
 static void look_at(struct pass *p, uint64_t hash) {
     struct shard *shard = p->shard;
     struct key *key = shard_key_by_hash(shard, hash);
-    uint16_t origin = 0;
+    uint32_t origin = 0;
     int64_t at_ms = expiry_due(shard, key, hash, &origin);
     if (at_ms > p->now_ms || held_find(shard, hash)) return; /* the key is gone, or has another entry */
     bool is_note = key && key_is_only_note(key) && key_is_whole(shard, hash);
@@ -54,7 +54,7 @@ static void look_at(struct pass *p, uint64_t hash) {
 static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     struct shard *shard = p->shard;
     struct key *key = shard_key_by_hash(shard, hash);
-    uint16_t origin = 0;
+    uint32_t origin = 0;
     int64_t at_ms = expiry_due(shard, key, hash, &origin);
     if (at_ms > p->now_ms) { /* its ghosts are gone, or the time was set back a little */
         held_changed(shard, key, hash);

@@ -111,7 +111,7 @@ void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure);
 /* Learns of each element that is added or written, by a client or by a peer, at keys that hold several: lists, sets, and so on. */
 struct shard_listener {
     /* `writer` is the replica that wrote it. The shard is locked. */
-    void (*added)(void *arg, uint64_t key_hash, enum key_type type, uint16_t writer);
+    void (*added)(void *arg, uint64_t key_hash, enum key_type type, uint32_t writer);
     /* A key was removed, or written anew as a whole, or shard_tell_gone was called. */
     void (*gone)(void *arg, uint64_t key_hash);
     void *arg;

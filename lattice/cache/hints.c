@@ -22,8 +22,8 @@ static int64_t key_due(const struct key *key) {
     return key_is_only_note(key) ? notes_due(key) : EXPIRY_NEVER;
 }
 
-int64_t expiry_due(const struct shard *shard, const struct key *key, uint64_t key_hash, uint16_t *origin) {
-    uint16_t unwanted;
+int64_t expiry_due(const struct shard *shard, const struct key *key, uint64_t key_hash, uint32_t *origin) {
+    uint32_t unwanted;
     if (!key_is_whole(shard, key_hash)) return evicted_due(shard, key_hash, key, origin ? origin : &unwanted);
     if (key && origin) *origin = expiry_origin(key);
     return key ? key_due(key) : EXPIRY_NEVER;

@@ -6,7 +6,7 @@
 static void tell_listener(const struct shard *shard, const struct handle *handle) {
     if (kind_of(handle->field_hash) == KIND_GROUP || kind_of(handle->field_hash) == KIND_NOTE) return;
     const struct sibling *newest = element_newest(handle->element, shard->config.replicas);
-    uint16_t writer = newest ? dot_replica(newest->dot) : handle->element->increments->replica;
+    uint32_t writer = newest ? dot_replica(newest->dot) : handle->element->increments->replica;
     cache_of(shard)->listener->added(cache_of(shard)->listener->arg, handle->key_hash, type_of_kind(kind_of(handle->field_hash)), writer);
 }
 

@@ -255,11 +255,11 @@ void shard_write_lease(struct shard *shard, struct key_ref ref, const struct lea
 
 struct left_notes {
     int64_t until_ms;  /* when the last lease ends */
-    uint16_t other;    /* another replica that has written one of the notes; 0: none */
+    uint32_t other;    /* another replica that has written one of the notes; 0: none */
     bool awaits_value; /* a note of another replica is no lease */
 };
 
-static struct left_notes left_at(const struct key *key, uint16_t self) {
+static struct left_notes left_at(const struct key *key, uint32_t self) {
     struct part_walk walk = key_notes(key);
     struct left_notes left = {0};
     struct view view;
@@ -279,7 +279,7 @@ static struct left_notes left_at(const struct key *key, uint16_t self) {
 
 int64_t notes_due(const struct key *key) { return left_at(key, 0).until_ms; }
 
-bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *origin) {
+bool notes_may_go(const struct shard *shard, const struct key *key, uint32_t *origin) {
     struct left_notes left = left_at(key, self_of(shard));
     *origin = left.other ? left.other : self_of(shard);
     return !left.awaits_value;

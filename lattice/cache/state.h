@@ -59,7 +59,7 @@ static inline bool held_is_hidden(const struct shard *shard, uint64_t key_hash) 
 
 void expiry_hint(struct shard *shard, int64_t at_ms, uint64_t key_hash); /* the key is to be looked at then */
 /* When the key is to be looked at, also if some of it is evicted. `key` and `origin` may be NULL. *origin wrote the expiry that counts. */
-int64_t expiry_due(const struct shard *shard, const struct key *key, uint64_t key_hash, uint16_t *origin);
+int64_t expiry_due(const struct shard *shard, const struct key *key, uint64_t key_hash, uint32_t *origin);
 void expiry_note_due(struct shard *shard, const struct key *key, uint64_t key_hash);
 void expiry_renew_hints(struct shard *shard); /* from all keys, when the time has come at which the heap was cut */
 
@@ -68,7 +68,7 @@ void expiry_renew_hints(struct shard *shard); /* from all keys, when the time ha
 /* For a key with nothing but notes: when its last lease ends, or 0. */
 int64_t notes_due(const struct key *key);
 /* For a key with nothing but notes: false if a value that they belong to may still arrive. *origin is the replica that removes them first. */
-bool notes_may_go(const struct shard *shard, const struct key *key, uint16_t *origin);
+bool notes_may_go(const struct shard *shard, const struct key *key, uint32_t *origin);
 void note_arrives(struct shard *shard, struct bytes text); /* from another node, a disk or a store */
 /* Writes the tags of a visible key again, if it has some. */
 void note_repeat_tags(struct shard *shard, struct key_ref ref, int64_t now_ms);

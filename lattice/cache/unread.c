@@ -126,11 +126,12 @@ void shard_read_up_to(struct shard *shard, uint64_t key_hash, uint64_t group, co
 
 bool shard_has_heard_of(const struct shard *shard, uint64_t writer, uint64_t counter) {
     shard_assert_held(shard);
-    const struct context *c = &shard->context;
-    uint32_t count = c->applied.count > c->prefix.count ? c->applied.count : c->prefix.count;
-    uint32_t i = 1;
-    while (i < count && position_writer_id(replicas_id(shard->config.replicas, (uint16_t)i)) != writer) i++;
-    return i < count && context_has(c, dot_make((uint16_t)i, counter));
+    const struct replicas *replicas = shard->config.replicas;
+    VCLOCK_EACH(e, &shard->context.applied)
+        if (position_writer_id(replicas_id(replicas, e->replica)) == writer) return context_has(&shard->context, dot_make(e->replica, counter));
+    for (uint32_t i = replicas_count(replicas) - 1; i > 0; i--)
+        if (position_writer_id(replicas_id(replicas, i)) == writer) return context_has(&shard->context, dot_make(i, counter));
+    return shard->context.applied.heirs; /* a writer that no message has named was retired long ago */
 }
 
 void unread_free(struct shard *shard) {

@@ -19,7 +19,7 @@ struct answer {
     struct dot *sent; /* the dots of all siblings in the answer, sorted */
     struct entry {
         uint64_t key_hash, field_hash, n;
-        uint16_t replica;
+        uint32_t replica;
     } *entries; /* the increments in the answer, sorted */
     size_t sent_count, sent_cap, entry_count, entry_cap;
     const struct shard_summary *asked;
@@ -337,10 +337,9 @@ static void log_answer(struct shard *shard, const struct answer *a) {
     }
     if (a->scope == SCOPE_NAMED) return;
     /* the log has no records of these writes, so other nodes that pull them from here are compared by cells */
-    for (uint32_t i = 1; i < a->context.applied.count; i++) {
-        uint64_t counter = a->context.applied.counter[i];
-        if (counter > vclock_get(&shard->context.applied, (uint16_t)i)) vclock_raise(&replication_of(shard)->forgotten, (uint16_t)i, counter);
-    }
+    VCLOCK_EACH(e, &a->context.applied)
+        if (e->counter > vclock_get(&shard->context.applied, e->replica)) vclock_raise(&replication_of(shard)->forgotten, e->replica, e->counter);
+    vclock_inherit(&replication_of(shard)->forgotten, shard->config.replicas);
 }
 
 struct void_search {
@@ -376,6 +375,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
         status = STATUS_ERR_MALFORMED;
         goto out;
     }
+    if ((status = shard_judge_steps(shard, reader, &a.context)) != STATUS_OK) goto out;
     if (gathered) gathered_add(gathered, &a.parsed);
     if (asked->context.applied.count && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed, increment_misses_reset))) {
         status = STATUS_ERR_STALE;
@@ -390,8 +390,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     shard->hooks->merge_ends(shard);
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
-    context_merge(&shard->context, &a.context);
-    context_merge_applied(&shard->context, &a.context);
+    shard_join_context(shard, &a.context);
     shard_observe(shard, a.clock, now_ms);
 out:
     context_fini(&a.context);

@@ -3,12 +3,6 @@
 
 #include "lattice/replication/units.h"
 
-static bool vclock_empty(const struct vclock *v) {
-    for (uint32_t i = 0; i < v->count; i++)
-        if (v->counter[i]) return false;
-    return true;
-}
-
 bool shard_flushed_since(const struct shard *shard, const struct vclock *since) {
     struct record record;
     for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);)
@@ -20,7 +14,7 @@ bool shard_flushed_since(const struct shard *shard, const struct vclock *since) 
  * between, everything is sent: the log does not say what it removed. */
 enum scope answer_scope(const struct shard *shard, const struct shard_summary *asker) {
     const struct vclock *theirs = &asker->context.applied;
-    if (vclock_empty(theirs)) return SCOPE_ALL;
+    if (!theirs->count) return SCOPE_ALL;
     if (shard_flushed_since(shard, theirs)) return SCOPE_ALL;
     return vclock_covers(theirs, &replication_of(shard)->forgotten) ? SCOPE_NAMED : SCOPE_CELLS;
 }

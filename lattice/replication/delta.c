@@ -10,7 +10,7 @@
 #include "core/order.h"
 #include "lattice/replication/units.h"
 
-static bool has_newer_own(const struct element *e, uint16_t self, uint64_t n) {
+static bool has_newer_own(const struct element *e, uint32_t self, uint64_t n) {
     for (uint32_t i = 0; i < e->sibling_count; i++) {
         struct dot dot = e->siblings[i].dot;
         if (dot_replica(dot) == self && dot_counter(dot) > n) return true;
@@ -21,7 +21,7 @@ static bool has_newer_own(const struct element *e, uint16_t self, uint64_t n) {
 struct delta_writer {
     struct wire_writer *wire;
     uint64_t lo, n;
-    uint16_t self;
+    uint32_t self;
     uint64_t timed_key; /* the hash of the key whose expiry the last unit has told */
     bool evicted; /* a value of these writes is not here any more */
     uint64_t *removed_keys; /* hashes of keys that were deleted and still hold something; may repeat */
@@ -129,7 +129,7 @@ static size_t next_own(struct records_at *at, const struct delta_writer *d, stru
 enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, uint64_t after,
                               uint64_t *upto) {
     shard_assert_held(shard);
-    uint16_t self = shard->config.self;
+    uint32_t self = shard->config.self;
     uint64_t hi = vclock_get(&shard->context.applied, self);
     if (hi <= after) return STATUS_ERR_NOT_FOUND;
     if (vclock_get(&replication_of(shard)->forgotten, self) > after) return STATUS_ERR_GAP;
@@ -157,7 +157,7 @@ enum status shard_write_delta(struct shard *shard, struct wire_writer *writer, u
 }
 
 struct delta {
-    uint16_t origin;
+    uint32_t origin;
     uint64_t lo, hi, clock;
     struct parsed parsed;
 };
@@ -213,7 +213,7 @@ static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct
 }
 
 struct superseded {
-    uint16_t origin;
+    uint32_t origin;
     uint64_t n;
     const struct dot *removed; /* sorted */
     uint32_t count;
@@ -270,6 +270,8 @@ enum status shard_read_delta(struct shard *shard, struct wire_reader *reader, in
     }
     uint64_t applied = vclock_get(&shard->context.applied, d.origin);
     bool gap = applied < d.lo;
+    for (size_t i = 0; i < d.parsed.unit_count && !gap; i++)
+        gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;
     if (gap) status = STATUS_ERR_GAP;
     if (applied >= d.hi && !shard_is_whole(shard)) { /* an image with ghosts may have come first */
         refill(shard, &d.parsed);

@@ -20,6 +20,9 @@ const struct vclock *shard_resets_await(const struct shard *shard);
  * the reset increments of these replicas. */
 void shard_forget_among(struct shard *shard, const struct vclock *among);
 
+/* Takes a step that the history has (values/past.h, fold.c). It reads every key. */
+void shard_take_step(struct shard *shard, struct dot step);
+
 /* Appends what is here of a key, for a node on which it is evicted. */
 void shard_write_key(struct shard *shard, struct wire_writer *writer, uint64_t key_hash);
 /* Gives values back to ghosts. It takes only those that are exactly the evicted ones. */
@@ -77,7 +80,8 @@ bool shard_read_refinement(struct wire_reader *reader, struct shard_refinement *
 enum status shard_write_answer(struct shard *shard, struct wire_writer *writer, const struct shard_summary *asker) MUST_CHECK;
 /* Applies an answer, or changes nothing. `asked` is the summary that this node sent; empty when an image is read from a
  * disk or an object store.
- * STATUS_ERR_STALE: the sender still has increments whose reset all members had applied and have forgotten. It must start
+ * STATUS_ERR_GAP: it has a step that the history lacks (values/past.h).
+ * STATUS_ERR_STALE: the sender lacks a step that is forgotten, or still has increments whose reset all members had applied and have forgotten. It must start
  * over with the others' data. This is not checked for images. */
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
                               int64_t now_ms) MUST_CHECK;

@@ -23,6 +23,7 @@ void shard_write_at(struct shard *shard, uint64_t clock) {
 uint64_t next_dot(struct shard *shard, int64_t now_ms) {
     shard_assert_held(shard);
     uint64_t n = vclock_get(&shard->context.applied, self_of(shard)) + 1;
+    assert(n < DOT_COUNTER_MAX);
     context_apply(&shard->context, self_of(shard), n);
     if (!replication_of(shard)->clock_held) hlc_tick(&shard->clock, now_ms);
     if (replication_of(shard)->removed) replication_of(shard)->removed->count = 0;
@@ -52,6 +53,7 @@ bool dot_is_own(struct dot dot, const void *shard) { return dot_replica(dot) == 
 void clear_element(struct shard *shard, struct handle *handle, void *arg) {
     (void)arg;
     if (!element_live(handle->element)) return;
+    if (handle->element->increment_count) fold_note_reset(shard, handle);
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, see_and_remove, &shard);
     handle_reset_increments(handle);

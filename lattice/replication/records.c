@@ -63,7 +63,7 @@ static const uint8_t *read_record(const uint8_t *at, struct dot before, struct r
     enum kind kind = (enum kind)(head & HEAD_LATER ? KIND_LATER(1) : head & KIND_SHORT_MASK); /* a later kind is read from the field hash */
     *out = (struct record){.dot.v = before.v + 1, .field_hash = kind};
     if (!(head & HEAD_NEXT)) {
-        uint16_t replica = (uint16_t)varint_take(&at);
+        uint32_t replica = (uint32_t)varint_take(&at);
         out->dot = dot_make(replica, varint_take(&at));
     }
     uint64_t word = take_word(&at);
@@ -105,7 +105,7 @@ static void add_chunk(struct records *r, size_t most) {
     r->last = (struct dot){0};
 }
 
-void records_add(struct records *r, const struct record *record, uint16_t self) {
+void records_add(struct records *r, const struct record *record, uint32_t self) {
     size_t most = FRAME_MOST + record->removed_count * sizeof(struct dot);
     if (!r->newest || r->newest->used + most > r->newest->cap) add_chunk(r, most);
     struct chunk *chunk = r->newest;

@@ -58,7 +58,7 @@ struct records {
 bool records_drop_all(struct records *r);
 /* Appends a record. It copies `removed`, and takes over `flush`, which must not change any more. Initialise `struct
  * records` with {0}. */
-void records_add(struct records *r, const struct record *record, uint16_t self);
+void records_add(struct records *r, const struct record *record, uint32_t self);
 /* Removes the oldest record and returns it without `removed`. The caller frees its `flush`. False if there is none. */
 bool records_pop(struct records *r, struct record *out);
 bool records_peek(const struct records *r, struct dot *out);

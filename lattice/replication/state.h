@@ -37,6 +37,12 @@ struct feed {
     uint64_t after, upto;
 };
 
+/* A reset that was made while its shard lacked the planned step (fold.c). */
+struct planned_reset {
+    struct element_name name;
+    struct dot step;
+};
+
 struct shard_replication {
     struct shard shard;
     struct feed feed;
@@ -48,6 +54,7 @@ struct shard_replication {
     struct element_names dead_recent, dead_waiting, dead_stuck;
     struct vclock dead_waiting_at, stuck_among;
     struct refills refills;
+    struct buf planned_resets; /* of the thread that has the lock */
     bool clock_held;      /* all writes get the shard's clock until the lock is released: see shard_write_at */
     struct dots *removed; /* used by the current write */
     uint32_t removed_cap;
@@ -75,13 +82,18 @@ static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_ha
     shard_log_add(shard, &record);
 }
 
-/* --------------------------------------------- conflicts.c, feed.c, forget.c */
+/* --------------------------------------------- conflicts.c, feed.c, fold.c, forget.c */
 
 /* A merge has left several values in the element. Needs a handle from handle_make. */
 void conflict_met(const struct shard *shard, const struct handle *handle);
 uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader needs the log's own records */
 static inline uint64_t feed_sent(const struct shard *shard) { return replication_of(shard)->feed.readers[FEED_PEERS].position; }
 void feed_reset(struct shard *shard); /* all readers begin anew; the log still keeps records for those that asked for it */
+void fold_note_reset(struct shard *shard, const struct handle *handle); /* before the element's increments are reset */
+void fold_add_floors(struct shard *shard); /* before the lock is released: keys may move in memory */
+void shard_join_context(struct shard *shard, const struct context *other); /* all writes of `other` are applied now */
+/* STATUS_ERR_GAP: the context has a step that the history lacks. STATUS_ERR_STALE: it is from before a forgotten step. */
+enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) MUST_CHECK;
 void forget_later(struct shard *shard, const struct handle *handle); /* the element has dead increments */
 void forget_fini(struct shard *shard);
 static inline uint64_t dead_bytes(const struct shard *shard) {

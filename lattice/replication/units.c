@@ -8,12 +8,12 @@
 #define CLOCK_AHEAD_MS_MAX (5 * 60 * 1000)
 
 bool dot_is_our_future(const struct shard *shard, struct dot dot) {
-    uint16_t self = shard->config.self;
+    uint32_t self = shard->config.self;
     return dot_replica(dot) == self && dot_counter(dot) > vclock_get(&shard->context.applied, self);
 }
 
 bool context_claims_our_future(const struct shard *shard, const struct context *c) {
-    uint16_t self = shard->config.self;
+    uint32_t self = shard->config.self;
     bool claims = dot_is_our_future(shard, dot_make(self, vclock_get(&c->applied, self))) ||
                   dot_is_our_future(shard, dot_make(self, vclock_get(&c->prefix, self)));
     for (uint32_t i = 0; i < c->extra_count && !claims; i++) claims = dot_is_our_future(shard, c->extra[i]);
@@ -46,7 +46,7 @@ void wire_element_hashes(struct wire_writer *w, uint64_t key_hash, uint64_t fiel
 
 /* Writes what a reset changed: the floors, and this node's own entry. Increments of others are left out. A receiver that
  * has not applied them yet would show them, and then drop them, because its vector does not cover them. */
-void wire_floors(struct wire_writer *w, const struct element *e, uint16_t self) {
+void wire_floors(struct wire_writer *w, const struct element *e, uint32_t self) {
     uint64_t count = 0;
     for (uint32_t i = 0; i < e->increment_count; i++)
         count += e->increments[i].floor_n != 0 || e->increments[i].replica == self;
@@ -67,7 +67,7 @@ static int by_replica(const void *a, const void *b) {
  * element's array. */
 bool unit_read_increments(const struct shard *shard, struct wire_reader *r, struct parsed *p, struct unit *u) {
     uint64_t count = wire_read_u64(r);
-    if (count > UINT16_MAX || (count && !kind_may_count(kind_of(u->field_hash)))) return false;
+    if (count > REPLICAS_MAX || (count && !kind_may_count(kind_of(u->field_hash)))) return false;
     u->increments_at = (uint32_t)p->increment_count;
     u->increments_count = (uint32_t)count;
     for (uint64_t i = 0; i < count && !r->bad; i++) {

@@ -58,7 +58,7 @@ bool context_claims_our_future(const struct shard *shard, const struct context *
 
 void wire_increment(struct wire_writer *w, const struct increment *i);
 void wire_increments(struct wire_writer *w, const struct element *e);
-void wire_floors(struct wire_writer *w, const struct element *e, uint16_t self);
+void wire_floors(struct wire_writer *w, const struct element *e, uint32_t self);
 void wire_element_name(struct wire_writer *w, const struct handle *handle);
 void wire_element_hashes(struct wire_writer *w, uint64_t key_hash, uint64_t field_hash);
 

@@ -7,12 +7,42 @@
 #define TIME_BITS 60u
 #define TIME_NEVER ((UINT64_C(1) << TIME_BITS) - 1)
 
-#define GHOST_LEARNED (UINT64_C(1) << 47)
-#define GHOST_TIMED (UINT64_C(1) << 46)
-#define GHOST_UNWANTED (UINT64_C(1) << 45)
+/* A ghost's dot shares a word with its flags and its database. A counter that is too long for that needs the bits of the replica's index, so the
+ * word then has a place in the list `busy`.
+ *
+ *   word := learned:1 timed:1 unwanted:1 database:7 (0 index:20 counter:33 | 1 place:15 counter:38) */
+#define GHOST_LEARNED (UINT64_C(1) << 63)
+#define GHOST_TIMED (UINT64_C(1) << 62)
+#define GHOST_UNWANTED (UINT64_C(1) << 61)
+#define GHOST_DATABASE_SHIFT 54u
 #define GHOST_DATABASE_MAX 127u
-#define GHOST_DOT (~(DOT_COUNTER_MAX >> GHOST_COUNTER_BITS << GHOST_COUNTER_BITS))
-_Static_assert(DATABASES_MAX <= GHOST_DATABASE_MAX && (uint64_t)GHOST_DATABASE_MAX << GHOST_COUNTER_BITS < GHOST_UNWANTED, "a dot has room for them");
+#define GHOST_BUSY (UINT64_C(1) << 53)
+#define SHORT_COUNTER_BITS 33u
+#define BUSY_MAX (GHOST_BUSY >> GHOST_COUNTER_BITS)
+_Static_assert(DATABASES_MAX <= GHOST_DATABASE_MAX && (uint64_t)REPLICAS_MAX << SHORT_COUNTER_BITS < GHOST_BUSY, "a word has room for them");
+
+static uint32_t busy_place(const struct ghosts *g, uint32_t replica) {
+    uint32_t at = 0;
+    while (at < g->busy_count && g->busy[at] != replica) at++;
+    return at;
+}
+
+static uint64_t pack_dot(struct ghosts *g, struct dot dot) {
+    if (!(dot_counter(dot) >> SHORT_COUNTER_BITS)) return (uint64_t)dot_replica(dot) << SHORT_COUNTER_BITS | dot_counter(dot);
+    uint32_t at = busy_place(g, dot_replica(dot));
+    if (at == g->busy_count) {
+        assert(at < BUSY_MAX); /* each of them has written to this shard 8 billion times */
+        g->busy = mem_realloc(g->busy, ++g->busy_count * sizeof *g->busy);
+        g->busy[at] = dot_replica(dot);
+    }
+    return GHOST_BUSY | (uint64_t)at << GHOST_COUNTER_BITS | dot_counter(dot);
+}
+
+static struct dot unpack_dot(const struct ghosts *g, uint64_t word) {
+    unsigned bits = word & GHOST_BUSY ? GHOST_COUNTER_BITS : SHORT_COUNTER_BITS;
+    uint32_t above = (uint32_t)((word & (GHOST_BUSY - 1)) >> bits);
+    return dot_make(word & GHOST_BUSY ? g->busy[above] : above, word & ((UINT64_C(1) << bits) - 1));
+}
 
 bool ghost_takes_time(int64_t at_ms) { return at_ms == EXPIRY_NEVER || (at_ms >= 0 && (uint64_t)at_ms < TIME_NEVER); }
 
@@ -21,13 +51,13 @@ static uint64_t word_of(const struct ghost *g) {
     return (g->at_ms == EXPIRY_NEVER ? TIME_NEVER : (uint64_t)g->at_ms) << 3 | KIND_EXPIRY;
 }
 
-static struct ghost ghost_from(const void *record, bool others) {
+static struct ghost ghost_from(const struct ghosts *all, const void *record, bool others) {
     uint64_t words[4];
     if (others) memcpy(words, record, 32);
     else memcpy(words + 1, record, 24), words[0] = words[1], words[1] = KIND_STRING;
-    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot.v = words[2] & GHOST_DOT, .hash = words[3],
+    struct ghost g = {.key_hash = words[0], .field_hash = words[1], .dot = unpack_dot(all, words[2]), .hash = words[3],
                       .timed = words[2] & GHOST_TIMED, .learned = words[2] & GHOST_LEARNED,
-                      .database = (uint8_t)(words[2] >> GHOST_COUNTER_BITS & GHOST_DATABASE_MAX)};
+                      .database = (uint8_t)(words[2] >> GHOST_DATABASE_SHIFT & GHOST_DATABASE_MAX)};
     if (kind_of(words[1]) != KIND_EXPIRY) return g;
     g.field_hash = KIND_EXPIRY;
     g.at_ms = words[1] >> 3 == TIME_NEVER ? EXPIRY_NEVER : (int64_t)(words[1] >> 3);
@@ -58,7 +88,7 @@ bool ghosts_next(const struct shard *shard, struct ghost_walk *w, struct ghost *
         const struct sorted *from = w->others ? &g->others : &g->strings;
         const void *record = w->of_key ? sorted_with(from, w->at, w->key_hash) : sorted_next(from, &w->at);
         if (record) {
-            *out = ghost_from(record, w->others);
+            *out = ghost_from(g, record, w->others);
             w->at.at++;
             return true;
         }
@@ -88,7 +118,7 @@ bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field
     return false;
 }
 
-int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint16_t *origin) {
+int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint32_t *origin) {
     int64_t latest = INT64_MIN;
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
@@ -106,7 +136,7 @@ static uint64_t *cell_of(struct shard *shard, const struct ghost *g) { return &s
 static void count_learned(struct ghosts *g, uint64_t more) { __atomic_store_n(&g->learned, g->learned + more, __ATOMIC_RELAXED); }
 
 void ghosts_add(struct shard *shard, const struct ghost *g) {
-    uint64_t dot = g->dot.v | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0) | (uint64_t)g->database << GHOST_COUNTER_BITS;
+    uint64_t dot = pack_dot(&shard->ghosts, g->dot) | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0) | (uint64_t)g->database << GHOST_DATABASE_SHIFT;
     uint64_t words[4] = {g->key_hash, dot, g->hash};
     bool others = g->field_hash != KIND_STRING;
     if (others) words[1] = word_of(g), words[2] = dot, words[3] = g->hash;
@@ -135,7 +165,7 @@ struct taking {
 
 static bool take_record(const void *record, void *arg) {
     struct taking *t = arg;
-    struct ghost g = ghost_from(record, t->others);
+    struct ghost g = ghost_from(&t->shard->ghosts, record, t->others);
     if (!t->gone(&g, t->arg)) return false;
     t->shard->ghosts.timed -= g.field_hash == KIND_EXPIRY;
     if (g.learned) count_learned(&t->shard->ghosts, (uint64_t)-1);
@@ -212,6 +242,7 @@ void ghosts_fini(struct shard *shard) {
     sorted_fini(&shard->ghosts.strings, &shard->aside);
     sorted_fini(&shard->ghosts.others, &shard->aside);
     sorted_fini(&shard->ghosts.partial, &shard->aside);
+    mem_free(shard->ghosts.busy);
     shard->ghosts = GHOSTS_EMPTY;
 }
 
@@ -298,7 +329,7 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
     bool here = key && key_live(key);
     if (here && !key_is_partial(shard, ref.hash)) return false;
     if (!ghosts_have(shard, ref.hash) || (!here && !ghosts_have_value(shard, ref.hash))) return false;
-    uint16_t origin;
+    uint32_t origin;
     int64_t at = ghosts_expiry(shard, ref.hash, &origin), other = key && key_has_expiry(key) ? key_expiry(key) : INT64_MIN;
     if (other > at) at = other;
     if (at == INT64_MIN && is_all_timed(shard, ref.hash, key)) return false;
@@ -309,12 +340,12 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
 bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
     if (!shard_has_ghosts(shard, ref.hash) || !ghosts_have_value(shard, ref.hash)) return false;
     const struct key *key = shard_key_by_ref(shard, ref);
-    uint16_t origin;
+    uint32_t origin;
     bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, ref.hash, &origin) != INT64_MIN;
     return expires ? has_rivals(shard, ref.hash, key) || has_loose_expiry(shard, ref.hash, key) : is_all_timed(shard, ref.hash, key);
 }
 
-int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint16_t *origin) {
+int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint32_t *origin) {
     int64_t at = ghosts_expiry(shard, key_hash, origin);
     if (key && key_has_expiry(key) && key_expiry(key) >= at) {
         at = key_expiry(key);

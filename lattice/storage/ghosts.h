@@ -34,7 +34,7 @@ struct ghost {
 
 /* An expiry fits into a ghost unless its time is absurd, and a dot unless its counter is. */
 bool ghost_takes_time(int64_t at_ms);
-#define GHOST_COUNTER_BITS 38U /* the flags and the database stand above them, in the dot */
+#define GHOST_COUNTER_BITS 38U
 static inline bool ghost_takes_dot(struct dot dot) { return !(dot_counter(dot) >> GHOST_COUNTER_BITS); }
 /* Releases of format level 1 take every ghost for one of database 0. */
 static inline bool ghost_takes_database(const struct shard *shard, unsigned database) {
@@ -73,7 +73,7 @@ bool ghosts_next(const struct shard *shard, struct ghost_walk *walk, struct ghos
 bool ghosts_have(const struct shard *shard, uint64_t key_hash);       /* true if the key has any */
 bool ghosts_have_value(const struct shard *shard, uint64_t key_hash); /* true if not all of them are expiries and notes */
 /* The latest expiry among the key's ghosts, and who wrote it. INT64_MIN: there is none. */
-int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint16_t *origin);
+int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint32_t *origin);
 
 void ghosts_fini(struct shard *shard);
 

@@ -27,7 +27,7 @@ struct field; /* a member of a set, a field of a hash, ... */
 struct shard_config {
     struct replicas *replicas;   /* shared by all shards of the node; free it after them */
     struct hash_seed seed;       /* the same on every node of the cluster */
-    uint16_t self;               /* this process's replica index */
+    uint32_t self;               /* this process's replica index */
     uint64_t log_bytes_max;      /* a longer log loses its oldest records */
     bool shared;                 /* several threads use the shard; builds that check locks check this one */
     struct conflicts *conflicts; /* keeps the last concurrent writes that met (conflicts.h); free it after the shards. NULL: nobody asks */
@@ -125,7 +125,8 @@ size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *ou
 
 /* For each replica, up to which counter all of its writes were applied here. */
 const struct vclock *shard_applied(const struct shard *shard);
-uint16_t shard_self(const struct shard *shard);
+uint64_t shard_write_count(const struct shard *shard); /* writes of all replicas that were applied; it does not fall when they are retired */
+uint32_t shard_self(const struct shard *shard);
 /* The counter of this node's last write. */
 uint64_t shard_own(const struct shard *shard);
 /* A hash of the live content: equal on nodes whose copies are equal. */
@@ -146,6 +147,7 @@ uint64_t key_mem_bytes(const struct key *key, uint64_t samples);
     X(flush_resets, "keys with increments that a FLUSHALL here reset")                                                                     \
     X(databases_deleted, "FLUSHDBs that deleted each key of their database")                                                               \
     X(resets_forgotten, "elements whose dead increments were forgotten")                                                                   \
+    X(counters_folded, "counters whose increments of retired replicas were added up")                                                      \
     X(resets_early, "elements whose dead increments were looked at before all members had the reset")                                      \
     X(records_cut, "records cut from the log before they were stable")                                                                     \
     X(deltas_encoded, "deltas of own writes that were encoded")                                                                            \

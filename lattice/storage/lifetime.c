@@ -65,7 +65,7 @@ int64_t key_expiry(const struct key *key) {
     return key->verdict ? lifetime_end(key, key->verdict) : expiry_latest(&key->expiry);
 }
 
-uint16_t expiry_origin(const struct key *key) {
+uint32_t expiry_origin(const struct key *key) {
     struct view view;
     const struct element *expiry = key_expiry_element(key, &view);
     int64_t at = key_expiry(key);

@@ -29,7 +29,7 @@ enum verdict {
 #define EXPIRY_OF_ORPHAN 0
 
 int64_t expiry_latest(const struct element *expiry); /* the latest of concurrent expiries; EXPIRY_NEVER if there is none */
-uint16_t expiry_origin(const struct key *key);       /* the replica that wrote the expiry that applies */
+uint32_t expiry_origin(const struct key *key);       /* the replica that wrote the expiry that applies */
 uint16_t lifetime_verdict(const struct shard *shard, const struct key *key);
 int64_t lifetime_end(const struct key *key, uint16_t verdict);
 /* True if the key is live, its value is timed, and it has no expiry that was meant for that, except weak ones. */

@@ -35,16 +35,16 @@ static __int128 take_number(const uint8_t **at) {
 
 /* ------------------------------------------------------------------ dots */
 
-static size_t dot_size(uint16_t replica, uint64_t counter) { return varint_len(replica) + varint_len(counter) + sizeof(uint64_t); }
+static size_t dot_size(uint32_t replica, uint64_t counter) { return varint_len(replica) + varint_len(counter) + sizeof(uint64_t); }
 
-static uint8_t *put_dot(uint8_t *at, uint16_t replica, uint64_t counter, uint64_t clock) {
+static uint8_t *put_dot(uint8_t *at, uint32_t replica, uint64_t counter, uint64_t clock) {
     at = varint_put(varint_put(at, replica), counter);
     memcpy(at, &clock, sizeof clock);
     return at + sizeof clock;
 }
 
 static struct dot take_dot(const uint8_t **at, uint64_t *clock) {
-    uint16_t replica = (uint16_t)varint_take(at);
+    uint32_t replica = (uint32_t)varint_take(at);
     struct dot dot = dot_make(replica, varint_take(at));
     memcpy(clock, *at, sizeof *clock);
     *at += sizeof *clock;
@@ -150,7 +150,7 @@ const struct element *packed_view_expiry(const void *packed, struct view *view) 
     view->one.data = (uint8_t *)(uintptr_t)at;
     view->one.len = EXPIRY_BYTES;
     at += EXPIRY_BYTES;
-    uint16_t replica = (uint16_t)varint_take(&at);
+    uint32_t replica = (uint32_t)varint_take(&at);
     view->one.dot = dot_make(replica, varint_take(&at));
     uint64_t ms = (uint64_t)expiry_time(view->one.data) - varint_take(&at);
     view->one.clock = clock_from(ms, varint_take(&at));

@@ -195,7 +195,7 @@ static void check_context(struct recount *r) {
     r->facts->early_dots += c->extra_count;
     for (uint32_t i = 0; i < c->extra_count; i++) {
         uint64_t counter = dot_counter(c->extra[i]);
-        uint16_t replica = dot_replica(c->extra[i]);
+        uint32_t replica = dot_replica(c->extra[i]);
         must(r, i == 0 || c->extra[i - 1].v < c->extra[i].v, "dots of the context are not in order");
         must(r, counter > vclock_get(&c->applied, replica) && counter > vclock_get(&c->prefix, replica),
              "the context lists a dot that its vectors cover");

@@ -80,7 +80,7 @@ static const uint8_t *take_stamp(const struct run *run, const uint8_t *at, struc
     uint64_t counter = dot_counter(first->dot) + unfold(varint_take(&at));
     uint64_t ms = (first->clock >> LOGICAL_BITS) + unfold(varint_take(&at));
     out->clock = clock_of(ms << LOGICAL_BITS) | marks_of((uint64_t)flags << STAMP_MARKS_SHIFT) | (flags & STAMP_LOGICAL ? varint_take(&at) : 0);
-    out->dot = dot_make(flags & STAMP_REPLICA ? (uint16_t)varint_take(&at) : dot_replica(first->dot), counter);
+    out->dot = dot_make(flags & STAMP_REPLICA ? (uint32_t)varint_take(&at) : dot_replica(first->dot), counter);
     if (flags & STAMP_NAME) {
         uint64_t high = (uint64_t)(first->name >> 64) + unfold(varint_take(&at)), low = varint_take(&at);
         out->name = (unsigned __int128)high << 64 | ((uint64_t)first->name + (run->timed ? turn_back(low) : unfold(low)));

@@ -19,7 +19,7 @@ struct base {
 };
 
 static struct base base_at(const uint8_t *at) {
-    uint16_t replica = (uint16_t)varint_take(&at);
+    uint32_t replica = (uint32_t)varint_take(&at);
     struct base base = {.dot = dot_make(replica, varint_take(&at))};
     memcpy(&base.clock, at, sizeof base.clock);
     base.end = at + sizeof base.clock;
@@ -66,7 +66,7 @@ static void take_stamp(const uint8_t *element, const struct base *base, struct d
     uint64_t counter = dot_counter(base->dot) + unfold(varint_take(&at));
     uint64_t ms = (base->clock >> 16) + unfold(varint_take(&at));
     *clock = clock_from(ms, varint_take(&at));
-    *dot = dot_make(at < end ? (uint16_t)varint_take(&at) : dot_replica(base->dot), counter);
+    *dot = dot_make(at < end ? (uint32_t)varint_take(&at) : dot_replica(base->dot), counter);
 }
 
 /* ----------------------------------------------------------------- reading */
@@ -129,7 +129,7 @@ static uint8_t *put_element(uint8_t *at, const struct stamp *stamp, const struct
 /* Builds a collection from elements that are encoded already. */
 static uint8_t *assemble(struct bytes key_name, const struct element *expiry, enum kind kind, struct bytes elements, size_t count,
                          const struct base *base, struct mem_account *account) {
-    uint16_t replica = dot_replica(base->dot);
+    uint32_t replica = dot_replica(base->dot);
     uint64_t counter = dot_counter(base->dot);
     size_t base_bytes = varint_len(replica) + varint_len(counter) + sizeof base->clock;
     uint8_t *small = mem_take(account, packed_head_size(key_name, expiry) + SMALL_KIND_AT + varint_len(kind) + elements.len + base_bytes);

@@ -1,5 +1,7 @@
 #include "lattice/storage/state.h"
 
+#include "lattice/values/past.h"
+
 #include <assert.h>
 
 #include "lattice/storage/ghosts.h"
@@ -25,8 +27,14 @@ uint64_t shard_lock_count(const struct shard *shard) {
 /* A thread that sees a shard's new level must also see that of the disk log and the store, which were set before. */
 unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_ACQUIRE); }
 void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELEASE); }
-uint16_t shard_self(const struct shard *shard) { return shard->config.self; }
+uint32_t shard_self(const struct shard *shard) { return shard->config.self; }
 uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->context.applied, shard->config.self); }
+uint64_t shard_write_count(const struct shard *shard) {
+    uint64_t count = shard->retired_writes;
+    VCLOCK_EACH(e, &shard->context.applied) count += replica_is_past(shard->config.replicas, e->replica) ? 0 : e->counter;
+    return count;
+}
+
 const struct vclock *shard_applied(const struct shard *shard) { return &shard->context.applied; }
 const struct shard_paths *shard_paths(const struct shard *shard) { return &shard->paths; }
 

@@ -49,6 +49,7 @@ struct ghosts {
     struct sorted partial; /* hashes of keys that are partial; some may be so no longer */
     uint64_t timed;        /* expiries among the ghosts */
     uint64_t learned;      /* ghosts that peers sent; read without the lock, so atomic */
+    uint32_t *busy, busy_count; /* replicas with long counters (ghosts.c) */
 };
 #define GHOSTS_EMPTY ((struct ghosts){.strings.width = 24, .others.width = 32, .partial.width = 8})
 
@@ -80,6 +81,7 @@ struct shard {
     bool tells_keys;      /* the hooks want every change of a key */
     bool touched;         /* an element has changed since the hooks cleared this */
     struct context context;
+    uint64_t retired_writes; /* that its vector has ceased to count */
     struct mem_account account;
     struct shard_paths paths;
     uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */
@@ -116,7 +118,7 @@ static inline void shard_assert_held(const struct shard *shard) { (void)shard; }
 static inline void note_holder(const struct shard *shard, bool held) { (void)shard, (void)held; }
 #endif
 
-static inline uint16_t self_of(const struct shard *shard) { return shard->config.self; }
+static inline uint32_t self_of(const struct shard *shard) { return shard->config.self; }
 
 /* ----------------------------------------------- items.c: keys and fields in memory */
 
@@ -264,7 +266,7 @@ bool evicted_are_all_of(const struct shard *shard, unsigned database);
 bool key_lacks_notes(const struct shard *shard, uint64_t key_hash);
 bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
 /* When a key that is not whole expires. `key` is NULL if nothing of it is here. *origin wrote the expiry that applies. */
-int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint16_t *origin);
+int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint32_t *origin);
 static inline uint64_t evicted_expiries(const struct shard *shard) { return shard->ghosts.timed; }
 void evicted_each_expiry(const struct shard *shard, void (*visit)(int64_t at_ms, uint64_t key_hash, void *arg), void *arg);
 

@@ -5,6 +5,7 @@
 
 #include "core/mem.h"
 #include "core/rng.h"
+#include "lattice/values/past.h"
 
 int replica_id_compare(struct replica_id a, struct replica_id b) {
     if (a.node != b.node) return a.node < b.node ? -1 : 1;
@@ -16,20 +17,27 @@ int replica_id_compare(struct replica_id a, struct replica_id b) {
  * shard's lock may look it up while another thread adds. Slots, which find the index of an id, are read
  * and moved under the lock alone: open addressing, at most half full. */
 
-#define CHUNK 256u
+#define CHUNK 512u
+
+struct replica {
+    struct replica_id id;
+    uint64_t heir; /* atomic */
+};
 
 struct replicas {
     pthread_mutex_t lock;
-    struct replica_id *chunks[(REPLICAS_MAX + CHUNK) / CHUNK];
-    uint32_t count; /* index 0 included */
-    uint16_t *slots;
+    struct replica *chunks[(REPLICAS_MAX + CHUNK) / CHUNK];
+    struct past *past;
+    uint32_t count; /* index 0 included; atomic */
+    uint32_t *slots;
     uint32_t slot_count;
 };
 
 struct replicas *replicas_new(void) {
     struct replicas *replicas = mem_zero(1, sizeof *replicas);
     pthread_mutex_init(&replicas->lock, NULL);
-    replicas->chunks[0] = mem_zero(CHUNK, sizeof(struct replica_id));
+    replicas->chunks[0] = mem_zero(CHUNK, sizeof(struct replica));
+    replicas->past = past_new();
     replicas->count = 1;
     return replicas;
 }
@@ -37,17 +45,30 @@ struct replicas *replicas_new(void) {
 void replicas_free(struct replicas *replicas) {
     for (uint32_t i = 0; i < sizeof replicas->chunks / sizeof *replicas->chunks; i++) mem_free(replicas->chunks[i]);
     mem_free(replicas->slots);
+    past_free(replicas->past);
     pthread_mutex_destroy(&replicas->lock);
     mem_free(replicas);
 }
 
-struct replica_id replicas_id(const struct replicas *replicas, uint16_t index) {
-    struct replica_id *chunk = __atomic_load_n(&replicas->chunks[index / CHUNK], __ATOMIC_ACQUIRE);
+static struct replica *replica_at(const struct replicas *replicas, uint32_t index) {
+    struct replica *chunk = __atomic_load_n(&replicas->chunks[index / CHUNK], __ATOMIC_ACQUIRE);
     assert(chunk);
-    return chunk[index % CHUNK];
+    return &chunk[index % CHUNK];
 }
 
-static uint16_t *slot_of(const struct replicas *replicas, struct replica_id id) {
+struct replica_id replicas_id(const struct replicas *replicas, uint32_t index) { return replica_at(replicas, index)->id; }
+uint32_t replicas_count(const struct replicas *replicas) { return __atomic_load_n(&replicas->count, __ATOMIC_ACQUIRE); }
+struct past *replicas_past(const struct replicas *replicas) { return replicas->past; }
+
+struct dot replicas_heir(const struct replicas *replicas, uint32_t index) {
+    return (struct dot){__atomic_load_n(&replica_at(replicas, index)->heir, __ATOMIC_ACQUIRE)};
+}
+
+void replicas_set_heir(struct replicas *replicas, uint32_t index, struct dot heir) {
+    __atomic_store_n(&replica_at(replicas, index)->heir, heir.v, __ATOMIC_RELEASE);
+}
+
+static uint32_t *slot_of(const struct replicas *replicas, struct replica_id id) {
     uint64_t state = id.node ^ id.incarnation * 0x9e3779b97f4a7c15u;
     uint32_t mask = replicas->slot_count - 1, at = (uint32_t)rng_mix(&state) & mask;
     while (replicas->slots[at] && replica_id_compare(replicas_id(replicas, replicas->slots[at]), id) != 0) at = (at + 1) & mask;
@@ -58,65 +79,139 @@ static void grow_slots(struct replicas *replicas) {
     mem_free(replicas->slots);
     replicas->slot_count = replicas->slot_count ? 2 * replicas->slot_count : CHUNK;
     replicas->slots = mem_zero(replicas->slot_count, sizeof *replicas->slots);
-    for (uint32_t i = 1; i < replicas->count; i++) *slot_of(replicas, replicas_id(replicas, (uint16_t)i)) = (uint16_t)i;
+    for (uint32_t i = 1; i < replicas->count; i++) *slot_of(replicas, replicas_id(replicas, i)) = i;
 }
 
 static enum status add_replica(struct replicas *replicas, struct replica_id id) {
     uint32_t at = replicas->count;
     if (at > REPLICAS_MAX) return STATUS_ERR_LIMIT;
-    struct replica_id *chunk = replicas->chunks[at / CHUNK];
+    struct replica *chunk = replicas->chunks[at / CHUNK];
     if (!chunk) chunk = mem_zero(CHUNK, sizeof *chunk);
-    chunk[at % CHUNK] = id;
+    chunk[at % CHUNK].id = id;
     __atomic_store_n(&replicas->chunks[at / CHUNK], chunk, __ATOMIC_RELEASE);
-    replicas->count++;
+    __atomic_store_n(&replicas->count, at + 1, __ATOMIC_RELEASE);
     return STATUS_OK;
 }
 
-enum status replicas_intern(struct replicas *replicas, struct replica_id id, uint16_t *index) {
+enum status replicas_intern(struct replicas *replicas, struct replica_id id, uint32_t *index) {
     enum status status = STATUS_OK;
     pthread_mutex_lock(&replicas->lock);
     if (2 * replicas->count >= replicas->slot_count) grow_slots(replicas);
-    uint16_t *slot = slot_of(replicas, id);
-    if (!*slot && (status = add_replica(replicas, id)) == STATUS_OK) *slot = (uint16_t)(replicas->count - 1);
+    uint32_t *slot = slot_of(replicas, id);
+    if (!*slot && (status = add_replica(replicas, id)) == STATUS_OK) *slot = replicas->count - 1;
     if (status == STATUS_OK) *index = *slot;
     pthread_mutex_unlock(&replicas->lock);
     return status;
 }
 
-/* ----------------------------------------------------------------- vectors */
-
-static void vclock_grow(struct vclock *v, uint32_t count) {
-    if (count <= v->count) return;
-    v->counter = mem_realloc(v->counter, count * sizeof *v->counter);
-    memset(v->counter + v->count, 0, (count - v->count) * sizeof *v->counter);
-    v->count = count;
+uint32_t replicas_find(struct replicas *replicas, struct replica_id id) {
+    pthread_mutex_lock(&replicas->lock);
+    uint32_t index = replicas->slot_count ? *slot_of(replicas, id) : 0;
+    pthread_mutex_unlock(&replicas->lock);
+    return index;
 }
 
-void vclock_raise(struct vclock *v, uint16_t replica, uint64_t counter) {
-    if (counter == 0) return;
-    vclock_grow(v, (uint32_t)replica + 1);
-    if (counter > v->counter[replica]) v->counter[replica] = counter;
+/* ----------------------------------------------------------------- vectors */
+
+#define FEW_ENTRIES 8u
+
+/* The place of the replica's entry, or where it would go. */
+static inline uint32_t entry_place(const struct vclock *v, uint32_t replica) {
+    uint32_t low = 0, high = v->count;
+    while (high - low > FEW_ENTRIES) {
+        uint32_t middle = low + (high - low) / 2;
+        if (v->at[middle].replica < replica) low = middle + 1;
+        else high = middle;
+    }
+    while (low < high && v->at[low].replica < replica) low++;
+    return low;
+}
+
+static inline bool has_entry(const struct vclock *v, uint32_t at, uint32_t replica) { return at < v->count && v->at[at].replica == replica; }
+
+static bool has_heir(const struct vclock *v, uint32_t replica) {
+    struct dot heir = v->heirs ? replicas_heir(v->heirs, replica) : (struct dot){0};
+    uint32_t at = heir.v ? entry_place(v, dot_replica(heir)) : v->count;
+    return has_entry(v, at, dot_replica(heir)) && v->at[at].counter >= dot_counter(heir);
+}
+
+uint64_t vclock_search(const struct vclock *v, uint32_t replica) {
+    uint32_t at = entry_place(v, replica);
+    return has_entry(v, at, replica) ? v->at[at].counter : has_heir(v, replica) ? DOT_COUNTER_MAX : 0;
+}
+
+void vclock_raise(struct vclock *v, uint32_t replica, uint64_t counter) {
+    uint32_t at = entry_place(v, replica);
+    if (has_entry(v, at, replica)) {
+        if (counter > v->at[at].counter) v->at[at].counter = counter;
+        return;
+    }
+    if (counter == 0 || has_heir(v, replica)) return;
+    v->at = mem_realloc(v->at, (v->count + 1) * sizeof *v->at);
+    memmove(v->at + at + 1, v->at + at, (v->count++ - at) * sizeof *v->at);
+    v->at[at] = (struct vclock_entry){replica, counter};
+}
+
+void vclock_drop(struct vclock *v, uint32_t replica) {
+    uint32_t at = entry_place(v, replica);
+    if (has_entry(v, at, replica)) memmove(v->at + at, v->at + at + 1, (--v->count - at) * sizeof *v->at);
+}
+
+static void drop_inherited(struct vclock *v) {
+    for (uint32_t i = v->heirs ? v->count : 0; i > 0; i--)
+        if (has_heir(v, v->at[i - 1].replica)) vclock_drop(v, v->at[i - 1].replica);
+}
+
+void vclock_inherit(struct vclock *v, const struct replicas *replicas) {
+    for (uint32_t i = 0; i < v->count && !v->heirs; i++)
+        if (replica_is_past(replicas, v->at[i].replica)) v->heirs = replicas;
+    drop_inherited(v);
+}
+
+void vclock_drop_retired(struct vclock *v, const struct replicas *replicas) {
+    for (uint32_t i = v->count; i > 0; i--)
+        if (replica_is_retired(replicas, v->at[i - 1].replica)) vclock_drop(v, v->at[i - 1].replica);
 }
 
 void vclock_join(struct vclock *into, const struct vclock *from) {
-    vclock_grow(into, from->count);
-    for (uint32_t i = 0; i < from->count; i++)
-        if (from->counter[i] > into->counter[i]) into->counter[i] = from->counter[i];
+    if (!into->count) {
+        vclock_fini(into);
+        vclock_copy(into, from);
+        return;
+    }
+    VCLOCK_EACH(e, from) vclock_raise(into, e->replica, e->counter);
+    if (from->heirs) into->heirs = from->heirs;
+    drop_inherited(into);
+}
+
+void vclock_meet(struct vclock *into, const struct vclock *other) {
+    struct vclock both = {.heirs = other->heirs ? into->heirs : NULL};
+    VCLOCK_EACH(e, into) {
+        uint64_t theirs = vclock_get(other, e->replica);
+        vclock_raise(&both, e->replica, theirs < e->counter ? theirs : e->counter);
+    }
+    VCLOCK_EACH(e, other) {
+        if (has_heir(into, e->replica)) vclock_raise(&both, e->replica, e->counter);
+    }
+    vclock_fini(into);
+    *into = both;
 }
 
 bool vclock_covers(const struct vclock *a, const struct vclock *b) {
-    for (uint32_t i = 0; i < b->count; i++)
-        if (b->counter[i] > vclock_get(a, (uint16_t)i)) return false;
+    for (uint32_t i = 0; i < b->count; i++) {
+        const struct vclock_entry *e = &b->at[i];
+        if (e->counter > (has_entry(a, i, e->replica) ? a->at[i].counter : vclock_search(a, e->replica))) return false;
+    }
     return true;
 }
 
 void vclock_copy(struct vclock *to, const struct vclock *from) {
-    *to = (struct vclock){0};
-    vclock_join(to, from);
+    *to = (struct vclock){.count = from->count, .heirs = from->heirs};
+    if (from->count) to->at = memcpy(mem_alloc(from->count * sizeof *from->at), from->at, from->count * sizeof *from->at);
 }
 
 void vclock_fini(struct vclock *v) {
-    mem_free(v->counter);
+    mem_free(v->at);
     *v = (struct vclock){0};
 }
 
@@ -184,7 +279,7 @@ static void prune(struct context *c) {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < c->extra_count; i++) {
         uint64_t counter = dot_counter(c->extra[i]);
-        uint16_t replica = dot_replica(c->extra[i]);
+        uint32_t replica = dot_replica(c->extra[i]);
         if (counter > vclock_get(&c->applied, replica) && counter > vclock_get(&c->prefix, replica))
             c->extra[kept++] = c->extra[i];
     }
@@ -192,7 +287,7 @@ static void prune(struct context *c) {
 }
 
 /* Only looks at the replica's own dots in `extra`. Every write calls this, and `extra` may have many dots of others. */
-void context_apply(struct context *c, uint16_t replica, uint64_t counter) {
+void context_apply(struct context *c, uint32_t replica, uint64_t counter) {
     vclock_raise(&c->applied, replica, counter);
     if (!c->extra_count) return;
     struct dot last = dot_make(replica, vclock_get(&c->applied, replica));
@@ -226,7 +321,7 @@ void context_copy(struct context *to, const struct context *from) {
 }
 
 size_t context_bytes(const struct context *c) {
-    return (c->applied.count + c->prefix.count) * sizeof(uint64_t) + c->extra_cap * sizeof *c->extra;
+    return (c->applied.count + c->prefix.count) * sizeof *c->applied.at + c->extra_cap * sizeof *c->extra;
 }
 
 void context_fini(struct context *c) {

@@ -28,38 +28,58 @@ struct replica_id {
 };
 int replica_id_compare(struct replica_id a, struct replica_id b);
 
-#define REPLICAS_MAX 65535u
+#define DOT_COUNTER_BITS 44u
+#define REPLICAS_MAX ((UINT32_C(1) << (64 - DOT_COUNTER_BITS)) - 1)
 
 /* The ids of all replicas that this node has heard of. Each has an index, from 1 on, which is shorter than the id. Indexes
  * of one node mean nothing to another. Index 0 is none. */
 struct replicas;
 struct replicas *replicas_new(void);
 void replicas_free(struct replicas *replicas);
-enum status replicas_intern(struct replicas *replicas, struct replica_id id, uint16_t *index) MUST_CHECK;
-struct replica_id replicas_id(const struct replicas *replicas, uint16_t index);
+enum status replicas_intern(struct replicas *replicas, struct replica_id id, uint32_t *index) MUST_CHECK;
+struct replica_id replicas_id(const struct replicas *replicas, uint32_t index);
+uint32_t replicas_count(const struct replicas *replicas); /* all indexes are below it */
+uint32_t replicas_find(struct replicas *replicas, struct replica_id id); /* 0: it has no index */
 
 struct dot {
-    uint64_t v; /* replica index << 48 | counter; 0 is no dot */
+    uint64_t v; /* replica index << DOT_COUNTER_BITS | counter; 0 is no dot */
 };
 _Static_assert(sizeof(struct dot) == 8, "a dot is held by every element");
 
-#define DOT_COUNTER_MAX ((UINT64_C(1) << 48) - 1)
-static inline struct dot dot_make(uint16_t replica, uint64_t counter) {
-    return (struct dot){(uint64_t)replica << 48 | (counter & DOT_COUNTER_MAX)};
+#define DOT_COUNTER_MAX ((UINT64_C(1) << DOT_COUNTER_BITS) - 1)
+static inline struct dot dot_make(uint32_t replica, uint64_t counter) {
+    return (struct dot){(uint64_t)replica << DOT_COUNTER_BITS | (counter & DOT_COUNTER_MAX)};
 }
-static inline uint16_t dot_replica(struct dot dot) { return (uint16_t)(dot.v >> 48); }
+static inline uint32_t dot_replica(struct dot dot) { return (uint32_t)(dot.v >> DOT_COUNTER_BITS); }
 static inline uint64_t dot_counter(struct dot dot) { return dot.v & DOT_COUNTER_MAX; }
 
-/* A counter for each replica index. Missing entries are 0. Initialise it with {0}. */
+/* The step that has retired the replica (past.h); {0}: none has. */
+struct dot replicas_heir(const struct replicas *replicas, uint32_t index);
+static inline bool replica_is_retired(const struct replicas *replicas, uint32_t index) { return replicas_heir(replicas, index).v; }
+void replicas_set_heir(struct replicas *replicas, uint32_t index, struct dot heir); /* for past.c, as the next one */
+struct past *replicas_past(const struct replicas *replicas);
+
+/* A counter for each replica. Missing entries are 0, but DOT_COUNTER_MAX for a retired replica whose heir the vector has. Initialise it with {0}. */
 struct vclock {
-    uint64_t *counter;
+    struct vclock_entry {
+        uint32_t replica;
+        uint64_t counter; /* never 0 */
+    } *at;                /* sorted by replica */
     uint32_t count;
+    const struct replicas *heirs; /* where to look them up; NULL: it has no entry of a past */
 };
-static inline uint64_t vclock_get(const struct vclock *v, uint16_t replica) {
-    return replica < v->count ? v->counter[replica] : 0;
+#define VCLOCK_EACH(entry, v) for (const struct vclock_entry *entry = (v)->at; entry && entry < (v)->at + (v)->count; entry++)
+uint64_t vclock_search(const struct vclock *v, uint32_t replica);
+static inline uint64_t vclock_get(const struct vclock *v, uint32_t replica) {
+    return v->count && v->at->replica == replica ? v->at->counter : vclock_search(v, replica); /* the first is mostly this node's */
 }
-void vclock_raise(struct vclock *v, uint16_t replica, uint64_t counter); /* never lowers it */
+void vclock_raise(struct vclock *v, uint32_t replica, uint64_t counter); /* never lowers it */
+void vclock_drop(struct vclock *v, uint32_t replica);
+/* Call it after entries of a past were raised. It drops those of the replicas that they stand for. */
+void vclock_inherit(struct vclock *v, const struct replicas *replicas);
+void vclock_drop_retired(struct vclock *v, const struct replicas *replicas); /* for vectors of other numbers than counters */
 void vclock_join(struct vclock *into, const struct vclock *from);
+void vclock_meet(struct vclock *into, const struct vclock *other);  /* takes the lower counter of each replica */
 bool vclock_covers(const struct vclock *a, const struct vclock *b); /* true if a >= b for all replicas */
 void vclock_copy(struct vclock *to, const struct vclock *from);     /* to is overwritten, not freed */
 void vclock_fini(struct vclock *v);
@@ -72,7 +92,7 @@ struct context {
 };
 bool context_has_extra(const struct context *c, struct dot dot);
 static inline bool context_has(const struct context *c, struct dot dot) {
-    uint16_t replica = dot_replica(dot);
+    uint32_t replica = dot_replica(dot);
     uint64_t counter = dot_counter(dot);
     return counter <= vclock_get(&c->applied, replica) || counter <= vclock_get(&c->prefix, replica) ||
            (c->extra_count && context_has_extra(c, dot));
@@ -82,7 +102,7 @@ void context_add(struct context *c, struct dot dot);
 void context_add_all(struct context *c, const struct dot *sorted, uint32_t count); /* dots may repeat */
 int dot_compare(const void *a, const void *b); /* compares two struct dot, for qsort and bsearch */
 /* All writes of the replica up to `counter` are applied now. */
-void context_apply(struct context *c, uint16_t replica, uint64_t counter);
+void context_apply(struct context *c, uint32_t replica, uint64_t counter);
 /* Adds all dots of `from`, without changing `applied`. context_merge_applied takes the greater `applied` for each replica. */
 void context_merge(struct context *into, const struct context *from);
 void context_merge_applied(struct context *into, const struct context *from);

@@ -22,14 +22,14 @@ static void increment_join(struct increment *into, const struct increment *from)
         into->clock = from->clock;
         into->total = from->total;
     }
-    if (from->floor_n > into->floor_n) {
+    if (from->floor_n > into->floor_n || (from->floor_n == into->floor_n && from->floor > into->floor)) { /* floors of a plan may differ */
         into->floor_n = from->floor_n;
         into->floor = from->floor;
     }
 }
 
 /* Index of the first entry with this replica or a greater one. */
-static uint32_t increment_place(const struct element *e, uint16_t replica) {
+static uint32_t increment_place(const struct element *e, uint32_t replica) {
     uint32_t low = 0, high = e->increment_count;
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
@@ -39,7 +39,7 @@ static uint32_t increment_place(const struct element *e, uint16_t replica) {
     return low;
 }
 
-struct increment *element_increment(const struct element *e, uint16_t replica) {
+struct increment *element_increment(const struct element *e, uint32_t replica) {
     uint32_t at = increment_place(e, replica);
     if (at == e->increment_count || e->increments[at].replica != replica) return NULL;
     return &e->increments[at];

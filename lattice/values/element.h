@@ -29,7 +29,7 @@ struct sibling {
 };
 
 struct increment {
-    uint16_t replica; /* only this replica changes n, gen and total */
+    uint32_t replica; /* only this replica changes n, gen and total */
     uint64_t n;       /* counter of its newest increment */
     uint64_t gen;     /* counter of the first increment of this generation */
     uint64_t clock; /* of the increment `gen`, and marks */
@@ -64,7 +64,7 @@ __int128 element_sum(const struct element *e);
 /* The sibling that reads show; NULL if there is none. */
 const struct sibling *element_newest(const struct element *e, const struct replicas *replicas);
 const struct sibling *element_find(const struct element *e, struct dot dot);
-struct increment *element_increment(const struct element *e, uint16_t replica);
+struct increment *element_increment(const struct element *e, uint32_t replica);
 
 /* Adds a sibling. The element must not have its dot yet. */
 void element_add(struct element *e, struct dot dot, uint64_t clock, struct bytes value,

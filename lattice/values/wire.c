@@ -3,10 +3,15 @@
 #include <msgpack.h>
 #include <stdlib.h>
 
+#include "core/big_endian.h"
 #include "core/mem.h"
+#include "lattice/values/past.h"
 
 #define U64_BYTES_MAX 9u
 #define ID_BYTES 18u /* of a replica in the dictionary */
+#define PAST_BYTES 4u
+#define STEP_BYTES 6u
+#define HEIR_BYTES (PAST_BYTES + STEP_BYTES)
 
 /* ------------------------------------------------------------------ writer */
 
@@ -84,22 +89,40 @@ void wire_fixed(struct wire_writer *w, __int128 value) {
     wire_bytes(w, bytes_of(words, sizeof words));
 }
 
-/* A table by replica index, not a search: a digest names every replica that ever wrote, once for each shard. */
-static uint32_t dictionary_place(struct wire_writer *w, uint16_t replica) {
-    if (replica >= w->place_count) {
-        uint32_t count = (uint32_t)replica + FIRST_IDS;
-        w->places = mem_realloc(w->places, count * sizeof *w->places);
-        memset(w->places + w->place_count, 0, (count - w->place_count) * sizeof *w->places);
-        w->place_count = count;
-    }
-    if (w->places[replica]) return w->places[replica] - 1u;
-    if (w->id_count % FIRST_IDS == 0) w->ids = mem_realloc(w->ids, (w->id_count + FIRST_IDS) * sizeof *w->ids);
-    w->ids[w->id_count++] = replica;
-    w->places[replica] = (uint16_t)w->id_count;
-    return w->id_count - 1;
+static uint32_t *place_in_table(const struct wire_writer *w, uint32_t replica) {
+    uint32_t mask = w->place_count - 1, at = replica * 0x9e3779b1u >> 8 & mask;
+    while (w->places[at] && w->ids[w->places[at] - 1] != replica) at = (at + 1) & mask;
+    return &w->places[at];
 }
 
-static uint32_t dictionary_index(struct wire_writer *w, uint16_t replica) {
+/* Returns id_count if the dictionary lacks the replica. */
+static uint32_t find_place(const struct wire_writer *w, uint32_t replica) {
+    uint32_t at = 0;
+    if (w->places) return (at = *place_in_table(w, replica)) ? at - 1 : w->id_count;
+    while (at < w->id_count && w->ids[at] != replica) at++;
+    return at;
+}
+
+/* `ids` doubles when it is full, and the table has twice its places. */
+static void grow_dictionary(struct wire_writer *w) {
+    w->ids = mem_realloc(w->ids, (w->id_count ? 2 * w->id_count : FIRST_IDS) * sizeof *w->ids);
+    if (!w->id_count) return;
+    mem_free(w->places);
+    w->place_count = 4 * w->id_count;
+    w->places = mem_zero(w->place_count, sizeof *w->places);
+    for (uint32_t i = 0; i < w->id_count; i++) *place_in_table(w, w->ids[i]) = i + 1;
+}
+
+static uint32_t dictionary_place(struct wire_writer *w, uint32_t replica) {
+    uint32_t at = find_place(w, replica);
+    if (at < w->id_count) return at;
+    if (!at || (at >= FIRST_IDS && !(at & (at - 1)))) grow_dictionary(w);
+    w->ids[w->id_count++] = replica;
+    if (w->places) *place_in_table(w, replica) = w->id_count;
+    return at;
+}
+
+static uint32_t dictionary_index(struct wire_writer *w, uint32_t replica) {
     uint32_t index = dictionary_place(w, replica);
     if (index >= w->part_ids) w->part_ids = index + 1;
     return index;
@@ -110,12 +133,11 @@ void wire_dot(struct wire_writer *w, struct dot dot) {
     wire_u64(w, dot_counter(dot));
 }
 
+void wire_mention(struct wire_writer *w, uint32_t replica) { dictionary_index(w, replica); }
+
 void wire_vclock(struct wire_writer *w, const struct vclock *v) {
-    uint64_t count = 0;
-    for (uint32_t i = 1; i < v->count; i++) count += v->counter[i] != 0;
-    wire_u64(w, count);
-    for (uint32_t i = 1; i < v->count; i++)
-        if (v->counter[i]) wire_dot(w, dot_make((uint16_t)i, v->counter[i]));
+    wire_u64(w, v->count);
+    VCLOCK_EACH(e, v) wire_dot(w, dot_make(e->replica, e->counter));
 }
 
 void wire_context(struct wire_writer *w, const struct context *c) {
@@ -130,9 +152,14 @@ void wire_finish(struct wire_writer *w, struct buf *out) {
     put_u64(out, w->id_count);
     for (uint32_t i = 0; i < w->id_count; i++) {
         struct replica_id id = replicas_id(w->replicas, w->ids[i]);
-        uint8_t words[16];
+        struct dot heir = replicas_heir(w->replicas, w->ids[i]);
+        uint8_t words[16 + HEIR_BYTES];
         put_words(words, id.node, id.incarnation);
-        put_bin(out, bytes_of(words, sizeof words));
+        if (heir.v) {
+            put_big_endian(words + 16, replicas_id(w->replicas, dot_replica(heir)).incarnation, PAST_BYTES);
+            put_big_endian(words + 16 + PAST_BYTES, dot_counter(heir), STEP_BYTES);
+        }
+        put_bin(out, bytes_of(words, heir.v ? sizeof words : 16));
     }
     buf_put_bytes(out, buf_bytes(&w->body));
 }
@@ -149,10 +176,10 @@ void wire_part_end(const struct wire_writer *w, size_t begun, struct wire_part *
 }
 
 bool wire_put_part(struct wire_writer *w, const struct wire_part *part) {
-    const uint16_t *ids = (const uint16_t *)(const void *)part->ids.data;
+    const uint32_t *ids = (const uint32_t *)(const void *)part->ids.data;
     size_t count = part->ids.len / sizeof *ids;
     for (size_t i = 0; i < count; i++)
-        if (i < w->id_count ? w->ids[i] != ids[i] : ids[i] < w->place_count && w->places[ids[i]]) return false;
+        if (i < w->id_count ? w->ids[i] != ids[i] : find_place(w, ids[i]) < w->id_count) return false;
     for (size_t i = w->id_count; i < count; i++) dictionary_index(w, ids[i]);
     buf_put_bytes(&w->body, buf_bytes(&part->bytes));
     return true;
@@ -239,6 +266,7 @@ void wire_read_vclock(struct wire_reader *r, struct vclock *v) {
         struct dot dot = wire_read_dot(r);
         if (!r->bad) vclock_raise(v, dot_replica(dot), dot_counter(dot));
     }
+    vclock_inherit(v, r->replicas);
 }
 
 /* A dot takes at least two bytes, so a count that the message cannot hold is refused before memory is allocated. The dots
@@ -263,26 +291,40 @@ bool wire_read_context(struct wire_reader *r, struct context *into) {
     return !r->bad;
 }
 
-enum status wire_open(struct wire_reader *r, struct bytes message, struct replicas *replicas) {
+static bool read_heir(struct wire_reader *r, uint32_t replica, const uint8_t *at) {
+    struct replica_id past = {0, take_big_endian(at, PAST_BYTES)};
+    uint64_t step = take_big_endian(at + PAST_BYTES, STEP_BYTES);
+    uint32_t index;
+    if (replica_is_retired(r->replicas, replica)) return true;
+    if (!is_past(past) || !step || step > DOT_COUNTER_MAX || replicas_intern(r->replicas, past, &index) != STATUS_OK) return false;
+    past_hear_heir(r->replicas, replica, dot_make(index, step), r->stored);
+    return true;
+}
+
+static enum status open_message(struct wire_reader *r, struct bytes message, struct replicas *replicas, bool stored) {
     enum status status = STATUS_ERR_MALFORMED;
     if (!message.len) return status;
-    *r = (struct wire_reader){.at = message.data, .end = message.data + message.len};
+    *r = (struct wire_reader){.at = message.data, .end = message.data + message.len, .stored = stored, .replicas = replicas};
     uint64_t count = wire_read_u64(r);
     /* a count that the message cannot hold is refused before memory is allocated */
     if (r->bad || count > message.len / ID_BYTES || count > REPLICAS_MAX) return status;
     r->ids = mem_alloc(count * sizeof *r->ids);
     for (; r->id_count < count; r->id_count++) {
         struct bytes id = wire_read_bytes(r);
-        if (r->bad || id.len != 16) goto bad;
+        if (r->bad || (id.len != 16 && id.len != 16 + HEIR_BYTES)) goto bad;
         status = replicas_intern(replicas, (struct replica_id){word(id.data), word(id.data + 8)}, &r->ids[r->id_count]);
         if (status != STATUS_OK) goto bad;
         status = STATUS_ERR_MALFORMED;
+        if (id.len > 16 && !read_heir(r, r->ids[r->id_count], id.data + 16)) goto bad;
     }
     return STATUS_OK;
 bad:
     wire_close(r);
     return status;
 }
+
+enum status wire_open(struct wire_reader *r, struct bytes message, struct replicas *replicas) { return open_message(r, message, replicas, false); }
+enum status wire_open_stored(struct wire_reader *r, struct bytes message, struct replicas *replicas) { return open_message(r, message, replicas, true); }
 
 void wire_close(struct wire_reader *r) {
     mem_free(r->ids);

@@ -1,7 +1,7 @@
 /* Messages between nodes, written and read as msgpack.
  *
- * A message begins with a dictionary of replica ids, 16 bytes each. After that a dot is two small numbers: position in the
- * dictionary, and counter.
+ * A message begins with a dictionary of replica ids, 16 bytes each, and 10 more for the heir of a retired one (past.h). After that a
+ * dot is two small numbers: position in the dictionary, and counter.
  *
  * The writer uses msgpack-c. The reader is our own, because msgpack-c allocates memory for as many items as a message
  * claims to have. Our reader does not, so peers cannot exhaust the memory. After an error `bad` stays set: read the whole
@@ -17,9 +17,9 @@ struct wire_writer {
     const struct replicas *replicas;
     struct buf body;
     size_t body_bytes_max; /* shard_write_delta fails if the body gets longer; 0: no limit */
-    uint16_t *ids; /* the dictionary, as replica indexes */
+    uint32_t *ids; /* the dictionary, as replica indexes */
     uint32_t id_count;
-    uint16_t *places; /* for each replica index its position in `ids`, from 1 on; 0: not there */
+    uint32_t *places; /* a hash table of positions in `ids`, from 1 on; NULL while there are few */
     uint32_t place_count;
     uint32_t part_ids; /* how much of the dictionary was used since wire_part_begin */
 };
@@ -31,6 +31,7 @@ void wire_u64(struct wire_writer *writer, uint64_t value);
 void wire_bytes(struct wire_writer *writer, struct bytes bytes);
 void wire_fixed(struct wire_writer *writer, __int128 value);
 void wire_dot(struct wire_writer *writer, struct dot dot);
+void wire_mention(struct wire_writer *writer, uint32_t replica); /* adds it to the dictionary, so that readers learn its heir */
 void wire_vclock(struct wire_writer *writer, const struct vclock *v);
 void wire_context(struct wire_writer *writer, const struct context *context);
 /* Appends the dictionary and the body to `out`. */
@@ -40,7 +41,7 @@ void wire_finish(struct wire_writer *writer, struct buf *out);
  * fits into a message whose dictionary has the same replicas there, or is still shorter. Initialise it with {0}. */
 struct wire_part {
     struct buf bytes;
-    struct buf ids; /* uint16_t replica indexes: how the dictionary must begin */
+    struct buf ids; /* uint32_t replica indexes: how the dictionary must begin */
 };
 size_t wire_part_begin(struct wire_writer *writer);
 /* replaces `out` with everything that was written since */
@@ -51,13 +52,17 @@ void wire_part_empty(struct wire_part *part, size_t keep); /* see buf_empty */
 struct wire_reader {
     const uint8_t *at, *end;
     bool bad;
-    uint16_t *ids; /* owned: the dictionary, as replica indexes of this node */
+    bool stored; /* it is from a disk or an object store */
+    struct replicas *replicas;
+    uint32_t *ids; /* owned: the dictionary, as replica indexes of this node */
     uint32_t id_count;
 };
 
 /* Starts to read. Byte strings that are read point into `message`, so keep it until the end. STATUS_ERR_MALFORMED, or STATUS_ERR_LIMIT
  * if there are more replicas than a node can hold; the reader needs no wire_close then. */
 enum status wire_open(struct wire_reader *reader, struct bytes message, struct replicas *replicas) MUST_CHECK;
+/* The same for a message from a disk or an object store, which may tell of steps that the history lacks (past.h). */
+enum status wire_open_stored(struct wire_reader *reader, struct bytes message, struct replicas *replicas) MUST_CHECK;
 void wire_close(struct wire_reader *reader);
 /* These return 0 or nothing, and set `bad`, if the next item is not of this type. */
 uint64_t wire_read_u64(struct wire_reader *reader);

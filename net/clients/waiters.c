@@ -66,8 +66,8 @@ static int64_t mono_us(const struct node *node) { return node->clock.now(node->c
 static uint64_t told_hash(const struct awaited *key) { return key->hash ^ key->group; }
 
 /* Notes whose turn it is. The time is not put off while it runs, since items may come without a pause. */
-static void note_turn(const struct of_shard *s, struct awaited *key, uint16_t writer) {
-    uint16_t self = shard_self(s->shard);
+static void note_turn(const struct of_shard *s, struct awaited *key, uint32_t writer) {
+    uint32_t self = shard_self(s->shard);
     if (writer == self) {
         key->turn_us = 0;
         return;
@@ -79,7 +79,7 @@ static void note_turn(const struct of_shard *s, struct awaited *key, uint16_t wr
 }
 
 /* An element was added to a key of this shard, which is locked. */
-static void on_added(void *arg, uint64_t key_hash, enum key_type type, uint16_t writer) {
+static void on_added(void *arg, uint64_t key_hash, enum key_type type, uint32_t writer) {
     struct awaited *key = find(arg, key_hash);
     if (!key) return;
     if (type == KEY_STREAM) wake_all(key, type);

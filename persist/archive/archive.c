@@ -268,6 +268,15 @@ bool archive_owes(struct archive *a) {
     return atomic_load(&a->stream.any_owed) || atomic_load(&a->stream.sending_owed);
 }
 
+void archive_owe(struct archive *a, uint32_t shard) { stream_owe(a, shard); }
+
+bool archive_is_secure(struct archive *a) {
+    pthread_mutex_lock(&a->lock);
+    bool waits = a->members_new || a->sending_members || a->status.checkpointing;
+    pthread_mutex_unlock(&a->lock);
+    return archive_phase(a) == ARCHIVE_STOPPED || (!waits && !archive_owes(a) && !atomic_load(&a->save));
+}
+
 void archive_save(struct archive *a) { atomic_store(&a->save, true); }
 void archive_flush(struct archive *a) { atomic_store(&a->flushing, true); }
 
@@ -309,7 +318,7 @@ static void adopt_new_identity(struct archive *a) {
     a->members_new = true;
     struct replica_id self = a->next_self;
     pthread_mutex_unlock(&a->lock);
-    uint16_t index;
+    uint32_t index;
     if (replicas_intern(a->config.replicas, self, &index) != STATUS_OK) return;
     a->config.self = self;
     a->self_index = index;

@@ -188,4 +188,9 @@ struct archive_status {
 extern const struct metric_table archive_metrics;
 void archive_status(struct archive *a, int64_t now_us, struct archive_status *out);
 
+/* The shard has changed in a way that no stream has, so its image is stored. May be called with the shard's lock. */
+void archive_owe(struct archive *a, uint32_t shard);
+/* True if the store has the table of members, all images that are owed, and the checkpoint that was asked for. */
+bool archive_is_secure(struct archive *a);
+
 #endif

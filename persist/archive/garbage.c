@@ -121,13 +121,13 @@ static void saw_head(struct archive *a, const struct segment_head *head) {
  *
  * The last segment stays, because it shows its writer where to continue. If the writer's next process has closed the
  * stream, nobody needs that place any more. But if other nodes closed it, the writer must find that whenever it comes
- * back.
+ * back, until the history has forgotten it (lattice/values/past.h).
  *
  * The segment before a closing one stays for a while too. It may have taken the place of the last segment that the
  * writer sent. If that one still arrives, it must not find the place free. */
-static bool is_garbage(struct archive *a, const struct listed *item, size_t behind, bool closed) {
+static bool is_garbage(struct archive *a, const struct listed *item, size_t behind, bool closed, bool forgotten) {
     if (behind > 1 || (behind == 1 && !closed)) return true;
-    return (behind == 1 || (closed && a->compactor.by_next)) && is_unnamed_for_long(a, item->key);
+    return (behind == 1 || forgotten || (closed && a->compactor.by_next)) && is_unnamed_for_long(a, item->key);
 }
 
 static void visit_stream(struct archive *a, size_t from, size_t covered, size_t to) {
@@ -136,8 +136,9 @@ static void visit_stream(struct archive *a, size_t from, size_t covered, size_t 
     uint64_t number;
     bool known = layout_read_segment_key(bytes_str(c->segments.keys[from].key), &writer, &number);
     bool closed = known && replica_id_compare(writer, c->closed) == 0;
+    bool forgotten = known && past_has_forgotten(a->config.replicas, replicas_find(a->config.replicas, writer));
     for (size_t i = from; i < covered; i++)
-        if (is_garbage(a, &c->segments.keys[i], to - 1 - i, closed)) delete_later(c, &c->segments.keys[i]);
+        if (is_garbage(a, &c->segments.keys[i], to - 1 - i, closed, forgotten)) delete_later(c, &c->segments.keys[i]);
 }
 
 static void collect_parts_and_manifests(struct archive *a) {

@@ -157,7 +157,7 @@ void segment_head_write(const struct segment_head *h, const struct replicas *rep
 
 enum status segment_head_read(struct bytes bytes, struct replicas *replicas, struct segment_head *out) {
     struct wire_reader r;
-    enum status status = wire_open(&r, bytes, replicas);
+    enum status status = wire_open_stored(&r, bytes, replicas);
     if (status != STATUS_OK) return status;
     *out = (struct segment_head){.writer = read_id(&r)};
     out->number = wire_read_u64(&r);
@@ -213,6 +213,8 @@ void manifest_write(const struct manifest *m, const struct replicas *replicas, s
     }
     wire_u64(&w, m->mark_count);
     for (uint32_t i = 0; i < m->mark_count; i++) {
+        uint32_t writer = replicas_find((struct replicas *)(uintptr_t)replicas, m->marks[i].writer);
+        if (writer && replica_is_retired(replicas, writer)) wire_mention(&w, writer); /* its segments may outlive the history */
         write_id(&w, m->marks[i].writer);
         wire_u64(&w, m->marks[i].number);
     }
@@ -240,7 +242,7 @@ static void read_part(struct wire_reader *r, uint32_t shard_count, struct manife
 
 enum status manifest_read(struct bytes bytes, struct replicas *replicas, struct manifest *out) {
     struct wire_reader r;
-    enum status status = wire_open(&r, bytes, replicas);
+    enum status status = wire_open_stored(&r, bytes, replicas);
     if (status != STATUS_OK) return status;
     *out = (struct manifest){.writer = read_id(&r)};
     out->number = wire_read_u64(&r);

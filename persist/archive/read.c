@@ -120,7 +120,7 @@ static void streams_were_read(struct archive *a) {
 }
 
 static void store_has_segment(struct archive *a, const struct segment_head *head) {
-    uint16_t writer;
+    uint32_t writer;
     if (replicas_intern(a->config.replicas, head->writer, &writer) != STATUS_OK) return;
     if (head->closed) note_end(&a->reader, head);
     for (uint32_t s = 0; s < a->config.shard_count; s++) vclock_raise(&a->reader.stored[s], writer, head->upto[s]);
@@ -136,6 +136,7 @@ void read_segment(struct archive *a, const struct listed *item, struct fetch *f,
             damaged(a, item->key, "its head is invalid");
         } else {
             bool wanted = f->store != a->source || head.made_ms <= a->config.source.until_ms; /* the limit is only for the store to restore from */
+            if (wanted) past_read_appended(a->config.replicas, head.members);
             if (wanted && read_body(a, item->key, buf_bytes(&plain))) saw(a, &head);
             if (wanted) pass_on_members(a, head.members);
             segment_head_fini(&head);
@@ -163,6 +164,7 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     }
     const struct archive_source *source = &a->config.source;
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
+    past_read_appended(a->config.replicas, m->members);
     for (uint32_t i = 0; i < m->part_count; i++)
         if (!is_known_part(a, &m->parts[i])) listing_add(&r->sweep.items, m->parts[i].key, m->parts[i].bytes);
     pass_on_members(a, m->members);
@@ -175,8 +177,7 @@ static void note_applied(struct archive *a) {
     bool any = false;
     archive_free_vectors(a, r->had);
     r->had = archive_applied(a);
-    for (uint32_t s = 0; s < a->config.shard_count; s++)
-        for (uint32_t i = 0; i < r->had[s].count; i++) any = any || r->had[s].counter[i];
+    for (uint32_t s = 0; s < a->config.shard_count; s++) any = any || r->had[s].count;
     if (any) return;
     archive_free_vectors(a, r->had);
     r->had = NULL;

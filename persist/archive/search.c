@@ -53,7 +53,7 @@ static void ask_middle(struct archive *a, struct search *s) {
 }
 
 static bool covers(struct archive *a, const struct vclock *covered, const struct segment_head *head) {
-    uint16_t writer;
+    uint32_t writer;
     if (replicas_intern(a->config.replicas, head->writer, &writer) != STATUS_OK) return false;
     for (uint32_t s = 0; s < head->shard_count; s++)
         if (vclock_get(&covered[s], writer) < head->upto[s]) return false;

@@ -16,6 +16,7 @@
 #include <stdatomic.h>
 
 #include "core/mem.h"
+#include "lattice/values/past.h"
 #include "persist/archive/archive.h"
 #include "persist/archive/layout.h"
 #include "persist/archive/object.h"
@@ -247,12 +248,12 @@ struct tails {
     struct fetch fetch;
     struct replica_id *alive; /* guarded by the archive's lock, like alive_count */
     size_t alive_count;
-    uint64_t *sums;           /* by replica: how many of its writes were here at the last check at which it was alive */
-    uint32_t sum_count;
+    struct vclock sums;       /* by replica: how many of its writes were here at the last check at which it was alive */
     int64_t look_at_us;
-    /* Streams that gossip asks about, by the index of the replica; guarded by the archive's lock, like asked_count
+    /* Streams that gossip asks about, sorted by replica; guarded by the archive's lock, like asked_count
      * and stale. */
     struct asked {
+        uint32_t replica;
         int64_t asked_us;     /* when gossip last asked; 0: never */
         bool close, for_good; /* what gossip asks for */
         bool closed, by_others; /* what is true */
@@ -312,7 +313,7 @@ struct compactor {
     uint32_t shard;           /* the next shard to store */
     uint32_t vanished;        /* how many manifests were listed but missing */
     uint64_t end;             /* our stream must have this many segments before the manifest is written */
-    uint16_t self_index;      /* our replica when it began */
+    uint32_t self_index;      /* our replica when it began */
     struct manifest mine;
     struct buf keys;          /* keys of its objects, LAYOUT_KEY_BYTES each */
     struct buf newest_text;
@@ -355,7 +356,7 @@ struct archive {
     _Atomic int phase;
     _Atomic unsigned level; /* the format level of new objects, */
     atomic_bool level_new;  /* and no segment has it yet */
-    uint16_t self_index;
+    uint32_t self_index;
     const struct store *source; /* the store that is read: our own, or the one to restore from */
     struct replay shards;
     struct store_probe probe;
@@ -382,6 +383,7 @@ struct archive {
     pthread_mutex_t lock; /* guards what follows */
     struct buf members;
     bool members_new; /* changed since they were last stored */
+    bool sending_members; /* the segment that is being uploaded has them */
     struct replica_id next_self;
     struct archive_status status;
 };

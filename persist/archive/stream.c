@@ -187,6 +187,7 @@ static bool fill_segment(struct archive *a, struct segment_head *head, struct bu
     }
     pthread_mutex_lock(&a->lock);
     if (a->members_new) buf_put_bytes(members, buf_bytes(&a->members));
+    a->sending_members = a->members_new;
     a->members_new = false;
     pthread_mutex_unlock(&a->lock);
     head->members = buf_bytes(members);
@@ -278,6 +279,9 @@ static bool has_arrived(struct archive *a) {
         s->bytes = s->creation.object.len;
     }
     s->in_flight = s->stale = false;
+    pthread_mutex_lock(&a->lock);
+    a->sending_members = false;
+    pthread_mutex_unlock(&a->lock);
     atomic_store(&s->sending_owed, false);
     atomic_store(&a->out_us, 0);
     return true;

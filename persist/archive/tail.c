@@ -34,18 +34,32 @@ static bool is_in(const struct replica_id *ids, size_t count, struct replica_id 
     return false;
 }
 
-/* The record for a replica. Call with the archive's lock. NULL: there are too many replicas. */
+/* False for a past, and for a retired replica: its stream was closed and read before. */
+static bool has_stream(const struct archive *a, uint32_t replica) {
+    return !replica_is_past(a->config.replicas, replica) && !replica_is_retired(a->config.replicas, replica);
+}
+
+/* The record for a replica. Call with the archive's lock. NULL: there are too many replicas, or it has no stream. */
 static struct asked *asked_about(struct archive *a, struct replica_id id) {
     struct tails *t = &a->tails;
-    uint16_t index;
-    if (replicas_intern(a->config.replicas, id, &index) != STATUS_OK) return NULL;
-    if (index >= t->asked_count) {
-        uint32_t count = index + index / 2u + 16;
-        t->asked = mem_realloc(t->asked, count * sizeof *t->asked);
-        memset(t->asked + t->asked_count, 0, (count - t->asked_count) * sizeof *t->asked);
-        t->asked_count = count;
-    }
-    return &t->asked[index];
+    uint32_t index, at = t->asked_count;
+    if (replicas_intern(a->config.replicas, id, &index) != STATUS_OK || !has_stream(a, index)) return NULL;
+    while (at && t->asked[at - 1].replica >= index) at--;
+    if (at < t->asked_count && t->asked[at].replica == index) return &t->asked[at];
+    t->asked = mem_realloc(t->asked, (t->asked_count + 1) * sizeof *t->asked);
+    memmove(t->asked + at + 1, t->asked + at, (t->asked_count++ - at) * sizeof *t->asked);
+    t->asked[at] = (struct asked){.replica = index};
+    return &t->asked[at];
+}
+
+static void forget_retired(struct archive *a) {
+    struct tails *t = &a->tails;
+    uint32_t kept = 0;
+    pthread_mutex_lock(&a->lock);
+    for (uint32_t i = 0; i < t->asked_count; i++)
+        if (has_stream(a, t->asked[i].replica)) t->asked[kept++] = t->asked[i];
+    t->asked_count = kept;
+    pthread_mutex_unlock(&a->lock);
 }
 
 static bool is_answered(const struct asked *it, bool for_good) { return it->closed && (it->by_others || !for_good); }
@@ -89,22 +103,16 @@ static bool is_alive(struct archive *a, struct replica_id id) {
 }
 
 /* The number of writes that are here, by replica, added up over all shards. */
-static uint64_t *sums_of(struct archive *a, uint32_t *count) {
-    struct vclock *applied = archive_applied(a);
-    *count = 0;
+static struct vclock sums_of(struct archive *a) {
+    struct vclock *applied = archive_applied(a), sums = {0};
     for (uint32_t s = 0; s < a->config.shard_count; s++)
-        if (applied[s].count > *count) *count = applied[s].count;
-    uint64_t *sums = mem_zero(*count, sizeof *sums);
-    for (uint32_t s = 0; s < a->config.shard_count; s++)
-        for (uint32_t r = 0; r < applied[s].count; r++) sums[r] += applied[s].counter[r];
+        VCLOCK_EACH(e, &applied[s])
+            if (has_stream(a, e->replica)) vclock_raise(&sums, e->replica, vclock_get(&sums, e->replica) + e->counter);
     archive_free_vectors(a, applied);
     return sums;
 }
 
-void tail_begin(struct archive *a) {
-    struct tails *t = &a->tails;
-    t->sums = sums_of(a, &t->sum_count);
-}
+void tail_begin(struct archive *a) { a->tails.sums = sums_of(a); }
 
 static void lose(struct tails *t, struct lost lost) {
     for (size_t i = 0; i < t->lost_count; i++)
@@ -119,21 +127,18 @@ static void lose(struct tails *t, struct lost lost) {
 /* Finds processes that died and have written something since the last check at which they were alive. */
 static void find_new_dead(struct archive *a) {
     struct tails *t = &a->tails;
-    uint32_t count;
-    uint64_t *sums = sums_of(a, &count);
-    for (uint32_t r = 1; r < count; r++) {
-        uint64_t before = r < t->sum_count ? t->sums[r] : 0;
-        struct replica_id id = replicas_id(a->config.replicas, (uint16_t)r);
-        if (sums[r] == before) continue;
-        if (is_alive(a, id)) {
-            sums[r] = before;
-            continue;
-        }
-        lose(t, (struct lost){id, a->now.mono_us + GRACE_US, true});
+    struct vclock now = sums_of(a), sums = {0};
+    VCLOCK_EACH(e, &now) {
+        uint64_t before = vclock_get(&t->sums, e->replica);
+        struct replica_id id = replicas_id(a->config.replicas, e->replica);
+        bool alive = is_alive(a, id);
+        vclock_raise(&sums, e->replica, alive ? before : e->counter);
+        if (!alive && e->counter != before) lose(t, (struct lost){id, a->now.mono_us + GRACE_US, true});
     }
-    mem_free(t->sums);
+    vclock_fini(&now);
+    vclock_fini(&t->sums);
     t->sums = sums;
-    t->sum_count = count;
+    forget_retired(a);
 }
 
 /* Remembers how many segments of a stream are being read. True: it has more than last time. */
@@ -170,7 +175,7 @@ static bool take_asked(struct archive *a, struct replica_id *id, struct asked *o
     for (uint32_t i = 0; i < t->asked_count && !any; i++) {
         struct asked *it = &t->asked[i];
         if (!is_asked(a, it) || it->at_us > a->now.mono_us) continue;
-        *id = replicas_id(a->config.replicas, (uint16_t)i);
+        *id = replicas_id(a->config.replicas, it->replica);
         if (!it->since_us) it->since_us = a->now.mono_us;
         it->at_us = a->now.mono_us + LOOK_US;
         *out = *it;
@@ -197,7 +202,7 @@ static bool take_lost(struct archive *a, struct lost *out) {
 /* True if the store has writes of the process that are not here. */
 static bool is_less_here(struct archive *a) {
     struct tails *t = &a->tails;
-    uint16_t index;
+    uint32_t index;
     bool any = false;
     if (replicas_intern(a->config.replicas, t->id, &index) != STATUS_OK) return false;
     for (uint32_t s = 0; s < a->config.shard_count && !any; s++) {
@@ -212,7 +217,7 @@ static bool is_less_here(struct archive *a) {
  * sent. */
 static bool is_more_here(struct archive *a, bool owe) {
     struct tails *t = &a->tails;
-    uint16_t index;
+    uint32_t index;
     bool any = false;
     if (replicas_intern(a->config.replicas, t->id, &index) != STATUS_OK) return false;
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
@@ -301,7 +306,7 @@ static void visit_part(struct archive *a, const struct listed *item, struct fetc
 
 /* Notes which writes of the process a checkpoint object has, and reads the object if some of them are not here. The
  * segments with these writes have been deleted. */
-static void take_part(struct archive *a, const struct manifest_part *part, uint16_t index) {
+static void take_part(struct archive *a, const struct manifest_part *part, uint32_t index) {
     struct tails *t = &a->tails;
     bool more = false;
     for (uint32_t s = 0; s < part->count; s++) {
@@ -317,9 +322,10 @@ static bool read_manifest(struct archive *a) {
     struct tails *t = &a->tails;
     struct manifest m;
     struct buf text = {0};
-    uint16_t index;
+    uint32_t index;
     bool good = archive_open_manifest(a, &t->fetch, &text, &m);
     a->reader.vanished = a->reader.vanished || t->fetch.request.result == STORE_MISSING;
+    if (good) past_read_appended(a->config.replicas, m.members);
     archive_free_vectors(a, t->had);
     t->had = archive_applied(a);
     sweep_begin(&t->sweep);
@@ -506,6 +512,6 @@ void tail_fini(struct archive *a) {
     mem_free(t->asked);
     mem_free(t->lost);
     mem_free(t->stored);
-    mem_free(t->sums);
+    vclock_fini(&t->sums);
     archive_free_vectors(a, t->had);
 }

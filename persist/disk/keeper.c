@@ -24,6 +24,7 @@
 #include "core/mem.h"
 #include "core/order.h"
 #include "lattice/storage/level.h"
+#include "lattice/values/past.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/replay.h"
@@ -66,6 +67,7 @@ struct keeper {
 
     pthread_mutex_t lock; /* guards what follows */
     bool wanted;
+    uint64_t securing; /* the checkpoint for which keeper_secure waits */
     struct buf members;
     struct keeper_status status;
 };
@@ -517,6 +519,21 @@ uint64_t keeper_save(struct keeper *k, bool after) {
     return number;
 }
 
+bool keeper_secure(struct keeper *k, bool anew) {
+    struct keeper_status status;
+    if (k->config.logs) {
+        pthread_mutex_lock(&k->gather); /* an image may be on its way into the log */
+        bool waits = false;
+        for (uint32_t s = 0; s < k->config.shard_count; s++) waits = waits || has_bit(k->changed, s);
+        pthread_mutex_unlock(&k->gather);
+        return !waits && keeper_sync(k) == STATUS_OK;
+    }
+    keeper_status(k, &status);
+    if (!status.log_bytes && !status.checkpoint_bytes && !status.saving) return true;
+    if (anew || (status.saves >= k->securing && status.last_save != STATUS_OK)) k->securing = keeper_save(k, true);
+    return status.saves >= k->securing;
+}
+
 int64_t keeper_step(struct keeper *k, struct now now) {
     if (k->config.logs && now.mono_us >= k->sync_at_us) {
         k->sync_at_us = now.mono_us + SYNC_US;
@@ -572,6 +589,7 @@ struct recovering {
 };
 
 static void apply_reset(struct keeper *k) {
+    past_start_over(k->config.replicas, shard_self(k->config.shards[0]));
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
         shard_lock(k->config.shards[s]);
         shard_reset(k->config.shards[s], shard_self(k->config.shards[s]));
@@ -638,7 +656,10 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
     case RECORD_RESET: /* a later checkpoint already contains the effect */
         if (!r->covered) apply_reset(r->k);
         break;
-    case RECORD_MEMBERS: set_members(r->k, payload); break;
+    case RECORD_MEMBERS:
+        set_members(r->k, payload);
+        past_read_appended(r->k->config.replicas, payload);
+        break;
     case RECORD_END: r->ended = true; break;
     default: r->counts.malformed++;
     }

@@ -248,6 +248,8 @@ static bool take_record(void *arg, uint16_t kind, struct bytes payload) {
         take_image(d, kind, payload);
     else if (kind == RECORD_DELTAS)
         state_deltas(&d->state, payload, &f->tally);
+    else if (kind == RECORD_MEMBERS)
+        past_read_appended(d->state.replicas, payload);
     else if (kind == RECORD_RESET && f->number >= d->covering)
         state_reset(&d->state);
     d->at += JOURNAL_HEADER_BYTES + payload.len;

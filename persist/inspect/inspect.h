@@ -10,6 +10,7 @@
 
 #include "core/keyring.h"
 #include "lattice/shard.h"
+#include "lattice/values/past.h"
 #include "persist/replay.h"
 #include "persist/store/options.h"
 

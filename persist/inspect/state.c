@@ -10,7 +10,7 @@
 #define LOG_BYTES 1 /* the smallest log for a shard, since nobody asks for its deltas */
 
 void state_init(struct state *s, struct bytes cluster, uint32_t shard_count, struct replicas *replicas) {
-    uint16_t self;
+    uint32_t self;
     /* Nothing is written here, so the replica has no owner. */
     enum status status = replicas_intern(replicas, (struct replica_id){0, 0}, &self);
     struct shard_config config = {.replicas = replicas, .seed = cluster_seed(cluster), .self = status == STATUS_OK ? self : 0, .log_bytes_max = LOG_BYTES};
@@ -61,7 +61,7 @@ void state_piece(struct state *s, struct bytes payload, bool last, struct tally 
 
 bool state_image_shard(const struct state *s, struct bytes payload, uint32_t *shard) {
     struct wire_reader reader;
-    if (wire_open(&reader, payload, s->replicas) != STATUS_OK) return false;
+    if (wire_open_stored(&reader, payload, s->replicas) != STATUS_OK) return false;
     uint64_t number = wire_read_u64(&reader);
     bool good = !reader.bad && number >= 1 && number <= s->shard_count;
     *shard = good ? (uint32_t)(number - 1) : 0;
@@ -85,7 +85,7 @@ static enum status take_delta(struct state *s, struct wire_reader *reader, uint6
 
 void state_deltas(struct state *s, struct bytes payload, struct tally *tally) {
     struct wire_reader reader;
-    if (wire_open(&reader, payload, s->replicas) != STATUS_OK) {
+    if (wire_open_stored(&reader, payload, s->replicas) != STATUS_OK) {
         tally->malformed++;
         return;
     }
@@ -101,33 +101,31 @@ void state_deltas(struct state *s, struct bytes payload, struct tally *tally) {
 
 /* ------------------------------------------------------------------ losses */
 
-static uint64_t lacks_of(const struct state *s, uint32_t shard, const struct vclock *of, uint16_t writer) {
+static uint64_t lacks_of(const struct state *s, uint32_t shard, const struct vclock *of, uint32_t writer) {
     uint64_t has = vclock_get(shard_applied(s->shards[shard]), writer), should = vclock_get(of, writer);
-    return should > has ? should - has : 0;
+    if (should == DOT_COUNTER_MAX && replica_is_retired(s->replicas, writer)) return 0; /* its heir counts */
+    return should <= has ? 0 : replica_is_past(s->replicas, writer) ? 1 : should - has;
 }
 
 void state_lacks(const struct state *s, uint32_t shard, const struct vclock *of, struct loss *loss) {
     uint64_t mutations = 0;
-    for (uint32_t w = 0; w < of->count; w++) mutations += lacks_of(s, shard, of, (uint16_t)w);
+    VCLOCK_EACH(e, of) mutations += lacks_of(s, shard, of, e->replica);
     loss->mutations += mutations;
     loss->shards += mutations > 0;
 }
 
 struct loss state_losses(const struct state *s, void (*say)(void *arg, struct replica_id writer, struct loss loss), void *arg) {
     struct loss all = {0};
-    uint32_t writers = 0;
-    for (uint32_t n = 0; n < s->shard_count; n++) {
-        state_lacks(s, n, &s->stored[n], &all);
-        if (s->stored[n].count > writers) writers = s->stored[n].count;
-    }
+    uint32_t writers = replicas_count(s->replicas);
+    for (uint32_t n = 0; n < s->shard_count; n++) state_lacks(s, n, &s->stored[n], &all);
     for (uint32_t w = 1; w < writers && all.mutations; w++) {
         struct loss one = {0};
         for (uint32_t n = 0; n < s->shard_count; n++) {
-            uint64_t mutations = lacks_of(s, n, &s->stored[n], (uint16_t)w);
+            uint64_t mutations = lacks_of(s, n, &s->stored[n], w);
             one.mutations += mutations;
             one.shards += mutations > 0;
         }
-        if (one.mutations && say) say(arg, replicas_id(s->replicas, (uint16_t)w), one);
+        if (one.mutations && say) say(arg, replicas_id(s->replicas, w), one);
     }
     return all;
 }

@@ -142,13 +142,14 @@ static void read_images(struct reading *r) {
     bool whole = false;
     for (size_t n = r->manifest_count; n-- > 0 && !whole;) {
         if (!is_asked_for(r->inspect, &r->manifests[n])) continue;
+        past_read_appended(r->c->replicas, r->manifests[n].members);
         if (!r->used) use_manifest(r, &r->manifests[n]);
         whole = read_parts(r, &r->manifests[n]);
     }
 }
 
 static void expect_segment(struct reading *r, const struct segment_head *head) {
-    uint16_t writer;
+    uint32_t writer;
     if (replicas_intern(r->c->replicas, head->writer, &writer) != STATUS_OK) return;
     for (uint32_t s = 0; s < head->shard_count; s++) vclock_raise(&r->state.stored[s], writer, head->upto[s]);
     for (uint32_t n = 0; n < head->image_count; n++) vclock_join(&r->state.stored[head->images[n].shard], &head->images[n].applied);
@@ -161,6 +162,7 @@ static bool head_of(struct reading *r, const struct item *item, struct segment_h
     struct object object;
     copy.why = NULL;
     bool good = catalog_read_head(r->c, &copy, &request, &object) && catalog_segment(r->c, &copy, &object, out);
+    if (good) past_read_appended(r->c->replicas, out->members);
     if (good) out->members = (struct bytes){0}; /* they point into the request, which is freed here */
     store_request_fini(&request);
     mem_free(copy.why);
@@ -223,7 +225,7 @@ static bool same_stream(const struct item *a, const struct item *b) {
 }
 
 static bool is_covered(const struct reading *r, const struct segment_head *head) {
-    uint16_t writer;
+    uint32_t writer;
     if (!r->used || replicas_intern(r->c->replicas, head->writer, &writer) != STATUS_OK) return false;
     for (uint32_t s = 0; s < head->shard_count; s++)
         if (vclock_get(&r->covered[s], writer) < head->upto[s]) return false;
@@ -236,7 +238,7 @@ static bool is_covered(const struct reading *r, const struct segment_head *head)
  * before, of the manifest and of the recovered shards. */
 static struct loss loss_of(const struct reading *r, const struct segment_head *head, const struct segment_head *before) {
     struct loss loss = {0};
-    uint16_t writer;
+    uint32_t writer;
     if (replicas_intern(r->c->replicas, head->writer, &writer) != STATUS_OK) return loss;
     for (uint32_t s = 0; s < head->shard_count; s++) {
         uint64_t has = vclock_get(shard_applied(r->state.shards[s]), writer);

@@ -58,10 +58,9 @@ json_t *inspect_json_writer(struct replica_id writer) {
 json_t *inspect_json_vclock(const struct replicas *replicas, const struct vclock *v) {
     json_t *object = json_object();
     char text[INSPECT_WRITER_BYTES];
-    for (uint32_t r = 1; r < v->count; r++) {
-        if (!v->counter[r]) continue;
-        inspect_writer(text, replicas_id(replicas, (uint16_t)r));
-        json_object_set_new(object, text, json_integer((json_int_t)v->counter[r]));
+    VCLOCK_EACH(e, v) {
+        inspect_writer(text, replicas_id(replicas, e->replica));
+        json_object_set_new(object, text, json_integer((json_int_t)e->counter));
     }
     return object;
 }

@@ -23,11 +23,10 @@ void run_fail(struct run *r, uint32_t node, const char *format, ...) {
 
 static uint32_t seen_in(const struct node *node, const struct vclock *v, struct model_seen *out) {
     uint32_t count = 0;
-    for (uint32_t i = 1; i < v->count; i++) {
-        if (!v->counter[i]) continue;
+    VCLOCK_EACH(e, v) {
         assert(count < ORIGINS_MAX);
-        struct replica_id id = replicas_id(node->replicas, (uint16_t)i);
-        out[count++] = (struct model_seen){id.node, id.incarnation, v->counter[i]};
+        struct replica_id id = replicas_id(node->replicas, e->replica);
+        out[count++] = (struct model_seen){id.node, id.incarnation, e->counter};
     }
     return count;
 }
@@ -42,10 +41,7 @@ struct replica_id self_of(const struct node *node) {
 }
 
 uint64_t applied_of(const struct node *node, uint32_t shard, struct replica_id id) {
-    const struct vclock *v = shard_applied(node->shards[shard]);
-    for (uint32_t i = 1; i < v->count; i++)
-        if (replica_id_compare(replicas_id(node->replicas, (uint16_t)i), id) == 0) return v->counter[i];
-    return 0;
+    return vclock_get(shard_applied(node->shards[shard]), replicas_find(node->replicas, id));
 }
 
 /* ------------------------------------------------------------------- reads */
@@ -205,8 +201,8 @@ static void check_context(struct run *r, uint32_t index, uint32_t shard) {
     shard_unlock(node->shards[shard]);
     const struct context *c = &now.context;
     bool right = true;
-    for (uint32_t i = 1; i < c->applied.count; i++) right = right && was_issued(r, node, shard, dot_make((uint16_t)i, c->applied.counter[i]));
-    for (uint32_t i = 1; i < c->prefix.count; i++) right = right && was_issued(r, node, shard, dot_make((uint16_t)i, c->prefix.counter[i]));
+    VCLOCK_EACH(e, &c->applied) right = right && was_issued(r, node, shard, dot_make(e->replica, e->counter));
+    VCLOCK_EACH(e, &c->prefix) right = right && was_issued(r, node, shard, dot_make(e->replica, e->counter));
     for (uint32_t i = 0; i < c->extra_count; i++) right = right && was_issued(r, node, shard, c->extra[i]);
     if (!right && !r->swarm.caps) /* such a node may evict keys and start over between two looks */
         run_fail(r, index, "shard %u claims to have seen writes that were never made", shard);

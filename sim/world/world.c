@@ -90,7 +90,7 @@ static void remember_past(struct sim_node *n) {
     struct world *w = n->world;
     int64_t count = w->swarm->past ? world_between(w, w->swarm->past / 2, w->swarm->past) : 0;
     for (int64_t i = 0; i < count; i++) {
-        uint16_t index;
+        uint32_t index;
         struct replica_id id = {.node = 1 + rng_below(&w->rng, w->node_count)};
         id.incarnation = rng_next(&w->rng);
         if (replicas_intern(n->node->replicas, id, &index) != STATUS_OK) assert(false);
@@ -196,6 +196,7 @@ void node_start(struct sim_node *n) {
     config.gossip.away_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 3 / 2;
     config.gossip.down_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 10; /* a node that is cut off for long deletes keys to make room */
     config.gossip.gone_ms = s->gone_ms;
+    config.gossip.retire.after_ms = s->retire_ms;
     if (s->upgrade) config.gossip.level = LEVEL_FIRST;
     config.gossip.founds = s->founds;
     n->life++;

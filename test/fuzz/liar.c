@@ -14,7 +14,7 @@ enum what { DELTA, ANSWER, OWN_WRITES, STABLE, EXPIRE, FLUSH, PIECE, LAST_PIECE,
 struct liar {
     struct side side;         /* the shard that gets the messages */
     struct replicas *numbers; /* how the sender numbers replicas */
-    uint16_t who[4];          /* their numbers for the receiver and three others */
+    uint32_t who[4];          /* their numbers for the receiver and three others */
     struct input *in;
     struct wire_writer w;
     struct shard *gathered; /* where the receiver gathers the pieces of an answer */
@@ -35,7 +35,7 @@ static __int128 fixed(struct liar *l) {
 }
 
 static void put_dot(struct liar *l, bool may_be_victims) {
-    uint16_t replica = l->who[may_be_victims ? input_below(l->in, 4) : 1 + input_below(l->in, 3)];
+    uint32_t replica = l->who[may_be_victims ? input_below(l->in, 4) : 1 + input_below(l->in, 3)];
     wire_dot(&l->w, dot_make(replica, number(l)));
 }
 
@@ -116,7 +116,7 @@ static void put_delta_unit(struct liar *l) {
 
 /* The delta begins where the receiver stands, or a little before. */
 static void put_delta(struct liar *l) {
-    uint16_t replica = l->who[1 + input_below(l->in, 3)], index;
+    uint32_t replica = l->who[1 + input_below(l->in, 3)], index;
     CHECK(replicas_intern(l->side.replicas, replicas_id(l->numbers, replica), &index) == STATUS_OK);
     uint64_t applied = vclock_get(shard_applied(l->side.shard), index), back = input_below(l->in, 3);
     uint64_t lo = applied > back ? applied - back : 0;

@@ -204,7 +204,7 @@ static void read_single(struct world *w, uint8_t flags, struct bytes given) {
 static struct now now_of(const struct world *w) { return (struct now){w->clock.wall_ms, w->clock.mono_us}; }
 
 static void start(struct world *w, struct site *n, uint64_t node, const char *place) {
-    uint16_t self;
+    uint32_t self;
     n->id = (struct replica_id){node, ++w->lives};
     n->replicas = replicas_new();
     CHECK(replicas_intern(n->replicas, n->id, &self) == STATUS_OK);
@@ -484,7 +484,7 @@ static void forge_manifest(struct world *w, uint8_t argument, struct input *in) 
                          .part_count = argument % 5, .parts = parts, .mark_count = argument / 8 % 2, .marks = &mark};
     struct buf text = {0}, bytes = {0};
     char key[LAYOUT_KEY_BYTES], out[4][LAYOUT_KEY_BYTES];
-    uint16_t index;
+    uint32_t index;
     CHECK(replicas_intern(replicas, w->sites[argument % w->site_count].id, &index) == STATUS_OK);
     for (uint32_t i = 0; i < m.part_count; i++) {
         const struct bucket_object *object = some_object(w, input_byte(in));

@@ -27,7 +27,7 @@ struct world {
 /* A flush record. The log only needs its size. */
 static struct flush saw = {.seen = {.applied.count = 3, .prefix.count = 2, .extra_cap = 5}};
 
-static void add(struct world *w, enum what what, uint16_t replica, uint8_t argument) {
+static void add(struct world *w, enum what what, uint32_t replica, uint8_t argument) {
     if (w->last == RECORDS_MAX) return;
     struct kept *k = &w->kept[w->last++];
     enum kind kind = (enum kind)(argument % 9 == 8 ? argument % 2 ? KIND_SCORED : KIND_ITEM : argument % 9);
@@ -39,7 +39,7 @@ static void add(struct world *w, enum what what, uint16_t replica, uint8_t argum
         k->record.key_hash = 0;
     }
     if (what == ADD_REMOVING) k->record.removed_count = argument * argument % REMOVED_MAX;
-    for (uint32_t i = 0; i < k->record.removed_count; i++) k->removed[i] = dot_make((uint16_t)(i + 1), argument + i);
+    for (uint32_t i = 0; i < k->record.removed_count; i++) k->removed[i] = dot_make((uint32_t)(i + 1), argument + i);
     k->record.removed = k->record.removed_count ? k->removed : NULL;
     if (kind_has_runs(kind)) k->record.name = bytes_of("a name of 16 ...", argument % (RUN_NAME_MAX + 1));
     records_add(&w->log, &k->record, SELF);
@@ -98,7 +98,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     unsigned mark = 0;
     for (int i = 0; i < STEPS_MAX && in.left; i++) {
         enum what what = (enum what)input_below(&in, WHATS);
-        uint16_t replica = (uint16_t)(1 + input_below(&in, REPLICAS));
+        uint32_t replica = (uint32_t)(1 + input_below(&in, REPLICAS));
         uint8_t argument = input_byte(&in);
         if (what == POP)
             for (unsigned n = 0; n <= argument % 64u; n++) pop(&w);

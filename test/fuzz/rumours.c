@@ -9,7 +9,7 @@ enum { WHO = NET_NODES + 3, MANY = 5 };
 struct rumour {
     struct input *in;
     struct replicas *numbers;
-    uint16_t who[WHO];
+    uint32_t who[WHO];
     struct wire_writer w;
 };
 
@@ -29,7 +29,7 @@ static unsigned put_shard(struct rumour *r) {
     put(r, shard);
     return shard;
 }
-static uint16_t whom(struct rumour *r) { return r->who[input_below(r->in, WHO)]; }
+static uint32_t whom(struct rumour *r) { return r->who[input_below(r->in, WHO)]; }
 
 static void put_vector(struct rumour *r) {
     unsigned count = some(r);

@@ -50,8 +50,8 @@ struct world {
 
 static struct replica_id id_of(unsigned life) { return (struct replica_id){(life + 1) * 7 % 5, life + 1}; }
 
-static uint16_t index_at(struct world *w, unsigned at, unsigned life) {
-    uint16_t index;
+static uint32_t index_at(struct world *w, unsigned at, unsigned life) {
+    uint32_t index;
     CHECK(replicas_intern(w->replicas[at], id_of(life), &index) == STATUS_OK);
     return index;
 }
@@ -266,10 +266,10 @@ static void stabilise(struct world *w, unsigned at) {
     struct vclock stable = {0};
     for (unsigned of = 0; of < w->nodes; of++) {
         if (applied(w, at, w->life[of]) < shard_own(w->shard[of])) continue;
-        for (unsigned r = 0; r < w->lives; r++) vclock_raise(&w->heard[at][of], (uint16_t)r, applied(w, of, r));
+        for (unsigned r = 0; r < w->lives; r++) vclock_raise(&w->heard[at][of], (uint32_t)r, applied(w, of, r));
     }
     for (unsigned r = 0; r < w->lives; r++)
-        vclock_raise(&stable, index_at(w, at, r), exchange_stable(w->heard[at], w->nodes, (uint16_t)r));
+        vclock_raise(&stable, index_at(w, at, r), exchange_stable(w->heard[at], w->nodes, (uint32_t)r));
     shard_stable(w->shard[at], &stable);
     vclock_fini(&stable);
 }

@@ -81,10 +81,7 @@ static void read_context(struct wire_reader *r) {
 static void read_stable(struct side *s, struct wire_reader *r) {
     struct vclock stable = {0};
     wire_read_vclock(r, &stable);
-    for (uint32_t i = 0; i < stable.count; i++) {
-        uint64_t applied = vclock_get(shard_applied(s->shard), (uint16_t)i);
-        if (stable.counter[i] > applied) stable.counter[i] = applied;
-    }
+    vclock_meet(&stable, shard_applied(s->shard));
     if (!r->bad) shard_stable(s->shard, &stable);
     vclock_fini(&stable);
 }

@@ -58,7 +58,7 @@ static inline struct now clock_now(void *self) { return now_of(self); }
 static inline uint64_t clock_entropy(void *self) { return rng_next(&((struct world *)self)->rng); }
 static inline void on_closed(void *arg, struct replica_id self) {
     struct site *s = arg;
-    uint16_t index;
+    uint32_t index;
     assert_int_equal(replica_id_compare(self, s->id), 0);
     s->closed++;
     s->id = (struct replica_id){s->id.node, ++s->world->incarnations};
@@ -111,7 +111,7 @@ static inline struct store_request *poll_through(void *self) {
 
 static inline struct site *start(struct world *w, uint32_t place, uint64_t node) {
     struct site *s = mem_zero(1, sizeof *s);
-    uint16_t self;
+    uint32_t self;
     s->world = w;
     s->id = (struct replica_id){node, ++w->incarnations};
     s->replicas = replicas_new();
@@ -244,7 +244,7 @@ static inline void merge(struct site *to, struct site *from) {
 
 static inline void remember_flushed(struct world *w, const struct site *s) {
     for (int i = 0; i < SHARDS; i++) {
-        uint16_t here = shard_self(s->shards[i]), index;
+        uint32_t here = shard_self(s->shards[i]), index;
         assert_int_equal(replicas_intern(w->all, s->id, &index), STATUS_OK);
         vclock_raise(&w->flushed[i], index, vclock_get(shard_applied(s->shards[i]), here));
     }
@@ -252,10 +252,10 @@ static inline void remember_flushed(struct world *w, const struct site *s) {
 
 static inline void assert_has_flushed(struct world *w, const struct site *s) {
     for (int i = 0; i < SHARDS; i++)
-        for (uint16_t r = 1; r < w->flushed[i].count; r++) {
-            uint16_t here;
-            assert_int_equal(replicas_intern(s->replicas, replicas_id(w->all, r), &here), STATUS_OK);
-            assert_true(vclock_get(shard_applied(s->shards[i]), here) >= vclock_get(&w->flushed[i], r));
+        VCLOCK_EACH(e, &w->flushed[i]) {
+            uint32_t here;
+            assert_int_equal(replicas_intern(s->replicas, replicas_id(w->all, e->replica), &here), STATUS_OK);
+            assert_true(vclock_get(shard_applied(s->shards[i]), here) >= e->counter);
         }
 }
 

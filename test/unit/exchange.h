@@ -26,7 +26,7 @@ static inline void exchange_summary(struct replicas *asker, const struct shard_s
 }
 
 /* What all members have said to have applied of a replica: heard has a vector of each. */
-static inline uint64_t exchange_stable(const struct vclock *heard, size_t members, uint16_t replica) {
+static inline uint64_t exchange_stable(const struct vclock *heard, size_t members, uint32_t replica) {
     uint64_t least = UINT64_MAX;
     for (size_t of = 0; of < members; of++) {
         uint64_t one = vclock_get(&heard[of], replica);

@@ -1020,7 +1020,7 @@ static void peers_acknowledge_writes_when_asked(void **state) {
 /* Applies one write of each of many processes that have ended. */
 static void hear_of_starts(struct side *s, uint64_t starts) {
     for (uint64_t i = 0; i < starts * SHARDS; i++) {
-        uint16_t index;
+        uint32_t index;
         struct wire_writer w;
         struct wire_reader r;
         struct buf message = {0};

@@ -479,7 +479,7 @@ static void a_node_that_is_declared_gone_starts_over(void **state) {
 
 static void a_node_cannot_start_over_without_a_free_replica_id(void **state) {
     (void)state;
-    uint16_t index;
+    uint32_t index;
     start();
     for (uint64_t node = 100; replicas_intern(config.replicas, (struct replica_id){node, 1}, &index) == STATUS_OK;) node++;
     watch(LOG);

@@ -40,7 +40,7 @@ static struct played {
 } t;
 
 static inline struct replica_id id_of(int who) { return (struct replica_id){(uint64_t)who, 1}; }
-static inline uint16_t replica_of(int who) { return intern(id_of(who)); }
+static inline uint32_t replica_of(int who) { return intern(id_of(who)); }
 
 static inline struct shard *shard_of(int who, uint64_t s) {
     assert_true(s < config.shard_count);
@@ -58,8 +58,7 @@ static inline void show_next(void) {
 
 static inline void show_vector(const struct vclock *v) {
     append("[");
-    for (uint16_t i = 1; i < v->count; i++)
-        if (v->counter[i]) append("%c%d", (int)replicas_id(config.replicas, i).node, (int)v->counter[i]);
+    VCLOCK_EACH(e, v) append("%c%d", (int)replicas_id(config.replicas, e->replica).node, (int)e->counter);
     append("]");
 }
 

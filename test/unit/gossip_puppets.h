@@ -40,7 +40,7 @@ static struct puppets {
 } puppets;
 
 static inline struct replica_id id_of(int node) { return (struct replica_id){(uint64_t)node, 1 + (node < FEW ? puppets.restarts[node] : 0)}; }
-static inline uint16_t index_of(int node) { return intern(id_of(node)); }
+static inline uint32_t index_of(int node) { return intern(id_of(node)); }
 
 /* ------------------------------------------------------- what the node does */
 
@@ -195,7 +195,7 @@ static inline void put_items(struct wire_writer *w, const char *items) {
         if (*items == '\'') {
             wire_bytes(w, bytes_of(items + 1, len - 1));
         } else if (*items == '@') {
-            uint16_t replica = index_of((int)strtol(items + 1, &end, 10));
+            uint32_t replica = index_of((int)strtol(items + 1, &end, 10));
             wire_dot(w, dot_make(replica, *end == ':' ? strtoull(end + 1, NULL, 10) : 0));
         } else if (len) {
             wire_u64(w, strtoull(items, NULL, 10));

@@ -141,13 +141,13 @@ static inline void put_header(struct buf *out, struct replica_id sender, struct 
 
 /* ----------------------------------------------------------------- the data */
 
-static inline uint16_t intern(struct replica_id id) {
-    uint16_t index;
+static inline uint32_t intern(struct replica_id id) {
+    uint32_t index;
     assert_int_equal(replicas_intern(config.replicas, id, &index), STATUS_OK);
     return index;
 }
 
-static inline struct shard *new_shard(uint16_t replica, uint32_t index) {
+static inline struct shard *new_shard(uint32_t replica, uint32_t index) {
     return shard_new(index, &(struct shard_config){.replicas = config.replicas, .self = replica, .log_bytes_max = 1 << 20});
 }
 

@@ -11,7 +11,7 @@
 
 /* The first writes of a replica of its own, as a delta: the key has an element with a value, and one that counts 5. */
 static inline void later_type_delta(struct wire_writer *w, struct replicas *replicas, const char *key, int64_t now_ms) {
-    uint16_t writer;
+    uint32_t writer;
     uint64_t clock = (uint64_t)now_ms << 16;
     if (replicas_intern(replicas, (struct replica_id){40, 1}, &writer) != STATUS_OK) return;
     wire_dot(w, dot_make(writer, 2));

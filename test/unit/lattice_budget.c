@@ -4,7 +4,7 @@
 /* `letters` names the replicas that have confirmed all that the node has, as in "AB". */
 static void forget_among(int at, const char *letters) {
     struct vclock among = {0};
-    for (uint16_t index; *letters; letters++) {
+    for (uint32_t index; *letters; letters++) {
         assert_int_equal(replicas_intern(cast.replicas[at], (struct replica_id){(uint64_t)*letters - 'A' + 1, 7}, &index), STATUS_OK);
         vclock_raise(&among, index, 1);
     }

@@ -39,7 +39,7 @@ static inline void cast_fini(struct cast *c) {
 static inline struct key_ref ref(const struct cast *c, int at, const char *name) { return shard_ref(c->shard[at], bytes_str(name)); }
 
 static inline uint64_t applied(struct cast *c, int at, int of) {
-    uint16_t index;
+    uint32_t index;
     assert_int_equal(replicas_intern(c->replicas[at], (struct replica_id){(uint64_t)of + 1, 7}, &index), STATUS_OK);
     return vclock_get(shard_applied(c->shard[at]), index);
 }

@@ -108,7 +108,7 @@ static void the_last_dot_is_read_but_no_replica_beyond_the_last(void **state) {
     struct wire_writer w;
     struct wire_reader r;
     struct buf message = {0};
-    uint16_t index;
+    uint32_t index;
     (void)state;
     wire_init(&w, replicas);
     wire_dot(&w, dot_make(shard_self(a), DOT_COUNTER_MAX));

@@ -106,10 +106,10 @@ static void fetch(struct cast *c, int from, int to, const char *name) {
 static size_t evict(struct cast *c, int at, int other, enum evict_how how) {
     struct vclock held = {0};
     const struct vclock *there = shard_applied(c->shard[other]);
-    for (uint16_t i = 1; i < there->count; i++) {
-        uint16_t index;
-        assert_int_equal(replicas_intern(c->replicas[at], replicas_id(c->replicas[other], i), &index), STATUS_OK);
-        vclock_raise(&held, index, there->counter[i]);
+    VCLOCK_EACH(e, there) {
+        uint32_t index;
+        assert_int_equal(replicas_intern(c->replicas[at], replicas_id(c->replicas[other], e->replica), &index), STATUS_OK);
+        vclock_raise(&held, index, e->counter);
     }
     shard_set_elsewhere(c->shard[at], &held);
     vclock_fini(&held);

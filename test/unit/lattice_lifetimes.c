@@ -771,7 +771,7 @@ static void an_observer_hears_what_changes_at_a_key(void **state) {
     assert_null(cache_of(node[A])->watched);
 }
 
-static void added(void *arg, uint64_t key_hash, enum key_type type, uint16_t writer) {
+static void added(void *arg, uint64_t key_hash, enum key_type type, uint32_t writer) {
     (void)arg;
     assert_int_equal(key_hash, named("k").hash);
     hear(text_of("%s by %u", type_table[type].name, writer));

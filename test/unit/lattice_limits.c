@@ -84,7 +84,7 @@ static void a_part_fits_into_messages_whose_dictionary_begins_alike(void **state
     struct wire_writer from, to;
     struct wire_part part = {0};
     wire_init(&from, NULL);
-    for (uint16_t replica = 1; replica < 26; replica += 8) wire_dot(&from, dot_make(replica, 1));
+    for (uint32_t replica = 1; replica < 26; replica += 8) wire_dot(&from, dot_make(replica, 1));
     size_t begun = wire_part_begin(&from);
     wire_dot(&from, dot_make(1, 5));
     wire_dot(&from, dot_make(9, 5));
@@ -116,7 +116,7 @@ static void a_context_lists_exactly_the_dots_beyond_its_vectors(void **state) {
         for (int batch = 0; batch < 3; batch++) {
             struct dot dots[16];
             uint32_t count = (uint32_t)rng_below(&rng, COUNT(dots));
-            for (uint32_t i = 0; i < count; i++) dots[i] = dot_make((uint16_t)(1 + i % 2), 1 + rng_below(&rng, 39));
+            for (uint32_t i = 0; i < count; i++) dots[i] = dot_make((uint32_t)(1 + i % 2), 1 + rng_below(&rng, 39));
             for (uint32_t i = 0; i < count; i++) has[dot_replica(dots[i])][dot_counter(dots[i])] = true;
             qsort(dots, count, sizeof *dots, dot_compare);
             context_add_all(round % 4 < 2 && !batch ? &other : &c, dots, count);
@@ -133,7 +133,7 @@ static void a_context_lists_exactly_the_dots_beyond_its_vectors(void **state) {
         r.ids = w.ids;
         r.id_count = w.id_count;
         assert_true(wire_read_context(&r, &read));
-        for (uint16_t replica = 1; replica < 3; replica++)
+        for (uint32_t replica = 1; replica < 3; replica++)
             for (uint64_t n = 1; n < 40; n++) {
                 bool covered = replica == 2 && n <= upto;
                 assert_int_equal(context_has(&read, dot_make(replica, n)), has[replica][n] || covered);
@@ -177,7 +177,7 @@ static void many_dots_are_added_with_one_allocation(void **state) {
 static void replicas_keep_their_indexes_while_their_table_grows(void **state) {
     (void)state;
     for (uint64_t i = 0; i < 600; i++) {
-        uint16_t index = 0;
+        uint32_t index = 0;
         assert_int_equal(replicas_intern(cast.replicas[A], (struct replica_id){9, i % 300}, &index), STATUS_OK);
         assert_int_equal(index, 2 + i % 300);
     }
@@ -364,7 +364,7 @@ static void a_conflict_of_many_values_keeps_the_newest(void **state) {
     struct conflict last;
     for (int round = 0; round < 7; round++) /* more conflicts than are kept */
         for (uint64_t i = 0; i < COUNT(times); i++) {
-            uint16_t self;
+            uint32_t self;
             assert_int_equal(replicas_intern(cast.replicas[B], (struct replica_id){10 + i, (uint64_t)round}, &self), STATUS_OK);
             shard_reset(node[B], self);
             node[B]->clock = 0;
@@ -440,7 +440,7 @@ static void a_reset_of_a_loose_counter_leaves_later_increments(void **state) {
     (void)state;
     struct element e = {0};
     struct mem_account account = {0};
-    for (uint16_t replica = 1; replica < 3; replica++)
+    for (uint32_t replica = 1; replica < 3; replica++)
         element_put_increment(&e, &(struct increment){.replica = replica, .gen = 1, .n = 1, .total = 5}, &account);
     assert_true(element_reset_increments(&e));
     assert_false(element_reset_increments(&e));

@@ -47,7 +47,7 @@ static void a_collection_becomes_small_again_well_below_its_limits(void **state)
 static void a_counter_of_up_to_eight_replicas_is_one_allocation(void **state) {
     (void)state;
     for (uint64_t replicas = 1; replicas <= 9; replicas++) {
-        uint16_t self;
+        uint32_t self;
         assert_int_equal(replicas_intern(cast.replicas[B], (struct replica_id){99, replicas}, &self), STATUS_OK);
         shard_reset(node[B], self);
         incr(B, "n");

@@ -30,7 +30,7 @@ static struct buf message_of(const char *words) {
     static const uint8_t nothing[1 << 16];
     struct wire_writer w;
     char word[128];
-    uint16_t replica = 0;
+    uint32_t replica = 0;
     wire_init(&w, cast.replicas[D]);
     for (int used; sscanf(words, "%127s%n", word, &used) == 1; words += used) {
         if (word[1] == ':') {

@@ -61,16 +61,16 @@ static uint64_t some_counter(struct rng *rng) { return 1 + (rng_next(rng) >> (17
 
 static struct sibling some_sibling(struct rng *rng, uint8_t *data, uint32_t len) {
     for (uint32_t i = 0; i < len; i++) data[i] = (uint8_t)rng_next(rng);
-    return (struct sibling){dot_make((uint16_t)(1 + rng_below(rng, 65535)), some_counter(rng)), rng_next(rng), data, len};
+    return (struct sibling){dot_make((uint32_t)(1 + rng_below(rng, 65535)), some_counter(rng)), rng_next(rng), data, len};
 }
 
 static void some_counts(struct rng *rng, struct held *h) {
-    uint16_t replica = 0;
+    uint32_t replica = 0;
     h->element.increments = h->counts;
     h->element.increment_count = (uint32_t)rng_below(rng, PACKED_COUNTS_MAX + 1);
     for (uint32_t i = 0; i < h->element.increment_count; i++) {
         struct increment *one = &h->counts[i];
-        replica = (uint16_t)(replica + 1 + rng_below(rng, rng_below(rng, 2) ? 3 : 8000));
+        replica = (uint32_t)(replica + 1 + rng_below(rng, rng_below(rng, 2) ? 3 : 8000));
         *one = (struct increment){.replica = replica, .n = some_counter(rng), .gen = some_counter(rng), .clock = rng_next(rng), .total = some_number(rng)};
         if (rng_below(rng, 2)) continue;
         one->floor_n = rng_below(rng, 2) ? one->n : some_counter(rng);

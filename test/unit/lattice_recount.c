@@ -42,13 +42,13 @@ static void a_wrong_context_is_found(void **state) {
     (void)state;
     struct context *c = &node[A]->context;
     set(A, "k", "v");
-    FOUND(c->applied.counter[1], 0, "a dot is here that the context lacks");
+    FOUND(c->applied.at->counter, 0, "a dot is here that the context lacks");
     evict_all(A);
-    FOUND(c->applied.counter[1], 0, "a ghost is here that the context lacks");
+    FOUND(c->applied.at->counter, 0, "a ghost is here that the context lacks");
     incr(A, "n");
-    FOUND(c->applied.counter[1], 1, "an increment is here that the context lacks");
+    FOUND(c->applied.at->counter, 1, "an increment is here that the context lacks");
     del(A, "k");
-    FOUND(c->applied.counter[1], 2, "the log names what the context lacks");
+    FOUND(c->applied.at->counter, 2, "the log names what the context lacks");
     vclock_raise(&c->prefix, 2, 4);
     context_add(c, dot_make(2, 6));
     context_add(c, dot_make(2, 8));

@@ -63,7 +63,7 @@ static void some_write(struct rng *rng, const struct run_write *last, bool timed
     one->write = *last;
     one->write.dot = dot_make(dot_replica(last->dot), dot_counter(last->dot) + more);
     one->write.clock = unusual < 7 ? last->clock + 1 : unusual < 9 ? ((last->clock >> 16) + rng_below(rng, 100)) << 16 : rng_next(rng);
-    if (rng_percent(rng, 3)) one->write.dot = dot_make((uint16_t)(1 + rng_below(rng, 65535)), 1 + rng_below(rng, DOT_COUNTER_MAX));
+    if (rng_percent(rng, 3)) one->write.dot = dot_make((uint32_t)(1 + rng_below(rng, 65535)), 1 + rng_below(rng, DOT_COUNTER_MAX));
     memcpy(one->name, last->name.data, last->name.len);
     one->write.name.data = one->name;
     for (size_t at = last->name.len - (timed ? 5u : 0u); at > 0 && !++one->name[at - 1]; at--) {}
@@ -293,7 +293,7 @@ static void tell(struct world *w, int from, int to, bool pull) {
     struct wire_reader reader;
     struct buf bytes = {0};
     struct shard_summary asked, seen;
-    uint16_t index;
+    uint32_t index;
     uint64_t upto;
     assert_int_equal(replicas_intern(w->replicas[to], (struct replica_id){(uint64_t)from + 1, 7}, &index), STATUS_OK);
     shard_summarise(w->shard[to], true, &asked);

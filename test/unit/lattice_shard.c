@@ -69,7 +69,7 @@ static void world_init(struct world *w, uint64_t seed) {
     for (int i = 0; i < w->nodes; i++) {
         struct shard_config config = {.log_bytes_max = short_log ? 300 : 1 << 20};
         w->replicas[i] = replicas_new();
-        uint16_t index;
+        uint32_t index;
         for (int skip = 0; skip < i; skip++)
             assert_int_equal(replicas_intern(w->replicas[i], id_of((i + skip + 1) % w->nodes), &index), STATUS_OK);
         assert_int_equal(replicas_intern(w->replicas[i], id_of(i), &index), STATUS_OK);
@@ -99,8 +99,8 @@ static void world_init_three(struct world *w) {
     }
 }
 
-static uint16_t index_at(struct world *w, int node, int of) {
-    uint16_t index;
+static uint32_t index_at(struct world *w, int node, int of) {
+    uint32_t index;
     assert_int_equal(replicas_intern(w->replicas[node], id_of(of), &index), STATUS_OK);
     return index;
 }
@@ -150,7 +150,7 @@ static bool survives(const struct world *w, int at) {
     for (int i = 0; i < w->op_count; i++) {
         const struct op *o = &w->ops[i];
         if (i != at && removes(o, kind_for(op->what), op->key, op->field) &&
-            vclock_get(&o->seen, (uint16_t)op->node) >= op->last)
+            vclock_get(&o->seen, (uint32_t)op->node) >= op->last)
             return false;
     }
     return true;
@@ -273,7 +273,7 @@ static void act(struct world *w) {
     op.key = (int)rng_below(&w->rng, KEYS);
     op.field = (int)rng_below(&w->rng, FIELDS);
     op.number = number_for(w, op.what);
-    for (int i = 0; i < w->nodes; i++) vclock_raise(&op.seen, (uint16_t)i, applied(w, op.node, i));
+    for (int i = 0; i < w->nodes; i++) vclock_raise(&op.seen, (uint32_t)i, applied(w, op.node, i));
     struct shard *s = w->shard[op.node];
     char key_name[NAME_BYTES], field_name[1], text[24];
     struct key_ref ref = key_at(w, op.node, op.key, key_name);
@@ -392,10 +392,10 @@ static void stabilise(struct world *w, int at) {
     struct vclock stable = {0};
     for (int of = 0; of < w->nodes; of++) {
         if (applied(w, at, of) < applied(w, of, of)) continue;
-        for (int r = 0; r < w->nodes; r++) vclock_raise(&w->heard[at][of], (uint16_t)r, applied(w, of, r));
+        for (int r = 0; r < w->nodes; r++) vclock_raise(&w->heard[at][of], (uint32_t)r, applied(w, of, r));
     }
     for (int r = 0; r < w->nodes; r++)
-        vclock_raise(&stable, index_at(w, at, r), exchange_stable(w->heard[at], (size_t)w->nodes, (uint16_t)r));
+        vclock_raise(&stable, index_at(w, at, r), exchange_stable(w->heard[at], (size_t)w->nodes, (uint32_t)r));
     shard_stable(w->shard[at], &stable);
     vclock_fini(&stable);
 }
@@ -407,7 +407,7 @@ static void forget_early(struct world *w, int at) {
     if (!awaited || vclock_get(awaited, index_at(w, at, at)) > w->pushed[at]) return;
     for (int of = 0; of < w->nodes; of++) {
         bool confirms = true;
-        for (int r = 0; r < w->nodes; r++) confirms = confirms && vclock_get(&w->heard[at][of], (uint16_t)r) >= vclock_get(awaited, index_at(w, at, r));
+        for (int r = 0; r < w->nodes; r++) confirms = confirms && vclock_get(&w->heard[at][of], (uint32_t)r) >= vclock_get(awaited, index_at(w, at, r));
         if (of == at || confirms) vclock_raise(&among, index_at(w, at, of), 1);
     }
     uint64_t before = shard_paths(w->shard[at])->resets_early;
@@ -892,7 +892,7 @@ static enum status tell_record(struct world *w, uint64_t applied_there, uint64_t
     struct shard_summary asked;
     struct buf bytes = {0};
     char name[NAME_BYTES];
-    uint16_t one = index_at(w, 1, 1);
+    uint32_t one = index_at(w, 1, 1);
     struct context context = {0};
     context_apply(&context, one, applied_there);
     shard_summarise(w->shard[0], false, &asked);

@@ -66,7 +66,7 @@ static void stamp(struct rng *rng, struct small_write *w) {
     w->dot = dot_make(1, ++counter);
     w->clock = clock;
     if (rng_percent(rng, 90)) return;
-    w->dot = dot_make((uint16_t)(1 + rng_below(rng, 65535)), 1 + (rng_next(rng) >> (16 + rng_below(rng, 48))));
+    w->dot = dot_make((uint32_t)(1 + rng_below(rng, 65535)), 1 + (rng_next(rng) >> (16 + rng_below(rng, 48))));
     w->clock = rng_next(rng);
 }
 
@@ -197,7 +197,7 @@ struct world {
 };
 
 static void world_init(struct world *w) {
-    uint16_t self;
+    uint32_t self;
     *w = (struct world){.replicas = replicas_new()};
     assert_int_equal(replicas_intern(w->replicas, (struct replica_id){1, 1}, &self), STATUS_OK);
     w->shard = shard_new(0, &(struct shard_config){.replicas = w->replicas, .self = self, .log_bytes_max = 1 << 20});

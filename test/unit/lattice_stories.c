@@ -1113,7 +1113,7 @@ static void vectors_of_a_long_past_are_written(void **state) {
     struct wire_reader r;
     struct buf bytes = {0};
     for (uint64_t i = 1; i <= STARTS; i++) {
-        uint16_t index;
+        uint32_t index;
         assert_int_equal(replicas_intern(replicas, (struct replica_id){i % 3, i}, &index), STATUS_OK);
         vclock_raise(&v, index, i);
     }
@@ -1139,7 +1139,7 @@ static void vectors_of_a_long_past_are_written(void **state) {
 /* What B could write if it lied; A has made one mutation. */
 enum lie { TRUTH, OF_ITSELF, BEYOND_ITS_END, REMOVES_OUR_NEXT, FLUSHES_OUR_NEXT, SHORT_EXPIRY, BEGINS_AFTER_ITS_END, LIES };
 
-static void write_lie(struct wire_writer *w, enum lie lie, uint16_t ours, uint16_t theirs) {
+static void write_lie(struct wire_writer *w, enum lie lie, uint32_t ours, uint32_t theirs) {
     enum { FLUSH, KEY, INCREMENT = 3, EXPIRY, NAMED = 1, LIVE = 2, REMOVED = 4, INCREMENTS = 8 };
     struct context seen = {0};
     wire_dot(w, dot_make(lie == OF_ITSELF ? ours : theirs, 2));
@@ -1183,8 +1183,8 @@ static void write_lie(struct wire_writer *w, enum lie lie, uint16_t ours, uint16
     wire_u64(w, 0);
 }
 
-static uint16_t index_of(struct cast *c, int at, int of) {
-    uint16_t index;
+static uint32_t index_of(struct cast *c, int at, int of) {
+    uint32_t index;
     assert_int_equal(replicas_intern(c->replicas[at], (struct replica_id){(uint64_t)of + 1, 7}, &index), STATUS_OK);
     return index;
 }
@@ -1341,7 +1341,7 @@ static void a_clock_is_held_until_the_lock_is_given_back(void **state) {
 static void a_node_that_starts_over_keeps_its_clock(void **state) {
     (void)state;
     struct cast c;
-    uint16_t again;
+    uint32_t again;
     cast_init(&c, 1 << 20);
     shard_set(c.shard[A], ref(&c, A, "k"), bytes_str("1"), false, 90000);
     assert_int_equal(replicas_intern(c.replicas[A], (struct replica_id){1, 8}, &again), STATUS_OK);
@@ -1359,7 +1359,7 @@ static void resets_are_kept_until_all_readers_have_them(void **state) {
     (void)state;
     for (int over = 0; over < 2; over++) {
         struct cast c;
-        uint16_t again;
+        uint32_t again;
         struct buf message = {0};
         struct wire_writer w;
         struct wire_reader r;
@@ -1485,7 +1485,7 @@ static void replicas_are_known_again_in_any_order(void **state) {
     (void)state;
     enum { STARTS = 60000 };
     struct replicas *replicas = replicas_new();
-    uint16_t index;
+    uint32_t index;
     for (int round = 0; round < 3; round++)
         for (uint64_t i = 0; i < STARTS; i++) {
             uint64_t start = round ? i * 7919 % STARTS : i;
@@ -1512,7 +1512,7 @@ static void a_counter_of_many_replicas_is_merged(void **state) {
     struct wire_reader r;
     struct buf message = {0};
     struct scratch scratch;
-    uint16_t index;
+    uint32_t index;
     cast_init(&c, 1 << 20);
     for (uint64_t i = 1; i <= STARTS; i++) {
         assert_int_equal(replicas_intern(others, (struct replica_id){100, i}, &index), STATUS_OK);
@@ -1533,7 +1533,7 @@ static void a_counter_of_many_replicas_is_merged(void **state) {
     wire_u64(&w, 0);
     wire_u64(&w, STARTS);
     for (uint64_t i = 1; i <= STARTS; i++) {
-        wire_dot(&w, dot_make((uint16_t)i, 1));
+        wire_dot(&w, dot_make((uint32_t)i, 1));
         wire_u64(&w, 1);
         wire_u64(&w, 1000 << 16);
         wire_fixed(&w, fixed_from_i64(1));

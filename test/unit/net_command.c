@@ -188,7 +188,7 @@ static void an_unknown_command_is_told_with_what_follows_it(void **state) {
 /* A node that was declared gone writes as a new replica, which counts its writes from 1. */
 static void writes_after_starting_over_are_sent(void **state) {
     (void)state;
-    uint16_t index;
+    uint32_t index;
     uint32_t shard = node_shard_of(n, bytes_str("a"));
     says(n, "SET a 1", "+OK\r\n");
     assert_int_equal(replicas_intern(n->replicas, (struct replica_id){1, 77}, &index), STATUS_OK);

@@ -148,8 +148,8 @@ static void stop(void) {
     replicas_free(w.config.replicas);
 }
 
-static uint16_t new_replica(void) {
-    uint16_t self;
+static uint32_t new_replica(void) {
+    uint32_t self;
     assert_int_equal(replicas_intern(w.config.replicas, (struct replica_id){1, ++w.incarnation}, &self), STATUS_OK);
     return self;
 }
@@ -232,7 +232,7 @@ static void save(void) {
 }
 
 static void start_over(void) {
-    uint16_t self = new_replica();
+    uint32_t self = new_replica();
     keeper_reset_begin(w.keeper);
     for (uint32_t s = 0; s < w.config.shard_count; s++) shard_reset(w.shards[s], self);
     keeper_reset(w.keeper);

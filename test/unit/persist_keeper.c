@@ -49,7 +49,7 @@ struct world {
 
 static enum status try_start(struct world *w) {
     struct buf error = {0};
-    uint16_t self;
+    uint32_t self;
     w->replicas = replicas_new();
     assert_int_equal(replicas_intern(w->replicas, (struct replica_id){1, ++w->incarnation}, &self), STATUS_OK);
     struct shard_config shard = {.replicas = w->replicas, .self = self, .log_bytes_max = 400}; /* so small that images are needed */
@@ -966,7 +966,7 @@ static void writes_during_a_start_over_come_back(void **state) {
     start(&w);
     for (int i = 0; i < 50; i++) write_something(&w);
     assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
-    uint16_t self;
+    uint32_t self;
     pthread_t client;
     assert_int_equal(replicas_intern(w.replicas, (struct replica_id){1, ++w.incarnation}, &self), STATUS_OK);
     keeper_reset_begin(w.keeper);
@@ -1023,7 +1023,7 @@ static void set_key(struct world *w, struct shard *shard, const char *value) {
 static void overwrite_value_of_peer(void (*came)(struct keeper *k, uint32_t shard)) {
     struct world w;
     struct replicas *replicas = replicas_new();
-    uint16_t self;
+    uint32_t self;
     open_world(&w, 1, SYNC_ALWAYS);
     assert_int_equal(replicas_intern(replicas, (struct replica_id){2, 1}, &self), STATUS_OK);
     struct shard *other = shard_new(0, &(struct shard_config){.replicas = replicas, .self = self, .log_bytes_max = 400});

@@ -116,7 +116,7 @@ static void heads_come_back(void **state) {
     (void)state;
     struct replicas *here = replicas_new(), *there = replicas_new();
     struct replica_id ids[] = {{1, 2}, {3, 4}};
-    uint16_t a, b, skipped, x;
+    uint32_t a, b, skipped, x;
     assert_int_equal(replicas_intern(here, ids[0], &a), STATUS_OK);
     assert_int_equal(replicas_intern(here, ids[1], &b), STATUS_OK);
     assert_int_equal(replicas_intern(there, (struct replica_id){9, 9}, &skipped), STATUS_OK);
@@ -177,7 +177,7 @@ static void inconsistent_heads_are_refused(void **state) {
     struct replicas *replicas = replicas_new();
     struct segment_head back;
     struct manifest other;
-    uint16_t a;
+    uint32_t a;
     assert_int_equal(replicas_intern(replicas, (struct replica_id){1, 2}, &a), STATUS_OK);
     for (uint32_t shard = 2; shard <= 3; shard++) {
         struct segment_image image = {.shard = shard};

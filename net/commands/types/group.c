@@ -241,7 +241,7 @@ static bool open_for_group(struct call *call, bool make, struct stream *s) {
     return false;
 }
 
-static uint64_t writer_of(const struct call *call, uint16_t replica) { return position_writer_id(replicas_id(call->node->replicas, replica)); }
+static uint64_t writer_of(const struct call *call, uint32_t replica) { return position_writer_id(replicas_id(call->node->replicas, replica)); }
 
 uint64_t own_writer(const struct call *call, const struct stream *s) { return writer_of(call, shard_self(s->place.shard)); }
 

@@ -1,0 +1,115 @@
+/* Keeps the histories of retired replicas (lattice/values/past.h) equal. Digests tell a checksum of the sender's history. A node that has
+ * another one asks for it, and pulls nothing from that member until it has merged it.
+ *
+ *   HISTORY := 0                     send me yours
+ *            | 1 checksum history */
+#include "gossip/replication/replication.h"
+
+enum { HISTORY_ASK, HISTORY_FOLLOWS };
+
+#define ASK_MS 20 /* besides two round trips; so a node that joins gets the history from one member, not from all */
+
+uint64_t history_sum(struct gossip *g) {
+    struct history *h = &g->replication->history;
+    uint64_t changes = past_changes(g->config.replicas);
+    if (changes == h->changes) return h->sum;
+    h->changes = changes;
+    h->sum = past_sum(g->config.replicas);
+    vclock_drop_retired(&g->replication->points.reached, g->config.replicas);
+    vclock_drop_retired(&g->replication->stable.finished, g->config.replicas);
+    vclock_drop_retired(&g->replication->stable.first_seen, g->config.replicas);
+    g->own.members_changed = true; /* it is saved with the table */
+    return h->sum;
+}
+
+bool history_is_known(struct gossip *g, const struct member *m) {
+    const struct member_history *h = &m->replication->history;
+    return !h->told || h->told == h->merged || h->told == history_sum(g);
+}
+
+static void start_over(struct gossip *g, const char *why) {
+    gossip_note(g, "%s", why);
+    members_start_over(g);
+    members_save(g);
+}
+
+int64_t histories_tick(struct gossip *g) {
+    struct history *h = &g->replication->history;
+    struct member *first = NULL;
+    history_sum(g);
+    if (past_has_retired_self(g->config.replicas)) start_over(g, "the other nodes have taken this process for ended, and have retired its replica");
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (!m->up || history_is_known(g, m)) continue;
+        if (!first || m->replication->history.asked_us < first->replication->history.asked_us) first = m;
+    }
+    if (!first) return INT64_MAX;
+    int64_t again_us = first->replication->history.asked_us;
+    if (again_us && first->replication->history.forked) again_us += g->config.heartbeat_ms * MS;
+    if (again_us < h->ask_us) again_us = h->ask_us;
+    if (g->now.mono_us < again_us) return again_us;
+    struct wire_writer w;
+    message_begin(g, &w, MESSAGE_HISTORY);
+    wire_u64(&w, HISTORY_ASK);
+    transfer_send(g, first, &w);
+    first->replication->history.asked_us = g->now.mono_us;
+    h->misses += h->misses < 6;
+    return h->ask_us = g->now.mono_us + (ASK_MS * MS << (h->misses - 1)) + 2 * round_trip_us(first);
+}
+
+static void send_history(struct gossip *g, struct member *m) {
+    struct wire_writer w;
+    struct buf history = {0};
+    message_begin(g, &w, MESSAGE_HISTORY);
+    wire_u64(&w, HISTORY_FOLLOWS);
+    wire_u64(&w, history_sum(g));
+    past_write(g->config.replicas, &history);
+    wire_bytes(&w, buf_bytes(&history));
+    buf_fini(&history);
+    transfer_send(g, m, &w);
+}
+
+static bool has_too_old_data(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        shard_view_look(g, s);
+        if (past_judge(g->config.replicas, &g->replication->shards[s].applied) == PAST_TOO_OLD) return true;
+    }
+    return false;
+}
+
+static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
+    if (!from->replication->history.forked)
+        gossip_note(g, "member %016llx and this node were in parts of the cluster that each went on without the other, and their counters cannot be merged: %s",
+                    (unsigned long long)from->id.node, gives_way ? "this part starts over" : "that part must start over");
+    from->replication->history.forked = true;
+    if (!gives_way) return;
+    past_start_over(g->config.replicas, g->config.self_index);
+    members_start_over(g);
+}
+
+void history_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    uint64_t form = wire_read_u64(r);
+    if (!r->bad && form == HISTORY_ASK) {
+        send_history(g, from);
+        return;
+    }
+    uint64_t sum = wire_read_u64(r);
+    struct bytes history = wire_read_bytes(r);
+    bool may_read = !r->bad && form == HISTORY_FOLLOWS && gossip_level(g) > LEVEL_FIRST;
+    enum past_relation relation = may_read ? past_read(g->config.replicas, history) : PAST_MALFORMED;
+    g->replication->history.misses = 0;
+    r->bad = relation == PAST_MALFORMED;
+    if (relation == PAST_FORKED_AHEAD || relation == PAST_FORKED_BEHIND) on_fork(g, from, relation == PAST_FORKED_BEHIND);
+    if (relation != PAST_MERGED) return;
+    from->replication->history = (struct member_history){.told = sum, .merged = sum, .asked_us = g->now.mono_us};
+    g->replication->history.ask_us = 0;
+    history_sum(g);
+    if (has_too_old_data(g)) start_over(g, "the data of this node are from before the oldest start that the cluster remembers, and cannot be merged");
+    members_save(g); /* before any data that need it */
+    g->replication->pulls.next_us = g->now.mono_us;
+}
+
+void history_start_over(struct gossip *g) {
+    past_set_self(g->config.replicas, g->config.self_index);
+    for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->history.merged = 0;
+}

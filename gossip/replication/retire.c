@@ -1,0 +1,279 @@
+/* Retires replicas that have ended (lattice/values/past.h). The member with the lowest id leads:
+ *
+ *   1. It plans a step for replicas of which all members have the same writes, and tells the plan at each heartbeat.
+ *   2. A member agrees if it knows the same members, has the same writes of these replicas, and no more can turn up. Before that it makes sure
+ *      that its resets know of the plan from now on (lattice/replication/fold.c), also after a restart.
+ *   3. When the leader has all that each member had when it agreed, it takes the step. The others pull it.
+ *
+ * A member that is down holds up all steps until it is back or gone. A plan is dropped when a later one is heard, and its number is never used again.
+ *
+ *   PLAN   := step checksum count replica*
+ *   AGREED := checksum point */
+#include "gossip/replication/replication.h"
+
+#define PILE 6U /* with so many, the wait is shortest */
+/* After a step, each node logs and stores its shards anew. So the wait grows with the data, and that costs 100 kB/s on average. */
+#define BYTES_A_MS 100U
+#define SMALL_BYTES (4U << 20)
+#define STEPS_KEPT 4U /* of the largest size */
+
+/* How many replicas the history keeps. A node that joins gets them, and its join grows with the shards. */
+static uint32_t history_size(const struct gossip *g) {
+    uint32_t size = 4 * g->config.shard_count;
+    return size < 64 ? 64 : size > 1024 ? 1024 : size;
+}
+
+static uint64_t hash_id(struct replica_id id) { return mix(id.node, id.incarnation); }
+
+static bool takes_part(const struct member *m) { return m->present && member_needs_resets(m); }
+
+/* ------------------------------------------------------------ what has ended */
+
+static bool may_write(struct gossip *g, uint32_t replica) {
+    const struct member *m = member_known(g, replicas_id(g->config.replicas, replica));
+    return replica == g->config.self_index || (m && member_needs_resets(m));
+}
+
+static bool is_in_vectors(const struct gossip *g, uint32_t replica) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++)
+        if (vclock_get(&g->replication->shards[s].applied, replica)) return true;
+    return false;
+}
+
+/* A node that no member knows may be cut off, and gets as much time as a member. */
+static bool has_ended(struct gossip *g, uint32_t replica) {
+    struct replica_id id = replicas_id(g->config.replicas, replica);
+    const struct member *m = member_of_node(g, id.node);
+    if (may_write(g, replica) || (m && m->unidentified && !m->gone)) return false;
+    if (m && replica_id_compare(m->id, id) == 0) return true;
+    if (m && !member_may_write(m) && !stable_was_seen_for(g, replica, g->config.down_ms)) return false;
+    if (!m && id.node != g->config.self.node && !(is_in_vectors(g, replica) && stable_was_seen_for(g, replica, g->config.gone_ms))) return false;
+    return stable_is_finished(g, replica);
+}
+
+static bool all_have_the_same(const struct gossip *g, uint32_t replica) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        for (uint32_t s = 0; s < g->config.shard_count && takes_part(g->members[i]); s++)
+            if (vclock_get(&g->members[i]->replication->digests.latest[s], replica) != vclock_get(&g->replication->shards[s].applied, replica))
+                return false;
+    return true;
+}
+
+/* Stores those that can be retired now, oldest first, as entries with the counter 1. */
+static void find_ended(struct gossip *g, struct vclock *out) {
+    struct retire *t = &g->replication->retire;
+    struct replicas *replicas = g->config.replicas;
+    for (uint32_t count = replicas_count(replicas); t->listed + 1 < count;)
+        if (!replica_is_past(replicas, ++t->listed) && !replica_is_retired(replicas, t->listed)) vclock_raise(&t->unretired, t->listed, 1);
+    vclock_drop_retired(&t->unretired, replicas);
+    VCLOCK_EACH(e, &t->unretired) {
+        if (out->count + 1 >= history_size(g) / STEPS_KEPT) break;
+        if (has_ended(g, e->replica) && all_have_the_same(g, e->replica)) vclock_raise(out, e->replica, 1);
+    }
+}
+
+/* Stands for all that members must have in common: the step, who takes part, and the writes that the step will cover. 0: this node cannot agree. */
+static uint64_t checksum(struct gossip *g, struct dot step, const struct vclock *ended) {
+    struct replicas *replicas = g->config.replicas;
+    uint64_t sum = mix(hash_id(replicas_id(replicas, dot_replica(step))), dot_counter(step)) + hash_id(g->config.self);
+    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || g->own.leaving || members_need_resets(g)) return 0;
+    for (uint32_t i = 0; i < g->member_count; i++) sum += takes_part(g->members[i]) ? hash_id(g->members[i]->id) : 0;
+    VCLOCK_EACH(e, ended) {
+        if (may_write(g, e->replica) || replica_is_retired(replicas, e->replica) || replica_is_past(replicas, e->replica)) return 0;
+        sum += mix(hash_id(replicas_id(replicas, e->replica)), 1);
+    }
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        if (g->replication->shards[s].stale) return 0; /* a slow script has it */
+        VCLOCK_EACH(e, &g->replication->shards[s].applied) {
+            if (vclock_get(ended, e->replica) || replica_is_past(replicas, e->replica) || replica_is_retired(replicas, e->replica))
+                sum += mix(mix(hash_id(replicas_id(replicas, e->replica)), e->counter), s);
+        }
+    }
+    return sum | 1;
+}
+
+/* ------------------------------------------------------------------ agreeing */
+
+/* A write that holds a shard's lock may not have seen the plan. It has ended when the lock is free. */
+static bool writes_know_plan(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        if (!shard_view_enter(g, s)) return false;
+        shard_unlock(g->config.shards[s]);
+    }
+    return true;
+}
+
+/* True once all resets know of the plan, now and after a restart. */
+static bool follow(struct gossip *g, struct dot step) {
+    struct retire *t = &g->replication->retire;
+    past_set_plan(g->config.replicas, step);
+    if (past_plan(g->config.replicas).v != step.v) return false;
+    if (t->secured.v == step.v) return true;
+    history_sum(g);
+    members_save(g);
+    bool anew = t->securing.v != step.v;
+    t->securing = step;
+    if (g->config.retire.secure && !g->config.retire.secure(g->config.applied.self, anew)) return false;
+    if (writes_know_plan(g)) t->secured = step;
+    return t->secured.v == step.v;
+}
+
+void plan_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct dot step = wire_read_dot(r);
+    uint64_t sum = wire_read_u64(r);
+    struct vclock ended = {0};
+    wire_read_vclock(r, &ended);
+    r->bad = r->bad || !sum || !dot_counter(step) || !replica_is_past(g->config.replicas, dot_replica(step));
+    bool agrees = !r->bad && g->config.retire.after_ms && history_is_known(g, from) && checksum(g, step, &ended) == sum && follow(g, step);
+    vclock_fini(&ended);
+    if (!agrees) return;
+    struct wire_writer w;
+    message_begin(g, &w, MESSAGE_AGREED);
+    wire_u64(&w, sum);
+    wire_u64(&w, atomic_load(&g->replication->points.last));
+    transfer_send(g, from, &w);
+}
+
+void agreed_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct agreement *a = &from->replication->agreement;
+    uint64_t sum = wire_read_u64(r), point = wire_read_u64(r);
+    if (r->bad || sum != g->replication->retire.sum) return;
+    if (a->sum != sum) *a = (struct agreement){.sum = sum, .point = point};
+    a->at_us = g->now.mono_us;
+}
+
+/* ------------------------------------------------------------------- leading */
+
+static bool leads(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (takes_part(g->members[i]) && g->members[i]->id.node < g->config.self.node) return false;
+    return true;
+}
+
+static void drop_plan(struct retire *t) {
+    vclock_fini(&t->ended);
+    t->step = (struct dot){0};
+    t->sum = 0;
+    t->taking = false;
+}
+
+/* True if the last leader has not got through all shards. */
+static bool lacks_last_step(const struct gossip *g) {
+    struct dot last = past_last(g->config.replicas);
+    for (uint32_t s = 0; s < g->config.shard_count && last.v; s++)
+        if (vclock_get(&g->replication->shards[s].applied, dot_replica(last)) < dot_counter(last)) return true;
+    return false;
+}
+
+/* A node that has just started may not know all members, unless it has a log. */
+static bool is_due(struct gossip *g, uint32_t count) {
+    struct retire *t = &g->replication->retire;
+    uint64_t bytes = g->config.memory ? atomic_load(&g->config.memory->bytes) : 0;
+    if (!count) t->waiting_us = 0;
+    if (!count) return false;
+    if (!t->waiting_us) t->waiting_us = g->now.mono_us;
+    if (count >= PILE && !g->member_count && bytes < SMALL_BYTES && g->config.retire.logs && g->config.retire.logs(g->config.applied.self))
+        return true;
+    int64_t wait_ms = (g->config.retire.after_ms + (int64_t)(bytes / BYTES_A_MS)) / (count < PILE ? count : PILE);
+    return g->now.mono_us - t->waiting_us >= wait_ms * MS && g->now.mono_us - g->own.since_us >= g->config.retire.after_ms * MS;
+}
+
+static struct dot next_step(struct gossip *g) {
+    struct replicas *replicas = g->config.replicas;
+    struct dot last = past_last(replicas), plan = past_plan(replicas);
+    uint32_t past = dot_replica(last.v ? last : plan);
+    uint64_t number = g->now.wall_ms > (int64_t)dot_counter(plan) ? (uint64_t)g->now.wall_ms : dot_counter(plan) + 1;
+    if (!past && replicas_intern(replicas, (struct replica_id){0, 1 + rng_below(&g->rng, UINT32_MAX)}, &past) != STATUS_OK) return (struct dot){0};
+    return number < DOT_COUNTER_MAX ? dot_make(past, number) : (struct dot){0};
+}
+
+static void make_plan(struct gossip *g) {
+    struct retire *t = &g->replication->retire;
+    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || members_need_resets(g)) return;
+    find_ended(g, &t->ended);
+    struct dot last = past_last(g->config.replicas);
+    bool ready = is_due(g, t->ended.count + lacks_last_step(g)) && (!last.v || all_have_the_same(g, dot_replica(last)));
+    for (uint32_t i = 0; i < g->member_count; i++)
+        ready = ready && (!takes_part(g->members[i]) || (g->members[i]->beat_us && history_is_known(g, g->members[i])));
+    if (ready && (t->step = next_step(g)).v) t->sum = checksum(g, t->step, &t->ended);
+    if (!t->sum) drop_plan(t);
+}
+
+static bool has_agreed(struct gossip *g, struct member *m) {
+    const struct agreement *a = &m->replication->agreement;
+    return a->sum == g->replication->retire.sum && g->now.mono_us - a->at_us < g->config.suspect_ms * MS && points_reached(g, m) > a->point;
+}
+
+/* Returns true if all have agreed. */
+static bool ask_all(struct gossip *g) {
+    struct retire *t = &g->replication->retire;
+    struct member *asked[MEMBERS_MAX];
+    uint32_t count = 0;
+    bool all = true;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        if (!takes_part(g->members[i])) continue;
+        all = has_agreed(g, g->members[i]) && all;
+        if (g->members[i]->up) asked[count++] = g->members[i];
+    }
+    if (all || !count) return all;
+    struct wire_writer w;
+    message_begin(g, &w, MESSAGE_PLAN);
+    wire_dot(&w, t->step);
+    wire_u64(&w, t->sum);
+    wire_vclock(&w, &t->ended);
+    transfer_send_some(g, asked, count, &w);
+    return false;
+}
+
+static void begin_step(struct gossip *g) {
+    struct retire *t = &g->replication->retire;
+    uint32_t *retired = mem_alloc((t->ended.count + 1) * sizeof *retired);
+    for (uint32_t i = 0; i < t->ended.count; i++) retired[i] = t->ended.at[i].replica;
+    past_take_step(g->config.replicas, t->step, retired, t->ended.count, history_size(g));
+    mem_free(retired);
+    history_sum(g);
+    members_save(g); /* before any data that need it */
+    g->stats.replicas_retired += t->ended.count;
+    t->taking = true;
+    t->shard = 0;
+}
+
+/* Returns false while shards are left. */
+static bool go_on_with_step(struct gossip *g) {
+    struct retire *t = &g->replication->retire;
+    uint64_t bytes = 0;
+    for (; t->shard < g->config.shard_count; t->shard++) {
+        if (bytes >= SMALL_BYTES || !shard_view_enter(g, t->shard)) return false;
+        shard_take_step(g->config.shards[t->shard], t->step);
+        bytes += shard_mem_about(g->config.shards[t->shard]);
+        if (g->config.applied.changed) g->config.applied.changed(g->config.applied.self, t->shard);
+        if (g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, t->shard);
+        shard_unlock(g->config.shards[t->shard]);
+        shard_view_changed(g, t->shard);
+    }
+    if (g->config.retire.retired) g->config.retire.retired(g->config.applied.self);
+    drop_plan(t);
+    t->waiting_us = 0;
+    if (!g->member_count) stable_forget_now(g);
+    return true;
+}
+
+int64_t retire_tick(struct gossip *g) {
+    struct retire *t = &g->replication->retire;
+    if (!t->taking && g->config.retire.after_ms && g->own.joined && g->now.mono_us >= t->next_us) {
+        t->next_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+        bool is_leader = leads(g);
+        uint64_t sum = is_leader && t->sum ? checksum(g, t->step, &t->ended) : 0;
+        if (sum != t->sum || dot_counter(past_plan(g->config.replicas)) > dot_counter(t->step)) drop_plan(t);
+        if (is_leader && !t->sum) make_plan(g);
+        if (t->sum && follow(g, t->step) && ask_all(g)) begin_step(g);
+    }
+    return t->taking && !go_on_with_step(g) ? g->now.mono_us + MS : INT64_MAX;
+}
+
+void retire_start_over(struct gossip *g) {
+    struct retire *t = &g->replication->retire;
+    drop_plan(t);
+    vclock_fini(&t->unretired);
+    *t = (struct retire){0};
+}

@@ -1,0 +1,400 @@
+#include "lattice/values/past.h"
+
+#include <stdatomic.h>
+
+#include "core/big_endian.h"
+#include "core/mem.h"
+#include "core/rng.h"
+
+#define PASTS_MAX 256U
+#define STEPS_MAX 65536U /* of one past, in a message */
+
+struct step {
+    uint64_t number;
+    uint32_t *retired;
+    uint32_t count;
+};
+
+/* The steps of one past, oldest first. */
+struct line {
+    uint32_t past;
+    uint64_t forgotten;
+    struct step *steps;
+    uint32_t count;
+};
+
+struct lines {
+    struct line *at;
+    uint32_t count;
+};
+
+struct past {
+    pthread_mutex_t lock; /* taken after a shard's */
+    struct lines lines;
+    uint32_t self;
+    atomic_bool self_retired;
+    _Atomic uint64_t plan, changes;
+};
+
+/* -------------------------------------------------------------------- lines */
+
+static void lines_fini(struct lines *lines) {
+    for (struct line *line = lines->at; line && line < lines->at + lines->count; line++) {
+        for (uint32_t i = 0; i < line->count; i++) mem_free(line->steps[i].retired);
+        mem_free(line->steps);
+    }
+    mem_free(lines->at);
+    *lines = (struct lines){0};
+}
+
+static struct line *line_of(const struct lines *lines, uint32_t past) {
+    for (uint32_t i = 0; i < lines->count; i++)
+        if (lines->at[i].past == past) return &lines->at[i];
+    return NULL;
+}
+
+static struct line *line_make(struct lines *lines, uint32_t past) {
+    struct line *line = line_of(lines, past);
+    if (line) return line;
+    lines->at = mem_realloc(lines->at, (lines->count + 1) * sizeof *lines->at);
+    lines->at[lines->count] = (struct line){.past = past};
+    return &lines->at[lines->count++];
+}
+
+static uint64_t last_of(const struct line *line) { return line->count ? line->steps[line->count - 1].number : line->forgotten; }
+
+static uint32_t place_of(const struct line *line, uint64_t number) {
+    uint32_t at = line->count;
+    while (at && line->steps[at - 1].number >= number) at--;
+    return at;
+}
+
+static bool knows(const struct line *line, uint64_t number) {
+    if (!line) return false;
+    uint32_t at = place_of(line, number);
+    return number <= line->forgotten || (at < line->count && line->steps[at].number == number);
+}
+
+/* True if the line has changed. A step that was learned from a stored vector has no replicas yet. */
+static bool add_step(struct line *line, uint64_t number, const uint32_t *retired, uint32_t count) {
+    uint32_t at = place_of(line, number);
+    bool known = knows(line, number);
+    if (number <= line->forgotten || (known && line->steps[at].count >= count)) return false;
+    if (!known) {
+        line->steps = mem_realloc(line->steps, (line->count + 1) * sizeof *line->steps);
+        memmove(line->steps + at + 1, line->steps + at, (line->count++ - at) * sizeof *line->steps);
+        line->steps[at] = (struct step){.number = number};
+    }
+    struct step *step = &line->steps[at];
+    step->retired = mem_realloc(step->retired, (count + 1) * sizeof *retired);
+    step->count = count;
+    if (count) memcpy(step->retired, retired, count * sizeof *retired);
+    return true;
+}
+
+static bool forget_up_to(struct line *line, uint64_t number) {
+    if (number <= line->forgotten) return false;
+    uint32_t gone = place_of(line, number + 1);
+    for (uint32_t i = 0; i < gone; i++) mem_free(line->steps[i].retired);
+    line->count -= gone;
+    if (gone) memmove(line->steps, line->steps + gone, line->count * sizeof *line->steps);
+    line->forgotten = number;
+    return true;
+}
+
+/* ------------------------------------------------------------------- changes */
+
+struct past *past_new(void) {
+    struct past *p = mem_zero(1, sizeof *p);
+    pthread_mutex_init(&p->lock, NULL);
+    return p;
+}
+
+void past_free(struct past *p) {
+    lines_fini(&p->lines);
+    pthread_mutex_destroy(&p->lock);
+    mem_free(p);
+}
+
+static struct past *lock(const struct replicas *replicas) {
+    struct past *p = replicas_past(replicas);
+    pthread_mutex_lock(&p->lock);
+    return p;
+}
+
+static void unlock(struct past *p) { pthread_mutex_unlock(&p->lock); }
+
+static void give_heir(struct replicas *replicas, uint32_t index, struct dot heir) {
+    struct past *p = replicas_past(replicas);
+    if (index == p->self)
+        atomic_store(&p->self_retired, true);
+    else if (!replicas_heir(replicas, index).v && !replica_is_past(replicas, index))
+        replicas_set_heir(replicas, index, heir);
+}
+
+static void raise_plan(struct past *p, struct dot step) {
+    if (dot_counter(step) <= dot_counter((struct dot){atomic_load(&p->plan)})) return;
+    atomic_store(&p->plan, step.v);
+    atomic_fetch_add(&p->changes, 1);
+}
+
+/* The heirs come first: a thread that finds the step known relies on them. */
+static void learn_step(struct replicas *replicas, struct dot step, const uint32_t *retired, uint32_t count) {
+    struct past *p = replicas_past(replicas);
+    for (uint32_t i = 0; i < count; i++) give_heir(replicas, retired[i], step);
+    if (add_step(line_make(&p->lines, dot_replica(step)), dot_counter(step), retired, count)) atomic_fetch_add(&p->changes, 1);
+    raise_plan(p, step);
+}
+
+void past_set_self(struct replicas *replicas, uint32_t self) {
+    struct past *p = lock(replicas);
+    p->self = self;
+    atomic_store(&p->self_retired, false);
+    unlock(p);
+}
+
+bool past_has_retired_self(const struct replicas *replicas) { return atomic_load(&replicas_past(replicas)->self_retired); }
+
+void past_start_over(struct replicas *replicas, uint32_t self) {
+    struct past *p = lock(replicas);
+    lines_fini(&p->lines);
+    for (uint32_t i = 1; i < replicas_count(replicas); i++) replicas_set_heir(replicas, i, (struct dot){0});
+    p->self = self;
+    atomic_store(&p->self_retired, false);
+    atomic_store(&p->plan, 0);
+    atomic_fetch_add(&p->changes, 1);
+    unlock(p);
+}
+
+struct dot past_plan(const struct replicas *replicas) {
+    return (struct dot){atomic_load(&replicas_past(replicas)->plan)};
+}
+
+void past_set_plan(struct replicas *replicas, struct dot step) {
+    struct past *p = lock(replicas);
+    raise_plan(p, step);
+    unlock(p);
+}
+
+void past_take_step(struct replicas *replicas, struct dot step, const uint32_t *retired, uint32_t count, uint32_t keep) {
+    struct past *p = lock(replicas);
+    learn_step(replicas, step, retired, count);
+    struct line *line = line_make(&p->lines, dot_replica(step));
+    uint32_t at = line->count;
+    for (uint32_t kept = 0; at && (kept += line->steps[at - 1].count + 1) <= keep;) at--;
+    if (at && at < line->count) forget_up_to(line, line->steps[at - 1].number);
+    unlock(p);
+}
+
+void past_hear_heir(struct replicas *replicas, uint32_t index, struct dot heir, bool stored) {
+    if (replicas_heir(replicas, index).v) return;
+    struct past *p = lock(replicas);
+    if (stored || knows(line_of(&p->lines, dot_replica(heir)), dot_counter(heir))) give_heir(replicas, index, heir);
+    unlock(p);
+}
+
+void past_trust(struct replicas *replicas, const struct vclock *stored) {
+    if (!stored->heirs) return;
+    struct past *p = lock(replicas);
+    VCLOCK_EACH(e, stored)
+    if (replica_is_past(replicas, e->replica)) learn_step(replicas, dot_make(e->replica, e->counter), NULL, 0);
+    unlock(p);
+}
+
+/* ----------------------------------------------------------------- questions */
+
+uint64_t past_changes(const struct replicas *replicas) { return atomic_load(&replicas_past(replicas)->changes); }
+
+static uint64_t hash_dot(const struct replicas *replicas, uint32_t past, uint64_t number, uint64_t more) {
+    uint64_t state = replicas_id(replicas, past).incarnation << 32 ^ number;
+    state = rng_mix(&state) + more;
+    return rng_mix(&state);
+}
+
+uint64_t past_sum(const struct replicas *replicas) {
+    struct past *p = lock(replicas);
+    struct dot plan = past_plan(replicas);
+    uint64_t sum = hash_dot(replicas, dot_replica(plan), dot_counter(plan), UINT64_MAX);
+    for (const struct line *line = p->lines.at; line && line < p->lines.at + p->lines.count; line++) {
+        sum += hash_dot(replicas, line->past, line->forgotten, UINT64_MAX - 1);
+        for (uint32_t s = 0; s < line->count; s++) sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].count);
+    }
+    unlock(p);
+    return plan.v ? sum | 1 : 0;
+}
+
+struct dot past_last(const struct replicas *replicas) {
+    struct past *p = lock(replicas);
+    struct dot last = {0};
+    for (uint32_t i = 0; i < p->lines.count; i++) {
+        const struct line *line = &p->lines.at[i];
+        if (!last.v || replica_id_compare(replicas_id(replicas, line->past), replicas_id(replicas, dot_replica(last))) < 0)
+            last = dot_make(line->past, last_of(line));
+    }
+    unlock(p);
+    return last;
+}
+
+uint64_t past_forgotten(const struct replicas *replicas, uint32_t past) {
+    struct past *p = lock(replicas);
+    const struct line *line = line_of(&p->lines, past);
+    uint64_t forgotten = line ? line->forgotten : 0;
+    unlock(p);
+    return forgotten;
+}
+
+bool past_has_forgotten(const struct replicas *replicas, uint32_t index) {
+    struct dot heir = replicas_heir(replicas, index);
+    return heir.v && dot_counter(heir) <= past_forgotten(replicas, dot_replica(heir));
+}
+
+enum past_verdict past_judge(const struct replicas *replicas, const struct vclock *v) {
+    enum past_verdict verdict = PAST_FITS;
+    if (!v->heirs) return verdict;
+    struct past *p = lock(replicas);
+    VCLOCK_EACH(e, v) {
+        if (!replica_is_past(replicas, e->replica)) continue;
+        const struct line *line = line_of(&p->lines, e->replica);
+        if (!knows(line, e->counter))
+            verdict = PAST_UNKNOWN;
+        else if (e->counter < line->forgotten && verdict == PAST_FITS)
+            verdict = PAST_TOO_OLD;
+    }
+    unlock(p);
+    return verdict;
+}
+
+/* ------------------------------------------------------------------ messages */
+
+static void write_line(const struct replicas *replicas, struct wire_writer *w, const struct line *line) {
+    wire_u64(w, replicas_id(replicas, line->past).incarnation);
+    wire_u64(w, line->forgotten);
+    wire_u64(w, line->count);
+    for (uint32_t s = 0; s < line->count; s++) {
+        wire_u64(w, line->steps[s].number);
+        wire_u64(w, line->steps[s].count);
+        for (uint32_t i = 0; i < line->steps[s].count; i++) {
+            struct replica_id id = replicas_id(replicas, line->steps[s].retired[i]);
+            wire_u64(w, id.node);
+            wire_u64(w, id.incarnation);
+        }
+    }
+}
+
+void past_write(const struct replicas *replicas, struct buf *out) {
+    struct wire_writer w;
+    struct past *p = lock(replicas);
+    struct dot plan = past_plan(replicas);
+    wire_init(&w, replicas);
+    wire_u64(&w, plan.v ? replicas_id(replicas, dot_replica(plan)).incarnation : 0);
+    wire_u64(&w, dot_counter(plan));
+    wire_u64(&w, p->lines.count);
+    for (uint32_t i = 0; i < p->lines.count; i++) write_line(replicas, &w, &p->lines.at[i]);
+    unlock(p);
+    wire_finish(&w, out);
+    wire_fini(&w);
+}
+
+static uint64_t read_most(struct wire_reader *r, uint64_t most) {
+    uint64_t number = wire_read_u64(r);
+    r->bad = r->bad || number > most;
+    return r->bad ? 0 : number;
+}
+
+static uint32_t intern(struct wire_reader *r, struct replica_id id) {
+    uint32_t index = 0;
+    r->bad = r->bad || replicas_intern(r->replicas, id, &index) != STATUS_OK;
+    return index;
+}
+
+static void read_step(struct wire_reader *r, struct line *line) {
+    uint64_t number = read_most(r, DOT_COUNTER_MAX);
+    uint32_t count = (uint32_t)read_most(r, (uint64_t)(r->end - r->at) / 2), *retired = mem_zero(count + 1, sizeof *retired);
+    r->bad = r->bad || number <= last_of(line);
+    for (uint32_t i = 0; i < count && !r->bad; i++) {
+        struct replica_id id = {.node = wire_read_u64(r)};
+        id.incarnation = wire_read_u64(r);
+        retired[i] = intern(r, id);
+    }
+    if (!r->bad) add_step(line, number, retired, count);
+    mem_free(retired);
+}
+
+static void read_line(struct wire_reader *r, struct lines *lines) {
+    struct replica_id id = {0, wire_read_u64(r)};
+    r->bad = r->bad || !is_past(id);
+    struct line *line = line_make(lines, intern(r, id));
+    forget_up_to(line, read_most(r, DOT_COUNTER_MAX));
+    for (uint64_t count = read_most(r, STEPS_MAX); count && !r->bad; count--) read_step(r, line);
+    r->bad = r->bad || !last_of(line);
+}
+
+/* Two parts of a cluster have each taken steps without the other: of one past, or of two pasts for the same replica. Each has folded the same
+ * increments, which would count twice. Returns the step of this node's history that is in conflict, or {0}. */
+static struct dot find_fork(const struct replicas *replicas, const struct lines *ours, const struct line *theirs) {
+    const struct line *same = line_of(ours, theirs->past);
+    if (same) return knows(same, last_of(theirs)) || knows(theirs, last_of(same)) ? (struct dot){0} : dot_make(same->past, last_of(same));
+    for (uint32_t s = 0; s < theirs->count; s++)
+        for (uint32_t i = 0; i < theirs->steps[s].count; i++) {
+            struct dot heir = replicas_heir(replicas, theirs->steps[s].retired[i]);
+            const struct line *other = heir.v ? line_of(ours, dot_replica(heir)) : NULL;
+            if (other) return dot_make(other->past, last_of(other));
+        }
+    return (struct dot){0};
+}
+
+static enum past_relation merge(struct replicas *replicas, const struct lines *theirs, struct dot plan) {
+    struct past *p = replicas_past(replicas);
+    for (uint32_t i = 0; i < theirs->count; i++) {
+        struct dot ours = find_fork(replicas, &p->lines, &theirs->at[i]);
+        if (ours.v) return dot_counter(ours) < last_of(&theirs->at[i]) ? PAST_FORKED_BEHIND : PAST_FORKED_AHEAD;
+    }
+    for (uint32_t i = 0; i < theirs->count; i++) {
+        const struct line *line = &theirs->at[i];
+        for (uint32_t s = 0; s < line->count; s++)
+            learn_step(replicas, dot_make(line->past, line->steps[s].number), line->steps[s].retired, line->steps[s].count);
+        if (forget_up_to(line_make(&p->lines, line->past), line->forgotten)) atomic_fetch_add(&p->changes, 1);
+    }
+    raise_plan(p, plan);
+    return PAST_MERGED;
+}
+
+enum past_relation past_read(struct replicas *replicas, struct bytes history) {
+    struct wire_reader r;
+    struct lines theirs = {0};
+    enum past_relation relation = PAST_MALFORMED;
+    if (wire_open(&r, history, replicas) != STATUS_OK) return relation;
+    struct replica_id planner = {0, wire_read_u64(&r)};
+    uint64_t planned = read_most(&r, DOT_COUNTER_MAX);
+    struct dot plan = planned && is_past(planner) ? dot_make(intern(&r, planner), planned) : (struct dot){0};
+    for (uint64_t count = read_most(&r, PASTS_MAX); count && !r.bad; count--) read_line(&r, &theirs);
+    if (!r.bad) {
+        struct past *p = lock(replicas);
+        relation = merge(replicas, &theirs, plan);
+        unlock(p);
+    }
+    lines_fini(&theirs);
+    wire_close(&r);
+    return relation;
+}
+
+/* table := members history length:4 TAG */
+static const char TAG[] = "\xc1" "history"; /* msgpack never uses the first byte */
+#define TAG_BYTES (sizeof TAG - 1)
+#define LENGTH_BYTES 4U
+
+void past_append(const struct replicas *replicas, struct buf *table) {
+    uint8_t length[LENGTH_BYTES];
+    size_t begun = table->len;
+    if (!past_plan(replicas).v) return;
+    past_write(replicas, table);
+    put_big_endian(length, table->len - begun, LENGTH_BYTES);
+    buf_put(table, length, sizeof length);
+    buf_put(table, TAG, TAG_BYTES);
+}
+
+void past_read_appended(struct replicas *replicas, struct bytes table) {
+    if (table.len < LENGTH_BYTES + TAG_BYTES || memcmp(table.data + table.len - TAG_BYTES, TAG, TAG_BYTES) != 0) return;
+    size_t end = table.len - LENGTH_BYTES - TAG_BYTES, len = take_big_endian(table.data + end, LENGTH_BYTES);
+    if (len <= end) past_read(replicas, bytes_of(table.data + end - len, len));
+}

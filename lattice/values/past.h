@@ -1,0 +1,69 @@
+/* Retired replicas. Each start of a node is a new replica, so vectors would grow for ever.
+ *
+ * A replica that has ended, and whose writes all members have, is **retired** by a **step**. A step is a dot of a **past**: a replica that is no
+ * process, and whose counter is the time of its last step. That dot is the **heir** of the retired replicas. A vector that has it covers all their
+ * writes, and has no entries for them.
+ *
+ *   before   {a:7, b:3, c:9}        a and b have ended
+ *   after    {c:9, past:1700}       the heir of a and b is past:1700
+ *
+ * Values keep their dots, so nothing is written anew, and a message that names a retired replica tells its heir. Only increments move: they are
+ * added to the entry of the past (replication/fold.c). A cluster has one past, or several if clusters were joined.
+ *
+ * The **history** lists the last steps with their replicas. A node needs it to merge data from before a step, of which no later message says
+ * anything. A step that has left the history is **forgotten**, and data from before it cannot be merged any more.
+ *
+ *   history := plan-past plan-step count (past forgotten count (step count replica*)*)*
+ *
+ * Threads: any. */
+#ifndef ANNEAL_LATTICE_PAST_H
+#define ANNEAL_LATTICE_PAST_H
+
+#include "lattice/values/wire.h"
+
+/* Its incarnation has 32 bits, and is not 0. */
+static inline bool is_past(struct replica_id id) { return !id.node && id.incarnation && id.incarnation <= UINT32_MAX; }
+static inline bool replica_is_past(const struct replicas *replicas, uint32_t index) { return is_past(replicas_id(replicas, index)); }
+
+struct past *past_new(void); /* for replicas_new */
+void past_free(struct past *past);
+
+/* The replica as which this node writes. It gets no heir, so that its writes count until it has started over. */
+void past_set_self(struct replicas *replicas, uint32_t self);
+bool past_has_retired_self(const struct replicas *replicas);
+/* This node has dropped its data: it forgets all steps and heirs. */
+void past_start_over(struct replicas *replicas, uint32_t self);
+
+/* The step that is planned or was taken last; {0}: none. A reset must also take back what that step folds, as long as its shard lacks the step. */
+struct dot past_plan(const struct replicas *replicas);
+void past_set_plan(struct replicas *replicas, struct dot step); /* unless there is a later one */
+
+/* Adds a step. The oldest ones are forgotten while the history has more than `keep` replicas. */
+void past_take_step(struct replicas *replicas, struct dot step, const uint32_t *retired, uint32_t count, uint32_t keep);
+uint64_t past_changes(const struct replicas *replicas); /* grows with each change of the history or the plan */
+uint64_t past_sum(const struct replicas *replicas);     /* a checksum of both; 0: there is no plan yet */
+struct dot past_last(const struct replicas *replicas);  /* the last step of the past with the lowest id; {0}: none */
+uint64_t past_forgotten(const struct replicas *replicas, uint32_t past); /* its last forgotten step; 0: none */
+/* The replica was retired by a step that is forgotten. */
+bool past_has_forgotten(const struct replicas *replicas, uint32_t index);
+
+/* UNKNOWN: the vector has a step that the history lacks. TOO_OLD: it ends before a forgotten step. */
+enum past_verdict { PAST_FITS, PAST_UNKNOWN, PAST_TOO_OLD };
+enum past_verdict past_judge(const struct replicas *replicas, const struct vclock *v);
+
+/* A message says that this is the replica's heir. That counts if the history knows the step, or if the message is from a disk or a store. */
+void past_hear_heir(struct replicas *replicas, uint32_t index, struct dot heir, bool stored);
+void past_trust(struct replicas *replicas, const struct vclock *stored); /* the history learns the steps of this vector */
+
+/* Appends the history, as a message. */
+void past_write(const struct replicas *replicas, struct buf *out);
+/* How another history relates to this one. FORKED: both have steps that the other lacks, and nothing was merged. */
+enum past_relation { PAST_MERGED, PAST_MALFORMED, PAST_FORKED_AHEAD, PAST_FORKED_BEHIND };
+/* Merges a history. FORKED_BEHIND: of the two, this node's must give way. */
+enum past_relation past_read(struct replicas *replicas, struct bytes history);
+
+/* The history is stored at the end of the table of members, where older releases do not look. Nothing is appended while it is empty. */
+void past_append(const struct replicas *replicas, struct buf *table);
+void past_read_appended(struct replicas *replicas, struct bytes table);
+
+#endif

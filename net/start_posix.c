@@ -1,0 +1,120 @@
+#include "net/start_posix.h"
+
+#include <arpa/inet.h>
+#include <stdlib.h>
+
+#include "core/log.h"
+#include "core/os_posix.h"
+
+char *option_text(const struct app *a, int option) {
+    struct buf text = {0};
+    config_string(a->config, option, &text);
+    buf_put_byte(&text, 0);
+    return (char *)text.data;
+}
+
+bool is_loopback(const char *host) {
+    struct in_addr v4;
+    return strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 || strncmp(host, "[::1]", 5) == 0 ||
+           (strncmp(host, "127.", 4) == 0 && inet_pton(AF_INET, host, &v4) == 1) ||
+           (strncmp(host, "127.", 4) == 0 && strchr(host, ':'));
+}
+
+static bool load_keys(struct app *a, struct keyring *keys) {
+    char *path = option_text(a, OPTION_CLUSTER_KEY_FILE), *bind = option_text(a, OPTION_GOSSIP_BIND);
+    bool loaded = true;
+    if (*path) {
+        struct buf text = {0}, why = {0};
+        loaded = os_read_file(path, 1 << 16, &text, &a->error) == STATUS_OK;
+        if (loaded && keyring_parse(keys, KEYRING_GOSSIP, buf_bytes(&text), &why) != STATUS_OK) {
+            buf_printf(&a->error, "cluster-key-file %s, %.*s", path, (int)why.len, (char *)why.data);
+            loaded = false;
+        }
+        if (text.data) memset(text.data, 0, text.len);
+        buf_fini(&text);
+        buf_fini(&why);
+    } else {
+        keyring_well_known(keys, KEYRING_GOSSIP);
+        loaded = is_loopback(bind) && is_loopback(a->address);
+        if (!loaded)
+            buf_printf(&a->error, "gossip beyond loopback (%s, %s) needs a key: openssl rand -hex 32 > cluster.key, the same file on all "
+                                  "nodes, and --cluster-key-file cluster.key", bind, a->address);
+    }
+    mem_free(path);
+    mem_free(bind);
+    return loaded;
+}
+
+static void on_wake(void *arg) { replicator_wake(((struct app *)arg)->replicator); }
+static void on_acked(void *arg) {
+    struct app *a = arg;
+    if (a->clients) clients_wake(a->clients);
+}
+static void on_note(void *arg, const char *text) {
+    (void)arg;
+    log_line(LOG_NOTICE, "%s", text);
+}
+
+static bool read_node_id(struct app *a, uint64_t *given) {
+    char *text = option_text(a, OPTION_NODE_ID), *end = text;
+    *given = strtoull(text, &end, 16);
+    bool good = !*text || (end - text == 16 && !*end && *given);
+    if (!good) buf_put_str(&a->error, "node-id must be 16 hex digits, not all zero");
+    mem_free(text);
+    return good;
+}
+
+static bool is_region(struct app *a, const char *name) {
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
+    if (!name[len] && len < GOSSIP_REGION_MAX) return true;
+    buf_printf(&a->error, "region: \"%.40s\" is not a name of at most %d letters, digits, dots and dashes", name, GOSSIP_REGION_MAX - 1);
+    return false;
+}
+
+/* A checkpoint in the object store has what its node holds. Evicted values would be missing there. */
+static bool may_evict(struct app *a) {
+    char *store = option_text(a, OPTION_OBJECT_STORE);
+    bool may = !*store || config_integer(a->config, OPTION_MAXMEMORY_POLICY) == ROOM_NOEVICTION;
+    mem_free(store);
+    if (!may) buf_put_str(&a->error, "maxmemory-policy must be noeviction on a node with an object store");
+    return may;
+}
+
+bool make_node(struct app *a) {
+    uint64_t given, id;
+    char *dir = option_text(a, OPTION_DIR);
+    bool good = read_node_id(a, &given) && os_claim_dir(dir, given, &id, &a->error) == STATUS_OK;
+    mem_free(dir);
+    struct node_config config = {.gossip = {GOSSIP_CONFIG_DEFAULT}};
+    config_string(a->config, OPTION_CLUSTER_NAME, &a->cluster_name);
+    buf_put_byte(&a->cluster_name, 0);
+    config_string(a->config, OPTION_REGION, &a->region);
+    buf_put_byte(&a->region, 0);
+    if (!good || !load_keys(a, &config.gossip.keys) || !is_region(a, (char *)a->region.data)) return false;
+    if (!may_evict(a)) return false;
+    config.clock = os_clock();
+    config.shards = (uint32_t)config_integer(a->config, OPTION_SHARDS);
+    config.cluster_name = (char *)a->cluster_name.data;
+    config.node_id = id;
+    config.log_bytes_max = (uint64_t)config_integer(a->config, OPTION_GOSSIP_LOG_BYTES);
+    config.gossip.transport = replicator_port(a->replicator);
+    config.gossip.address = a->address;
+    config.gossip.join = (char *)a->join.data;
+    config.gossip.region = (char *)a->region.data;
+    config.gossip.region_batch_us = config_integer(a->config, OPTION_REGION_BATCH_MS) * 1000;
+    config.gossip.batch_us = config_integer(a->config, OPTION_GOSSIP_BATCH_US);
+    config.gossip.gone_ms = config_integer(a->config, OPTION_GOSSIP_GONE_MS);
+    config.gossip.replaced_ms = config_integer(a->config, OPTION_GOSSIP_REPLACED_MS);
+    config.gossip.retire.after_ms = config_integer(a->config, OPTION_RETIRE_AFTER_MS);
+    config.gossip.join_patience_ms = config_integer(a->config, OPTION_JOIN_PATIENCE_MS);
+    config.gossip.level = LEVEL_FIRST;
+    config.gossip.founds = true;
+    config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);
+    config.gossip.wake = on_wake;
+    config.gossip.flushed_by_writers = true;
+    config.gossip.acked = config.gossip.fetched = on_acked;
+    config.gossip.note = on_note;
+    config.gossip.arg = a;
+    a->node = node_new(&config);
+    return true;
+}
