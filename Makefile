@@ -312,6 +312,7 @@ $(BUILD)/anneal-server: $(call obj,$(NODE) net/main.c)
 $(BUILD)/anneal-inspect: $(call obj,$(PERSIST) $(INSPECT))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(JSON_LIBS) $(CURL_LIBS) $(LDLIBS)
 
+$(BUILD)/anneal-sim $(SIM_TESTS): LDLIBS += -Wl,--wrap=shard_take_step
 $(BUILD)/anneal-sim: $(call obj,$(SIM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 

@@ -183,7 +183,7 @@ static struct dot next_step(struct gossip *g) {
     struct dot last = past_last(replicas), plan = past_plan(replicas);
     uint32_t past = dot_replica(last.v ? last : plan);
     uint64_t number = g->now.wall_ms > (int64_t)dot_counter(plan) ? (uint64_t)g->now.wall_ms : dot_counter(plan) + 1;
-    if (!past && replicas_intern(replicas, (struct replica_id){0, 1 + rng_below(&g->rng, UINT32_MAX)}, &past) != STATUS_OK) return (struct dot){0};
+    if (!past && replicas_intern(replicas, (struct replica_id){PAST_NODE, 1 + rng_below(&g->rng, UINT32_MAX)}, &past) != STATUS_OK) return (struct dot){0};
     return number < DOT_COUNTER_MAX ? dot_make(past, number) : (struct dot){0};
 }
 

@@ -114,6 +114,7 @@ uint32_t replicas_find(struct replicas *replicas, struct replica_id id) {
 /* ----------------------------------------------------------------- vectors */
 
 #define FEW_ENTRIES 8u
+#define ENTRIES_AT_ONCE 4u /* a vector has room for a multiple of these */
 
 /* The place of the replica's entry, or where it would go. */
 static inline uint32_t entry_place(const struct vclock *v, uint32_t replica) {
@@ -147,7 +148,7 @@ void vclock_raise(struct vclock *v, uint32_t replica, uint64_t counter) {
         return;
     }
     if (counter == 0 || has_heir(v, replica)) return;
-    v->at = mem_realloc(v->at, (v->count + 1) * sizeof *v->at);
+    if (v->count % ENTRIES_AT_ONCE == 0) v->at = mem_realloc(v->at, (v->count + ENTRIES_AT_ONCE) * sizeof *v->at);
     memmove(v->at + at + 1, v->at + at, (v->count++ - at) * sizeof *v->at);
     v->at[at] = (struct vclock_entry){replica, counter};
 }
@@ -207,7 +208,8 @@ bool vclock_covers(const struct vclock *a, const struct vclock *b) {
 
 void vclock_copy(struct vclock *to, const struct vclock *from) {
     *to = (struct vclock){.count = from->count, .heirs = from->heirs};
-    if (from->count) to->at = memcpy(mem_alloc(from->count * sizeof *from->at), from->at, from->count * sizeof *from->at);
+    size_t room = (from->count + ENTRIES_AT_ONCE - 1) / ENTRIES_AT_ONCE * ENTRIES_AT_ONCE;
+    if (from->count) to->at = memcpy(mem_alloc(room * sizeof *from->at), from->at, from->count * sizeof *from->at);
 }
 
 void vclock_fini(struct vclock *v) {

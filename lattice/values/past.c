@@ -321,7 +321,7 @@ static void read_step(struct wire_reader *r, struct line *line) {
 }
 
 static void read_line(struct wire_reader *r, struct lines *lines) {
-    struct replica_id id = {0, wire_read_u64(r)};
+    struct replica_id id = {PAST_NODE, wire_read_u64(r)};
     r->bad = r->bad || !is_past(id);
     struct line *line = line_make(lines, intern(r, id));
     forget_up_to(line, read_most(r, DOT_COUNTER_MAX));
@@ -364,7 +364,7 @@ enum past_relation past_read(struct replicas *replicas, struct bytes history) {
     struct lines theirs = {0};
     enum past_relation relation = PAST_MALFORMED;
     if (wire_open(&r, history, replicas) != STATUS_OK) return relation;
-    struct replica_id planner = {0, wire_read_u64(&r)};
+    struct replica_id planner = {PAST_NODE, wire_read_u64(&r)};
     uint64_t planned = read_most(&r, DOT_COUNTER_MAX);
     struct dot plan = planned && is_past(planner) ? dot_make(intern(&r, planner), planned) : (struct dot){0};
     for (uint64_t count = read_most(&r, PASTS_MAX); count && !r.bad; count--) read_line(&r, &theirs);

@@ -21,8 +21,9 @@
 
 #include "lattice/values/wire.h"
 
-/* Its incarnation has 32 bits, and is not 0. */
-static inline bool is_past(struct replica_id id) { return !id.node && id.incarnation && id.incarnation <= UINT32_MAX; }
+/* A past has this in place of a node id. Its incarnation has 32 bits, and is not 0. */
+#define PAST_NODE UINT64_C(0x70617374)
+static inline bool is_past(struct replica_id id) { return id.node == PAST_NODE && id.incarnation && id.incarnation <= UINT32_MAX; }
 static inline bool replica_is_past(const struct replicas *replicas, uint32_t index) { return is_past(replicas_id(replicas, index)); }
 
 struct past *past_new(void); /* for replicas_new */

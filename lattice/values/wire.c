@@ -292,7 +292,7 @@ bool wire_read_context(struct wire_reader *r, struct context *into) {
 }
 
 static bool read_heir(struct wire_reader *r, uint32_t replica, const uint8_t *at) {
-    struct replica_id past = {0, take_big_endian(at, PAST_BYTES)};
+    struct replica_id past = {PAST_NODE, take_big_endian(at, PAST_BYTES)};
     uint64_t step = take_big_endian(at + PAST_BYTES, STEP_BYTES);
     uint32_t index;
     if (replica_is_retired(r->replicas, replica)) return true;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/mem.h"
+#include "sim/judges/retired.h"
 #include "sim/judges/run.h"
 
 #define TAILS_US INT64_C(40000000) /* other nodes need this time to store the last writes of dead ones */
@@ -21,18 +22,12 @@ void run_fail(struct run *r, uint32_t node, const char *format, ...) {
     r->failed = true;
 }
 
-static uint32_t seen_in(const struct node *node, const struct vclock *v, struct model_seen *out) {
-    uint32_t count = 0;
-    VCLOCK_EACH(e, v) {
-        assert(count < ORIGINS_MAX);
-        struct replica_id id = replicas_id(node->replicas, e->replica);
-        out[count++] = (struct model_seen){id.node, id.incarnation, e->counter};
-    }
-    return count;
+static uint32_t seen_in(const struct node *node, uint32_t shard, const struct vclock *v, struct model_seen *out) {
+    return retired_expand(node->replicas, shard, v, out, ORIGINS_MAX);
 }
 
 uint32_t vector_of(const struct node *node, uint32_t shard, struct model_seen *out) {
-    return seen_in(node, shard_applied(node->shards[shard]), out);
+    return seen_in(node, shard, shard_applied(node->shards[shard]), out);
 }
 
 /* Asks the last shard. A node that starts over changes the replica id of its shards one after the other, and only then tells its peers. */
@@ -41,7 +36,7 @@ struct replica_id self_of(const struct node *node) {
 }
 
 uint64_t applied_of(const struct node *node, uint32_t shard, struct replica_id id) {
-    return vclock_get(shard_applied(node->shards[shard]), replicas_find(node->replicas, id));
+    return retired_counter(node->replicas, shard, shard_applied(node->shards[shard]), id);
 }
 
 /* ------------------------------------------------------------------- reads */
@@ -166,7 +161,7 @@ void note_issued(struct run *r, const struct node *node) {
 }
 
 static bool was_issued(struct run *r, const struct node *node, uint32_t shard, struct dot dot) {
-    if (!dot_counter(dot)) return true;
+    if (!dot_counter(dot) || replica_is_past(node->replicas, dot_replica(dot))) return true;
     struct issued *i = issued_of(r, replicas_id(node->replicas, dot_replica(dot)));
     return i && dot_counter(dot) <= i->counters[shard];
 }
@@ -175,8 +170,8 @@ static bool was_issued(struct run *r, const struct node *node, uint32_t shard, s
 static void check_ahead(struct run *r, uint32_t index, uint32_t shard, const struct context *c) {
     const struct node *node = world_node(r->world, index);
     struct model_seen seen[ORIGINS_MAX], *claims = mem_zero(c->extra_count + 1, sizeof *claims);
-    struct model_cut cut = model_cut(r->model, shard, seen, seen_in(node, &c->applied, seen));
-    struct model_cut claimed = model_cut(r->model, shard, seen, seen_in(node, &c->prefix, seen));
+    struct model_cut cut = model_cut(r->model, shard, seen, seen_in(node, shard, &c->applied, seen));
+    struct model_cut claimed = model_cut(r->model, shard, seen, seen_in(node, shard, &c->prefix, seen));
     for (uint32_t i = 0; i < c->extra_count; i++) {
         struct replica_id id = replicas_id(node->replicas, dot_replica(c->extra[i]));
         claims[i] = (struct model_seen){id.node, id.incarnation, dot_counter(c->extra[i])};
@@ -242,6 +237,7 @@ void check_state(struct run *r, uint32_t index) {
 }
 
 void checks_fini(struct run *r) {
+    retired_fini();
     for (uint32_t i = 0; i < r->issued_count; i++) mem_free(r->issued[i].counters);
     for (uint32_t i = 0; i < WORLD_NODES_MAX; i++) {
         for (int64_t s = 0; r->before[i].applied && s < r->swarm.shards; s++) vclock_fini(&r->before[i].applied[s]);

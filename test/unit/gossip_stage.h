@@ -175,6 +175,7 @@ static inline void stage_begin(struct replica_id self, const char *address, stru
     config = (struct gossip_config){.clock = {.now = now, .entropy = entropy}, .replicas = replicas_new(), .shards = shards, .shard_count = shard_count,
                                     .self = self, GOSSIP_CONFIG_DEFAULT};
     config.address = address;
+    config.retire.after_ms = 0; /* played members know no plans */
     config.self_index = intern(self);
 }
 

@@ -108,6 +108,7 @@ static void the_stream_of_a_living_member_is_never_closed(void **state) {
     (void)state;
     stop(&a);
     start(&a, &b, 1, "a", "b");
+    a.gossip->config.retire.after_ms = 0; /* that would ask about the stream of its own last process */
     a.has_more = true;
     run(&a, &b, 3000);
     assert_int_equal(peer_of(&a).status, MEMBER_UP);

@@ -21,9 +21,9 @@ static void resets_wait_for_the_writes_that_were_applied_when_they_were_listed(v
     assert_true(shard_stable(node[A], &(struct vclock){0}));
     set(A, "later", "v");
     assert_int_equal(vclock_get(shard_resets_await(node[A]), node[A]->config.self), 2);
-    assert_false(shard_stable(node[A], &(struct vclock){(uint64_t[]){0, 1}, 2}));
+    assert_false(shard_stable(node[A], &(struct vclock){.at = (struct vclock_entry[]){{1, 1}}, .count = 1}));
     assert_non_null(stored(A, "n"));
-    assert_true(shard_stable(node[A], &(struct vclock){(uint64_t[]){0, 2}, 2}));
+    assert_true(shard_stable(node[A], &(struct vclock){.at = (struct vclock_entry[]){{1, 2}}, .count = 1}));
     assert_null(stored(A, "n"));
     assert_null(shard_resets_await(node[A]));
 }

@@ -130,6 +130,7 @@ static void a_context_lists_exactly_the_dots_beyond_its_vectors(void **state) {
         wire_init(&w, NULL);
         wire_context(&w, &copy);
         struct wire_reader r = reader_of(buf_bytes(&w.body));
+        r.replicas = node[A]->config.replicas;
         r.ids = w.ids;
         r.id_count = w.id_count;
         assert_true(wire_read_context(&r, &read));
@@ -445,7 +446,7 @@ static void a_reset_of_a_loose_counter_leaves_later_increments(void **state) {
     assert_true(element_reset_increments(&e));
     assert_false(element_reset_increments(&e));
     increment_increase(&e.increments[1], 3, 0, 2);
-    element_drop_increments_if(&e, increment_over, &(struct vclock){(uint64_t[]){0, 9, 9}, 3}, &account);
+    element_drop_increments_if(&e, increment_over, &(struct vclock){.at = (struct vclock_entry[]){{1, 9}, {2, 9}}, .count = 2}, &account);
     assert_true(e.increment_count == 1 && element_sum(&e) == 2);
     element_fini(&e, &account);
     assert_int_equal(e.increment_count, 0);

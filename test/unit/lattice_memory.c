@@ -313,7 +313,7 @@ static void the_log_keeps_what_a_member_or_the_disk_lacks(void **state) {
     forget_dead(&cast, A);
     assert_int_equal(replication_of(node[A])->log.count, 5);
     feed_hold(node[A], FEED_DISK, 3);
-    shard_stable(node[A], &(struct vclock){(uint64_t[]){0, 2}, 2});
+    shard_stable(node[A], &(struct vclock){.at = (struct vclock_entry[]){{1, 2}}, .count = 1});
     assert_int_equal(replication_of(node[A])->log.count, 3);
     assert_int_equal(vclock_get(&replication_of(node[A])->forgotten, 1), 2);
     forget_dead(&cast, A);
@@ -411,7 +411,7 @@ static void fill(int count) {
 static void a_value_stays_until_a_peer_and_the_disk_have_it(void **state) {
     (void)state;
     fill(3);
-    shard_set_elsewhere(node[A], &(struct vclock){(uint64_t[]){0, 1}, 2});
+    shard_set_elsewhere(node[A], &(struct vclock){.at = (struct vclock_entry[]){{1, 1}}, .count = 1});
     assert_int_equal(evict_all_by(A, (struct eviction){0}), 1);
     feed_hold(node[A], FEED_DISK, 2);
     assert_int_equal(evict_all(A), 1);

@@ -141,7 +141,7 @@ static void malformed_answers_are_refused(void **state) {
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s 'k 1 B:1 @0 'v 0 0", "STRING NAMED", {"INCR NAMED", "1026 NAMED", "KEY NAMED", "STRING 17", "EXPIRY NAMED"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING NAMED 'k 1 %s @0 'v 0 0", "B:1", {"B:0", "A:2"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 %s B:1 77 0", "FIELD EVICTED #h .f", {"KEY EVICTED #h", "FIELD EVICTED #h MEMBER"}},
-        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED #e %s 77 0", "B:1", {"B:0", "A:2", "B:0x800000000001"}},
+        {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED #e %s 77 0", "B:1", {"B:0", "A:2", "B:0x80000000001"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 EXPIRY EVICTED #e B:1 77 %s 0", "0", {"0xfffffffffffffff", "0xffffffffffffffff"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED+BASE #e B:1 77 %s 0", "99", {"100", "127", "256", "'1"}},
         {ANSWER, "WHOLE 1 B:1 0 0 @0 0 STRING EVICTED #e %s 77 0", "B:1", {"B:0x4000000000"}},

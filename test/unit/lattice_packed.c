@@ -57,11 +57,11 @@ static __int128 some_number(struct rng *rng) {
     return wide >> rng_below(rng, 128);
 }
 
-static uint64_t some_counter(struct rng *rng) { return 1 + (rng_next(rng) >> (17 + rng_below(rng, 47))); }
+static uint64_t some_counter(struct rng *rng) { return 1 + (rng_next(rng) >> (65 - DOT_COUNTER_BITS + rng_below(rng, DOT_COUNTER_BITS - 1))); }
 
 static struct sibling some_sibling(struct rng *rng, uint8_t *data, uint32_t len) {
     for (uint32_t i = 0; i < len; i++) data[i] = (uint8_t)rng_next(rng);
-    return (struct sibling){dot_make((uint32_t)(1 + rng_below(rng, 65535)), some_counter(rng)), rng_next(rng), data, len};
+    return (struct sibling){dot_make((uint32_t)(1 + rng_below(rng, REPLICAS_MAX)), some_counter(rng)), rng_next(rng), data, len};
 }
 
 static void some_counts(struct rng *rng, struct held *h) {

@@ -63,7 +63,7 @@ static void some_write(struct rng *rng, const struct run_write *last, bool timed
     one->write = *last;
     one->write.dot = dot_make(dot_replica(last->dot), dot_counter(last->dot) + more);
     one->write.clock = unusual < 7 ? last->clock + 1 : unusual < 9 ? ((last->clock >> 16) + rng_below(rng, 100)) << 16 : rng_next(rng);
-    if (rng_percent(rng, 3)) one->write.dot = dot_make((uint32_t)(1 + rng_below(rng, 65535)), 1 + rng_below(rng, DOT_COUNTER_MAX));
+    if (rng_percent(rng, 3)) one->write.dot = dot_make((uint32_t)(1 + rng_below(rng, REPLICAS_MAX)), 1 + rng_below(rng, DOT_COUNTER_MAX));
     memcpy(one->name, last->name.data, last->name.len);
     one->write.name.data = one->name;
     for (size_t at = last->name.len - (timed ? 5u : 0u); at > 0 && !++one->name[at - 1]; at--) {}

@@ -66,7 +66,7 @@ static void stamp(struct rng *rng, struct small_write *w) {
     w->dot = dot_make(1, ++counter);
     w->clock = clock;
     if (rng_percent(rng, 90)) return;
-    w->dot = dot_make((uint32_t)(1 + rng_below(rng, 65535)), 1 + (rng_next(rng) >> (16 + rng_below(rng, 48))));
+    w->dot = dot_make((uint32_t)(1 + rng_below(rng, REPLICAS_MAX)), 1 + (rng_next(rng) >> (16 + rng_below(rng, 48))));
     w->clock = rng_next(rng);
 }
 
