@@ -227,10 +227,10 @@ static bool ask_all(struct gossip *g) {
 
 static void begin_step(struct gossip *g) {
     struct retire *t = &g->replication->retire;
-    uint32_t *retired = mem_alloc((t->ended.count + 1) * sizeof *retired);
-    for (uint32_t i = 0; i < t->ended.count; i++) retired[i] = t->ended.at[i].replica;
-    past_take_step(g->config.replicas, t->step, retired, t->ended.count, history_size(g));
-    mem_free(retired);
+    struct vclock notes = {0}; /* for tokens: a node that has the step has reached the points that this one has */
+    VCLOCK_EACH(e, &t->ended) vclock_raise(&notes, e->replica, vclock_get(&g->replication->points.reached, e->replica) + 1);
+    past_take_step(g->config.replicas, t->step, &notes, history_size(g));
+    vclock_fini(&notes);
     history_sum(g);
     members_save(g); /* before any data that need it */
     g->stats.replicas_retired += t->ended.count;

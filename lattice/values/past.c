@@ -7,12 +7,12 @@
 #include "core/rng.h"
 
 #define PASTS_MAX 256U
-#define STEPS_MAX 65536U /* of one past, in a message */
+#define STEPS_MAX 4096U /* of one past, in a message */
+#define RETIRED_MAX 4096U /* by one step */
 
 struct step {
     uint64_t number;
-    uint32_t *retired;
-    uint32_t count;
+    struct vclock retired; /* see past_take_step */
 };
 
 /* The steps of one past, oldest first. */
@@ -40,7 +40,7 @@ struct past {
 
 static void lines_fini(struct lines *lines) {
     for (struct line *line = lines->at; line && line < lines->at + lines->count; line++) {
-        for (uint32_t i = 0; i < line->count; i++) mem_free(line->steps[i].retired);
+        for (uint32_t i = 0; i < line->count; i++) vclock_fini(&line->steps[i].retired);
         mem_free(line->steps);
     }
     mem_free(lines->at);
@@ -76,26 +76,23 @@ static bool knows(const struct line *line, uint64_t number) {
 }
 
 /* True if the line has changed. A step that was learned from a stored vector has no replicas yet. */
-static bool add_step(struct line *line, uint64_t number, const uint32_t *retired, uint32_t count) {
+static bool add_step(struct line *line, uint64_t number, const struct vclock *retired) {
     uint32_t at = place_of(line, number);
     bool known = knows(line, number);
-    if (number <= line->forgotten || (known && line->steps[at].count >= count)) return false;
+    if (number <= line->forgotten || (known && line->steps[at].retired.count >= retired->count)) return false;
     if (!known) {
         line->steps = mem_realloc(line->steps, (line->count + 1) * sizeof *line->steps);
         memmove(line->steps + at + 1, line->steps + at, (line->count++ - at) * sizeof *line->steps);
         line->steps[at] = (struct step){.number = number};
     }
-    struct step *step = &line->steps[at];
-    step->retired = mem_realloc(step->retired, (count + 1) * sizeof *retired);
-    step->count = count;
-    if (count) memcpy(step->retired, retired, count * sizeof *retired);
+    vclock_join(&line->steps[at].retired, retired);
     return true;
 }
 
 static bool forget_up_to(struct line *line, uint64_t number) {
     if (number <= line->forgotten) return false;
     uint32_t gone = place_of(line, number + 1);
-    for (uint32_t i = 0; i < gone; i++) mem_free(line->steps[i].retired);
+    for (uint32_t i = 0; i < gone; i++) vclock_fini(&line->steps[i].retired);
     line->count -= gone;
     if (gone) memmove(line->steps, line->steps + gone, line->count * sizeof *line->steps);
     line->forgotten = number;
@@ -139,10 +136,10 @@ static void raise_plan(struct past *p, struct dot step) {
 }
 
 /* The heirs come first: a thread that finds the step known relies on them. */
-static void learn_step(struct replicas *replicas, struct dot step, const uint32_t *retired, uint32_t count) {
+static void learn_step(struct replicas *replicas, struct dot step, const struct vclock *retired) {
     struct past *p = replicas_past(replicas);
-    for (uint32_t i = 0; i < count; i++) give_heir(replicas, retired[i], step);
-    if (add_step(line_make(&p->lines, dot_replica(step)), dot_counter(step), retired, count)) atomic_fetch_add(&p->changes, 1);
+    VCLOCK_EACH(e, retired) give_heir(replicas, e->replica, step);
+    if (add_step(line_make(&p->lines, dot_replica(step)), dot_counter(step), retired)) atomic_fetch_add(&p->changes, 1);
     raise_plan(p, step);
 }
 
@@ -176,12 +173,12 @@ void past_set_plan(struct replicas *replicas, struct dot step) {
     unlock(p);
 }
 
-void past_take_step(struct replicas *replicas, struct dot step, const uint32_t *retired, uint32_t count, uint32_t keep) {
+void past_take_step(struct replicas *replicas, struct dot step, const struct vclock *retired, uint32_t keep) {
     struct past *p = lock(replicas);
-    learn_step(replicas, step, retired, count);
+    learn_step(replicas, step, retired);
     struct line *line = line_make(&p->lines, dot_replica(step));
     uint32_t at = line->count;
-    for (uint32_t kept = 0; at && (kept += line->steps[at - 1].count + 1) <= keep;) at--;
+    for (uint32_t kept = 0; at && (kept += line->steps[at - 1].retired.count + 1) <= keep;) at--;
     if (at && at < line->count) forget_up_to(line, line->steps[at - 1].number);
     unlock(p);
 }
@@ -197,7 +194,7 @@ void past_trust(struct replicas *replicas, const struct vclock *stored) {
     if (!stored->heirs) return;
     struct past *p = lock(replicas);
     VCLOCK_EACH(e, stored)
-    if (replica_is_past(replicas, e->replica)) learn_step(replicas, dot_make(e->replica, e->counter), NULL, 0);
+    if (replica_is_past(replicas, e->replica)) learn_step(replicas, dot_make(e->replica, e->counter), &(struct vclock){0});
     unlock(p);
 }
 
@@ -217,7 +214,7 @@ uint64_t past_sum(const struct replicas *replicas) {
     uint64_t sum = hash_dot(replicas, dot_replica(plan), dot_counter(plan), UINT64_MAX);
     for (const struct line *line = p->lines.at; line && line < p->lines.at + p->lines.count; line++) {
         sum += hash_dot(replicas, line->past, line->forgotten, UINT64_MAX - 1);
-        for (uint32_t s = 0; s < line->count; s++) sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].count);
+        for (uint32_t s = 0; s < line->count; s++) sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].retired.count);
     }
     unlock(p);
     return plan.v ? sum | 1 : 0;
@@ -241,6 +238,16 @@ uint64_t past_forgotten(const struct replicas *replicas, uint32_t past) {
     uint64_t forgotten = line ? line->forgotten : 0;
     unlock(p);
     return forgotten;
+}
+
+uint64_t past_note_of(const struct replicas *replicas, uint32_t index) {
+    struct dot heir = replicas_heir(replicas, index);
+    struct past *p = lock(replicas);
+    const struct line *line = heir.v ? line_of(&p->lines, dot_replica(heir)) : NULL;
+    uint32_t at = line ? place_of(line, dot_counter(heir)) : 0;
+    uint64_t note = line && at < line->count ? vclock_get(&line->steps[at].retired, index) : 0;
+    unlock(p);
+    return note;
 }
 
 bool past_has_forgotten(const struct replicas *replicas, uint32_t index) {
@@ -272,11 +279,12 @@ static void write_line(const struct replicas *replicas, struct wire_writer *w, c
     wire_u64(w, line->count);
     for (uint32_t s = 0; s < line->count; s++) {
         wire_u64(w, line->steps[s].number);
-        wire_u64(w, line->steps[s].count);
-        for (uint32_t i = 0; i < line->steps[s].count; i++) {
-            struct replica_id id = replicas_id(replicas, line->steps[s].retired[i]);
+        wire_u64(w, line->steps[s].retired.count);
+        VCLOCK_EACH(e, &line->steps[s].retired) {
+            struct replica_id id = replicas_id(replicas, e->replica);
             wire_u64(w, id.node);
             wire_u64(w, id.incarnation);
+            wire_u64(w, e->counter);
         }
     }
 }
@@ -309,15 +317,17 @@ static uint32_t intern(struct wire_reader *r, struct replica_id id) {
 
 static void read_step(struct wire_reader *r, struct line *line) {
     uint64_t number = read_most(r, DOT_COUNTER_MAX);
-    uint32_t count = (uint32_t)read_most(r, (uint64_t)(r->end - r->at) / 2), *retired = mem_zero(count + 1, sizeof *retired);
+    uint64_t count = read_most(r, RETIRED_MAX);
+    struct vclock retired = {0};
     r->bad = r->bad || number <= last_of(line);
-    for (uint32_t i = 0; i < count && !r->bad; i++) {
+    for (; count && !r->bad; count--) {
         struct replica_id id = {.node = wire_read_u64(r)};
         id.incarnation = wire_read_u64(r);
-        retired[i] = intern(r, id);
+        uint32_t index = intern(r, id);
+        vclock_raise(&retired, index, wire_read_u64(r));
     }
-    if (!r->bad) add_step(line, number, retired, count);
-    mem_free(retired);
+    if (!r->bad) add_step(line, number, &retired);
+    vclock_fini(&retired);
 }
 
 static void read_line(struct wire_reader *r, struct lines *lines) {
@@ -335,8 +345,8 @@ static struct dot find_fork(const struct replicas *replicas, const struct lines 
     const struct line *same = line_of(ours, theirs->past);
     if (same) return knows(same, last_of(theirs)) || knows(theirs, last_of(same)) ? (struct dot){0} : dot_make(same->past, last_of(same));
     for (uint32_t s = 0; s < theirs->count; s++)
-        for (uint32_t i = 0; i < theirs->steps[s].count; i++) {
-            struct dot heir = replicas_heir(replicas, theirs->steps[s].retired[i]);
+        VCLOCK_EACH(e, &theirs->steps[s].retired) {
+            struct dot heir = replicas_heir(replicas, e->replica);
             const struct line *other = heir.v ? line_of(ours, dot_replica(heir)) : NULL;
             if (other) return dot_make(other->past, last_of(other));
         }
@@ -352,7 +362,7 @@ static enum past_relation merge(struct replicas *replicas, const struct lines *t
     for (uint32_t i = 0; i < theirs->count; i++) {
         const struct line *line = &theirs->at[i];
         for (uint32_t s = 0; s < line->count; s++)
-            learn_step(replicas, dot_make(line->past, line->steps[s].number), line->steps[s].retired, line->steps[s].count);
+            learn_step(replicas, dot_make(line->past, line->steps[s].number), &line->steps[s].retired);
         if (forget_up_to(line_make(&p->lines, line->past), line->forgotten)) atomic_fetch_add(&p->changes, 1);
     }
     raise_plan(p, plan);

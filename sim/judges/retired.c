@@ -13,26 +13,35 @@ static struct covered {
 } * notes;
 static size_t note_count;
 
-/* The Makefile puts this in the way of shard_take_step. */
+static bool is_covered(struct replicas *replicas, uint32_t shard, const struct vclock *v, const struct covered *note) {
+    return note->shard == shard && vclock_get(v, replicas_find(replicas, note->past)) == note->step;
+}
+
+static void add_note(struct covered note) {
+    struct covered *more = realloc(notes, (note_count + 1) * sizeof *notes);
+    assert(more);
+    notes = more;
+    notes[note_count++] = note;
+}
+
+/* The Makefile puts this in the way of shard_take_step. A step has the notes of the step before, unless all nodes have lost that. */
 void __real_shard_take_step(struct shard *shard, struct dot step); /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 void __wrap_shard_take_step(struct shard *shard, struct dot step); /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 void __wrap_shard_take_step(struct shard *shard, struct dot step) { /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-    const struct replicas *replicas = shard->config.replicas;
+    struct replicas *replicas = shard->config.replicas;
+    struct covered note = {.past = replicas_id(replicas, dot_replica(step)), .step = dot_counter(step), .shard = shard->index};
+    for (size_t i = 0, count = note_count; i < count; i++) {
+        if (replica_id_compare(notes[i].past, note.past) || !is_covered(replicas, shard->index, shard_applied(shard), &notes[i])) continue;
+        note.id = notes[i].id;
+        note.counter = notes[i].counter;
+        add_note(note);
+    }
     VCLOCK_EACH(e, shard_applied(shard)) {
-        if (!replica_is_retired(replicas, e->replica)) continue;
-        struct covered *more = realloc(notes, (note_count + 1) * sizeof *notes);
-        assert(more);
-        notes = more;
-        notes[note_count++] =
-            (struct covered){replicas_id(replicas, dot_replica(step)), replicas_id(replicas, e->replica), dot_counter(step), e->counter, shard->index};
+        note.id = replicas_id(replicas, e->replica);
+        note.counter = e->counter;
+        if (replica_is_retired(replicas, e->replica)) add_note(note);
     }
     __real_shard_take_step(shard, step);
-}
-
-static bool is_covered(struct replicas *replicas, const struct vclock *v, const struct covered *note) {
-    uint32_t past = replicas_find(replicas, note->past), replica = replicas_find(replicas, note->id);
-    if (!past || vclock_get(v, past) < note->step) return false;
-    return !replica || !replica_is_retired(replicas, replica) || vclock_get(v, replica) == DOT_COUNTER_MAX;
 }
 
 uint64_t retired_counter(struct replicas *replicas, uint32_t shard, const struct vclock *v, struct replica_id id) {
@@ -40,7 +49,7 @@ uint64_t retired_counter(struct replicas *replicas, uint32_t shard, const struct
     if (counter == DOT_COUNTER_MAX) counter = 0;
     for (size_t i = 0; v->heirs && i < note_count; i++) {
         const struct covered *note = &notes[i];
-        if (note->shard == shard && note->counter > counter && !replica_id_compare(note->id, id) && is_covered(replicas, v, note))
+        if (note->counter > counter && !replica_id_compare(note->id, id) && is_covered(replicas, shard, v, note))
             counter = note->counter;
     }
     return counter;
@@ -62,7 +71,7 @@ uint32_t retired_expand(struct replicas *replicas, uint32_t shard, const struct 
         if (!is_past(id)) out[count++] = (struct model_seen){id.node, id.incarnation, e->counter};
     }
     for (size_t i = 0; v->heirs && i < note_count; i++)
-        if (notes[i].shard == shard && is_covered(replicas, v, &notes[i])) count = add_seen(out, count, most, notes[i].id, notes[i].counter);
+        if (is_covered(replicas, shard, v, &notes[i])) count = add_seen(out, count, most, notes[i].id, notes[i].counter);
     return count;
 }
 
