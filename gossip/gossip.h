@@ -73,7 +73,7 @@ struct gossip_config {
     const char *join;    /* addresses, separated by commas; "": none */
     int64_t batch_us;
     int64_t heartbeat_ms, suspect_ms, down_ms, gone_ms;
-    int64_t replaced_ms; /* gone_ms for a member without a disk that another node has replaced */
+    int64_t replaced_ms; /* gone_ms for a member without a disk that another node has replaced (places.c); 0: none is found so */
     struct retire_config retire; /* its functions get applied.self */
     int64_t away_ms; /* eviction does not count on a member that was silent for so long */
     int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes */
@@ -87,13 +87,15 @@ struct gossip_config {
     /* Threads that call gossip_dirty call gossip_flush soon after, so gossip_dirty need not wake the gossip thread. */
     bool flushed_by_writers;
 
-    /* The next nine functions may be NULL. They are called with the lock of gossip held, and get applied.self. */
+    /* The next ten functions may be NULL. They are called with the lock of gossip held, and get applied.self. */
 
     /* This node's writes to a shard are about to be sent to peers. Called with the shard's lock as well. The object store copies them
      * now, since a peer may overwrite them as soon as it has them. */
     void (*before_send)(void *self, uint32_t shard);
     /* Returns false while this node may lose writes that it has applied, because its disk fails. The others then remember resets for it. */
     bool (*is_durable)(void *self);
+    /* Returns true if this node has a log or a checkpoint, or will write one when it stops. */
+    bool (*has_disk)(void *self);
     /* Returns how many of this node's writes to a shard are in the object store; UINT64_MAX: there is no store. Peers remember a reset
      * until it is stored. Otherwise the store could have later writes, but not the reset. */
     uint64_t (*stored)(void *self, uint32_t shard);

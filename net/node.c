@@ -115,6 +115,12 @@ static bool logs(void *self) {
     if (node->keeper) keeper_status(node->keeper, &status);
     return status.logs;
 }
+static bool has_disk(void *self) {
+    struct node *node = self;
+    struct keeper_status status = {0};
+    if (node->keeper) keeper_status(node->keeper, &status);
+    return status.logs || status.log_bytes || status.checkpoint_bytes || atomic_load(&node->saves);
+}
 /* No segment has a step, so the store needs the whole shard. */
 static void store_step(void *self, uint32_t shard) {
     struct archive *archive = ((struct node *)self)->archive;
@@ -201,6 +207,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.subscribers = subscribers_of;
     gossip.report = on_report;
     gossip.is_durable = is_sure;
+    gossip.has_disk = has_disk;
     gossip.stored = stored;
     gossip.applied.arriving = keep_arriving;
     gossip.applied.deltas = keep_deltas;

@@ -72,6 +72,7 @@ struct node {
         _Atomic uint64_t changes;
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
+    atomic_bool saves;   /* it writes a checkpoint when it stops (save) */
     atomic_bool refused; /* the cluster has no place for this node, or the node is stranded, so clients get an error */
     struct {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */

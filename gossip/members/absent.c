@@ -49,6 +49,15 @@ static int forget_priority(const struct member *m) {
     return member_needs_resets(m) ? 1 + !member_counts(m) : 3;
 }
 
+void known_drop(struct gossip *g, struct member *m) {
+    uint32_t at = place_of(g, m->id.node);
+    member_make_absent(g, m);
+    member_cut_off(g, m);
+    mem_free(m);
+    memmove(g->known + at, g->known + at + 1, (--g->known_count - at) * sizeof *g->known);
+    g->own.members_changed = true;
+}
+
 static bool forget_one(struct gossip *g) {
     struct member *least = NULL;
     for (uint32_t i = 0; i < g->known_count; i++) {
@@ -60,10 +69,7 @@ static bool forget_one(struct gossip *g) {
     if (member_counts(least))
         gossip_note(g, "there are more than %u members, so member %016llx, which is down, was forgotten. Use ANNEAL FORGET for nodes that will not come back",
                     KNOWN_MAX, (unsigned long long)least->id.node);
-    uint32_t at = place_of(g, least->id.node);
-    member_cut_off(g, least);
-    mem_free(least);
-    memmove(g->known + at, g->known + at + 1, (--g->known_count - at) * sizeof *g->known);
+    known_drop(g, least);
     return true;
 }
 

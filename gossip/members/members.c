@@ -3,7 +3,7 @@
  * Nodes send each other their tables, with a record for each member:
  *
  *   record  := id address epoch heartbeat flags  (if the node has a region, "/region" follows its address)
- *   MEMBERS := asks token answered-token record* clocks  (the sender's own record first; clocks: time.c)
+ *   MEMBERS := asks token answered-token record* clocks places  (the sender's own record first; clocks: time.c; places: places.c)
  *
  * Records are merged like other values, so tables may be sent in any order, and repeated. The heartbeat and the flags only grow. If a
  * node starts again, the record of its newer process (by epoch, then by incarnation) replaces the older one.
@@ -129,6 +129,8 @@ static void note_change(struct gossip *g, struct member *m) {
     g->own.members_changed = true;
 }
 
+void members_note_change(struct gossip *g, struct member *m) { note_change(g, m); }
+
 struct record {
     struct replica_id id;
     uint32_t replica;
@@ -180,9 +182,11 @@ static void member_add(struct gossip *g, const struct record *r) {
 /* The node has started again: the record of its new process replaces the old one. */
 static void member_replace(struct gossip *g, struct member *m, const struct record *r, bool gone) {
     struct clock_heard clock = m->clock; /* its machine has the same clock as before, which counts until it is heard again */
+    struct arrival arrival = m->place.arrival;
     member_make_absent(g, m);
     member_cut_off(g, m);
     member_fill(g, m, r);
+    m->place.arrival = arrival;
     m->clock = clock;
     m->gone = m->gone || gone;
 }
@@ -260,6 +264,12 @@ static void read_own(struct gossip *g, const struct record *r, struct replica_id
     if (is_later(r, g->own.epoch, g->config.self)) g->own.epoch = r->epoch + 1;
 }
 
+/* Hearsay must not bring back a record that was dropped (member_is_history). One that has left or is gone does no harm, and is needed if the
+ * member has a disk. */
+static bool is_outdated(const struct gossip *g, const struct record *r, struct replica_id sender) {
+    return !id_equal(r->id, sender) && !(r->flags & (FLAG_LEFT | FLAG_GONE)) && replica_is_retired(g->config.replicas, r->replica);
+}
+
 static void read_record(struct gossip *g, const struct record *r, struct replica_id sender) {
     if (r->id.node == g->config.self.node) {
         read_own(g, r, sender);
@@ -267,7 +277,7 @@ static void read_record(struct gossip *g, const struct record *r, struct replica
     }
     struct member *m = member_of_node(g, r->id.node);
     if (!m) {
-        member_add(g, r);
+        if (!is_outdated(g, r, sender)) member_add(g, r);
     } else if (id_equal(m->id, r->id)) {
         member_merge(g, m, r);
     } else if (m->unidentified || is_later(r, m->epoch, m->id)) {
@@ -337,9 +347,19 @@ enum named { NAMES_ALL, NAMES_NEWS };
 /* Unidentified members are never listed. */
 static bool is_named(const struct gossip *g, uint32_t at, enum named named) {
     const struct member *m = g->known[at];
-    if (m->unidentified) return false;
+    if (m->unidentified || member_is_history(g, m)) return false;
     if (named == NAMES_ALL || m->present || g->now.mono_us - m->changed_us < NEWS_BEATS * g->config.heartbeat_ms * MS) return true;
     return (at + g->known_count - g->own.next_absent % g->known_count) % g->known_count < ABSENT_TOLD;
+}
+
+static bool is_among_all(const struct gossip *g, uint32_t at) { return is_named(g, at, NAMES_ALL); }
+static bool is_among_news(const struct gossip *g, uint32_t at) { return is_named(g, at, NAMES_NEWS); }
+
+bool members_section(struct wire_reader *r, enum section section) {
+    struct wire_reader ahead = *r;
+    if (r->bad || r->at == r->end || wire_read_u64(&ahead) != section) return false;
+    *r = ahead;
+    return true;
 }
 
 static void write_other(struct wire_writer *w, const struct member *m) {
@@ -365,6 +385,7 @@ static void write_members(struct gossip *g, struct wire_writer *w, enum named na
     wire_u64(w, answered);
     write_records(g, w, named);
     time_write(g, w);
+    places_write(g, w, named == NAMES_ALL ? is_among_all : is_among_news);
 }
 
 void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token) { write_members(g, w, NAMES_NEWS, ASKS_ANSWER, token, 0); }
@@ -455,6 +476,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (parse_record(g, r, &record)) read_record(g, &record, sender);
     }
     time_read(g, r);
+    places_read(g, r);
     if (r->bad) return;
     if (asks & ASKS_REFUSES && !count && levels_highest_of(asks) > LEVEL_HIGHEST) {
         foreign_refuses(g, sender, levels_highest_of(asks));
@@ -478,6 +500,7 @@ void members_write(struct gossip *g, struct buf *out) {
     struct wire_writer w;
     wire_init(&w, g->config.replicas);
     write_records(g, &w, NAMES_ALL);
+    places_write(g, &w, is_among_all);
     wire_finish(&w, out);
     wire_fini(&w);
 }
@@ -512,6 +535,7 @@ void members_restore(struct gossip *g, struct bytes table) {
         record.flags &= ~(uint64_t)FLAG_ABSENT; /* this was true when the table was saved */
         read_record(g, &record, g->config.self);
     }
+    places_read(g, &r);
     wire_close(&r);
 }
 
@@ -549,7 +573,7 @@ void members_declare_gone(struct gossip *g, struct member *m) {
 bool members_have_majority(const struct gossip *g) {
     uint32_t alive = 1, all = 1;
     for (uint32_t i = 0; i < g->known_count; i++) {
-        if (!member_counts(g->known[i]) || g->known[i]->unidentified) continue;
+        if (!member_counts(g->known[i]) || g->known[i]->unidentified || member_is_replaced(g, g->known[i])) continue;
         all++;
         alive += member_status_of(g, g->known[i]) < MEMBER_DOWN;
     }
@@ -560,6 +584,7 @@ bool members_have_majority(const struct gossip *g) {
  * that are not down count for the majority, so otherwise two halves of a cluster could declare each other gone. */
 static bool is_gone(struct gossip *g, const struct member *m) {
     int64_t silent_ms = (g->now.mono_us - m->heard_us) / MS;
+    if (silent_ms >= g->config.down_ms && member_is_replaced_for_good(g, m)) return true;
     if (!member_counts(m) || silent_ms < g->config.gone_ms || silent_ms < g->config.down_ms) return false;
     return !m->unidentified || !joins_may_hide_node(g);
 }
@@ -628,6 +653,7 @@ void members_tick(struct gossip *g) {
     if (g->now.mono_us < g->own.next_heartbeat_us) return;
     g->own.next_heartbeat_us = g->now.mono_us + g->config.heartbeat_ms * MS;
     g->own.heartbeat++;
+    places_tick(g);
     bool majority = members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) member_judge(g, g->known[i], majority);
     absent_tick(g);

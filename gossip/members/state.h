@@ -14,6 +14,7 @@
 #include "gossip/gossip.h"
 #include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
+#include "gossip/members/places.h"
 
 #define MEMBERS_MAX 200 /* present members */
 #define KNOWN_MAX 2000u /* present and absent members */
@@ -23,6 +24,9 @@ _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a l
 /* The field `asks` of MEMBERS. ANSWER: the receiver shall send its own table. REFUSES: the receiver has no place in the cluster. Higher bits
  * belong to levels.c. */
 enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
+
+/* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
+enum section { SECTION_PLACES = 0x706c63 };
 
 /* Whether a node takes its cluster for a new one (levels.c). */
 enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
@@ -117,6 +121,7 @@ struct member {
     bool present;       /* it has a place in g->members */
     bool refused;       /* it was heard, and there is no place for it */
 
+    struct place place; /* places.c */
     struct absence {
         uint32_t dials;  /* how often it was dialled without an answer, */
         int64_t dial_us; /* and when it is dialled next */
@@ -231,6 +236,7 @@ struct gossip {
         struct replica_id previous_process; /* written by this process; {0}: unknown */
         bool members_changed; /* since the table was last saved */
         uint32_t next_absent; /* tables tell of a few absent members at a time, from this one on */
+        struct place place;
     } own; /* this node as a member (members.c) */
     struct {
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */
@@ -352,6 +358,7 @@ struct member *member_known(struct gossip *g, struct replica_id id); /* present 
 /* Adds an absent member, with nothing but its node id. If there are KNOWN_MAX already, another one is forgotten if `lives` is true.
  * Otherwise returns NULL. */
 struct member *known_add(struct gossip *g, uint64_t node, bool lives);
+void known_drop(struct gossip *g, struct member *m); /* forgets and frees it */
 /* Returns false if MEMBERS_MAX other members are heard. */
 bool member_make_present(struct gossip *g, struct member *m);
 void member_make_absent(struct gossip *g, struct member *m);
@@ -376,6 +383,8 @@ int64_t round_trip_us(const struct member *m); /* how long a message there and b
 void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool misses_members); /* it has sent its heartbeat */
 void members_tell(struct gossip *g, enum member_news news, struct member *m); /* calls the listeners */
 void members_add_unidentified(struct gossip *g, struct replica_id id, uint32_t replica);
+void members_note_change(struct gossip *g, struct member *m); /* others are told, and the table is saved */
+bool members_section(struct wire_reader *r, enum section section); /* true if it comes next; then its number is read */
 message_reader members_read;
 void members_send(struct gossip *g, struct member *m, bool wants_answer);
 void members_tick(struct gossip *g);

@@ -83,7 +83,10 @@ bool host_is_password(const struct host *h, struct bytes given) {
     return is;
 }
 
-void host_set_asks(struct host *h) { atomic_store(&h->node->asks, config_integer(h->config, OPTION_ASK_PEERS) > 0); }
+void host_set_asks(struct host *h) {
+    atomic_store(&h->node->asks, config_integer(h->config, OPTION_ASK_PEERS) > 0);
+    atomic_store(&h->node->saves, config_integer(h->config, OPTION_SAVE) != 0);
+}
 
 void host_set_room(struct host *h) {
     room_set(h->node, (uint64_t)config_integer(h->config, OPTION_MAXMEMORY), (enum room_policy)config_integer(h->config, OPTION_MAXMEMORY_POLICY));

@@ -125,7 +125,7 @@ bool host_has_password(const struct host *h);
 bool host_is_password(const struct host *h, struct bytes given);
 void host_reset_stats(struct host *h);
 void host_set_room(struct host *h); /* maxmemory or its policy has changed */
-void host_set_asks(struct host *h); /* ask-peers has changed */
+void host_set_asks(struct host *h); /* passes on the options that concern other nodes, such as ask-peers */
 struct host_traffic host_traffic(const struct host *h); /* since the start */
 struct host_traffic host_traffic_counted(struct host *h); /* since CONFIG RESETSTAT */
 /* Call it about every 100 ms. The rates of host_rates are those of the last 16 calls. */

@@ -353,7 +353,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (given->nodes != SWARM_UNSET) out->rooms = out->caps = out->budget = out->pages = out->travels = 0, out->larges = 1; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
-    out->upgrade = out->founds = out->retire_ms = 0;
+    out->upgrade = out->founds = out->retire_ms = out->replaced_ms = 0;
     if (given->nodes == SWARM_UNSET) pick_upgrade(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);

@@ -100,7 +100,8 @@
     X(founds, 0, 1, "1: nodes that start at the first format level take the highest by themselves if the cluster is new")           \
     X(revokes, 0, 100, "percent of commands that revoke keys, or write or read such keys")                                          \
     X(tags, 0, 100, "percent of commands that purge tags, or write or read keys with tags")                                \
-    X(retire_ms, 0, 1000000, "replicas that have ended are retired after this time; 0: never")
+    X(retire_ms, 0, 1000000, "replicas that have ended are retired after this time; 0: never")                                     \
+    X(replaced_ms, 0, 1000000, "a member without a disk whose place a new node has taken is declared gone after this silence; 0: never")
 
 struct swarm {
 #define X(name, least, most, help) int64_t name;

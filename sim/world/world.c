@@ -196,6 +196,7 @@ void node_start(struct sim_node *n) {
     config.gossip.away_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 3 / 2;
     config.gossip.down_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 10; /* a node that is cut off for long deletes keys to make room */
     config.gossip.gone_ms = s->gone_ms;
+    config.gossip.replaced_ms = s->replaced_ms;
     config.gossip.retire.after_ms = s->retire_ms;
     if (s->upgrade) config.gossip.level = LEVEL_FIRST;
     config.gossip.founds = s->founds;

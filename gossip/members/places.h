@@ -1,0 +1,37 @@
+/* Members that other nodes have replaced (places.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_PLACES_H
+#define ANNEAL_GOSSIP_MEMBERS_PLACES_H
+
+#include "gossip/gossip.h"
+
+struct member;
+
+/* The greater one counts, since a node may write its first checkpoint at any time. */
+enum disk_use { DISK_UNKNOWN, DISK_NONE, DISK_KEPT };
+
+/* Times are by this node's monotonic clock, and may be before its start. */
+struct arrival {
+    bool known;
+    int64_t at_us; /* when the node id came into the cluster */
+};
+
+struct place {
+    struct arrival arrival; /* stays when the node starts again */
+    enum disk_use disk;
+    bool told;
+    uint64_t heartbeat; /* others have heard the member last with this heartbeat, */
+    int64_t last_us;    /* at this time */
+    enum { PLACE_OPEN, PLACE_TAKEN, PLACE_TAKEN_AT_ADDRESS } state;
+    int64_t taken_us;
+};
+
+void places_write(struct gossip *g, struct wire_writer *w, bool (*is_named)(const struct gossip *g, uint32_t at));
+void places_read(struct gossip *g, struct wire_reader *r);
+void places_tick(struct gossip *g); /* called at every heartbeat */
+/* The member has no disk, is down, and another node has its place. It does not count for the majority. */
+bool member_is_replaced(const struct gossip *g, const struct member *m);
+bool member_is_replaced_for_good(const struct gossip *g, const struct member *m);
+/* The member's record is not needed any more. */
+bool member_is_history(const struct gossip *g, const struct member *m);
+
+#endif
