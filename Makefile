@@ -88,7 +88,7 @@ SHAKE := $(BUILD)/test/shake.so
 APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis python3-rq ruby-sidekiq php-cli php-laravel-framework php-redis nginx-light
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
-.PHONY: help all releases deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair bench-timed lint format install clean
+.PHONY: help all releases deps test-deps run demo test test-page test-all unit shake sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-gossip bench-hits bench-maelstrom bench-memory bench-peers bench-ping bench-ranked bench-repair bench-starts bench-timed lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
@@ -241,6 +241,10 @@ bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle
 
 bench-maelstrom: $(BUILD)/anneal-maelstrom ## messages for each request of Maelstrom's broadcast, with 25 nodes that are 100 ms apart
 	@$(PYTHON) -B test/maelstrom/cost.py --binary $<
+
+bench-starts: $(BUILD)/anneal-server $(BUILD)/test/unit/sim_years ## what past starts cost, on real nodes and on simulated ones; STARTS=1000 SIMULATED=10000
+	@$(PYTHON) -B test/bench/starts.py
+	@STARTS=$(or $(SIMULATED),10000) $(BUILD)/test/unit/sim_years
 
 bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue and an evicted value take from one node to another
 	@$(PYTHON) -B test/bench/across.py

@@ -79,7 +79,7 @@ static uint64_t checksum(struct gossip *g, struct dot step, const struct vclock 
     if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || g->own.leaving || members_need_resets(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) sum += takes_part(g->members[i]) ? hash_id(g->members[i]->id) : 0;
     VCLOCK_EACH(e, ended) {
-        if (may_write(g, e->replica) || replica_is_retired(replicas, e->replica) || replica_is_past(replicas, e->replica)) return 0;
+        if (may_write(g, e->replica) || replica_is_past(replicas, e->replica)) return 0;
         sum += mix(hash_id(replicas_id(replicas, e->replica)), 1);
     }
     for (uint32_t s = 0; s < g->config.shard_count; s++) {

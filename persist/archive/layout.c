@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "core/mem.h"
+#include "lattice/values/past.h"
 
 #define NUMBER "%020" PRIu64
 #define ID "%016" PRIx64
@@ -157,7 +158,7 @@ void segment_head_write(const struct segment_head *h, const struct replicas *rep
 
 enum status segment_head_read(struct bytes bytes, struct replicas *replicas, struct segment_head *out) {
     struct wire_reader r;
-    enum status status = wire_open_stored(&r, bytes, replicas);
+    enum status status = wire_open(&r, bytes, replicas);
     if (status != STATUS_OK) return status;
     *out = (struct segment_head){.writer = read_id(&r)};
     out->number = wire_read_u64(&r);
@@ -242,7 +243,7 @@ static void read_part(struct wire_reader *r, uint32_t shard_count, struct manife
 
 enum status manifest_read(struct bytes bytes, struct replicas *replicas, struct manifest *out) {
     struct wire_reader r;
-    enum status status = wire_open_stored(&r, bytes, replicas);
+    enum status status = wire_open(&r, bytes, replicas);
     if (status != STATUS_OK) return status;
     *out = (struct manifest){.writer = read_id(&r)};
     out->number = wire_read_u64(&r);
@@ -264,6 +265,12 @@ enum status manifest_read(struct bytes bytes, struct replicas *replicas, struct 
     wire_close(&r);
     if (bad) manifest_fini(out);
     return bad ? STATUS_ERR_MALFORMED : STATUS_OK;
+}
+
+void manifest_learn(const struct manifest *m, struct bytes text, struct replicas *replicas) {
+    struct wire_reader r;
+    past_read_appended(replicas, m->members);
+    if (wire_open_stored(&r, text, replicas) == STATUS_OK) wire_close(&r);
 }
 
 void manifest_fini(struct manifest *m) {

@@ -83,6 +83,8 @@ struct manifest {
 };
 void manifest_write(const struct manifest *m, const struct replicas *replicas, struct buf *out);
 enum status manifest_read(struct bytes bytes, struct replicas *replicas, struct manifest *out) MUST_CHECK;
+/* Learns which replicas were retired (lattice/values/past.h). Call it before the objects of the manifest are read. */
+void manifest_learn(const struct manifest *m, struct bytes text, struct replicas *replicas);
 void manifest_fini(struct manifest *m);
 
 #endif

@@ -164,7 +164,7 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     }
     const struct archive_source *source = &a->config.source;
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
-    past_read_appended(a->config.replicas, m->members);
+    manifest_learn(m, buf_bytes(&r->text), a->config.replicas);
     for (uint32_t i = 0; i < m->part_count; i++)
         if (!is_known_part(a, &m->parts[i])) listing_add(&r->sweep.items, m->parts[i].key, m->parts[i].bytes);
     pass_on_members(a, m->members);

@@ -325,7 +325,7 @@ static bool read_manifest(struct archive *a) {
     uint32_t index;
     bool good = archive_open_manifest(a, &t->fetch, &text, &m);
     a->reader.vanished = a->reader.vanished || t->fetch.request.result == STORE_MISSING;
-    if (good) past_read_appended(a->config.replicas, m.members);
+    if (good) manifest_learn(&m, buf_bytes(&text), a->config.replicas);
     archive_free_vectors(a, t->had);
     t->had = archive_applied(a);
     sweep_begin(&t->sweep);

@@ -142,7 +142,7 @@ static void read_images(struct reading *r) {
     bool whole = false;
     for (size_t n = r->manifest_count; n-- > 0 && !whole;) {
         if (!is_asked_for(r->inspect, &r->manifests[n])) continue;
-        past_read_appended(r->c->replicas, r->manifests[n].members);
+        manifest_learn(&r->manifests[n], buf_bytes(&r->texts[n]), r->c->replicas);
         if (!r->used) use_manifest(r, &r->manifests[n]);
         whole = read_parts(r, &r->manifests[n]);
     }
@@ -162,7 +162,6 @@ static bool head_of(struct reading *r, const struct item *item, struct segment_h
     struct object object;
     copy.why = NULL;
     bool good = catalog_read_head(r->c, &copy, &request, &object) && catalog_segment(r->c, &copy, &object, out);
-    if (good) past_read_appended(r->c->replicas, out->members);
     if (good) out->members = (struct bytes){0}; /* they point into the request, which is freed here */
     store_request_fini(&request);
     mem_free(copy.why);
@@ -177,6 +176,7 @@ static void read_segment(struct reading *r, struct item *item) {
     bool opened = catalog_read(r->c, item, &request, &object, &plain);
     bool has_head = opened || item->state == ITEM_SEALED ? catalog_segment(r->c, item, &object, &head) : head_of(r, item, &head);
     if (has_head && head.made_ms <= r->inspect->until_ms) {
+        past_read_appended(r->c->replicas, head.members);
         if (r->state.shards) expect_segment(r, &head);
         if (opened) read_body(r, item, buf_bytes(&plain), true);
         r->segments += opened;
