@@ -106,7 +106,7 @@ static void keep_members(void *self, struct bytes members) {
 
 static bool secure(void *self, bool anew) {
     struct node *node = self;
-    bool on_disk = !node->keeper || keeper_secure(node->keeper, anew);
+    bool on_disk = !node->keeper || keeper_secure(node->keeper, anew, atomic_load(&node->saves));
     return on_disk && (!node->archive || archive_is_secure(node->archive));
 }
 static bool logs(void *self) {

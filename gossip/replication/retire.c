@@ -113,7 +113,8 @@ static bool follow(struct gossip *g, struct dot step) {
     members_save(g);
     bool anew = t->securing.v != step.v;
     t->securing = step;
-    if (g->config.retire.secure && !g->config.retire.secure(g->config.applied.self, anew)) return false;
+    bool needs_disk = g->member_count || (g->config.retire.logs && g->config.retire.logs(g->config.applied.self));
+    if (needs_disk && g->config.retire.secure && !g->config.retire.secure(g->config.applied.self, anew)) return false;
     if (writes_know_plan(g)) t->secured = step;
     return t->secured.v == step.v;
 }

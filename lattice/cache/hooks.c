@@ -83,6 +83,10 @@ static void refills(struct shard *shard, uint64_t hash, bool begins) {
     if (key) key_used(shard, key, hash); /* so that it stays until a client has read it */
 }
 
+static void folds(struct shard *shard, bool begins) {
+    if (cache_of(shard)->watched) watched_pause(shard, begins);
+}
+
 const struct hooks cache_hooks = {
     .element_changed = element_changed,
     .key_changed = key_changed,
@@ -93,5 +97,6 @@ const struct hooks cache_hooks = {
     .arrived_evicted = arrived_evicted,
     .flushes = flushes,
     .refills = refills,
+    .folds = folds,
     .merge_ends = mend_merge_ends,
 };

@@ -141,18 +141,24 @@ void shard_take_step(struct shard *shard, struct dot step) {
     vclock_inherit(&f.after.applied, shard->config.replicas);
     for (struct keys_at at = {0}; (key = keys_next(shard, &at));)
         if (key_may_count(key)) key_each_live(shard, key, look_for_folds, &f);
-    shard->hooks->refills(shard, 0, true); /* no value changes, so clients that watch hear nothing */
+    shard->hooks->folds(shard, true);
     for (size_t at = 0; at < f.elements.len; at += sizeof name) {
         memcpy(&name, f.elements.data + at, sizeof name);
         if (find_named(shard, name, &handle, &named)) fold(shard, &f, handle.element, &named.unit);
     }
-    shard->hooks->refills(shard, 0, false);
+    shard->hooks->folds(shard, false);
     vclock_raise(&replication_of(shard)->forgotten, dot_replica(step), dot_counter(step)); /* the log has no record of it */
     vclock_inherit(&replication_of(shard)->forgotten, shard->config.replicas);
     shard_join_context(shard, &f.after);
     context_fini(&f.after);
     buf_fini(&f.elements);
     buf_fini(&named.names);
+}
+
+bool fold_is_among(const struct shard *shard, const struct increment *entries, uint32_t count) {
+    for (const struct increment *i = entries; i < entries + count; i++)
+        if (i->n > vclock_get(&shard->context.applied, i->replica) && replica_is_past(shard->config.replicas, i->replica)) return true;
+    return false;
 }
 
 void shard_join_context(struct shard *shard, const struct context *other) {

@@ -91,6 +91,7 @@ static inline uint64_t feed_sent(const struct shard *shard) { return replication
 void feed_reset(struct shard *shard); /* all readers begin anew; the log still keeps records for those that asked for it */
 void fold_note_reset(struct shard *shard, const struct handle *handle); /* before the element's increments are reset */
 void fold_add_floors(struct shard *shard); /* before the lock is released: keys may move in memory */
+bool fold_is_among(const struct shard *shard, const struct increment *entries, uint32_t count); /* one is of a step that the shard lacks */
 void shard_join_context(struct shard *shard, const struct context *other); /* all writes of `other` are applied now */
 /* STATUS_ERR_GAP: the context has a step that the history lacks. STATUS_ERR_STALE: it is from before a forgotten step. */
 enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) MUST_CHECK;

@@ -182,8 +182,13 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
         if (context_has(&shard->context, payload->dot) || element_find(handle.element, payload->dot)) continue;
         handle_add(shard, &handle, payload->dot, payload->clock, payload->value);
     }
+    bool folds = u->increments_count > 1 && fold_is_among(shard, &p->increments[u->increments_at], u->increments_count);
+    __int128 sum = folds ? element_sum(handle.element) : 0;
     for (uint32_t i = 0; i < u->increments_count; i++) handle_join_increment(shard, &handle, &p->increments[u->increments_at + i]);
+    folds = folds && handle.was_live && element_live(handle.element) && element_sum(handle.element) == sum && !unit_has_new_dot(shard, p, u);
+    if (folds) shard->hooks->folds(shard, true);
     handle_end_change(shard, &handle);
+    if (folds) shard->hooks->folds(shard, false);
     if (handle.element->sibling_count > 1 && u->dots_count) conflict_met(shard, &handle);
     shard->hooks->joined(shard, &handle, u->flags & FLAG_UNTIL ? &u->until_ms : NULL);
     handle_settle(shard, &handle, was_live);

@@ -519,7 +519,7 @@ uint64_t keeper_save(struct keeper *k, bool after) {
     return number;
 }
 
-bool keeper_secure(struct keeper *k, bool anew) {
+bool keeper_secure(struct keeper *k, bool anew, bool may_save) {
     struct keeper_status status;
     if (k->config.logs) {
         pthread_mutex_lock(&k->gather); /* an image may be on its way into the log */
@@ -530,7 +530,9 @@ bool keeper_secure(struct keeper *k, bool anew) {
     }
     keeper_status(k, &status);
     if (!status.log_bytes && !status.checkpoint_bytes && !status.saving) return true;
-    if (anew || (status.saves >= k->securing && status.last_save != STATUS_OK)) k->securing = keeper_save(k, true);
+    if (anew && !may_save) note(k, "past starts of nodes cost memory and traffic until this node writes its next checkpoint: BGSAVE does that");
+    if (anew || (status.saves >= k->securing && status.last_save != STATUS_OK)) k->securing = status.saves + 1 + status.saving;
+    if (may_save && status.saves < k->securing && !status.saving) keeper_save(k, true);
     return status.saves >= k->securing;
 }
 

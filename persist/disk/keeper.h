@@ -126,9 +126,9 @@ enum status keeper_close(struct keeper *k) MUST_CHECK;
 /* Asks for a checkpoint. Returns the value that keeper_status.saves will have when that checkpoint has ended, well or
  * not. If one is already being made or asked for, returns 0, or, with `after`, asks for another one after it. */
 uint64_t keeper_save(struct keeper *k, bool after);
-/* Makes sure that a restart finds all that is applied now, and the table of members, if it finds anything. Without a log that takes a checkpoint.
- * Call it until it returns true, with `anew` the first time. One call at a time. */
-bool keeper_secure(struct keeper *k, bool anew);
+/* Makes sure that a restart finds all that is applied now, and the table of members, if it finds anything. Without a log that takes a checkpoint,
+ * which is asked for if `may_save`, and else waited for. Call it until it returns true, with `anew` the first time. One call at a time. */
+bool keeper_secure(struct keeper *k, bool anew, bool may_save);
 void keeper_set_sync(struct keeper *k, enum keeper_sync sync);
 void keeper_set_rewrite(struct keeper *k, uint64_t percent, uint64_t bytes_min);
 /* OK, or the error because of which writes must be refused. */

@@ -97,6 +97,39 @@ def test_a_backup_from_before_a_step_brings_nothing_back(options, tmp_path):
 
 
 @pytest.mark.long
+def test_clients_that_watch_a_counter_notice_no_step():
+    with Cluster(2, "--appendonly", "yes", "--notify-keyspace-events", "EA", "--retire-after-ms", "4000") as cluster:
+        restart_and_count(cluster, 1, 4)
+        clients = [connect(cluster, i) for i in range(2)]
+        agree(clients)
+        listeners = [client.pubsub(ignore_subscribe_messages=True) for client in clients]
+        transactions = [client.pipeline() for client in clients]
+        for listener, transaction in zip(listeners, transactions):
+            listener.psubscribe("__keyevent*")
+            transaction.watch("visits", "stock")
+        until(lambda: all(map(is_small, clients)))
+        for client, listener, transaction in zip(clients, listeners, transactions):
+            transaction.multi()
+            assert transaction.get("visits").execute() == [b"4"]
+            client.set("end", "now")
+            assert next(listener.listen())["data"] == b"end"
+
+
+@pytest.mark.long
+def test_a_checkpoint_that_an_operator_made_is_not_replaced_unasked():
+    with Cluster(2, *SOON) as cluster:
+        first = connect(cluster, 0)
+        first.save()
+        for _ in range(4):
+            last = connect(cluster, 1)
+            connected([first, last])
+            restart_and_count(cluster, 1, 1)
+        until(lambda: "until this node writes its next checkpoint" in cluster.nodes[0].output())
+        assert first.info("persistence")["rdb_saves"] == 1
+        until(lambda: first.save() and is_small(first))
+
+
+@pytest.mark.long
 def test_an_object_store_has_what_was_retired(tmp_path):
     store = tmp_path / "store"
     with Cluster(1, *on_directory(store), *SOON) as cluster:
