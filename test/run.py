@@ -9,7 +9,9 @@ The numbers below are the seconds that a part usually takes on 2 cores that do n
 is left out if the time that is left might not be enough. The rest is in order of what it finds for its time."""
 import argparse
 import collections
+import glob
 import os
+import pathlib
 import re
 import resource
 import signal
@@ -17,6 +19,7 @@ import subprocess
 import sys
 import threading
 import time
+import zlib
 
 BUILD, SAN = os.environ.get("BUILD", "build"), os.environ.get("SAN", "")
 FEW, MANY = (20, 100) if SAN else (150, 1000)  # seeds: sanitizers take the same paths with fewer
@@ -27,7 +30,10 @@ CORES = os.cpu_count()
 MAKE = f"make -s --no-print-directory -j{CORES}"
 PYTHON = f"{sys.executable} -B"
 PYTEST = f"{PYTHON} -m pytest -q -rs -p no:cacheprovider"
-SEEDS = f"sh sim/run-seeds.sh {BUILD}/anneal-sim"
+# Each change of the code meets new seeds, and a run of the same code meets the same ones.
+SOURCES = sorted(name for top in ("core", "lattice", "gossip", "persist", "net", "sim") for name in glob.glob(f"{top}/**/*.[ch]", recursive=True))
+NEW_FROM = zlib.crc32(b"".join(pathlib.Path(name).read_bytes() for name in SOURCES))
+SEEDS = f"NEW_FROM={NEW_FROM} sh sim/run-seeds.sh {BUILD}/anneal-sim"
 SHAKE = f"LD_PRELOAD={os.path.abspath(BUILD)}/test/shake.so"
 THREADS = "BUILD=build/thread SAN=thread"
 
@@ -44,7 +50,7 @@ REST = [
     ("lint", 60, f"{MAKE} lint"),
     ("integration, long", 50, f"{PYTEST} -n {CORES} --dist loadfile -m long test/integration"),
     ("earlier releases", 110, f"{MAKE} releases"),
-    ("lives", 90, f"{PYTHON} test/lives/run.py --seeds 6 --jobs {3 if SAN else 6}"),
+    ("lives", 90, f"{PYTHON} test/lives/run.py --seeds 6 --first {NEW_FROM >> 2} --jobs {3 if SAN else 6}"),
     ("S3", 90, f"{MAKE} test-deps && {PYTEST} -n 3 --dist loadfile -m s3 test/integration"),
     ("stress", 35, f"{PYTHON} test/stress/run.py --seconds 20"),
     ("stress, three regions", 45, f"{PYTHON} test/stress/run.py --seconds 20 --regions 3 --clients 9"),

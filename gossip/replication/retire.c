@@ -19,8 +19,8 @@
 
 /* How many replicas the history keeps. A node that joins gets them, and its join grows with the shards. */
 static uint32_t history_size(const struct gossip *g) {
-    uint32_t size = 4 * g->config.shard_count;
-    return size < 64 ? 64 : size > 1024 ? 1024 : size;
+    uint32_t size = 2 * g->config.shard_count;
+    return size < 64 ? 64 : size > 512 ? 512 : size;
 }
 
 static uint64_t hash_id(struct replica_id id) { return mix(id.node, id.incarnation); }

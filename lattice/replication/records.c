@@ -84,7 +84,7 @@ static const uint8_t *read_record(const uint8_t *at, struct dot before, struct r
     return at;
 }
 
-/* Memory of a record outside of its chunk: a FLUSHALL's context, which has an entry for each replica that ever wrote. */
+/* Memory of a record outside of its chunk: a FLUSHALL's context. */
 static size_t bytes_held(const struct record *record) {
     return record->flush ? sizeof *record->flush + context_bytes(&record->flush->seen) : 0;
 }

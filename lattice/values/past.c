@@ -6,7 +6,6 @@
 #include "core/mem.h"
 #include "core/rng.h"
 
-#define PASTS_MAX 256U
 #define STEPS_MAX 4096U /* of one past, in a message */
 #define RETIRED_MAX 4096U /* by one step */
 
@@ -377,7 +376,7 @@ enum past_relation past_read(struct replicas *replicas, struct bytes history) {
     struct replica_id planner = {PAST_NODE, wire_read_u64(&r)};
     uint64_t planned = read_most(&r, DOT_COUNTER_MAX);
     struct dot plan = planned && is_past(planner) ? dot_make(intern(&r, planner), planned) : (struct dot){0};
-    for (uint64_t count = read_most(&r, PASTS_MAX); count && !r.bad; count--) read_line(&r, &theirs);
+    for (uint64_t count = read_most(&r, history.len); count && !r.bad; count--) read_line(&r, &theirs);
     if (!r.bad) {
         struct past *p = lock(replicas);
         relation = merge(replicas, &theirs, plan);

@@ -1,4 +1,4 @@
-"""What past starts cost: three nodes are killed and started in turn, with a write and an increment in each start.
+"""What past starts cost: three nodes are killed and started in turn, with a new key and an increment in each start.
 
 The figures stand beside those of a new cluster that has taken the same writes. STARTS=1000 ONLY=disks,replaced
 """
@@ -12,7 +12,7 @@ import redis
 
 from servers import Server, free_port
 
-NODES, KEYS, TIMED_WRITES = 3, 100, 20000
+NODES, TIMED_WRITES = 3, 20000
 SETTLE_S = 600
 
 
@@ -64,7 +64,7 @@ def live(nodes, starts, restarts):
         if restarts:
             nodes.start(i)
         with nodes.client(i) as client:
-            client.set(f"key:{number % KEYS}", "some value")
+            client.set(f"key:{number}", "some value")
             client.incr("visits")
             assert until(lambda client=client: client.execute_command("WAIT", NODES - 1, 100) == NODES - 1, 60)
         if restarts and number % 100 == 99:
