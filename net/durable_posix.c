@@ -241,18 +241,41 @@ bool durable_keeps(struct durable *d) {
     return status.logs || status.log_bytes || status.checkpoint_bytes || saves_at_end(d);
 }
 
-bool durable_close(struct durable *d) {
-    bool well = true;
+void durable_hurry(struct durable *d) {
+    if (d->archiver) archive_flush(archiver_archive(d->archiver));
+    bell_ring(&d->bell);
+}
+
+bool durable_has_all(struct durable *d) {
+    struct keeper_status disk;
+    struct archive_status store;
+    keeper_status(d->keeper, &disk);
+    if ((disk.logs && disk.failure == STATUS_OK) || saves_at_end(d)) return true;
+    if (!d->archiver) return false;
+    archive_status(archiver_archive(d->archiver), node_now(d->host->node).mono_us, &store);
+    return store.phase == ARCHIVE_STREAMING && !store.behind_us;
+}
+
+struct durable_end durable_close(struct durable *d, bool only_here) {
+    struct durable_end end = {.well = true};
+    struct keeper_status disk;
     atomic_store(&d->stopping, true);
     bell_ring(&d->bell);
     pthread_join(d->thread, NULL);
     if (d->archiver) {
         close_archive(d);
-        well = archive_phase(archiver_archive(d->archiver)) != ARCHIVE_STOPPED;
+        end.well = archive_phase(archiver_archive(d->archiver)) != ARCHIVE_STOPPED;
+        end.stored = end.well && archive_is_flushed(archiver_archive(d->archiver));
     }
-    if (saves_at_end(d) && !save_now(d)) well = false;
+    keeper_status(d->keeper, &disk);
+    bool rescues = only_here && !end.stored && !disk.logs && durable_keeps(d) && !atomic_load(&d->host->no_last_save);
+    if (saves_at_end(d) || rescues) {
+        end.on_disk = save_now(d);
+        end.well = end.well && end.on_disk;
+    }
     enum status status = keeper_close(d->keeper);
     if (status != STATUS_OK) log_line(LOG_WARNING, "the last writes are not on the disk: %s", status_text(status));
+    end.on_disk = end.on_disk || (disk.logs && status == STATUS_OK);
     free_durable(d);
-    return well;
+    return end;
 }

@@ -13,8 +13,17 @@ struct durable;
 struct durable *durable_open(struct host *host, const char *dir, const char *cluster, bool (*interrupted)(void *arg), void *arg, struct buf *error);
 /* True if the directory has data for the next start. */
 bool durable_keeps(struct durable *d);
-/* Writes everything to the disk, and to the object store if it answers soon. No client may write any more. Returns false if the archive
- * had stopped because of an error, or if the last checkpoint of the option `save` has failed. */
-bool durable_close(struct durable *d);
+/* Sends writes to the object store without delay from now on. */
+void durable_hurry(struct durable *d);
+/* True if all writes are in the object store, or will be on the disk after durable_close. */
+bool durable_has_all(struct durable *d);
+
+struct durable_end {
+    bool well;            /* false: the archive had stopped because of an error, or the last checkpoint has failed */
+    bool on_disk, stored; /* the next start finds all writes there */
+};
+/* Writes everything to the disk, and to the object store if it answers soon. No client may write any more. `only_here`: peers lack some writes. A
+ * directory that has a checkpoint and no log then gets a new checkpoint, unless SHUTDOWN NOSAVE forbids that. */
+struct durable_end durable_close(struct durable *d, bool only_here);
 
 #endif

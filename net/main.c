@@ -18,15 +18,16 @@
 #include "net/memcached/client.h"
 #include "net/metrics.h"
 #include "net/options.h"
+#include "net/peering_posix.h"
 #include "net/peers/replicator_nng.h"
 #include "net/resp/client.h"
 #include "net/server/clients.h"
 #include "net/server/tcp_posix.h"
-#include "net/start_posix.h"
+#include "net/stop_posix.h"
 
 #define VERSION "0.1.0"
 #define CONFIG_FILE_BYTES_MAX (1u << 20)
-#define LEAVE_MS 1000
+#define REMEMBER_US 1000000
 #define FILES_OF_OURS 64 /* file descriptors for logs, checkpoints and objects in a directory */
 
 /* --------------------------------------------------------------- starting */
@@ -102,66 +103,6 @@ static bool load_options(struct app *a, int argc, char **argv) {
         if (!loaded) return false;
     }
     return config_load_args(a->config, argc - first, argv + first, &a->error) == STATUS_OK;
-}
-
-/* gossip-port 0 means port + 10000, or any free port if `port` is 0 as well. */
-static bool gossip_ports(struct app *a, struct peer_ports *out) {
-    int64_t port = config_integer(a->config, OPTION_GOSSIP_PORT), client = config_integer(a->config, OPTION_PORT);
-    if (!port && client) port = client + 10000;
-    if (port > UINT16_MAX) buf_printf(&a->error, "port %lld + 10000 is not a valid port: set gossip-port", (long long)client);
-    *out = (struct peer_ports){(uint16_t)port, (uint16_t)config_integer(a->config, OPTION_GOSSIP_BROADCAST_PORT)};
-    if (!out->broadcast) out->broadcast = replicator_broadcast_port(out->direct);
-    return port <= UINT16_MAX;
-}
-
-/* Checks a list of addresses, separated by commas or spaces. */
-static bool are_addresses(struct app *a, const char *option, const char *list) {
-    for (size_t len, count = 0; *list; list += len + (list[len] != 0)) {
-        char address[GOSSIP_ADDRESS_MAX];
-        len = strcspn(list, ", ");
-        if (len && ++count > GOSSIP_JOINS_MAX) {
-            buf_printf(&a->error, "%s: more than %d addresses; one that can be reached is enough", option, GOSSIP_JOINS_MAX);
-            return false;
-        }
-        snprintf(address, sizeof address, "%.*s", (int)len, list);
-        if (!len || (len < sizeof address && replicator_is_address(address))) continue;
-        buf_printf(&a->error, "%s: '%.*s' is not host:port", option, (int)len, list);
-        return false;
-    }
-    return true;
-}
-
-/* Strangers (net/peers/inbound.h) may take at most a sixteenth of the file descriptors. */
-static uint32_t strangers_max(void) {
-    uint64_t most = os_files(16 * PEER_STRANGERS) / 16;
-    return most > PEER_STRANGERS ? PEER_STRANGERS : most ? (uint32_t)most : 1;
-}
-
-static bool open_peers(struct app *a) {
-    char *bind = option_text(a, OPTION_GOSSIP_BIND), *advertise = option_text(a, OPTION_GOSSIP_ADVERTISE);
-    struct peers_config config = PEERS_CONFIG_DEFAULT;
-    enum status status = STATUS_ERR_INVALID;
-    config.host = bind;
-    config.frame_bytes_max = GOSSIP_FRAME_BYTES_MAX;
-    config.strangers_max = strangers_max();
-    config_string(a->config, OPTION_JOIN, &a->join);
-    buf_put_byte(&a->join, 0);
-    bool opened = are_addresses(a, "join", (char *)a->join.data) && are_addresses(a, "gossip-advertise", advertise) && gossip_ports(a, &config.ports);
-    if (opened) {
-        a->replicator = replicator_open(&config, &status);
-        opened = a->replicator != NULL;
-        if (!opened) buf_printf(&a->error, "cannot listen for peers on %s, ports %u (gossip-port) and %u (gossip-broadcast-port): %s", bind, config.ports.direct,
-                                config.ports.broadcast, status == STATUS_ERR_BUSY ? "something listens there already" : status_text(status));
-    }
-    bool any = strcmp(bind, "0.0.0.0") == 0 || !*bind || strcmp(bind, "::") == 0;
-    if (opened && !*advertise && any) {
-        buf_put_str(&a->error, "gossip-bind listens on every address: set gossip-advertise to the host:port that other nodes shall use");
-        opened = false;
-    }
-    if (opened) replicator_address(a->replicator, bind, advertise, a->address);
-    mem_free(bind);
-    mem_free(advertise);
-    return opened;
 }
 
 /* ---------------------------------------------------------------- running */
@@ -332,46 +273,6 @@ static int take_signals(void) {
     return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
-#define HAND_OVER_MS 20000
-#define HAND_OVER_LOOK_MS 200
-
-/* Lets members with room fetch the values that only this node has, and logs how many are left. */
-static void hand_over(struct app *a) {
-    struct gossip_handover found = {0};
-    int64_t end_us = node_now(a->node).mono_us + HAND_OVER_MS * 1000, said_us = 0;
-    for (bool has_news = false; !has_news || (found.keys && found.fills && node_now(a->node).mono_us < end_us);) {
-        int64_t now_us = node_now(a->node).mono_us;
-        if (has_news && now_us - said_us >= 1000000) {
-            log_line(LOG_NOTICE, "stopping: waiting for other nodes to fetch %llu values that only this node has", (unsigned long long)found.keys);
-            said_us = now_us;
-        }
-        replicator_run(a->replicator, a->node, -1, now_us + (has_news ? HAND_OVER_LOOK_MS * 1000 : 1000));
-        has_news = gossip_hand_over(a->node->gossip, &found);
-    }
-    if (found.keys && found.sure)
-        log_line(LOG_WARNING, "%llu values that only this node had are lost: the other nodes have evicted them, and %s", (unsigned long long)found.keys,
-                 found.fills ? "have not fetched them in time" : "have no room for them");
-    else if (found.keys && !found.alone)
-        log_line(LOG_WARNING, "up to %llu values that only this node had are lost: no other node has said which ones it has", (unsigned long long)found.keys);
-}
-
-/* Gives the peers LEAVE_MS to receive the last writes. A node without data on its disk leaves the cluster. A node that has a log or a
- * checkpoint is expected back: ANNEAL LEAVE tells the peers that it will not return. */
-static void leave(struct app *a) {
-    int64_t end_us = node_now(a->node).mono_us + LEAVE_MS * 1000;
-    if (!durable_keeps(a->durable)) gossip_leave(a->node->gossip, node_now(a->node));
-    gossip_request_acks(a->node->gossip);
-    bool owed = true;
-    while (owed && node_now(a->node).mono_us < end_us) {
-        struct member_info members[64];
-        replicator_run(a->replicator, a->node, -1, node_now(a->node).mono_us + 20000);
-        size_t count = gossip_members(a->node->gossip, members, 64);
-        owed = false;
-        for (size_t i = 1; i < count && i < 64; i++)
-            owed = owed || (members[i].connected && (members[i].unacked || members[i].outbox_bytes));
-    }
-}
-
 static bool is_supervised(const struct app *a) {
     enum { NO, SYSTEMD, AUTO } who = config_integer(a->config, OPTION_SUPERVISED);
     return who == SYSTEMD || (who == AUTO && daemon_is_supervised());
@@ -396,22 +297,26 @@ static int serve(struct app *a, int signals) {
              clients_port(a->clients), a->address, replicator_listens(a->replicator).broadcast,
              (unsigned long long)gossip_self(a->node->gossip).node, a->node->shard_count);
     if (a->web) log_line(LOG_NOTICE, "a page about the cluster, and /metrics, on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
+    struct parting *parting = parting_new(a->node->gossip);
+    parting_loaded(parting);
     join(a, signals);
     bool has_pidfile = announce(a, pidfile);
-    replicator_run(a->replicator, a->node, signals, INT64_MAX);
+    while (!is_interrupted(&signals)) {
+        replicator_run(a->replicator, a->node, signals, node_now(a->node).mono_us + REMEMBER_US);
+        parting_remember(parting);
+    }
     log_line(LOG_NOTICE, "stopping: disconnecting clients, then sending the last writes to peers");
     if (a->web) web_close(a->web); /* first, so that load balancers send no more clients */
     atomic_store(&a->host.scripts->ends, true);
     clients_stop(a->clients);
     jobs_fini(&a->jobs);
-    if (!durable_keeps(a->durable)) hand_over(a);
-    leave(a);
-    bool well = durable_close(a->durable);
+    enum stop_code code = stop_node(a, parting, signals);
+    parting_free(parting);
     clients_free(a->clients); /* only now, since durable_close may still wake clients */
     if (has_pidfile) unlink(pidfile);
     mem_free(pidfile);
     log_line(LOG_NOTICE, "bye");
-    return well ? 0 : 1;
+    return (int)code;
 }
 
 /* Opens the log. Its first line names the options of Redis that have no effect here. */
@@ -438,9 +343,12 @@ int main(int argc, char **argv) {
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
     if (!open_log(&a)) return complain(&a);
     int signals = take_signals();
-    if (signals < 0 || !open_peers(&a) || !make_node(&a) || !fit_clients(&a) || !open_clients(&a) || !open_web(&a)) return complain(&a);
+    struct peering_names names;
+    if (signals < 0 || !peering_open(&a) || !make_node(&a) || !peering_names_open(&a, &names)) return complain(&a);
+    if (!fit_clients(&a) || !open_clients(&a) || !open_web(&a)) return complain(&a);
     if (!load(&a, signals)) return is_interrupted(&signals) ? give_up(&a) : complain(&a);
     int code = serve(&a, signals);
+    peering_names_close(&names);
     host_fini(&a.host);
     node_free(a.node);
     replicator_close(a.replicator);

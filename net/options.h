@@ -81,11 +81,13 @@
     X("script-memory-max", SCRIPT_MEMORY_MAX, CONFIG_BYTES, 0, "256mb", 1 << 20, 1LL << 40, "",                                                      \
       "how much memory the scripts of each thread may use; one that needs more fails")                                                               \
     X("join", JOIN, CONFIG_STRING, 0, "", 0, 0, "",                                                                                                  \
-      "nodes of the cluster to join, as host:port,host:port, with their gossip ports; one that can be reached is enough, and they may start later")  \
+      "nodes of the cluster to join, as host:port,host:port, with their gossip ports; without a port: the gossip-port of this node; one that can "   \
+      "be reached is enough, and they may start later; a name stands for all its addresses, and is looked up again every few seconds")               \
     X("join-patience-ms", JOIN_PATIENCE_MS, CONFIG_INTEGER, 0, "60000", 0, 86400000, "",                                                             \
       "a node that starts answers LOADING until it has what the other nodes had then, but not for longer than this")                                 \
     X("new-cluster-ms", NEW_CLUSTER_MS, CONFIG_INTEGER, 0, "6000", 0, 86400000, "",                                                                  \
-      "an empty node with nobody to join waits so long to be dialled by nodes of an older release, before it takes the highest format level")        \
+      "an empty node with nobody to join waits so long to be dialled by nodes of an older release, before it takes the highest format level; "       \
+      "a node whose join leads only to itself looks so long for others, before it serves clients")                                                   \
     X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIVE, "", 1, 60000, "",                                                              \
       "for how many milliseconds a read that finds no key asks the other nodes for it, with rules as in final-deletes, such as: sess: 20 "           \
       "except *_LOCK match cart:*:items 5; empty: not at all")                                                                                       \
@@ -94,9 +96,9 @@
       "file with the keys that encrypt what nodes send to each other, the same on all nodes: one key per line, of 64 hex digits; the first "         \
       "encrypts, all of them decrypt; needed unless all nodes are on this machine")                                                                  \
     X("gossip-port", GOSSIP_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                              \
-      "TCP port for messages of other nodes to this one alone: joins, pulls and their answers; 0: port + 10000")                                     \
+      "TCP port on which other nodes connect; 0: port + 10000")                                                                                      \
     X("gossip-broadcast-port", GOSSIP_BROADCAST_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                          \
-      "TCP port for what other nodes send to all: writes, digests and heartbeats; may be equal to gossip-port; 0: gossip-port + 1000")               \
+      "a second TCP port, for what other nodes send to all: writes, digests and heartbeats; 0: these come to gossip-port, too")                      \
     X("gossip-bind", GOSSIP_BIND, CONFIG_STRING, 0, "127.0.0.1", 0, 0, "", "address on which other nodes connect; 0.0.0.0 for all")                  \
     X("gossip-advertise", GOSSIP_ADVERTISE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "host:port under which other nodes reach gossip-port, or host:port@port for gossip-broadcast-port as well; empty: gossip-bind and these ports")\
@@ -120,7 +122,7 @@
     X("retire-after-ms", RETIRE_AFTER_MS, CONFIG_INTEGER, 0, "10000", 0, 86400000, "",                                                               \
       "what is kept for an ended process is given up after this many milliseconds, and 10 s more for each MB of data; 0: never")                     \
     X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \
-      "seconds for which a node that stops waits until other nodes have its writes")                                                                 \
+      "seconds for which a node that stops waits until other nodes have its writes; if some are lost then, the exit code is 2")                      \
     X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "no", 0, 0, "", "log every write to a file in dir, and load it at the next start")                   \
     X("appendfsync", APPENDFSYNC, CONFIG_CHOICE, CONFIG_LIVE, "everysec", 0, 0, "no|everysec|always",                                                \
       "when the log is flushed to the disk: when the system likes, every second, or before each reply")                                              \

@@ -1,32 +1,64 @@
-/* The addresses of the option `join` (joins.c). */
+/* The option `join` (joins.c). Each of its entries is an address, or a name that stands for several. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_JOINS_H
 #define ANNEAL_GOSSIP_MEMBERS_JOINS_H
 
 #include "gossip/gossip.h"
 
-/* An address of the option `join`. It has a link of its own until a member is found there. */
+#define GOSSIP_NAME_ADDRESSES_MAX 256U /* any further addresses of a name are ignored */
+
+/* Says which addresses an entry of `join` has now; they are separated by commas, and may be none. NULL: the entry is a name whose first lookup
+ * has not ended. Say that before the first step, since an entry is dialled as it is until this function names it. Any thread. */
+void gossip_join_addresses(struct gossip *g, const char *entry, const char *addresses);
+
+/* True if two addresses differ at most in what follows an @, which is the port for broadcasts. */
+bool address_is_same(const char *a, const char *b);
+
+/* An address that is dialled. It has a link of its own until a member is found there. */
 struct join {
     char address[GOSSIP_ADDRESS_MAX];
+    uint64_t token; /* of its join messages */
     int link;
     bool up, is_self;
     bool answered;           /* another node has answered there at some time */
     int64_t self_us;         /* when this node last found itself there; 0: never */
     struct replica_id found; /* who answered; {0}: nobody yet */
+    int64_t added_us;        /* when a lookup brought it */
+    int64_t dialled_us;      /* when it last got a link */
     int64_t said_us;         /* when the last join message was sent */
     uint32_t unanswered;     /* join messages since the last answer */
+    struct join *next;       /* of its entry */
+};
+
+struct join_entry {
+    char text[GOSSIP_ADDRESS_MAX];
+    struct join *first;
+    enum { JOIN_ADDRESS, JOIN_NAME_ASKED, JOIN_NAME } kind;
+    bool is_self;    /* it is this node's own address */
+    bool answered;   /* it has led to another node at some time, */
+    bool found_self; /* and to this node */
 };
 
 struct joins {
-    struct join at[GOSSIP_JOINS_MAX];
+    struct join_entry entries[GOSSIP_JOINS_MAX];
     uint32_t count;
+    uint64_t tokens;
+    int64_t names_us; /* when the addresses of names are next compared with those of the members */
 };
 
+struct member;
 void joins_start(struct gossip *g);
 void joins_tick(struct gossip *g);
 void joins_free(struct gossip *g);
 void joins_answered(struct gossip *g, uint64_t token, struct replica_id sender); /* a table has answered the one with this token */
-bool joins_may_hide_node(struct gossip *g); /* a node that no member knows may be at one of the addresses */
-bool members_are_joining(struct gossip *g); /* no node answers at some address */
+void joins_heard(struct gossip *g, const struct member *m);                      /* the member has sent its table */
+bool joins_may_hide_node(struct gossip *g);       /* a node that no member knows may be at one of the addresses */
+bool members_are_joining(struct gossip *g);       /* no node answers at some address, or some name has none */
+const char *joins_silent(const struct gossip *g); /* an entry where a cluster may be that has not answered; NULL: there is none */
 void members_hangup_join(struct gossip *g, struct join *j);
+
+/* Where `join` has led so far. ASKED: a first lookup has not ended. SEARCHING: a name has no address, or an entry has led to this node itself,
+ * so other addresses may turn up. NOWHERE: none of these. */
+enum joins_reach { JOINS_NOWHERE, JOINS_SEARCHING, JOINS_ASKED, JOINS_OTHER_NODE };
+enum joins_reach joins_reach(const struct gossip *g);
 
 #endif

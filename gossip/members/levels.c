@@ -16,7 +16,7 @@
 
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u
-#define SELF_FOUND_WAITS 5 /* a name in `join` that led to this node may have other addresses, so it is tried several times */
+#define SELF_FOUND_WAITS 5 /* a name in `join` that led to this node may get other addresses, so it is looked up several times */
 #define HINT_MS 10000      /* the log tells of a possible upgrade once that has been so for this long */
 
 uint64_t levels_asks(const struct gossip *g) {
@@ -69,8 +69,7 @@ void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
     from->levels.highest = levels_highest_of(asks);
     from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
     if (from->levels.highest < LEVEL_HIGHEST) g->levels.met_older = true;
-    for (uint32_t i = 0; i < g->joins.count; i++) /* the link to that address may wait for seconds before it is tried again */
-        if (!g->joins.at[i].is_self && strcmp(g->joins.at[i].address, from->address) == 0) g->joins.at[i].answered = true;
+    joins_heard(g, from);
     g->levels.next_us = 0;
 }
 
@@ -104,22 +103,11 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
 
 /* ----------------------------------------------------------------- founding */
 
-static bool has_answered(const struct join *j) { return j->is_self || j->self_us || j->answered; }
-
-static const struct join *unanswered_join(const struct gossip *g) {
-    for (uint32_t i = 0; i < g->joins.count; i++)
-        if (!has_answered(&g->joins.at[i])) return &g->joins.at[i];
-    return NULL;
-}
-
 /* Returns how long this node waits to be dialled: not at all if it has joined another node. */
 static int64_t wait_us(const struct gossip *g) {
-    int64_t waits = 1;
-    for (uint32_t i = 0; i < g->joins.count; i++) {
-        if (g->joins.at[i].answered) return 0;
-        if (g->joins.at[i].self_us) waits = SELF_FOUND_WAITS;
-    }
-    return waits * g->config.new_cluster_ms * MS;
+    enum joins_reach reach = joins_reach(g);
+    if (reach == JOINS_OTHER_NODE) return 0;
+    return g->config.new_cluster_ms * MS * (reach == JOINS_SEARCHING ? SELF_FOUND_WAITS : 1);
 }
 
 static bool may_found(const struct gossip *g) { return g->config.founds && !g->own.recovered && !g->levels.met_older; }
@@ -129,7 +117,7 @@ bool levels_ask_data(const struct gossip *g) {
 
 static enum origin own_origin(struct gossip *g, bool has_old_data) {
     if (!may_found(g) || has_old_data) return ORIGIN_UNKNOWN;
-    return unanswered_join(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+    return joins_silent(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
 }
 
 static enum origin cluster_origin(const struct gossip *g) {
@@ -169,9 +157,9 @@ static const char *hindrance(const struct gossip *g, const struct member *m) {
 
 /* Appends to *why, unless it is NULL. */
 static bool may_upgrade(const struct gossip *g, struct buf *why) {
-    const struct join *silent = g->known_count ? NULL : unanswered_join(g);
+    const char *silent = g->known_count ? NULL : joins_silent(g);
     uint32_t count = 0;
-    if (silent && why) buf_printf(why, "%s, an address of join, has not answered, so the members are not known", silent->address);
+    if (silent && why) buf_printf(why, "%s, an address of join, has not answered, so the members are not known", silent);
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         const char *reason = hindrance(g, m);
@@ -197,7 +185,7 @@ enum status gossip_upgrade(struct gossip *g, struct buf *why) {
 
 static void hint(struct gossip *g) {
     struct levels *l = &g->levels;
-    const struct join *silent = unanswered_join(g);
+    const char *silent = joins_silent(g);
     bool may = may_upgrade(g, NULL) && cluster_origin(g) == ORIGIN_UNKNOWN && !foreign_strands(g, NULL);
     if (!may)
         l->upgradable_us = l->hinted = 0;
@@ -216,7 +204,7 @@ static void hint(struct gossip *g) {
         gossip_note(g,
                     "the format level stays %u until %s answers: a cluster of an older release may be there. If no node will be there, "
                     "send ANNEAL UPGRADE",
-                    gossip_level(g), silent->address);
+                    gossip_level(g), silent);
     }
 }
 

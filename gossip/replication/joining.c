@@ -4,6 +4,9 @@
  * itself. If all of them have just started, another one may have the data. Then it also waits for the nodes that others know of, and for those at the
  * addresses of `join`, but only for ALONE_MS, since they may be down.
  *
+ * A node that has reached only itself has not joined, nor has one whose name in `join` has no address yet. It looks for others for new_cluster_ms. Then
+ * it goes on alone, since the first pod of a service must become ready before the second one is started.
+ *
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
  *
  * A node without a limit also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
@@ -24,6 +27,11 @@ static bool has_what_it_had(struct gossip *g, const struct member *m) {
     return !m->replication->told.point;
 }
 
+static bool is_searching(const struct gossip *g, int64_t waited_us) {
+    enum joins_reach reach = joins_reach(g);
+    return reach == JOINS_ASKED || (reach == JOINS_SEARCHING && (waited_us < ALONE_MS * MS || waited_us < g->config.new_cluster_ms * MS));
+}
+
 static bool has_joined(struct gossip *g) {
     int64_t waited_us = g->now.mono_us - g->own.since_us;
     bool heard = false, settled = !members_are_joining(g), lacks = false, sure = false;
@@ -41,6 +49,7 @@ static bool has_joined(struct gossip *g) {
         sure = sure || m->replication->told.joined;
         lacks = lacks || !has_what_it_had(g, m);
     }
+    if (!heard && is_searching(g, waited_us)) return false;
     return !lacks && ((heard && sure) || settled || waited_us >= ALONE_MS * MS);
 }
 

@@ -23,6 +23,7 @@
 struct inbound_config {
     const char *host; /* name, IPv4 or IPv6 address; "" is every IPv4 address */
     uint16_t ports[INBOUND_PORTS]; /* 0: any free one. Each takes both kinds of connection, so they may be equal */
+    bool one_port;                 /* the second port is the first */
     uint32_t frame_bytes_max;
     uint32_t connections_max, strangers_max; /* connections_max includes the strangers */
     int64_t stranger_ms;

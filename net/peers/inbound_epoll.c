@@ -238,6 +238,7 @@ struct inbound *inbound_open(const struct inbound_config *config, enum status *s
     in->listens = true;
     uint16_t *ports = in->config.ports;
     *status = listen_on(in, &ports[0]);
+    if (config->one_port) ports[1] = ports[0];
     if (*status == STATUS_OK && ports[1] != ports[0]) *status = listen_on(in, &ports[1]);
     if (*status != STATUS_OK) goto no_listener;
     *status = STATUS_ERR_IO;

@@ -3,8 +3,8 @@
  *     peers_broadcast   one nng PUB socket, which dials many peers: one call for each frame, however many peers there are
  *     peers_send        one nng PUSH socket for each peer, for messages to that one alone
  *
- * Ports. A node has a port for each of the two. If only the direct port of a peer can be reached, broadcasts go there after watchdog_ms, and the log
- * says so. Otherwise a firewall that lacks one rule would cut the peer off.
+ * Ports. A node has one port, or one for each of the two. If only the direct port of a peer can be reached, broadcasts go there after detour_ms,
+ * also on later links to it, and the log says so. Otherwise a firewall that lacks one rule would cut the peer off.
  *
  * Broadcast. Each link has a queue of broadcast_frames_max frames. When it is full, nng drops its oldest frame without an error. So the caller
  * counts the frames that its peers have not confirmed, and stops before that.
@@ -43,6 +43,7 @@ struct peer_ports {
 struct peers_config {
     const char *host;         /* to listen on: a name, an IPv4 or an IPv6 address; "": every IPv4 address */
     struct peer_ports ports;  /* 0: any free one, which peers_ports returns */
+    bool one_port;            /* broadcasts come to the direct port, also if that is any free one */
     uint32_t frame_bytes_max; /* largest frame, sent or received */
     uint32_t send_frames_max; /* per link */
     uint64_t send_bytes_max;  /* per link; at least frame_bytes_max */
@@ -53,6 +54,7 @@ struct peers_config {
     uint32_t strangers_max;   /* how many of them may be strangers (inbound.h) */
     uint32_t stranger_ms;     /* how long a connection may stay a stranger */
     uint32_t watchdog_ms;     /* a link that had no connection for this long gets a new dialler */
+    uint32_t detour_ms;       /* how long a broadcast port is tried; up to a quarter of watchdog_ms more */
 };
 
 #define PEERS_CONFIG_DEFAULT                                                                  \
@@ -60,7 +62,7 @@ struct peers_config {
         .host = "", .frame_bytes_max = 1u << 20, .send_frames_max = 64,                       \
         .send_bytes_max = 4u << 20, .broadcast_frames_max = 1024, .recv_frames_max = 256,     \
         .recv_bytes_max = 16u << 20, .inbound_max = 1024, .strangers_max = PEER_STRANGERS, .stranger_ms = 5000,             \
-        .watchdog_ms = 10000                                                                  \
+        .watchdog_ms = 10000, .detour_ms = 2000                                               \
     }
 
 enum peer_event_kind {

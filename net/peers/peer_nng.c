@@ -41,13 +41,14 @@
 #include "core/log.h"
 #include "core/mem.h"
 #include "core/thread_posix.h"
+#include "net/peers/detours.h"
 #include "net/peers/inbound.h"
 
 /* The wait between two dials is random. Its limit begins with the first of these, and doubles up to the second. */
 #define RECONNECT_MS_MIN 100
 #define RECONNECT_MS_MAX 5000
 #define REMADE_MAX 4
-#define URL_BYTES 300
+#define URL_BYTES DETOUR_URL_BYTES
 #define HOST_BYTES_MAX 255
 
 _Static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION >= 10, "older versions abort and deadlock on hostile input");
@@ -73,7 +74,7 @@ struct link {
     nng_dialer dialer;
     nng_aio *aio;
     char url[URL_BYTES], pub_url[URL_BYTES];
-    int64_t direct_only_since_ms;  /* since then the direct port has been reached, and the broadcast port has not; else 0 */
+    int64_t dialled_ms;
     int64_t disconnected_since_ms; /* 0: it has a connection */
     uint32_t remade;               /* how often its dialler was replaced since then; each time after twice as long */
     uint32_t starting;             /* threads in peers_send that are about to start the aio */
@@ -82,6 +83,7 @@ struct link {
     nng_dialer pub_dialer;         /* its dialler on the PUB socket, */
     nng_pipe pub_pipe;             /* and the connection of that */
     bool broadcasts; /* otherwise it has no connection on the PUB socket */
+    bool at_once;    /* its connection came right after it was dialled. Else the other dialler may only be waiting for its next try */
     bool open, closing, busy;
     bool reported_up; /* the last event was PEER_UP, not PEER_DOWN */
     bool interrupted; /* the connection was lost since that event, though there may be a new one */
@@ -113,6 +115,7 @@ struct peers {
     bool signalled;    /* fd is readable */
     bool paused;       /* the reading thread waits for room */
     bool closing;
+    struct detours detours;
     struct link links[PEER_LINKS];
 };
 
@@ -394,14 +397,23 @@ enum status peers_broadcast(struct peers *p, struct bytes frame) {
 
 /* --- links --- */
 
+static bool is_half_up(const struct link *l) { return l->broadcasts && l->pipe.id && !l->pub_pipe.id && strcmp(l->pub_url, l->url) != 0; }
+
+/* Notes it if only the link's direct port is reached. Returns true if that has been so for too long. `lock` is held. */
+static bool misses_broadcast_port(struct link *l) {
+    const struct peers_config *c = &l->peers->config;
+    return is_half_up(l) && l->at_once && detours_missed(&l->peers->detours, l->pub_url, mono_ms(), c->watchdog_ms) >= c->detour_ms;
+}
+
 /* A connection began or ended; `slot` is its field in the link. nng may report a new connection before the end of the old one. `lock` is held. */
 static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe_ev what) {
     if (what == NNG_PIPE_EV_ADD_POST) {
         l->interrupted = l->interrupted || slot->id != 0;
         *slot = pipe;
+        if (slot == &l->pipe) l->at_once = mono_ms() - l->dialled_ms <= l->peers->config.detour_ms / 2;
         if (is_up(l)) l->disconnected_since_ms = l->remade = 0;
-        if (l->pub_pipe.id || !l->broadcasts) l->direct_only_since_ms = 0;
-        else if (!l->direct_only_since_ms) l->direct_only_since_ms = mono_ms();
+        if (l->pub_pipe.id) detours_reached(&l->peers->detours, l->pub_url);
+        (void)misses_broadcast_port(l);
         mark(l);
     } else if (slot->id == pipe.id) {
         slot->id = 0;
@@ -444,6 +456,7 @@ static int dial_with(struct link *l, nng_socket socket, const char *url, nng_dia
     (void)nng_dialer_set_bool(made, NNG_OPT_TCP_KEEPALIVE, true);
     pthread_mutex_lock(&l->peers->lock);
     *dialer = made;
+    l->dialled_ms = mono_ms();
     pthread_mutex_unlock(&l->peers->lock);
     error = nng_dialer_start(made, NNG_FLAG_NONBLOCK);
     if (error) nng_dialer_close(made);
@@ -493,17 +506,6 @@ static void push_close(struct link *l) {
     ring_fini(&l->queue);
 }
 
-/* Gossip hangs up and dials again if a link does not come up. The time for which the broadcast port was missed counts on. `lock` is held. */
-static int64_t missed_before(struct peers *p, const char *pub_url) {
-    int64_t since_ms = 0;
-    for (struct link *l = p->links; l < p->links + PEER_LINKS && !since_ms; l++) {
-        if (l->open || strcmp(l->pub_url, pub_url) != 0) continue;
-        since_ms = l->direct_only_since_ms;
-        l->direct_only_since_ms = 0;
-    }
-    return since_ms;
-}
-
 /* Sets `open` last, since other threads may call peers_send from then on. */
 enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) {
     assert(link >= 0 && link < PEER_LINKS);
@@ -513,10 +515,9 @@ enum status peers_dial(struct peers *p, int link, const char *host, struct peer_
 
     pthread_mutex_lock(&p->control);
     pthread_mutex_lock(&p->lock);
-    int64_t missed_ms = missed_before(p, pub_url);
-    *l = (struct link){.peers = p, .direct_only_since_ms = missed_ms, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
+    *l = (struct link){.peers = p, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
     memcpy(l->url, url, sizeof url);
-    memcpy(l->pub_url, pub_url, sizeof pub_url);
+    memcpy(l->pub_url, detours_is_taken(&p->detours, pub_url) ? url : pub_url, sizeof pub_url);
     ring_init(&l->queue, p->config.send_frames_max);
     pthread_mutex_unlock(&p->lock);
     int error = push_open(l);
@@ -555,11 +556,11 @@ static bool needs_new_dialler(struct peers *p, struct link *l) {
     pthread_mutex_lock(&p->lock);
     int64_t now = mono_ms();
     int64_t patience_ms = (int64_t)p->config.watchdog_ms << l->remade;
-    bool due = l->open && l->disconnected_since_ms && now - l->disconnected_since_ms >= patience_ms;
+    bool waits = l->disconnected_since_ms && now - l->disconnected_since_ms >= patience_ms;
+    bool due = l->open && (waits || (is_half_up(l) && !l->at_once));
     if (due) {
         l->remade += l->remade < REMADE_MAX;
         l->disconnected_since_ms = now;
-        if (!l->pipe.id) l->direct_only_since_ms = 0;
         p->stats.diallers_remade++;
     }
     pthread_mutex_unlock(&p->lock);
@@ -568,14 +569,19 @@ static bool needs_new_dialler(struct peers *p, struct link *l) {
 
 /* Returns true if the link's broadcasts go to the direct port from now on. */
 static bool gives_up_broadcast_port(struct peers *p, struct link *l) {
+    char closed[URL_BYTES];
     pthread_mutex_lock(&p->lock);
-    bool due = l->open && l->pipe.id && l->direct_only_since_ms && mono_ms() - l->direct_only_since_ms >= p->config.watchdog_ms;
+    bool due = l->open && misses_broadcast_port(l);
+    if (due) {
+        detours_take(&p->detours, l->pub_url);
+        memcpy(closed, l->pub_url, sizeof closed);
+        memcpy(l->pub_url, l->url, sizeof l->url);
+    }
     pthread_mutex_unlock(&p->lock);
-    if (!due || strcmp(l->pub_url, l->url) == 0) return false;
-    log_line(LOG_WARNING, "a peer's gossip-port %s can be reached, but its gossip-broadcast-port %s cannot. Broadcasts go to the first one now. "
-                          "Is a firewall in the way?", l->url, l->pub_url);
-    memcpy(l->pub_url, l->url, sizeof l->url);
-    return true;
+    if (due)
+        log_line(LOG_WARNING, "a peer's gossip-port %s can be reached, but its gossip-broadcast-port %s cannot. Broadcasts go to the first one now. "
+                              "Is a firewall in the way?", l->url, closed);
+    return due;
 }
 
 /* The watchdog's thread. If a new dialler fails to start, the next round tries again. */
@@ -611,7 +617,8 @@ static bool config_is_sane(const struct peers_config *c) {
 }
 
 static struct inbound *open_inbound(struct peers *p, const struct peers_config *c, enum status *status) {
-    struct inbound_config config = {.host = c->host, .ports = {c->ports.direct, c->ports.broadcast}, .frame_bytes_max = c->frame_bytes_max,
+    struct inbound_config config = {.host = c->host, .ports = {c->ports.direct, c->ports.broadcast}, .one_port = c->one_port,
+                                    .frame_bytes_max = c->frame_bytes_max,
                                     .connections_max = c->inbound_max, .strangers_max = c->strangers_max, .stranger_ms = c->stranger_ms, .take = on_received, .arg = p};
     return inbound_open(&config, status);
 }

@@ -4,12 +4,11 @@
 #include <assert.h>
 #include <errno.h>
 #include <poll.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#define BROADCAST_PORT_ABOVE 1000 /* not 1: nodes on one machine often have ports in a row */
+#include "net/peers/address.h"
+
 #define EVENTS_AT_ONCE 256 /* then gossip may do what is due */
 
 struct replicator {
@@ -19,50 +18,11 @@ struct replicator {
 
 _Static_assert(GOSSIP_LINKS <= PEER_LINKS, "each link of gossip is a link here");
 
-uint16_t replicator_broadcast_port(uint16_t direct) {
-    return direct && direct <= UINT16_MAX - BROADCAST_PORT_ABOVE ? (uint16_t)(direct + BROADCAST_PORT_ABOVE) : direct;
-}
-
-/* Reads the number behind the character at *text, and moves on. Returns 0 if it is no port. */
-static uint16_t read_port(const char **text) {
-    char *end;
-    unsigned long number = strtoul(*text + 1, &end, 10);
-    *text = end;
-    return number > UINT16_MAX ? 0 : (uint16_t)number;
-}
-
-static bool read_address(const char *address, char host[GOSSIP_ADDRESS_MAX], struct peer_ports *ports) {
-    const char *colon = strrchr(address, ':');
-    if (!colon || colon == address) return false;
-    size_t len = (size_t)(colon - address);
-    bool bracketed = address[0] == '[' && address[len - 1] == ']';
-    snprintf(host, GOSSIP_ADDRESS_MAX, "%.*s", (int)(bracketed ? len - 2 : len), address + bracketed);
-    const char *rest = colon;
-    ports->direct = read_port(&rest);
-    ports->broadcast = *rest == '@' ? read_port(&rest) : replicator_broadcast_port(ports->direct);
-    return !*rest && ports->direct && ports->broadcast;
-}
-
-bool replicator_is_address(const char *address) {
-    char host[GOSSIP_ADDRESS_MAX];
-    struct peer_ports ports;
-    return read_address(address, host, &ports) && *host;
-}
-
-void replicator_address(const struct replicator *r, const char *bind, const char *advertise, char out[GOSSIP_ADDRESS_MAX]) {
-    struct peer_ports ports = peers_ports(r->peers);
-    if (*advertise) snprintf(out, GOSSIP_ADDRESS_MAX, "%s", advertise);
-    else snprintf(out, GOSSIP_ADDRESS_MAX, strchr(bind, ':') ? "[%s]:%u" : "%s:%u", bind, ports.direct);
-    if (ports.broadcast != replicator_broadcast_port(ports.direct) && !strchr(out, '@'))
-        snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", ports.broadcast);
-}
-
 static enum status dial(void *self, int link, const char *address, bool broadcasts) {
-    char host[GOSSIP_ADDRESS_MAX];
-    struct peer_ports ports;
-    if (!read_address(address, host, &ports)) return STATUS_ERR_INVALID;
-    if (!broadcasts) ports.broadcast = 0;
-    return peers_dial(((struct replicator *)self)->peers, link, host, ports);
+    struct address to;
+    if (!address_read(address, &to)) return STATUS_ERR_INVALID;
+    if (!broadcasts) to.ports.broadcast = 0;
+    return peers_dial(((struct replicator *)self)->peers, link, to.host, to.ports);
 }
 
 static void hangup(void *self, int link) { peers_hangup(((struct replicator *)self)->peers, link); }

@@ -15,17 +15,10 @@ struct replicator *replicator_open(const struct peers_config *config, enum statu
 void replicator_close(struct replicator *r);
 struct peer_ports replicator_listens(const struct replicator *r);
 struct transport_port replicator_port(struct replicator *r);
-/* True for "host:port" and "[::1]:port". */
-bool replicator_is_address(const char *address);
 /* Wakes the loop, for gossip_config.wake. Any thread. */
 void replicator_wake(struct replicator *r);
 /* Runs the loop until extra_fd is readable (-1: none), or until deadline_us on the node's monotonic clock. */
 void replicator_run(struct replicator *r, struct node *node, int extra_fd, int64_t deadline_us);
 void replicator_stats(struct replicator *r, struct peers_stats *out);
-
-/* The usual broadcast port of a node: 17379 for the direct port 16379. */
-uint16_t replicator_broadcast_port(uint16_t direct);
-/* The address that peers dial: "host:16379", or "host:16379@7000" if the broadcast port is not the usual one. `advertise` may be "". */
-void replicator_address(const struct replicator *r, const char *bind, const char *advertise, char out[GOSSIP_ADDRESS_MAX]);
 
 #endif

@@ -1,4 +1,5 @@
 """Servers under test: started on loopback on free ports, ended by their process id."""
+import contextlib
 import functools
 import os
 import random
@@ -16,6 +17,7 @@ SERVER = os.environ.get("ANNEAL_SERVER", os.path.join(ROOT, os.environ.get("BUIL
 os.environ.setdefault("TSAN_OPTIONS", "detect_deadlocks=0:suppressions=" + os.path.join(ROOT, "test/unit/nng-races.supp"))
 os.environ.setdefault("LSAN_OPTIONS", "print_suppressions=0:suppressions=" + os.path.join(ROOT, "test/unit/nng-leaks.supp"))
 CLOCK = os.path.join(os.path.dirname(SERVER), "test", "integration", "clock.so")
+LOST_WRITES = 2  # the exit code of a node whose writes no peer has confirmed
 LIFETIME_S = "600"  # whatever happens to the test
 
 
@@ -33,7 +35,7 @@ def share_of_worker(ports):
 
 
 def with_room_above(ports):
-    """A gossip port needs the port that is 1000 higher, for broadcasts. So every other thousand is left out."""
+    """In release b70f733, a gossip port needs the port that is 1000 higher, for broadcasts. So every other thousand is left out."""
     return [port for port in ports if port // 1000 % 2 == 0 and port + 1000 in ports]
 
 
@@ -89,6 +91,23 @@ def knows_levels(binary):
     return b"new-cluster-ms" in subprocess.run([binary, "--help"], capture_output=True, timeout=60).stdout
 
 
+def with_hosts(folder):
+    """Put this in front of a command. Names are then looked up in the file `hosts` of the folder, and nowhere else. Change that file in place."""
+    for name, text in ("nsswitch.conf", "hosts: files\n"), ("host.conf", "multi on\n"):
+        if not os.path.exists(os.path.join(folder, name)):
+            with open(os.path.join(folder, name), "w") as f:
+                f.write(text)
+    script = 'for f in hosts nsswitch.conf host.conf; do mount --bind "$0/$f" "/etc/$f" || exit 1; done; exec "$@"'
+    return ["unshare", "-rm", "sh", "-c", script, str(folder)]
+
+
+@functools.cache
+def hosts_are_private():
+    """False if this machine does not allow with_hosts."""
+    with tempfile.TemporaryDirectory() as folder, open(os.path.join(folder, "hosts"), "w"):
+        return bool(shutil.which("unshare")) and subprocess.run(with_hosts(folder) + ["true"], capture_output=True, timeout=60).returncode == 0
+
+
 class Server:
     """A process that listens for RESP clients."""
 
@@ -137,6 +156,18 @@ class Server:
         """Ends it as an operator would; its exit code."""
         if self.process.poll() is None:
             os.kill(self.pid(), signal.SIGTERM)
+        code = self.process.wait(20)
+        self.log.close()
+        return code
+
+    def discard(self):
+        """Ends it, and lets it wait for no peer; its exit code."""
+        if self.process.poll() is None:
+            os.kill(self.pid(), signal.SIGTERM)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self.process.wait(1)
+            with contextlib.suppress(OSError, IndexError):
+                os.kill(self.pid(), signal.SIGINT)
         code = self.process.wait(20)
         self.log.close()
         return code
@@ -200,7 +231,8 @@ class Cluster:
 
     def __exit__(self, kind, *_):
         killed = [n for n in self.nodes if n and n.killed]
-        codes = [n.stop() for n in self.nodes if n not in killed]
+        codes = [n.discard() for n in self.nodes if n not in killed]
+        codes = [code for code in codes if code != LOST_WRITES]  # a test may end with peers that are killed, cut off, or behind
         if self.redis:
             self.redis.stop()
         if kind or any(codes):

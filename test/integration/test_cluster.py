@@ -373,13 +373,13 @@ def test_run_leaves_no_node_behind_when_its_terminal_is_closed(ports, tmp_path):
 
 def test_nodes_tell_each_other_their_broadcast_ports():
     with Cluster(3) as cluster:
-        ports = [cluster.gossip[0] + 1000, free_port(), cluster.gossip[2]]  # the usual one, another one, and one port for everything
+        ports = [cluster.gossip[0], free_port(), cluster.gossip[2] + 1000]  # one port for everything, another one, and that of b70f733
         for i in 1, 2:
             cluster.nodes[i].stop()
             cluster.start(i, "--gossip-broadcast-port", str(ports[i]))
         cs = clients(cluster)
         connections = lambda port: subprocess.check_output(["ss", "-Htn", "state", "established", f"sport = {port}"]).count(b"\n")
-        until(lambda: [connections(port) for port in ports] == [2, 2, 4])
+        until(lambda: [connections(port) for port in ports] == [4, 2, 2])
         for c in cs:
             c.incr("n")
         until(lambda: [c.get("n") for c in cs] == [b"3"] * 3)

@@ -60,11 +60,11 @@ def test_info_counts_what_goes_in_and_out(cluster):
     assert after["redis_mode"] == "standalone" and [name for name, value in after.items() if value == ""] == []
 
 
-def test_a_frame_without_the_key_makes_no_member_on_the_broadcast_port(cluster):
+def test_a_frame_without_the_key_makes_no_member_as_a_broadcast(cluster):
     info = lambda name: cluster.clients[0].info("gossip")["gossip_" + name]
     until(lambda: info("strangers") == 0)
     ended = info("strangers_ended")
-    with socket.create_connection(("127.0.0.1", cluster.gossip[0] + 1000)) as s:
+    with socket.create_connection(("127.0.0.1", cluster.gossip[0])) as s:
         s.sendall(b"\0SP\0\0\x20\0\0" + struct.pack(">Q", 5) + b"hello")
         until(lambda: info("frames_malformed") == 1)
     until(lambda: info("strangers_ended") > ended)

@@ -1,6 +1,7 @@
 /* Connections between nodes, with a clock that stands still: the listener one wake at a time, the limits and events of links, the watchdog, and
  * the loop that feeds gossip. */
 #define _GNU_SOURCE
+#include "net/peers/address.h"
 #include "net/peers/inbound.h"
 #include "net/peers/replicator_nng.h"
 #include "test/unit/net_home.h"
@@ -166,7 +167,7 @@ static struct peers *peers;
 static struct peers_config small(void) {
     struct peers_config c = PEERS_CONFIG_DEFAULT;
     c.host = "127.0.0.1";
-    c.watchdog_ms = 1000;
+    c.watchdog_ms = c.detour_ms = 1000;
     c.send_bytes_max = c.frame_bytes_max = 10;
     c.send_frames_max = 3;
     return c;
@@ -363,8 +364,8 @@ TEST(a_broadcast_port_is_given_up_in_time_although_the_link_was_dialled_again) {
     UNTIL(counted().connections == 2 && counted().strangers_ended == 1);
     expect(PEER_UP, 7);
     peers_hangup(peers, 7);
-    dial_half(9); /* the time begins anew */
-    sleep_ms(700);
+    dial(9, inbound_port(in, 0), 1); /* a later link does not try that port again */
+    expect(PEER_UP, 9);
     assert_string_equal(logged(), "");
     close_both();
 }
@@ -393,12 +394,41 @@ TEST(a_connection_that_was_replaced_is_reported_and_sends_what_waited) {
 /* ---------------------------------------------------------- the replicator */
 
 TEST(addresses_name_a_host_and_one_or_two_ports) {
+    struct address read;
     static const char *const good[] = {"a:1", "a:65535", "a:1@65535", "[::1]:7"};
     static const char *const bad[] = {"", "a", ":1", "a:", "a:0", "a:65537", "a:1x", "a:1@", "a:0@1", "[]:1"};
-    for (size_t i = 0; i < COUNT(good); i++) assert_true(replicator_is_address(good[i]));
-    for (size_t i = 0; i < COUNT(bad); i++) assert_false(replicator_is_address(bad[i]));
-    assert_int_equal(replicator_broadcast_port(64535), 65535);
-    assert_int_equal(replicator_broadcast_port(64536), 64536);
+    for (size_t i = 0; i < COUNT(good); i++) assert_true(address_read(good[i], &read));
+    for (size_t i = 0; i < COUNT(bad); i++) assert_false(address_read(bad[i], &read));
+    assert_int_equal(address_implied_port(64535), 65535);
+    assert_int_equal(address_implied_port(64536), 64536);
+}
+
+static const char *completed(const char *text) {
+    static char out[GOSSIP_ADDRESS_MAX];
+    struct address read;
+    return address_read_or(text, 9, &read) && address_write(read.host, read.ports.direct, out) ? out : "refused";
+}
+
+TEST(the_port_of_an_address_to_join_may_be_left_out) {
+    static const char *const cases[][2] = {
+        {"a.b-c", "a.b-c:9"}, {"10.0.0.1", "10.0.0.1:9"}, {"a:1@2", "a:1"}, {"::1", "[::1]:9"}, {"[::1]", "[::1]:9"}, {"[::1]:7", "[::1]:7"},
+        {"fd00::1:5", "[fd00::1:5]:9"}, {"fd00::7000", "[fd00::7000]:9"}, {"::1:7000", "[::1]:7000"}, {"::1:16379", "[::1]:16379"},
+        {"a:", "refused"}, {"a:0", "refused"}, {"[a]", "refused"}, {"a/b", "refused"}, {"16379", "refused"}, {"", "refused"}};
+    for (size_t i = 0; i < COUNT(cases); i++) assert_string_equal(completed(cases[i][0]), cases[i][1]);
+}
+
+static const char *told(uint16_t direct, uint16_t broadcast, const char *advertise) {
+    static char out[GOSSIP_ADDRESS_MAX];
+    address_of_node("::1", (struct peer_ports){direct, broadcast}, advertise, out);
+    return out;
+}
+
+TEST(a_node_tells_its_broadcast_port_unless_that_is_1000_higher) {
+    assert_string_equal(told(7, 7, ""), "[::1]:7@7");
+    assert_string_equal(told(7, 8, ""), "[::1]:7@8");
+    assert_string_equal(told(7, 1007, ""), "[::1]:7");
+    assert_string_equal(told(7, 7, "router:20"), "router:20@20");
+    assert_string_equal(told(7, 1007, "router:20@30"), "router:20@30");
 }
 
 static int sleeps;
@@ -446,7 +476,7 @@ TEST(gossip_dials_with_or_without_broadcasts) {
     struct peers_stats s;
     struct replicator *r = replicator_open(&c, &status);
     struct transport_port port = replicator_port(r);
-    replicator_address(r, "127.0.0.1", "", address);
+    address_of_node("127.0.0.1", replicator_listens(r), "", address);
     assert_int_equal(port.dial(r, 0, "127.0.0.1:1x", true), STATUS_ERR_INVALID);
     assert_int_equal(port.dial(r, 0, address, true), STATUS_OK);
     UNTIL((replicator_stats(r, &s), s.inbound == 2));
@@ -534,6 +564,8 @@ int main(void) {
         cmocka_unit_test(a_broadcast_port_is_given_up_in_time_although_the_link_was_dialled_again),
         cmocka_unit_test(a_connection_that_was_replaced_is_reported_and_sends_what_waited),
         cmocka_unit_test(addresses_name_a_host_and_one_or_two_ports),
+        cmocka_unit_test(the_port_of_an_address_to_join_may_be_left_out),
+        cmocka_unit_test(a_node_tells_its_broadcast_port_unless_that_is_1000_higher),
         cmocka_unit_test(the_replicator_sleeps_until_something_is_due),
         cmocka_unit_test(gossip_dials_with_or_without_broadcasts),
         cmocka_unit_test(frames_that_fill_the_node_make_room_and_writes_wake_only_a_sleeping_loop),

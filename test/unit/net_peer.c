@@ -29,7 +29,7 @@ static void nap_ms(long ms) { nanosleep(&(struct timespec){ms / 1000, ms % 1000 
 static struct peers_config small(void) {
     struct peers_config c = PEERS_CONFIG_DEFAULT;
     c.host = "127.0.0.1";
-    c.watchdog_ms = 1000;
+    c.watchdog_ms = c.detour_ms = 1000;
     return c;
 }
 

@@ -1,4 +1,5 @@
 /* Commands about the server: CONFIG, INFO, TIME, SHUTDOWN, DEBUG and others. */
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -124,11 +125,11 @@ static void cmd_time(struct call *call) {
     resp_bulk_integer(call->out, ms % 1000 * 1000);
 }
 
-/* Reads NOSAVE, SAVE, NOW, FORCE, ABORT. Returns false after an error. NOW and FORCE change nothing, because the log is always closed
- * properly. ABORT is an error, because a shutdown never waits. */
-static bool read_shutdown(struct call *call, bool *save, bool *nosave) {
+/* Reads NOSAVE, SAVE, NOW, FORCE, ABORT. Returns false after an error. FORCE changes nothing, because the log is always closed
+ * properly. ABORT is an error, because a node that stops has no clients any more. */
+static bool read_shutdown(struct call *call, bool *save, bool *nosave, bool *now) {
     static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
-    enum { NOSAVE = 1, SAVE = 2, ABORT = 16 };
+    enum { NOSAVE = 1, SAVE = 2, NOW = 4, ABORT = 16 };
     unsigned given = 0;
     for (size_t i = 1; i < call->argc; i++) {
         unsigned word = 0;
@@ -141,20 +142,28 @@ static bool read_shutdown(struct call *call, bool *save, bool *nosave) {
     else if (given & ABORT)
         resp_error(call->out, "ERR No shutdown in progress.");
     else
-        *save = given & SAVE, *nosave = given & NOSAVE;
+        *save = given & SAVE, *nosave = given & NOSAVE, *now = given & NOW;
     return !bad && !(given & ABORT);
+}
+
+static void wait_for_no_peer(struct host *h) {
+    struct config_pair none = {bytes_str(option_table[OPTION_SHUTDOWN_TIMEOUT].name), bytes_str("0")};
+    struct buf error = {0};
+    size_t failed;
+    if (config_set(h->config, &none, 1, &failed, &error) != STATUS_OK) assert(false);
 }
 
 static void cmd_shutdown(struct call *call) {
     struct host *h = call->session->host;
-    bool save, nosave;
-    if (!read_shutdown(call, &save, &nosave)) return;
+    bool save, nosave, now;
+    if (!read_shutdown(call, &save, &nosave, &now)) return;
     if (save && !atomic_load(&h->loading) && !call_save(call, true)) return; /* while loading, nothing needs to be saved */
     if (!h->ports.shutdown) {
         resp_error(call->out, "ERR Errors trying to SHUTDOWN. Check logs.");
         return;
     }
     atomic_store(&h->no_last_save, nosave);
+    if (now) wait_for_no_peer(h);
     h->ports.shutdown(h->ports.arg);
     call->session->closing = true;
 }

@@ -1,0 +1,30 @@
+/* For a node that stops or leaves: finds out which writes only it has (parting.c). Any thread, but one at a time for each struct parting. */
+#ifndef ANNEAL_GOSSIP_SERVICES_PARTING_H
+#define ANNEAL_GOSSIP_SERVICES_PARTING_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct gossip;
+struct parting;
+struct parting *parting_new(struct gossip *g);
+void parting_free(struct parting *p);
+
+/* The writes that are applied now came from a disk or an object store, so they do not count until a peer is heard. */
+void parting_loaded(struct parting *p);
+/* Call this about every second. It keeps what members have confirmed before they fell silent, which gossip forgets when they are down. */
+void parting_remember(struct parting *p);
+/* Later writes of this node do not count. */
+void parting_mark(struct parting *p);
+
+struct parting_news {
+    uint64_t unconfirmed; /* writes that no other member is known to have; 0 if there is no other member */
+    uint32_t lagging;     /* members that are connected and not down, and lack writes of this node, or unconfirmed ones */
+    bool may_come;        /* a member that is not down may still confirm something, if only on a new connection */
+    bool unlimited;       /* a member is not known to evict */
+    bool sending;         /* messages wait for a member that is heard */
+};
+/* Also sends the writes that wait for their turn. gossip_request_acks makes members say sooner what they have. */
+struct parting_news parting_look(struct parting *p);
+
+#endif

@@ -1,0 +1,71 @@
+#include "net/peers/address.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define BROADCAST_PORT_ABOVE 1000
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+#define SYSTEM_PORTS 1024
+
+uint16_t address_implied_port(uint16_t direct) {
+    return direct && direct <= UINT16_MAX - BROADCAST_PORT_ABOVE ? (uint16_t)(direct + BROADCAST_PORT_ABOVE) : direct;
+}
+
+static bool is_ipv6(const char *host) {
+    struct in6_addr parsed;
+    return inet_pton(AF_INET6, host, &parsed) == 1;
+}
+
+bool address_is_ip(const char *host) {
+    struct in_addr parsed;
+    return inet_pton(AF_INET, host, &parsed) == 1 || is_ipv6(host);
+}
+
+/* Reads the number behind the character at *text, and moves on. Returns 0 if it is no port. */
+static uint16_t read_port(const char **text) {
+    char *end;
+    unsigned long number = strtoul(*text + 1, &end, 10);
+    *text = end;
+    return number > UINT16_MAX ? 0 : (uint16_t)number;
+}
+
+static void read_host(const char *text, size_t len, char out[GOSSIP_ADDRESS_MAX]) {
+    bool bracketed = len >= 2 && text[0] == '[' && text[len - 1] == ']';
+    snprintf(out, GOSSIP_ADDRESS_MAX, "%.*s", (int)(bracketed ? len - 2 : len), text + bracketed);
+}
+
+bool address_read(const char *text, struct address *out) {
+    const char *rest = strrchr(text, ':');
+    if (!rest || strlen(text) >= GOSSIP_ADDRESS_MAX) return false;
+    read_host(text, (size_t)(rest - text), out->host);
+    out->ports.direct = read_port(&rest);
+    out->ports.broadcast = *rest == '@' ? read_port(&rest) : address_implied_port(out->ports.direct);
+    return !*rest && *out->host && out->ports.direct && out->ports.broadcast;
+}
+
+/* "fd00::1:7000" is an address of IPv6, and also fd00::1 with a port. Earlier releases took it for the latter. */
+bool address_read_or(const char *text, uint16_t port, struct address *out) {
+    bool has_port = address_read(text, out);
+    if (has_port && (!is_ipv6(text) || (is_ipv6(out->host) && out->ports.direct >= SYSTEM_PORTS))) return true;
+    read_host(text, strlen(text), out->host);
+    out->ports = (struct peer_ports){port, port};
+    bool is_name = !text[strspn(text, NAME_CHARACTERS)] && text[strspn(text, "0123456789")]; /* a number alone is a port without a host */
+    return strlen(text) < GOSSIP_ADDRESS_MAX && (is_name || is_ipv6(out->host));
+}
+
+bool address_write(const char *host, uint16_t port, char out[GOSSIP_ADDRESS_MAX]) {
+    return snprintf(out, GOSSIP_ADDRESS_MAX, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port) < GOSSIP_ADDRESS_MAX;
+}
+
+void address_of_node(const char *bind, struct peer_ports listens, const char *advertise, char out[GOSSIP_ADDRESS_MAX]) {
+    struct address told;
+    if (*advertise)
+        snprintf(out, GOSSIP_ADDRESS_MAX, "%s", advertise);
+    else
+        address_write(bind, listens.direct, out);
+    if (strchr(out, '@') || !address_read(out, &told)) return;
+    bool one_port = listens.broadcast == listens.direct; /* a router may give it another number */
+    if (one_port || listens.broadcast != address_implied_port(listens.direct))
+        snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", one_port ? told.ports.direct : listens.broadcast);
+}

@@ -1,0 +1,14 @@
+/* How anneal-server stops without losing writes. For main.c. */
+#ifndef ANNEAL_NET_STOP_POSIX_H
+#define ANNEAL_NET_STOP_POSIX_H
+
+#include "gossip/services/parting.h"
+#include "net/start_posix.h"
+
+enum stop_code { STOP_WELL, STOP_FAILED, STOP_LOST_WRITES }; /* the exit code of the process */
+
+/* Waits until the peers have this node's writes, for shutdown-timeout at most, and closes a->durable. No client may write any more. `signals` is
+ * the signalfd, which still has the signal that ends the server. */
+enum stop_code stop_node(struct app *a, struct parting *parting, int signals);
+
+#endif

@@ -1,0 +1,151 @@
+"""A node that is stopped loses no write that it has acknowledged, or it says so."""
+import contextlib
+import os
+import re
+import signal
+
+import pytest
+import redis
+
+from servers import LOST_WRITES, Cluster, agree, connected, until
+from stores import on_directory
+
+PATIENT = "--shutdown-timeout", "600"
+
+
+def clients_of(cluster):
+    clients = [redis.Redis("127.0.0.1", port) for port in cluster.ports]
+    connected(clients)
+    return clients
+
+
+def write(client, count, size=1):
+    pipeline = client.pipeline(transaction=False)
+    for i in range(count):
+        pipeline.set(f"key:{i}", "x" * size)
+    assert pipeline.execute() == [True] * count
+
+
+@contextlib.contextmanager
+def stalled(node):
+    os.kill(node.pid(), signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(node.pid(), signal.SIGCONT)
+
+
+def begin_to_stop(node, words="stopping: waiting"):
+    os.kill(node.pid(), signal.SIGTERM)
+    until(lambda: words in node.output())
+
+
+def lost(node):
+    return [int(count) for count in re.findall(r"up to (\d+) writes are lost", node.output())]
+
+
+def test_a_node_waits_for_a_peer_that_stalls_also_after_a_second_sigterm():
+    with Cluster(2, *PATIENT) as cluster:
+        a, b = clients_of(cluster)
+        with stalled(cluster.nodes[1]):
+            write(a, 10000, 2000)
+            begin_to_stop(cluster.nodes[0], "waiting for other nodes to confirm 10000 writes")
+            os.kill(cluster.nodes[0].pid(), signal.SIGTERM)
+        assert cluster.nodes[0].process.wait(60) == 0
+        assert b.dbsize() == 10000
+        until(lambda: "is left" in cluster.nodes[1].output())
+
+
+def test_a_peer_that_stalls_is_waited_for_although_another_has_the_writes():
+    with Cluster(3, *PATIENT) as cluster:
+        a, _, c = clients_of(cluster)
+        with stalled(cluster.nodes[2]):
+            write(a, 5000, 2000)
+            begin_to_stop(cluster.nodes[0], "waiting for 1 nodes")
+            cluster.nodes[1].kill()
+        assert cluster.nodes[0].process.wait(60) == 0
+        assert c.dbsize() == 5000
+
+
+@pytest.mark.parametrize("end", ["timeout", "SIGINT", "NOW"])
+def test_writes_that_are_left_are_counted_and_change_the_exit_code(end):
+    with Cluster(2, "--shutdown-timeout", "1" if end == "timeout" else "600") as cluster:
+        a, _ = clients_of(cluster)
+        node = cluster.nodes[0]
+        write(a, 50)
+        assert a.wait(1, 0) == 1
+        with stalled(cluster.nodes[1]):
+            write(a, 7)
+            if end == "NOW":
+                a.shutdown(now=True)
+            else:
+                begin_to_stop(node, "stopping")
+            if end == "SIGINT":
+                os.kill(node.pid(), signal.SIGINT)
+            assert node.process.wait(60) == LOST_WRITES
+        assert lost(node) == [7] and "in time (shutdown-timeout)" in node.output()
+        cluster.start(0)
+
+
+@pytest.mark.parametrize("kept_in", ["log", "checkpoint", "store"])
+def test_writes_on_the_disk_or_in_the_store_are_not_lost(kept_in, tmp_path):
+    options = {"log": ["--appendonly", "yes"], "checkpoint": [], "store": on_directory(tmp_path)}[kept_in]
+    with Cluster(2, "--shutdown-timeout", "0", *options) as cluster:
+        a, _ = clients_of(cluster)
+        if kept_in == "checkpoint":
+            a.save()
+        with stalled(cluster.nodes[1]):
+            write(a, 7)
+            assert cluster.nodes[0].stop() == 0
+            assert "no other node has confirmed 7 writes. They are" in cluster.nodes[0].output()
+            cluster.start(0)
+            assert redis.Redis("127.0.0.1", cluster.ports[0]).dbsize() == 7
+
+
+def test_all_nodes_may_be_stopped_at_once():
+    with Cluster(4, *PATIENT) as cluster:
+        for client in clients_of(cluster):
+            write(client, 500)
+        for node in cluster.nodes:
+            os.kill(node.pid(), signal.SIGTERM)
+        assert [node.process.wait(60) for node in cluster.nodes] == [0] * 4
+        assert [node.output() for node in cluster.nodes if " # " in node.output()] == []
+
+
+@pytest.mark.long
+def test_a_member_that_is_down_is_not_waited_for_and_counts_with_what_it_had():
+    with Cluster(2, *PATIENT, own={1: ["--appendonly", "yes"]}) as cluster:
+        a, _ = clients_of(cluster)
+        write(a, 50)
+        assert cluster.nodes[1].stop() == 0
+        until(lambda: "is down" in cluster.nodes[0].output())
+        write(a, 7)
+        assert cluster.nodes[0].stop() == LOST_WRITES
+        assert lost(cluster.nodes[0]) == [7]
+        cluster.start(0)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", [1, 2])
+def test_a_rolling_restart_without_disks_logs_no_warning(level):
+    with Cluster(2, "--new-cluster-ms", "0", "--join-patience-ms", "60000") if level == 2 else first_level() as cluster:
+        clients = clients_of(cluster)
+        until(lambda: [client.info()["format_level"] for client in clients] == [level] * 2)
+        for i in 0, 1:
+            write(clients[i], 100)
+            assert cluster.nodes[i].stop() == 0
+            cluster.start(i)
+            clients = clients_of(cluster)
+            agree(clients)
+        assert clients[0].dbsize() == 100
+        assert [node.output() for node in cluster.nodes if " # " in node.output()] == []
+
+
+@contextlib.contextmanager
+def first_level():
+    """Two nodes that wait for an address of join, and so found no new cluster."""
+    with Cluster(2, "--join", "127.0.0.1:1") as cluster:
+        cluster.options += ["--join", f"127.0.0.1:1,127.0.0.1:{cluster.gossip[0]},127.0.0.1:{cluster.gossip[1]}"]
+        cluster.nodes[1].stop()
+        cluster.start(1)
+        yield cluster

@@ -1,0 +1,134 @@
+/* Names in the option `join` (gossip/members/joins.c), and when a node that has one is ready (gossip/replication/joining.c). */
+#include "test/unit/gossip_played.h"
+
+enum { NEW = 2 << 8 | 8 }; /* the field `asks` of a node of today that takes its cluster for a new one */
+
+/* The entry "x" is a name. Its addresses are letters. */
+static void starts(void) {
+    config.level = LEVEL_FIRST;
+    config.founds = true;
+    config.join = "x";
+    config.down_ms = 10000;
+    t.version = seal_version(LEVEL_FIRST);
+    create(0);
+    gossip_join_addresses(g, "x", NULL);
+    tick();
+}
+
+static void lists(const char *addresses) {
+    gossip_join_addresses(g, "x", addresses);
+    tick();
+}
+
+/* The addresses that have a link of `join`, in the order of the links. */
+static const char *dialled(void) {
+    static char text[GOSSIP_LINKS * 8];
+    size_t len = 0;
+    text[0] = 0;
+    for (int i = 0; i < GOSSIP_LINKS; i++)
+        if (g->links.join[i]) len += (size_t)snprintf(text + len, sizeof text - len, "%s ", g->links.join[i]->address);
+    return text;
+}
+
+static void answers(int who) {
+    says(who, MEMBERS, "%d 0 %d 1 %c0 '%c' 1 0 0", NEW, (int)g->links.join[t.peers[who].link]->token, who, who);
+    speaks(who);
+}
+
+STORY(all_addresses_of_a_name_are_dialled_while_it_lists_them) {
+    starts();
+    assert_string_equal(dialled(), "");
+    lists("a,b,m@7,a");
+    assert_string_equal(dialled(), "a b ");
+    lists("c,b");
+    assert_string_equal(dialled(), "c b ");
+    answers('b');
+    assert_string_equal(dialled(), "c ");
+    lists("");
+    assert_string_equal(dialled(), "");
+}
+
+STORY(a_node_that_has_joined_dials_new_addresses_but_not_those_of_members) {
+    starts();
+    lists("m");
+    pass(7000);
+    assert_true(gossip_has_joined(g));
+    meet("a", "");
+    lists("a,b,m");
+    assert_string_equal(dialled(), "b ");
+}
+
+STORY(addresses_take_turns_if_there_are_too_few_links) {
+    enum { COUNT = 3 * GOSSIP_JOINS_MAX - 10 };
+    struct buf list = {0};
+    bool seen[COUNT] = {false};
+    for (int i = 0; i < COUNT; i++) buf_printf(&list, "a%d,", i);
+    buf_put_byte(&list, 0);
+    starts();
+    lists((const char *)list.data);
+    buf_fini(&list);
+    for (int second = 0; second < 6; second++, pass(1000)) {
+        int links = 0;
+        for (int i = 0; i < GOSSIP_LINKS; i++) {
+            links += g->links.join[i] != NULL;
+            if (g->links.join[i]) seen[strtol(g->links.join[i]->address + 1, NULL, 10)] = true;
+        }
+        assert_int_equal(links, GOSSIP_JOINS_MAX);
+    }
+    for (int i = 0; i < COUNT; i++) assert_true(seen[i]);
+}
+
+STORY(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_founds) {
+    starts();
+    lists("m");
+    pass(5900);
+    assert_false(gossip_has_joined(g));
+    pass(200);
+    assert_true(gossip_has_joined(g));
+    pass(23000);
+    assert_int_equal(gossip_level(g), LEVEL_FIRST);
+    pass(2000);
+    assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
+}
+
+STORY(a_node_waits_for_its_first_lookup_and_founds_nothing_while_the_name_has_no_address) {
+    starts();
+    pass(40000);
+    assert_false(gossip_has_joined(g));
+    lists("");
+    assert_true(gossip_has_joined(g));
+    pass(40000);
+    assert_int_equal(gossip_level(g), LEVEL_FIRST);
+    assert_true(joins_may_hide_node(g));
+}
+
+STORY(a_silent_address_of_a_name_delays_the_founding_only_for_a_while) {
+    starts();
+    lists("a,b,m");
+    answers('a');
+    pass(5000);
+    assert_int_equal(gossip_level(g), LEVEL_FIRST);
+    pass(2000);
+    assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
+}
+
+STORY(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node) {
+    starts();
+    lists("m,b");
+    assert_true(joins_may_hide_node(g));
+    lists("m,[::1]:7");
+    assert_false(joins_may_hide_node(g));
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(all_addresses_of_a_name_are_dialled_while_it_lists_them),
+        cmocka_unit_test(a_node_that_has_joined_dials_new_addresses_but_not_those_of_members),
+        cmocka_unit_test(addresses_take_turns_if_there_are_too_few_links),
+        cmocka_unit_test(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_founds),
+        cmocka_unit_test(a_node_waits_for_its_first_lookup_and_founds_nothing_while_the_name_has_no_address),
+        cmocka_unit_test(a_silent_address_of_a_name_delays_the_founding_only_for_a_while),
+        cmocka_unit_test(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
