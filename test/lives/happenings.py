@@ -1,6 +1,7 @@
 """What happens to a cluster. A happening is a function of a Life and random numbers. It returns when all nodes run and can hear each
 other again, and takes the data of at most one node between two calls of life.sync, unless it waits for /readyz.
 To add one, write it and name it in `draw`."""
+import threading
 import time
 
 from apps.sessions import TTL_S
@@ -18,6 +19,47 @@ def draw(rng, with_upgrade):
     chosen = [absence, cut, *rng.sample(short, 2)]
     rng.shuffle(chosen)
     return chosen
+
+
+def draw_for_members(rng, has_diskless):
+    """These come after an upgrade, since release b70f733 lacks their promises."""
+    return [stop_while_peers_stall] + [node_without_disk_replaced] * (has_diskless and rng.random() < 0.5)
+
+
+def stop_while_peers_stall(life, rng):
+    """A node with users is stopped while its writes reach no peer. The stall ends within shutdown-timeout, so no write may be lost."""
+    node = rng.choice(life.nodes)
+    others = life.others([node])
+    life.send_users_to([node])
+    life.go_on(0.3)
+    if life.cluster.network.apart and rng.random() < 0.5:
+        life.begin_cut([node])
+        end = threading.Timer(rng.uniform(1, 2), life.cluster.set_rules, [{}])
+    else:
+        for other in others:
+            other.pause()
+        end = threading.Timer(rng.uniform(1, 2), lambda: [other.resume() for other in others])
+    end.start()
+    try:
+        life.go_on(0.7)
+        node.stop()
+    finally:
+        end.join()
+    node.start()
+
+
+def node_without_disk_replaced(life, rng):
+    """As a pod without a volume is. No operator tells the others, and they must not keep the dead member."""
+    def dead():
+        return {node.name: states for node in life.nodes if (states := set(node.member_states()) - {'self', 'up', 'left', 'gone'})}
+
+    node = rng.choice([node for node in life.nodes if not node.policy])
+    node.kill()
+    node.wipe()
+    life.go_on(rng.uniform(0, 1))
+    node.start()
+    life.sync()
+    until(2 * life.patience_s, lambda: life.check() or not dead(), lambda: f'dead members are kept: {dead()}')
 
 
 def restart(life, rng):
@@ -39,8 +81,9 @@ def new_machine(life, rng):
     """A node leaves, or is lost and forgotten. A node with an empty disk gets its address."""
     node = rng.choice(life.nodes)
     if rng.random() < 0.5:
+        asked = time.monotonic()
         life.order(node, 'ANNEAL', 'LEAVE')
-        node.stop()
+        node.stop(left_at=asked)
     else:
         node_id, other = info(node)['node_id'], rng.choice(life.others([node]))
         node.kill()

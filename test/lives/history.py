@@ -59,9 +59,14 @@ class History:
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
 
     def spread_by(self, write):
-        """The index of the Sync that brought a write to all nodes. None: it may be lost, with a process that had no log or with a disk."""
+        """The index of the Sync that brought a write to all nodes. None: it may be lost, with a process that had no log or with a disk.
+
+        A process that was stopped has promised that its peers have the writes which it acknowledged until `handed_over_until`."""
         at = bisect.bisect_left(self.syncs_sent, write.done)
-        return at if at < len(self.syncs) and any(sees(start, write.start) for start in self.syncs[at].starts) else None
+        if at == len(self.syncs):
+            return None
+        handed_over = write.done <= getattr(write.start, 'handed_over_until', -math.inf)
+        return at if handed_over or any(sees(start, write.start) for start in self.syncs[at].starts) else None
 
     def knows(self, read, write):
         """Whether the process of a read had a write for certain, or should have had it."""

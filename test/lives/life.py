@@ -16,14 +16,16 @@ from network import Loopback, Rule, make_network
 from nodes import Broken, Cluster, Connection, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
+SERVICE = 'anneal.test'  # lists all nodes, and two addresses where none is
 
 
 class Machine(Node):
     """A node as its operator would run it: it answers LOADING until it has caught up. It notes in `outages` when it is away."""
 
-    def __init__(self, cluster, i, policy, program, options, outages):
+    def __init__(self, cluster, i, policy, program, options, outages, plan):
         super().__init__(cluster, i, policy)
         self.program, self.options, self.outages, self.has_users = program, options, outages, True
+        self.plan = plan
         self.memcached_port = 11211 if cluster.network.apart else servers.free_port()
         self.http_port = 8080 if cluster.network.apart else servers.free_port()
 
@@ -31,7 +33,18 @@ class Machine(Node):
         words = super().command()[1:]
         at = words.index('--join-patience-ms')
         ports = ['--memcached-port', str(self.memcached_port), '--http-port', str(self.http_port)]
-        return [self.program, *words[:at], *words[at + 2:], *ports, *self.options]
+        words = [self.program, *words[:at], *words[at + 2:], *ports, *self.options]
+        if not servers.knows_levels(self.program):
+            return words
+        words += ['--gossip-replaced-ms', '1000']
+        words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
+        if not (self.plan.by_name and self.cluster.network.apart and servers.hosts_are_private()):
+            return words
+        words[words.index('--join') + 1] = SERVICE
+        return servers.with_hosts(self.cluster.dir) + words
+
+    def member_states(self):
+        return [dict(zip(member[::2], member[1::2]))['state'] for member in self.ask('ANNEAL', 'NODES')]
 
     def is_ready(self):
         with self.cluster.network.inside(self.i):
@@ -47,9 +60,15 @@ class Machine(Node):
     def note_outage(self, how):
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
 
-    def stop(self):
+    def stop(self, left_at=None):
+        """`left_at`: when it was sent ANNEAL LEAVE. Peers confirm no later writes, so the exit code may tell of these."""
+        start, complaints = self.start_, self.cluster.complaints
         self.note_outage('stop')
         super().stop()
+        if left_at and self.server.process.returncode == servers.LOST_WRITES:
+            complaints.pop()
+        if servers.knows_levels(self.program) and (left_at or not self.policy):  # a node with a log may keep its writes there
+            start.handed_over_until = left_at or math.inf
 
     def kill(self):
         self.note_outage('kill')
@@ -73,9 +92,11 @@ class Life:
         network = Loopback(plan.nodes, plan.seed) if loopback else make_network(plan.nodes, plan.seed)[0]
         self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions)
         self.nodes, self.outages, self.limits_since = self.cluster.nodes, [], math.inf
-        self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages)
+        self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages, plan)
                        for i, log in enumerate(plan.logs)]
         os.makedirs(os.path.join(directory, 'store'))
+        with open(os.path.join(directory, 'hosts'), 'w') as f:
+            f.writelines(f'{host} {SERVICE}\n' for host in ('::1', '127.0.0.2', *(network.host(i) for i in range(plan.nodes))))
         self.agenda, self.workers = Agenda(), []
         self.applications = {}
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
@@ -104,17 +125,21 @@ class Life:
         time.sleep(seconds)
         until(self.patience_s, lambda: self.check() or sum(worker.jobs_done for worker in self.workers) > before, lambda: 'no work is done')
 
-    def cut_off(self, nodes, seconds):
+    def begin_cut(self, nodes):
         self.note('cut off: ' + ', '.join(node.name for node in nodes))
         divides_users = all(any(node.has_users for node in side) for side in (nodes, self.others(nodes)))
         self.outages.append(Outage('cut', [node.name for node in nodes], time.monotonic(), divides_users=divides_users))
         if self.cluster.network.apart:
             self.cluster.set_rules({(a.i, b.i): Rule(blocked=True) for a in self.nodes for b in self.nodes if (a in nodes) != (b in nodes)})
-            self.go_on(seconds)
-            self.cluster.set_rules({})
         else:
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'PAUSE')
-            self.go_on(seconds)
+
+    def cut_off(self, nodes, seconds):
+        self.begin_cut(nodes)
+        self.go_on(seconds)
+        if self.cluster.network.apart:
+            self.cluster.set_rules({})
+        else:
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'RESUME')
 
     def set_limits(self):

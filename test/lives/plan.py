@@ -10,7 +10,8 @@ OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
 
 
 class Plan:
-    def __init__(self, seed, may_upgrade=True, may_limit=True):
+    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False):
+        """`is_old`: all nodes run OLD_RELEASE."""
         self.seed = seed
         self.nodes = self.draw('nodes', 2, 3, 3, 3, 4, 5)
         self.regions = min(self.nodes, self.draw('regions', 0, 0, 2, 3))
@@ -24,6 +25,10 @@ class Plan:
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.happenings = happenings.draw(random.Random(f'{seed} happenings'), self.upgrade)
+        self.by_name = self.draw('join', False, True) and not is_old
+        self.retire_after_ms = None if is_old else self.draw('retire', None, None, 100, 1000)
+        if not is_old:
+            self.happenings += happenings.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
         self.limits = self.draw_limits() if may_limit and not self.store else [0] * self.nodes
         if any(self.limits):
             self.maxmemory_policy = self.draw('eviction', 'allkeys-lru', 'allkeys-lru', 'allkeys-lfu', 'allkeys-random')
@@ -57,6 +62,7 @@ class Plan:
 
     def __str__(self):
         parts = [f'{self.nodes} nodes', self.regions and f'{self.regions} regions', any(self.logs) and 'logs', self.store and 'store',
-                 self.final_deletes and 'final deletes', self.maxmemory_policy,
+                 self.final_deletes and 'final deletes', self.by_name and 'join by name',
+                 self.retire_after_ms and f'retire after {self.retire_after_ms} ms', self.maxmemory_policy,
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
         return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)

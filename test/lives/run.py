@@ -87,7 +87,7 @@ def main():
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, end_once)
     other = release(args.release) if args.release else args.binary and os.path.abspath(args.binary)
-    plans = [Plan(seed, may_upgrade=not other, may_limit=args.release != OLD_RELEASE)
+    plans = [Plan(seed, may_upgrade=not other, may_limit=args.release != OLD_RELEASE, is_old=args.release == OLD_RELEASE)
              for seed in range(args.first, args.first + args.seeds)]
     old = release(OLD_RELEASE) if any(plan.upgrade for plan in plans) else None
     print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)

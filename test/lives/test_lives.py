@@ -55,6 +55,16 @@ def tale():
     return Tale()
 
 
+@pytest.mark.parametrize('handed_over_until, faults', [(math.inf, {'write lost'}), (2, {'write lost'}), (0.5, set()), (-math.inf, set())])
+def test_a_node_without_a_log_that_is_stopped_must_hand_its_writes_over(tale, handed_over_until, faults):
+    tale.ask(1, 'b', 'count', 'ledger:count:0', 1)
+    tale.running['b'].handed_over_until = handed_over_until
+    tale.kill(3, 'b')
+    tale.sync(4)
+    tale.ask(5, 'a', 'read', 'ledger:count:0', None)
+    assert tale.faults() == faults
+
+
 # ------------------------------------------------------------------ sessions
 
 @pytest.mark.parametrize('kind, ttl_s', [('expire', 600), ('getex', 600), ('touch', 600), ('persist', FOR_EVER)])
