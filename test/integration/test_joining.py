@@ -27,8 +27,8 @@ class Service:
     def start(self, host, *options, join=NAME):
         port, folder = free_port(), self.folder / host
         folder.mkdir()
-        command = [SERVER, "--port", port, "--gossip-bind", host, "--gossip-port", self.gossip, "--dir", folder, "--join", join, "--shards", 2]
-        self.servers.append(Server(with_hosts(self.folder) + [str(word) for word in command + list(options)], port, folder))
+        command = [SERVER, "--port", port, "--gossip-bind", host, "--gossip-port", self.gossip, "--dir", folder, "--join", join]
+        self.servers.append(Server(with_hosts(self.folder) + [str(word) for word in [*command, "--shards", 2, *options]], port, folder))
         return redis.Redis("127.0.0.1", port)
 
 
@@ -85,7 +85,7 @@ def test_a_node_that_has_reached_only_itself_is_not_ready_until_it_finds_another
     http = free_port()
     serves(service.start("127.0.0.3", "--new-cluster-ms", 0, join="")).set("key", "value")
     service.lists("127.0.0.2")
-    lonely = service.start("127.0.0.2", "--gossip-advertise", f"127.0.0.2:{service.gossip}", "--new-cluster-ms", 86400000, "--http-port", http)
+    lonely = service.start("127.0.0.2", "--new-cluster-ms", 86400000, "--http-port", http)
     until(lambda: "HTTP port" in service.servers[-1].output())
     assert readiness(http) == 503 and lonely.info()["loading"]
     service.lists("127.0.0.2", "127.0.0.3")
