@@ -271,7 +271,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
 
 bool gossip_can_open(const struct gossip *g, struct bytes frame) {
     struct buf opened = {0};
-    bool known = frame_open_any(&g->config.keys, frame, &opened) == STATUS_OK;
+    bool known = frame_decrypt(&g->config.keys, frame, &opened) == STATUS_OK;
     buf_fini(&opened);
     return known;
 }
@@ -400,6 +400,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
     out->level_highest = m->levels.highest;
     out->too_small = mono_us < m->replication->room.too_small_until_us;
     time_info(g, m, out);
+    settings_info(g, m, out);
     if (m->present) fill_counts(g, m, out);
 }
 

@@ -35,6 +35,8 @@
 #define GOSSIP_FRAME_BYTES_MAX (256u << 10)
 #define GOSSIP_REGION_MAX 33   /* the name of a region, with its terminating 0 */
 #define GOSSIP_REPORT_MAX 16   /* numbers that a node tells of itself */
+#define GOSSIP_SETTINGS_MAX 8  /* options that nodes compare */
+#define GOSSIP_SETTING_NAME_MAX 32
 
 /* How frames are sent. These functions are called with the lock of gossip held, and must not call gossip. */
 struct transport_port {
@@ -67,6 +69,10 @@ struct gossip_config {
     struct replica_id self; /* the replica as which this process writes */
     uint32_t self_index;    /* its index in replicas */
     struct keyring keys;
+    const char *cluster_name; /* from which the tag of the keys was made */
+    /* Stands for the directory and the boot of the machine, so processes with one home never run at the same time. 0: this node tells nothing of
+     * itself (card.c), as release b70f733. */
+    uint64_t home;
     const char *address; /* where peers reach this node */
     const char *region;  /* the name of this node's region; "": nodes without a region are one of their own (relay.c) */
     int64_t region_batch_us; /* how long writes wait for others before they are sent to another region */
@@ -102,7 +108,7 @@ struct gossip_config {
     /* Returns true if the object store gets no more writes from a process, and this node has all that are there. Until then, resets are
      * remembered for it. Called again and again. close and for_good: see archive_is_closed in persist/archive/archive.h. */
     bool (*stream_closed)(void *self, struct replica_id id, bool close, bool for_good);
-    /* The cluster has no place for this node, or the node is stranded (gossip_is_stranded); or that has ended. */
+    /* The cluster has no place for this node, or the node does not fit (gossip_unfit); or that has ended. */
     void (*refused)(void *self, bool refused);
     /* No node has the values of an evicted key: see shard_end_lost. */
     void (*lost)(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum);
@@ -127,11 +133,13 @@ struct gossip_config {
     } applied;
     void (*acked)(void *arg); /* a peer has acknowledged writes, or a census has ended; the lock of gossip is held */
     void (*fetched)(void *arg); /* values for gossip_fetch have come, or will not come; may be NULL; the lock of gossip is held */
+    /* Returns the name of an option that should be equal on all nodes, and appends its value; NULL: there are fewer. May be NULL. */
+    const char *(*setting)(void *arg, uint32_t index, struct buf *value);
     void (*note)(void *arg, const char *text); /* a line for the log */
     void *arg;
 };
 #define GOSSIP_CONFIG_DEFAULT                                                             \
-    .address = "", .join = "", .region = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
+    .cluster_name = "", .address = "", .join = "", .region = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
     .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 
@@ -266,6 +274,23 @@ void gossip_level_found(struct gossip *g, unsigned level);
 enum status gossip_upgrade(struct gossip *g, struct buf *why) MUST_CHECK;
 /* True while this node cannot speak with nodes that were there before it (foreign.c). *why, if not NULL, names one and both versions. */
 bool gossip_is_stranded(struct gossip *g, struct buf *why);
+/* Why this node serves no clients: a word for /readyz, and what follows "this node". */
+#define UNFITS(X)                                                                                                                      \
+    X(NOT, "no", "fits its cluster")                                                                                                   \
+    X(UNANSWERED, "behind", "has just started, and waits for an answer of the nodes that it has reached")                              \
+    X(VERSION, "version", "cannot speak with nodes that were there before it; its log names the versions")                             \
+    X(NAME, "cluster-name", "has another cluster-name than nodes that were there before it; its log has both")                         \
+    X(SHARDS, "shards", "has another number of shards than nodes that were there before it; its log has both")                         \
+    X(KEY, "cluster-key-file", "is turned away by the nodes that it has reached; give it their cluster-key-file")                      \
+    X(NODE_ID, "node-id", "has the node id of a process that was there before it; start it with an empty dir, and without node-id")
+#define X(name, word, text) UNFIT_##name,
+enum unfit { UNFITS(X) };
+#undef X
+struct unfit_text {
+    const char *word, *text;
+};
+enum unfit gossip_unfit(struct gossip *g);
+const struct unfit_text *unfit_text(enum unfit unfit);
 /* Stops and resumes sending and receiving, for tests. */
 void gossip_pause(struct gossip *g, bool pause);
 bool gossip_paused(const struct gossip *g);
@@ -342,6 +367,7 @@ struct member_info {
     int64_t clock_offset_ms; /* by how much its clock is ahead of the cluster's time */
     bool too_small; /* see gossip_too_small */
     unsigned level_highest; /* the highest format level that it knows; 0: it has not told this node */
+    char differs[96];       /* the options that it has with other values than this node, separated by commas */
 };
 /* Stores up to `max` members: this node first, then the present ones, then the absent ones. Returns how many there are in all. */
 size_t gossip_members(struct gossip *g, struct member_info *out, size_t max);

@@ -124,6 +124,8 @@
     X(format_level, GAUGE, COUNT, "the format level of what this node writes and sends")                     \
     X(format_level_highest, GAUGE, COUNT, "the highest level that this release knows; ANNEAL UPGRADE raises the cluster to it") \
     X(stranded, GAUGE, YES, "whether this node cannot speak with nodes that were there before it, and so serves no clients") \
+    X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id; or no") \
+    X(peers_differing, GAUGE, COUNT, "peers with other values of options that should be equal; ANNEAL NODES names them") \
     X(time_from, TEXT, NONE, "whose clocks expiries go by: majority, own (no other is known), or undecided") \
     X(clock_offset_ms, GAUGE, MILLISECONDS, "by how much this node's clock is ahead of the cluster's time")  \
     X(removes_expired, GAUGE, YES, "whether expired keys are removed; if not, too few clocks are known, and they are only hidden")
@@ -312,6 +314,9 @@ static void take_replication(struct host *h, struct snapshot *s) {
     s->format_level = gossip_level(gossip);
     s->format_level_highest = LEVEL_HIGHEST;
     s->stranded = gossip_is_stranded(gossip, NULL);
+    enum unfit unfit = gossip_unfit(gossip);
+    set_text(s->unfit, "%s", unfit_text(unfit == UNFIT_UNANSWERED ? UNFIT_NOT : unfit)->word);
+    for (size_t i = 1; i < s->member_count; i++) s->peers_differing += *s->members[i].differs != 0;
     set_text(s->time_from, "%s", time_from_text(gossip_time_from(gossip)));
     s->clock_offset_ms = s->members[0].clock_offset_ms;
     s->removes_expired = gossip_removes_expired(gossip);

@@ -195,6 +195,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     struct gossip_config gossip = config->gossip;
     gossip.clock = node->clock;
     if (!gossip.transport.send) gossip.transport = (struct transport_port){dial_nobody, hangup_nobody, send_nobody, broadcast_nobody, NULL};
+    gossip.cluster_name = config->cluster_name;
     gossip.replicas = node->replicas;
     gossip.shards = node->shards;
     gossip.shard_count = node->shard_count;

@@ -21,7 +21,7 @@
 struct node_config {
     struct clock_port clock;
     uint32_t shards;          /* 1 to NODE_SHARDS_MAX; the same on all nodes, for ever */
-    const char *cluster_name; /* the same on all nodes, for ever */
+    const char *cluster_name; /* the same on all nodes, for ever; it must outlive the node */
     uint64_t node_id;         /* stays the same when the node starts again */
     uint64_t log_bytes_max;   /* memory for the logs of recent writes, of all shards together */
     /* node_new fills in the clock, replicas, shards, self and the keyring's tag. Without keys, frames are encrypted with a key that is no
@@ -73,7 +73,7 @@ struct node {
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
     atomic_bool saves;   /* it writes a checkpoint when it stops (save) */
-    atomic_bool refused; /* the cluster has no place for this node, or the node is stranded, so clients get an error */
+    atomic_bool refused; /* the cluster has no place for this node, or the node does not fit, so clients get an error */
     struct {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */
         void *arg;

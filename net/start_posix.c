@@ -55,6 +55,22 @@ static void on_note(void *arg, const char *text) {
     log_line(LOG_NOTICE, "%s", text);
 }
 
+static const char *setting(void *arg, uint32_t index, struct buf *value) {
+    static const enum option equal[] = {OPTION_DATABASES, OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS, OPTION_RETIRE_AFTER_MS};
+    if (index >= sizeof equal / sizeof *equal) return NULL;
+    config_text(((struct app *)arg)->config, (int)equal[index], value);
+    return option_table[equal[index]].name;
+}
+
+/* Where the system does not tell its boot, each process has a home of its own. */
+static uint64_t home_of(const char *dir) {
+    struct buf place = {0}, error = {0};
+    uint64_t home = os_place(dir, &place, &error) == STATUS_OK ? hash_content(buf_bytes(&place), 0) : os_entropy();
+    buf_fini(&place);
+    buf_fini(&error);
+    return home | 1;
+}
+
 static bool read_node_id(struct app *a, uint64_t *given) {
     char *text = option_text(a, OPTION_NODE_ID), *end = text;
     *given = strtoull(text, &end, 16);
@@ -84,8 +100,8 @@ bool make_node(struct app *a) {
     uint64_t given, id;
     char *dir = option_text(a, OPTION_DIR);
     bool good = read_node_id(a, &given) && os_claim_dir(dir, given, &id, &a->error) == STATUS_OK;
+    struct node_config config = {.gossip = {GOSSIP_CONFIG_DEFAULT, .home = home_of(dir), .setting = setting}};
     mem_free(dir);
-    struct node_config config = {.gossip = {GOSSIP_CONFIG_DEFAULT}};
     config_string(a->config, OPTION_CLUSTER_NAME, &a->cluster_name);
     buf_put_byte(&a->cluster_name, 0);
     config_string(a->config, OPTION_REGION, &a->region);

@@ -11,38 +11,6 @@
 
 #include "gossip/members/state.h"
 
-/* The sender of a member table, as the table describes it. */
-struct card {
-    uint64_t asks, token, epoch;
-    char address[GOSSIP_ADDRESS_MAX];
-};
-
-/* False: the message is no table of members. The ids in it are not kept, since its sender may never become a member. */
-static bool read_card(struct bytes message, struct card *out) {
-    struct replicas *replicas = replicas_new();
-    struct wire_reader r;
-    bool read = false;
-    if (message.len && wire_open(&r, message, replicas) == STATUS_OK) {
-        bool is_table = wire_read_u64(&r) == MESSAGE_MEMBERS;
-        *out = (struct card){0};
-        out->asks = wire_read_u64(&r);
-        out->token = wire_read_u64(&r);
-        (void)wire_read_u64(&r);
-        if (is_table && wire_read_u64(&r)) {
-            (void)wire_read_dot(&r);
-            struct bytes place = wire_read_bytes(&r);
-            out->epoch = wire_read_u64(&r);
-            if (!r.bad && place.len)
-                snprintf(out->address, sizeof out->address, "%.*s", (int)(place.len % GOSSIP_FRAME_BYTES_MAX), place.data);
-            out->address[strcspn(out->address, "/")] = 0;
-        }
-        read = is_table && !r.bad;
-        wire_close(&r);
-    }
-    replicas_free(replicas);
-    return read;
-}
-
 static bool is_heard(const struct gossip *g, const struct foreigner *f) {
     return f->heard_us && g->now.mono_us - f->heard_us < g->config.down_ms * MS;
 }
@@ -99,21 +67,39 @@ bool gossip_is_stranded(struct gossip *g, struct buf *why) {
     return stranded;
 }
 
+enum unfit gossip_unfit(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    enum unfit unfit = g->foreign.unfit;
+    pthread_mutex_unlock(&g->lock);
+    return unfit;
+}
+
+const struct unfit_text *unfit_text(enum unfit unfit) {
+#define X(name, word, text) {word, text},
+    static const struct unfit_text texts[] = {UNFITS(X)};
+#undef X
+    return &texts[unfit];
+}
+
 bool foreign_is_heard(const struct gossip *g) {
     for (uint32_t i = 0; i < FOREIGNERS_MAX; i++)
         if (is_heard(g, &g->foreign.nodes[i])) return true;
     return false;
 }
 
-static void look_whether_stranded(struct gossip *g) {
-    bool stranded = foreign_strands(g, NULL);
-    if (stranded == g->foreign.stranded) return;
-    g->foreign.stranded = stranded;
-    g->levels.met_older = true;
-    gossip_note(
-        g, stranded ? "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it"
-                    : "this node serves clients again: it is not kept from nodes that were there before it");
-    if (g->config.refused) g->config.refused(g->config.applied.self, stranded || g->own.refused);
+void foreign_look(struct gossip *g) {
+    enum unfit before = g->foreign.unfit, unfit = foreign_strands(g, NULL) ? UNFIT_VERSION : g->twins.held ? UNFIT_NODE_ID : g->misfits.unfit;
+    if (unfit == before) return;
+    g->foreign.unfit = unfit;
+    g->foreign.stranded = unfit != UNFIT_NOT;
+    if (unfit == UNFIT_VERSION) g->levels.met_older = true;
+    if (unfit == UNFIT_VERSION)
+        gossip_note(g, "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it");
+    else if (unfit > UNFIT_UNANSWERED)
+        gossip_note(g, "this node is not ready, and its clients get the error LOADING: it %s", unfit_text(unfit)->text);
+    else if (before > UNFIT_UNANSWERED)
+        gossip_note(g, "this node serves clients again: it is not kept from nodes that were there before it");
+    if (g->config.refused) g->config.refused(g->config.applied.self, unfit > UNFIT_UNANSWERED || g->own.refused);
 }
 
 /* ------------------------------------------------------------ turning away */
@@ -145,7 +131,7 @@ void foreign_tick(struct gossip *g) {
     if (!g->foreign.any) return;
     if (j->link >= 0 && j->up && !j->said_us) send_refusal(g, j);
     if (j->link >= 0 && g->now.mono_us >= g->foreign.hangup_us) members_hangup_join(g, j);
-    look_whether_stranded(g);
+    foreign_look(g);
     g->foreign.any = j->link >= 0 || foreign_is_heard(g);
 }
 
@@ -190,7 +176,7 @@ static void hear(struct gossip *g, struct replica_id id, unsigned version, const
 
 void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) {
     struct card card;
-    bool has_card = read_card(message, &card);
+    bool has_card = card_of_message(g, message, &card);
     if (has_card && version < seal_version(LEVEL_FIRST) && levels_are_told(card.asks))
         return; /* a node of this release looks for c0ae976 */
     g->stats.frames_version++;
@@ -201,7 +187,7 @@ bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes mes
     const struct member *from = member_known(g, sender);
     struct card card;
     if ((from && from->levels.highest >= gossip_level(g)) || replica_id_compare(sender, g->config.self) == 0) return true;
-    bool has_card = read_card(message, &card);
+    bool has_card = card_of_message(g, message, &card);
     if (has_card && levels_highest_of(card.asks) >= gossip_level(g)) return true;
     if (!has_card) {
         g->stats.frames_stranger++;
@@ -220,6 +206,7 @@ void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level)
 #define UNANSWERED_MAX 10U
 
 void foreign_unanswered(struct gossip *g, const char *address, uint32_t times) {
-    if (times == UNANSWERED_MAX && !foreign_is_heard(g))
-        gossip_note(g, "%s accepts connections but does not answer. Does it have the same cluster-key-file, cluster-name and shards?", address);
+    if (times == UNANSWERED_MAX && !foreign_is_heard(g) && !misfits_explain_silence(g))
+        gossip_note(g, "%s accepts connections but does not answer. It may be loading its data or stand still, or it cannot reach this node at %s (gossip-advertise)",
+                    address, g->config.address);
 }

@@ -3,7 +3,7 @@
  * Nodes send each other their tables, with a record for each member:
  *
  *   record  := id address epoch heartbeat flags  (if the node has a region, "/region" follows its address)
- *   MEMBERS := asks token answered-token record* clocks places  (the sender's own record first; clocks: time.c; places: places.c)
+ *   MEMBERS := asks token answered-token record* clocks card places  (the sender's own record first; see time.c, card.c, places.c)
  *
  * Records are merged like other values, so tables may be sent in any order, and repeated. The heartbeat and the flags only grow. If a
  * node starts again, the record of its newer process (by epoch, then by incarnation) replaces the older one.
@@ -26,7 +26,7 @@ enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAGS_
 
 void gossip_note(struct gossip *g, const char *format, ...) {
     if (!g->config.note) return;
-    char text[400];
+    char text[800];
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
@@ -177,16 +177,19 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
 static void member_add(struct gossip *g, const struct record *r) {
     struct member *m = known_add(g, r->id.node, !r->unidentified && !(r->flags & FLAG_ABSENT));
     if (m) member_fill(g, m, r);
+    if (m) places_met(g);
 }
 
 /* The node has started again: the record of its new process replaces the old one. */
 static void member_replace(struct gossip *g, struct member *m, const struct record *r, bool gone) {
     struct clock_heard clock = m->clock; /* its machine has the same clock as before, which counts until it is heard again */
     struct arrival arrival = m->place.arrival;
+    struct twin twin = twins_displace(g, m, r->address);
     member_make_absent(g, m);
     member_cut_off(g, m);
     member_fill(g, m, r);
     m->place.arrival = arrival;
+    m->twin = twin;
     m->clock = clock;
     m->gone = m->gone || gone;
 }
@@ -254,6 +257,7 @@ void members_start_over(struct gossip *g) {
 /* Reads a record of this node. */
 static void read_own(struct gossip *g, const struct record *r, struct replica_id sender) {
     if (id_equal(r->id, g->config.self)) {
+        if (sender.node != r->id.node) g->misfits.accepted = true;
         if (r->epoch > g->own.epoch) g->own.epoch = r->epoch;
         if (r->flags & FLAG_GONE) members_start_over(g);
         return;
@@ -261,13 +265,17 @@ static void read_own(struct gossip *g, const struct record *r, struct replica_id
     if (id_equal(r->id, sender) && g->stats.twins++ % 100 == 0)
         gossip_note(g, "another process claims the node id %016llx, from %.*s: give one of them another node-id",
                     (unsigned long long)r->id.node, (int)r->address.len, (const char *)r->address.data);
-    if (is_later(r, g->own.epoch, g->config.self)) g->own.epoch = r->epoch + 1;
+    if (is_later(r, g->own.epoch, g->config.self) && !g->twins.held) g->own.epoch = r->epoch + 1;
 }
 
 /* Hearsay must not bring back a record that was dropped (member_is_history). One that has left or is gone does no harm, and is needed if the
  * member has a disk. */
 static bool is_outdated(const struct gossip *g, const struct record *r, struct replica_id sender) {
     return !id_equal(r->id, sender) && !(r->flags & (FLAG_LEFT | FLAG_GONE)) && replica_is_retired(g->config.replicas, r->replica);
+}
+
+static bool has_old_data(const struct gossip *g, const struct member *m, const struct record *r) {
+    return lacks_resets(m) && r->flags & FLAG_RECOVERED && !twins_awaited(g, m, r->id);
 }
 
 static void read_record(struct gossip *g, const struct record *r, struct replica_id sender) {
@@ -280,15 +288,17 @@ static void read_record(struct gossip *g, const struct record *r, struct replica
         if (!is_outdated(g, r, sender)) member_add(g, r);
     } else if (id_equal(m->id, r->id)) {
         member_merge(g, m, r);
+    } else if (!id_equal(r->id, sender) && twins_shield(g, m, r->address)) {
+        return;
     } else if (m->unidentified || is_later(r, m->epoch, m->id)) {
         /* Resets were forgotten for a member that was declared gone, or has left. If its new process has the old data, it is gone as well. */
-        member_replace(g, m, r, lacks_resets(m) && r->flags & FLAG_RECOVERED);
-    } else if ((m->left || !m->present) && id_equal(r->id, sender) && !(r->flags & FLAG_LEFT)) {
+        member_replace(g, m, r, has_old_data(g, m, r));
+    } else if ((m->left || !m->present || twins_takes_over(g, m, r->id)) && id_equal(r->id, sender) && !(r->flags & FLAG_LEFT)) {
         /* The node started again with a clock that is behind, so its epoch looks older. Usually it would be told to take a later one.
          * But members that left or are gone are not dialled, so it is accepted, with a later epoch. */
         struct record later = *r;
         later.epoch = m->epoch + 1;
-        member_replace(g, m, &later, lacks_resets(m) && r->flags & FLAG_RECOVERED);
+        member_replace(g, m, &later, has_old_data(g, m, r));
     }
 }
 
@@ -367,12 +377,16 @@ static void write_other(struct wire_writer *w, const struct member *m) {
                  (m->left ? FLAG_LEFT : 0u) | (m->gone ? FLAG_GONE : 0u) | (m->recovered ? FLAG_RECOVERED : 0u) | (m->present ? 0u : FLAG_ABSENT));
 }
 
+void members_write_own(struct gossip *g, struct wire_writer *w) {
+    write_record(w, g->config.self_index, g->config.address, g->config.region, g->own.epoch, g->own.heartbeat, (g->own.leaving ? FLAG_LEFT : 0u) | (g->own.recovered ? FLAG_RECOVERED : 0u));
+}
+
 /* Present members come first, since a node that starts with this table dials them in this order. */
 static void write_records(struct gossip *g, struct wire_writer *w, enum named named) {
     uint64_t count = 1;
     for (uint32_t i = 0; i < g->known_count; i++) count += is_named(g, i, named);
     wire_u64(w, count);
-    write_record(w, g->config.self_index, g->config.address, g->config.region, g->own.epoch, g->own.heartbeat, (g->own.leaving ? FLAG_LEFT : 0u) | (g->own.recovered ? FLAG_RECOVERED : 0u));
+    members_write_own(g, w);
     for (int present = 1; present >= 0; present--)
         for (uint32_t i = 0; i < g->known_count; i++)
             if (g->known[i]->present == present && is_named(g, i, named)) write_other(w, g->known[i]);
@@ -385,6 +399,7 @@ static void write_members(struct gossip *g, struct wire_writer *w, enum named na
     wire_u64(w, answered);
     write_records(g, w, named);
     time_write(g, w);
+    card_write(g, w, NULL);
     places_write(g, w, named == NAMES_ALL ? is_among_all : is_among_news);
 }
 
@@ -448,7 +463,7 @@ static void now_refused(struct gossip *g, bool refused) {
     g->own.refused = refused;
     gossip_note(g, refused ? "the cluster refuses this node, because it already has its maximum of %d members. Clients get the error LOADING until another "
                              "node is stopped" : "the cluster, which may have %d members, accepts this node again", MEMBERS_MAX + 1);
-    if (g->config.refused) g->config.refused(g->config.applied.self, refused || g->foreign.stranded);
+    if (g->config.refused) g->config.refused(g->config.applied.self, refused || g->foreign.unfit > UNFIT_UNANSWERED);
 }
 
 /* Nodes send heartbeats only to members. So a node that gets them was accepted, even if one member says otherwise. */
@@ -463,6 +478,8 @@ static void look_whether_refused(struct gossip *g) {
 
 void members_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct replica_id sender = message_with(r)->sender;
+    struct card card;
+    bool has_card = card_of_table(g, *r, &card);
     uint64_t asks = wire_read_u64(r), token = wire_read_u64(r), answered = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     if (id_equal(sender, g->config.self)) { /* this node has dialled itself */
@@ -470,12 +487,14 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         g->stats.frames_own++;
         return;
     }
+    if (has_card && !twins_admit(g, sender, &card)) return;
     if (count > KNOWN_MAX + 1) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         struct record record;
         if (parse_record(g, r, &record)) read_record(g, &record, sender);
     }
     time_read(g, r);
+    card_read(g, r, &card);
     places_read(g, r);
     if (r->bad) return;
     if (asks & ASKS_REFUSES && !count && levels_highest_of(asks) > LEVEL_HIGHEST) {
@@ -491,6 +510,10 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     if (!from) return;
     levels_read(g, from, asks);
     bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
+    if (speaks || !from->process.told) {
+        twins_heard(from, &card);
+        settings_compare(g, from, &card);
+    }
     if (!from->present && !from->left && speaks) refuse(g, from);
     if (token) from->owed_token = token;
     if (from->up && (asks & ASKS_ANSWER || from->owed_token)) members_send(g, from, false);
@@ -546,6 +569,8 @@ void members_link(struct gossip *g, int link, bool up) {
     assert(link < GOSSIP_LINKS);
     struct member *m = g->links.member[link];
     struct join *j = g->links.join[link];
+    misfits_link(g, link, up);
+    if (up) g->links.up_us[link] = g->now.mono_us;
     if (m) {
         if (m->up) window_end(g, m);
         m->up = up;
@@ -649,6 +674,10 @@ static void send_tables(struct gossip *g) {
 }
 
 void members_tick(struct gossip *g) {
+    settings_tick(g);
+    twins_tick(g);
+    misfits_tick(g);
+    calls_tick(g);
     joins_tick(g);
     if (g->now.mono_us < g->own.next_heartbeat_us) return;
     g->own.next_heartbeat_us = g->now.mono_us + g->config.heartbeat_ms * MS;
@@ -674,6 +703,7 @@ void members_free(struct gossip *g) {
         mem_free(g->known[i]);
     }
     joins_free(g);
+    calls_free(g);
     members_hangup_join(g, &g->foreign.knocker);
 }
 

@@ -133,7 +133,7 @@ static uint32_t list_turns(struct gossip *g, struct turn *out) {
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
         const struct arrival *a = &m->place.arrival;
-        int64_t last_us = last_heard_us(m) - g->config.heartbeat_ms * MS / 4; /* its last message was on its way for a while */
+        int64_t last_us = last_heard_us(m);
         if (a->known && a->at_us > last_us) last_us = a->at_us;
         if (has_arrived(g, a)) out[count++] = (struct turn){m->region, m->address, a->at_us, m->id.node, NULL, 0};
         if (has_fallen_silent(g, m)) out[count++] = (struct turn){m->region, m->address, last_us, m->id.node, m, 0};
@@ -210,6 +210,9 @@ static void find_replaced(struct gossip *g) {
     reopen_groups(turns, count);
     mem_free(turns);
 }
+
+/* The new heartbeat shows that this node lived after the other one had arrived, so that one does not replace it. */
+void places_met(struct gossip *g) { g->own.heartbeat += is_on(g); }
 
 void places_tick(struct gossip *g) {
     if (!is_on(g)) return;

@@ -27,6 +27,7 @@ struct place {
 
 void places_write(struct gossip *g, struct wire_writer *w, bool (*is_named)(const struct gossip *g, uint32_t at));
 void places_read(struct gossip *g, struct wire_reader *r);
+void places_met(struct gossip *g);  /* a node has become a member */
 void places_tick(struct gossip *g); /* called at every heartbeat */
 /* The member has no disk, is down, and another node has its place. It does not count for the majority. */
 bool member_is_replaced(const struct gossip *g, const struct member *m);

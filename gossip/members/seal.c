@@ -40,11 +40,18 @@ enum status frame_open(const struct keyring *ring, struct bytes frame, struct bu
     return frame_open_any(ring, frame, out);
 }
 
-enum status frame_open_any(const struct keyring *ring, struct bytes frame, struct buf *out) {
-    if (!is_frame(frame)) return STATUS_ERR_MALFORMED;
+bool frame_has_tag(const struct keyring *ring, struct bytes frame) {
     uint8_t tag[8];
     put_word(tag, ring->tag);
-    if (memcmp(frame.data + TAG_AT, tag, sizeof tag) != 0) return STATUS_ERR_CLUSTER;
+    return memcmp(frame.data + TAG_AT, tag, sizeof tag) == 0;
+}
+
+enum status frame_open_any(const struct keyring *ring, struct bytes frame, struct buf *out) {
+    return is_frame(frame) && !frame_has_tag(ring, frame) ? STATUS_ERR_CLUSTER : frame_decrypt(ring, frame, out);
+}
+
+enum status frame_decrypt(const struct keyring *ring, struct bytes frame, struct buf *out) {
+    if (!is_frame(frame)) return STATUS_ERR_MALFORMED;
     buf_reserve(out, frame.len - SEAL_OVERHEAD_BYTES + 1);
     for (uint32_t i = 0; i < ring->count; i++) {
         if (crypto_aead_xchacha20poly1305_ietf_decrypt(out->data + out->len, NULL, NULL, frame.data + BODY_AT,

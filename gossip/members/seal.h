@@ -33,6 +33,9 @@ void frame_seal(const struct keyring *ring, struct sealer *sealer, unsigned vers
 enum status frame_open(const struct keyring *ring, struct bytes frame, struct buf *out) MUST_CHECK;
 /* Like frame_open, for frames of any version. */
 enum status frame_open_any(const struct keyring *ring, struct bytes frame, struct buf *out) MUST_CHECK;
+/* Like frame_open_any, for frames of any cluster. */
+enum status frame_decrypt(const struct keyring *ring, struct bytes frame, struct buf *out) MUST_CHECK;
 unsigned frame_version(struct bytes frame); /* of a frame that is not malformed */
+bool frame_has_tag(const struct keyring *ring, struct bytes frame); /* the frame is not malformed */
 
 #endif

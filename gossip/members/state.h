@@ -14,7 +14,10 @@
 #include "gossip/gossip.h"
 #include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
+#include "gossip/members/misfits.h"
 #include "gossip/members/places.h"
+#include "gossip/members/settings.h"
+#include "gossip/members/twins.h"
 
 #define MEMBERS_MAX 200 /* present members */
 #define KNOWN_MAX 2000u /* present and absent members */
@@ -26,7 +29,7 @@ _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a l
 enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
 
 /* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
-enum section { SECTION_PLACES = 0x706c63 };
+enum section { SECTION_CARD = 0x637264, SECTION_PLACES = 0x706c63 };
 
 /* Whether a node takes its cluster for a new one (levels.c). */
 enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
@@ -121,7 +124,10 @@ struct member {
     bool present;       /* it has a place in g->members */
     bool refused;       /* it was heard, and there is no place for it */
 
-    struct place place; /* places.c */
+    struct place place;     /* places.c */
+    struct process process; /* twins.c */
+    struct twin twin;
+    uint32_t differs; /* a bit for each option of g->settings that it has with another value */
     struct absence {
         uint32_t dials;  /* how often it was dialled without an answer, */
         int64_t dial_us; /* and when it is dialled next */
@@ -184,7 +190,9 @@ struct foreign {
         uint64_t epoch;
         int64_t heard_us, noted_us;
     } nodes[FOREIGNERS_MAX];
-    bool any, stranded;
+    bool any;
+    enum unfit unfit; /* why this node is stranded, by whichever cause, */
+    bool stranded;    /* and whether */
     struct join knocker; /* the link to a node that is told that it is refused, */
     uint64_t token;      /* the token of its join message, */
     unsigned level;      /* and the highest level that it knows */
@@ -241,6 +249,7 @@ struct gossip {
     struct {
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */
         struct join *join[GOSSIP_LINKS];
+        int64_t up_us[GOSSIP_LINKS]; /* when it last got a connection */
     } links; /* members.c */
     struct joins joins;
     struct {
@@ -272,6 +281,10 @@ struct gossip {
 
     struct levels levels;
     struct foreign foreign;
+    struct calls calls;
+    struct twins twins;
+    struct misfits misfits;
+    struct settings settings;
     struct cluster_time time;
     struct {
         atomic_bool any_dirty, sleeping;
@@ -351,6 +364,7 @@ bool foreign_strands(const struct gossip *g, struct buf *why); /* see gossip_is_
 bool foreign_is_heard(const struct gossip *g);
 void foreign_unanswered(struct gossip *g, const char *address, uint32_t times); /* a connection to this address of `join` brings no answer */
 void foreign_tick(struct gossip *g);
+void foreign_look(struct gossip *g); /* something has changed that may strand this node, or end that */
 
 /* absent.c: finds members by node id, and decides which are present. */
 struct member *member_of_node(struct gossip *g, uint64_t node);
@@ -369,6 +383,7 @@ struct member *member_find(struct gossip *g, struct replica_id id); /* only if i
 int members_dial(struct gossip *g, const char *address, bool broadcasts); /* returns the link; -1: there is none */
 void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token); /* begins a table that asks for an answer with this token */
 void members_write_probe(struct gossip *g, struct wire_writer *w);                /* the same in the form of release c0ae976 */
+void members_write_own(struct gossip *g, struct wire_writer *w);                  /* this node's record */
 void member_dial(struct gossip *g, struct member *m);
 void member_hangup(struct gossip *g, struct member *m);
 void member_cut_off(struct gossip *g, struct member *m); /* hangs up, and drops all messages */

@@ -334,6 +334,7 @@ static void hear(struct gossip *g, struct member *from, const struct part *part)
 static void take_part(struct gossip *g, struct replica_id sender, const struct part *part) {
     struct member *from = member_known(g, sender);
     if (from) hear(g, from, part);
+    else twins_stranger(g, sender);
     if (from && !from->present) from = NULL; /* the frame is a repeated one, or the member has left, or there is no place for it */
     if (part->count == 1) {
         take_message(g, part->bytes, sender);
@@ -402,12 +403,21 @@ static bool take_foreign(struct gossip *g, struct bytes frame) {
     return true;
 }
 
+/* Takes a frame of another cluster, or under another key. */
+static void take_misfit(struct gossip *g, struct bytes frame, enum status status) {
+    struct replica_id sender;
+    struct part part;
+    if (status == STATUS_ERR_KEY || frame_decrypt(&g->config.keys, frame, &g->transfer.opened) != STATUS_OK) misfits_locked(g, frame);
+    else if (parse_part(buf_bytes(&g->transfer.opened), &sender, &part) == STATUS_OK) misfits_frame(g, sender, frame, whole_message(&part));
+}
+
 void transfer_frame(struct gossip *g, struct bytes frame) {
     struct replica_id sender;
     struct part part;
     count_frame(g, frame);
     enum status status = open_part(g, frame, &sender, &part);
     if (status == STATUS_ERR_VERSION && take_foreign(g, frame)) return;
+    if (status == STATUS_ERR_CLUSTER || status == STATUS_ERR_KEY) take_misfit(g, frame, status);
     if (status != STATUS_OK)
         count_refused(g, status);
     else if (is_admitted(g, seal_level(frame_version(frame)), sender, &part))

@@ -218,6 +218,8 @@ function judge() {
   const down = lost.filter((node) => node.state === "down"), most = Math.max(0, ...lost.map((node) => node.behind));
   const later = `Both sides go on. Their writes are merged when they hear each other again${most ? `: ${several(most, "write")} from here so far` : ""}.`;
   const slowest = Math.max(0, ...others.map((node) => node.lag_us)) / 1000;
+  const odd = others.filter((node) => node.differs), options = [...new Set(odd.flatMap((node) => node.differs.split(",")))];
+  if (state.unfit) return ["lost", "This node does not fit its cluster", `It ${state.unfit}. Its clients get an error.`];
   if (state.loading) return ["late", "This node is reading the data that it had", "Its clients get an error until that is done."];
   if (self.state === "refused") return ["lost", "The cluster has no place for this node", "Its clients get an error until another node is stopped."];
   if (state.paused && others.length) return ["lost", "This node does not listen to the others", `DEBUG GOSSIP PAUSE has stopped it. ${later}`];
@@ -227,6 +229,7 @@ function judge() {
   if (lacks()) return ["late", `This node is getting ${several(lacks(), "write")} that it missed`, "It serves clients meanwhile with what it has."];
   if (late.length) return ["late", `${list(late.map((node) => node.name))} ${late.length > 1 ? "are" : "is"} behind`, `${late.length > 1 ? "The slowest" : "It"} lacks ${several(Math.max(...late.map((node) => node.behind)), "write")}.`];
   if (pairs.length) return ["late", `${pairs[0][0]} does not hear ${pairs[0][1]}`, `${pairs.length > 1 ? `Nor do ${pairs.length - 1} other pairs. ` : ""}Other nodes pass on the writes.`];
+  if (odd.length) return ["late", `${list(odd.map((node) => node.name))} ${odd.length > 1 ? "have" : "has"} other options than this node`, `${list(options)} should be the same on all nodes. The log has the values.`];
   if (!others.length) return ["well", "This node is alone, and well", "Others join it with the option join."];
   if (others.every((node) => node.same)) return ["well", `All ${all} nodes have the same data`, "Every write has reached every node."];
   return ["well", `All ${all} nodes hear each other and keep up`, slowest ? `New writes are everywhere within ${time(slowest)}.` : "New writes are on their way."];

@@ -51,12 +51,17 @@ static int64_t silent_ms(struct host *h) {
     return most_us / 1000;
 }
 
+#define X(name, word, text) word ": the node " text,
+static const char *const unfit_texts[] = {UNFITS(X)};
+#undef X
+
 /* Returns why clients should not be sent to this node; NULL: they should. */
 static const char *why_not_ready(struct site *site) {
     struct host *h = site->host;
     struct keeper *keeper = h->node->keeper;
     if (atomic_load(&h->loading) && !atomic_load(&h->joining)) return "loading: the node is reading the data that it had";
-    if (gossip_is_stranded(h->node->gossip, NULL)) return "version: the node cannot speak with nodes that were there before it; its log names the versions";
+    enum unfit unfit = gossip_unfit(h->node->gossip);
+    if (unfit) return unfit_texts[unfit];
     if (atomic_load(&h->node->refused)) return "refused: the cluster has no place for this node";
     if (gossip_has_left(h->node->gossip)) return "left: the node has left the cluster, so other nodes do not get its writes";
     if (keeper && keeper_failure(keeper) != STATUS_OK) return "disk: the log cannot be written, so the node refuses writes";

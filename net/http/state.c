@@ -43,6 +43,7 @@ static void put_member(const struct member_info *m, struct buf *out) {
     put_text("address", m->address, out);
     put_text("region", m->region, out);
     put_text("state", member_status_text(m->status), out);
+    if (*m->differs) put_text("differs", m->differs, out);
     put_yes("heard", m->heard, out);
     put_yes("same", m->same, out);
     put_number("behind", (int64_t)m->behind, out);
@@ -195,6 +196,8 @@ void state_put(struct host *h, struct buf *out) {
     put_number("at_ms", now.mono_us / 1000, out);
     put_number("uptime_ms", (now.mono_us - h->started.mono_us) / 1000, out);
     put_yes("loading", atomic_load(&h->loading), out);
+    enum unfit unfit = gossip_unfit(h->node->gossip);
+    if (unfit > UNFIT_UNANSWERED) put_text("unfit", unfit_text(unfit)->text, out);
     put_yes("paused", gossip_paused(h->node->gossip), out);
     put_members(h, out);
     put_views(h, out);

@@ -413,7 +413,8 @@ static void ten_join_messages_in_a_row_without_an_answer_are_logged(void **state
     run(5000);
     say(STRANGER, MESSAGE_MEMBERS, "0 0 1 0");
     run(25000);
-    expect("15000 a accepts connections but does not answer. Does it have the same cluster-key-file, cluster-name and shards?");
+    expect("15000 a accepts connections but does not answer. It may be loading its data or stand still, "
+           "or it cannot reach this node at n5 (gossip-advertise)");
 }
 
 /* ----------------------------------------------- restarts and starting over */

@@ -32,6 +32,12 @@ static int end(void **state) {
     return 0;
 }
 
+/* Its last frames arrive before the next node starts. */
+static void kill_slowly(int at) {
+    kill_side(&sides[at]);
+    run(2 * STEP_MS);
+}
+
 static size_t known_to(int at) { return gossip_members(sides[at].gossip, NULL, 0); }
 
 static void a_replaced_member_is_gone_after_a_minute_and_then_forgotten(void **state) {
@@ -39,7 +45,7 @@ static void a_replaced_member_is_gone_after_a_minute_and_then_forgotten(void **s
     start_cluster(3);
     write_to(&sides[2], "k");
     run(100);
-    kill_side(&sides[2]);
+    kill_slowly(2);
     start(3);
     run(55000);
     assert_int_equal(count_of(&sides[0], MEMBER_DOWN), 1);
@@ -54,7 +60,7 @@ static void a_replaced_member_is_gone_after_a_minute_and_then_forgotten(void **s
 static void a_member_whose_address_is_taken_is_gone_once_it_is_down(void **state) {
     (void)state;
     start_cluster(2);
-    kill_side(&sides[1]);
+    kill_slowly(1);
     start_as(1, 77);
     run(13000);
     assert_int_equal(count_of(&sides[0], MEMBER_DOWN), 0);
@@ -66,7 +72,7 @@ static void all_nodes_may_be_replaced_within_seconds(void **state) {
     for (int pause_ms = 500; pause_ms < 5000; pause_ms *= 3) {
         start_cluster(3);
         for (int i = 0; i < 30; i++) {
-            kill_side(&sides[i]);
+            kill_slowly(i);
             join_by(i + 2);
             start(i + 3);
             run(pause_ms);
@@ -83,13 +89,13 @@ static void a_member_that_is_cut_off_keeps_its_day_while_others_are_replaced(voi
     sides[4].cut = true;
     write_to(&sides[4], "k");
     run(LONG_ENOUGH_MS);
-    kill_side(&sides[3]);
+    kill_slowly(3);
     start(5);
     run(LONG_ENOUGH_MS);
     start(6); /* as a rolling update does */
     run(30000);
     gossip_leave(sides[2].gossip, now(NULL));
-    kill_side(&sides[2]);
+    kill_slowly(2);
     run(LONG_ENOUGH_MS);
     assert_int_equal(count_of(&sides[0], MEMBER_GONE), 1);
     assert_int_equal(count_of(&sides[0], MEMBER_DOWN), 1);
@@ -98,10 +104,20 @@ static void a_member_that_is_cut_off_keeps_its_day_while_others_are_replaced(voi
     assert_true(has(&sides[0], "k"));
 }
 
+static void nodes_that_start_together_do_not_replace_each_other(void **state) {
+    (void)state;
+    start_cluster(1);
+    for (int i = 1; i < 4; i++, run(STEP_MS)) start(i);
+    run(5 * STEP_MS);
+    sides[1].cut = true;
+    run(LONG_ENOUGH_MS);
+    assert_int_equal(count_of(&sides[0], MEMBER_DOWN), 1);
+}
+
 static void a_node_that_comes_back_replaces_nobody(void **state) {
     (void)state;
     start_cluster(5);
-    kill_side(&sides[3]);
+    kill_slowly(3);
     sides[2].cut = true;
     run(20000);
     sides[4].cut = true;
@@ -116,8 +132,8 @@ static void a_node_that_comes_back_replaces_nobody(void **state) {
 static void members_that_fall_silent_together_need_as_many_new_nodes(void **state) {
     (void)state;
     start_cluster(4);
-    kill_side(&sides[2]);
-    kill_side(&sides[3]);
+    kill_slowly(2);
+    kill_slowly(3);
     start(4);
     start_in(5, 6, "abroad");
     run(LONG_ENOUGH_MS);
@@ -132,7 +148,7 @@ static void a_member_that_has_got_a_disk_is_expected_back(void **state) {
     start_cluster(3);
     with_disk[2] = true;
     run(3000);
-    kill_side(&sides[2]);
+    kill_slowly(2);
     start_as(2, 77);
     run(LONG_ENOUGH_MS);
     assert_int_equal(count_of(&sides[0], MEMBER_DOWN), 1);
@@ -147,6 +163,7 @@ static void a_forgotten_process_that_comes_back_starts_over(void **state) {
     (void)state;
     start_cluster(3);
     sides[2].cut = true;
+    run(2 * STEP_MS);
     start(3);
     run(LONG_ENOUGH_MS + 10000);
     assert_int_equal(known_to(0), 3);
@@ -178,6 +195,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_member_whose_address_is_taken_is_gone_once_it_is_down, end),
         cmocka_unit_test_teardown(all_nodes_may_be_replaced_within_seconds, end),
         cmocka_unit_test_teardown(a_member_that_is_cut_off_keeps_its_day_while_others_are_replaced, end),
+        cmocka_unit_test_teardown(nodes_that_start_together_do_not_replace_each_other, end),
         cmocka_unit_test_teardown(a_node_that_comes_back_replaces_nobody, end),
         cmocka_unit_test_teardown(members_that_fall_silent_together_need_as_many_new_nodes, end),
         cmocka_unit_test_teardown(a_member_that_has_got_a_disk_is_expected_back, end),

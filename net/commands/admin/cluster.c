@@ -163,7 +163,7 @@ static void anneal_nodes(struct call *call) {
         char id[20], incarnation[20];
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
-        resp_map(call->out, 13);
+        resp_map(call->out, 14);
         put_text(call, "node", id);
         put_text(call, "incarnation", incarnation);
         put_text(call, "address", m[i].address);
@@ -181,6 +181,7 @@ static void anneal_nodes(struct call *call) {
         resp_bulk(call->out, bytes_str("format-level-highest"));
         if (m[i].level_highest) resp_integer(call->out, m[i].level_highest);
         else resp_null(call->out);
+        put_text(call, "options-differ", m[i].differs);
     }
     mem_free(m);
 }

@@ -70,8 +70,12 @@ static enum verdict admit_loaded(struct call *call, unsigned flags) {
     bool loading = atomic_load_explicit(&h->loading, memory_order_relaxed),
          refused = atomic_load_explicit(&h->node->refused, memory_order_relaxed);
     if (!(loading || refused) || flags & (COMMAND_ALWAYS | COMMAND_LOADING)) return GATE_RUN;
-    if (refused && gossip_is_stranded(h->node->gossip, NULL))
-        return refuse(call, "LOADING this node cannot speak with nodes that were there before it; its log names the versions");
+    enum unfit unfit = refused ? gossip_unfit(h->node->gossip) : UNFIT_NOT;
+    if (unfit) {
+        char text[200];
+        snprintf(text, sizeof text, "LOADING this node %s", unfit_text(unfit)->text);
+        return refuse(call, text);
+    }
     if (!loading)
         return refuse(
             call, "LOADING this node was refused by the cluster, which already has its maximum number of members; see INFO replication");

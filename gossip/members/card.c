@@ -1,0 +1,201 @@
+/* The **card** is a section of a table of members in which its sender describes itself. Nodes read it before the records, and also when the sender
+ * cannot become a member: it has another cluster-name, say, or the node id of another process.
+ *
+ *   card    := CARD running-ms home flags rival shards cluster-name count (option value hash)* notice
+ *   notice  := 0 | kind to rival address
+ *
+ * Such a sender gets its answer by a **call**: a link of its own that is hung up soon. Only holders of the cluster's key are called. */
+#include <stdio.h>
+
+#include "gossip/members/state.h"
+
+#define RUNNING_MS_MAX (UINT64_C(1) << 42)
+#define TIE_MS 250
+#define CALL_BEATS 3
+
+void card_text(struct bytes text, char *out, size_t size) {
+    size_t len = text.len < size ? text.len : size - 1;
+    for (size_t i = 0; i < len; i++) out[i] = (char)(text.data[i] < ' ' || text.data[i] == 0x7f ? '?' : text.data[i]);
+    if (len < text.len) memset(out + len - 3, '.', 3);
+    out[len] = 0;
+}
+
+bool process_is_senior(int64_t started_us, uint64_t incarnation, int64_t other_started_us, uint64_t other_incarnation) {
+    int64_t ahead_ms = (other_started_us - started_us) / MS;
+    return ahead_ms > -TIE_MS && ahead_ms < TIE_MS ? incarnation < other_incarnation : ahead_ms > 0;
+}
+
+/* ------------------------------------------------------------------- writing */
+
+static void write_notice(struct wire_writer *w, const struct notice *notice) {
+    wire_u64(w, notice ? notice->kind : NOTICE_NONE);
+    if (!notice || !notice->kind) return;
+    wire_u64(w, notice->to);
+    wire_u64(w, notice->rival);
+    wire_bytes(w, bytes_str(notice->address));
+}
+
+void card_write(struct gossip *g, struct wire_writer *w, const struct notice *notice) {
+    int64_t running_us = g->now.mono_us - twins_started_us(g);
+    if (!g->config.home) return;
+    wire_u64(w, SECTION_CARD);
+    wire_u64(w, running_us > 0 ? (uint64_t)running_us / MS : 0);
+    wire_u64(w, g->config.home);
+    wire_u64(w, (g->twins.held ? CARD_HELD : 0U) | misfits_flags(g));
+    wire_u64(w, g->twins.rival);
+    wire_u64(w, g->config.shard_count);
+    wire_bytes(w, bytes_str(g->config.cluster_name));
+    wire_u64(w, g->settings.count);
+    for (uint32_t i = 0; i < g->settings.count; i++) {
+        wire_bytes(w, bytes_str(g->settings.at[i].name));
+        wire_bytes(w, bytes_str(g->settings.at[i].value));
+        wire_u64(w, g->settings.at[i].hash);
+    }
+    write_notice(w, notice);
+}
+
+/* ------------------------------------------------------------------- reading */
+
+static void read_notice(struct wire_reader *r, struct notice *out) {
+    uint64_t kind = wire_read_u64(r);
+    if (!kind) return;
+    out->kind = kind == NOTICE_YIELD ? NOTICE_YIELD : NOTICE_RIVAL;
+    out->to = wire_read_u64(r);
+    out->rival = wire_read_u64(r);
+    card_text(wire_read_bytes(r), out->address, sizeof out->address);
+}
+
+/* A later release may tell more settings than there is room for. */
+static void read_settings(struct wire_reader *r, struct card *out) {
+    for (uint64_t count = wire_read_u64(r); count && !r->bad; count--) {
+        struct setting s;
+        card_text(wire_read_bytes(r), s.name, sizeof s.name);
+        card_text(wire_read_bytes(r), s.value, sizeof s.value);
+        s.hash = wire_read_u64(r);
+        if (out->setting_count < GOSSIP_SETTINGS_MAX) out->settings[out->setting_count++] = s;
+    }
+}
+
+void card_read(const struct gossip *g, struct wire_reader *r, struct card *out) {
+    if (!members_section(r, SECTION_CARD)) return;
+    uint64_t running_ms = wire_read_u64(r);
+    if (running_ms > RUNNING_MS_MAX) r->bad = true;
+    out->process.started_us = g->now.mono_us - (r->bad ? 0 : (int64_t)running_ms * MS);
+    out->process.home = wire_read_u64(r);
+    out->process.flags = wire_read_u64(r);
+    out->rival = wire_read_u64(r);
+    out->shards = wire_read_u64(r);
+    card_text(wire_read_bytes(r), out->cluster, sizeof out->cluster);
+    out->setting_count = 0;
+    read_settings(r, out);
+    read_notice(r, &out->notice);
+    out->process.told = !r->bad;
+}
+
+/* Reads a record up to its epoch, as far as all releases agree. */
+static void read_record_head(struct wire_reader *r, struct card *out) {
+    (void)wire_read_dot(r);
+    struct bytes place = wire_read_bytes(r);
+    uint64_t epoch = wire_read_u64(r);
+    if (!out) return;
+    out->epoch = epoch;
+    card_text(place, out->address, sizeof out->address);
+    out->address[strcspn(out->address, "/")] = 0;
+}
+
+/* Goes on from the epoch of the first record. */
+static void skip_to_sections(struct wire_reader *r, uint64_t records) {
+    for (uint64_t i = 0; i < records && !r->bad; i++) {
+        if (i) read_record_head(r, NULL);
+        (void)wire_read_u64(r);
+        (void)wire_read_u64(r);
+    }
+    for (uint64_t clocks = wire_read_u64(r); clocks && !r->bad; clocks--) {
+        (void)wire_read_dot(r);
+        (void)wire_read_u64(r);
+    }
+}
+
+bool card_of_table(const struct gossip *g, struct wire_reader r, struct card *out) {
+    *out = (struct card){0};
+    out->asks = wire_read_u64(&r);
+    out->token = wire_read_u64(&r);
+    (void)wire_read_u64(&r);
+    uint64_t records = wire_read_u64(&r);
+    if (records) read_record_head(&r, out);
+    if (r.bad) return false;
+    skip_to_sections(&r, records);
+    card_read(g, &r, out);
+    return true;
+}
+
+/* The ids in the message are not kept, since its sender may never become a member. */
+bool card_of_message(const struct gossip *g, struct bytes message, struct card *out) {
+    struct replicas *replicas = replicas_new();
+    struct wire_reader r;
+    bool read = false;
+    if (message.len && wire_open(&r, message, replicas) == STATUS_OK) {
+        read = wire_read_u64(&r) == MESSAGE_MEMBERS && card_of_table(g, r, out);
+        wire_close(&r);
+    }
+    replicas_free(replicas);
+    return read;
+}
+
+/* --------------------------------------------------------------------- calls */
+
+/* Release b70f733 reads no notice, but it stops serving when it is refused. A notice has no record, so that it makes nobody a member. */
+void card_send(struct gossip *g, int link, const struct notice *notice) {
+    struct wire_writer w;
+    message_begin(g, &w, MESSAGE_MEMBERS);
+    wire_u64(&w, levels_asks(g) | (notice->kind == NOTICE_YIELD ? ASKS_REFUSES : 0U));
+    wire_u64(&w, 0);
+    wire_u64(&w, 0);
+    wire_u64(&w, !notice->kind);
+    if (!notice->kind) members_write_own(g, &w);
+    wire_u64(&w, 0);
+    card_write(g, &w, notice);
+    transfer_send_link(g, link, &w);
+}
+
+static struct call_back *call_to(struct gossip *g, const char *address) {
+    for (uint32_t i = 0; i < CALLS_MAX; i++)
+        if (strcmp(g->calls.at[i].line.address, address) == 0) return &g->calls.at[i];
+    return NULL;
+}
+
+void calls_make(struct gossip *g, const char *address, const struct notice *notice) {
+    struct call_back *c = *address ? call_to(g, address) : NULL;
+    if (!c && *address && (c = call_to(g, ""))) {
+        *c = (struct call_back){.line.link = members_dial(g, address, false),
+                                .hangup_us = g->now.mono_us + CALL_BEATS * g->config.heartbeat_ms * MS};
+        snprintf(c->line.address, sizeof c->line.address, "%s", address);
+        if (c->line.link >= 0) g->links.join[c->line.link] = &c->line;
+    }
+    if (!c) return;
+    c->notice = *notice;
+    c->owed = true;
+}
+
+static void hang_up(struct gossip *g, struct call_back *c) {
+    if (*c->line.address) members_hangup_join(g, &c->line);
+    *c->line.address = 0;
+}
+
+void calls_tick(struct gossip *g) {
+    for (struct call_back *c = g->calls.at; c < g->calls.at + CALLS_MAX; c++) {
+        if (!*c->line.address) continue;
+        if (c->owed && c->line.up && (!c->line.said_us || g->now.mono_us - c->line.said_us >= g->config.heartbeat_ms * MS / 2)) {
+            card_send(g, c->line.link, &c->notice);
+            if (!c->line.said_us) c->hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS; /* others may wait for a call */
+            c->line.said_us = g->now.mono_us;
+            c->owed = false;
+        } else if (g->now.mono_us >= c->hangup_us && g->now.mono_us - c->line.said_us >= g->config.heartbeat_ms * MS / 2) {
+            hang_up(g, c);
+        }
+    }
+}
+
+void calls_free(struct gossip *g) {
+    for (uint32_t i = 0; i < CALLS_MAX; i++) hang_up(g, &g->calls.at[i]);
+}

@@ -1,0 +1,69 @@
+/* What the sender of a table of members tells of itself, and calls to nodes that are no members (card.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_CARD_H
+#define ANNEAL_GOSSIP_MEMBERS_CARD_H
+
+#include "gossip/members/joins.h"
+
+#define CARD_TEXT_MAX 100 /* longer names and values are cut off, and end with "..." */
+
+/* HELD: another process has its node id (twins.c). UNFIT: it does not fit a cluster that it has met. SEEKS: it is empty, and has found
+ * no node by `join` (misfits.c). */
+enum { CARD_HELD = 1, CARD_UNFIT = 2, CARD_SEEKS = 4 };
+
+/* A word to one process. RIVAL: another process has your node id. YIELD: that one was there first. */
+struct notice {
+    enum { NOTICE_NONE, NOTICE_RIVAL, NOTICE_YIELD } kind;
+    uint64_t to, rival;               /* incarnations */
+    char address[GOSSIP_ADDRESS_MAX]; /* of the rival */
+};
+
+struct setting {
+    char name[GOSSIP_SETTING_NAME_MAX], value[CARD_TEXT_MAX];
+    uint64_t hash; /* of the whole value */
+};
+
+/* The part of a card that is kept for each member. */
+struct process {
+    bool told;          /* older releases tell nothing */
+    int64_t started_us; /* by this node's monotonic clock */
+    uint64_t home;      /* see gossip_config.home */
+    uint64_t flags;
+};
+
+struct card {
+    uint64_t asks, token, epoch; /* these and the address are in all releases */
+    char address[GOSSIP_ADDRESS_MAX];
+    struct process process;
+    uint64_t rival; /* the last other process of its node that it has heard of */
+    uint64_t shards;
+    char cluster[CARD_TEXT_MAX];
+    struct setting settings[GOSSIP_SETTINGS_MAX];
+    uint32_t setting_count;
+    struct notice notice;
+};
+
+#define CALLS_MAX 4U
+struct calls {
+    struct call_back {
+        struct join line; /* without an address while it is not in use */
+        struct notice notice;
+        bool owed;
+        int64_t hangup_us;
+    } at[CALLS_MAX];
+};
+
+void card_write(struct gossip *g, struct wire_writer *w, const struct notice *notice); /* the notice may be NULL */
+void card_read(const struct gossip *g, struct wire_reader *r, struct card *out);       /* the section alone, if it comes next */
+/* These look ahead from behind the kind of a table, and into any message. False: it is no table of members. */
+bool card_of_table(const struct gossip *g, struct wire_reader r, struct card *out) MUST_CHECK;
+bool card_of_message(const struct gossip *g, struct bytes message, struct card *out) MUST_CHECK;
+void card_text(struct bytes text, char *out, size_t size); /* makes it fit for a line of the log */
+/* True if the first process has run longer than the second. Nodes that compare the same two agree, unless frames are very late. */
+bool process_is_senior(int64_t started_us, uint64_t incarnation, int64_t other_started_us, uint64_t other_incarnation);
+
+void card_send(struct gossip *g, int link, const struct notice *notice);             /* a table with nothing but this node's card */
+void calls_make(struct gossip *g, const char *address, const struct notice *notice); /* dials, and sends that; it may be dropped */
+void calls_tick(struct gossip *g);
+void calls_free(struct gossip *g);
+
+#endif

@@ -1,0 +1,213 @@
+/* Nodes with another cluster-name, another number of shards, or other keys. Both sides log the option. The newcomer is not ready, or it would serve
+ * clients without the data, and a rolling update would go on.
+ *
+ * **Name and shards.** The key still opens such frames. So each side reads the card of the other one and answers with its own. The one that has run
+ * longer goes on, unless it is empty and still looks for its cluster. A node that has served for down_ms always goes on.
+ *
+ * **Keys.** Anybody can send frames that no key opens, so they are never answered, and never stop a node that has begun to serve. A newcomer finds the
+ * cause by itself: it is connected, nobody answers, and the other side ends the connection after some seconds, as it does with all strangers. Until
+ * then it waits. */
+#include <stdio.h>
+
+#include "gossip/members/state.h"
+
+#define NOTE_MS 60000
+#define SHARDS_MOST 4096U
+#define DROPPED_MS_LEAST 4500 /* net/peers ends the connection of a stranger after 5 to 6.3 s */
+#define DROPPED_MS_MOST 8000
+#define UNANSWERED_MS 2000 /* less than a node waits for others when it starts */
+#define AT_ONCE_MS 100
+
+static int64_t since_ms(const struct gossip *g, int64_t at_us) { return (g->now.mono_us - at_us) / MS; }
+
+static bool is_time_to_note(struct gossip *g, int64_t *noted_us) {
+    if (*noted_us && since_ms(g, *noted_us) < NOTE_MS) return false;
+    *noted_us = g->now.mono_us;
+    return true;
+}
+
+static void become(struct gossip *g, enum unfit unfit) {
+    g->misfits.unfit = unfit;
+    foreign_look(g);
+}
+
+static bool has_other_options(const struct gossip *g) { return g->misfits.unfit == UNFIT_NAME || g->misfits.unfit == UNFIT_SHARDS; }
+
+static bool has_data(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count && !g->misfits.has_data; s++) {
+        bool locked = shard_try_lock(g->config.shards[s]);
+        g->misfits.has_data = !locked || shard_write_count(g->config.shards[s]);
+        if (locked) shard_unlock(g->config.shards[s]);
+    }
+    return g->misfits.has_data;
+}
+
+static bool seeks(struct gossip *g) { return !g->misfits.accepted && members_are_joining(g) && !has_data(g); }
+
+uint64_t misfits_flags(struct gossip *g) { return (has_other_options(g) ? CARD_UNFIT : 0U) | (seeks(g) ? CARD_SEEKS : 0U); }
+
+/* ----------------------------------------------------------- name and shards */
+
+/* Returns the number of shards with which this node's cluster-name has the tag of a frame; 0: there is none, so the name differs. */
+static uint32_t shards_of(const struct gossip *g, struct bytes frame) {
+    struct keyring ring = {0};
+    for (uint32_t shards = 1; shards <= SHARDS_MOST; shards++) {
+        keyring_cluster(&ring, bytes_str(g->config.cluster_name), shards);
+        if (frame_has_tag(&ring, frame)) return shards;
+    }
+    return 0;
+}
+
+static bool has_other_name(const struct gossip *g, struct bytes frame, const struct card *card) {
+    struct keyring ring = {0};
+    if (!card->process.told) return !shards_of(g, frame);
+    keyring_cluster(&ring, bytes_str(g->config.cluster_name), (uint32_t)card->shards);
+    return !frame_has_tag(&ring, frame);
+}
+
+static void note_misfit(struct gossip *g, struct replica_id sender, struct bytes frame, const struct card *card) {
+    struct misfit *entry = g->misfits.noted;
+    for (struct misfit *e = entry; e < g->misfits.noted + MISFITS_MAX && entry->node != sender.node; e++)
+        if (e->node == sender.node || e->noted_us < entry->noted_us) entry = e;
+    if (!is_time_to_note(g, &entry->noted_us)) return;
+    entry->node = sender.node;
+    char name[CARD_TEXT_MAX];
+    uint64_t shards = card->process.told ? card->shards : shards_of(g, frame);
+    card_text(bytes_str(g->config.cluster_name), name, sizeof name);
+    if (has_other_name(g, frame, card))
+        gossip_note(g, "node %016llx at %s has %s%s%s, and this node has \"%s\": they cannot be in one cluster",
+                    (unsigned long long)sender.node, card->address, card->process.told ? "cluster-name \"" : "another cluster-name",
+                    card->cluster, card->process.told ? "\"" : "", name);
+    if (shards && shards != g->config.shard_count)
+        gossip_note(g, "node %016llx at %s has shards %llu, and this node has %u: they cannot be in one cluster",
+                    (unsigned long long)sender.node, card->address, (unsigned long long)shards, g->config.shard_count);
+}
+
+/* True if a member is heard that serves, and started before this time. */
+static bool has_member_from_before(const struct gossip *g, int64_t at_us) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (member_counts(m) && member_is_heard(g, m) && !(m->process.flags & CARD_UNFIT) &&
+            (!m->process.told || m->process.started_us < at_us))
+            return true;
+    }
+    return false;
+}
+
+/* Release b70f733 cannot yield, and tells only its epoch. */
+static bool must_yield(struct gossip *g, struct replica_id sender, const struct card *card) {
+    const struct process *p = &card->process;
+    int64_t settled_us = g->now.mono_us - g->config.down_ms * MS;
+    bool own_seeks = seeks(g);
+    if (p->told && own_seeks != !!(p->flags & CARD_SEEKS)) return own_seeks;
+    if (!own_seeks && g->own.since_us < settled_us) return false;
+    if (has_member_from_before(g, p->told && p->started_us > settled_us ? p->started_us : settled_us)) return false;
+    return p->told ? process_is_senior(p->started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation)
+                   : card->epoch < g->levels.started_ms;
+}
+
+void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
+    struct misfits *f = &g->misfits;
+    struct card card;
+    if (!g->config.home || !card_of_message(g, message, &card) || !*card.address) return;
+    note_misfit(g, sender, frame, &card);
+    if (card.process.flags & CARD_UNFIT) {
+        if (has_other_options(g) && f->culprit == sender.incarnation && g->config.self.incarnation < sender.incarnation)
+            become(g, UNFIT_NOT); /* both have yielded */
+    } else if (has_other_options(g)) {
+        f->culprit_us = g->now.mono_us;
+    } else if (must_yield(g, sender, &card)) {
+        f->culprit = sender.incarnation;
+        f->culprit_us = g->now.mono_us;
+        become(g, has_other_name(g, frame, &card) ? UNFIT_NAME : UNFIT_SHARDS);
+    } else if (f->unfit == UNFIT_UNANSWERED) {
+        become(g, UNFIT_NOT);
+    }
+    f->knocked_us = 0; /* the silence has its cause */
+    if (card.process.told && card.asks & ASKS_ANSWER) calls_make(g, card.address, &(struct notice){0});
+}
+
+/* ---------------------------------------------------------------------- keys */
+
+void misfits_locked(struct gossip *g, struct bytes frame) {
+    if (!g->config.home) return;
+    bool is_ours = frame_has_tag(&g->config.keys, frame);
+    if (is_ours) g->misfits.locked_us = g->now.mono_us;
+    if (!is_time_to_note(g, &g->misfits.noted_frames_us)) return;
+    const char *besides = is_ours ? "" : shards_of(g, frame) ? ", and other shards" : ", and another cluster-name";
+    gossip_note(g, "frames arrive that none of this node's keys opens: their sender has another cluster-key-file%s", besides);
+}
+
+static bool is_unanswered(const struct gossip *g, int link) {
+    return g->links.member[link] ? !g->misfits.accepted : g->links.join[link] && g->links.join[link]->unanswered;
+}
+
+/* The other side is there again at once, so it has not ended the connection because it stopped. */
+static void on_turned_away(struct gossip *g, int link) {
+    struct misfits *f = &g->misfits;
+    if (is_time_to_note(g, &f->noted_link_us))
+        gossip_note(g,
+                    "%s ends the connections of this node as those of a stranger: it has another cluster-key-file (or it runs release "
+                    "b70f733, which "
+                    "does so for another name or shard count as well)",
+                    g->links.member[link] ? g->links.member[link]->address : g->links.join[link]->address);
+    if (f->knocked_us && !f->accepted && !has_other_options(g)) become(g, UNFIT_KEY);
+}
+
+void misfits_link(struct gossip *g, int link, bool up) {
+    struct misfits *f = &g->misfits;
+    int64_t lasted_ms = since_ms(g, g->links.up_us[link]), dropped_us = f->dropped_us[link];
+    if (!g->config.home) return;
+    f->dropped_us[link] =
+        !up && is_unanswered(g, link) && lasted_ms >= DROPPED_MS_LEAST && lasted_ms <= DROPPED_MS_MOST ? g->now.mono_us : 0;
+    if (!up) return;
+    bool is_starting = !g->own.joined || since_ms(g, g->own.since_us) < AT_ONCE_MS;
+    if (dropped_us && since_ms(g, dropped_us) < UNANSWERED_MS && is_unanswered(g, link))
+        on_turned_away(g, link);
+    else if (is_starting && !f->knocked_us)
+        f->knocked_us = g->now.mono_us;
+}
+
+static bool has_unanswered_link(const struct gossip *g) {
+    for (int link = 0; link < GOSSIP_LINKS; link++) {
+        bool up = g->links.member[link] ? g->links.member[link]->up : g->links.join[link] && g->links.join[link]->up;
+        if ((up || g->misfits.dropped_us[link]) && is_unanswered(g, link) &&
+            (g->misfits.dropped_us[link] || since_ms(g, g->links.up_us[link]) < DROPPED_MS_MOST))
+            return true;
+    }
+    return false;
+}
+
+/* What a node is that has been connected since its start, and that no member has accepted. */
+static enum unfit judge_silence(struct gossip *g) {
+    struct misfits *f = &g->misfits;
+    int64_t waited_ms = since_ms(g, f->knocked_us);
+    if (!f->knocked_us || (waited_ms < UNANSWERED_MS && (g->own.joined || since_ms(g, g->own.since_us) < UNANSWERED_MS))) return UNFIT_NOT;
+    if (waited_ms > DROPPED_MS_MOST + UNANSWERED_MS) f->knocked_us = 0;
+    if (!has_unanswered_link(g)) return UNFIT_NOT;
+    if (waited_ms >= UNANSWERED_MS && f->locked_us && since_ms(g, f->locked_us) < UNANSWERED_MS) return UNFIT_KEY;
+    return !g->own.joined && since_ms(g, g->own.since_us) < g->config.join_patience_ms ? UNFIT_UNANSWERED : UNFIT_NOT;
+}
+
+/* A node that was sent to a cluster does not serve alone when that is away. */
+static bool has_found_its_cluster(struct gossip *g) {
+    int64_t silent_ms = since_ms(g, g->misfits.culprit_us);
+    if (has_member_from_before(g, g->now.mono_us))
+        return silent_ms >= g->config.down_ms || has_member_from_before(g, g->own.since_us - g->config.down_ms * MS);
+    return silent_ms >= 3 * g->config.down_ms && !members_are_joining(g);
+}
+
+void misfits_tick(struct gossip *g) {
+    struct misfits *f = &g->misfits;
+    if (has_other_options(g)) {
+        if (has_found_its_cluster(g)) become(g, UNFIT_NOT);
+    } else if (f->unfit != UNFIT_KEY || f->accepted) {
+        enum unfit unfit = f->accepted ? UNFIT_NOT : judge_silence(g);
+        if (unfit != f->unfit) become(g, unfit);
+    }
+}
+
+bool misfits_explain_silence(const struct gossip *g) {
+    const struct misfits *f = &g->misfits;
+    return f->unfit == UNFIT_KEY || f->noted_link_us || f->noted[0].noted_us || g->twins.held;
+}

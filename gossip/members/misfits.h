@@ -1,0 +1,32 @@
+/* Nodes with another cluster-name, another number of shards, or other keys (misfits.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_MISFITS_H
+#define ANNEAL_GOSSIP_MEMBERS_MISFITS_H
+
+#include "gossip/members/card.h"
+
+#define MISFITS_MAX 8U
+struct misfits {
+    enum unfit unfit;   /* NAME, SHARDS, KEY, UNANSWERED or NOT */
+    uint64_t culprit;   /* NAME, SHARDS: the process that made it so, */
+    int64_t culprit_us; /* and when a node that does not fit and serves was last heard */
+    bool accepted;      /* a member has shown that it reads this node's frames */
+    bool has_data;
+    int64_t knocked_us; /* when a connection was made while this node was starting; 0: none was */
+    int64_t locked_us;  /* when a frame of this cluster last came that no key opens */
+    int64_t noted_frames_us, noted_link_us;
+    struct misfit {
+        uint64_t node;
+        int64_t noted_us;
+    } noted[MISFITS_MAX];
+    int64_t dropped_us[GOSSIP_LINKS]; /* when the other side ended the connection as it ends those of strangers; 0: it did not */
+};
+
+/* A frame of another cluster-name or number of shards, which the key has opened. `message` is empty if the frame has only a part of one. */
+void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message);
+void misfits_locked(struct gossip *g, struct bytes frame); /* no key opens it */
+void misfits_link(struct gossip *g, int link, bool up);
+void misfits_tick(struct gossip *g);
+uint64_t misfits_flags(struct gossip *g);             /* of this node's card */
+bool misfits_explain_silence(const struct gossip *g); /* the log has told why an address may not answer */
+
+#endif

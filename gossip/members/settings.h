@@ -1,0 +1,18 @@
+/* Options that should be equal on all nodes (settings.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_SETTINGS_H
+#define ANNEAL_GOSSIP_MEMBERS_SETTINGS_H
+
+#include "gossip/members/card.h"
+
+struct settings {
+    struct setting at[GOSSIP_SETTINGS_MAX];
+    uint32_t count;
+    int64_t next_us;
+};
+
+struct member;
+void settings_tick(struct gossip *g);
+void settings_compare(struct gossip *g, struct member *m, const struct card *card);
+void settings_info(const struct gossip *g, const struct member *m, struct member_info *out);
+
+#endif

@@ -1,0 +1,247 @@
+/* Two processes with one node id, as when a directory was copied. The one that has run longer stays. The other one is **held**: it is not ready, and
+ * no node reads its tables. Running times are compared, not clocks.
+ *
+ * A restart looks like a copy, and must be quick. So a new process gets the record of a member at once, unless the old one is alive: its connection
+ * stands, and it is heard. The old one may only be cut off, though. Resets are remembered for it for replaced_ms, and it gets its record back:
+ *
+ *   original                 third node                  copy
+ *      | --- any frame -------> |                          |      The frame may be a late one of a process that has ended.
+ *      | <-- RIVAL: copy ------ |                          |
+ *      | --- table, rival: copy > | --- YIELD -----------> |      This one is not. The copy has a heartbeat to send its last writes.
+ *
+ * A held process asks again at each heartbeat. It goes on if it is not told to yield any more, since the other one may have been about to stop. After
+ * down_ms it is held for good: else it would take over while the original restarts. */
+#include <stdio.h>
+
+#include "gossip/members/state.h"
+
+#define NOTE_MS 60000
+
+int64_t twins_started_us(const struct gossip *g) { return g->twins.lapsed_us ? g->twins.lapsed_us : g->own.since_us; }
+
+static struct notice notice_of(bool yields, uint64_t to, uint64_t rival, const char *address) {
+    struct notice notice = {.kind = yields ? NOTICE_YIELD : NOTICE_RIVAL, .to = to, .rival = rival};
+    snprintf(notice.address, sizeof notice.address, "%s", address);
+    return notice;
+}
+
+static bool is_time_to_note(struct gossip *g, int64_t *noted_us) {
+    if (*noted_us && g->now.mono_us - *noted_us < NOTE_MS * MS) return false;
+    *noted_us = g->now.mono_us;
+    return true;
+}
+
+/* ----------------------------------------------------------------- this node */
+
+static void hold(struct gossip *g, const char *address) {
+    struct twins *t = &g->twins;
+    t->last_us = g->now.mono_us;
+    if (t->held) return;
+    t->held = true;
+    t->first_us = g->now.mono_us;
+    g->stats.twins++;
+    gossip_note(g,
+                "this node is refused: the process at %s has the same node id, %016llx, and was there first. Was dir copied, or node-id "
+                "given twice? "
+                "Start this node with an empty dir and without node-id. Writes that it has not sent to other nodes are not in the cluster",
+                address, (unsigned long long)g->config.self.node);
+    foreign_look(g);
+}
+
+static void hear_of_rival(struct gossip *g, uint64_t rival, const char *address) {
+    g->twins.rival = rival;
+    g->stats.twins++;
+    if (is_time_to_note(g, &g->twins.noted_us))
+        gossip_note(
+            g,
+            "another process claims the node id %016llx, from %s: give one of them another node-id. The one that started later is refused",
+            (unsigned long long)g->config.self.node, address);
+}
+
+static void tell_all(struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (g->known[i]->up) members_send(g, g->known[i], false);
+}
+
+static void read_notice(struct gossip *g, const struct notice *notice) {
+    if (notice->to != g->config.self.incarnation) return;
+    if (notice->kind == NOTICE_YIELD) {
+        hold(g, notice->address);
+        return;
+    }
+    hear_of_rival(g, notice->rival, notice->address);
+    if (!g->twins.held) tell_all(g);
+}
+
+static void meet_own_twin(struct gossip *g, struct replica_id other, const struct card *card) {
+    const struct process *p = &card->process;
+    if (p->told && p->home == g->config.home) return; /* a late frame of an earlier process */
+    bool yields = p->told && !(p->flags & CARD_HELD) &&
+                  (g->twins.held || process_is_senior(p->started_us, other.incarnation, twins_started_us(g), g->config.self.incarnation));
+    if (yields)
+        hold(g, card->address);
+    else if (g->twins.held)
+        return;
+    else
+        hear_of_rival(g, other.incarnation, card->address);
+    struct notice notice = notice_of(!yields, other.incarnation, g->config.self.incarnation, g->config.address);
+    calls_make(g, card->address, &notice);
+}
+
+/* The step that retires the process before this one needs the consent of this one. If it comes without, another process had the node id meanwhile. */
+static void look_at_past(struct gossip *g) {
+    struct twins *t = &g->twins;
+    uint32_t index;
+    if (t->saw_retirement || !g->own.previous_process.node ||
+        replicas_intern(g->config.replicas, g->own.previous_process, &index) != STATUS_OK)
+        return;
+    struct dot heir = replicas_heir(g->config.replicas, index);
+    t->saw_retirement = heir.v;
+    if (dot_counter(heir) > t->plan && !g->stats.replicas_retired && !g->stats.resets && g->member_count)
+        gossip_note(
+            g,
+            "the cluster has gone on with another process of the node id %016llx since dir was written: it was copied, or is a backup. "
+            "Writes in dir that had not reached another node by then are lost",
+            (unsigned long long)g->config.self.node);
+    t->plan = dot_counter(past_plan(g->config.replicas));
+}
+
+void twins_tick(struct gossip *g) {
+    struct twins *t = &g->twins;
+    int64_t told_us = t->last_us - t->first_us;
+    look_at_past(g);
+    if (!t->held || told_us >= g->config.down_ms * MS) return;
+    if (g->now.mono_us - t->last_us >= g->config.suspect_ms * MS + told_us) {
+        t->held = false;
+        t->lapsed_us = g->now.mono_us;
+        gossip_note(g, "the other process with the node id %016llx is not heard any more, so this one takes its place",
+                    (unsigned long long)g->config.self.node);
+        foreign_look(g);
+    } else if (g->now.mono_us < t->knock_us) {
+        return;
+    }
+    t->knock_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+    tell_all(g);
+}
+
+/* --------------------------------------------------------------- other nodes */
+
+/* A connection that is newer than the member's last message may lead to its next process. */
+static bool is_alive(const struct gossip *g, const struct member *m) {
+    return member_counts(m) && member_is_heard(g, m) && m->up && g->links.up_us[m->link] <= m->transfer.fresh_us &&
+           !(m->process.flags & CARD_HELD);
+}
+
+static void tell_member(struct gossip *g, struct member *m, bool yields, struct replica_id other, const char *address) {
+    struct notice notice = notice_of(yields, m->id.incarnation, other.incarnation, address);
+    card_send(g, m->link, &notice);
+    if (is_time_to_note(g, &m->twin.noted_us))
+        gossip_note(
+            g, "two processes have the node id %016llx, at %s and at %s. The one at %s started later, and is refused: give it an empty dir",
+            (unsigned long long)m->id.node, m->address, address, yields ? m->address : address);
+}
+
+static void call(struct gossip *g, const struct member *m, bool yields, struct replica_id other, const char *address) {
+    struct notice notice = notice_of(yields, other.incarnation, m->id.incarnation, m->address);
+    calls_make(g, address, &notice);
+}
+
+static bool is_former(const struct member *m, struct replica_id id) {
+    return m->twin.former.incarnation && m->twin.former.incarnation == id.incarnation;
+}
+
+/* A frame that is late makes its sender seem younger. A quick restart wins no tie, since it needs none. */
+static bool was_there_first(const struct gossip *g, const struct member *m, struct replica_id other, const struct process *p) {
+    const struct process *before = &m->twin.former.process;
+    int64_t started_us = is_former(m, other) && before->told && before->started_us < p->started_us && !(before->flags & CARD_HELD)
+                             ? before->started_us
+                             : p->started_us;
+    if (!p->told || p->flags & CARD_HELD) return false;
+    if (!m->process.told) return is_former(m, other);
+    return process_is_senior(started_us, is_alive(g, m) ? other.incarnation : UINT64_MAX, m->process.started_us, m->id.incarnation);
+}
+
+static bool admit_senior(struct gossip *g, struct member *m, struct replica_id other, const struct card *card) {
+    if (card->rival == m->id.incarnation) {
+        bool alive = is_alive(g, m);
+        if (alive) tell_member(g, m, true, other, card->address);
+        if (m->twin.senior != other.incarnation) m->twin.senior_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+        if (!alive) m->twin.senior_us = 0;
+        m->twin.senior = other.incarnation;
+        if (twins_takes_over(g, m, other)) return true;
+    }
+    call(g, m, false, other, card->address);
+    return false;
+}
+
+bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *card) {
+    const struct process *p = &card->process;
+    struct member *m = member_of_node(g, sender.node);
+    if (!g->config.home) return true;
+    if (p->told && card->notice.kind) {
+        read_notice(g, &card->notice);
+        return false;
+    }
+    if (!*card->address) return true;
+    if (sender.node == g->config.self.node) {
+        meet_own_twin(g, sender, card);
+        return false;
+    }
+    if (m && m->id.incarnation == sender.incarnation) return true;
+    if (m && m->process.flags & CARD_HELD && !(p->flags & CARD_HELD)) {
+        m->twin.senior = sender.incarnation;
+        m->twin.senior_us = 0;
+        return true;
+    }
+    bool is_restart = m && p->told && m->process.told && p->home == m->process.home;
+    if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, card);
+    if (!m || is_restart || !is_alive(g, m)) return !(p->flags & CARD_HELD);
+    tell_member(g, m, false, sender, card->address);
+    call(g, m, true, sender, card->address);
+    return false;
+}
+
+void twins_heard(struct member *m, const struct card *card) {
+    int64_t started_us = m->process.started_us;
+    bool is_late = m->process.told && started_us < card->process.started_us && !((m->process.flags | card->process.flags) & CARD_HELD);
+    if (!card->process.told) return;
+    m->process = card->process;
+    if (is_late) m->process.started_us = started_us;
+    if (m->twin.former.process.home == m->process.home) m->twin.former.incarnation = 0; /* the lock of the directory was free */
+}
+
+void twins_stranger(struct gossip *g, struct replica_id sender) {
+    const struct member *m = member_of_node(g, sender.node);
+    if (m && is_former(m, sender) && m->twin.former.until_us) call(g, m, false, sender, m->twin.former.address);
+}
+
+static bool is_at(const struct member *m, struct bytes address) { return bytes_equal(bytes_str(m->address), address); }
+
+bool twins_shield(const struct gossip *g, const struct member *m, struct bytes address) {
+    return g->config.home && is_alive(g, m) && !is_at(m, address);
+}
+
+bool twins_takes_over(const struct gossip *g, const struct member *m, struct replica_id id) {
+    return m->twin.senior && m->twin.senior == id.incarnation && g->now.mono_us >= m->twin.senior_us;
+}
+
+bool twins_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {
+    return is_former(m, id) && g->now.mono_us < m->twin.former.until_us;
+}
+
+/* A process that yields has had its time to send its writes. */
+struct twin twins_displace(const struct gossip *g, const struct member *m, struct bytes address) {
+    struct twin twin = {.former = m->twin.former, .noted_us = m->twin.noted_us};
+    if (!g->config.home || m->unidentified || !member_counts(m) || is_at(m, address)) return twin;
+    twin.former.incarnation = m->id.incarnation;
+    twin.former.process = m->process;
+    twin.former.until_us = m->twin.senior ? 0 : g->now.mono_us + g->config.replaced_ms * MS;
+    memcpy(twin.former.address, m->address, sizeof m->address);
+    return twin;
+}
+
+bool twins_need_resets(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (g->known[i]->twin.former.incarnation && g->now.mono_us < g->known[i]->twin.former.until_us) return true;
+    return g->twins.held;
+}
