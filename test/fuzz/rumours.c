@@ -37,6 +37,26 @@ static void put_vector(struct rumour *r) {
     while (count--) wire_dot(&r->w, dot_make(whom(r), number(r)));
 }
 
+/* What follows the records of a table: no clocks, a card (gossip/members/card.c), and places (places.c). */
+static void put_sections(struct rumour *r) {
+    put(r, 0);
+    put(r, SECTION_CARD);
+    for (int i = 0; i < 5; i++) put_number(r);
+    wire_bytes(&r->w, bytes_of("name\n", some(r)));
+    unsigned count = some(r);
+    put(r, count);
+    while (count--) wire_bytes(&r->w, bytes_str("databases")), wire_bytes(&r->w, bytes_str("16")), put_number(r);
+    put(r, count = input_below(r->in, 3));
+    if (count) put(r, replicas_id(r->numbers, whom(r)).incarnation), put_number(r), wire_bytes(&r->w, bytes_str("n1:1"));
+    put(r, SECTION_PLACES);
+    put(r, count = some(r));
+    while (count--) {
+        wire_dot(&r->w, dot_make(whom(r), 0));
+        put(r, input_below(r->in, 4));
+        for (int i = 0; i < 3; i++) put_number(r);
+    }
+}
+
 static void put_members(struct rumour *r) {
     static const char *const addresses[] = {"n0:1", "n1:1", "n2:1", "n3:1", "", "nowhere", "n0:1,n1:1", "n1:1/eu"};
     unsigned count = some(r);
@@ -49,6 +69,37 @@ static void put_members(struct rumour *r) {
         put_number(r); /* heartbeat */
         put(r, input_below(r->in, 16));
     }
+    if (some(r) == 1) put_sections(r);
+}
+
+/* Mostly a dot of a past (lattice/values/past.h). */
+static void put_step(struct rumour *r) {
+    uint32_t past;
+    CHECK(replicas_intern(r->numbers, (struct replica_id){0, 1 + input_below(r->in, 2)}, &past) == STATUS_OK);
+    wire_dot(&r->w, dot_make(some(r) ? past : whom(r), input_below(r->in, 24)));
+}
+
+/* The history of a node that has taken some steps, or a part of it. */
+static void put_history(struct rumour *r) {
+    struct replicas *theirs = replicas_new();
+    struct buf history = {0};
+    uint32_t past, retired;
+    CHECK(replicas_intern(theirs, (struct replica_id){0, 1 + input_below(r->in, 2)}, &past) == STATUS_OK);
+    for (unsigned count = some(r), step = 0; count > 0; count--) {
+        CHECK(replicas_intern(theirs, replicas_id(r->numbers, whom(r)), &retired) == STATUS_OK);
+        step += 1 + some(r);
+        past_set_plan(theirs, dot_make(past, step));
+        struct vclock ended = {0};
+        if (!replica_is_retired(theirs, retired) && !replica_is_past(theirs, retired)) vclock_raise(&ended, retired, 1);
+        past_take_step(theirs, dot_make(past, step), &ended, 1 + some(r));
+        vclock_fini(&ended);
+    }
+    past_write(theirs, &history);
+    put(r, some(r) ? 1 : number(r));
+    put_number(r); /* checksum */
+    wire_bytes(&r->w, bytes_of(history.data, some(r) ? history.len : history.len / 2));
+    buf_fini(&history);
+    replicas_free(theirs);
 }
 
 /* Deltas without writes. */
@@ -273,6 +324,9 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_USES: put_shard(&r), put_sums(&r, 9 * (size_t)some(&r)), put(&r, 0); break;
     case MESSAGE_LACKING: put_number(&r); break;
     case MESSAGE_LACKED: put_number(&r), put_number(&r), put_shard(&r), put_number(&r), put(&r, 0), put(&r, 0); break;
+    case MESSAGE_HISTORY: put_history(&r); break;
+    case MESSAGE_PLAN: put_step(&r), put_number(&r), put_vector(&r); break;
+    case MESSAGE_AGREED: put_number(&r), put_number(&r); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);
