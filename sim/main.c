@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "sim/command_line.h"
+#include "sim/judges/fitting.h"
 #include "sim/judges/run.h"
 
 /* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
@@ -82,11 +83,13 @@ static void run_seed(struct run *r) {
     world_faults_begin(r->world);
     for (int64_t i = 0; i < r->swarm.ops && !r->failed; i++) {
         levels_act(r, i);
+        fitting_look(r);
         client_acts(r);
         world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(world_rng(r->world), (uint64_t)r->swarm.pause_us));
     }
     if (!r->failed) check_settled(r);
     if (!r->failed) levels_agree(r);
+    if (!r->failed) fitting_check(r);
     check_ended(r);
     if (!r->failed && r->swarm.stores) check_comes_back(r);
     world_clear_up(r->world);

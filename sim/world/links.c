@@ -20,7 +20,7 @@ static enum status dial(void *self, int link, const char *address, bool broadcas
     struct sim_node *n = self;
     unsigned target, port;
     char rest;
-    if (sscanf(address, "n%u:%u%c", &target, &port, &rest) != 2 || target >= n->world->node_count) return STATUS_ERR_INVALID;
+    if (sscanf(address, "n%u:%u%c", &target, &port, &rest) != 2 || target > n->world->node_count) return STATUS_ERR_INVALID;
     struct link *l = &n->links[link];
     assert(l->target < 0);
     *l = (struct link){.target = (int)target, .port = port, .broadcasts = broadcasts, .generation = l->generation + 1};
@@ -145,6 +145,7 @@ void link_connect(struct sim_node *n, int link) {
         return;
     }
     l->connected = true;
+    guest_connects(n, link);
     l->target_life = target->life;
     l->last_us = l->last_broadcast_us = w->now_us;
     node_step(n, (struct gossip_event){.kind = GOSSIP_UP, .link = link});
@@ -162,7 +163,7 @@ void link_disconnect(struct sim_node *n, int link) {
 }
 
 void links_lose(struct world *w, uint32_t target) {
-    for (uint32_t i = 0; i < w->node_count; i++) {
+    for (uint32_t i = 0; i <= w->node_count; i++) {
         struct sim_node *n = &w->nodes[i];
         for (int k = 0; k < GOSSIP_LINKS && n->node; k++) {
             const struct link *l = &n->links[k];

@@ -262,6 +262,25 @@ static void pick_tags(uint64_t seed, struct swarm *s) {
     if (s->tags && rng_percent(&rng, 50)) s->skew_ms = s->jumps = s->drift = 0;
 }
 
+static void pick_retiring(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x4e714e);
+    s->retire_ms = rng_percent(&rng, 40) ? 0 : 1 + (int64_t)rng_below(&rng, 3000);
+}
+
+static void pick_mistakes(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0xf17);
+    s->replaced_ms = maybe(&rng, 60, 30000);
+    s->misfits = maybe(&rng, 10, 30);
+}
+
+/* A copy is a peer that the judges do not know, and its original is waited for as long as any cut lasts. */
+static void expect_copies(struct swarm *s) {
+    s->waits = s->pods = 0;
+    s->replaced_ms = 1000000;
+}
+
 #define APPS_PERCENT 35 /* of the runs */
 
 static void pick_apps(uint64_t seed, struct swarm *s) {
@@ -353,8 +372,10 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (given->nodes != SWARM_UNSET) out->rooms = out->caps = out->budget = out->pages = out->travels = 0, out->larges = 1; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
-    out->upgrade = out->founds = out->retire_ms = out->replaced_ms = 0;
+    out->upgrade = out->founds = out->retire_ms = out->replaced_ms = out->misfits = out->copies = 0;
     if (given->nodes == SWARM_UNSET) pick_upgrade(seed, out);
+    if (given->nodes == SWARM_UNSET) pick_retiring(seed, out);
+    if (given->nodes == SWARM_UNSET) pick_mistakes(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
     else if (shape < 15) shape_late_deltas(out);
@@ -373,5 +394,9 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (!out->stores) out->store_fails = out->store_outs = out->disks_lost = out->list_lag_ms = 0;
     if (!out->disks && !out->stores) out->crashes_all = 0;
     if (out->disks || out->stores) out->pods = 0;
+    if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;
+    if (out->stores || out->rooms || out->caps) out->copies = 0;
+    if (out->copies) expect_copies(out);
+    if (out->copies || out->misfits) out->corrupts = 0; /* a damaged frame looks like one under another key */
     if (out->late >= out->nodes) out->late = out->nodes - 1;
 }

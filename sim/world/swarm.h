@@ -101,7 +101,9 @@
     X(revokes, 0, 100, "percent of commands that revoke keys, or write or read such keys")                                          \
     X(tags, 0, 100, "percent of commands that purge tags, or write or read keys with tags")                                \
     X(retire_ms, 0, 1000000, "replicas that have ended are retired after this time; 0: never")                                     \
-    X(replaced_ms, 0, 1000000, "a member without a disk whose place a new node has taken is declared gone after this silence; 0: never")
+    X(replaced_ms, 0, 1000000, "a member without a disk whose place a new node has taken is declared gone after this time; 0: never") \
+    X(misfits, 0, 1000, "nodes a minute that start or end with another cluster-name, other shards or another key")                  \
+    X(copies, 0, 1000, "processes a minute that start or end with the id of a node that runs, if there is no store")
 
 struct swarm {
 #define X(name, least, most, help) int64_t name;

@@ -80,7 +80,7 @@ static void hear_of_the_gone(struct world *w, const char *text) {
 
 static void note(void *arg, const char *text) {
     const struct sim_node *n = arg;
-    hear_of_the_gone(n->world, text);
+    if (n->index < n->world->node_count) hear_of_the_gone(n->world, text);
     if (n->world->verbose) printf("%10lld n%u %s\n", (long long)n->world->now_us, n->index, text);
 }
 
@@ -165,17 +165,16 @@ void node_is_up(struct sim_node *n) {
 /* Lets some nodes restart as a Kubernetes pod without a volume does: with a new id, and at a new address. */
 static void take_new_id(struct sim_node *n) {
     struct world *w = n->world;
-    if (!n->life || !w->swarm->pods || !rng_percent(&w->rare, (unsigned)w->swarm->pods)) return;
+    if (!n->is_replaced && (!n->life || !w->swarm->pods || !rng_percent(&w->rare, (unsigned)w->swarm->pods))) return;
+    n->is_replaced = false;
     n->id += POD_IDS;
     n->port++;
     snprintf(n->address, sizeof n->address, "n%u:%u", n->index, n->port);
     w->stats.pods++;
 }
 
-void node_start(struct sim_node *n) {
-    struct world *w = n->world;
-    const struct swarm *s = w->swarm;
-    take_new_id(n);
+struct node_config node_config_of(struct sim_node *n) {
+    const struct swarm *s = n->world->swarm;
     struct node_config config = {
         .clock = {node_clock, entropy, n},
         .shards = (uint32_t)s->shards,
@@ -200,10 +199,23 @@ void node_start(struct sim_node *n) {
     config.gossip.retire.after_ms = s->retire_ms;
     if (s->upgrade) config.gossip.level = LEVEL_FIRST;
     config.gossip.founds = s->founds;
+    config.gossip.home = s->copies || s->misfits ? (uint64_t)n->port << 8 | n->index : 0;
+    return config;
+}
+
+void node_begin_life(struct sim_node *n) {
     n->life++;
+    n->up_us = n->world->now_us;
     n->tick_at_us = INT64_MAX;
     n->stopped_until_us = 0;
     links_clear(n);
+}
+
+void node_start(struct sim_node *n) {
+    struct world *w = n->world;
+    take_new_id(n);
+    struct node_config config = node_config_of(n);
+    node_begin_life(n);
     struct starting starting = {n, &config};
     if (!runs(n, &w->stats.ooms_start, start, &starting)) {
         n->lost_power = node_is_dark(n) && n->dark_power;
@@ -239,13 +251,14 @@ void node_step(struct sim_node *n, struct gossip_event event) {
     struct stepping s = {n, event, 0};
     if (n->loading) return; /* a node that still reads the object store does not gossip yet */
     if (!node_runs(n, &w->stats.ooms_step, step, &s)) return;
-    if (w->ports.step) w->ports.step(w->ports.arg, n->index, &event);
+    if (w->ports.step && n->index < w->node_count) w->ports.step(w->ports.arg, n->index, &event);
     schedule_tick(n, s.next_us <= w->now_us ? w->now_us + 1 : s.next_us);
 }
 
 static void is_down(struct world *w, uint32_t index, int64_t down_us) {
     w->nodes[index].life++;
     links_lose(w, index);
+    guest_loses(w, index);
     event_push(w, (struct event){.at_us = w->now_us + down_us, .kind = EVENT_START, .node = index});
 }
 
@@ -289,6 +302,11 @@ void world_clear_up(struct world *w) {
 
 void world_crash(struct world *w, uint32_t index, int64_t down_us) {
     if (w->nodes[index].node) node_stop(w, index, down_us, WORLD_DOWN, w->swarm->disks && rng_percent(&w->rng, (unsigned)w->swarm->power));
+}
+
+void world_replace(struct world *w, uint32_t index, int64_t down_us) {
+    w->nodes[index].is_replaced = true;
+    world_crash(w, index, down_us);
 }
 
 struct closing {
@@ -432,6 +450,7 @@ struct world *world_new(uint64_t seed, const struct swarm *swarm, const struct w
 }
 
 void world_free(struct world *w) {
+    world_guest_goes(w);
     for (size_t i = 0; i < w->count; i++) frame_free(w->heap[i].frame);
     mem_free(w->heap);
     for (uint32_t i = 0; i < w->node_count; i++) {

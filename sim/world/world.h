@@ -36,6 +36,8 @@
     X(joins, "nodes that joined late")                                                                 \
     X(dead, "dead members that the first node knew from the start")                                    \
     X(pods, "restarts with a new id and address")                                                      \
+    X(misfits, "nodes that started with another cluster-name, other shards or another key")            \
+    X(copies, "processes that started with the id of a node that ran")                                 \
     X(power_lost, "crashes that lost what was not synced")                                             \
     X(ooms_step, "nodes whose memory ran out while they gossiped")                                     \
     X(ooms_command, "nodes whose memory ran out in a command")                                         \
@@ -151,6 +153,15 @@ void world_stop(struct world *w, uint32_t index, int64_t down_us);
 /* Crashes the node: it loses its memory, and starts again after down_us. Without a disk it is then empty, and another replica. With one
  * it has what the disk kept. */
 void world_crash(struct world *w, uint32_t index, int64_t down_us);
+
+/* Crashes a node without a disk. After down_us, one with a new id and address starts in its place. */
+void world_replace(struct world *w, uint32_t index, int64_t down_us);
+
+/* Starts a guest (guests.c) that joins by `contact`. With UNFIT_NODE_ID it has the id of `original`. False: there is one already, or these nodes
+ * have not run for long. */
+bool world_guest_comes(struct world *w, enum unfit fault, uint32_t contact, uint32_t original);
+void world_guest_goes(struct world *w);
+struct node *world_guest(struct world *w); /* NULL: there is none */
 
 /* Crashes the node and throws its disk away. */
 void world_lose(struct world *w, uint32_t index, int64_t down_us);

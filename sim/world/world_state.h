@@ -1,4 +1,4 @@
-/* The state of the simulated world. Only world.c, world_disk.c, world_store.c, links.c and faults.c include this header. */
+/* The state of the simulated world. Only the files of this folder include this header. */
 #ifndef ANNEAL_SIM_WORLD_STATE_H
 #define ANNEAL_SIM_WORLD_STATE_H
 
@@ -42,6 +42,8 @@ struct sim_node {
     int64_t stopped_until_us;
     int64_t slow_us; /* frames to this node are late by up to this time */
     int64_t tick_at_us;
+    int64_t up_us;    /* when its process started */
+    bool is_replaced; /* its next start has a new id */
     uint64_t id;
     uint32_t port; /* its present port; port 1 always leads to the node, like a DNS name */
     char address[32];
@@ -76,7 +78,11 @@ struct world {
     uint64_t seq;
     struct event *heap;
     size_t count, cap;
-    struct sim_node nodes[WORLD_NODES_MAX];
+    struct sim_node nodes[WORLD_NODES_MAX + 1]; /* the guest is behind the last node */
+    struct guest {
+        enum unfit fault;
+        uint32_t contact, original;
+    } guest;
     uint32_t node_count, dead_count;
     uint32_t wrong_clock; /* if lifetimes of keys are checked: the only node whose clock is wrong */
     bool cut[WORLD_NODES_MAX][WORLD_NODES_MAX]; /* [from][to] */
@@ -91,6 +97,8 @@ struct world {
 /* world.c */
 void event_push(struct world *w, struct event event);
 int64_t world_between(struct world *w, int64_t least, int64_t most); /* a random number */
+struct node_config node_config_of(struct sim_node *n);
+void node_begin_life(struct sim_node *n);
 void node_start(struct sim_node *n);
 void node_is_up(struct sim_node *n);
 void node_step(struct sim_node *n, struct gossip_event event);
@@ -128,6 +136,12 @@ void link_connect(struct sim_node *n, int link);
 void link_disconnect(struct sim_node *n, int link);
 void link_sent(struct sim_node *n, const struct event *e);
 void link_arrive(struct world *w, const struct event *e);
+
+/* guests.c */
+void copy_comes_or_goes(struct world *w);
+void misfit_comes_or_goes(struct world *w);
+void guest_loses(struct world *w, uint32_t index); /* this node has ended */
+void guest_connects(struct sim_node *n, int link); /* any node has got a connection */
 
 /* faults.c */
 void clock_goes_wrong(struct world *w, struct sim_node *n);
