@@ -16,8 +16,7 @@ char *option_text(const struct app *a, int option) {
 bool is_loopback(const char *host) {
     struct in_addr v4;
     return strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 || strncmp(host, "[::1]", 5) == 0 ||
-           (strncmp(host, "127.", 4) == 0 && inet_pton(AF_INET, host, &v4) == 1) ||
-           (strncmp(host, "127.", 4) == 0 && strchr(host, ':'));
+           (strncmp(host, "127.", 4) == 0 && inet_pton(AF_INET, host, &v4) == 1) || (strncmp(host, "127.", 4) == 0 && strchr(host, ':'));
 }
 
 static bool load_keys(struct app *a, struct keyring *keys) {
@@ -37,8 +36,10 @@ static bool load_keys(struct app *a, struct keyring *keys) {
         keyring_well_known(keys, KEYRING_GOSSIP);
         loaded = is_loopback(bind) && is_loopback(a->address);
         if (!loaded)
-            buf_printf(&a->error, "gossip beyond loopback (%s, %s) needs a key: openssl rand -hex 32 > cluster.key, the same file on all "
-                                  "nodes, and --cluster-key-file cluster.key", bind, a->address);
+            buf_printf(&a->error,
+                       "gossip beyond loopback (%s, %s) needs a key: openssl rand -hex 32 > cluster.key, the same file on all "
+                       "nodes, and --cluster-key-file cluster.key",
+                       bind, a->address);
     }
     mem_free(path);
     mem_free(bind);
@@ -56,7 +57,8 @@ static void on_note(void *arg, const char *text) {
 }
 
 static const char *setting(void *arg, uint32_t index, struct buf *value) {
-    static const enum option equal[] = {OPTION_DATABASES, OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS, OPTION_RETIRE_AFTER_MS};
+    static const enum option equal[] = {OPTION_DATABASES, OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS,
+                                        OPTION_RETIRE_AFTER_MS};
     if (index >= sizeof equal / sizeof *equal) return NULL;
     config_text(((struct app *)arg)->config, (int)equal[index], value);
     return option_table[equal[index]].name;

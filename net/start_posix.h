@@ -16,7 +16,7 @@ struct app {
     struct replicator *replicator;
     struct clients *clients;
     struct jobs jobs; /* slow scripts */
-    struct web *web; /* NULL: there is no http-port */
+    struct web *web;  /* NULL: there is no http-port */
     struct durable *durable;
     char address[GOSSIP_ADDRESS_MAX];
     struct buf join, cluster_name, region;

@@ -88,13 +88,16 @@ bool foreign_is_heard(const struct gossip *g) {
 }
 
 void foreign_look(struct gossip *g) {
-    enum unfit before = g->foreign.unfit, unfit = foreign_strands(g, NULL) ? UNFIT_VERSION : g->twins.held ? UNFIT_NODE_ID : g->misfits.unfit;
+    enum unfit before = g->foreign.unfit, unfit = foreign_strands(g, NULL) ? UNFIT_VERSION
+                                                  : g->twins.held          ? UNFIT_NODE_ID
+                                                                           : g->misfits.unfit;
     if (unfit == before) return;
     g->foreign.unfit = unfit;
     g->foreign.stranded = unfit != UNFIT_NOT;
     if (unfit == UNFIT_VERSION) g->levels.met_older = true;
     if (unfit == UNFIT_VERSION)
-        gossip_note(g, "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it");
+        gossip_note(g,
+                    "this node is not ready, and its clients get the error LOADING: it cannot speak with nodes that were there before it");
     else if (unfit > UNFIT_UNANSWERED)
         gossip_note(g, "this node is not ready, and its clients get the error LOADING: it %s", unfit_text(unfit)->text);
     else if (before > UNFIT_UNANSWERED)
@@ -207,6 +210,8 @@ void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level)
 
 void foreign_unanswered(struct gossip *g, const char *address, uint32_t times) {
     if (times == UNANSWERED_MAX && !foreign_is_heard(g) && !misfits_explain_silence(g))
-        gossip_note(g, "%s accepts connections but does not answer. It may be loading its data or stand still, or it cannot reach this node at %s (gossip-advertise)",
+        gossip_note(g,
+                    "%s accepts connections but does not answer. It may be loading its data or stand still, or it cannot reach this node "
+                    "at %s (gossip-advertise)",
                     address, g->config.address);
 }

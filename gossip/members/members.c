@@ -167,7 +167,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     m->left = says_left(g, r);
     m->gone = r->flags & FLAG_GONE;
     m->recovered = r->flags & FLAG_RECOVERED;
-    m->replaced = strcmp(m->address, g->config.address) == 0; /* by us */
+    m->replaced = address_is_same(m->address, g->config.address); /* by us */
     note_change(g, m);
     if (!m->unidentified && !(r->flags & FLAG_ABSENT) && member_make_present(g, m)) member_dial(g, m);
     if (!m->present) members_tell(g, MEMBER_MISSED, m);
@@ -315,7 +315,7 @@ static void claim_address(struct gossip *g, struct member *m) {
     m->owns_address = true;
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *other = g->known[i];
-        if (other == m || strcmp(other->address, m->address) != 0) continue;
+        if (other == m || !address_is_same(other->address, m->address)) continue;
         if (other->last_message_us && g->now.mono_us - other->last_message_us < g->config.heartbeat_ms * MS) m->owns_address = false;
         else if (!other->replaced) replace(g, other);
     }

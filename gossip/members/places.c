@@ -158,7 +158,7 @@ static void put_leavers_first(const struct gossip *g, struct turn *turns, uint32
 /* Takes a place out of those that are open. */
 static void take_place(const struct turn *arrival, struct turn **open, uint32_t count) {
     uint32_t at = count;
-    while (at && strcmp(open[at - 1]->address, arrival->address) != 0) at--;
+    while (at && !address_is_same(open[at - 1]->address, arrival->address)) at--;
     struct place *p = &open[(at ? at : count) - 1]->opens->place;
     p->state = at ? PLACE_TAKEN_AT_ADDRESS : PLACE_TAKEN;
     p->taken_us = arrival->at_us;

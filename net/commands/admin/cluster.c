@@ -178,10 +178,10 @@ static void anneal_nodes(struct call *call) {
         put_number(call, "unacked", (int64_t)m[i].unacked);
         put_number(call, "missing", (int64_t)m[i].missing);
         put_text(call, "memory", m[i].too_small ? "too-small" : "ok");
+        put_text(call, "options-differ", m[i].differs);
         resp_bulk(call->out, bytes_str("format-level-highest"));
         if (m[i].level_highest) resp_integer(call->out, m[i].level_highest);
         else resp_null(call->out);
-        put_text(call, "options-differ", m[i].differs);
     }
     mem_free(m);
 }
