@@ -306,7 +306,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t since = wire_read_u64(r), number = wire_read_u64(r);
     uint64_t vector_sum = wire_read_u64(r), root_sum = wire_read_u64(r), count = wire_read_u64(r);
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
-    if (!r->bad && history) from->replication->history.told = history;
+    if (!r->bad) from->replication->history.told = history;
     if (!r->bad) set_durable(g, from, !(flags & NOT_DURABLE), heartbeat);
     if (!r->bad) set_lacking(&from->replication->digests, flags & LACKS_VALUES, pass, heartbeat);
     for (uint64_t i = 0; i < count && !r->bad; i++) {

@@ -1,5 +1,6 @@
 /* Keeps the histories of retired replicas (lattice/values/past.h) equal. Digests tell a checksum of the sender's history. A node that has
- * another one asks for it, and pulls nothing from that member until it has merged it.
+ * another one asks for it, and pulls nothing from that member until both have the same. So a node
+ * whose data do not fit the history starts over before any other takes them.
  *
  *   HISTORY := 0                     send me yours
  *            | 1 checksum history */
@@ -22,7 +23,18 @@ uint64_t history_sum(struct gossip *g) {
     return h->sum;
 }
 
-bool history_is_known(struct gossip *g, const struct member *m) {
+bool history_is_shared(struct gossip *g, const struct member *m) { return m->replication->history.told == history_sum(g); }
+
+uint64_t history_count_writes(const struct gossip *g, uint32_t replica) {
+    uint64_t count = 0;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        uint64_t counter = vclock_get(&g->replication->shards[s].applied, replica);
+        count += counter == DOT_COUNTER_MAX ? 0 : counter;
+    }
+    return count;
+}
+
+static bool is_merged(struct gossip *g, const struct member *m) {
     const struct member_history *h = &m->replication->history;
     return !h->told || h->told == h->merged || h->told == history_sum(g);
 }
@@ -40,7 +52,7 @@ int64_t histories_tick(struct gossip *g) {
     if (past_has_retired_self(g->config.replicas)) start_over(g, "the other nodes have taken this process for ended, and have retired its replica");
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (!m->up || history_is_known(g, m)) continue;
+        if (!m->up || is_merged(g, m)) continue;
         if (!first || m->replication->history.asked_us < first->replication->history.asked_us) first = m;
     }
     if (!first) return INT64_MAX;
@@ -69,12 +81,24 @@ static void send_history(struct gossip *g, struct member *m) {
     transfer_send(g, m, &w);
 }
 
-static bool has_too_old_data(struct gossip *g) {
+/* NULL: they fit. A late write would lose its value, and still remove what it had replaced. */
+static const char *why_data_misfit(struct gossip *g) {
+    struct vclock all = {0};
+    const char *why = NULL;
+    uint64_t point, writes;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         shard_view_look(g, s);
-        if (past_judge(g->config.replicas, &g->replication->shards[s].applied) == PAST_TOO_OLD) return true;
+        const struct vclock *applied = &g->replication->shards[s].applied;
+        VCLOCK_EACH(e, applied) vclock_raise(&all, e->replica, 1);
+        if (past_judge(g->config.replicas, applied) == PAST_TOO_OLD)
+            why = "the data of this node are from before the oldest start that the cluster remembers, and cannot be merged";
     }
-    return false;
+    VCLOCK_EACH(e, &all) {
+        if (past_recalls(g->config.replicas, e->replica, &point, &writes) && history_count_writes(g, e->replica) > writes)
+            why = "this node has writes of a member that was declared gone, and the cluster has gone on without them";
+    }
+    vclock_fini(&all);
+    return why;
 }
 
 static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
@@ -104,7 +128,8 @@ void history_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     from->replication->history = (struct member_history){.told = sum, .merged = sum, .asked_us = g->now.mono_us};
     g->replication->history.ask_us = 0;
     history_sum(g);
-    if (has_too_old_data(g)) start_over(g, "the data of this node are from before the oldest start that the cluster remembers, and cannot be merged");
+    const char *why = why_data_misfit(g);
+    if (why) start_over(g, why);
     members_save(g); /* before any data that need it */
     g->replication->pulls.next_us = g->now.mono_us;
 }

@@ -126,7 +126,7 @@ static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     struct wire_writer w;
     bool open = false;
-    if (!history_is_known(g, m)) return;
+    if (!history_is_shared(g, m)) return;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (!wants_pull(g, s, patience_us)) continue;
         shard_view_look(g, s);

@@ -259,7 +259,8 @@ void expired_forget(struct gossip *g);          /* ends the round without a resu
 
 /* history.c */
 uint64_t history_sum(struct gossip *g); /* for digests; 0: there is none */
-bool history_is_known(struct gossip *g, const struct member *m);
+bool history_is_shared(struct gossip *g, const struct member *m); /* the member has the same one */
+uint64_t history_count_writes(const struct gossip *g, uint32_t replica); /* in all views of shards that have an entry for it */
 int64_t histories_tick(struct gossip *g);
 message_reader history_read;
 node_listener history_start_over;

@@ -34,12 +34,6 @@ static bool may_write(struct gossip *g, uint32_t replica) {
     return replica == g->config.self_index || (m && member_needs_resets(m));
 }
 
-static bool is_in_vectors(const struct gossip *g, uint32_t replica) {
-    for (uint32_t s = 0; s < g->config.shard_count; s++)
-        if (vclock_get(&g->replication->shards[s].applied, replica)) return true;
-    return false;
-}
-
 /* A node that no member knows may be cut off, and gets as much time as a member. */
 static bool has_ended(struct gossip *g, uint32_t replica) {
     struct replica_id id = replicas_id(g->config.replicas, replica);
@@ -47,7 +41,7 @@ static bool has_ended(struct gossip *g, uint32_t replica) {
     if (may_write(g, replica) || (m && m->unidentified && !m->gone)) return false;
     if (m && replica_id_compare(m->id, id) == 0) return true;
     if (m && !member_may_write(m) && !stable_was_seen_for(g, replica, g->config.down_ms)) return false;
-    if (!m && id.node != g->config.self.node && !(is_in_vectors(g, replica) && stable_was_seen_for(g, replica, g->config.gone_ms))) return false;
+    if (!m && id.node != g->config.self.node && !(history_count_writes(g, replica) && stable_was_seen_for(g, replica, g->config.gone_ms))) return false;
     return stable_is_finished(g, replica);
 }
 
@@ -125,7 +119,7 @@ void plan_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct vclock ended = {0};
     wire_read_vclock(r, &ended);
     r->bad = r->bad || !sum || !dot_counter(step) || !replica_is_past(g->config.replicas, dot_replica(step));
-    bool agrees = !r->bad && g->config.retire.after_ms && history_is_known(g, from) && checksum(g, step, &ended) == sum && follow(g, step);
+    bool agrees = !r->bad && g->config.retire.after_ms && history_is_shared(g, from) && checksum(g, step, &ended) == sum && follow(g, step);
     vclock_fini(&ended);
     if (!agrees) return;
     struct wire_writer w;
@@ -195,7 +189,7 @@ static void make_plan(struct gossip *g) {
     struct dot last = past_last(g->config.replicas);
     bool ready = is_due(g, t->ended.count + lacks_last_step(g)) && (!last.v || all_have_the_same(g, dot_replica(last)));
     for (uint32_t i = 0; i < g->member_count; i++)
-        ready = ready && (!takes_part(g->members[i]) || (g->members[i]->beat_us && history_is_known(g, g->members[i])));
+        ready = ready && (!takes_part(g->members[i]) || (g->members[i]->beat_us && history_is_shared(g, g->members[i])));
     if (ready && (t->step = next_step(g)).v) t->sum = checksum(g, t->step, &t->ended);
     if (!t->sum) drop_plan(t);
 }
@@ -228,13 +222,17 @@ static bool ask_all(struct gossip *g) {
 
 static void begin_step(struct gossip *g) {
     struct retire *t = &g->replication->retire;
-    struct vclock notes = {0}; /* for tokens: a node that has the step has reached the points that this one has */
-    VCLOCK_EACH(e, &t->ended) vclock_raise(&notes, e->replica, vclock_get(&g->replication->points.reached, e->replica) + 1);
-    past_take_step(g->config.replicas, t->step, &notes, history_size(g));
-    vclock_fini(&notes);
+    struct retired retired = {0};
+    VCLOCK_EACH(e, &t->ended) { /* for tokens: a node that has the step has reached the points that this one has */
+        vclock_raise(&retired.points, e->replica, vclock_get(&g->replication->points.reached, e->replica) + 1);
+        vclock_raise(&retired.writes, e->replica, history_count_writes(g, e->replica));
+    }
+    past_take_step(g->config.replicas, t->step, &retired, history_size(g));
+    retired_fini(&retired);
     history_sum(g);
     members_save(g); /* before any data that need it */
     g->stats.replicas_retired += t->ended.count;
+    if (t->ended.count) gossip_note(g, "past starts of nodes are retired, and cost nothing from now on: %u more", t->ended.count);
     t->taking = true;
     t->shard = 0;
 }

@@ -52,7 +52,8 @@ static bool has_reached(const struct gossip *g, const struct gossip_token *token
     if (replica_id_compare(token->of, g->config.self) == 0) return true;
     uint32_t replica = replicas_find(g->config.replicas, token->of);
     if (!replica || vclock_get(&g->replication->points.reached, replica) > token->point) return replica;
-    bool inherited = past_note_of(g->config.replicas, replica) > token->point + 1; /* see retire.c */
+    uint64_t point, writes;
+    bool inherited = past_recalls(g->config.replicas, replica, &point, &writes) && point > token->point; /* see retire.c */
     for (uint32_t s = 0; s < g->config.shard_count && inherited; s++)
         inherited = vclock_get(&g->replication->shards[s].applied, replica) == DOT_COUNTER_MAX;
     return inherited;

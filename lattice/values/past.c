@@ -11,7 +11,7 @@
 
 struct step {
     uint64_t number;
-    struct vclock retired; /* see past_take_step */
+    struct retired retired;
 };
 
 /* The steps of one past, oldest first. */
@@ -37,9 +37,14 @@ struct past {
 
 /* -------------------------------------------------------------------- lines */
 
+void retired_fini(struct retired *retired) {
+    vclock_fini(&retired->points);
+    vclock_fini(&retired->writes);
+}
+
 static void lines_fini(struct lines *lines) {
     for (struct line *line = lines->at; line && line < lines->at + lines->count; line++) {
-        for (uint32_t i = 0; i < line->count; i++) vclock_fini(&line->steps[i].retired);
+        for (uint32_t i = 0; i < line->count; i++) retired_fini(&line->steps[i].retired);
         mem_free(line->steps);
     }
     mem_free(lines->at);
@@ -75,23 +80,24 @@ static bool knows(const struct line *line, uint64_t number) {
 }
 
 /* True if the line has changed. A step that was learned from a stored vector has no replicas yet. */
-static bool add_step(struct line *line, uint64_t number, const struct vclock *retired) {
+static bool add_step(struct line *line, uint64_t number, const struct retired *retired) {
     uint32_t at = place_of(line, number);
     bool known = knows(line, number);
-    if (number <= line->forgotten || (known && line->steps[at].retired.count >= retired->count)) return false;
+    if (number <= line->forgotten || (known && line->steps[at].retired.points.count >= retired->points.count)) return false;
     if (!known) {
         line->steps = mem_realloc(line->steps, (line->count + 1) * sizeof *line->steps);
         memmove(line->steps + at + 1, line->steps + at, (line->count++ - at) * sizeof *line->steps);
         line->steps[at] = (struct step){.number = number};
     }
-    vclock_join(&line->steps[at].retired, retired);
+    vclock_join(&line->steps[at].retired.points, &retired->points);
+    vclock_join(&line->steps[at].retired.writes, &retired->writes);
     return true;
 }
 
 static bool forget_up_to(struct line *line, uint64_t number) {
     if (number <= line->forgotten) return false;
     uint32_t gone = place_of(line, number + 1);
-    for (uint32_t i = 0; i < gone; i++) vclock_fini(&line->steps[i].retired);
+    for (uint32_t i = 0; i < gone; i++) retired_fini(&line->steps[i].retired);
     line->count -= gone;
     if (gone) memmove(line->steps, line->steps + gone, line->count * sizeof *line->steps);
     line->forgotten = number;
@@ -128,18 +134,21 @@ static void give_heir(struct replicas *replicas, uint32_t index, struct dot heir
         replicas_set_heir(replicas, index, heir);
 }
 
-static void raise_plan(struct past *p, struct dot step) {
-    if (dot_counter(step) <= dot_counter((struct dot){atomic_load(&p->plan)})) return;
+static void raise_plan(const struct replicas *replicas, struct dot step) {
+    struct past *p = replicas_past(replicas);
+    struct dot plan = past_plan(replicas);
+    bool wins_tie = replica_id_compare(replicas_id(replicas, dot_replica(step)), replicas_id(replicas, dot_replica(plan))) > 0;
+    if (dot_counter(step) == dot_counter(plan) ? !wins_tie : dot_counter(step) < dot_counter(plan)) return;
     atomic_store(&p->plan, step.v);
     atomic_fetch_add(&p->changes, 1);
 }
 
 /* The heirs come first: a thread that finds the step known relies on them. */
-static void learn_step(struct replicas *replicas, struct dot step, const struct vclock *retired) {
+static void learn_step(struct replicas *replicas, struct dot step, const struct retired *retired) {
     struct past *p = replicas_past(replicas);
-    VCLOCK_EACH(e, retired) give_heir(replicas, e->replica, step);
+    VCLOCK_EACH(e, &retired->points) give_heir(replicas, e->replica, step);
     if (add_step(line_make(&p->lines, dot_replica(step)), dot_counter(step), retired)) atomic_fetch_add(&p->changes, 1);
-    raise_plan(p, step);
+    raise_plan(replicas, step);
 }
 
 void past_set_self(struct replicas *replicas, uint32_t self) {
@@ -168,16 +177,16 @@ struct dot past_plan(const struct replicas *replicas) {
 
 void past_set_plan(struct replicas *replicas, struct dot step) {
     struct past *p = lock(replicas);
-    raise_plan(p, step);
+    raise_plan(replicas, step);
     unlock(p);
 }
 
-void past_take_step(struct replicas *replicas, struct dot step, const struct vclock *retired, uint32_t keep) {
+void past_take_step(struct replicas *replicas, struct dot step, const struct retired *retired, uint32_t keep) {
     struct past *p = lock(replicas);
     learn_step(replicas, step, retired);
     struct line *line = line_make(&p->lines, dot_replica(step));
     uint32_t at = line->count;
-    for (uint32_t kept = 0; at && (kept += line->steps[at - 1].retired.count + 1) <= keep;) at--;
+    for (uint32_t kept = 0; at && (kept += line->steps[at - 1].retired.points.count + 1) <= keep;) at--;
     if (at && at < line->count) forget_up_to(line, line->steps[at - 1].number);
     unlock(p);
 }
@@ -193,7 +202,7 @@ void past_trust(struct replicas *replicas, const struct vclock *stored) {
     if (!stored->heirs) return;
     struct past *p = lock(replicas);
     VCLOCK_EACH(e, stored)
-    if (replica_is_past(replicas, e->replica)) learn_step(replicas, dot_make(e->replica, e->counter), &(struct vclock){0});
+    if (replica_is_past(replicas, e->replica)) learn_step(replicas, dot_make(e->replica, e->counter), &(struct retired){0});
     unlock(p);
 }
 
@@ -213,7 +222,7 @@ uint64_t past_sum(const struct replicas *replicas) {
     uint64_t sum = hash_dot(replicas, dot_replica(plan), dot_counter(plan), UINT64_MAX);
     for (const struct line *line = p->lines.at; line && line < p->lines.at + p->lines.count; line++) {
         sum += hash_dot(replicas, line->past, line->forgotten, UINT64_MAX - 1);
-        for (uint32_t s = 0; s < line->count; s++) sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].retired.count);
+        for (uint32_t s = 0; s < line->count; s++) sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].retired.points.count);
     }
     unlock(p);
     return plan.v ? sum | 1 : 0;
@@ -239,14 +248,16 @@ uint64_t past_forgotten(const struct replicas *replicas, uint32_t past) {
     return forgotten;
 }
 
-uint64_t past_note_of(const struct replicas *replicas, uint32_t index) {
+bool past_recalls(const struct replicas *replicas, uint32_t index, uint64_t *point, uint64_t *writes) {
     struct dot heir = replicas_heir(replicas, index);
     struct past *p = lock(replicas);
     const struct line *line = heir.v ? line_of(&p->lines, dot_replica(heir)) : NULL;
     uint32_t at = line ? place_of(line, dot_counter(heir)) : 0;
-    uint64_t note = line && at < line->count ? vclock_get(&line->steps[at].retired, index) : 0;
+    const struct retired *retired = line && at < line->count ? &line->steps[at].retired : NULL;
+    bool recalls = retired && vclock_get(&retired->points, index);
+    if (recalls) *point = vclock_get(&retired->points, index) - 1, *writes = vclock_get(&retired->writes, index);
     unlock(p);
-    return note;
+    return recalls;
 }
 
 bool past_has_forgotten(const struct replicas *replicas, uint32_t index) {
@@ -278,12 +289,13 @@ static void write_line(const struct replicas *replicas, struct wire_writer *w, c
     wire_u64(w, line->count);
     for (uint32_t s = 0; s < line->count; s++) {
         wire_u64(w, line->steps[s].number);
-        wire_u64(w, line->steps[s].retired.count);
-        VCLOCK_EACH(e, &line->steps[s].retired) {
+        wire_u64(w, line->steps[s].retired.points.count);
+        VCLOCK_EACH(e, &line->steps[s].retired.points) {
             struct replica_id id = replicas_id(replicas, e->replica);
             wire_u64(w, id.node);
             wire_u64(w, id.incarnation);
             wire_u64(w, e->counter);
+            wire_u64(w, vclock_get(&line->steps[s].retired.writes, e->replica));
         }
     }
 }
@@ -317,16 +329,17 @@ static uint32_t intern(struct wire_reader *r, struct replica_id id) {
 static void read_step(struct wire_reader *r, struct line *line) {
     uint64_t number = read_most(r, DOT_COUNTER_MAX);
     uint64_t count = read_most(r, RETIRED_MAX);
-    struct vclock retired = {0};
+    struct retired retired = {0};
     r->bad = r->bad || number <= last_of(line);
     for (; count && !r->bad; count--) {
         struct replica_id id = {.node = wire_read_u64(r)};
         id.incarnation = wire_read_u64(r);
         uint32_t index = intern(r, id);
-        vclock_raise(&retired, index, wire_read_u64(r));
+        vclock_raise(&retired.points, index, wire_read_u64(r));
+        vclock_raise(&retired.writes, index, wire_read_u64(r));
     }
     if (!r->bad) add_step(line, number, &retired);
-    vclock_fini(&retired);
+    retired_fini(&retired);
 }
 
 static void read_line(struct wire_reader *r, struct lines *lines) {
@@ -344,7 +357,7 @@ static struct dot find_fork(const struct replicas *replicas, const struct lines 
     const struct line *same = line_of(ours, theirs->past);
     if (same) return knows(same, last_of(theirs)) || knows(theirs, last_of(same)) ? (struct dot){0} : dot_make(same->past, last_of(same));
     for (uint32_t s = 0; s < theirs->count; s++)
-        VCLOCK_EACH(e, &theirs->steps[s].retired) {
+        VCLOCK_EACH(e, &theirs->steps[s].retired.points) {
             struct dot heir = replicas_heir(replicas, e->replica);
             const struct line *other = heir.v ? line_of(ours, dot_replica(heir)) : NULL;
             if (other) return dot_make(other->past, last_of(other));
@@ -364,7 +377,7 @@ static enum past_relation merge(struct replicas *replicas, const struct lines *t
             learn_step(replicas, dot_make(line->past, line->steps[s].number), &line->steps[s].retired);
         if (forget_up_to(line_make(&p->lines, line->past), line->forgotten)) atomic_fetch_add(&p->changes, 1);
     }
-    raise_plan(p, plan);
+    raise_plan(replicas, plan);
     return PAST_MERGED;
 }
 

@@ -13,7 +13,7 @@
  * The **history** lists the last steps with their replicas. A node needs it to merge data from before a step, of which no later message says
  * anything. A step that has left the history is **forgotten**, and data from before it cannot be merged any more.
  *
- *   history := plan-past plan-step count (past forgotten count (step count (replica note)*)*)*
+ *   history := plan-past plan-step count (past forgotten count (step count (replica point writes)*)*)*
  *
  * Threads: any. */
 #ifndef ANNEAL_LATTICE_PAST_H
@@ -39,14 +39,19 @@ void past_start_over(struct replicas *replicas, uint32_t self);
 struct dot past_plan(const struct replicas *replicas);
 void past_set_plan(struct replicas *replicas, struct dot step); /* unless there is a later one */
 
-/* Adds a step. `retired` has a note for each replica, which is not 0 and means nothing here. The oldest steps are forgotten
- * while the history has more than `keep` replicas. */
-void past_take_step(struct replicas *replicas, struct dot step, const struct vclock *retired, uint32_t keep);
+/* The replicas of a step. Initialise it with {0}. */
+struct retired {
+    struct vclock points; /* for each of them: 1 more than a number that means nothing here */
+    struct vclock writes; /* how many of its writes the step covers, in all shards together */
+};
+void retired_fini(struct retired *retired);
+/* Adds a step. The oldest steps are forgotten while the history has more than `keep` replicas. */
+void past_take_step(struct replicas *replicas, struct dot step, const struct retired *retired, uint32_t keep);
 uint64_t past_changes(const struct replicas *replicas); /* grows with each change of the history or the plan */
 uint64_t past_sum(const struct replicas *replicas);     /* a checksum of both; 0: there is no plan yet */
 struct dot past_last(const struct replicas *replicas);  /* the last step of the past with the lowest id; {0}: none */
 uint64_t past_forgotten(const struct replicas *replicas, uint32_t past); /* its last forgotten step; 0: none */
-uint64_t past_note_of(const struct replicas *replicas, uint32_t index); /* 0: the history lacks the replica */
+bool past_recalls(const struct replicas *replicas, uint32_t index, uint64_t *point, uint64_t *writes); /* false: the history lacks it */
 /* The replica was retired by a step that is forgotten. */
 bool past_has_forgotten(const struct replicas *replicas, uint32_t index);
 

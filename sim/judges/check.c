@@ -237,7 +237,7 @@ void check_state(struct run *r, uint32_t index) {
 }
 
 void checks_fini(struct run *r) {
-    retired_fini();
+    retired_forget();
     for (uint32_t i = 0; i < r->issued_count; i++) mem_free(r->issued[i].counters);
     for (uint32_t i = 0; i < WORLD_NODES_MAX; i++) {
         for (int64_t s = 0; r->before[i].applied && s < r->swarm.shards; s++) vclock_fini(&r->before[i].applied[s]);

@@ -75,7 +75,7 @@ uint32_t retired_expand(struct replicas *replicas, uint32_t shard, const struct 
     return count;
 }
 
-void retired_fini(void) {
+void retired_forget(void) {
     free(notes);
     notes = NULL;
     note_count = 0;

@@ -9,6 +9,6 @@
 /* Stores the replicas whose writes the vector has, also the retired ones, and returns how many there are. They take no locks of shards. */
 uint32_t retired_expand(struct replicas *replicas, uint32_t shard, const struct vclock *v, struct model_seen *out, uint32_t most);
 uint64_t retired_counter(struct replicas *replicas, uint32_t shard, const struct vclock *v, struct replica_id id);
-void retired_fini(void); /* the run has ended */
+void retired_forget(void); /* the run has ended */
 
 #endif

@@ -29,11 +29,11 @@ static void act_as(int at, uint64_t number) {
 }
 
 static void retire_with(int at, struct dot step, uint64_t first, uint64_t count, uint32_t keep) {
-    struct vclock retired = {0};
-    for (uint64_t i = 0; i < count; i++) vclock_raise(&retired, index_at(at, id_of(first + i)), 1);
+    struct retired retired = {0};
+    for (uint64_t i = 0; i < count; i++) vclock_raise(&retired.points, index_at(at, id_of(first + i)), 1);
     past_take_step(cast.replicas[at], step, &retired, keep);
     shard_take_step(node[at], step);
-    vclock_fini(&retired);
+    retired_fini(&retired);
 }
 
 static void retire(int at, uint64_t number, uint64_t first, uint64_t count) { retire_with(at, step_at(at, 1, number), first, count, KEEP); }
@@ -197,10 +197,10 @@ static void more_than_65535_starts_keep_their_values(void **state) {
         incr(A, "n");
         if ((i + 1) % AT_ONCE) continue;
         act_as(A, A + 1);
-        struct vclock retired = {0};
-        for (uint64_t k = i + 1 - AT_ONCE; k <= i; k++) vclock_raise(&retired, index_at(A, id_of(OLD + k)), 1);
+        struct retired retired = {0};
+        for (uint64_t k = i + 1 - AT_ONCE; k <= i; k++) vclock_raise(&retired.points, index_at(A, id_of(OLD + k)), 1);
         past_take_step(cast.replicas[A], step_at(A, 1, 2000 + i), &retired, KEEP);
-        vclock_fini(&retired);
+        retired_fini(&retired);
         if ((i + 1) % (20 * AT_ONCE)) continue;
         shard_take_step(node[A], step_at(A, 1, 2000 + i));
         forget_dead(&cast, A);
