@@ -5,6 +5,7 @@ import threading
 import time
 
 from apps.sessions import TTL_S
+from guests import Guest
 from nodes import info, until
 
 LONG_S = TTL_S + 6.5  # an absent node has seen sessions expire, and has had 5 s to act on it
@@ -23,7 +24,8 @@ def draw(rng, with_upgrade):
 
 def draw_for_members(rng, has_diskless):
     """These come after an upgrade, since release b70f733 lacks their promises."""
-    return [stop_while_peers_stall] + [node_without_disk_replaced] * (has_diskless and rng.random() < 0.5)
+    replaced = [node_without_disk_replaced] * (has_diskless and rng.random() < 0.5)
+    return [stop_while_peers_stall, *replaced, rng.choice((copy_starts, misfit_knocks))]
 
 
 def stop_while_peers_stall(life, rng):
@@ -60,6 +62,36 @@ def node_without_disk_replaced(life, rng):
     node.start()
     life.sync()
     until(2 * life.patience_s, lambda: life.check() or not dead(), lambda: f'dead members are kept: {dead()}')
+
+
+def expect_refusal(life, guest, cause):
+    """The guest is not ready, and both sides name the cause. It stays for a while, and no member may lose its data by that."""
+    def logs():
+        return {'guest': cause in guest.server.output(), 'members': any(cause in node.server.output() for node in life.nodes)}
+
+    def resets():
+        return [info(node)['gossip_resets'] for node in life.nodes]
+
+    before = resets()
+    until(life.patience_s, lambda: life.check() or all(logs().values()), lambda: f'the logs that name "{cause}": {logs()}')
+    life.go_on(4)
+    if guest.is_ready() or resets() != before:
+        raise RuntimeError(f'the guest is ready, or members have started over: {before}, then {resets()}')
+
+
+def copy_starts(life, rng):
+    """As from the image of a machine: a second process starts with the directory of a member that runs."""
+    node = rng.choice(life.nodes)
+    life.go_on(1)  # of two processes that start together, either may stay
+    with Guest(node, rng.choice(life.others([node])), copies_data=True) as guest:
+        expect_refusal(life, guest, 'another process' if life.plan.store else 'node id')  # the store refuses it first
+
+
+def misfit_knocks(life, rng):
+    """It has no object store, which would refuse it before any member could."""
+    option, value = rng.choice((('cluster-name', 'other'), ('shards', 7)))
+    with Guest(*rng.sample(life.nodes, 2), ['--' + option, value, '--object-store', '']) as guest:
+        expect_refusal(life, guest, f'has {option}')
 
 
 def restart(life, rng):

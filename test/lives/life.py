@@ -9,11 +9,12 @@ import time
 import apps
 import judges
 from apps.sessions import TTL_S
+from guests import is_ready
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
 from users import Agenda, Client, Worker
 from network import Loopback, Rule, make_network
-from nodes import Broken, Cluster, Connection, Node, digests, info, servers, until
+from nodes import Broken, Cluster, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
 SERVICE = 'anneal.test'  # lists all nodes, and two addresses where none is
@@ -47,15 +48,7 @@ class Machine(Node):
         return [dict(zip(member[::2], member[1::2]))['state'] for member in self.ask('ANNEAL', 'NODES')]
 
     def is_ready(self):
-        with self.cluster.network.inside(self.i):
-            connection = Connection(self.http_port, 20)
-        try:
-            connection.socket.sendall(b'GET /readyz HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n')
-            return connection.file.readline().split()[1:2] == [b'200']
-        except OSError as e:
-            raise Broken(str(e))
-        finally:
-            connection.close()
+        return is_ready(self.cluster.network, self.i, self.http_port)
 
     def note_outage(self, how):
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
