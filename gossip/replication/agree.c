@@ -401,6 +401,7 @@ void audit_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         gossip_note(g, "audit: shard %u has the mutations of member %016llx but not its content; repairing", s,
                     (unsigned long long)from->id.node);
         v->wants_everything = true;
+        v->differs_from = from->id;
         shard_view_behind(g, s, 0);
     }
 }

@@ -123,6 +123,14 @@ static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
            g->replication->pulls.running < PULLS_MAX;
 }
 
+/* After an audit, a nearer member may hold what this node holds, and would repair nothing. */
+static bool is_source(struct gossip *g, const struct member *m, uint32_t s) {
+    const struct shard_view *v = &g->replication->shards[s];
+    if (!v->wants_everything) return is_ahead(g, m, s);
+    const struct member *other = member_find(g, v->differs_from);
+    return !other || other == m || !other->up || !member_counts(other) || !history_is_shared(g, other);
+}
+
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     struct wire_writer w;
     bool open = false;
@@ -130,7 +138,7 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (!wants_pull(g, s, patience_us)) continue;
         shard_view_look(g, s);
-        if (!is_ahead(g, m, s) && !g->replication->shards[s].wants_everything) continue;
+        if (!is_source(g, m, s)) continue;
         if (!shard_view_enter(g, s)) continue;
         if (!open && !g->own.joined && room_of_self(g) != UINT64_MAX) room_send(g, m, true); /* so that the answers fit */
         if (!open) message_begin(g, &w, MESSAGE_PULL);

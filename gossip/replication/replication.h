@@ -40,6 +40,7 @@ struct shard_view {
     int64_t resets_us;                  /* since when its resets wait for members, while they press; 0: they do not */
     bool wants_cells;                   /* the next pull compares cells, since the peer's log is too short */
     bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
+    struct replica_id differs_from;     /* in this member, which is asked */
     struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
     struct pull pull;
 };
