@@ -301,7 +301,7 @@ static int serve(struct app *a, int signals) {
     parting_loaded(parting);
     join(a, signals);
     bool has_pidfile = announce(a, pidfile);
-    while (!is_interrupted(&signals)) {
+    while (!stop_take_signal(signals)) {
         replicator_run(a->replicator, a->node, signals, node_now(a->node).mono_us + REMEMBER_US);
         parting_remember(parting);
     }

@@ -34,8 +34,7 @@ struct stop {
 
 static int64_t now_us(const struct stop *s) { return node_now(s->app->node).mono_us; }
 
-/* Returns the next signal; 0: there is none. */
-static uint32_t take_signal(int signals) {
+uint32_t stop_take_signal(int signals) {
     struct signalfd_siginfo info;
     return read(signals, &info, sizeof info) == sizeof info ? info.ssi_signo : 0;
 }
@@ -72,7 +71,7 @@ static void log_waiting(struct stop *s) {
 static void wait_for_peers(struct stop *s) {
     s->news = parting_look(s->parting);
     while ((waits_for_writes(s) || s->hands_over) && now_us(s) < s->end_us) {
-        if (take_signal(s->signals) == SIGINT && s->end_us > now_us(s) + GRACE_US) s->end_us = now_us(s) + GRACE_US;
+        if (stop_take_signal(s->signals) == SIGINT && s->end_us > now_us(s) + GRACE_US) s->end_us = now_us(s) + GRACE_US;
         if (now_us(s) >= s->ask_us) {
             s->ask_us = now_us(s) + ASK_US;
             gossip_request_acks(s->app->node->gossip);
@@ -134,7 +133,6 @@ enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     struct stop s = {.app = a, .parting = parting, .signals = signals, .hands_over = leaves};
     s.end_us = now_us(&s) + (timeout_us ? timeout_us : GRACE_US);
     s.log_us = now_us(&s) + SECOND_US;
-    take_signal(signals);
     durable_hurry(a->durable);
     wait_for_peers(&s);
     say_goodbye(&s, leaves);

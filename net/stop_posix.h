@@ -7,8 +7,10 @@
 
 enum stop_code { STOP_WELL, STOP_FAILED, STOP_LOST_WRITES }; /* the exit code of the process */
 
-/* Waits until the peers have this node's writes, for shutdown-timeout at most, and closes a->durable. No client may write any more. `signals` is
- * the signalfd, which still has the signal that ends the server. */
+/* Returns the next signal of a signalfd; 0: there is none. */
+uint32_t stop_take_signal(int signals);
+/* Waits until the peers have this node's writes, for shutdown-timeout at most, and closes a->durable. No client may write any more.
+ * The signal that ends the server must have been taken. */
 enum stop_code stop_node(struct app *a, struct parting *parting, int signals);
 
 #endif

@@ -133,8 +133,8 @@ struct parting_news parting_look(struct parting *p) {
     bool lacks[MEMBERS_MAX] = {false}, has_company = false;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (!member_may_hold(m) || m->unidentified) continue;
-        has_company = true;
+        if (!member_counts(m) || m->unidentified) continue;
+        has_company = has_company || member_may_hold(m);
         news.unlimited = news.unlimited || room_of(m) == UINT64_MAX;
     }
     publish_hold_nothing(g);
