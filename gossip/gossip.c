@@ -395,7 +395,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
                                 .digest_age_ms = m->beat_us ? (mono_us - m->beat_us) / MS : -1,
                                 .ack_us = m->ack_us, .outbox_bytes = m->transfer.outbox.bytes,
                                 .bytes_sent = window_bytes(g, m), .bytes_received = m->transfer.bytes_received};
-    memcpy(out->address, m->address, sizeof out->address);
+    address_show(m->address, out->address);
     memcpy(out->region, m->region, sizeof out->region);
     out->level_highest = m->levels.highest;
     out->too_small = mono_us < m->replication->room.too_small_until_us;
@@ -406,7 +406,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
 
 static void fill_self(struct gossip *g, struct member_info *out) {
     *out = (struct member_info){.id = g->config.self, .status = g->own.refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true, .heard = true, .same = true};
-    snprintf(out->address, sizeof out->address, "%s", g->config.address);
+    address_show(g->config.address, out->address);
     snprintf(out->region, sizeof out->region, "%s", g->config.region);
     out->level_highest = LEVEL_HIGHEST;
     out->too_small = atomic_load(&g->replication->elsewhere.too_small);

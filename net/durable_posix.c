@@ -105,10 +105,10 @@ static void report(const struct keeper_recovery *r, int64_t took_us) {
              (unsigned long long)r->images, (unsigned long long)r->messages, (unsigned long long)r->checkpoints,
              (unsigned long long)r->logs, (double)took_us / 1e6);
     if (r->torn_bytes) log_line(LOG_NOTICE, "%llu bytes of an incomplete write at the end of the log were left out", (unsigned long long)r->torn_bytes);
-    if (r->gaps || r->malformed || r->damaged)
+    if (r->gaps_left || r->malformed || r->damaged)
         log_line(LOG_WARNING, "some data on the disk could not be used: %llu damaged places (%llu bytes), %llu invalid records, %llu deltas whose "
                  "predecessors are missing; peers will send what they have of it", (unsigned long long)r->damaged, (unsigned long long)r->damaged_bytes,
-                 (unsigned long long)r->malformed, (unsigned long long)r->gaps);
+                 (unsigned long long)r->malformed, (unsigned long long)r->gaps_left);
 }
 
 static bool recover(struct durable *d, bool *any, struct buf *error) {
@@ -128,9 +128,9 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
 static void report_reading(const struct archive_status *s, int64_t took_us, bool over) {
     log_line(LOG_NOTICE, "object store: %s, %llu objects (%.1f MB) in %.1f s, %llu to go", over ? "read" : archive_phase_text(s->phase),
              (unsigned long long)s->read_objects, (double)s->read_bytes / 1e6, (double)took_us / 1e6, (unsigned long long)s->to_read);
-    if (over && (s->read_damaged || s->read_gaps))
+    if (over && (s->read_damaged || s->gaps_left))
         log_line(LOG_WARNING, "object store: some data could not be used: %llu damaged objects or records, %llu deltas whose predecessors are missing; "
-                 "peers will send what they have of it, and the next checkpoint repairs the store", (unsigned long long)s->read_damaged, (unsigned long long)s->read_gaps);
+                 "peers will send what they have of it, and the next checkpoint repairs the store", (unsigned long long)s->read_damaged, (unsigned long long)s->gaps_left);
 }
 
 /* Reads the object store. Returns true as well if the store does not answer in time, and the directory had data. */

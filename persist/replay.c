@@ -153,6 +153,7 @@ void replay_read_piece(const struct replay_sink *s, struct replay_pieces *p, str
     if (!link) replay_pieces_fini(p); /* this is the first piece of an image, so the image before was never finished */
     if (link != p->link || (last && !p->gathered)) {
         s->counts->gaps++;
+        if (s->gaps) s->gaps->pieces++;
         replay_pieces_fini(p);
         return;
     }
@@ -163,6 +164,35 @@ void replay_read_piece(const struct replay_sink *s, struct replay_pieces *p, str
     if (last || !good) replay_pieces_fini(p);
 }
 
+struct gap {
+    uint64_t shard;
+    struct dot last;
+};
+
+/* `delta` is a copy of the reader from before the delta, which begins with its last write. */
+static void note_gap(struct replay_gaps *g, uint64_t shard, struct wire_reader delta) {
+    struct gap gap = {shard, wire_read_dot(&delta)};
+    buf_put(&g->deltas, &gap, sizeof gap);
+}
+
+uint64_t replay_gaps_left(const struct replay_gaps *g, const struct replay *r) {
+    uint64_t left = g->pieces;
+    struct gap gap;
+    for (size_t at = 0; at < g->deltas.len; at += sizeof gap) {
+        memcpy(&gap, g->deltas.data + at, sizeof gap);
+        struct shard *shard = r->shards[gap.shard];
+        shard_lock(shard);
+        left += vclock_get(shard_applied(shard), dot_replica(gap.last)) < dot_counter(gap.last);
+        shard_unlock(shard);
+    }
+    return left;
+}
+
+void replay_gaps_fini(struct replay_gaps *g) {
+    buf_fini(&g->deltas);
+    *g = (struct replay_gaps){0};
+}
+
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
     struct wire_reader reader;
     if (wire_open_stored(&reader, payload, s->to.replicas) != STATUS_OK) {
@@ -171,7 +201,9 @@ void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
     }
     uint64_t number = wire_read_u64(&reader);
     while (!reader.bad && (number = wire_read_u64(&reader)) != 0) {
+        struct wire_reader before = reader;
         enum status status = apply(s, &reader, number, false, NULL);
+        if (status == STATUS_ERR_GAP && s->gaps) note_gap(s->gaps, number - 1, before);
         s->counts->gaps += status == STATUS_ERR_GAP;
         if (status != STATUS_OK && status != STATUS_ERR_GAP) reader.bad = true;
     }

@@ -55,6 +55,17 @@ struct replay_counts {
     uint64_t gaps;             /* deltas and pieces that were left out because the ones before them are missing */
     uint64_t malformed;        /* invalid images and messages */
 };
+
+/* The deltas and pieces that were left out. A later image often has the writes of such a delta: a node that pulls what it has missed logs the
+ * deltas that follow at once, and the image of the shard a moment later. Starts as {0}. */
+struct replay_gaps {
+    struct buf deltas; /* for each: its shard and its last write */
+    uint64_t pieces;
+};
+/* Returns how many of them have writes that the shards still lack. */
+uint64_t replay_gaps_left(const struct replay_gaps *g, const struct replay *r);
+void replay_gaps_fini(struct replay_gaps *g); /* it is {0} again */
+
 #define REPLAY_THREADS_MAX 16u
 /* Where the data goes. For every shard that something new was applied to, `changing` is called while the shard is
  * locked, and `changed` afterwards; both may be NULL. */
@@ -62,6 +73,7 @@ struct replay_sink {
     struct replay to;
     int64_t now_ms;
     struct replay_counts *counts;
+    struct replay_gaps *gaps; /* may be NULL */
     void (*changing)(void *arg, uint32_t shard);
     void (*changed)(void *arg, uint32_t shard);
     void *arg;

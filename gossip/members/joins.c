@@ -19,6 +19,13 @@ bool address_is_same(const char *a, const char *b) {
     return len == strcspn(b, "@") && memcmp(a, b, len) == 0;
 }
 
+void address_show(const char *address, char out[GOSSIP_ADDRESS_MAX]) {
+    const char *port = strrchr(address, ':'), *second = strchr(address, '@');
+    size_t len = second ? strlen(second) : 0;
+    bool twice = port && second && port + len == second && memcmp(port + 1, second + 1, len - 1) == 0;
+    snprintf(out, GOSSIP_ADDRESS_MAX, "%.*s", (int)(strlen(address) - (twice ? len : 0)), address);
+}
+
 void members_hangup_join(struct gossip *g, struct join *j) {
     if (j->link >= 0) {
         g->config.transport.hangup(g->config.transport.self, j->link);

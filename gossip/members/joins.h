@@ -12,6 +12,8 @@ void gossip_join_addresses(struct gossip *g, const char *entry, const char *addr
 
 /* True if two addresses differ at most in what follows an @, which is the port for broadcasts. */
 bool address_is_same(const char *a, const char *b);
+/* Copies an address for people to read: "a:7@7" becomes "a:7". Only release b70f733 needs to be told a port twice. */
+void address_show(const char *address, char out[GOSSIP_ADDRESS_MAX]);
 
 /* An address that is dialled. It has a link of its own until a member is found there. */
 struct join {

@@ -148,12 +148,14 @@ static bool lacks_resets(const struct member *m) { return !member_counts(m); }
 static bool says_left(const struct gossip *g, const struct record *r) { return r->flags & FLAG_LEFT && !g->own.leaving; }
 
 static void note_status(struct gossip *g, struct member *m) {
+    char address[GOSSIP_ADDRESS_MAX];
+    address_show(m->address, address);
     m->logged_status = member_status_of(g, m);
     if (m->unidentified)
         gossip_note(g, "node %016llx, which is known only from its writes in the object store, is %s", (unsigned long long)m->id.node,
                     member_status_text(m->logged_status));
     else
-        gossip_note(g, "member %016llx at %s is %s", (unsigned long long)m->id.node, m->address, member_status_text(m->logged_status));
+        gossip_note(g, "member %016llx at %s is %s", (unsigned long long)m->id.node, address, member_status_text(m->logged_status));
 }
 
 static void member_fill(struct gossip *g, struct member *m, const struct record *r) {

@@ -176,6 +176,7 @@ static void free_reader(struct archive *a) {
     struct reader *r = &a->reader;
     listing_fini(&r->manifests);
     listing_fini(&r->segments);
+    replay_gaps_fini(&r->left_out);
     fetch_fini(&r->fetch);
     sweep_fini(&r->sweep);
     manifest_fini(&r->manifest);

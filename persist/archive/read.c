@@ -25,6 +25,7 @@ static void damaged(struct archive *a, const char *key, const char *why) {
 static bool read_body(struct archive *a, const char *key, struct bytes body) {
     struct replay_counts counts = {0};
     struct replay_sink sink = sink_of(a, &counts);
+    if (archive_phase(a) != ARCHIVE_STREAMING) sink.gaps = &a->reader.left_out;
     struct replay_batch images = {0};
     enum object_record kind;
     struct bytes payload;
@@ -45,6 +46,14 @@ static bool read_body(struct archive *a, const char *key, struct bytes body) {
     archive_count(a, read_messages, counts.messages);
     archive_count(a, read_gaps, counts.gaps);
     return whole;
+}
+
+static void count_gaps_left(struct archive *a) {
+    uint64_t left = replay_gaps_left(&a->reader.left_out, &a->shards);
+    replay_gaps_fini(&a->reader.left_out);
+    pthread_mutex_lock(&a->lock);
+    a->status.gaps_left = left;
+    pthread_mutex_unlock(&a->lock);
 }
 
 static void pass_on_members(struct archive *a, struct bytes members) {
@@ -321,6 +330,7 @@ static void visit_stream(struct archive *a, size_t from, size_t covered, size_t 
 static void read_segments(struct archive *a) {
     struct reader *r = &a->reader;
     r->gaps = r->images = 0;
+    replay_gaps_fini(&r->left_out);
     sweep_begin(&r->sweep);
     check_source(a);
     a->progress = true;
@@ -371,6 +381,7 @@ static bool end(struct archive *a) {
     if (r->vanished) damaged(a, "an object", "it is missing, and no newer manifest replaces it");
     if (a->source == &a->config.store) streams_were_read(a);
     owe_rest(a);
+    count_gaps_left(a);
     if (r->broken) archive_save(a); /* a checkpoint of this node repairs the store */
     return true;
 }

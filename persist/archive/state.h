@@ -170,6 +170,7 @@ struct reader {
     struct manifest manifest; /* the current manifest, and its text */
     struct buf text;
     bool parts_damaged, vanished;
+    struct replay_gaps left_out;
     uint64_t gaps, images;    /* found in segments */
     bool second;              /* the segments are read a second time: an image may have filled a gap */
     bool broken;              /* something in the store is damaged or missing */

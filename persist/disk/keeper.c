@@ -574,6 +574,7 @@ struct recovering {
     struct buf *error;
     struct replay_sink sink;
     struct replay_counts counts;
+    struct replay_gaps gaps;
     struct replay_batch batch;
     struct buf waiting; /* the images of the batch; copied, because a payload is valid only while it is visited */
     struct replay_pieces pieces; /* of the current image */
@@ -657,6 +658,7 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
     case RECORD_DELTAS: replay_read_deltas(&r->sink, payload); break;
     case RECORD_RESET: /* a later checkpoint already contains the effect */
         if (!r->covered) apply_reset(r->k);
+        if (!r->covered) replay_gaps_fini(&r->gaps);
         break;
     case RECORD_MEMBERS:
         set_members(r->k, payload);
@@ -818,7 +820,7 @@ static void hold_logs(struct keeper *k) {
 enum status keeper_recover(struct keeper *k, int64_t now_ms, struct keeper_recovery *out, struct buf *error) {
     struct disk_port *disk = &k->config.disk;
     struct recovering r = {.k = k, .report = out, .error = error};
-    r.sink = (struct replay_sink){.to = k->shards, .now_ms = now_ms, .counts = &r.counts};
+    r.sink = (struct replay_sink){.to = k->shards, .now_ms = now_ms, .counts = &r.counts, .gaps = &r.gaps};
     *out = (struct keeper_recovery){0};
     r.status = disk->list(disk->self, collect_file, &r);
     if (r.status != STATUS_OK) buf_put_str(error, "cannot list the directory");
@@ -831,6 +833,8 @@ enum status keeper_recover(struct keeper *k, int64_t now_ms, struct keeper_recov
     out->images = r.counts.images;
     out->messages = r.counts.messages;
     out->gaps = r.counts.gaps;
+    out->gaps_left = replay_gaps_left(&r.gaps, &k->shards);
+    replay_gaps_fini(&r.gaps);
     out->malformed = r.counts.malformed;
     k->status.recovery = *out;
     if (r.status == STATUS_OK && k->config.logs) {

@@ -68,6 +68,7 @@ void keeper_free(struct keeper *k);
     X(torn_bytes, COUNTER, BYTES, "bytes of records that were only half written when the node stopped")
 struct keeper_recovery {
     KEEPER_RECOVERY(METRIC_FIELD)
+    uint64_t gaps_left; /* those of `gaps` whose writes no later record has brought */
 };
 extern const struct metric_table keeper_recovery_metrics;
 

@@ -78,6 +78,7 @@ void client_up(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
     if (c->session) return;
     c->config = config_new(option_table, OPTION_COUNT);
+    set_option(c->config, "shutdown-timeout", "0"); /* ANNEAL LEAVE does not wait, which is the harder case for the others */
     world_node(r->world, index)->room.all_sizes = r->seed % 2;
     if (r->swarm.rooms || r->swarm.caps) set_option(c->config, "evicted-reads-ms", "0");
     if (r->swarm.caps && !r->is_over) limit(c->config, r->swarm.caps, r->seed % 3);

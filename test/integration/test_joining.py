@@ -118,6 +118,8 @@ def test_a_node_has_one_port_for_its_peers():
         lines = subprocess.check_output(["ss", "-Hltnp"], text=True).splitlines()
         ports = {int(line.split()[3].split(":")[-1]) for line in lines if f"pid={cluster.nodes[0].pid()}," in line}
         assert ports == {cluster.ports[0], cluster.gossip[0]}
+        members = redis.Redis("127.0.0.1", cluster.ports[0], decode_responses=True).execute_command("ANNEAL", "NODES")
+        assert [member[member.index("address") + 1] for member in members] == [f"127.0.0.1:{port}" for port in cluster.gossip]
 
 
 @pytest.mark.long

@@ -102,6 +102,45 @@ def test_writes_on_the_disk_or_in_the_store_are_not_lost(kept_in, tmp_path):
             assert redis.Redis("127.0.0.1", cluster.ports[0]).dbsize() == 7
 
 
+def test_a_node_leaves_only_when_a_peer_has_its_writes():
+    with Cluster(2, "--shutdown-timeout", "1") as cluster:
+        a, b = clients_of(cluster)
+        with stalled(cluster.nodes[1]):
+            write(a, 5000, 2000)
+            with pytest.raises(redis.ResponseError, match="has not left"):
+                a.execute_command("ANNEAL", "LEAVE")
+        a.config_set("shutdown-timeout", 600)
+        assert a.execute_command("ANNEAL", "LEAVE") == b"OK"
+        assert b.dbsize() == 5000
+        assert cluster.nodes[0].stop() == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kept_in", ["log", "store", "both"])
+def test_a_restart_after_cuts_that_have_healed_logs_no_warning(kept_in, tmp_path):
+    options = ["--appendonly", "yes"] * (kept_in != "store") + list(on_directory(tmp_path)) * (kept_in != "log")
+    with Cluster(3, *options) as cluster:
+        clients = clients_of(cluster)
+        for cut in 0, 1, 0, 1, 0, 1, 0:
+            for client in clients * cut:
+                client.execute_command("DEBUG", "GOSSIP", "PAUSE")
+            for i in range(600):
+                clients[i % 3].incr(f"n{i % 200}")
+            for client in clients * cut:
+                client.execute_command("DEBUG", "GOSSIP", "RESUME")
+            agree(clients)
+        for i in range(3):
+            assert cluster.nodes[i].stop() == 0
+            cluster.start(i)
+            agree(clients_of(cluster))
+        assert [node.stop() for node in cluster.nodes] == [0] * 3
+        for i in range(3):
+            cluster.start(i)
+        agree(clients_of(cluster))
+        assert clients[0].get("n0") == b"21"
+        assert [line for node in cluster.nodes for line in node.output().splitlines() if " # " in line] == []
+
+
 def test_all_nodes_may_be_stopped_at_once():
     with Cluster(4, *PATIENT) as cluster:
         for client in clients_of(cluster):

@@ -280,6 +280,36 @@ STORY(pieces_count_only_in_their_order) {
     EXPECT("0 images, 0 messages, 0 gaps, 1 malformed");
 }
 
+static void read_new_writes(uint64_t *position, bool are_lost) {
+    struct replay_deltas deltas;
+    text.len = 0;
+    replay_deltas_begin(&deltas, &source);
+    assert_true(replay_deltas_add(&deltas, &source, 1, FEED_DISK, position));
+    assert_true(replay_deltas_end(&deltas, &text));
+    if (!are_lost) replay_read_deltas(&sink, buf_bytes(&text));
+}
+
+STORY(a_gap_is_left_until_an_image_has_the_writes_of_its_delta) {
+    struct replay_gaps gaps = {0};
+    struct buf image = {0};
+    uint64_t position = 0;
+    sink.gaps = &gaps;
+    for (int i = 0; i < 3; i++) {
+        set("a");
+        read_new_writes(&position, i == 0);
+        if (i == 1) replay_write_image(&source, 1, &image, NULL);
+    }
+    assert_int_equal(replay_gaps_left(&gaps, &sink.to), 2);
+    replay_read_image(&sink, buf_bytes(&image));
+    assert_int_equal(replay_gaps_left(&gaps, &sink.to), 1);
+    EXPECT("1 images, 2 messages, 2 gaps, 0 malformed");
+    replay_read_piece(&sink, &(struct replay_pieces){0}, bytes_str("the end of an image"), true);
+    assert_int_equal(replay_gaps_left(&gaps, &sink.to), 2);
+    EXPECT("0 images, 0 messages, 1 gaps, 0 malformed");
+    replay_gaps_fini(&gaps);
+    buf_fini(&image);
+}
+
 STORY(all_threads_of_a_batch_count) {
     struct replay_batch batch = {0};
     set("a");
@@ -327,6 +357,7 @@ int main(void) {
         cmocka_unit_test(only_news_are_reported),
         cmocka_unit_test(data_of_unknown_shards_and_garbage_are_counted),
         cmocka_unit_test(pieces_count_only_in_their_order),
+        cmocka_unit_test(a_gap_is_left_until_an_image_has_the_writes_of_its_delta),
         cmocka_unit_test(all_threads_of_a_batch_count),
         cmocka_unit_test(two_threads_read_two_images_at_the_same_time),
     };

@@ -2,8 +2,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "gossip/services/parting.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/options.h"
 
 /* -------------------------------------------------------------------- WAIT */
 
@@ -246,8 +248,36 @@ static void anneal_hotkeys(struct call *call) {
     hotkeys_free(keys, count);
 }
 
+#define LEAVE_LOOK_US 50000
+
+static void drop_parting(struct session *s, void *state) {
+    (void)s;
+    parting_free(*(struct parting **)state);
+}
+
+static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct parting *), .in_handler = true, .cancel = drop_parting};
+
+/* Peers pull nothing from a node that has left. So it first waits until they have the writes that it has made so far. */
 static void anneal_leave(struct call *call) {
-    gossip_leave(call->node->gossip, node_now(call->node));
+    struct session *s = call->session;
+    struct gossip *g = call->node->gossip;
+    struct parting **kept = wait_state(s, &LEAVE), *parting = kept ? *kept : parting_new(g);
+    int64_t timeout_s = config_integer(s->host->config, OPTION_SHUTDOWN_TIMEOUT), now_us = node_now(call->node).mono_us;
+    int64_t deadline_us = kept ? s->wait.deadline_us : now_us + timeout_s * 1000000;
+    if (!kept) parting_mark(parting);
+    struct parting_news news = parting_look(parting);
+    if ((news.lagging || (news.unconfirmed && news.may_come)) && now_us < deadline_us && !call->in_transaction) {
+        gossip_request_acks(g);
+        *(struct parting **)call_park(call, &LEAVE, deadline_us) = parting;
+        if (s->wait.due_us > now_us + LEAVE_LOOK_US) s->wait.due_us = now_us + LEAVE_LOOK_US;
+        return;
+    }
+    if (!kept) parting_free(parting);
+    if (news.unconfirmed && timeout_s && !gossip_has_left(g)) {
+        resp_error(call->out, "ERR this node has not left, since no other node has confirmed its last writes; with shutdown-timeout 0 it leaves anyway");
+        return;
+    }
+    gossip_leave(g, node_now(call->node));
     resp_status(call->out, "OK");
 }
 
