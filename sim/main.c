@@ -12,6 +12,7 @@
 #include "sim/command_line.h"
 #include "sim/judges/fitting.h"
 #include "sim/judges/run.h"
+#include "sim/judges/stopping.h"
 
 /* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240
@@ -84,6 +85,7 @@ static void run_seed(struct run *r) {
     for (int64_t i = 0; i < r->swarm.ops && !r->failed; i++) {
         levels_act(r, i);
         fitting_look(r);
+        stopping_acts(r);
         client_acts(r);
         world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(world_rng(r->world), (uint64_t)r->swarm.pause_us));
     }

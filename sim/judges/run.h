@@ -58,6 +58,7 @@
     X(void_writes, "writes to revoked keys that were refused")                                         \
     X(stayed_away, "revoked keys that were absent")                                                    \
     X(purged_unseen, "values that a node purged without showing them")                                 \
+    X(stops_checked, "nodes that stopped in good order, and whose writes the others had")              \
     X(recounts, "shards whose counts were checked")                                                    \
     X(chunks, "runs with more than 256 replicas")
 

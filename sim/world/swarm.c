@@ -275,6 +275,13 @@ static void pick_mistakes(uint64_t seed, struct swarm *s) {
     s->misfits = maybe(&rng, 10, 30);
 }
 
+static void pick_operations(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x7e43);
+    s->names = maybe(&rng, 20, 100);
+    s->terms = maybe(&rng, 25, 20);
+}
+
 /* A copy is a peer that the judges do not know, and its original is waited for as long as any cut lasts. */
 static void expect_copies(struct swarm *s) {
     s->waits = s->pods = 0;
@@ -293,7 +300,7 @@ static void pick_apps(uint64_t seed, struct swarm *s) {
  * the moment, so the checks that need a reply at once are left out. A node that knows only dead members takes itself for cut off: it deletes for
  * good what does not fit, and the model does not know. */
 static void keep_values(struct swarm *s) {
-    s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->stores = s->pods = s->dead = s->late = 0;
+    s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->stores = s->pods = s->dead = s->late = s->terms = 0;
     s->lives = s->transactions = s->caches = 0;
     if (s->revokes) s->skew_ms = s->jumps = s->drift = 0; /* without `lives`, all clocks would be wrong */
     s->gone_ms = INT64_C(86400000);
@@ -303,14 +310,14 @@ static void keep_values(struct swarm *s) {
  * At the first format level, no key is found to be lost. */
 static void expect_deletes(struct swarm *s) {
     s->lives = s->transactions = s->caches = s->apps = s->revokes = s->tags = s->jobs = s->travels = s->databases = s->waits = 0;
-    s->rooms = s->stores = s->pods = s->dead = s->ooms = s->rots = s->upgrade = 0;
+    s->rooms = s->stores = s->pods = s->dead = s->ooms = s->rots = s->upgrade = s->terms = 0;
     s->others = 100;
 }
 
 /* Nothing goes wrong, so keys that are used all the time must stay. */
 static void shape_calm(struct swarm *s) {
     s->cuts = s->crashes = s->crashes_all = s->stops = s->slows = s->leaves = s->forgets = s->loss = s->corrupts = s->flushes = 0;
-    s->late = s->upgrade = s->regions = s->disks = s->big = 0;
+    s->late = s->upgrade = s->regions = s->disks = s->big = s->names = 0;
     s->latency_us = 500;
     s->pause_us = 100000;
 }
@@ -372,10 +379,11 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (given->nodes != SWARM_UNSET) out->rooms = out->caps = out->budget = out->pages = out->travels = 0, out->larges = 1; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
-    out->upgrade = out->founds = out->retire_ms = out->replaced_ms = out->misfits = out->copies = 0;
+    out->upgrade = out->founds = out->retire_ms = out->replaced_ms = out->misfits = out->copies = out->names = out->terms = 0;
     if (given->nodes == SWARM_UNSET) pick_upgrade(seed, out);
     if (given->nodes == SWARM_UNSET) pick_retiring(seed, out);
     if (given->nodes == SWARM_UNSET) pick_mistakes(seed, out);
+    if (given->nodes == SWARM_UNSET) pick_operations(seed, out);
     uint64_t shape = rng_below(&rng, 100);
     if (shape < 10) shape_late_answers(out);
     else if (shape < 15) shape_late_deltas(out);

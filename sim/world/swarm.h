@@ -103,7 +103,9 @@
     X(retire_ms, 0, 1000000, "replicas that have ended are retired after this time; 0: never")                                     \
     X(replaced_ms, 0, 1000000, "a member without a disk whose place a new node has taken is declared gone after this time; 0: never") \
     X(misfits, 0, 1000, "nodes a minute that start or end with another cluster-name, other shards or another key")                  \
-    X(copies, 0, 1000, "processes a minute that start or end with the id of a node that runs, if there is no store")
+    X(copies, 0, 1000, "processes a minute that start or end with the id of a node that runs, if there is no store")                     \
+    X(names, 0, 100, "nodes join by one name, which lists this percentage of them while faults happen; 0: by addresses")            \
+    X(terms, 0, 1000, "nodes that stop as by SIGTERM, for a thousand commands")
 
 struct swarm {
 #define X(name, least, most, help) int64_t name;

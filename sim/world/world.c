@@ -143,6 +143,7 @@ static void start(void *arg) {
     n->node = node_new(s->config);
     if (swarm_limit(n->world->swarm, n->index)) room_set(n->node, (uint64_t)swarm_limit(n->world->swarm, n->index), ROOM_ALLKEYS_LRU);
     if (n->world->swarm->budget) n->node->budget.least_bytes = (uint64_t)n->world->swarm->budget;
+    name_is_asked(n);
     remember_past(n);
     hear_of_the_dead(n);
     if (node_recover(n)) {
@@ -184,7 +185,7 @@ struct node_config node_config_of(struct sim_node *n) {
         .gossip = {GOSSIP_CONFIG_DEFAULT, .transport = links_port(n), .wake = wake, .note = note, .arg = n},
     };
     config.gossip.address = n->address;
-    config.gossip.join = n->join;
+    config.gossip.join = name_to_join(n);
     config.gossip.region = n->region;
     config.gossip.region_batch_us = 5 * s->batch_us;
     config.gossip.batch_us = s->batch_us;
@@ -364,6 +365,9 @@ static void run_event(struct world *w, const struct event *e) {
         break;
     case EVENT_CRASH:
         if (w->hostile) world_crash(w, e->node, e->from);
+        break;
+    case EVENT_LOOKUP:
+        if (same_life) name_is_looked_up(n);
         break;
     case EVENT_STORE_BACK: store_is_back(w); break;
     }

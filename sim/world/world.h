@@ -38,6 +38,7 @@
     X(pods, "restarts with a new id and address")                                                      \
     X(misfits, "nodes that started with another cluster-name, other shards or another key")            \
     X(copies, "processes that started with the id of a node that ran")                                 \
+    X(lookups, "lookups of the name that nodes join by")                                               \
     X(power_lost, "crashes that lost what was not synced")                                             \
     X(ooms_step, "nodes whose memory ran out while they gossiped")                                     \
     X(ooms_command, "nodes whose memory ran out in a command")                                         \

@@ -11,7 +11,7 @@
 #define MINUTE_US INT64_C(60000000)
 
 enum event_kind { EVENT_TICK, EVENT_CONNECT, EVENT_DISCONNECT, EVENT_ARRIVE, EVENT_SENT, EVENT_START, EVENT_FAULT, EVENT_KEEPER, EVENT_ROOM,
-                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH };
+                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH, EVENT_LOOKUP };
 
 struct event {
     int64_t at_us;
@@ -136,6 +136,11 @@ void link_connect(struct sim_node *n, int link);
 void link_disconnect(struct sim_node *n, int link);
 void link_sent(struct sim_node *n, const struct event *e);
 void link_arrive(struct world *w, const struct event *e);
+
+/* names.c */
+const char *name_to_join(const struct sim_node *n);
+void name_is_asked(struct sim_node *n); /* the node has just been made */
+void name_is_looked_up(struct sim_node *n);
 
 /* guests.c */
 void copy_comes_or_goes(struct world *w);
