@@ -193,11 +193,12 @@ bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *
         m->twin.senior_us = 0;
         return true;
     }
-    bool is_restart = m && p->told && m->process.told && p->home == m->process.home;
+    bool shares_address = m && address_is_same(m->address, card->address);
+    bool is_restart = m && (p->told && m->process.told ? p->home == m->process.home : shares_address);
     if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, card);
     if (!m || is_restart || !is_alive(g, m)) return !(p->flags & CARD_HELD);
     tell_member(g, m, false, sender, card->address);
-    call(g, m, true, sender, card->address);
+    if (!shares_address) call(g, m, true, sender, card->address); /* else it could only reach the one process that is really there */
     return false;
 }
 
