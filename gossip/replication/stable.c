@@ -65,7 +65,7 @@ bool applied_is_durable(const struct gossip *g) { return !g->config.is_durable |
  * its writes may be read from the object store later, with increments that were reset meanwhile. */
 bool members_need_resets(struct gossip *g) {
     struct vclock known = {0};
-    g->replication->stable.needs_resets = !applied_is_durable(g);
+    g->replication->stable.needs_resets = !applied_is_durable(g) || twins_need_resets(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         member_look(g, g->known[i]);
         if (!g->known[i]->present && member_needs_resets(g->known[i])) g->replication->stable.needs_resets = true;

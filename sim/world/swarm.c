@@ -273,6 +273,7 @@ static void pick_mistakes(uint64_t seed, struct swarm *s) {
     rng_seed(&rng, seed ^ 0xf17);
     s->replaced_ms = maybe(&rng, 60, 30000);
     s->misfits = maybe(&rng, 10, 30);
+    s->copies = maybe(&rng, 15, 30);
 }
 
 static void pick_operations(uint64_t seed, struct swarm *s) {

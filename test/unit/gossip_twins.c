@@ -72,7 +72,7 @@ static void a_copy_is_refused_whatever_its_clock_and_whom_it_joins(void **state)
 
 static void an_original_that_was_cut_off_gets_its_place_back_with_all_writes(void **state) {
     (void)state;
-    for (int64_t cut_ms = 500; cut_ms < 5000; cut_ms *= 3) {
+    for (int64_t cut_ms = 500; cut_ms < 60000; cut_ms *= 3) {
         start_cluster();
         write_to(&sides[ORIGINAL], "before");
         run(100);
