@@ -211,7 +211,7 @@ void gossip_recovered(struct gossip *g, struct bytes table) {
     g->own.recovered = true;
     g->own.previous_process = members_owner(g, table);
     g->now = look_at_clock(g);
-    members_restore(g, table);
+    members_restore(g, table, true);
     expired_look_at_members(g);
     time_settle(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) shard_view_changed(g, s);
@@ -234,7 +234,7 @@ void gossip_write_members(struct gossip *g, struct buf *out) {
 void gossip_add_members(struct gossip *g, struct bytes table) {
     pthread_mutex_lock(&g->lock);
     g->now = look_at_clock(g);
-    members_restore(g, table);
+    members_restore(g, table, false);
     expired_look_at_members(g);
     time_settle(g);
     pthread_mutex_unlock(&g->lock);

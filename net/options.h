@@ -118,7 +118,7 @@
       "a node that was not heard for this many milliseconds is declared gone; if it comes back, it starts over empty and copies the data of "        \
       "the others")                                                                                                                                  \
     X("gossip-replaced-ms", GOSSIP_REPLACED_MS, CONFIG_INTEGER, 0, "60000", 1000, INT64_MAX, "",                                                     \
-      "the same for a node without a disk, once a new node has taken its place")                                                                     \
+      "a silent node without a disk is declared gone so many milliseconds after a new node has taken its place")                                     \
     X("retire-after-ms", RETIRE_AFTER_MS, CONFIG_INTEGER, 0, "10000", 0, 86400000, "",                                                               \
       "what is kept for an ended process is given up after this many milliseconds, and 10 s more for each MB of data; 0: never")                     \
     X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \

@@ -17,6 +17,7 @@
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u
 #define SELF_FOUND_WAITS 5 /* a name in `join` that led to this node may get other addresses, so it is looked up several times */
+#define STARTS_UNDIALLED 6 /* short starts in which nobody has dialled count as the whole wait */
 #define HINT_MS 10000      /* the log tells of a possible upgrade once that has been so for this long */
 
 uint64_t levels_asks(const struct gossip *g) {
@@ -106,11 +107,26 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
 /* Returns how long this node waits to be dialled: not at all if it has joined another node. */
 static int64_t wait_us(const struct gossip *g) {
     enum joins_reach reach = joins_reach(g);
-    if (reach == JOINS_OTHER_NODE) return 0;
+    if (reach == JOINS_OTHER_NODE || g->levels.starts >= STARTS_UNDIALLED) return 0;
     return g->config.new_cluster_ms * MS * (reach == JOINS_SEARCHING ? SELF_FOUND_WAITS : 1);
 }
 
-static bool may_found(const struct gossip *g) { return g->config.founds && !g->own.recovered && !g->levels.met_older; }
+static bool may_found(const struct gossip *g) {
+    return g->config.founds && (!g->own.recovered || g->levels.is_newborn) && !g->levels.met_older;
+}
+
+/* A node that is started again while it waits goes on waiting. Else it would keep the first level until an operator notices. */
+void levels_save(const struct gossip *g, struct wire_writer *w) {
+    if (gossip_level(g) > LEVEL_FIRST || g->levels.origin != ORIGIN_WAITING || g->known_count) return;
+    wire_u64(w, SECTION_UNFOUNDED);
+    wire_u64(w, g->levels.starts + 1);
+}
+
+void levels_recover(struct gossip *g, struct wire_reader *r) {
+    g->levels.is_newborn = members_section(r, SECTION_UNFOUNDED);
+    if (g->levels.is_newborn) g->levels.starts = wire_read_u64(r);
+}
+
 bool levels_ask_data(const struct gossip *g) {
     return g->now.mono_us >= g->levels.next_us && gossip_level(g) < LEVEL_HIGHEST && may_found(g);
 }
@@ -134,6 +150,7 @@ static void look_whether_new(struct gossip *g, bool has_old_data) {
         g->levels.founded = true;
         raise_level(g, LEVEL_HIGHEST, "this is a new cluster");
     } else if (g->levels.origin != before) {
+        g->own.members_changed = g->own.members_changed || !g->known_count; /* see levels_save */
         tell_all(g);
     }
 }

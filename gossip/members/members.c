@@ -526,6 +526,7 @@ void members_write(struct gossip *g, struct buf *out) {
     wire_init(&w, g->config.replicas);
     write_records(g, &w, NAMES_ALL);
     places_write(g, &w, is_among_all);
+    levels_save(g, &w);
     wire_finish(&w, out);
     wire_fini(&w);
 }
@@ -550,7 +551,7 @@ struct replica_id members_owner(struct gossip *g, struct bytes table) {
     return any && record.id.node == g->config.self.node ? record.id : (struct replica_id){0};
 }
 
-void members_restore(struct gossip *g, struct bytes table) {
+void members_restore(struct gossip *g, struct bytes table, bool is_own) {
     struct wire_reader r;
     if (!table.len || wire_open(&r, table, g->config.replicas) != STATUS_OK) return;
     uint64_t count = wire_read_u64(&r);
@@ -561,6 +562,7 @@ void members_restore(struct gossip *g, struct bytes table) {
         read_record(g, &record, g->config.self);
     }
     places_read(g, &r);
+    if (is_own) levels_recover(g, &r);
     wire_close(&r);
 }
 

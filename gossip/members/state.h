@@ -29,7 +29,7 @@ _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a l
 enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
 
 /* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
-enum section { SECTION_CARD = 0x637264, SECTION_PLACES = 0x706c63 };
+enum section { SECTION_CARD = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577 };
 
 /* Whether a node takes its cluster for a new one (levels.c). */
 enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
@@ -173,6 +173,8 @@ struct levels {
     _Atomic unsigned now;
     enum origin origin;
     uint64_t started_ms; /* by this node's wall clock, as epochs are */
+    bool is_newborn;     /* all that it has was written by this release, before it had met any node */
+    uint64_t starts;     /* earlier ones, of such a node */
     bool met_older;      /* it has heard an older release */
     bool founded;        /* it has the level because the cluster seemed new, and no operator has confirmed that */
     bool hinted, noted_silent;
@@ -346,6 +348,8 @@ bool is_first_near(const struct gossip *g); /* this node fetches what its region
 void levels_start(struct gossip *g);
 /* Returns when to call again. `has_old_data`: this node has writes of a process that is no member; it counts only if levels_ask_data. */
 int64_t levels_tick(struct gossip *g, bool has_old_data);
+void levels_save(const struct gossip *g, struct wire_writer *w); /* the end of the table that is saved, */
+void levels_recover(struct gossip *g, struct wire_reader *r);    /* and of the one that came with the data of the disk */
 bool levels_ask_data(const struct gossip *g);
 uint64_t levels_asks(const struct gossip *g); /* this node's bits of the field `asks` */
 bool levels_are_told(uint64_t asks);          /* false for releases before format levels */
@@ -408,7 +412,7 @@ void members_link(struct gossip *g, int link, bool up);
 void members_save(struct gossip *g);                    /* if the table has changed */
 void members_write(struct gossip *g, struct buf *out);  /* appends the table, in the form that is saved */
 struct replica_id members_owner(struct gossip *g, struct bytes table); /* the process of this node that saved it; {0}: none did */
-void members_restore(struct gossip *g, struct bytes table);
+void members_restore(struct gossip *g, struct bytes table, bool is_own); /* is_own: it came with the data of this node's disk */
 void members_start(struct gossip *g);
 bool members_miss(const struct gossip *g); /* a present member was not heard for some heartbeats */
 bool members_have_majority(const struct gossip *g); /* more than half of them are not down */

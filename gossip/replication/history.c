@@ -49,7 +49,8 @@ int64_t histories_tick(struct gossip *g) {
     struct history *h = &g->replication->history;
     struct member *first = NULL;
     history_sum(g);
-    if (past_has_retired_self(g->config.replicas)) start_over(g, "the other nodes have taken this process for ended, and have retired its replica");
+    if (past_has_retired_self(g->config.replicas))
+        start_over(g, "the other nodes have taken this process for ended, and have retired its replica");
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (!m->up || is_merged(g, m)) continue;
@@ -103,7 +104,9 @@ static const char *why_data_misfit(struct gossip *g) {
 
 static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
     if (!from->replication->history.forked)
-        gossip_note(g, "member %016llx and this node were in parts of the cluster that each went on without the other, and their counters cannot be merged: %s",
+        gossip_note(g,
+                    "member %016llx and this node were in parts of the cluster that each went on without the other, and their counters "
+                    "cannot be merged: %s",
                     (unsigned long long)from->id.node, gives_way ? "this part starts over" : "that part must start over");
     from->replication->history.forked = true;
     if (!gives_way) return;

@@ -59,7 +59,9 @@ static bool has_writes_of_others(struct gossip *g) {
         const struct vclock *applied = &g->replication->shards[s].applied;
         VCLOCK_EACH(e, applied) {
             if (e->replica == g->config.self_index) continue;
-            const struct member *m = member_known(g, replicas_id(g->config.replicas, e->replica));
+            struct replica_id id = replicas_id(g->config.replicas, e->replica);
+            const struct member *m = member_known(g, id);
+            if (g->levels.is_newborn && id.node == g->config.self.node) continue;
             if (!m || !m->levels.highest) return true;
         }
     }

@@ -99,10 +99,10 @@ struct member_replication {
         int64_t asked_us;
         bool forked;
     } history;
-    struct agreement { /* retire.c */
-        uint64_t sum;  /* of the plan to which it has agreed, */
+    struct agreement {  /* retire.c */
+        uint64_t sum;   /* of the plan to which it has agreed, */
         uint64_t point; /* after this point */
-        int64_t at_us; /* when it last said so */
+        int64_t at_us;  /* when it last said so */
     } agreement;
 };
 
@@ -171,8 +171,8 @@ struct replication {
         struct dot step;         /* the plan of this node; {0}: it has none */
         struct vclock ended;     /* 1: the plan retires the replica */
         uint64_t sum;
-        bool taking;    /* all have agreed, */
-        uint32_t shard; /* and this shard gets the step next */
+        bool taking;                  /* all have agreed, */
+        uint32_t shard;               /* and this shard gets the step next */
         struct dot securing, secured; /* plans of any node, for which config.retire.secure was called, and has returned true */
         int64_t waiting_us, next_us;
     } retire;
@@ -219,9 +219,9 @@ node_listener pulls_forget_all;
 void stable_tick(struct gossip *g);
 bool members_need_resets(struct gossip *g);      /* finds out whether all resets must be remembered */
 bool applied_is_durable(const struct gossip *g); /* the writes that are applied here survive a restart, as far as they are meant to */
-bool stable_is_finished(struct gossip *g, uint32_t replica); /* none of its writes can turn up from the object store */
+bool stable_is_finished(struct gossip *g, uint32_t replica);              /* none of its writes can turn up from the object store */
 bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms); /* so long ago this was first asked of it */
-void stable_forget_now(struct gossip *g);        /* for a node without members: forgets all resets */
+void stable_forget_now(struct gossip *g);                                 /* for a node without members: forgets all resets */
 member_listener stable_missed;
 node_listener stable_start_over;
 
@@ -259,8 +259,8 @@ void expired_look_at_members(struct gossip *g); /* call it when members were res
 void expired_forget(struct gossip *g);          /* ends the round without a result, and frees it */
 
 /* history.c */
-uint64_t history_sum(struct gossip *g); /* for digests; 0: there is none */
-bool history_is_shared(struct gossip *g, const struct member *m); /* the member has the same one */
+uint64_t history_sum(struct gossip *g);                                  /* for digests; 0: there is none */
+bool history_is_shared(struct gossip *g, const struct member *m);        /* the member has the same one */
 uint64_t history_count_writes(const struct gossip *g, uint32_t replica); /* in all views of shards that have an entry for it */
 int64_t histories_tick(struct gossip *g);
 message_reader history_read;

@@ -41,14 +41,16 @@ static bool has_ended(struct gossip *g, uint32_t replica) {
     if (may_write(g, replica) || (m && m->unidentified && !m->gone)) return false;
     if (m && replica_id_compare(m->id, id) == 0) return true;
     if (m && !member_may_write(m) && !stable_was_seen_for(g, replica, g->config.down_ms)) return false;
-    if (!m && id.node != g->config.self.node && !(history_count_writes(g, replica) && stable_was_seen_for(g, replica, g->config.gone_ms))) return false;
+    if (!m && id.node != g->config.self.node && !(history_count_writes(g, replica) && stable_was_seen_for(g, replica, g->config.gone_ms)))
+        return false;
     return stable_is_finished(g, replica);
 }
 
 static bool all_have_the_same(const struct gossip *g, uint32_t replica) {
     for (uint32_t i = 0; i < g->member_count; i++)
         for (uint32_t s = 0; s < g->config.shard_count && takes_part(g->members[i]); s++)
-            if (vclock_get(&g->members[i]->replication->digests.latest[s], replica) != vclock_get(&g->replication->shards[s].applied, replica))
+            if (vclock_get(&g->members[i]->replication->digests.latest[s], replica) !=
+                vclock_get(&g->replication->shards[s].applied, replica))
                 return false;
     return true;
 }
@@ -178,7 +180,8 @@ static struct dot next_step(struct gossip *g) {
     struct dot last = past_last(replicas), plan = past_plan(replicas);
     uint32_t past = dot_replica(last.v ? last : plan);
     uint64_t number = g->now.wall_ms > (int64_t)dot_counter(plan) ? (uint64_t)g->now.wall_ms : dot_counter(plan) + 1;
-    if (!past && replicas_intern(replicas, (struct replica_id){PAST_NODE, 1 + rng_below(&g->rng, UINT32_MAX)}, &past) != STATUS_OK) return (struct dot){0};
+    if (!past && replicas_intern(replicas, (struct replica_id){PAST_NODE, 1 + rng_below(&g->rng, UINT32_MAX)}, &past) != STATUS_OK)
+        return (struct dot){0};
     return number < DOT_COUNTER_MAX ? dot_make(past, number) : (struct dot){0};
 }
 

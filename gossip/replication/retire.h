@@ -10,9 +10,9 @@ struct retire_config {
     /* Makes sure that this node does not start again with less than it has now, and returns true once that is so. Called again and again, with
      * `anew` the first time. */
     bool (*secure)(void *self, bool anew);
-    bool (*logs)(void *self);                     /* the disk always has the newest table of members */
+    bool (*logs)(void *self);                    /* the disk always has the newest table of members */
     void (*stepped)(void *self, uint32_t shard); /* a shard has got a step */
-    void (*retired)(void *self);                  /* this node has taken a step in all shards */
+    void (*retired)(void *self);                 /* this node has taken a step in all shards */
 };
 
 #endif

@@ -37,8 +37,8 @@ static bool is_gone_for_long(struct gossip *g, const struct member *m, uint32_t 
 bool stable_is_finished(struct gossip *g, uint32_t replica) {
     struct replica_id id = replicas_id(g->config.replicas, replica);
     struct member *m = member_of_node(g, id.node);
-    if (replica == g->config.self_index || is_past(id) || replica_is_retired(g->config.replicas, replica) || vclock_get(&g->replication->stable.finished, replica) ||
-        (m && replica_id_compare(m->id, id) == 0))
+    if (replica == g->config.self_index || is_past(id) || replica_is_retired(g->config.replicas, replica) ||
+        vclock_get(&g->replication->stable.finished, replica) || (m && replica_id_compare(m->id, id) == 0))
         return true;
     bool ours = id.node == g->config.self.node, unknown = !ours && !m;
     bool close = ours || (m && is_gone_for_long(g, m, replica));
@@ -75,7 +75,7 @@ bool members_need_resets(struct gossip *g) {
         vclock_join(&known, &g->replication->shards[s].applied);
     }
     VCLOCK_EACH(e, &known)
-        if (!stable_is_finished(g, e->replica)) g->replication->stable.needs_resets = true;
+    if (!stable_is_finished(g, e->replica)) g->replication->stable.needs_resets = true;
     vclock_fini(&known);
     return g->replication->stable.needs_resets;
 }

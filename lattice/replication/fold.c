@@ -73,7 +73,8 @@ void fold_add_floors(struct shard *shard) {
         memcpy(&reset, resets->data + at, sizeof reset);
         if (!find_named(shard, reset.name, &handle, &named)) continue;
         const struct increment *folded = element_increment(handle.element, dot_replica(reset.step));
-        struct increment floor = {.replica = dot_replica(reset.step), .floor_n = dot_counter(reset.step), .floor = folded ? folded->total : 0};
+        struct increment floor = {
+            .replica = dot_replica(reset.step), .floor_n = dot_counter(reset.step), .floor = folded ? folded->total : 0};
         join_entries(shard, &named.unit, &floor, 1);
     }
     buf_fini(&named.names);

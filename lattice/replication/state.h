@@ -55,8 +55,8 @@ struct shard_replication {
     struct vclock dead_waiting_at, stuck_among;
     struct refills refills;
     struct buf planned_resets; /* of the thread that has the lock */
-    bool clock_held;      /* all writes get the shard's clock until the lock is released: see shard_write_at */
-    struct dots *removed; /* used by the current write */
+    bool clock_held;           /* all writes get the shard's clock until the lock is released: see shard_write_at */
+    struct dots *removed;      /* used by the current write */
     uint32_t removed_cap;
 };
 static inline struct shard_replication *replication_of(const struct shard *shard) { return (struct shard_replication *)shard; }
@@ -90,9 +90,9 @@ uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader n
 static inline uint64_t feed_sent(const struct shard *shard) { return replication_of(shard)->feed.readers[FEED_PEERS].position; }
 void feed_reset(struct shard *shard); /* all readers begin anew; the log still keeps records for those that asked for it */
 void fold_note_reset(struct shard *shard, const struct handle *handle); /* before the element's increments are reset */
-void fold_add_floors(struct shard *shard); /* before the lock is released: keys may move in memory */
+void fold_add_floors(struct shard *shard);                              /* before the lock is released: keys may move in memory */
 bool fold_is_among(const struct shard *shard, const struct increment *entries, uint32_t count); /* one is of a step that the shard lacks */
-void shard_join_context(struct shard *shard, const struct context *other); /* all writes of `other` are applied now */
+void shard_join_context(struct shard *shard, const struct context *other);                      /* all writes of `other` are applied now */
 /* STATUS_ERR_GAP: the context has a step that the history lacks. STATUS_ERR_STALE: it is from before a forgotten step. */
 enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) MUST_CHECK;
 void forget_later(struct shard *shard, const struct handle *handle); /* the element has dead increments */

@@ -125,7 +125,8 @@ size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *ou
 
 /* For each replica, up to which counter all of its writes were applied here. */
 const struct vclock *shard_applied(const struct shard *shard);
-uint64_t shard_write_count(const struct shard *shard); /* writes of all replicas that were applied; it does not fall when they are retired */
+uint64_t
+shard_write_count(const struct shard *shard); /* writes of all replicas that were applied; it does not fall when they are retired */
 uint32_t shard_self(const struct shard *shard);
 /* The counter of this node's last write. */
 uint64_t shard_own(const struct shard *shard);

@@ -44,11 +44,11 @@ struct base {
 
 /* Evicted values: see ghosts.h. */
 struct ghosts {
-    struct sorted strings; /* key hash, dot, hash */
-    struct sorted others;  /* key hash, field hash, dot, hash */
-    struct sorted partial; /* hashes of keys that are partial; some may be so no longer */
-    uint64_t timed;        /* expiries among the ghosts */
-    uint64_t learned;      /* ghosts that peers sent; read without the lock, so atomic */
+    struct sorted strings;      /* key hash, dot, hash */
+    struct sorted others;       /* key hash, field hash, dot, hash */
+    struct sorted partial;      /* hashes of keys that are partial; some may be so no longer */
+    uint64_t timed;             /* expiries among the ghosts */
+    uint64_t learned;           /* ghosts that peers sent; read without the lock, so atomic */
     uint32_t *busy, busy_count; /* replicas with long counters (ghosts.c) */
 };
 #define GHOSTS_EMPTY ((struct ghosts){.strings.width = 24, .others.width = 32, .partial.width = 8})

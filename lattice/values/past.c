@@ -6,7 +6,7 @@
 #include "core/mem.h"
 #include "core/rng.h"
 
-#define STEPS_MAX 4096U /* of one past, in a message */
+#define STEPS_MAX 4096U   /* of one past, in a message */
 #define RETIRED_MAX 4096U /* by one step */
 
 struct step {
@@ -222,7 +222,8 @@ uint64_t past_sum(const struct replicas *replicas) {
     uint64_t sum = hash_dot(replicas, dot_replica(plan), dot_counter(plan), UINT64_MAX);
     for (const struct line *line = p->lines.at; line && line < p->lines.at + p->lines.count; line++) {
         sum += hash_dot(replicas, line->past, line->forgotten, UINT64_MAX - 1);
-        for (uint32_t s = 0; s < line->count; s++) sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].retired.points.count);
+        for (uint32_t s = 0; s < line->count; s++)
+            sum += hash_dot(replicas, line->past, line->steps[s].number, line->steps[s].retired.points.count);
     }
     unlock(p);
     return plan.v ? sum | 1 : 0;
@@ -356,8 +357,7 @@ static void read_line(struct wire_reader *r, struct lines *lines) {
 static struct dot find_fork(const struct replicas *replicas, const struct lines *ours, const struct line *theirs) {
     const struct line *same = line_of(ours, theirs->past);
     if (same) return knows(same, last_of(theirs)) || knows(theirs, last_of(same)) ? (struct dot){0} : dot_make(same->past, last_of(same));
-    for (uint32_t s = 0; s < theirs->count; s++)
-        VCLOCK_EACH(e, &theirs->steps[s].retired.points) {
+    for (uint32_t s = 0; s < theirs->count; s++) VCLOCK_EACH(e, &theirs->steps[s].retired.points) {
             struct dot heir = replicas_heir(replicas, e->replica);
             const struct line *other = heir.v ? line_of(ours, dot_replica(heir)) : NULL;
             if (other) return dot_make(other->past, last_of(other));
@@ -401,7 +401,8 @@ enum past_relation past_read(struct replicas *replicas, struct bytes history) {
 }
 
 /* table := members history length:4 TAG */
-static const char TAG[] = "\xc1" "history"; /* msgpack never uses the first byte */
+static const char TAG[] = "\xc1"
+                          "history"; /* msgpack never uses the first byte */
 #define TAG_BYTES (sizeof TAG - 1)
 #define LENGTH_BYTES 4U
 

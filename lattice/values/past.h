@@ -47,9 +47,9 @@ struct retired {
 void retired_fini(struct retired *retired);
 /* Adds a step. The oldest steps are forgotten while the history has more than `keep` replicas. */
 void past_take_step(struct replicas *replicas, struct dot step, const struct retired *retired, uint32_t keep);
-uint64_t past_changes(const struct replicas *replicas); /* grows with each change of the history or the plan */
-uint64_t past_sum(const struct replicas *replicas);     /* a checksum of both; 0: there is no plan yet */
-struct dot past_last(const struct replicas *replicas);  /* the last step of the past with the lowest id; {0}: none */
+uint64_t past_changes(const struct replicas *replicas);                  /* grows with each change of the history or the plan */
+uint64_t past_sum(const struct replicas *replicas);                      /* a checksum of both; 0: there is no plan yet */
+struct dot past_last(const struct replicas *replicas);                   /* the last step of the past with the lowest id; {0}: none */
 uint64_t past_forgotten(const struct replicas *replicas, uint32_t past); /* its last forgotten step; 0: none */
 bool past_recalls(const struct replicas *replicas, uint32_t index, uint64_t *point, uint64_t *writes); /* false: the history lacks it */
 /* The replica was retired by a step that is forgotten. */

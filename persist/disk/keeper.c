@@ -32,6 +32,7 @@
 #define SYNC_US 1000000
 #define RETRY_US 1000000
 #define STEP_US 100000
+#define LOGS_MAX 64u /* each start begins a log; so many are replaced by a checkpoint, however short they are */
 #define NUMBER_DIGITS 20
 #define NUMBERS ((uint64_t)INT64_MAX) /* greater numbers are not ours: after such a file there would be no number for the next log */
 #define BATCH_BYTES (32u << 20) /* most bytes of images that several threads read together */
@@ -45,6 +46,7 @@ struct keeper {
     struct journal *log;
     _Atomic uint64_t next_number; /* of the next file */
     _Atomic uint64_t found_bytes; /* size of the logs of earlier processes; they count as part of the log until a checkpoint replaces them */
+    _Atomic uint64_t found_logs;  /* and their number */
     _Atomic unsigned level;
     struct buf cluster; /* its name, with the terminating 0 */
 
@@ -461,6 +463,7 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     enum status status = k->config.logs && !begun ? start_log(k, k->healing) : STATUS_OK, log = journal_status(k->log);
     k->image_number = k->config.logs ? k->next_number - 1 : k->next_number++;
     if (status == STATUS_OK) atomic_store(&k->found_bytes, 0);
+    if (status == STATUS_OK) atomic_store(&k->found_logs, 0);
     if (log != STATUS_OK) set_failure(k, log);
     if (status == STATUS_OK) status = disk->remove(disk->self, KEEPER_CHECKPOINT_TMP);
     k->image = journal_new(disk);
@@ -494,6 +497,7 @@ static uint64_t log_bytes(struct keeper *k) { return atomic_load(&k->found_bytes
 
 static bool is_log_long(struct keeper *k) {
     uint64_t percent = atomic_load(&k->rewrite_percent), bytes = log_bytes(k);
+    if (k->config.logs && percent && atomic_load(&k->found_logs) >= LOGS_MAX) return true;
     if (!k->config.logs || !percent || bytes < atomic_load(&k->rewrite_bytes_min)) return false;
     return bytes >= k->status.checkpoint_bytes / 100 * percent;
 }
@@ -736,6 +740,7 @@ static void collect_file(void *arg, const char *name, uint64_t size) {
     if (strcmp(name, KEEPER_DOUBT) == 0) r->had_failed = true;
     if (log) add_number(&r->logs, &r->log_count, log);
     if (log) r->k->found_bytes += size;
+    if (log) r->k->found_logs++;
     if (checkpoint) add_number(&r->checkpoints, &r->checkpoint_count, checkpoint);
     if (damage) add_number(&r->damages, &r->damage_count, damage);
     if (checkpoint) r->k->status.checkpoint_bytes = size;

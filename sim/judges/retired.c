@@ -25,8 +25,8 @@ static void add_note(struct covered note) {
 }
 
 /* The Makefile puts this in the way of shard_take_step. A step has the notes of the step before, unless all nodes have lost that. */
-void __real_shard_take_step(struct shard *shard, struct dot step); /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-void __wrap_shard_take_step(struct shard *shard, struct dot step); /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+void __real_shard_take_step(struct shard *shard, struct dot step);  /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+void __wrap_shard_take_step(struct shard *shard, struct dot step);  /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 void __wrap_shard_take_step(struct shard *shard, struct dot step) { /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
     struct replicas *replicas = shard->config.replicas;
     struct covered note = {.past = replicas_id(replicas, dot_replica(step)), .step = dot_counter(step), .shard = shard->index};
@@ -49,8 +49,7 @@ uint64_t retired_counter(struct replicas *replicas, uint32_t shard, const struct
     if (counter == DOT_COUNTER_MAX) counter = 0;
     for (size_t i = 0; v->heirs && i < note_count; i++) {
         const struct covered *note = &notes[i];
-        if (note->counter > counter && !replica_id_compare(note->id, id) && is_covered(replicas, shard, v, note))
-            counter = note->counter;
+        if (note->counter > counter && !replica_id_compare(note->id, id) && is_covered(replicas, shard, v, note)) counter = note->counter;
     }
     return counter;
 }

@@ -19,7 +19,9 @@ static uint32_t index_at(int at, struct replica_id id) {
     return index;
 }
 
-static struct dot step_at(int at, uint64_t past, uint64_t number) { return dot_make(index_at(at, (struct replica_id){PAST_NODE, past}), number); }
+static struct dot step_at(int at, uint64_t past, uint64_t number) {
+    return dot_make(index_at(at, (struct replica_id){PAST_NODE, past}), number);
+}
 
 /* The node writes as that replica from now on. */
 static void act_as(int at, uint64_t number) {
@@ -270,7 +272,8 @@ static void a_history_that_is_cut_short_changes_nothing(void **state) {
     assert_int_equal(table.len, 0);
     retire(A, 2000, OLD, 2);
     past_write(cast.replicas[A], &history);
-    for (size_t len = 0; len < history.len; len++) assert_int_equal(past_read(cast.replicas[B], bytes_of(history.data, len)), PAST_MALFORMED);
+    for (size_t len = 0; len < history.len; len++)
+        assert_int_equal(past_read(cast.replicas[B], bytes_of(history.data, len)), PAST_MALFORMED);
     assert_int_equal(past_sum(cast.replicas[B]), 0);
     buf_put_str(&table, "members");
     past_append(cast.replicas[A], &table);
