@@ -185,7 +185,7 @@ static void member_add(struct gossip *g, const struct record *r) {
 /* The node has started again: the record of its new process replaces the old one. */
 static void member_replace(struct gossip *g, struct member *m, const struct record *r, bool gone) {
     struct clock_heard clock = m->clock; /* its machine has the same clock as before, which counts until it is heard again */
-    struct arrival arrival = m->place.arrival;
+    struct coming arrival = m->place.arrival;
     struct twin twin = twins_displace(g, m, r->address);
     member_make_absent(g, m);
     member_cut_off(g, m);

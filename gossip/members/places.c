@@ -25,13 +25,13 @@ static int64_t last_heard_us(const struct member *m) {
 
 /* ------------------------------------------------------------------- telling */
 
-static void arrived_by(struct arrival *a, int64_t at_us) {
-    if (!a->known || at_us < a->at_us) *a = (struct arrival){true, at_us};
+static void arrived_by(struct coming *a, int64_t at_us) {
+    if (!a->known || at_us < a->at_us) *a = (struct coming){true, at_us};
 }
 
 /* Returns true if the node has got a disk. */
 static bool look_at_self(struct gossip *g) {
-    struct place *own = &g->own.place;
+    struct member_place *own = &g->own.place;
     enum disk_use before = own->disk;
     if (g->own.begun && !g->own.previous_process.node) arrived_by(&own->arrival, g->own.since_us);
     if (before != DISK_KEPT) own->disk = g->config.has_disk(g->config.applied.self) ? DISK_KEPT : DISK_NONE;
@@ -42,7 +42,7 @@ static uint64_t age_ms(const struct gossip *g, int64_t at_us) {
     return at_us < g->now.mono_us ? (uint64_t)(g->now.mono_us - at_us) / MS : 0;
 }
 
-static void write_place(const struct gossip *g, struct wire_writer *w, uint32_t replica, const struct place *p, uint64_t heartbeat,
+static void write_place(const struct gossip *g, struct wire_writer *w, uint32_t replica, const struct member_place *p, uint64_t heartbeat,
                         int64_t last_us) {
     wire_dot(w, dot_make(replica, 0));
     wire_u64(w, p->disk);
@@ -66,8 +66,8 @@ void places_write(struct gossip *g, struct wire_writer *w, bool (*is_named)(cons
 }
 
 /* Each step of hearsay makes a time seem later, so the earliest one is kept. */
-static void merge(struct gossip *g, struct member *m, const struct place *told) {
-    struct place *p = &m->place;
+static void merge(struct gossip *g, struct member *m, const struct member_place *told) {
+    struct member_place *p = &m->place;
     if (told->disk > p->disk) {
         p->disk = told->disk;
         members_note_change(g, m);
@@ -85,11 +85,11 @@ static void read_place(struct gossip *g, struct wire_reader *r) {
     if (r->bad) return;
     struct replica_id id = replicas_id(g->config.replicas, replica);
     struct member *m = member_of_node(g, id.node);
-    struct place *p = m ? &m->place : id.node == g->config.self.node ? &g->own.place : NULL;
+    struct member_place *p = m ? &m->place : id.node == g->config.self.node ? &g->own.place : NULL;
     if (p && arrived) arrived_by(&p->arrival, g->now.mono_us - (int64_t)(arrived - 1) * MS);
     if (m && m->replica == replica)
         merge(g, m,
-              &(struct place){.disk = (enum disk_use)disk, .heartbeat = heartbeat, .last_us = g->now.mono_us - (int64_t)silent_ms * MS});
+              &(struct member_place){.disk = (enum disk_use)disk, .heartbeat = heartbeat, .last_us = g->now.mono_us - (int64_t)silent_ms * MS});
 }
 
 void places_read(struct gossip *g, struct wire_reader *r) {
@@ -122,17 +122,17 @@ static bool has_fallen_silent(const struct gossip *g, const struct member *m) {
 }
 
 /* An arrival counts only after down_ms: by then the silence of the member that it replaces has been noticed. */
-static bool has_arrived(const struct gossip *g, const struct arrival *a) {
+static bool has_arrived(const struct gossip *g, const struct coming *a) {
     return a->known && g->now.mono_us - a->at_us >= g->config.down_ms * MS;
 }
 
 static uint32_t list_turns(struct gossip *g, struct turn *out) {
-    const struct arrival *own = &g->own.place.arrival;
+    const struct coming *own = &g->own.place.arrival;
     uint32_t count = 0;
     if (has_arrived(g, own)) out[count++] = (struct turn){g->config.region, g->config.address, own->at_us, g->config.self.node, NULL, 0};
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
-        const struct arrival *a = &m->place.arrival;
+        const struct coming *a = &m->place.arrival;
         int64_t last_us = last_heard_us(m);
         if (a->known && a->at_us > last_us) last_us = a->at_us;
         if (has_arrived(g, a)) out[count++] = (struct turn){m->region, m->address, a->at_us, m->id.node, NULL, 0};
@@ -159,7 +159,7 @@ static void put_leavers_first(const struct gossip *g, struct turn *turns, uint32
 static void take_place(const struct turn *arrival, struct turn **open, uint32_t count) {
     uint32_t at = count;
     while (at && !address_is_same(open[at - 1]->address, arrival->address)) at--;
-    struct place *p = &open[(at ? at : count) - 1]->opens->place;
+    struct member_place *p = &open[(at ? at : count) - 1]->opens->place;
     p->state = at ? PLACE_TAKEN_AT_ADDRESS : PLACE_TAKEN;
     p->taken_us = arrival->at_us;
     if (at) memmove((void *)(open + at - 1), (void *)(open + at), (count - at) * sizeof *open);

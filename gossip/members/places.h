@@ -10,13 +10,13 @@ struct member;
 enum disk_use { DISK_UNKNOWN, DISK_NONE, DISK_KEPT };
 
 /* Times are by this node's monotonic clock, and may be before its start. */
-struct arrival {
+struct coming {
     bool known;
     int64_t at_us; /* when the node id came into the cluster */
 };
 
-struct place {
-    struct arrival arrival; /* stays when the node starts again */
+struct member_place {
+    struct coming arrival; /* stays when the node starts again */
     enum disk_use disk;
     bool told;
     uint64_t heartbeat; /* others have heard the member last with this heartbeat, */

@@ -124,7 +124,7 @@ struct member {
     bool present;       /* it has a place in g->members */
     bool refused;       /* it was heard, and there is no place for it */
 
-    struct place place;     /* places.c */
+    struct member_place place;     /* places.c */
     struct process process; /* twins.c */
     struct twin twin;
     uint32_t differs; /* a bit for each option of g->settings that it has with another value */
@@ -246,7 +246,7 @@ struct gossip {
         struct replica_id previous_process; /* written by this process; {0}: unknown */
         bool members_changed; /* since the table was last saved */
         uint32_t next_absent; /* tables tell of a few absent members at a time, from this one on */
-        struct place place;
+        struct member_place place;
     } own; /* this node as a member (members.c) */
     struct {
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */

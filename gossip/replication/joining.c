@@ -20,6 +20,7 @@
 /* A member that tells no points has an earlier version, or its digests have not had all that it has. */
 static bool has_what_it_had(struct gossip *g, const struct member *m) {
     if (vclock_get(&g->replication->points.reached, m->replica)) return true;
+    if (m->replication->digests.later > m->replication->digests.number) return false; /* it has told only its latest news */
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         shard_view_look(g, s);
         if (!vclock_covers(&g->replication->shards[s].applied, &m->replication->digests.latest[s])) return false;

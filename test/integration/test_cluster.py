@@ -298,7 +298,9 @@ def test_silent_strangers_on_the_gossip_port_keep_nobody_out(says):
 def test_another_number_of_shards_is_another_cluster():
     with Cluster(1) as cluster:
         c = clients(cluster)[0]
-        with Cluster(1, "--shards", "16", "--join", f"127.0.0.1:{cluster.gossip[0]}"):
+        with Cluster(1, "--shards", "16") as other:
+            assert other.nodes[0].stop() == 0
+            other.start(0, "--join", f"127.0.0.1:{cluster.gossip[0]}", loaded=False)
             until(lambda: c.info("gossip")["gossip_frames_cluster"] > 0)
             assert c.info("replication")["peers"] == 0
 

@@ -35,3 +35,15 @@ def test_files_of_a_later_release_end_the_start(tmp_path):
     refused = Refused(tmp_path, "--appendonly", "yes")
     assert refused.code == 1 and "has format level 3, and this release reads levels 1 to 2" in refused.text
     assert list(tmp_path.glob("anneal-*")) == [log]
+
+
+def test_a_new_node_that_is_started_again_while_it_waits_still_takes_the_highest_level():
+    with Cluster(1, "--appendonly", "yes", "--join", "", "--new-cluster-ms", "3600000") as cluster:
+        first = connect(cluster, 0)
+        first.set("k", "v")
+        assert first.info("replication")["format_level"] == 1
+        cluster.nodes[0].stop()
+        cluster.start(0, "--new-cluster-ms", "0")
+        second = connect(cluster, 0)
+        until(lambda: second.info("replication")["format_level"] == 2)
+        assert second.get("k") == b"v"

@@ -190,6 +190,16 @@ static void a_node_that_finds_nobody_waits_3_s_from_its_first_step(void **state)
     assert_true(gossip_has_joined(g));
 }
 
+/* Its broadcast may overtake the whole vectors that it sends to a newcomer. */
+static void the_news_of_a_member_do_not_tell_what_it_has(void **state) {
+    (void)state;
+    start_joining(1);
+    digest_from(1, .point = 7, .since = 5);
+    assert_false(gossip_has_joined(g));
+    digest_from(1, .point = 8);
+    assert_true(gossip_has_joined(g));
+}
+
 static void one_member_that_has_joined_is_enough(void **state) {
     (void)state;
     start_joining(3);
@@ -253,6 +263,7 @@ int main(void) {
         puppet_test(a_member_is_asked_until_it_has_told_the_latest_point_that_clients_want),
         puppet_test(one_call_makes_a_node_ask_for_3_s_at_most),
         puppet_test(a_node_that_finds_nobody_waits_3_s_from_its_first_step),
+        puppet_test(the_news_of_a_member_do_not_tell_what_it_has),
         puppet_test(one_member_that_has_joined_is_enough),
         puppet_test(nodes_that_start_together_wait_for_each_other_but_not_for_the_dead),
         puppet_test(a_node_that_lacks_writes_waits_as_long_as_its_patience),
