@@ -89,7 +89,8 @@ static void read_place(struct gossip *g, struct wire_reader *r) {
     if (p && arrived) arrived_by(&p->arrival, g->now.mono_us - (int64_t)(arrived - 1) * MS);
     if (m && m->replica == replica)
         merge(g, m,
-              &(struct member_place){.disk = (enum disk_use)disk, .heartbeat = heartbeat, .last_us = g->now.mono_us - (int64_t)silent_ms * MS});
+              &(struct member_place){
+                  .disk = (enum disk_use)disk, .heartbeat = heartbeat, .last_us = g->now.mono_us - (int64_t)silent_ms * MS});
 }
 
 void places_read(struct gossip *g, struct wire_reader *r) {

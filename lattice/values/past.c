@@ -82,7 +82,7 @@ static bool knows(const struct line *line, uint64_t number) {
 /* True if the line has changed. A step that was learned from a stored vector has no replicas yet. */
 static bool add_step(struct line *line, uint64_t number, const struct retired *retired) {
     uint32_t at = place_of(line, number);
-    bool known = knows(line, number);
+    bool known = at < line->count && line->steps[at].number == number;
     if (number <= line->forgotten || (known && line->steps[at].retired.points.count >= retired->points.count)) return false;
     if (!known) {
         line->steps = mem_realloc(line->steps, (line->count + 1) * sizeof *line->steps);

@@ -32,8 +32,8 @@ struct side {
     size_t frame_count, frame_cap;
     int64_t due_us; /* its next tick */
     uint64_t dials;
-    bool refused, cut; /* nobody reaches it, nor it others */
     const char *region;
+    bool refused, cut;   /* nobody reaches it, nor it others */
     bool cut_off_abroad; /* nobody in another region reaches it, nor it them */
     bool deaf;           /* nothing opens that comes */
     uint32_t complaints;
