@@ -1,5 +1,7 @@
 /* Three simulated nodes are started again and again, with a write and an increment in each start. Afterwards a counter and a join must be at most
- * twice as large as in a new cluster with the same data. STARTS and SHARDS in the environment make the run longer; it then prints its figures. */
+ * twice as large as in a new cluster with the same data. STARTS and SHARDS in the environment make the run longer; it then prints its figures.
+ *
+ * The starts come in bursts, one each second. Nothing is retired in a burst, since no process lives for retire-after-ms. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +15,7 @@
 #include "net/commands/engine/command.h"
 #include "sim/world/world.h"
 
-enum { NODES = 3, KEYS = 100, TIMED_WRITES = 20000 };
+enum { NODES = 3, KEYS = 100, TIMED_WRITES = 20000, LONG_BURST = 400 };
 #define SECOND INT64_C(1000000)
 
 struct costs {
@@ -65,6 +67,7 @@ static struct costs live(struct swarm swarm, int64_t starts, bool restarts) {
     struct world *w = world_new(1, &swarm, &(struct world_ports){0});
     struct gossip_stats stats;
     struct costs costs = {0};
+    int64_t burst = swarm.pods || starts > LONG_BURST ? KEYS : LONG_BURST;
     pass(w, 5 * SECOND);
     for (int64_t i = 0; i < starts; i++) {
         uint32_t index = (uint32_t)(i % NODES);
@@ -72,7 +75,7 @@ static struct costs live(struct swarm swarm, int64_t starts, bool restarts) {
         until_joined(w, index);
         write_and_count(w, index, i);
         pass(w, restarts ? SECOND : 1000);
-        if (restarts && swarm.pods && i % KEYS == KEYS - 1) pass(w, 80 * SECOND); /* nothing is retired while a member is down */
+        if (restarts && (i + 1) % burst == 0) pass(w, 80 * SECOND); /* a member that was replaced is down for the first 60 s */
     }
     pass(w, 200 * SECOND);
     for (uint32_t i = 0; i < NODES; i++) assert_int_equal(ask(w, i, "GET", "visits", NULL), starts);
