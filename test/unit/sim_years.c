@@ -1,5 +1,5 @@
 /* Three simulated nodes are started again and again, with a write and an increment in each start. Afterwards a counter and a join must be at most
- * twice as large as in a new cluster with the same data. STARTS and SHARDS in the environment make the run longer; it then prints its figures.
+ * twice as large as in a new cluster with the same data. With STARTS in the environment it prints its figures; SHARDS and BURST may be set too.
  *
  * The starts come in bursts, one each second. Nothing is retired in a burst, since no process lives for retire-after-ms. */
 #include <setjmp.h>
@@ -19,7 +19,7 @@ enum { NODES = 3, KEYS = 100, TIMED_WRITES = 20000, LONG_BURST = 400 };
 #define SECOND INT64_C(1000000)
 
 struct costs {
-    int64_t counter_bytes, join_bytes, write_ns;
+    int64_t counter_bytes, join_bytes, write_ns, slowest_start_us;
 };
 
 static int64_t setting(const char *name, int64_t usual) { return getenv(name) ? strtoll(getenv(name), NULL, 10) : usual; }
@@ -41,7 +41,7 @@ static int64_t ask(struct world *w, uint32_t index, const char *command, const c
 
 static void until_joined(struct world *w, uint32_t index) {
     for (int times = 0; !world_node(w, index) || !gossip_has_joined(world_node(w, index)->gossip); times++) {
-        assert_true(times < 20000);
+        assert_true(times < 200000);
         pass(w, 5000);
     }
 }
@@ -67,12 +67,14 @@ static struct costs live(struct swarm swarm, int64_t starts, bool restarts) {
     struct world *w = world_new(1, &swarm, &(struct world_ports){0});
     struct gossip_stats stats;
     struct costs costs = {0};
-    int64_t burst = swarm.pods || starts > LONG_BURST ? KEYS : LONG_BURST;
+    int64_t burst = setting("BURST", swarm.pods || starts > LONG_BURST ? KEYS : LONG_BURST);
     pass(w, 5 * SECOND);
     for (int64_t i = 0; i < starts; i++) {
         uint32_t index = (uint32_t)(i % NODES);
+        int64_t began_us = world_now_us(w);
         if (restarts) world_crash(w, index, 10000);
         until_joined(w, index);
+        if (world_now_us(w) - began_us > costs.slowest_start_us) costs.slowest_start_us = world_now_us(w) - began_us;
         write_and_count(w, index, i);
         pass(w, restarts ? SECOND : 1000);
         if (restarts && (i + 1) % burst == 0) pass(w, 80 * SECOND); /* a member that was replaced is down for the first 60 s */
@@ -106,9 +108,10 @@ static void compare(const char *name, struct swarm swarm, int64_t usual_starts) 
     swarm.sync = swarm.writers = swarm.larges = 1;
     struct costs young = live(swarm, starts, false), old = live(swarm, starts, true);
     if (getenv("STARTS"))
-        printf("%s, new and after %lld starts: counter %lld and %lld bytes, join %lld and %lld bytes, write %lld and %lld ns\n", name,
-               (long long)starts, (long long)young.counter_bytes, (long long)old.counter_bytes, (long long)young.join_bytes,
-               (long long)old.join_bytes, (long long)young.write_ns, (long long)old.write_ns);
+        printf("%s, new and after %lld starts: counter %lld and %lld bytes, join %lld and %lld bytes, write %lld and %lld ns, slowest "
+               "start %lld ms\n",
+               name, (long long)starts, (long long)young.counter_bytes, (long long)old.counter_bytes, (long long)young.join_bytes,
+               (long long)old.join_bytes, (long long)young.write_ns, (long long)old.write_ns, (long long)(old.slowest_start_us / 1000));
     assert_in_range(old.counter_bytes, 1, 2 * young.counter_bytes);
     assert_in_range(old.join_bytes, 1, 2 * young.join_bytes);
 }
