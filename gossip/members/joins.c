@@ -11,8 +11,10 @@
 #define TURN_BEATS 2 /* an address keeps its link for so long while others wait */
 #define PROBE_EVERY 4u
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the first argument names a new variable */
 #define EACH_ENTRY(e, g) for (__typeof__(&(g)->joins.entries[0]) e = (g)->joins.entries; e < (g)->joins.entries + (g)->joins.count; e++)
 #define EACH_JOIN(j, e) for (struct join *j = (e)->first; j; j = j->next)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 bool address_is_same(const char *a, const char *b) {
     size_t len = strcspn(a, "@");

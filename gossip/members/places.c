@@ -163,13 +163,13 @@ static void take_place(const struct turn *arrival, struct turn **open, uint32_t 
     struct member_place *p = &open[(at ? at : count) - 1]->opens->place;
     p->state = at ? PLACE_TAKEN_AT_ADDRESS : PLACE_TAKEN;
     p->taken_us = arrival->at_us;
-    if (at) memmove((void *)(open + at - 1), (void *)(open + at), (count - at) * sizeof *open);
+    if (at) memmove((void *)(open + at - 1), (void *)(open + at), (count - at) * sizeof(struct turn *));
 }
 
 static bool is_silence(const struct turn *t) { return t->opens && !t->opens->left; }
 
 static void match(const struct gossip *g, struct turn *turns, uint32_t count) {
-    struct turn **open = (struct turn **)mem_alloc(count * sizeof *open);
+    struct turn **open = (struct turn **)mem_alloc(count * sizeof(struct turn *));
     uint32_t open_count = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct turn *t = &turns[i];

@@ -120,6 +120,7 @@ struct member {
     int64_t beat_us;    /* when it last sent its heartbeat itself; 0: not while it is present */
     int64_t ack_us;     /* how long its last answer took */
     bool misses_members; /* it asked for tables of members */
+    bool had_same_past;  /* its history of retired replicas has been equal to this node's */
     uint64_t owed_token; /* the token of its join message, which must be answered; 0: none */
     bool present;       /* it has a place in g->members */
     bool refused;       /* it was heard, and there is no place for it */

@@ -222,14 +222,14 @@ void transfer_forget(struct gossip *g, struct member *m) {
 
 /* --------------------------------------------------------------- arriving */
 
+static bool is_stranger(const struct message *m) { return !m->from || !member_may_write(m->from); }
+
 static enum status message_open(struct gossip *g, struct message *m, struct bytes bytes, struct replica_id sender) {
     *m = (struct message){.bytes = bytes, .sender = sender, .from = member_find(g, sender)};
-    enum status status = wire_open(&m->r, bytes, g->config.replicas);
+    enum status status = wire_open_from(&m->r, bytes, g->config.replicas, is_stranger(m) || !m->from->had_same_past ? WIRE_FOREIGN : WIRE_PEER);
     if (status == STATUS_OK) m->kind = wire_read_u64(&m->r);
     return status;
 }
-
-static bool is_stranger(const struct message *m) { return !m->from || !member_may_write(m->from); }
 
 static void message_read(struct gossip *g, struct message *m) {
     bool known = m->kind < MESSAGE_KINDS;

@@ -53,6 +53,7 @@ int64_t histories_tick(struct gossip *g) {
         start_over(g, "the other nodes have taken this process for ended, and have retired its replica");
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
+        m->had_same_past = m->had_same_past || history_is_shared(g, m);
         if (!m->up || is_merged(g, m)) continue;
         if (!first || m->replication->history.asked_us < first->replication->history.asked_us) first = m;
     }
@@ -102,6 +103,10 @@ static const char *why_data_misfit(struct gossip *g) {
     return why;
 }
 
+static void doubt_all(struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++) g->known[i]->had_same_past = false;
+}
+
 static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
     if (!from->replication->history.forked)
         gossip_note(g,
@@ -111,6 +116,7 @@ static void on_fork(struct gossip *g, struct member *from, bool gives_way) {
     from->replication->history.forked = true;
     if (!gives_way) return;
     past_start_over(g->config.replicas, g->config.self_index);
+    doubt_all(g);
     members_start_over(g);
 }
 
@@ -127,7 +133,10 @@ void history_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     g->replication->history.misses = 0;
     r->bad = relation == PAST_MALFORMED;
     if (relation == PAST_FORKED_AHEAD || relation == PAST_FORKED_BEHIND) on_fork(g, from, relation == PAST_FORKED_BEHIND);
-    if (relation != PAST_MERGED) return;
+    if (relation == PAST_REPLACED)
+        doubt_all(g);
+    else if (relation != PAST_MERGED)
+        return;
     from->replication->history = (struct member_history){.told = sum, .merged = sum, .asked_us = g->now.mono_us};
     g->replication->history.ask_us = 0;
     history_sum(g);

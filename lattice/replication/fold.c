@@ -172,7 +172,7 @@ void shard_join_context(struct shard *shard, const struct context *other) {
 
 enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) {
     struct replicas *replicas = shard->config.replicas;
-    if (reader->stored) {
+    if (reader->source == WIRE_STORED) {
         past_trust(replicas, &theirs->applied);
         past_trust(replicas, &theirs->prefix);
         return STATUS_OK;

@@ -191,10 +191,12 @@ void past_take_step(struct replicas *replicas, struct dot step, const struct ret
     unlock(p);
 }
 
-void past_hear_heir(struct replicas *replicas, uint32_t index, struct dot heir, bool stored) {
+void past_hear_heir(struct replicas *replicas, uint32_t index, struct dot heir, enum wire_source source) {
     if (replicas_heir(replicas, index).v) return;
     struct past *p = lock(replicas);
-    if (stored || knows(line_of(&p->lines, dot_replica(heir)), dot_counter(heir))) give_heir(replicas, index, heir);
+    const struct line *line = line_of(&p->lines, dot_replica(heir));
+    bool counts = knows(line, dot_counter(heir)) && (source == WIRE_PEER || dot_counter(heir) > line->forgotten);
+    if (counts || source == WIRE_STORED) give_heir(replicas, index, heir);
     unlock(p);
 }
 
@@ -365,23 +367,33 @@ static struct dot find_fork(const struct replicas *replicas, const struct lines 
     return (struct dot){0};
 }
 
-static enum past_relation merge(struct replicas *replicas, const struct lines *theirs, struct dot plan) {
+/* If their history has forgotten all steps that this node knows, nobody can tell whether these were steps of the same part of the cluster. */
+static bool drop_outdated_heirs(struct replicas *replicas, const struct line *ours, const struct line *theirs) {
+    if (!ours || last_of(ours) >= theirs->forgotten) return false;
+    for (uint32_t i = 1; i < replicas_count(replicas); i++)
+        if (dot_replica(replicas_heir(replicas, i)) == ours->past) replicas_set_heir(replicas, i, (struct dot){0});
+    return true;
+}
+
+static enum past_relation merge(struct replicas *replicas, const struct lines *theirs, struct dot plan, enum wire_source source) {
     struct past *p = replicas_past(replicas);
+    enum past_relation relation = PAST_MERGED;
     for (uint32_t i = 0; i < theirs->count; i++) {
         struct dot ours = find_fork(replicas, &p->lines, &theirs->at[i]);
         if (ours.v) return dot_counter(ours) < last_of(&theirs->at[i]) ? PAST_FORKED_BEHIND : PAST_FORKED_AHEAD;
     }
     for (uint32_t i = 0; i < theirs->count; i++) {
         const struct line *line = &theirs->at[i];
+        if (source != WIRE_STORED && drop_outdated_heirs(replicas, line_of(&p->lines, line->past), line)) relation = PAST_REPLACED;
         for (uint32_t s = 0; s < line->count; s++)
             learn_step(replicas, dot_make(line->past, line->steps[s].number), &line->steps[s].retired);
         if (forget_up_to(line_make(&p->lines, line->past), line->forgotten)) atomic_fetch_add(&p->changes, 1);
     }
     raise_plan(replicas, plan);
-    return PAST_MERGED;
+    return relation;
 }
 
-enum past_relation past_read(struct replicas *replicas, struct bytes history) {
+static enum past_relation read_history(struct replicas *replicas, struct bytes history, enum wire_source source) {
     struct wire_reader r;
     struct lines theirs = {0};
     enum past_relation relation = PAST_MALFORMED;
@@ -392,13 +404,15 @@ enum past_relation past_read(struct replicas *replicas, struct bytes history) {
     for (uint64_t count = read_most(&r, history.len); count && !r.bad; count--) read_line(&r, &theirs);
     if (!r.bad) {
         struct past *p = lock(replicas);
-        relation = merge(replicas, &theirs, plan);
+        relation = merge(replicas, &theirs, plan, source);
         unlock(p);
     }
     lines_fini(&theirs);
     wire_close(&r);
     return relation;
 }
+
+enum past_relation past_read(struct replicas *replicas, struct bytes history) { return read_history(replicas, history, WIRE_PEER); }
 
 /* table := members history length:4 TAG */
 static const char TAG[] = "\xc1"
@@ -419,5 +433,5 @@ void past_append(const struct replicas *replicas, struct buf *table) {
 void past_read_appended(struct replicas *replicas, struct bytes table) {
     if (table.len < LENGTH_BYTES + TAG_BYTES || memcmp(table.data + table.len - TAG_BYTES, TAG, TAG_BYTES) != 0) return;
     size_t end = table.len - LENGTH_BYTES - TAG_BYTES, len = take_big_endian(table.data + end, LENGTH_BYTES);
-    if (len <= end) past_read(replicas, bytes_of(table.data + end - len, len));
+    if (len <= end) read_history(replicas, bytes_of(table.data + end - len, len), WIRE_STORED);
 }

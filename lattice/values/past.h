@@ -59,14 +59,14 @@ bool past_has_forgotten(const struct replicas *replicas, uint32_t index);
 enum past_verdict { PAST_FITS, PAST_UNKNOWN, PAST_TOO_OLD };
 enum past_verdict past_judge(const struct replicas *replicas, const struct vclock *v);
 
-/* A message says that this is the replica's heir. That counts if the history knows the step, or if the message is from a disk or a store. */
-void past_hear_heir(struct replicas *replicas, uint32_t index, struct dot heir, bool stored);
+/* A message says that this is the replica's heir. That counts if the history has the step, or if the message is from a disk or a store. A forgotten step counts unless the sender is foreign. */
+void past_hear_heir(struct replicas *replicas, uint32_t index, struct dot heir, enum wire_source source);
 void past_trust(struct replicas *replicas, const struct vclock *stored); /* the history learns the steps of this vector */
 
 /* Appends the history, as a message. */
 void past_write(const struct replicas *replicas, struct buf *out);
-/* How another history relates to this one. FORKED: both have steps that the other lacks, and nothing was merged. */
-enum past_relation { PAST_MERGED, PAST_MALFORMED, PAST_FORKED_AHEAD, PAST_FORKED_BEHIND };
+/* How another history relates to this one. FORKED: both have steps that the other lacks, and nothing was merged. REPLACED: it was merged, and had forgotten all steps of this one, whose heirs are dropped. */
+enum past_relation { PAST_MERGED, PAST_REPLACED, PAST_MALFORMED, PAST_FORKED_AHEAD, PAST_FORKED_BEHIND };
 /* Merges a history. FORKED_BEHIND: of the two, this node's must give way. */
 enum past_relation past_read(struct replicas *replicas, struct bytes history);
 

@@ -297,14 +297,14 @@ static bool read_heir(struct wire_reader *r, uint32_t replica, const uint8_t *at
     uint32_t index;
     if (replica_is_retired(r->replicas, replica)) return true;
     if (!is_past(past) || !step || step > DOT_COUNTER_MAX || replicas_intern(r->replicas, past, &index) != STATUS_OK) return false;
-    past_hear_heir(r->replicas, replica, dot_make(index, step), r->stored);
+    past_hear_heir(r->replicas, replica, dot_make(index, step), r->source);
     return true;
 }
 
-static enum status open_message(struct wire_reader *r, struct bytes message, struct replicas *replicas, bool stored) {
+enum status wire_open_from(struct wire_reader *r, struct bytes message, struct replicas *replicas, enum wire_source source) {
     enum status status = STATUS_ERR_MALFORMED;
     if (!message.len) return status;
-    *r = (struct wire_reader){.at = message.data, .end = message.data + message.len, .stored = stored, .replicas = replicas};
+    *r = (struct wire_reader){.at = message.data, .end = message.data + message.len, .source = source, .replicas = replicas};
     uint64_t count = wire_read_u64(r);
     /* a count that the message cannot hold is refused before memory is allocated */
     if (r->bad || count > message.len / ID_BYTES || count > REPLICAS_MAX) return status;
@@ -323,8 +323,8 @@ bad:
     return status;
 }
 
-enum status wire_open(struct wire_reader *r, struct bytes message, struct replicas *replicas) { return open_message(r, message, replicas, false); }
-enum status wire_open_stored(struct wire_reader *r, struct bytes message, struct replicas *replicas) { return open_message(r, message, replicas, true); }
+enum status wire_open(struct wire_reader *r, struct bytes message, struct replicas *replicas) { return wire_open_from(r, message, replicas, WIRE_PEER); }
+enum status wire_open_stored(struct wire_reader *r, struct bytes message, struct replicas *replicas) { return wire_open_from(r, message, replicas, WIRE_STORED); }
 
 void wire_close(struct wire_reader *r) {
     mem_free(r->ids);

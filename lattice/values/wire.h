@@ -49,10 +49,13 @@ void wire_part_end(const struct wire_writer *writer, size_t begun, struct wire_p
 bool wire_put_part(struct wire_writer *writer, const struct wire_part *part); /* false: it does not fit, and nothing was written */
 void wire_part_empty(struct wire_part *part, size_t keep); /* see buf_empty */
 
+/* Whose word a message is, when it tells of retired replicas (past.h). FOREIGN: of a node that may have another history. */
+enum wire_source { WIRE_PEER, WIRE_FOREIGN, WIRE_STORED };
+
 struct wire_reader {
     const uint8_t *at, *end;
     bool bad;
-    bool stored; /* it is from a disk or an object store */
+    enum wire_source source;
     struct replicas *replicas;
     uint32_t *ids; /* owned: the dictionary, as replica indexes of this node */
     uint32_t id_count;
@@ -63,6 +66,7 @@ struct wire_reader {
 enum status wire_open(struct wire_reader *reader, struct bytes message, struct replicas *replicas) MUST_CHECK;
 /* The same for a message from a disk or an object store, which may tell of steps that the history lacks (past.h). */
 enum status wire_open_stored(struct wire_reader *reader, struct bytes message, struct replicas *replicas) MUST_CHECK;
+enum status wire_open_from(struct wire_reader *reader, struct bytes message, struct replicas *replicas, enum wire_source source) MUST_CHECK;
 void wire_close(struct wire_reader *reader);
 /* These return 0 or nothing, and set `bad`, if the next item is not of this type. */
 uint64_t wire_read_u64(struct wire_reader *reader);

@@ -186,8 +186,29 @@ static void data_from_before_the_history_is_refused(void **state) {
     assert_int_equal(read_image(B, A, false), STATUS_OK);
     retire_with(A, step_at(A, 1, 2002), OLDER + 1, 1, 2);
     assert_int_equal(read_image(B, A, false), STATUS_ERR_STALE);
-    assert_int_equal(tell_history(A, B), PAST_MERGED);
+    assert_int_equal(tell_history(A, B), PAST_REPLACED);
     assert_int_equal(past_judge(cast.replicas[B], shard_applied(node[B])), PAST_TOO_OLD);
+    shard_reset(node[B], shard_self(node[B])); /* it starts over */
+}
+
+/* B has retired OLD apart from A, which has taken so many steps since that its history cannot show the fork. */
+static void heirs_of_a_forgotten_fork_do_not_spread(void **state) {
+    (void)state;
+    struct wire_writer w;
+    struct wire_reader r;
+    two_have_ended();
+    retire(B, 2000, OLD, 1);
+    for (uint64_t i = 1; i <= 3; i++) retire_with(A, step_at(A, 1, 2000 + i), OLDER + i, 1, 2);
+    wire_init(&w, cast.replicas[B]);
+    wire_dot(&w, dot_make(index_at(B, id_of(OLD)), 1));
+    struct buf message = finished(&w);
+    assert_int_equal(wire_open_from(&r, buf_bytes(&message), cast.replicas[A], WIRE_FOREIGN), STATUS_OK);
+    wire_close(&r);
+    buf_fini(&message);
+    assert_false(replica_is_retired(cast.replicas[A], index_at(A, id_of(OLD))));
+    assert_int_equal(tell_history(A, B), PAST_REPLACED);
+    assert_false(replica_is_retired(cast.replicas[B], index_at(B, id_of(OLD))));
+    shard_reset(node[B], shard_self(node[B]));
 }
 
 static void more_than_65535_starts_keep_their_values(void **state) {
@@ -292,6 +313,7 @@ int main(void) {
         CASE(data_from_before_a_step_brings_nothing_back),
         CASE(an_answer_waits_for_the_history_and_a_stored_image_does_not),
         CASE(data_from_before_the_history_is_refused),
+        CASE(heirs_of_a_forgotten_fork_do_not_spread),
         CASE(more_than_65535_starts_keep_their_values),
         CASE(a_value_with_a_long_counter_can_be_evicted),
         CASE(of_two_parts_that_took_steps_apart_one_gives_way),
