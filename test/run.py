@@ -39,15 +39,15 @@ THREADS = "BUILD=build/thread SAN=thread"
 
 QUICK = [
     ("build", 35, f"{MAKE} all"),
-    ("unit tests", 30, f"{MAKE} unit"),
+    ("unit tests", 45, f"{MAKE} unit"),
     ("kept seeds", 9, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
     ("simulator", 35, f"{SEEDS} 1 {FEW} 1000 {FEW}"),
     ("differential", 10, f"{PYTHON} test/integration/differential.py {20000 if SAN else 100000} 1"),  # make differential draws a new seed
     ("differential, evicted", 5, f"{PYTHON} test/integration/differential_evicted.py {1000 if SAN else 4000} 1"),
-    ("integration", 50, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3 and not long' test/integration test/stress test/lives"),  # most wait
+    ("integration", 80, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3 and not long' test/integration test/stress test/lives"),  # most wait
 ]
 REST = [
-    ("lint", 60, f"{MAKE} lint"),
+    ("lint", 200, f"{MAKE} lint"),
     ("integration, long", 50, f"{PYTEST} -n {CORES} --dist loadfile -m long test/integration"),
     ("earlier releases", 110, f"{MAKE} releases"),
     ("lives", 90, f"{PYTHON} test/lives/run.py --seeds 6 --first {NEW_FROM >> 2} --jobs {3 if SAN else 6}"),

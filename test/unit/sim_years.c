@@ -22,7 +22,10 @@ struct costs {
     int64_t counter_bytes, join_bytes, write_ns, slowest_start_us;
 };
 
-static int64_t setting(const char *name, int64_t usual) { return getenv(name) ? strtoll(getenv(name), NULL, 10) : usual; }
+static int64_t setting(const char *name, int64_t usual) {
+    const char *text = getenv(name);
+    return text ? strtoll(text, NULL, 10) : usual;
+}
 
 static void pass(struct world *w, int64_t us) { world_run(w, world_now_us(w) + us); }
 
