@@ -89,10 +89,10 @@ static void put_history(struct rumour *r) {
         CHECK(replicas_intern(theirs, replicas_id(r->numbers, whom(r)), &retired) == STATUS_OK);
         step += 1 + some(r);
         past_set_plan(theirs, dot_make(past, step));
-        struct vclock ended = {0};
-        if (!replica_is_retired(theirs, retired) && !replica_is_past(theirs, retired)) vclock_raise(&ended, retired, 1);
+        struct retired ended = {0};
+        if (!replica_is_retired(theirs, retired) && !replica_is_past(theirs, retired)) vclock_raise(&ended.points, retired, 1);
         past_take_step(theirs, dot_make(past, step), &ended, 1 + some(r));
-        vclock_fini(&ended);
+        retired_fini(&ended);
     }
     past_write(theirs, &history);
     put(r, some(r) ? 1 : number(r));
