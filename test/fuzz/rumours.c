@@ -75,7 +75,7 @@ static void put_members(struct rumour *r) {
 /* Mostly a dot of a past (lattice/values/past.h). */
 static void put_step(struct rumour *r) {
     uint32_t past;
-    CHECK(replicas_intern(r->numbers, (struct replica_id){0, 1 + input_below(r->in, 2)}, &past) == STATUS_OK);
+    CHECK(replicas_intern(r->numbers, (struct replica_id){PAST_NODE, 1 + input_below(r->in, 2)}, &past) == STATUS_OK);
     wire_dot(&r->w, dot_make(some(r) ? past : whom(r), input_below(r->in, 24)));
 }
 
@@ -84,7 +84,7 @@ static void put_history(struct rumour *r) {
     struct replicas *theirs = replicas_new();
     struct buf history = {0};
     uint32_t past, retired;
-    CHECK(replicas_intern(theirs, (struct replica_id){0, 1 + input_below(r->in, 2)}, &past) == STATUS_OK);
+    CHECK(replicas_intern(theirs, (struct replica_id){PAST_NODE, 1 + input_below(r->in, 2)}, &past) == STATUS_OK);
     for (unsigned count = some(r), step = 0; count > 0; count--) {
         CHECK(replicas_intern(theirs, replicas_id(r->numbers, whom(r)), &retired) == STATUS_OK);
         step += 1 + some(r);
