@@ -17,6 +17,14 @@ static bool is_overdue_somewhere(const struct visit *v) {
     return false;
 }
 
+/* A write to a string may state the expiry that its node showed again. That outlasts a shorter one which no later prolongation replaces. */
+static bool is_kept_by_write(const struct story *s, uint64_t terms, int64_t until_ms) {
+    uint64_t changes = deeds_of(s, DEED_CHANGE) & ~seen_by(s, terms);
+    for (uint32_t i = 0; i < s->count && items_are_string(s); i++)
+        if (changes & deed_bit(i) && s->deeds[i].until_ms == until_ms && terms & ~s->deeds[i].saw) return true;
+    return false;
+}
+
 void session_judge(const struct visit *v) {
     struct story *s = v->story;
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM);
@@ -29,7 +37,8 @@ void session_judge(const struct visit *v) {
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     /* A string that is written after a PERSIST is a value without an expiry, which need not end by a concurrent EXPIRE. */
     bool may_stay = items_are_string(s) && latest_of(s, deeds_of(s, DEED_CHANGE)) == NEVER;
-    if (shown && v->until_ms != asked_ms && !(may_stay && v->until_ms == NEVER))
+    bool is_kept = v->until_ms > asked_ms && is_kept_by_write(s, terms, v->until_ms);
+    if (shown && v->until_ms != asked_ms && !(may_stay && v->until_ms == NEVER) && !is_kept)
         visit_fails(v, "has another expiry than was asked for last");
     v->r->app_counts.prolonged += shown && s->deeds[0].until_ms < v->now_ms;
     v->r->app_counts.outlived += shown && s->was_overdue;
