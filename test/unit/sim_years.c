@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "net/commands/engine/command.h"
+#include "sim/judges/retired.h"
 #include "sim/world/world.h"
 
 enum { NODES = 3, KEYS = 100, TIMED_WRITES = 20000, LONG_BURST = 400 };
@@ -79,6 +80,7 @@ static struct costs live(struct swarm swarm, int64_t starts, bool restarts) {
         until_joined(w, index);
         if (world_now_us(w) - began_us > costs.slowest_start_us) costs.slowest_start_us = world_now_us(w) - began_us;
         write_and_count(w, index, i);
+        retired_forget(); /* no judge reads these notes here, and they would grow with each start */
         pass(w, restarts ? SECOND : 1000);
         if (restarts && (i + 1) % burst == 0) pass(w, 80 * SECOND); /* a member that was replaced is down for the first 60 s */
     }
