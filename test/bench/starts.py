@@ -39,6 +39,7 @@ class Nodes:
             self.servers[i].stop()
         if not self.disks:
             self.ports[i] = free_port()
+            time.sleep(0.1)  # a node that comes within milliseconds of another's last message may not count as its replacement
         folder = os.path.join(self.root, str(i))
         for name in os.listdir(folder) if empty and os.path.isdir(folder) else []:
             if name.startswith(("anneal-log", "anneal-checkpoint")):

@@ -257,8 +257,9 @@ static void drop_parting(struct session *s, void *state) {
 
 static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct parting *), .in_handler = true, .cancel = drop_parting};
 
-/* Peers pull nothing from a node that has left. So it first waits until they have the writes that it has made so far. */
-static void anneal_leave(struct call *call) {
+/* Peers pull nothing from a node that has left. So it first waits until they have the writes that it has made so far. Returns false if the
+ * call is parked, or has an error. */
+static bool may_leave(struct call *call) {
     struct session *s = call->session;
     struct gossip *g = call->node->gossip;
     struct parting **kept = wait_state(s, &LEAVE), *parting = kept ? *kept : parting_new(g);
@@ -270,14 +271,19 @@ static void anneal_leave(struct call *call) {
         gossip_request_acks(g);
         *(struct parting **)call_park(call, &LEAVE, deadline_us) = parting;
         if (s->wait.due_us > now_us + LEAVE_LOOK_US) s->wait.due_us = now_us + LEAVE_LOOK_US;
-        return;
+        return false;
     }
     if (!kept) parting_free(parting);
     if (news.unconfirmed && timeout_s && !gossip_has_left(g)) {
         resp_error(call->out, "ERR this node has not left, since no other node has confirmed its last writes; with shutdown-timeout 0 it leaves anyway");
-        return;
+        return false;
     }
-    gossip_leave(g, node_now(call->node));
+    return true;
+}
+
+static void anneal_leave(struct call *call) {
+    if (call->session && !may_leave(call)) return; /* only a client can wait */
+    gossip_leave(call->node->gossip, node_now(call->node));
     resp_status(call->out, "OK");
 }
 
