@@ -168,8 +168,11 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, histories_tick(g));
     next = earlier(next, pulls_tick(g));
     next = earlier(next, digests_tick(g));
-    next = earlier(next, earlier(relay_due(g), earlier(awaited_tick(g), views_tick(g))));
-    next = earlier(next, earlier(elsewhere_tick(g), uses_tick(g)));
+    next = earlier(next, views_tick(g)); /* one call in each line, since C leaves the order of arguments open */
+    next = earlier(next, awaited_tick(g));
+    next = earlier(next, relay_due(g));
+    next = earlier(next, uses_tick(g));
+    next = earlier(next, elsewhere_tick(g));
     next = earlier(next, fill_tick(g));
     next = earlier(next, fetches_tick(g));
     next = earlier(next, tokens_tick(g));
