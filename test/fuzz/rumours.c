@@ -37,7 +37,7 @@ static void put_vector(struct rumour *r) {
     while (count--) wire_dot(&r->w, dot_make(whom(r), number(r)));
 }
 
-/* What follows the records of a table: no clocks, a card (gossip/members/card.c), and places (places.c). */
+/* Writes the end of a table of members: no clocks, a card (gossip/members/card.c), and places (places.c). */
 static void put_sections(struct rumour *r) {
     put(r, 0);
     put(r, SECTION_CARD);
