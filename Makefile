@@ -55,7 +55,7 @@ CURL_LIBS = $(call libs,libcurl)
 HTTP_LIBS = $(call libs,libmicrohttpd)
 TLS_LIBS = $(call libs,libssl)
 
-PKG_CFLAGS = $(call once,PKG_CFLAGS,$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(PKGS) libcurl libmicrohttpd $(LUA) 2>/dev/null)))
+PKG_CFLAGS = $(call once,PKG_CFLAGS,$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(PKGS) libcurl libmicrohttpd $(LUA) 2>/dev/null)) $(if $(RAFT_ROOT),-isystem $(RAFT_ROOT)/include))
 CFLAGS  = -std=gnu17 $(OPT) $(WARN) $(SANFLAGS) -I. -MMD -MP -pthread -fPIE $(CPPFLAGS)
 # LINK is for the user's flags to the linker.
 LINK    ?=
@@ -64,7 +64,7 @@ LDFLAGS = $(SANFLAGS) -pthread -fno-lto $(LINK)
 MALLOC  = $(if $(SAN),,$(call libs,jemalloc))
 # Lua is linked statically where it can be, so that scripts do the same with any version of Debian's library.
 LUA_LIBS = $(or $(call in_system,liblua5.1.a),$(call libs,$(LUA)))
-LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) -ldl -lm $(MALLOC)
+LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
 
 # nng >= 1.10 has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. The static library is
 # preferred, since only with that --wrap has an effect: net/peers/peer_nng.c and endings_nng.c explain it.
@@ -74,6 +74,11 @@ beside_nng = $(if $(NNG_ROOT),$(firstword $(wildcard $(addprefix $(NNG_ROOT)/,li
 NNG_FILE = $(or $(call beside_nng,libnng.a),$(call beside_nng,libnng.so))
 NNG_SHARED = $(filter %.so,$(NNG_FILE))
 NNG_CFLAGS = $(if $(NNG_ROOT),-isystem $(NNG_ROOT)/include)
+# cowsql's raft 0.22 comes from the prefix RAFT, else from the system. Its static library needs no libuv.
+RAFT    ?= $(NNG)
+RAFT_ROOT = $(patsubst %/include/raft.h,%,$(firstword $(wildcard $(RAFT)/include/raft.h $(RAFT)/usr/include/raft.h)))
+beside_raft = $(if $(RAFT_ROOT),$(firstword $(wildcard $(addprefix $(RAFT_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
+RAFT_FILE = $(call once,RAFT_FILE,$(or $(call beside_raft,libraft.a),$(call beside_raft,libraft.so)))
 NNG_LIBS = $(NNG_FILE) -Wl,--wrap=nni_task_abort,--wrap=nni_task_prep,--wrap=nni_task_dispatch,--wrap=nng_tls_engine_init_mbed,--wrap=nng_tls_engine_fini_mbed
 NNG_LDFLAGS = $(if $(and $(NNG_ROOT),$(NNG_SHARED)),-Wl$(comma)-rpath$(comma)$(abspath $(dir $(NNG_FILE))))
 
@@ -99,7 +104,8 @@ SIM_TESTS     := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/sim_*.c))
 # The simulator is the node without the files that touch the operating system.
 OS_FILES := $(filter %_posix.c %_epoll.c %_nng.c %_s3.c %_mhd.c %_openssl.c,$(NODE) $(call sources,sim)) net/peers/libc_compat.c
 SANS_IO := $(filter-out $(OS_FILES),$(NODE))
-MAELSTROM := $(SANS_IO) $(call sources,sim/maelstrom) core/os_posix.c core/clock_posix.c core/file_posix.c
+MAELSTROM_OWN := $(call sources,sim/maelstrom sim/connection) sim/devices/disk.c sim/devices/memory.c
+MAELSTROM := $(SANS_IO) $(MAELSTROM_OWN) core/os_posix.c core/clock_posix.c core/file_posix.c
 SIM     := $(SANS_IO) $(filter-out sim/maelstrom/%,$(call sources,sim))
 TESTS   := $(CORE_TESTS) $(LATTICE_TESTS) $(GOSSIP_TESTS) $(PERSIST_TESTS) $(NET_TESTS) $(SIM_TESTS)
 
@@ -107,7 +113,7 @@ TESTS   := $(CORE_TESTS) $(LATTICE_TESTS) $(GOSSIP_TESTS) $(PERSIST_TESTS) $(NET
 FUZZ    := build/fuzz
 FUZZ_CC := clang
 FUZZ_SAN := -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
-FUZZ_TARGETS := numbers glob script texts rules table ranked records resp rdb rdb_file s3 session memcached commands wire liar settle keeper objects gossip maelstrom
+FUZZ_TARGETS := numbers glob script texts rules table ranked records resp rdb rdb_file s3 session memcached commands wire liar settle keeper ledger objects gossip maelstrom
 FUZZ_SHARED := $(filter-out $(patsubst %,test/fuzz/%.c,$(FUZZ_TARGETS)),$(wildcard test/fuzz/*.c))
 FUZZ_SOURCES := $(filter-out $(OS_FILES),$(NODE)) $(FUZZ_SHARED)
 FUZZ_BINARIES := $(patsubst %,$(FUZZ)/%,$(FUZZ_TARGETS))
@@ -129,8 +135,8 @@ APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis pytho
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
 .DEFAULT_GOAL := programs
-.PHONY: programs libraries nng-library program-deps deb options docs test-costs test-deb test-package
-.PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-deps bench-durable bench-footprint bench-gossip bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-starts bench-timed bench-tls lint format install clean
+.PHONY: programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
+.PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-groups sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-decided bench-deps bench-durable bench-footprint bench-gossip bench-groups bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-ssd bench-starts bench-timed bench-tls lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 20
 
@@ -216,6 +222,10 @@ contention: deps ## count the cache lines that threads share on the way of GET a
 sim: $(BUILD)/anneal-sim ## whole clusters, simulated, on all cores; SEEDS=1000 OPS=1000, and as many new seeds unless FIRST=1
 	@sh sim/run-seeds.sh $(BUILD)/anneal-sim $(or $(FIRST),1) $(SEEDS) $(OPS) $(if $(FIRST),0,$(SEEDS))
 
+sim-groups: $(BUILD)/anneal-sim ## 200 simulated nodes in 20 groups and 5 regions: their idle traffic, a drain and a rebalance
+	@$(BUILD)/anneal-sim --groups 20 --nodes 200 --regions 5 --shards 1 --ops 0 --measures 1 >$(BUILD)/sim-groups.txt; \
+	    code=$$?; grep -v ' took: \|client operations' $(BUILD)/sim-groups.txt; exit $$code
+
 # The simulator again, by another compiler that optimises nothing: the same seeds, the same trace?
 sim-same: $(BUILD)/anneal-sim fuzz-deps ## the same trace from gcc -O2 and clang -O0
 	@$(MAKE) --no-print-directory CC=$(FUZZ_CC) BUILD=build/other OPT=-O0 SAN= build/other/anneal-sim
@@ -250,10 +260,13 @@ lives: deps ## applications on real clusters that are restarted, cut and upgrade
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/lives/run.py $(if $(SEED),--first $(SEED),--seeds $(if $(filter file,$(origin SEEDS)),4,$(SEEDS)) $(if $(FIRST),--first $(FIRST))) \
 	    $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS)) $(if $(RELEASE),--release $(RELEASE)) $(if $(BINARY),--binary $(BINARY)) $(LIVES_ARGS)
 
-differential: all ## random commands to Redis 7.0, a current Redis and Valkey, to a node, and to a node that evicts all keys; also as random users; N=1000000 NEWER=300000 EVICTED=100000 USERS=10000 SEED=...
+differential: all ## random commands to Redis 7.0, a current Redis and Valkey, to a node, to a node that evicts all keys, to one with all values on its SSD, through one whose keys are decided, and through one that passes them to other groups; also as random users; N=1000000 NEWER=300000 EVICTED=100000 SSD=100000 DECIDED=100000 GROUPS=100000 USERS=10000 SEED=...
 	@BUILD=$(BUILD) $(PYTHON) test/integration/differential.py $(or $(N),1000000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_newer.py $(or $(NEWER),300000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_evicted.py $(or $(EVICTED),100000) $(SEED)
+	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_ssd.py $(or $(SSD),100000) $(SEED)
+	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_decided.py $(or $(DECIDED),100000) $(SEED)
+	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_groups.py $(or $(GROUPS),100000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_users.py $(or $(USERS),10000) $(SEED)
 
 applications: deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express
@@ -341,6 +354,10 @@ deb: program-deps ## a Debian package, into build/; one from Debian 12 installs 
 bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts and checkpoints cost; ROUNDS=3 ONLY=store,always,restart,space,latency
 	@ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/durable.py
 
+bench-decided: $(BUILD)/anneal-server $(BUILD)/test/bench/writers ## writes of three voters beside Redis and etcd; the pause after a kill; ONLY=writes,kills ROUNDS=3 TIME=3
+	@sh test/deps/packages.sh redis-server etcd-server
+	@ANNEAL_SERVER=$< ROUNDS=$(ROUNDS) ONLY=$(ONLY) TIME=$(TIME) $(PYTHON) -B test/bench/decided.py $(BUILD)/test/bench/writers
+
 bench-gossip: $(BUILD)/anneal-server ## bytes between two nodes: a hot key, idle with a million keys, after a cut; and between two regions
 	@$(PYTHON) -B test/bench/gossip.py
 	@$(PYTHON) -B test/bench/regions.py
@@ -355,11 +372,19 @@ bench-starts: $(BUILD)/anneal-server $(BUILD)/test/unit/sim_years ## what past s
 bench-moving: $(BUILD)/anneal-server ## how fast ANNEAL IMPORT loads a snapshot, beside a replica of Redis
 	@$(PYTHON) -B test/bench/moving.py
 
+bench-groups: $(if $(BINARY),,$(BUILD)/anneal-server) ## what groups save, and what forwarding and moves cost; ONLY=share,writes,forwarding,hot,moves ROUNDS=3 BINARY=...
+	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/grouped.py $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS))
+
 bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue and an evicted value take from one node to another
 	@$(PYTHON) -B test/bench/across.py
 
 bench-full: $(if $(BINARY),,$(BUILD)/anneal-server) ## hits, memory and speed of full nodes, beside Redis; ONLY=mixed,join,writes MB=16 TIME=30 BINARY=...
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B test/bench/full.py $(TIME) $(if $(ONLY),--only $(ONLY)) $(if $(MB),--mb $(MB)) $(FULL_ARGS)
+
+bench-ssd: $(if $(BINARY),,$(BUILD)/anneal-server) $(BUILD)/test/bench/cold ## values on an SSD: memory, restart, reads beside memcached's extstore, bytes written; ONLY=large,zipf,wear SIZE=10 (GB) ROUNDS=3 SSD_DIR=build BINARY=...
+	@sh test/deps/packages.sh memcached
+	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/ssd.py $(BUILD)/test/bench/cold --dir $(or $(SSD_DIR),$(BUILD)) \
+	    $(if $(ONLY),--only $(ONLY)) $(if $(SIZE),--size $(SIZE)) $(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-instructions: $(BUILD)/anneal-server ## instructions of common commands, with and without an expiry; BESIDE=another anneal-server
 	@sh test/deps/packages.sh valgrind
@@ -398,6 +423,10 @@ nng-library:
 	@$(if $(and $(NNG_FILE),$(NNG_ROOT)$(filter %build/nng,$(NNG))),,echo "missing library: nng >= 1.10 in $(NNG)" \
 	    "(Debian 13: libnng-dev; on Debian 12 and 13, make program-deps provides it; elsewhere, make NNG=prefix)" >&2; exit 1)
 $(call obj,$(filter %_nng.c,$(NODE))): | nng-library
+raft-library:
+	@$(if $(RAFT_FILE),,echo "missing library: cowsql's raft 0.22 in $(RAFT)" \
+	    "(Debian 13: libraft-dev; on Debian 12 and 13, make program-deps provides it; elsewhere, make RAFT=prefix)" >&2; exit 1)
+$(call obj,$(filter net/voters/%,$(NODE))): | raft-library
 
 $(BUILD)/obj/%.o: %.c | libraries
 	@mkdir -p $(@D)
@@ -438,7 +467,7 @@ $(addprefix $(BUILD)/test/bench/,memory ranked repair hits timed): $(BUILD)/%: $
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(addprefix $(BUILD)/test/bench/,seen users): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(CORE))
+$(addprefix $(BUILD)/test/bench/,cold seen users writers): $(BUILD)/%: $(BUILD)/obj/%.o $(call obj,$(CORE))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
@@ -480,7 +509,8 @@ $(FUZZ)/obj/%.o: %.c
 	@mkdir -p $(@D)
 	$(call run,$(FUZZ_CC) $<)$(FUZZ_CC) $(filter-out $(SANFLAGS),$(CFLAGS)) $(FUZZ_SAN) -fsanitize=fuzzer-no-link $(PKG_CFLAGS) -c $< -o $@
 
-$(FUZZ)/maelstrom: $(patsubst %.c,$(FUZZ)/obj/%.o,$(filter-out $(OS_FILES),$(call sources,sim/maelstrom)))
+$(FUZZ)/maelstrom: $(patsubst %.c,$(FUZZ)/obj/%.o,$(filter-out $(OS_FILES),$(MAELSTROM_OWN)))
+$(FUZZ)/ledger: $(patsubst %.c,$(FUZZ)/obj/%.o,$(call sources,sim/devices))
 $(FUZZ_BINARIES): $(FUZZ)/%: $(FUZZ)/obj/test/fuzz/%.o $(patsubst %.c,$(FUZZ)/obj/%.o,$(FUZZ_SOURCES))
 	$(call run,link $@)$(FUZZ_CC) $(FUZZ_SAN) -fsanitize=fuzzer -pthread $^ -o $@ $(filter-out $(MALLOC),$(LDLIBS))
 

@@ -174,6 +174,15 @@ static bool read_keys(const struct config_option *o, struct bytes text, int64_t 
     return true;
 }
 
+static bool read_numbers(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
+    for (struct bytes word; (word = bytes_take_word(&text)).len; ++*out) {
+        int64_t number;
+        if (!bytes_to_i64(word, &number)) buf_put_str(error, "argument must be numbers with spaces between them");
+        if (!bytes_to_i64(word, &number) || !is_within(o, number, error)) return false;
+    }
+    return true;
+}
+
 static bool take_pair(struct bytes *text, int64_t *seconds, int64_t *changes) {
     return bytes_to_i64(bytes_take_word(text), seconds) && bytes_to_i64(bytes_take_word(text), changes) && *seconds > 0 && *changes >= 0;
 }
@@ -214,6 +223,7 @@ bool config_parse(const struct config_option *o, struct bytes text, int64_t *out
         buf_put_str(error, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
         return false;
     case CONFIG_KEYS: return read_keys(o, text, out, error);
+    case CONFIG_NUMBERS: return read_numbers(o, text, out, error);
     case CONFIG_SCHEDULE:
         if (read_schedule(text, out)) return true;
         buf_put_str(error, "Invalid save parameters");
@@ -252,7 +262,9 @@ static void assign_matcher(struct config *c, size_t option, struct bytes text) {
     matcher_drop(matcher);
 }
 
-static bool has_text(const struct config_option *o) { return o->kind == CONFIG_STRING || o->kind == CONFIG_KEYS || o->kind == CONFIG_SCHEDULE; }
+static bool has_text(const struct config_option *o) {
+    return o->kind == CONFIG_STRING || o->kind == CONFIG_KEYS || o->kind == CONFIG_NUMBERS || o->kind == CONFIG_SCHEDULE;
+}
 
 void config_assign(struct config *c, size_t option, struct bytes text, int64_t number, enum config_origin origin) {
     struct config_value *v = &c->values[option];
@@ -426,6 +438,7 @@ void config_text(const struct config *c, int option, struct buf *out) {
     switch (o->kind) {
     case CONFIG_STRING:
     case CONFIG_SCHEDULE:
+    case CONFIG_NUMBERS:
     case CONFIG_KEYS: config_string(c, option, out); break;
     case CONFIG_BOOL: buf_put_str(out, number ? "yes" : "no"); break;
     case CONFIG_CHOICE: buf_put_bytes(out, choice_at(o->choices, number)); break;

@@ -32,6 +32,7 @@ enum config_kind {
     /* Rules that give keys a number within [least, most]: "sess: 86400 except *_LOCK" (matcher.h). config_integer returns how many rules there
      * are. See config_matcher. */
     CONFIG_KEYS,
+    CONFIG_NUMBERS, /* any number of integers within [least, most]; config_integer returns how many */
     /* Pairs of seconds and changes, as `save` has them: "3600 1 300 100". Several lines add up, and an empty one drops those before it.
      * config_integer returns how many pairs there are. See config_changes_due. */
     CONFIG_SCHEDULE,

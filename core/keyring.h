@@ -20,9 +20,10 @@ struct keyring {
 
 #define KEYRING_GOSSIP "anneal gossip frame 1"
 #define KEYRING_OBJECTS "anneal object 1"
+#define KEYRING_SSD "anneal ssd 1"
 
-/* Reads the text of a key file: 64 hex digits per line. Empty lines and '#' comments are skipped. `purpose` is KEYRING_GOSSIP or
- * KEYRING_OBJECTS. Returns STATUS_ERR_INVALID for a bad line, and names it in *error. */
+/* Reads the text of a key file: 64 hex digits per line. Empty lines and '#' comments are skipped. `purpose` is one of
+ * the three above. Returns STATUS_ERR_INVALID for a bad line, and names it in *error. */
 enum status keyring_parse(struct keyring *ring, const char *purpose, struct bytes text, struct buf *error) MUST_CHECK;
 /* Replaces the keys of a ring by those of `fresh`. The tag stays. */
 enum keyring_change { KEYRING_SAME, KEYRING_CHANGED, KEYRING_LOST_FIRST };

@@ -65,16 +65,26 @@ static bool read_term(struct bytes first, struct bytes *rest, struct term *out, 
     return check_pattern(second, error);
 }
 
+/* Reads a term of rules without numbers. */
+static bool read_name(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
+    *out = (struct term){PREFIX, first, 1};
+    if (!bytes_is(first, "match") && !bytes_is(first, "except")) return true;
+    *out = (struct term){bytes_is(first, "match") ? PATTERN : EXCEPTION, bytes_take_word(rest), 1};
+    if (!out->text.len) buf_printf(error, "a pattern is missing behind '%.*s'", SHOWN(first));
+    return out->text.len && check_pattern(out->text, error);
+}
+
 static bool read_terms(struct matcher *m, int64_t least, int64_t most, struct buf *error) {
     struct bytes rest = buf_bytes(&m->text);
     for (struct bytes word; (word = bytes_take_word(&rest)).len; m->term_count++) {
         struct term *term = &m->terms[m->term_count];
-        if (!read_term(word, &rest, term, error)) return false;
+        if (!(most ? read_term : read_name)(word, &rest, term, error)) return false;
         if (term->kind == EXCEPTION && !m->rule_count) {
-            buf_put_str(error, "'except' must follow the rule that it takes keys out of, as in sess: 86400 except *_LOCK");
+            buf_put_str(error, "'except' must follow the rule that it takes keys out of, as in ");
+            buf_put_str(error, most ? "sess: 86400 except *_LOCK" : "lock: except lock:local:*");
             return false;
         }
-        if (term->kind != EXCEPTION && (term->number < least || term->number > most)) {
+        if (most && term->kind != EXCEPTION && (term->number < least || term->number > most)) {
             buf_printf(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
             return false;
         }
@@ -93,7 +103,7 @@ struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, stru
     struct matcher *m = mem_zero(1, sizeof *m);
     atomic_init(&m->references, 1);
     buf_put_bytes(&m->text, text);
-    m->terms = mem_zero(count_words(text) / 2 + 1, sizeof *m->terms); /* a whole term has at least two words */
+    m->terms = mem_zero(count_words(text) + 1, sizeof *m->terms);
     if (read_terms(m, least, most, error)) return m;
     matcher_drop(m);
     return NULL;
@@ -136,6 +146,31 @@ int64_t matcher_number(const struct matcher *m, struct bytes key) {
         number = term->number;
     }
     return number;
+}
+
+static bool is_wild(uint8_t c) { return c == '*' || c == '?' || c == '[' || c == '\\'; }
+
+/* The bytes with which all keys begin that fit the pattern. */
+static struct bytes head_of(struct bytes pattern) {
+    size_t len = 0;
+    while (len < pattern.len && !is_wild(pattern.data[len])) len++;
+    return bytes_of(pattern.data, len);
+}
+
+enum matcher_share matcher_share(const struct matcher *m, struct bytes pattern) {
+    struct bytes head = head_of(pattern);
+    enum matcher_share share = MATCHES_NONE;
+    if (head.len == pattern.len) return matcher_number(m, pattern) ? MATCHES_ALL : MATCHES_NONE;
+    for (size_t i = 0; i < m->term_count; i++) {
+        const struct term *term = &m->terms[i];
+        struct bytes own = term->kind == PREFIX ? term->text : head_of(term->text);
+        size_t len = own.len < head.len ? own.len : head.len;
+        if (term->kind == EXCEPTION || (len && memcmp(own.data, head.data, len) != 0)) continue;
+        bool has_exception = i + 1 < m->term_count && term[1].kind == EXCEPTION;
+        if (term->kind == PREFIX && own.len <= head.len && !has_exception) return MATCHES_ALL;
+        share = MATCHES_SOME;
+    }
+    return share;
 }
 
 static bool looks_like_pattern(struct bytes prefix) {

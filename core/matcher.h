@@ -9,6 +9,10 @@
  * Of the rules that fit a key, the one with the longest prefix or pattern counts, and of equally long ones the first. A word in front of
  * a number is always a prefix, so "match 5" is about keys that begin with "match".
  *
+ * Rules that only choose keys have no numbers, and give each of their keys a 1:
+ *
+ *     lock: except lock:local:* match *_LOCK
+ *
  * Time: a pattern is short, so matching takes time in proportion to the length of the key, for each pattern.
  * Threads: a matcher never changes. Any thread that has a reference may use it. */
 #ifndef ANNEAL_CORE_MATCHER_H
@@ -20,8 +24,8 @@
 
 struct matcher;
 
-/* Returns a matcher with one reference. Numbers must be within [least, most], and `least` above 0. NULL: the text is wrong, and *error
- * says why. */
+/* Returns a matcher with one reference. Numbers must be within [least, most], and `least` above 0. If `most` is 0, the rules have no
+ * numbers. NULL: the text is wrong, and *error says why. */
 struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error);
 struct matcher *matcher_keep(struct matcher *matcher); /* adds a reference */
 void matcher_drop(struct matcher *matcher);            /* takes one away; NULL is allowed */
@@ -29,6 +33,9 @@ void matcher_drop(struct matcher *matcher);            /* takes one away; NULL i
 size_t matcher_rule_count(const struct matcher *matcher);
 /* The number of the rule that counts for this key; 0 if no rule fits. */
 int64_t matcher_number(const struct matcher *matcher, struct bytes key);
+/* How many of the keys that fit a pattern (glob.h) have a rule. If in doubt, MATCHES_SOME. */
+enum matcher_share { MATCHES_NONE, MATCHES_SOME, MATCHES_ALL };
+enum matcher_share matcher_share(const struct matcher *matcher, struct bytes pattern);
 /* The first prefix that looks as if it was meant as a pattern or an exception, such as sess:*; empty if there is none. */
 struct bytes matcher_doubtful_prefix(const struct matcher *matcher);
 

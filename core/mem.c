@@ -35,10 +35,17 @@ void *mem_realloc(void *old, size_t size) {
     return must(realloc(old, size ? size : 1), size);
 }
 
+void dallocx(void *old, int flags) __attribute__((weak)); /* jemalloc's */
+#define PAST_THE_THREADS_CACHE (1 << 8)                   /* its MALLOCX_TCACHE_NONE */
+static _Thread_local bool compacts;
+
 void mem_free(void *old) {
     if (is_replaced()) port->free(old);
+    else if (__builtin_expect(compacts, false) && old) dallocx(old, PAST_THE_THREADS_CACHE);
     else free(old);
 }
+
+void mem_compact(bool on) { compacts = on && dallocx; }
 
 /* jemalloc's; builds with sanitizers have other allocators */
 int mallctl(const char *name, void *old, size_t *old_len, void *fresh, size_t fresh_len) __attribute__((weak));

@@ -23,6 +23,9 @@ void mem_purge(void); /* gives free memory back to the operating system */
 /* From now on the calling thread allocates in the same arena as all others that have called this. Memory that one thread frees can then be used
  * by another. A full cache needs that, and other nodes are faster without. Cheap after the first call. */
 void mem_share_arena(void);
+/* While this is on, what the calling thread frees is not the first to be used again. The oldest pages of the allocator fill up, and others become
+ * empty. That matters where many pieces of one size give way to those of another. */
+void mem_compact(bool on);
 void mem_tick(void);  /* gives back what has been free for a second. Without this call, an idle process keeps it */
 
 /* Replaces malloc and free in the simulator, which lets processes run out of memory. `resize` works as realloc does. Its size is at
@@ -61,6 +64,7 @@ struct mem_total {
     LINE_GAP(before_sums); /* each command reads the members above */
     _Atomic uint64_t bytes, most; /* now; the most that it ever was */
     _Atomic uint64_t ghosts, learned; /* evicted values now; how many ever came from a peer without their bytes */
+    _Atomic uint64_t spilled, records; /* values that are in files, and not counted in `ghosts`; keys that have a record there */
     _Atomic uint64_t revoked_bytes_max;      /* clients cannot add more; 0: there is no such limit */
     _Atomic uint64_t log_bytes, reset_bytes; /* parts of `bytes` that are kept for other members, */
     _Atomic uint64_t stuck_bytes, ended_bytes; /* the resets that wait for a member which is not heard, and the revocations that have ended */

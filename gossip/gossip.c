@@ -46,6 +46,8 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     struct whole_gossip *whole = mem_zero(1, sizeof *whole);
     struct gossip *g = &whole->gossip;
     g->config = *config;
+    if (!config->group) g->config.group = "";
+    if (!config->cluster_name) g->config.cluster_name = "";
     g->kinds = kinds;
     g->listeners = &listeners;
     g->replication = &whole->replication;
@@ -55,6 +57,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     pthread_mutex_init(&g->keys_lock, NULL);
     pthread_mutex_init(&g->services->awaited.lock, NULL);
     posts_init(g);
+    lines_init(g);
     fetches_init(g);
     asks_init(g);
     receipts_init(g);
@@ -83,6 +86,7 @@ void gossip_free(struct gossip *g) {
     relay_free(g);
     awaited_free(g);
     posts_free(g);
+    lines_free(g);
     fetches_free(g);
     fill_free(g);
     handover_free(g);
@@ -207,8 +211,9 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     time_tick(g);
     expired_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g);
+    next = earlier(next, lines_tick(g));
     g->pace.planned_us = next;
-    atomic_store_explicit(&g->services->posts.unheard, !g->member_count, memory_order_relaxed);
+    posts_follow_members(g);
     pthread_mutex_unlock(&g->lock);
     return next;
 }
@@ -270,7 +275,8 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (taken) tokens_tick(g);
     if (taken && g->services->fill.runs) fill_tick(g), fetches_send(g);
     bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
-    sooner = sooner || g->transfer.interrupted;
+    sooner = sooner || (taken && fetch_answers_tick(g) < g->pace.planned_us);
+    sooner = sooner || (taken && lines_tick(g) < g->pace.planned_us) || g->transfer.interrupted;
     pthread_mutex_unlock(&g->lock);
     if (sooner) wake_sleeper(g);
     return taken;
@@ -337,9 +343,20 @@ void gossip_flush(struct gossip *g) {
     wake_sleeper(g);
 }
 
+void gossip_lines_flush(struct gossip *g) {
+    if (!atomic_load_explicit(&g->services->lines.waiting, memory_order_relaxed)) return;
+    if (pthread_mutex_trylock(&g->lock) == 0) {
+        g->now = look_at_clock(g);
+        bool sooner = lines_tick(g) < g->pace.planned_us || g->transfer.interrupted;
+        pthread_mutex_unlock(&g->lock);
+        if (!sooner) return;
+    }
+    wake_sleeper(g);
+}
+
 bool gossip_may_sleep(struct gossip *g) {
     atomic_store(&g->pace.sleeping, true);
-    return !atomic_load(&g->pace.any_dirty) && !atomic_load(&g->replication->digests.ask_acks);
+    return !atomic_load(&g->pace.any_dirty) && !atomic_load(&g->services->lines.waiting) && !atomic_load(&g->replication->digests.ask_acks);
 }
 
 void gossip_awake(struct gossip *g) { atomic_store(&g->pace.sleeping, false); }
@@ -373,6 +390,7 @@ void gossip_pause(struct gossip *g, bool pause) {
         transfer_forget(g, m);
         digests_owe_all(m);
     }
+    if (was && !pause) members_greet(g);
     pthread_mutex_unlock(&g->lock);
     wake_sleeper(g);
 }
@@ -423,6 +441,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
                                 .bytes_sent = window_bytes(g, m), .bytes_received = m->transfer.bytes_received};
     address_show(m->address, out->address);
     memcpy(out->region, m->region, sizeof out->region);
+    memcpy(out->group, m->group, sizeof out->group);
     out->level_highest = m->levels.highest;
     out->too_small = mono_us < m->replication->room.too_small_until_us;
     time_info(g, m, out);
@@ -434,6 +453,7 @@ static void fill_self(struct gossip *g, struct member_info *out) {
     *out = (struct member_info){.id = g->config.self, .status = g->own.refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true, .heard = true, .same = true};
     address_show(g->config.address, out->address);
     snprintf(out->region, sizeof out->region, "%s", g->config.region);
+    snprintf(out->group, sizeof out->group, "%s", g->config.group);
     out->level_highest = LEVEL_HIGHEST;
     out->too_small = atomic_load(&g->replication->elsewhere.too_small);
     time_info(g, NULL, out);
@@ -479,6 +499,32 @@ size_t gossip_members(struct gossip *g, struct member_info *out, size_t max) {
         if (m) fill_info(g, m, g->now.mono_us, &out[i]);
         pthread_mutex_unlock(&g->lock);
     }
+    return count;
+}
+
+static void fill_line(const struct gossip *g, const struct member *m, struct member_line *out) {
+    *out = (struct member_line){.id = m->id, .status = member_status_of(g, m), .connected = m->up, .round_trip_us = round_trip_us(m)};
+    out->has_spoken = m->last_message_us;
+    address_show(m->address, out->address);
+    memcpy(out->region, m->region, sizeof out->region);
+    memcpy(out->group, m->group, sizeof out->group);
+}
+
+size_t gossip_roll(struct gossip *g, struct member_line *out, size_t max) {
+    size_t at = 1;
+    pthread_mutex_lock(&g->lock);
+    g->now = look_at_clock(g);
+    if (max) {
+        *out = (struct member_line){.id = g->config.self, .status = g->own.refused ? MEMBER_REFUSED : MEMBER_SELF, .connected = true};
+        address_show(g->config.address, out->address);
+        snprintf(out->region, sizeof out->region, "%s", g->config.region);
+        snprintf(out->group, sizeof out->group, "%s", g->config.group);
+    }
+    for (uint32_t i = 0; i < g->member_count && at < max; i++) fill_line(g, g->members[i], &out[at++]);
+    for (uint32_t i = 0; i < g->known_count && at < max; i++)
+        if (!g->known[i]->present) fill_line(g, g->known[i], &out[at++]);
+    size_t count = g->known_count + 1;
+    pthread_mutex_unlock(&g->lock);
     return count;
 }
 

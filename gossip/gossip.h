@@ -34,6 +34,7 @@
 #define GOSSIP_ADDRESS_MAX 270 /* "host:port", with its terminating 0 */
 #define GOSSIP_FRAME_BYTES_MAX (256u << 10)
 #define GOSSIP_REGION_MAX 33   /* the name of a region, with its terminating 0 */
+#define GOSSIP_GROUP_MAX 33    /* the name of a group, with its terminating 0 */
 #define GOSSIP_REPORT_MAX 16   /* numbers that a node tells of itself */
 #define GOSSIP_SETTINGS_MAX 8  /* options that nodes compare */
 #define GOSSIP_SETTING_NAME_MAX 32
@@ -75,6 +76,8 @@ struct gossip_config {
     uint64_t home;
     const char *address; /* where peers reach this node */
     const char *region;  /* the name of this node's region; "": nodes without a region are one of their own (relay.c) */
+    const char *group;   /* the name of this node's group; "": it has none */
+    bool is_mesh;        /* its members are the nodes of all groups. Otherwise nodes of other groups never become members */
     int64_t region_batch_us; /* how long writes wait for others before they are sent to another region */
     const char *join;    /* addresses, separated by commas; "": none */
     int64_t batch_us;
@@ -120,6 +123,10 @@ struct gossip_config {
      * is up to the caller. */
     size_t (*report)(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]);
 
+    /* For a node that spills. Both get applied.self. `seeks` may be NULL, and is true if the node may yet find values that the shard lacks. */
+    void (*pin)(void *self, uint64_t key_hash, bool pins);
+    bool (*seeks)(void *self, uint32_t shard);
+
     /* Tell the disk log and the object store what gossip has changed. Each may be NULL. Called with the lock of gossip held. */
     struct {
         void (*arriving)(void *self, uint32_t shard);     /* a delta was applied to the shard, which is locked; `deltas` follows */
@@ -139,7 +146,7 @@ struct gossip_config {
     void *arg;
 };
 #define GOSSIP_CONFIG_DEFAULT                                                             \
-    .cluster_name = "", .address = "", .join = "", .region = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
+    .cluster_name = "", .address = "", .join = "", .region = "", .group = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
     .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 
@@ -166,6 +173,8 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
  * are remembered until the members in it have said what they have applied. If the cluster has declared this node gone meanwhile, it will
  * start over. */
 void gossip_recovered(struct gossip *g, struct bytes table);
+/* False if that table is of another group: the node must not start. *why says so. */
+bool gossip_fits_stored(struct gossip *g, struct buf *why) MUST_CHECK;
 /* Returns the process that wrote that data, or {0} if the table does not say. */
 struct replica_id gossip_previous_process(struct gossip *g);
 /* Appends the table of members as applied.members gets it. */
@@ -180,6 +189,18 @@ void gossip_shard_changed(struct gossip *g, uint32_t shard);
 /* Handles a frame for which clients wait (deltas, their messages, evicted values) in the calling thread, which saves waking the gossip thread.
  * Returns false for other frames, and if the lock of gossip is taken: pass the frame to gossip_step then. Any thread. */
 bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now);
+
+/* A node in a group has a second gossip, the mesh (members/mesh.c). Its frames have this tag, for the `shards` of the groups. */
+uint64_t gossip_mesh_tag(const char *cluster_name, uint32_t shards);
+bool gossip_is_for_mesh(const struct gossip *g, struct bytes frame); /* any thread, with any locks held */
+/* Lets the two learn from each other. Call it after steps of either, with no lock held; it is cheap without news. True: both need a TICK now. */
+bool gossip_couple(struct gossip *group, struct gossip *mesh, int64_t mono_us);
+bool gossip_has_other_groups(struct gossip *mesh); /* a node of another group is a member, also if it is down */
+struct join_state {
+    bool given;    /* `join` has an address that is not known to be this node's, or a name without addresses */
+    bool answered; /* another node has answered there: in the mesh, or one without a group in the gossip of the group */
+};
+struct join_state gossip_join_state(struct gossip *g); /* either gossip of a node gives the same */
 
 /* True if one of the cluster's keys decrypts the frame. Any thread. */
 bool gossip_can_open(struct gossip *g, struct bytes frame);
@@ -218,6 +239,7 @@ enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t k
 void gossip_fills(struct gossip *g, bool has_room);
 /* False while a node without a limit has just started, and has not asked all members for the values of its ghosts. */
 bool gossip_has_values(struct gossip *g);
+bool gossip_has_writes(struct gossip *g); /* it has joined, but perhaps with ghosts */
 /* For a node that is about to stop: finds out how many keys only it has, and lets members with room fetch them. Call it again and again. It returns
  * true each time that it has new numbers. */
 struct gossip_handover {
@@ -241,6 +263,9 @@ enum resets_wait gossip_resets_wait(const struct gossip *g);
 /* This node evicts values when it has no room for more than so many bytes; 0: it does not. So its shards must know which values other nodes have
  * (shard_set_elsewhere). Any thread. */
 void gossip_evicts(struct gossip *g, uint64_t room_bytes);
+/* This node has files for values, and so much memory. Peers then send it ghosts in place of most of a long answer. Any thread. */
+void gossip_spills(struct gossip *g, uint64_t memory_bytes);
+uint64_t gossip_spill_memory(const struct gossip *g); /* 0: it has no such files */
 /* Says whether this node refuses writes because nothing more can be evicted. A node that evicts tells the others. Any thread. */
 void gossip_too_small(struct gossip *g, bool too_small);
 /* Whether others can have what this node evicts. HEARD: a member with more room is heard. CUT_OFF: there are such members, and none is heard.
@@ -286,7 +311,9 @@ bool gossip_is_stranded(struct gossip *g, struct buf *why);
     X(NAME, "cluster-name", "has another cluster-name than nodes that were there before it; its log has both")                         \
     X(SHARDS, "shards", "has another number of shards than nodes that were there before it; its log has both")                         \
     X(KEY, "cluster-key-file", "is turned away by the nodes that it has reached; give it their cluster-key-file")                      \
-    X(NODE_ID, "node-id", "has the node id of a process that was there before it; start it with an empty dir, and without node-id")
+    X(NODE_ID, "node-id", "has the node id of a process that was there before it; start it with an empty dir, and without node-id") \
+    X(GROUP, "group", "has a group that does not fit its cluster; its log says why")                                                   \
+    X(FULL, "refused", "has no place among the nodes of all groups")
 #define X(name, word, text) UNFIT_##name,
 enum unfit { UNFITS(X) };
 #undef X
@@ -340,6 +367,8 @@ uint64_t gossip_digest(struct gossip *g, int64_t shard);
 /* Replaces the wall clock in `now` by the cluster's time (time.c). Expiries and the times of writes use it. Any thread, with any locks
  * held. Cheap. */
 struct now gossip_now(const struct gossip *g, struct now now);
+/* Sets that time, on a node that has no peers and whose gossip is never stepped. It then goes on by the monotonic clock. */
+void gossip_set_time(struct gossip *g, struct now now);
 /* The time from which EX 10 counts. It is later than gossip_now only if clocks differ and no majority agrees. */
 int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us);
 /* A time that no member has reached yet, by the cluster's time or by its own clock, as far as this node knows. */
@@ -360,7 +389,7 @@ enum member_status { MEMBER_SELF, MEMBER_UP, MEMBER_SUSPECT, MEMBER_DOWN, MEMBER
 const char *member_status_text(enum member_status status);
 struct member_info {
     struct replica_id id;
-    char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX];
+    char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX], group[GOSSIP_GROUP_MAX];
     enum member_status status;
     bool connected;        /* this node has a connection to it */
     bool heard;            /* its messages arrive here */
@@ -381,6 +410,17 @@ struct member_info {
 };
 /* Stores up to `max` members: this node first, then the present ones, then the absent ones. Returns how many there are in all. */
 size_t gossip_members(struct gossip *g, struct member_info *out, size_t max);
+/* The same members in the same order, with less about each. It looks at no shard, and takes some microseconds. */
+struct member_line {
+    struct replica_id id;
+    /* `group` is "" for a node without one. Outside the mesh it is also "" until the member itself has been heard. */
+    char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX], group[GOSSIP_GROUP_MAX];
+    enum member_status status;
+    bool connected;
+    bool has_spoken;       /* to this node; otherwise only other members have told of it */
+    int64_t round_trip_us; /* 0: not known yet */
+};
+size_t gossip_roll(struct gossip *g, struct member_line *out, size_t max);
 /* For people who look at the cluster. gossip_look asks the other nodes for the next few seconds what they see, and gossip_views returns what they
  * have answered. While nobody looks, nothing is asked, and it costs nothing. */
 void gossip_look(struct gossip *g);

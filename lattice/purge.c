@@ -16,6 +16,12 @@ static void write_field(struct shard *shard, struct bytes name, uint64_t clock, 
     purges_field_arrives(shard, name, bytes_of(value, sizeof value));
 }
 
+static void write_purge(struct shard *shard, uint64_t tag, enum purge_how how, uint64_t clock, int64_t now_ms) {
+    uint8_t name[PURGE_NAME_BYTES] = {(uint8_t)how};
+    put_big_endian(name + 1, tag, 8);
+    write_field(shard, bytes_of(name, sizeof name), clock, now_ms);
+}
+
 /* Only the thread that holds this shard changes the floor, so it reads the floor without the table's lock. */
 static void write_floor(struct shard *shard, uint64_t clock, int64_t now_ms) {
     write_field(shard, bytes_str(""), later_clock(clock, shard->config.purges->floor.clock[PURGE_HARD]), now_ms);
@@ -57,15 +63,34 @@ void shard_purge(struct shard *shard, struct bytes tag, enum purge_how how, int6
     assert(p);
     fold_oldest(shard, now_ms);
     uint64_t clock = atomic_load(&p->newest);
-    uint8_t name[PURGE_NAME_BYTES] = {(uint8_t)how};
-    put_big_endian(name + 1, shard_ref(shard, tag).hash, 8);
-    write_field(shard, bytes_of(name, sizeof name), hlc_tick(&clock, latest_ms), now_ms);
+    write_purge(shard, shard_ref(shard, tag).hash, how, hlc_tick(&clock, latest_ms), now_ms);
+}
+
+bool shard_join_purge(struct shard *shard, struct bytes field, uint64_t clock, int64_t now_ms) {
+    struct purges *p = purges_fed_by(shard);
+    assert(p);
+    bool is_of_tag = field.len == PURGE_NAME_BYTES && field.data[0] < PURGE_HOWS;
+    if ((field.len && !is_of_tag) || clock <= p->floor.clock[PURGE_HARD]) return false;
+    if (is_of_tag && clock <= purges_of(p, take_big_endian(field.data + 1, 8)).clock[field.data[0]]) return false;
+    write_field(shard, field, clock, now_ms);
+    fold_oldest(shard, now_ms);
+    return true;
+}
+
+/* The table has these purges already, so it does not change meanwhile. */
+static void write_again(struct shard *shard, const struct purges *p, int64_t now_ms) {
+    const struct purge *one;
+    if (p->floor.clock[PURGE_HARD]) write_floor(shard, 0, now_ms);
+    for (size_t at = 0; (one = table_next(&p->table, &at));)
+        for (enum purge_how how = 0; how < PURGE_HOWS; how++)
+            if (one->clock[how] > p->floor.clock[PURGE_HARD]) write_purge(shard, one->tag, how, one->clock[how], now_ms);
 }
 
 void purges_flushed(struct shard *shard, int64_t now_ms) {
     struct purges *p = purges_fed_by(shard);
     const struct purge *one;
-    if (!p) return;
+    if (p && p->sums) write_again(shard, p, now_ms);
+    if (!p || p->sums) return;
     uint64_t last = p->floor.clock[PURGE_HARD];
     for (size_t at = 0; (one = table_next(&p->table, &at));)
         last = later_clock(last, later_clock(one->clock[PURGE_HARD], one->clock[PURGE_SOFT]));
@@ -93,6 +118,7 @@ void shard_sweep_purged(struct shard *shard, int64_t now_ms) {
     struct sweep *s = &cache_of(shard)->sweep;
     struct buf noted = {0};
     if (purges_fed_by(shard)) fold_oldest(shard, now_ms);
+    if (shard->spill) spill_sweep_purged(shard);
     if (!s->has_tags || (!s->runs && s->heard == purges_heard(shard->config.purges))) return;
     if (!s->runs) *s = (struct sweep){.has_tags = true, .untagged = s->untagged, .runs = true, .heard = purges_heard(shard->config.purges)};
     const struct base *base = s->database ? base_find(shard, s->database) : NULL, *next = base ? base->next : shard->bases;

@@ -13,6 +13,12 @@ static bool is_listed(const struct shard *shard, const struct key *key, int64_t 
     return key_visible(key, now_ms) && !key_is_purged(shard, key);
 }
 
+struct key *shard_listed_key(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    return key && is_listed(shard, key, now_ms) ? key : NULL;
+}
+
 static struct key *next_listed(const struct shard *shard, const struct table *table, size_t *at, int64_t now_ms) {
     struct key *key;
     while ((key = table_next(table, at)))

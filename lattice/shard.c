@@ -31,6 +31,7 @@ struct shard *shard_new(uint32_t index, const struct shard_config *config) {
 }
 
 static void shard_clear(struct shard *shard) {
+    if (shard->spill) spill_clear(shard);
     held_fini(shard);
     fields_fini(shard);
     mend_fini(shard);
@@ -77,6 +78,7 @@ void shard_free(struct shard *shard) {
     if (shard->config.total) mem_tell(shard->config.total, shard->told_bytes, 0);
     if (shard->config.total) tell_shares(shard, (struct shares){0});
     watched_free(shard);
+    spill_free(shard);
     for (struct base *next; shard->bases; shard->bases = next) {
         next = shard->bases->next;
         mem_free(shard->bases);
@@ -96,9 +98,16 @@ void shard_reset(struct shard *shard, uint32_t self) {
     storage_init(shard);
     cache_of(shard)->held = HELD_EMPTY;
     cache_of(shard)->fields = FIELDS_EMPTY;
+    shard->tells_keys = shard->spill != NULL;
     shard->config.self = self;
     shard->told_quick = UINT64_MAX / 2; /* the total hears of it, however small the shard was */
     watched_reset(shard);
+}
+
+void shard_write_as(struct shard *shard, uint32_t self) {
+    shard_assert_held(shard);
+    assert(!replication_of(shard)->log.count);
+    shard->config.self = self;
 }
 
 static __attribute__((noinline, cold)) void close_to_readers(struct shard *shard) {

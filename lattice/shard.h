@@ -12,6 +12,7 @@
 #include "lattice/cache/features.h"
 #include "lattice/cache/filling.h"
 #include "lattice/cache/reclaim.h"
+#include "lattice/cache/spill.h"
 #include "lattice/replication/exchange.h"
 #include "lattice/replication/reserved.h"
 #include "lattice/storage/keys.h"
@@ -20,6 +21,8 @@ struct shard *shard_new(uint32_t index, const struct shard_config *config);
 void shard_free(struct shard *shard);
 /* Empties the shard. Its next writes are those of replica `self`. A node does this when the others have declared it gone. */
 void shard_reset(struct shard *shard, uint32_t self);
+/* The next writes are those of replica `self`, and the keys stay. Only for a shard that one node at a time writes, and whose log is empty. */
+void shard_write_as(struct shard *shard, uint32_t self);
 uint64_t shard_mem_about(const struct shard *shard); /* about shard_mem_bytes, when it was last unlocked; needs no lock */
 
 void shard_lock(struct shard *shard);
@@ -42,6 +45,8 @@ const void *shard_guess(struct shard *shard, struct key_ref ref, bool writes);
 
 /* Goes through the visible keys of all databases. Start with {0}; NULL is the end. */
 struct key *shard_key_next(struct shard *shard, struct keys_at *at, int64_t now_ms);
+
+struct key *shard_listed_key(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* NULL unless SCAN shows it */
 
 /* A random visible key; NULL if there is none. All are nearly equally likely, unless most keys of
  * the database are hidden (expired, or removed). */

@@ -8,6 +8,7 @@
 #include "core/log.h"
 #include "core/os_posix.h"
 #include "net/options.h"
+#include "net/tier/tier.h"
 #include "persist/store/open.h"
 #include "persist/store/options.h"
 
@@ -38,7 +39,7 @@ static void say(void *arg, const char *text) {
 
 /* ----------------------------------------------------------------- options */
 
-static bool read_keys(const struct host *h, const char *cluster, struct keyring *keys, struct buf *error) {
+bool archiver_read_keys(const struct host *h, const char *cluster, struct keyring *keys, struct buf *error) {
     enum status status = config_read_keys(h->config, OPTION_OBJECT_STORE_KEY_FILE, KEYRING_OBJECTS, keys, error);
     keyring_cluster(keys, bytes_str(cluster), h->node->shard_count);
     return status == STATUS_OK || status == STATUS_ERR_NOT_FOUND;
@@ -78,11 +79,11 @@ static bool read_target(const char *text, struct archive_source *source) {
     return source->manifest != 0;
 }
 
-static bool open_past(struct archiver *r, const struct store_settings *settings, struct archive_source *source, struct buf *error) {
+static bool open_past(const struct config *config, const struct store_settings *settings, struct archive_source *source, struct buf *error) {
     struct buf from = {0}, to = {0}, home = {0};
-    config_string(r->host->config, OPTION_RESTORE_FROM, &from);
-    config_string(r->host->config, OPTION_RESTORE_TO, &to);
-    config_string(r->host->config, OPTION_OBJECT_STORE, &home);
+    config_string(config, OPTION_RESTORE_FROM, &from);
+    config_string(config, OPTION_RESTORE_TO, &to);
+    config_string(config, OPTION_OBJECT_STORE, &home);
     bool any = from.len || to.len, good = true, same = bytes_equal(buf_bytes(&from), buf_bytes(&home));
     buf_put_byte(&from, 0);
     buf_put_byte(&to, 0);
@@ -96,8 +97,7 @@ static bool open_past(struct archiver *r, const struct store_settings *settings,
     } else if (any) {
         struct store_settings only_read = *settings;
         only_read.read_only = true;
-        good = store_open((char *)from.data, &only_read, &r->past, error) == STATUS_OK;
-        source->store = r->past;
+        good = store_open((char *)from.data, &only_read, &source->store, error) == STATUS_OK;
     }
     buf_fini(&from);
     buf_fini(&to);
@@ -107,15 +107,24 @@ static bool open_past(struct archiver *r, const struct store_settings *settings,
 
 /* ------------------------------------------------------------------- making */
 
-static bool open_stores(struct archiver *r, void (*ring)(void *arg), void *arg, struct archive_source *source, struct buf *error) {
+bool archiver_open_stores(const struct host *h, struct waker waker, const struct archiver_folders *folders, struct store *home,
+                          struct archive_source *source, struct buf *error) {
     struct store_options options;
-    store_options_read(r->host->config, OPTION_OBJECT_STORE, &options);
-    options.settings.clock = r->host->node->clock;
-    options.settings.ready = ring;
-    options.settings.ready_arg = arg;
-    bool opened = open_past(r, &options.settings, source, error) &&
-                  store_open(store_options_url(&options), &options.settings, &r->store, error) == STATUS_OK;
+    store_options_read(h->config, OPTION_OBJECT_STORE, &options);
+    options.settings.clock = h->node->clock;
+    options.settings.ready = waker.ring;
+    options.settings.ready_arg = waker.arg;
+    options.settings.folder = folders ? folders->past : NULL;
+    bool opened = open_past(h->config, &options.settings, source, error);
+    options.settings.folder = folders ? folders->home : NULL;
+    opened = opened && store_open(store_options_url(&options), &options.settings, home, error) == STATUS_OK;
     store_options_fini(&options);
+    return opened;
+}
+
+static bool open_stores(struct archiver *r, struct waker waker, const struct archiver_folders *folders, struct archive_source *source, struct buf *error) {
+    bool opened = archiver_open_stores(r->host, waker, folders, &r->store, source, error);
+    r->past = source->store;
     return opened;
 }
 
@@ -127,20 +136,25 @@ static void free_archiver(struct archiver *r) {
     mem_free(r);
 }
 
-struct archiver *archiver_open(struct host *host, const char *dir, const char *cluster, void (*ring)(void *arg), void *arg, struct buf *error) {
+struct archiver *archiver_open(struct host *host, const char *dir, const char *cluster, const struct archiver_folders *folders,
+                               struct waker waker, struct buf *error) {
     struct archiver *r = mem_zero(1, sizeof *r);
     struct node *node = host->node;
     struct archive_config config = {ARCHIVE_CONFIG_DEFAULT};
     r->host = host;
-    if (os_place(dir, &r->place, error) != STATUS_OK || !read_keys(host, cluster, &config.keys, error) || !open_stores(r, ring, arg, &config.source, error)) {
+    if (os_place(dir, &r->place, error) != STATUS_OK || !archiver_read_keys(host, cluster, &config.keys, error) || 
+        !open_stores(r, waker, folders, &config.source, error)) {
         free_archiver(r);
         return NULL;
     }
     config.store = r->store;
+    config.wake = waker.ring;
+    config.wake_arg = waker.arg;
     config.clock = node->clock;
     config.shards = node->shards;
     config.shard_count = node->shard_count;
     config.replicas = node->replicas;
+    config.values = node_stored_values(node);
     config.self = gossip_self(node->gossip);
     config.before = gossip_previous_process(node->gossip);
     if (strcmp(cluster, CLUSTER_NAME_DEFAULT) != 0) config.cluster = cluster;

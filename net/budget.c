@@ -2,7 +2,8 @@
 
 #include "net/node.h"
 
-#define TRIM_US 2000 /* between two passes over all logs */
+#define TRIM_US 2000            /* between two passes over all logs */
+#define HELD_SPILLED_BYTES 128U /* about what an expired key takes once its value is on the SSD */
 #define WARN_US 10000000
 #define WARN_AGAIN_US 60000000
 
@@ -16,11 +17,16 @@ static uint64_t least(uint64_t a, uint64_t b) { return a < b ? a : b; }
 static uint64_t greatest(uint64_t a, uint64_t b) { return a > b ? a : b; }
 static uint64_t less(uint64_t a, uint64_t b) { return a > b ? a - b : 0; }
 
+uint64_t budget_held_bytes(const struct node *node) {
+    uint64_t bytes = load(&node->memory.held_bytes);
+    return node->tier ? least(bytes, load(&node->memory.held_keys) * HELD_SPILLED_BYTES) : bytes;
+}
+
 static struct shares shares_of(const struct node *node) {
     const struct mem_total *m = &node->memory;
     struct shares s = {.log = load(&m->log_bytes),
                        .resets = load(&m->reset_bytes),
-                       .held = load(&m->held_bytes),
+                       .held = budget_held_bytes(node),
                        .revoked = load(&m->revoked_bytes),
                        .ended = load(&m->ended_bytes)};
     enum resets_wait wait = gossip_resets_wait(node->gossip);

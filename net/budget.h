@@ -33,6 +33,8 @@ void budget_set(struct node *node, bool evicts);
 /* The part of the budget that is left for expired keys. An early removal reaches all nodes. So a node in front of a larger one evicts the values of
  * expired keys instead, and lets the rest take half of maxmemory. */
 uint64_t budget_for_expired(const struct node *node);
+/* How much of the budget expired keys take. With an SSD their values do not count, since these spill like any others. */
+uint64_t budget_held_bytes(const struct node *node);
 /* Bytes of bookkeeping that cause no eviction. Stuck resets and revocations do cause it, up to half of maxmemory. */
 uint64_t budget_excess(const struct node *node);
 /* Gives up logs, resets and members, as far as it is necessary. Cheap if it is not. */

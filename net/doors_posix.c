@@ -21,7 +21,7 @@
 
 /* Raises the limit on open files for so many clients. Returns how many fit beside the log, the object store and the peers. */
 static uint64_t make_room(const struct app *a, uint64_t clients, uint64_t *files) {
-    uint64_t ours = FILES_OF_OURS + 2 * GOSSIP_LINKS + PEER_STRANGERS + WEB_CONNECTIONS_MAX;
+    uint64_t ours = FILES_OF_OURS + (a->node->mesh ? 4U : 2U) * GOSSIP_LINKS + PEER_STRANGERS + WEB_CONNECTIONS_MAX;
     ours += UINT64_C(2) * a->node->threads + (uint64_t)config_integer(a->config, OPTION_OBJECT_STORE_CONNECTIONS);
     if (tls_is_wanted(a->config)) ours += GREETER_LINKS_MAX;
     if (config_integer(a->config, OPTION_HTTP_TLS_PORT)) ours += GREETER_LINKS_MAX + 2 * WEB_CONNECTIONS_MAX;
@@ -80,6 +80,8 @@ static const struct {
 } doors[] = {
     {OPTION_PORT, &resp_protocol, &tcp_kind},
     {OPTION_TLS_PORT, &resp_protocol, &tls_kind},
+    {OPTION_CLUSTER_CLIENT_PORT, &resp_cluster_protocol, &tcp_kind},
+    {OPTION_CLUSTER_CLIENT_TLS_PORT, &resp_cluster_tls_protocol, &tls_kind},
     {OPTION_MEMCACHED_PORT, &memcached_protocol, &tcp_kind},
     {OPTION_MEMCACHED_TLS_PORT, &memcached_protocol, &tls_kind},
 };

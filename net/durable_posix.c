@@ -4,6 +4,9 @@
 #include "core/thread_posix.h"
 #include "net/archiver_posix.h"
 #include "net/options.h"
+#include "net/site_posix.h"
+#include "net/tier/marks.h"
+#include "net/tier/tier.h"
 #include "persist/disk/disk_posix.h"
 #include "persist/disk/keeper.h"
 
@@ -19,6 +22,7 @@ struct durable {
     struct disk *disk;
     struct keeper *keeper;
     struct archiver *archiver; /* NULL: there is no object store */
+    struct siting *siting;     /* NULL: there is no object store */
     pthread_t thread;
     int64_t alive_at_us; /* when the archive is told next which members are alive */
     struct {
@@ -83,6 +87,10 @@ static int64_t step_archive(struct durable *d) {
         d->alive_at_us = now.mono_us + ALIVE_US;
         node_tell_alive(d->host->node);
     }
+    if (!siting_holds(d->siting)) {
+        if (d->host->ports.shutdown) d->host->ports.shutdown(d->host->ports.arg);
+        return INT64_MAX;
+    }
     int64_t due_us = archive_step(archive, now);
     if (archive_phase(archive) == ARCHIVE_STOPPED && before != ARCHIVE_STOPPED && d->host->ports.shutdown) d->host->ports.shutdown(d->host->ports.arg);
     return due_us;
@@ -119,8 +127,28 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
     report(&recovery, node_now(d->host->node).mono_us - began.mono_us);
     *any = recovery.images || recovery.messages;
     node_keep(d->host->node, d->keeper, *any);
+    if (!gossip_fits_stored(d->host->node->gossip, error)) return false;
     d->schedule.seen = node_write_count(d->host->node);
     note_saved(d);
+    return true;
+}
+
+/* Waits until the values of the ghosts that were read are found in the files on the SSD. */
+static bool find_values(struct durable *d, bool any, bool (*interrupted)(void *arg), void *arg, struct buf *error) {
+    struct node *node = d->host->node;
+    struct disk_port dir = disk_port(d->disk);
+    int64_t reported_us = node_now(node).mono_us;
+    if (!marks_fit(&dir, node, error)) return false;
+    if (node->tier) tier_loaded(node->tier, any);
+    for (unsigned percent; node->tier && any && !tier_has_claimed(node->tier, &percent); bell_sleep(&d->bell, WAIT_US / 10)) {
+        if (interrupted(arg)) {
+            buf_put_str(error, "stopped while loading");
+            return false;
+        }
+        if (node_now(node).mono_us - reported_us < REPORT_US) continue;
+        log_line(LOG_NOTICE, "ssd: looking for values, %u %% of the files are read", percent);
+        reported_us = node_now(node).mono_us;
+    }
     return true;
 }
 
@@ -147,6 +175,7 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
             buf_printf(error, "object store: %s", status.why);
             return false;
         }
+        if (status.phase >= ARCHIVE_READING && !siting_fits(d->siting, error)) return false;
         if (status.phase == ARCHIVE_STREAMING) break;
         if (!any && status.invalid_lists) {
             buf_printf(error, "object store: it cannot be listed, so nothing can be restored from it: %s", status.why);
@@ -172,7 +201,9 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
 
 static bool open_archive(struct durable *d, const char *dir, const char *cluster, bool any, bool (*interrupted)(void *arg), void *arg, struct buf *error) {
     if (!archiver_wanted(d->host->config)) return true;
-    d->archiver = archiver_open(d->host, dir, cluster, ring, d, error);
+    struct archiver_folders folders;
+    d->siting = siting_open(&(struct siting_config){d->host, dir, any, interrupted, arg}, &folders, error);
+    if (d->siting) d->archiver = archiver_open(d->host, dir, cluster, &folders, (struct waker){ring, d}, error);
     if (!d->archiver) return false;
     if (any && archiver_restores(d->archiver)) {
         buf_printf(error, "restore-from needs an empty directory, and %s already has data", dir);
@@ -201,6 +232,7 @@ static void free_durable(struct durable *d) {
     node_stream(d->host->node, NULL);
     (void)gossip_self(d->host->node->gossip); /* takes the lock of gossip, so no thread in there still uses keeper or archive */
     if (d->archiver) archiver_close(d->archiver);
+    if (d->siting) siting_close(d->siting);
     keeper_free(d->keeper);
     disk_close(d->disk);
     bell_fini(&d->bell);
@@ -217,11 +249,12 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     struct keeper_config config = {
         .disk = disk_port(disk), .shards = host->node->shards, .shard_count = host->node->shard_count,
         .replicas = host->node->replicas, .cluster = cluster, .logs = config_bool(host->config, OPTION_APPENDONLY),
-        .threads = host->node->threads, .note = say};
+        .threads = host->node->threads, .values = node_kept_values(host->node), .note = say};
     d->keeper = keeper_new(&config);
     bell_init(&d->bell);
     follow_options(d);
-    if (recover(d, &any, error) && open_archive(d, dir, cluster, any, interrupted, arg, error)) {
+    if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error)) {
+        marks_end_warm(&config.disk, d->keeper, config.logs || config_integer(host->config, OPTION_SAVE));
         if (thread_start(&d->thread, run, d)) return d;
         buf_put_str(error, "cannot start a thread");
     }
@@ -240,11 +273,18 @@ static bool save_now(struct durable *d) {
     return status.last_save == STATUS_OK;
 }
 
-bool durable_keeps(struct durable *d) {
+static bool has_files(struct durable *d) {
     struct keeper_status status;
     keeper_status(d->keeper, &status);
-    return status.logs || status.log_bytes || status.checkpoint_bytes || saves_at_end(d);
+    return status.logs || status.log_bytes || status.checkpoint_bytes;
 }
+
+/* The files on an SSD are of no use without their ghosts. So such a node writes a last checkpoint, unless its log has them. */
+static bool stays_warm(const struct durable *d) {
+    return d->host->node->tier && !config_bool(d->host->config, OPTION_APPENDONLY) && !atomic_load(&d->host->no_last_save);
+}
+
+bool durable_keeps(struct durable *d) { return has_files(d) || saves_at_end(d) || stays_warm(d); }
 
 void durable_hurry(struct durable *d) {
     if (d->archiver) archive_flush(archiver_archive(d->archiver));
@@ -267,7 +307,9 @@ struct durable_end durable_close(struct durable *d, bool only_here) {
     atomic_store(&d->stopping, true);
     bell_ring(&d->bell);
     pthread_join(d->thread, NULL);
-    if (d->archiver) {
+    if (d->archiver && !siting_holds(d->siting)) {
+        end.well = false;
+    } else if (d->archiver) {
         close_archive(d);
         end.well = archive_phase(archiver_archive(d->archiver)) != ARCHIVE_STOPPED;
         struct archive_status store;
@@ -276,7 +318,9 @@ struct durable_end durable_close(struct durable *d, bool only_here) {
     }
     keeper_status(d->keeper, &disk);
     bool rescues = only_here && !end.stored && !disk.logs && durable_keeps(d) && !atomic_load(&d->host->no_last_save);
-    if (saves_at_end(d) || rescues) {
+    struct disk_port dir = disk_port(d->disk);
+    bool is_warm = stays_warm(d) && (saves_at_end(d) || has_files(d) || marks_set_warm(&dir));
+    if (saves_at_end(d) || rescues || is_warm) {
         end.on_disk = save_now(d);
         end.well = end.well && end.on_disk;
     }

@@ -17,8 +17,11 @@
 #include "net/clients/sentinel.h"
 #include "net/clients/user_files.h"
 #include "net/commands/engine/command.h"
+#include "net/common_posix.h"
 #include "net/doors_posix.h"
 #include "net/durable_posix.h"
+#include "net/groups/common.h"
+#include "net/grouping_posix.h"
 #include "net/http/report.h"
 #include "net/http/web.h"
 #include "net/import/importer_posix.h"
@@ -30,7 +33,9 @@
 #include "net/reload_posix.h"
 #include "net/server/clients.h"
 #include "net/stop_posix.h"
+#include "net/tiering_posix.h"
 #include "net/tls/tls.h"
+#include "net/voting_posix.h"
 
 #define REMEMBER_US 1000000
 #define SENTINEL_US 100000
@@ -162,7 +167,7 @@ static bool load(struct app *a, int signals) {
     char *dir = option_text(a, OPTION_DIR);
     a->durable = durable_open(&a->host, dir, (char *)a->cluster_name.data, is_interrupted, &signals, &a->error);
     mem_free(dir);
-    return a->durable != NULL;
+    return a->durable && votes_open(a, is_interrupted, &signals);
 }
 
 #define JOIN_LOOK_US 10000
@@ -185,6 +190,8 @@ static void join(struct app *a, int signals) {
     struct joining joining = {a, signals};
     while (!gossip_has_joined(a->node->gossip) && gossip_briefly(&joining)) {}
     if (!is_interrupted(&signals) && !importer_load_file(a->importer, gossip_briefly, &joining, &a->error)) complain(a);
+    if (!courier_start(a)) complain(a);
+    while (!common_is_current(a->host.common) && gossip_briefly(&joining)) {}
     accounts_follow_cluster(&a->host, true);
     atomic_store(&a->host.loading, false);
     atomic_store(&a->host.joining, false);
@@ -210,6 +217,7 @@ static bool open_web(struct app *a) {
     struct listener secure = {.port = (uint16_t)config_integer(a->config, OPTION_HTTP_TLS_PORT), .kind = &tls_kind, .settings = a->tls};
     a->node->report.arg = &a->host;
     a->node->report.write = report_write;
+    if (a->node->mesh) a->node->mesh->report = a->node->report;
     if (!port && !secure.port) return true;
     char *bind = option_text(a, OPTION_HTTP_BIND);
     enum status status = web_open(&a->host, bind, port, secure.port ? &secure : NULL, &a->web, &a->error);
@@ -266,6 +274,7 @@ static int serve(struct app *a, int signals) {
     if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "a page about the cluster, and /metrics, on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     struct parting *parting = parting_new(a->node->gossip);
     parting_loaded(parting);
+    if (!grouping_open(a)) complain(a);
     join(a, signals);
     bool has_pidfile = announce(a, pidfile);
     while (!stop_take_signal(signals)) {
@@ -277,11 +286,17 @@ static int serve(struct app *a, int signals) {
     if (a->web) web_close(a->web); /* first, so that load balancers send no more clients */
     atomic_store(&a->host.scripts->ends, true);
     importer_stop(a->importer);
+    grouping_hand_over(a);
+    votes_hand_over(a);
     sentinel_stop(&a->host);
     doors_close(a);
+    grouping_close(a);
     jobs_fini(&a->jobs);
+    votes_close(a);
+    courier_stop(a);
     enum stop_code code = stop_node(a, parting, signals);
     parting_free(parting);
+    tiering_stop(a);
     clients_free(a->clients); /* only now, since durable_close may still wake clients */
     if (has_pidfile) unlink(pidfile);
     mem_free(pidfile);
@@ -320,8 +335,8 @@ int main(int argc, char **argv) {
     if (!open_log(&a)) return complain(&a);
     int signals = take_signals();
     struct peering_names names;
-    if (signals < 0 || !peering_open(&a) || !make_node(&a) || !peering_names_open(&a, &names)) return complain(&a);
-    if (!doors_fit_clients(&a) || !open_clients(&a) || !open_web(&a)) return complain(&a);
+    if (signals < 0 || !peering_open(&a) || !make_node(&a) || !tiering_open(&a) || !peering_names_open(&a, &names)) return complain(&a);
+    if (!doors_fit_clients(&a) || !open_clients(&a) || !open_web(&a) || !tiering_start(&a)) return complain(&a);
     struct reloader *reloader = reloader_open(&a);
     if (!reloader) return complain(&a);
     if (!load(&a, signals)) return is_interrupted(&signals) ? give_up(&a) : complain(&a);
@@ -332,11 +347,13 @@ int main(int argc, char **argv) {
     importer_free(a.importer);
     host_fini(&a.host);
     node_free(a.node);
+    tiering_free(&a);
     replicator_close(a.replicator);
     config_free(a.config);
     buf_fini(&a.join);
     buf_fini(&a.cluster_name);
     buf_fini(&a.region);
+    buf_fini(&a.group);
     buf_fini(&a.error);
     close(signals);
     return code;

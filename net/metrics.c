@@ -13,17 +13,22 @@
 #include "lattice/replication/conflicts.h"
 #include "lattice/readers.h"
 #include "net/clients/import_status.h"
+#include "net/clients/route.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
+#include "net/group_metrics.h"
+#include "net/mesh.h"
 #include "net/options.h"
+#include "net/tier/tier.h"
+#include "net/voters/roll.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 
 #define SERVER(X)                                                                                           \
     X(redis_version, TEXT, NONE, "the version of Redis whose commands and replies this node follows")       \
     X(server_name, TEXT, NONE, "anneal")                                                                    \
-    X(redis_mode, TEXT, NONE, "standalone: clients need not know which node has a key, since all have all") \
+    X(redis_mode, TEXT, NONE, "cluster for clients of cluster-client-port, else standalone") \
     X(os, TEXT, NONE, "the operating system")                                                               \
     X(arch_bits, GAUGE, BITS, "the size of a pointer")                                                      \
     X(process_id, GAUGE, NUMBER, "the id of the process")                                                   \
@@ -151,11 +156,32 @@
     X(format_level, GAUGE, COUNT, "the format level of what this node writes and sends")                     \
     X(format_level_highest, GAUGE, COUNT, "the highest level that this release knows; ANNEAL UPGRADE raises the cluster to it") \
     X(stranded, GAUGE, YES, "whether this node cannot speak with nodes that were there before it, and so serves no clients") \
-    X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id; or no") \
+    X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id, group, refused; or no") \
     X(peers_differing, GAUGE, COUNT, "peers with other values of options that should be equal; ANNEAL NODES names them") \
     X(time_from, TEXT, NONE, "whose clocks expiries go by: majority, own (no other is known), or undecided") \
     X(clock_offset_ms, GAUGE, MILLISECONDS, "by how much this node's clock is ahead of the cluster's time")  \
     X(removes_expired, GAUGE, YES, "whether expired keys are removed; if not, too few clocks are known, and they are only hidden")
+
+#define DECIDED_SWITCH(X) X(decided_enabled, GAUGE, YES, "whether there are decided keys or voters; without them, the other lines of this section are left out")
+
+#define DECIDED(X)                                                                                                       \
+    X(decided_role, TEXT, NONE, "this node's part: leader, follower, catching-up, founding, spare, or none with voter no") \
+    X(decided_leader, TEXT, NONE, "the id of the node that leads, or none")                                              \
+    X(decided_term, GAUGE, NUMBER, "Raft's term, which grows with each election")                                        \
+    X(decided_index, GAUGE, NUMBER, "the last entry of the leader's log")                                                \
+    X(decided_voters, GAUGE, COUNT, "nodes with a vote")                                                                 \
+    X(decided_voters_up, GAUGE, COUNT, "those that this node hears, and that can write their log")                       \
+    X(decided_lag, GAUGE, COUNT, "committed entries that the slowest of those lacks")                                    \
+    X(decided_options_differ, GAUGE, YES, "whether one of them has other decided-keys or decided-databases than this node") \
+    X(decided_store_behind_ms, GAUGE, MILLISECONDS, "for how long this node has waited for the object store to take decided keys; 0: it does not") \
+    X(decided_store_failures, COUNTER, COUNT, "its requests for them that have failed; they are repeated")               \
+    X(decided_keys, GAUGE, COUNT, "decided keys, as the leader has last said")                                           \
+    X(decided_memory, GAUGE, BYTES, "their memory on each voter, which is part of its used_memory")
+
+#define SSD_SWITCH(X) X(ssd_enabled, GAUGE, YES, "whether this node has an ssd-dir")
+#define SSD(X) X(ssd_memory_hits, COUNTER, COUNT, "the part of keyspace_hits that was found in memory")
+
+#define GROUPS_SWITCH(X) X(groups_enabled, GAUGE, YES, "whether the node has the option group; without it, the other lines of this section are left out")
 
 #define GOSSIP(X)                                                                                                 \
     X(gossip_paused, GAUGE, YES, "whether DEBUG GOSSIP PAUSE has stopped the exchange with peers")                \
@@ -167,7 +193,7 @@
     X(used_cpu_user, COUNTER, MICROSECONDS, "processor time that the process used itself")
 
 #define REDIS_CLUSTER(X) \
-    X(cluster_enabled, GAUGE, YES, "0: clients must not use the protocol of Redis Cluster, since every node has all keys")
+    X(cluster_enabled, GAUGE, YES, "whether the asking client has come by cluster-client-port")
 
 struct snapshot {
     struct host *host;
@@ -184,6 +210,11 @@ struct snapshot {
     TRAFFIC(METRIC_FIELD)
     CONNECTIONS(METRIC_FIELD)
     REPLICATION(METRIC_FIELD)
+    DECIDED_SWITCH(METRIC_FIELD)
+    DECIDED(METRIC_FIELD)
+    SSD_SWITCH(METRIC_FIELD)
+    SSD(METRIC_FIELD)
+    GROUPS_SWITCH(METRIC_FIELD)
     GOSSIP(METRIC_FIELD)
     CPU(METRIC_FIELD)
     REDIS_CLUSTER(METRIC_FIELD)
@@ -192,6 +223,10 @@ struct snapshot {
     struct archive_status archive;
     struct gossip_stats gossip;
     struct import_status import;
+    struct route_counts route;
+    struct roll roll;
+    struct group_metrics groups;
+    struct tier_status tier;
     struct member_info *members; /* this node first */
     size_t member_count;
     struct database_counts databases[DATABASES_MAX];
@@ -207,7 +242,7 @@ static void take_server(struct host *h, struct snapshot *s) {
     struct replica_id self = gossip_self(h->node->gossip);
     set_text(s->redis_version, "%s", VERSION_AS_REDIS);
     set_text(s->server_name, "anneal");
-    set_text(s->redis_mode, "standalone");
+    set_text(s->redis_mode, "%s", s->cluster_enabled ? "cluster" : "standalone");
     set_text(s->os, "%s", s->usage.os);
     s->arch_bits = sizeof(void *) * 8;
     s->process_id = s->usage.pid;
@@ -391,11 +426,44 @@ static void take_replication(struct host *h, struct snapshot *s) {
         if (!*texts[i]) snprintf(texts[i], METRIC_TEXT_BYTES, "none");
 }
 
+static void take_decided(struct host *h, struct snapshot *s) {
+    const struct roll *roll = &s->roll;
+    roll_take(h->board, &s->roll);
+    route_counts(h->route, &s->route);
+    const struct roll_line *own = roll_find(roll, gossip_self(h->node->gossip).node);
+    s->decided_enabled = roll->count || atomic_load(&h->rule) || config_bool(h->config, OPTION_VOTER);
+    set_text(s->decided_role, "%s", own ? own->role : config_bool(h->config, OPTION_VOTER) ? "spare" : "none");
+    set_text(s->decided_leader, roll->leader ? "%016llx" : "none", (unsigned long long)roll->leader);
+    s->decided_term = (int64_t)roll->term;
+    s->decided_index = (int64_t)roll->index;
+    s->decided_voters = (int64_t)roll->voters;
+    s->decided_voters_up = (int64_t)roll->voters_up;
+    s->decided_store_behind_ms = atomic_load(&h->backup_behind_ms);
+    s->decided_store_failures = atomic_load(&h->backup_failures);
+    s->decided_lag = (int64_t)roll->lag;
+    s->decided_options_differ = roll->options_differ;
+    s->decided_memory = (int64_t)roll->summary.bytes;
+    for (unsigned i = 0; i < DATABASES_MAX; i++) s->decided_keys += (int64_t)roll->summary.databases[i].keys;
+}
+
+static void take_groups(struct host *h, struct snapshot *s) {
+    s->groups_enabled = h->grouped != NULL;
+    if (h->grouped) group_metrics_take(h->grouped, &s->groups);
+}
+
+static void take_ssd(struct host *h, struct snapshot *s) {
+    s->ssd_enabled = h->node->tier != NULL;
+    if (!h->node->tier) return;
+    tier_status(h->node->tier, &s->tier);
+    take_stats(h, s);
+    s->ssd_memory_hits = tier_memory_hits(h->node->tier, s->keyspace_hits);
+}
+
 static void take_gossip(struct host *h, struct snapshot *s) {
     s->gossip_paused = gossip_paused(h->node->gossip);
     s->gossip_strangers = (int64_t)s->usage.strangers;
     s->gossip_strangers_ended = s->usage.strangers_ended;
-    gossip_stats(h->node->gossip, &s->gossip);
+    node_gossip_stats(h->node, &s->gossip);
 }
 
 static void take_cpu(struct host *h, struct snapshot *s) {
@@ -407,8 +475,12 @@ static void take_cpu(struct host *h, struct snapshot *s) {
 static void take_nothing(struct host *h, struct snapshot *s) { (void)h, (void)s; }
 
 static void take_keyspace(struct host *h, struct snapshot *s) {
-    for (unsigned i = 0; i < config_integer(h->config, OPTION_DATABASES); i++)
+    roll_take(h->board, &s->roll);
+    for (unsigned i = 0; i < config_integer(h->config, OPTION_DATABASES); i++) {
         s->databases[i] = node_database_counts(h->node, databases_stored(&h->node->databases, i));
+        s->databases[i].keys += s->roll.summary.databases[i].keys;
+        s->databases[i].expiring += s->roll.summary.databases[i].expiring;
+    }
 }
 
 /* ---------------------------------------------------------------- sections */
@@ -427,6 +499,20 @@ static void put_peers(const struct snapshot *s, struct buf *out) {
         buf_put_str(out, "\r\n");
     }
 }
+
+static bool has_decided(const struct snapshot *s) { return s->decided_enabled; }
+
+static void put_voters(const struct snapshot *s, struct buf *out) {
+    for (size_t i = 0; i < s->roll.count; i++) {
+        const struct roll_line *line = &s->roll.lines[i];
+        buf_printf(out, "voter%zu:node=%016llx,role=%s,state=%s,lag=%llu\r\n", i, (unsigned long long)line->node, line->role,
+                   line->is_up ? "up" : "down", (unsigned long long)line->lag);
+    }
+}
+
+static bool has_ssd(const struct snapshot *s) { return s->ssd_enabled; }
+static bool has_groups(const struct snapshot *s) { return s->groups_enabled; }
+static void put_groups(const struct snapshot *s, struct buf *out) { group_metrics_put_lines(&s->groups, out); }
 
 static void put_databases(const struct snapshot *s, struct buf *out) {
     for (unsigned i = 0; i < DATABASES_MAX; i++) {
@@ -468,6 +554,10 @@ static void put_errors(const struct snapshot *s, struct buf *out) { each_error_c
 static const struct metric_table import_metrics = METRIC_TABLE("", IMPORT_METRICS(X));
 #undef X
 
+#define X(...) METRIC_ROW(struct route_counts, __VA_ARGS__)
+static const struct metric_table route_metrics = METRIC_TABLE("decided_", ROUTE_COUNTS(X));
+#undef X
+
 #define X(...) METRIC_ROW(struct snapshot, __VA_ARGS__)
 #define LOOKED_UP(list) .table = &(const struct metric_table)METRIC_TABLE("", list(X))
 #define COUNTED(field, its_table) .table = &its_table, .offset = offsetof(struct snapshot, field)
@@ -488,6 +578,11 @@ static const struct section {
     {"Server", take_server, .sources = {{LOOKED_UP(SERVER)}, {LOOKED_UP(TLS)}}},
     {"Clients", take_clients, .sources = {{LOOKED_UP(CLIENTS)}}},
     {"Memory", take_memory, .sources = {{LOOKED_UP(MEMORY)}}},
+    {"SSD", take_ssd, .sources = {
+        {LOOKED_UP(SSD_SWITCH)},
+        {LOOKED_UP(SSD), .is_there = has_ssd},
+        {COUNTED(tier, tier_metrics), .is_there = has_ssd},
+        {COUNTED(tier.files, tier_file_metrics), .is_there = has_ssd}}},
     {"Persistence", take_persistence, .sources = {
         {LOOKED_UP(PERSISTENCE)},
         {LOOKED_UP(DISK_LOG), .is_there = keeps_log},
@@ -499,6 +594,16 @@ static const struct section {
     {"Stats", take_stats, .sources = {{LOOKED_UP(HOST_COUNTERS)}, {LOOKED_UP(THREADS)}, {LOOKED_UP(TRAFFIC)}, {LOOKED_UP(CONNECTIONS)}}},
     {"Replication", take_replication, .sources = {{LOOKED_UP(REPLICATION)}, {COUNTED(import, import_metrics)}}, put_peers,
      "`peer0`, `peer1` ...: a line for each peer, with what `ANNEAL NODES` and `ANNEAL LAG` say of it"},
+    {"Decided", take_decided, .sources = {
+        {LOOKED_UP(DECIDED_SWITCH)},
+        {LOOKED_UP(DECIDED), .is_there = has_decided},
+        {COUNTED(route, route_metrics), .is_there = has_decided}},
+     put_voters, "`voter0`, `voter1` ...: a line for each voter and spare, with what `ANNEAL VOTERS` says of it"},
+    {"Groups", take_groups, .sources = {
+        {LOOKED_UP(GROUPS_SWITCH)},
+        {COUNTED(groups, groups_state_metrics), .is_there = has_groups},
+        {COUNTED(groups, groups_traffic_metrics), .is_there = has_groups}},
+     put_groups, "`group0`, `group1` ...: a line for each group, with what `ANNEAL GROUPS` says of it"},
     {"Gossip", take_gossip, .sources = {{LOOKED_UP(GOSSIP)}, {COUNTED(gossip, gossip_metrics)}}},
     {"CPU", take_cpu, .sources = {{LOOKED_UP(CPU)}}},
     {"Commandstats", take_nothing, .put_more = put_commands, .is_extra = true,
@@ -510,7 +615,8 @@ static const struct section {
      .more = "`latency_percentiles_usec_get` ...: for each command, the microseconds that half, 99 % and 99.9 % of its calls did not exceed"},
     {"Cluster", take_nothing, .sources = {{LOOKED_UP(REDIS_CLUSTER)}}},
     {"Keyspace", take_keyspace, .put_more = put_databases,
-     .more = "`db0`, `db1` ...: how many keys the database has (`keys`), and how many of them have a time to live (`expires`)"},
+     .more = "`db0`, `db1` ...: how many keys the database has (`keys`), and how many of them have a time to live (`expires`). "
+             "With groups, these are the keys that this node holds; `DBSIZE` counts those of all groups"},
 };
 #undef X
 #define SECTION_COUNT (sizeof sections / sizeof *sections)
@@ -545,12 +651,14 @@ static struct snapshot *begin_snapshot(struct host *h) {
 
 void metrics_free(struct snapshot *s) {
     mem_free(s->members);
+    overview_fini(&s->groups.overview);
     mem_free(s);
 }
 
-void metrics_info(struct host *h, const struct bytes *names, size_t count, struct buf *out) {
+void metrics_info(struct host *h, bool for_clusters, const struct bytes *names, size_t count, struct buf *out) {
     struct snapshot *s = begin_snapshot(h);
     size_t before = out->len;
+    s->cluster_enabled = for_clusters;
     for (const struct section *section = sections; section < sections + SECTION_COUNT; section++) {
         if (!is_wanted(section, names, count)) continue;
         buf_printf(out, "%s# %s\r\n", out->len > before ? "\r\n" : "", section->title);
@@ -580,6 +688,8 @@ const struct member_info *metrics_members(const struct snapshot *s, size_t *coun
     return s->members;
 }
 
+const struct roll *metrics_voters(const struct snapshot *s) { return &s->roll; }
+
 const struct database_counts *metrics_databases(const struct snapshot *s) { return s->databases; }
 
 /* -------------------------------------------------------------- metrics.md */
@@ -600,7 +710,7 @@ void metrics_list_markdown(struct buf *out) {
                      "The page `/metrics` of [http-port](monitoring.md) has the same for Prometheus, and some more for each peer and each command.\n"
                      "There a name begins with `anneal_`. Times are in seconds and end in `_seconds`, sizes end in `_bytes`, and counters in\n"
                      "`_total`. So `used_cpu_user` is `anneal_used_cpu_user_seconds_total`. Texts are labels: `anneal_role_info{value=\"master\"} 1`.\n"
-                     "Texts of changing numbers, such as `used_memory_human`, are left out there.\n");
+                     "Texts of changing numbers, such as `used_memory_human`, are left out there, and so is the ending `_count`.\n");
     for (const struct section *section = sections; section < sections + SECTION_COUNT; section++) {
         buf_printf(out, "\n## %s\n\n", section->title);
         if (section->sources->table) buf_put_str(out, "| name | type | unit | what it says |\n|---|---|---|---|\n");

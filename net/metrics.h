@@ -11,8 +11,8 @@ struct host;
 struct member_info;
 struct metric;
 /* Appends INFO's text: the sections with these names, in any case. All sections if there are no names, or for one of "all",
- * "default" and "everything". */
-void metrics_info(struct host *h, const struct bytes *names, size_t count, struct buf *out);
+ * "default" and "everything". for_clusters: the client has come by cluster-client-port. */
+void metrics_info(struct host *h, bool for_clusters, const struct bytes *names, size_t count, struct buf *out);
 
 /* All metrics at one time, for programs. */
 struct snapshot;
@@ -22,6 +22,7 @@ void metrics_free(struct snapshot *s);
 typedef void metrics_visit(void *arg, const char *prefix, const struct metric *m, const void *values);
 void metrics_each(const struct snapshot *s, metrics_visit *visit, void *arg);
 const struct member_info *metrics_members(const struct snapshot *s, size_t *count); /* this node first */
+const struct roll *metrics_voters(const struct snapshot *s); /* net/voters/roll.h */
 const struct database_counts *metrics_databases(const struct snapshot *s); /* DATABASES_MAX, as clients select them */
 
 /* The list of metrics, as metrics.md has it. */

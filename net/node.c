@@ -4,8 +4,10 @@
 #include <assert.h>
 
 #include "core/patient.h"
+#include "gossip/lines.h"
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
+#include "net/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 
@@ -42,8 +44,13 @@ static size_t on_report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) {
 static void end_lost(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum) {
     struct node *node = self;
     if (!node_enter(node, shard)) return;
-    room_end_lost(node, node->shards[shard], key_hash, sum);
+    room_end_lost(node, shard, key_hash, sum);
     node_unlock(node, shard);
+}
+static void pin(void *self, uint64_t key_hash, bool pins) { (pins ? room_pin : room_unpin)(&((struct node *)self)->room, key_hash); }
+static bool seeks(void *self, uint32_t shard) {
+    struct tier *tier = ((struct node *)self)->tier;
+    return tier && tier_seeks(tier, shard);
 }
 static bool is_sure(void *self) {
     struct node *node = self;
@@ -148,6 +155,7 @@ void node_hear_posts(struct node *node, void (*hear)(void *arg, const struct pos
 
 void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     node->keeper = keeper;
+    if (!keeper && node->tier) tier_let_go(node->tier);
     find_databases(node);
     if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
     if (recovered) gossip_recovered(node->gossip, keeper_members_found(keeper));
@@ -165,6 +173,7 @@ static void save_own_id(struct node *node) {
 
 void node_stream(struct node *node, struct archive *archive) {
     node->archive = archive;
+    if (!archive && node->tier) tier_let_go(node->tier);
 }
 
 void node_judged(void *self) {
@@ -202,6 +211,8 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.shard_count = node->shard_count;
     gossip.memory = &node->memory;
     gossip.lost = end_lost;
+    gossip.pin = pin;
+    gossip.seeks = seeks;
     gossip.before_send = told;
     gossip.stream_closed = is_closed;
     gossip.refused = on_refused;
@@ -223,15 +234,18 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.self = self;
     gossip.self_index = index;
     if (!gossip.keys.count) keyring_well_known(&gossip.keys, KEYRING_GOSSIP);
-    keyring_cluster(&gossip.keys, bytes_str(config->cluster_name), node->shard_count);
+    gossip.keys.tag = config->gossip.keys.tag;
+    if (!gossip.is_mesh) keyring_cluster(&gossip.keys, bytes_str(config->cluster_name), node->shard_count);
     return gossip_new(&gossip);
 }
 
-struct node *node_new(const struct node_config *config) {
+static struct node *make(const struct node_config *config) {
     assert(config->shards >= 1);
     assert(config->shards <= NODE_SHARDS_MAX);
     struct node *node = mem_zero(1, sizeof *node);
     node->clock = config->clock;
+    node->cluster_name = config->cluster_name;
+    node->large = config->large;
     node->seed = cluster_seed(bytes_str(config->cluster_name));
     node->shard_count = config->shards;
     node->memory.step = MEM_STEP;
@@ -259,10 +273,31 @@ struct node *node_new(const struct node_config *config) {
     return node;
 }
 
-void node_free(struct node *node) {
+/* The mesh has no data, so it retires no replicas, and leaves it to each group to declare members gone. */
+static struct node *make_mesh(const struct node_config *of_group) {
+    struct node_config config = *of_group;
+    config.shards = config.threads = 1;
+    config.gossip.is_mesh = true;
+    config.gossip.transport = of_group->mesh_transport;
+    config.gossip.keys.tag = gossip_mesh_tag(config.cluster_name, of_group->shards);
+    config.gossip.level = LEVEL_HIGHEST;
+    config.gossip.founds = false;
+    config.gossip.gone_ms = INT64_MAX;
+    config.gossip.replaced_ms = config.gossip.retire.after_ms = 0;
+    return make(&config);
+}
+
+struct node *node_new(const struct node_config *config) {
+    struct node *node = make(config);
+    if (config->gossip.group && *config->gossip.group) node->mesh = make_mesh(config);
+    return node;
+}
+
+static void unmake(struct node *node) {
     gossip_free(node->gossip);
     for (uint32_t i = 0; i < node->shard_count; i++) shard_free(node->shards[i]);
     mem_free(node->shards);
+    if (node->tier) tier_free(node->tier);
     lanes_fini(&node->seats);
     mem_free((void *)node->writes_seen);
     conflicts_free(node->conflicts);
@@ -273,7 +308,15 @@ void node_free(struct node *node) {
     mem_free(node);
 }
 
+void node_free(struct node *node) {
+    if (node->mesh) unmake(node->mesh);
+    unmake(node);
+}
+
 void node_flush(struct node *node) {
+    if (node->mesh) gossip_lines_flush(node->mesh->gossip);
+    if (node->mesh) gossip_flush(node->mesh->gossip);
+    gossip_lines_flush(node->gossip);
     gossip_flush(node->gossip);
     if (node->keeper) keeper_flush(node->keeper);
 }
@@ -316,8 +359,13 @@ static bool lock_unless_slow(const struct node *node, uint32_t shard) {
     return free;
 }
 
+void node_set_beside(struct node *node, uint64_t bytes) {
+    uint64_t was = atomic_exchange(&node->beside_bytes, bytes);
+    if (was != bytes) mem_tell(&node->memory, was, bytes);
+}
+
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
-    uint64_t bytes = 0;
+    uint64_t bytes = atomic_load(&node->beside_bytes);
     if (logs) *logs = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (!lock_unless_slow(node, i)) {
@@ -344,6 +392,7 @@ uint64_t node_write_count(const struct node *node) {
 }
 
 static void remove_void(struct node *node, uint32_t shard) {
+    if (atomic_load(&node->room.replays)) return; /* values spill while a log is read, whose rest may change what is void */
     shard_remove_void(node->shards[shard], node_now(node).wall_ms, gossip_removes_expired(node->gossip));
 }
 

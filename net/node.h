@@ -29,6 +29,7 @@ struct node_config {
     /* node_new fills in the clock, replicas, shards, self and the keyring's tag. Without keys, frames are encrypted with a key that is no
      * secret. */
     struct gossip_config gossip;
+    struct transport_port mesh_transport; /* of the mesh, which a node has if gossip.group is set. Its links are its own */
 };
 
 /* Locks of several shards. Commands with several keys need more than one, and a script may ask for further ones while it runs, in any order.
@@ -42,8 +43,11 @@ struct node_config {
 struct archive;
 struct conflicts;
 struct keeper;
+struct tier;
 struct node {
     struct clock_port clock;
+    const char *cluster_name;
+    uint32_t large;
     struct hash_seed seed;
     struct replicas *replicas;
     struct shard **shards;
@@ -56,10 +60,13 @@ struct node {
     atomic_bool slow_growing; /* a slow script has `growing` */
     _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
+    _Atomic uint64_t beside_bytes; /* the part of it that decided keys take */
     struct room room;
     struct budget budget;
     struct expire expire;
     struct gossip *gossip;
+    struct node *mesh; /* has no keys, and gossips with the nodes of all groups; NULL: this node is in no group */
+    struct tier *tier; /* values on the SSD; NULL: it has none */
     struct conflicts *conflicts; /* the last concurrent writes that met */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */
     struct archive *_Atomic archive; /* the object store; NULL: there is none, or it is not open yet */
@@ -106,6 +113,8 @@ void node_heard_members(void *node, struct bytes table);  /* archive_config.memb
 void node_found_level(void *node, unsigned level);        /* archive_config.level_found */
 void node_was_closed(void *node, struct replica_id self); /* archive_config.stream_closed */
 void node_judged(void *node);                             /* archive_config.disk_data_checked */
+/* The gossip that reaches all nodes of the cluster. */
+static inline struct gossip *node_wide(const struct node *node) { return node->mesh ? node->mesh->gossip : node->gossip; }
 struct now node_now(const struct node *node); /* the cluster's time, and this node's monotonic clock */
 /* Sends new writes to the peers, and to the disk log if no client waits for that. Call it after the replies to a batch of commands are
  * sent. */
@@ -117,6 +126,7 @@ uint32_t node_locate(const struct node *node, struct bytes key, struct key_ref *
 struct database_counts node_database_counts(const struct node *node, unsigned database);
 /* The memory of all shards, which are locked one after the other. *logs is the part of it that remembers writes for peers; may be NULL. */
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs);
+void node_set_beside(struct node *node, uint64_t bytes); /* the decided keys of this voter take so many. One thread calls it */
 /* The same, but at once and less exact (struct mem_total); and the most that it ever was. */
 static inline uint64_t node_mem_about(const struct node *node) { return atomic_load_explicit(&node->memory.bytes, memory_order_relaxed); }
 static inline uint64_t node_mem_most(const struct node *node) { return atomic_load_explicit(&node->memory.most, memory_order_relaxed); }

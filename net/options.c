@@ -21,7 +21,7 @@ const struct config_foreign redis_options[] = {
     {"replicaof", true, "no one", "nodes are no replicas here, and all of them take writes; join names the nodes of a cluster", NULL},
     {"slaveof", true, "no one", "nodes are no replicas here, and all of them take writes; join names the nodes of a cluster", NULL},
     {"cluster-enabled", true, "no",
-     "every node has all keys here, so clients must not use the cluster protocol; join names the nodes of a cluster", "no"},
+     "every node has all keys here; clients for Redis Cluster connect to cluster-client-port, and join names the nodes of a cluster", "no"},
     {"min-replicas-to-write", true, "0", "writes never wait for other nodes; clients can send WAIT after a write", NULL},
     {"min-slaves-to-write", true, "0", "writes never wait for other nodes; clients can send WAIT after a write", NULL},
     {"syslog-enabled", true, "no", "log messages go to logfile or standard error only", NULL},
@@ -100,7 +100,8 @@ void options_warn(const struct config *config, const struct bytes *only) {
         struct bytes prefix = matcher_doubtful_prefix(config_matcher(config, i, &held));
         if (prefix.len)
             log_line(LOG_WARNING, "%s: '%.*s' is a prefix, so it fits only keys that begin with these very characters; for a pattern write "
-                     "'match PATTERN NUMBER', and for an exception 'except PATTERN'", option_table[i].name, (int)prefix.len, (const char *)prefix.data);
+                     "'match PATTERN%s', and for an exception 'except PATTERN'", option_table[i].name, (int)prefix.len, (const char *)prefix.data,
+                     option_table[i].most ? " NUMBER" : "");
         matcher_drop(held);
     }
 }

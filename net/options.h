@@ -18,7 +18,7 @@
     X("sentinel-names", SENTINEL_NAMES, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "mymaster", 0, 0, "",                               \
       "names of masters for which clients may ask with SENTINEL")                                                                                    \
     X("replica-announce-ip", REPLICA_ANNOUNCE_IP, CONFIG_STRING, 0, "", 0, 0, "",                                                                    \
-      "IP address that SENTINEL gives for this node; empty: one of bind, or else the host of gossip-advertise")                                      \
+      "IP address that SENTINEL and CLUSTER give for this node; empty: one of bind, or else the host of gossip-advertise")                                      \
     X("replica-announce-port", REPLICA_ANNOUNCE_PORT, CONFIG_INTEGER, CONFIG_LIVE, "0", 0, 65535, "",                                                \
       "port that SENTINEL gives for this node; 0: port, or tls-port if that is the only one")                                                        \
     X("note-idle-times", NOTE_IDLE_TIMES, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                            \
@@ -66,6 +66,14 @@
       "how long a read waits for a value that this node has evicted and another one sends; 0: no command waits")                                    \
     X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE, "3000", 0, 60000, "",                                                     \
       "how long a write, transaction or script waits for such a value, or for room, before it is refused; at least evicted-reads-ms")                \
+    X("ssd-dir", SSD_DIR, CONFIG_STRING, 0, "", 0, 0, "",                                                                                            \
+      "a directory for cold values, which a full node moves there before maxmemory-policy applies; it needs maxmemory and ssd-max-size")             \
+    X("ssd-max-size", SSD_MAX_SIZE, CONFIG_BYTES, 0, "0", 0, INT64_C(3) << 40, "",                                                                   \
+      "how much the files in ssd-dir may take; when they are full, maxmemory-policy decides")                                                        \
+    X("ssd-key-file", SSD_KEY_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                                                  \
+      "a file with keys that encrypt the values in ssd-dir, in the form of cluster-key-file; it is read at the start")                               \
+    X("ssd-threads", SSD_THREADS, CONFIG_INTEGER, 0, "8", 1, 256, "",                                                                                \
+      "how many values are read from ssd-dir at the same time")                                                                                      \
     X("final-deletes", FINAL_DELETES, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 1, 315360000, "",                                   \
       "for how many seconds no write can bring back a key that a client has deleted, renamed, emptied or given an expiry in the past; rules "        \
       "are PREFIX SECONDS or match PATTERN SECONDS, each with any number of except PATTERN, such as: sess: 86400 except *_LOCK cart: 3600; "         \
@@ -74,6 +82,8 @@
       "how many keys that clients cache are remembered for CLIENT TRACKING; beyond that, some are reported as changed; 0: no limit")                 \
     X("enable-debug-command", ENABLE_DEBUG_COMMAND, CONFIG_CHOICE, 0, "no", 0, 0, "no|yes|local",                                                    \
       "who may use DEBUG: nobody, every client, or only clients on this machine")                                                                    \
+    X("cluster-client-port", CLUSTER_CLIENT_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                              \
+      "TCP port for clients that are set up for Redis Cluster, on the addresses of bind; 0: none")                                                   \
     X("memcached-port", MEMCACHED_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                        \
       "TCP port for memcached clients, on the addresses of bind; they use the strings of database 0; 0: none")                                       \
     X("memcached-max-item-size", MEMCACHED_MAX_ITEM_SIZE, CONFIG_BYTES, CONFIG_LIVE, "1mb", 1 << 10, 512 << 20, "",                                  \
@@ -147,6 +157,27 @@
       "what is kept for an ended process is given up after this many milliseconds, and 10 s more for each MB of data; 0: never")                     \
     X("shutdown-timeout", SHUTDOWN_TIMEOUT, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 86400, "",                                                         \
       "seconds for which a node that stops waits until other nodes have its writes; if some are lost then, the exit code is 2")                      \
+    X("group", GROUP, CONFIG_STRING, 0, "", 0, 0, "",                                                                                                \
+      "name of the group of nodes that hold the same keys as this one; groups share the keys of the cluster; empty: every node holds every key")     \
+    X("groups", GROUPS, CONFIG_INTEGER, 0, "1", 1, 200, "",                                                                                          \
+      "how many groups must have met before a new cluster gives out its slots; after that only ANNEAL REBALANCE and ANNEAL DRAIN move them")         \
+    X("move-bytes-per-second", MOVE_BYTES_PER_SECOND, CONFIG_BYTES, CONFIG_LIVE, "0", 0, INT64_MAX, "",                                              \
+      "how fast a group sends keys to another one, unless the command that began the move has a LIMIT; 0: no limit")                                 \
+    X("hot-copies-bytes", HOT_COPIES_BYTES, CONFIG_BYTES, CONFIG_LIVE, "32mb", 0, INT64_MAX, "",                                                     \
+      "memory for values of other groups that clients of this node read often; 0: every read goes to the group of its key")                         \
+    X("decided-keys", DECIDED_KEYS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                             \
+      "keys that the voters decide, so that locks and queues are right on all nodes: prefixes or match PATTERN, each with any number of "        \
+      "except PATTERN, such as: lock: bull: match *_LOCK; the same on all nodes") \
+    X("decided-databases", DECIDED_DATABASES, CONFIG_NUMBERS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 99, "",                               \
+      "databases whose keys are all decided, such as: 2 3; the same on all nodes")                                                                   \
+    X("voter", VOTER, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                                                \
+      "this node may be one of the voters, which keep the decided keys in dir and elect a leader")                                                   \
+    X("voters", VOTERS, CONFIG_INTEGER, 0, "3", 1, 9, "",                                                                                            \
+      "how many nodes with voter yes must have met before the first election; after that only ANNEAL VOTER changes the voters")                      \
+    X("decided-timeout-ms", DECIDED_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE, "3000", 1000, 3600000, "",                                              \
+      "commands on decided keys fail when no leader was heard for this many milliseconds; a script on them may run for half as long")                \
+    X("decided-election-ms", DECIDED_ELECTION_MS, CONFIG_INTEGER, 0, "500", 100, 60000, "",                                                          \
+      "voters elect a new leader when they have not heard theirs for one to two times this long; at least 4 round trips between voters")             \
     X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "no", 0, 0, "", "log every write to a file in dir, and load it at the next start")                   \
     X("appendfsync", APPENDFSYNC, CONFIG_CHOICE, CONFIG_LIVE, "everysec", 0, 0, "no|everysec|always",                                                \
       "when the log is flushed to the disk: when the system likes, every second, or before each reply")                                              \
@@ -180,6 +211,8 @@
     X("TLS", TLS_PORT)             \
     X("Files", DIR)                \
     X("Cluster", JOIN)             \
+    X("Groups", GROUP)             \
+    X("Decided keys", DECIDED_KEYS) \
     X("Disk log", APPENDONLY)      \
     X("Object store", OBJECT_STORE) \
     X("Restoring", RESTORE_FROM)

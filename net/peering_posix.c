@@ -96,11 +96,16 @@ bool peering_open(struct app *a) {
 
 /* -------------------------------------------------------------------- names */
 
+static void tell_addresses(struct node *node, const char *entry, const char *addresses) {
+    if (node->mesh) gossip_join_addresses(node->mesh->gossip, entry, addresses);
+    gossip_join_addresses(node->gossip, entry, addresses);
+}
+
 static void on_found(void *arg, const struct address *name, const char *addresses) {
     struct app *a = arg;
     char entry[GOSSIP_ADDRESS_MAX];
     address_write(name->host, name->ports.direct, entry);
-    gossip_join_addresses(a->node->gossip, entry, addresses);
+    tell_addresses(a->node, entry, addresses);
     replicator_wake(a->replicator);
 }
 
@@ -113,7 +118,7 @@ bool peering_names_open(struct app *a, struct peering_names *out) {
         snprintf(entry, sizeof entry, "%.*s", (int)len, list);
         list += len + (list[len] != 0);
         if (!address_read(entry, &config.name) || address_is_ip(config.name.host) || address_is_same(entry, a->address)) continue;
-        gossip_join_addresses(a->node->gossip, entry, NULL);
+        tell_addresses(a->node, entry, NULL);
         out->lookups[out->count] = lookup_open(&config);
         if (!out->lookups[out->count]) {
             buf_put_str(&a->error, "cannot start a thread");

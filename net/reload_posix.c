@@ -7,6 +7,7 @@
 #include "core/os_posix.h"
 #include "core/thread_posix.h"
 #include "net/clients/accounts.h"
+#include "net/mesh.h"
 #include "net/tls/tls.h"
 
 struct reloader {
@@ -32,7 +33,7 @@ static void reread_cluster_keys(struct app *a) {
     struct keyring keys = {0};
     struct buf why = {0};
     enum status status = config_read_keys(a->config, OPTION_CLUSTER_KEY_FILE, KEYRING_GOSSIP, &keys, &why);
-    if (status == STATUS_OK) keyring_log_change("cluster-key-file", gossip_set_keys(a->node->gossip, &keys), keys.count);
+    if (status == STATUS_OK) keyring_log_change("cluster-key-file", node_set_keys(a->node, &keys), keys.count);
     if (why.len) warn("the cluster's keys stay as they are", &why);
     explicit_bzero(&keys, sizeof keys);
     buf_fini(&why);

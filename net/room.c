@@ -2,12 +2,14 @@
 
 #include "net/node.h"
 #include "net/reclaim.h"
+#include "net/tier/tier.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
 #define SHRINK_BYTES (128u << 10) /* that are evicted in a step, after maxmemory was lowered */
 #define SHRINK_AT_ONCE_BYTES (1u << 20) /* if it was lowered by no more than this, there are no steps */
 #define ROUND_KEYS 2048u /* after so many, the rest is left for such steps */
 #define SLACK_PART 32u   /* writes are taken up to this part beyond maxmemory, while the rest waits, or a peer has not said what it has */
+#define LOADING_SPARE (64u << 20) /* the default of auto-aof-rewrite-min-size */
 #define SPARE_ALL (UINT64_MAX / 4)
 #define WARM_USES 4u
 #define HOT_USES 16u
@@ -28,6 +30,7 @@ static uint64_t step_for(const struct node *node, uint64_t most) {
 void room_init(struct room *room) {
     pthread_mutex_init(&room->pins.lock, NULL);
     room->pins.hashes.width = sizeof(uint64_t);
+    room->loading_spare = LOADING_SPARE;
 }
 
 void room_fini(struct room *room) {
@@ -37,11 +40,12 @@ void room_fini(struct room *room) {
 
 static bool watches_use(const struct node *node) {
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
-    return atomic_load_explicit(&node->room.most, memory_order_relaxed) && goes_by_use(policy);
+    return atomic_load_explicit(&node->room.most, memory_order_relaxed) && (goes_by_use(policy) || node->tier);
 }
 
 static void say_whether_it_fills(struct node *node, uint64_t most) {
-    gossip_fills(node->gossip, (!most || node_mem_about(node) < most - most / 6) && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed));
+    bool has_room = !most || node_mem_about(node) < (node->tier ? most + most / SLACK_PART : most - most / 6);
+    gossip_fills(node->gossip, has_room && (!node->tier || tier_takes_more(node->tier)) && !atomic_load_explicit(&node->room.stays_empty, memory_order_relaxed));
 }
 
 /* So that one step is to be evicted now. */
@@ -51,7 +55,7 @@ static uint64_t spare_for(const struct node *node, uint64_t most) {
 }
 
 void room_set(struct node *node, uint64_t most, enum room_policy policy) {
-    bool in_steps = most && policy != ROOM_NOEVICTION && node_mem_about(node) > most + SHRINK_AT_ONCE_BYTES;
+    bool in_steps = most && (policy != ROOM_NOEVICTION || node->tier) && node_mem_about(node) > most + SHRINK_AT_ONCE_BYTES;
     atomic_store(&node->room.spare, in_steps ? SPARE_ALL : 0); /* until the shards have the memory to remember uses */
     atomic_store(&node->memory.step, step_for(node, most));
     atomic_store(&node->room.late, 0);
@@ -62,7 +66,8 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     say_whether_it_fills(node, most);
     budget_set(node, policy != ROOM_NOEVICTION);
     if (watches_use(node)) atomic_store(&node->room.watched, true);
-    gossip_evicts(node->gossip, policy == ROOM_NOEVICTION ? 0 : most);
+    gossip_evicts(node->gossip, policy == ROOM_NOEVICTION || !most ? 0 : most + (node->tier ? tier_bytes_max(node->tier) : 0));
+    if (node->tier) gossip_spills(node->gossip, most ? most : INT64_MAX);
     for (uint32_t i = 0; i < node->shard_count && watches_use(node); i++) { /* at once, since there is no tick while the node joins */
         if (!shard_try_lock(node->shards[i])) continue;
         room_watch_use(node, node->shards[i]);
@@ -70,6 +75,9 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     }
     if (in_steps) atomic_store(&node->room.spare, spare_for(node, most));
 }
+
+/* The largest nodes then delete large keys like small ones. No node would be sure to have their values, and a checkpoint in the store needs these. */
+static bool keeps_all_values(const struct node *node) { return node->tier || node->archive; }
 
 /* Uses are shared where some node deletes keys: where all evict, and while the larger nodes are away. */
 void room_watch_use(struct node *node, struct shard *shard) {
@@ -80,11 +88,15 @@ void room_watch_use(struct node *node, struct shard *shard) {
     bool fills_up = node_mem_about(node) > atomic_load(&node->room.most) / 2;
     shard_watch_use(shard, watches_use(node));
     shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up, .hears = company != COMPANY_HEARD && company != COMPANY_ALONE,
-                                             .of_large = company == COMPANY_CUT_OFF});
+                                             .of_large = company == COMPANY_CUT_OFF || keeps_all_values(node)});
 }
 
-void room_end_lost(struct node *node, struct shard *shard, uint64_t key_hash, uint64_t sum) {
+bool room_end_lost(struct node *node, uint32_t index, uint64_t key_hash, uint64_t sum) {
+    struct shard *shard = node->shards[index];
+    if (!shard_lacks_key(shard, key_hash)) return true;
+    if (node->tier && tier_seeks(node->tier, index)) return false;
     if (shard_end_lost(shard, key_hash, sum, node_now(node).wall_ms)) atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
+    return true;
 }
 
 /* --------------------------------------------------------------------- pins */
@@ -118,23 +130,26 @@ static struct eviction eviction_of(struct node *node, uint32_t policy, enum comp
     static const enum evict_how hows[] = {[COMPANY_UNKNOWN] = EVICT_VALUES, [COMPANY_ALONE] = EVICT_KEYS, [COMPANY_CUT_OFF] = EVICT_UNSHARED,
                                           [COMPANY_HEARD] = EVICT_VALUES, [COMPANY_LARGEST] = EVICT_SHARED};
     enum evict_by by = goes_by_use(policy) ? EVICT_UNUSED : policy == ROOM_VOLATILE_TTL ? EVICT_TTL : EVICT_RANDOM;
-    return (struct eviction){.by = by, .how = hows[company], .expiring = policy <= ROOM_VOLATILE_TTL, .all_sizes = node->room.all_sizes,
+    enum evict_how how = company == COMPANY_LARGEST && keeps_all_values(node) ? EVICT_KEYS : hows[company];
+    return (struct eviction){.by = by, .how = how, .expiring = policy <= ROOM_VOLATILE_TTL, .all_sizes = node->room.all_sizes,
                              .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS, .is_pinned = is_pinned, .arg = &node->room};
 }
+
+struct eviction room_eviction(struct node *node) { return eviction_of(node, atomic_load(&node->room.policy), gossip_company(node->gossip)); }
 
 /* Returns how many keys went. */
 static size_t evict_from(struct node *node, uint32_t shard, const struct eviction *how, struct rng *rng, uint64_t bytes) {
     if (!node_enter(node, shard)) return 0;
     size_t evicted = shard_evict(node->shards[shard], how, rng, bytes, node_now(node).wall_ms);
     node_unlock(node, shard);
-    atomic_fetch_add_explicit(&node->room.evicted, evicted, memory_order_relaxed);
+    if (how->how != EVICT_SPILL) atomic_fetch_add_explicit(&node->room.evicted, evicted, memory_order_relaxed);
     return evicted;
 }
 
-/* Of two shards the one with more keys, since few large shards would be the exception otherwise. */
+/* Of two shards the one with more keys in memory, since few large shards would be the exception otherwise. */
 static uint32_t any_shard(const struct node *node, struct rng *rng) {
     uint32_t a = (uint32_t)rng_below(rng, node->shard_count), b = (uint32_t)rng_below(rng, node->shard_count);
-    return shard_key_count(node->shards[a]) >= shard_key_count(node->shards[b]) ? a : b;
+    return shard_resident_count(node->shards[a]) >= shard_resident_count(node->shards[b]) ? a : b;
 }
 
 /* By how much the node has to shrink. Without evictions, all bookkeeping counts. */
@@ -154,9 +169,10 @@ static bool leave_for_later(struct room *room, uint64_t most, uint64_t bytes) {
 /* Returns how many shards it has looked at in vain. */
 static uint32_t evict_until(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     uint32_t vain = 0, all = 0, first = (uint32_t)rng_below(rng, node->shard_count);
-    for (uint64_t over, keys = 0; (over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count;) {
+    uint64_t over;
+    for (uint64_t keys = 0; (over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count;) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
-        if (node_reclaim(node, true)) continue;
+        if (!how.replays && node_reclaim(node, true)) continue;
         uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
         uint32_t shard = vain < VAIN_MOST ? any_shard(node, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
@@ -164,17 +180,20 @@ static uint32_t evict_until(struct node *node, uint64_t most, struct eviction ho
         keys += evicted;
         vain = evicted ? 0 : vain + 1;
         all += vain > SPARING_MOST;
+        if (how.news && how.news->is_full && tier_expects_room(node->tier)) break;
     }
+    if (how.news) how.news->is_short = over; /* other threads may have filled it again by the time that the caller looks */
     return all;
 }
 
 #define GHOST_BYTES 32u /* about */
 
 /* Ghosts may take a sixteenth of the room: they do not fit the holes that values leave, so the process grows by as much. Beyond that, the
- * coldest ones are deleted for all nodes. */
+ * coldest ones are deleted for all nodes. Beside an object store, each of them keeps its shard out of checkpoints. A node with an SSD fetches their values. */
 static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    uint64_t allowed = node->tier ? UINT64_MAX : node->archive ? 0 : most / 16 / GHOST_BYTES;
     how.how = EVICT_GHOSTS;
-    for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > most / 16 / GHOST_BYTES && vain < VAIN_MOST;)
+    for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > allowed && vain < VAIN_MOST;)
         vain = evict_from(node, any_shard(node, rng), &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
 }
 
@@ -230,6 +249,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     struct eviction how = eviction_of(node, policy, company);
     struct rng rng;
     if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
+    how.culls = !node->tier ? 0 : atomic_load(&node->room.spill.is_refused) ? HOT_USES : WARM_USES;
     how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
@@ -242,6 +262,66 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     return made;
 }
 
+/* ----------------------------------------------------------------- spilling */
+
+#define SPILL_COMING_US 2000000 /* then the policy decides, although the files may only be slow */
+#define SPILL_WAITS_US 1000
+#define SEARCH_PART 16 /* of its time, a node searches in vain at most */
+
+static bool spill_is_coming(const struct node *node) {
+    int64_t until_us = atomic_load_explicit(&node->room.spill.coming_us, memory_order_relaxed);
+    return until_us && node_now(node).mono_us < until_us;
+}
+
+static void end_spilling(struct node *node, struct spill_news news, int64_t now_us) {
+    struct room *room = &node->room;
+    int64_t short_us = atomic_load(&room->spill.short_us);
+    if (now_us - atomic_exchange(&room->spill.tried_us, now_us) > SPILL_COMING_US || !short_us) atomic_store(&room->spill.short_us, short_us = now_us);
+    bool is_slow = news.is_full && tier_expects_room(node->tier), may_come = news.is_full ? is_slow : news.waits;
+    int64_t pause_us = is_slow ? 0 : may_come ? SPILL_WAITS_US : AGAIN_US + (now_us - short_us) / 16;
+    atomic_store(&room->spill.is_refused, news.is_full);
+    atomic_store(&room->spill.coming_us, may_come ? short_us + SPILL_COMING_US : 0);
+    int64_t searched_us = is_slow ? 0 : node_now(node).mono_us - now_us; /* long where memory is full of keys that cannot spill */
+    pause_us += SEARCH_PART * searched_us;
+    atomic_store(&room->spill.again_us, now_us + (pause_us < AGAIN_US_MOST ? pause_us : AGAIN_US_MOST));
+}
+
+static struct eviction spilling(struct room *room, struct spill_news *news) {
+    return (struct eviction){.by = EVICT_UNUSED, .how = EVICT_SPILL, .all_sizes = room->all_sizes, .replays = atomic_load(&room->replays),
+                             .news = news, .is_pinned = is_pinned, .arg = room};
+}
+
+void room_spill_key(struct node *node, uint32_t shard, uint64_t key_hash) {
+    struct spill_news news = {0};
+    struct eviction how = spilling(&node->room, &news);
+    shard_spill_unused(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
+}
+
+enum room_spill room_spill(struct node *node) {
+    struct room *room = &node->room;
+    struct spill_news news = {0};
+    struct rng rng;
+    uint64_t most = atomic_load_explicit(&room->most, memory_order_relaxed);
+    if (!most || !bytes_over(node, most)) return ROOM_SPILL_DONE;
+    int64_t now_us = node_now(node).mono_us;
+    if (now_us < atomic_load_explicit(&room->spill.again_us, memory_order_relaxed)) return ROOM_SPILL_SHORT;
+    rng_seed(&rng, atomic_fetch_add_explicit(&room->rounds, 1, memory_order_relaxed));
+    mem_compact(true); /* values give way to the index of spilled keys */
+    evict_until(node, most, spilling(room, &news), &rng);
+    mem_compact(false);
+    if (news.is_short) {
+        end_spilling(node, news, now_us);
+        return news.is_full ? ROOM_SPILL_REFUSED : ROOM_SPILL_SHORT;
+    }
+    if (atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) {
+        atomic_store(&room->spill.short_us, 0);
+        atomic_store(&room->spill.coming_us, 0);
+    }
+    return ROOM_SPILL_DONE;
+}
+
+/* -------------------------------------------------------------- making room */
+
 bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
     if (most) mem_share_arena();
@@ -249,6 +329,8 @@ bool room_make(struct node *node) {
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     while (node_mem_about(node) > most && node_reclaim(node, true)) continue;
     budget_keep(node);
+    if (node->tier && room_spill(node) == ROOM_SPILL_DONE) return true;
+    if (spill_is_coming(node)) return bytes_over(node, most) <= most / SLACK_PART;
     if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) limit_expired(node, most, policy);
     if (!bytes_over(node, most)) return true;
     if (policy == ROOM_NOEVICTION) return false;
@@ -259,7 +341,8 @@ bool room_make(struct node *node) {
 }
 
 bool room_shrinks(const struct node *node) {
-    return (atomic_load(&node->room.spare) || atomic_load(&node->room.late)) && !atomic_load(&node->room.short_us);
+    return (atomic_load(&node->room.spare) || atomic_load(&node->room.late)) && !atomic_load(&node->room.short_us) &&
+           !atomic_load(&node->room.spill.short_us);
 }
 
 void room_shrink(struct node *node) {
@@ -272,6 +355,7 @@ void room_shrink(struct node *node) {
 
 /* Where keys may be deleted, a volatile policy that finds none will find none in a moment either. */
 bool room_is_coming(const struct node *node) {
+    if (node->tier && (!atomic_load(&node->room.spill.short_us) || spill_is_coming(node))) return true;
     enum company company = gossip_company(node->gossip);
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     int64_t short_us = atomic_load_explicit(&node->room.short_us, memory_order_relaxed);
@@ -298,6 +382,7 @@ bool room_warns(struct node *node) {
 void room_follow(struct node *node) {
     struct room *room = &node->room;
     uint64_t most = atomic_load_explicit(&room->most, memory_order_relaxed);
+    if (!most && node->tier) say_whether_it_fills(node, most);
     if (!most) return;
     room_make(node);
     uint64_t used = node_mem_about(node);

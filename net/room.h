@@ -1,5 +1,7 @@
 /* Keeps the memory of a node below maxmemory: evicts the coldest keys by the policy.
  *
+ * A node with an SSD **spills** them first (tier/tier.h), whatever its policy is. The rest of this applies when it cannot.
+ *
  * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/storage/ghosts.h, gossip/services/fetch.c). What
  * happens to a cold key that cannot go in this way depends on the others:
  *
@@ -21,6 +23,8 @@
 
 #include "core/lanes.h"
 #include "core/sorted.h"
+#include "lattice/shard.h"
+#include "persist/replay.h"
 
 /* In the order of the choices of maxmemory-policy. */
 enum room_policy { ROOM_VOLATILE_LRU, ROOM_VOLATILE_LFU, ROOM_VOLATILE_RANDOM, ROOM_VOLATILE_TTL, ROOM_ALLKEYS_LRU, ROOM_ALLKEYS_LFU,
@@ -39,10 +43,19 @@ struct room {
     atomic_uint company;      /* unless the node is in another company than then */
     _Atomic int64_t short_us; /* since when too little could go; 0: the last round has made room */
     _Atomic int64_t heard_us; /* when a larger member was last heard */
+    struct {
+        _Atomic int64_t again_us;           /* as above */
+        _Atomic int64_t short_us, tried_us; /* since when too little could be spilled, and when last */
+        _Atomic int64_t coming_us;          /* until then, it is worth waiting for; 0: it is not */
+        atomic_bool is_refused;             /* the files were the reason. Else it may be their index that takes the memory */
+    } spill;
+    atomic_bool replays;      /* the disk log is being read */
     atomic_bool watched;      /* shards have remembered how keys are used */
     atomic_bool stays_empty;  /* no value is fetched without a client, for tests */
     int64_t warned_us;        /* see room_warns */
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
+    uint64_t loading_spare;   /* so much beyond twice maxmemory may be read from the object store. The simulator lowers it */
+    struct replay_values stored_values;
     struct {                  /* hashes of keys that stay, since clients wait for them. `lock` is taken last */
         pthread_mutex_t lock;
         struct sorted hashes;
@@ -58,6 +71,12 @@ void room_fini(struct room *room);
 void room_set(struct node *node, uint64_t most, enum room_policy policy);
 /* Evicts until the data take no more than maxmemory. False: they still do, so clients cannot write what needs memory. */
 bool room_make(struct node *node);
+/* Only spills. REFUSED: the files take nothing now. */
+enum room_spill { ROOM_SPILL_DONE, ROOM_SPILL_REFUSED, ROOM_SPILL_SHORT };
+enum room_spill room_spill(struct node *node);
+void room_spill_key(struct node *node, uint32_t shard, uint64_t key_hash); /* if it was only read back. The shard is locked */
+const struct replay_values *room_stored_values(struct node *node); /* for the object store of a node without an SSD */
+struct eviction room_eviction(struct node *node); /* what the policy does to cold keys now */
 /* A node that must evict many keys, as after maxmemory was lowered, does so in steps, since clients would wait otherwise. room_shrink allows the next one, which
  * room_make then takes in a few milliseconds. */
 bool room_shrinks(const struct node *node);
@@ -75,7 +94,7 @@ void room_watch_use(struct node *node, struct shard *shard);
 /* A key is not evicted until it was unpinned as often as it was pinned. Shards may be locked. */
 void room_pin(struct room *room, uint64_t key_hash);
 void room_unpin(struct room *room, uint64_t key_hash);
-/* Deletes a key of which no node has the values (shard_end_lost). The shard is locked. */
-void room_end_lost(struct node *node, struct shard *shard, uint64_t key_hash, uint64_t sum);
+/* Deletes a key of which no node has the values (shard_end_lost). The shard is locked. False: this node may yet find them. */
+bool room_end_lost(struct node *node, uint32_t shard, uint64_t key_hash, uint64_t sum);
 
 #endif

@@ -47,8 +47,8 @@ static void on_note(void *arg, const char *text) {
 }
 
 static const char *setting(void *arg, uint32_t index, struct buf *value) {
-    static const enum option equal[] = {OPTION_DATABASES,          OPTION_FINAL_DELETES,   OPTION_GOSSIP_GONE_MS,
-                                        OPTION_GOSSIP_REPLACED_MS, OPTION_RETIRE_AFTER_MS, OPTION_ACL_REPLICATE};
+    static const enum option equal[] = {OPTION_DATABASES,       OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS,
+                                        OPTION_RETIRE_AFTER_MS, OPTION_ACL_REPLICATE, OPTION_DECIDED_KEYS,   OPTION_DECIDED_DATABASES};
     if (index >= sizeof equal / sizeof *equal) return NULL;
     config_text(((struct app *)arg)->config, (int)equal[index], value);
     return option_table[equal[index]].name;
@@ -72,20 +72,25 @@ static bool read_node_id(struct app *a, uint64_t *given) {
     return good;
 }
 
-static bool is_region(struct app *a, const char *name) {
+_Static_assert(GOSSIP_GROUP_MAX == GOSSIP_REGION_MAX, "read_name reads both");
+
+static bool read_name(struct app *a, int option, struct buf *out) {
+    config_string(a->config, option, out);
+    buf_put_byte(out, 0);
+    const char *name = (char *)out->data;
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
     if (!name[len] && len < GOSSIP_REGION_MAX) return true;
-    buf_printf(&a->error, "region: \"%.40s\" is not a name of at most %d letters, digits, dots and dashes", name, GOSSIP_REGION_MAX - 1);
+    buf_printf(&a->error, "%s: \"%.40s\" is not a name of at most %d letters, digits, dots and dashes", option_table[option].name, name,
+               GOSSIP_REGION_MAX - 1);
     return false;
 }
 
-/* A checkpoint in the object store has what its node holds. Evicted values would be missing there. */
-static bool may_evict(struct app *a) {
-    char *store = option_text(a, OPTION_OBJECT_STORE);
-    bool may = !*store || config_integer(a->config, OPTION_MAXMEMORY_POLICY) == ROOM_NOEVICTION;
-    mem_free(store);
-    if (!may) buf_put_str(&a->error, "maxmemory-policy must be noeviction on a node with an object store");
-    return may;
+static bool read_group(struct app *a, struct node_config *config) {
+    if (!read_name(a, OPTION_GROUP, &a->group)) return false;
+    config->gossip.group = (char *)a->group.data;
+    enum status status = *config->gossip.group ? replicator_open_mesh(a->replicator, &config->mesh_transport) : STATUS_OK;
+    if (status != STATUS_OK) buf_printf(&a->error, "cannot open links to other groups: %s", status_text(status));
+    return status == STATUS_OK;
 }
 
 static uint32_t thread_count(const struct app *a) {
@@ -102,10 +107,8 @@ bool make_node(struct app *a) {
     mem_free(dir);
     config_string(a->config, OPTION_CLUSTER_NAME, &a->cluster_name);
     buf_put_byte(&a->cluster_name, 0);
-    config_string(a->config, OPTION_REGION, &a->region);
-    buf_put_byte(&a->region, 0);
-    if (!good || !load_keys(a, &config.gossip.keys) || !is_region(a, (char *)a->region.data)) return false;
-    if (!may_evict(a)) return false;
+    if (!good || !load_keys(a, &config.gossip.keys) || !read_name(a, OPTION_REGION, &a->region)) return false;
+    if (!read_group(a, &config)) return false;
     config.clock = os_clock();
     config.shards = (uint32_t)config_integer(a->config, OPTION_SHARDS);
     config.cluster_name = (char *)a->cluster_name.data;

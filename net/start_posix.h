@@ -19,9 +19,13 @@ struct app {
     struct web *web;  /* NULL: there is no http-port */
     struct tls *tls;  /* NULL: no port has TLS */
     struct durable *durable;
+    struct tiering *tiering; /* NULL: there is no ssd-dir */
     struct importer *importer;
+    struct grouping *grouping; /* NULL: this node is in no group */
+    struct votes *votes;       /* NULL: this node is no voter */
+    struct courier *courier;   /* NULL: this node is in no group, or has not joined it yet */
     char address[GOSSIP_ADDRESS_MAX];
-    struct buf join, cluster_name, region;
+    struct buf join, cluster_name, region, group;
     struct buf error;
 };
 

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "core/log.h"
+#include "net/mesh.h"
 
 #define SECOND_US INT64_C(1000000)
 #define LOOK_US INT64_C(5000)
@@ -87,7 +88,7 @@ static void wait_for_peers(struct stop *s) {
 static void say_goodbye(struct stop *s, bool leaves) {
     gossip_request_acks(s->app->node->gossip);
     run_for(s, 0);
-    if (leaves) gossip_leave(s->app->node->gossip, node_now(s->app->node));
+    if (leaves) node_leave(s->app->node);
     struct parting_news before = s->news;
     int64_t end_us = now_us(s) + SECOND_US;
     do {

@@ -35,34 +35,83 @@ void replay_write_locked_image(const struct replay *r, uint32_t index, struct bu
     wire_fini(&w);
 }
 
+#define EXPECTED_KEYS 128u /* records that the disk reads at the same time */
+#define SLICE_KEYS 512u
+
+static void begin_slices(const struct replay *r, uint32_t index, struct replay_slices *s) {
+    *s = (struct replay_slices){.is_begun = true, .holds = r->values && r->values->read ? r->values : NULL};
+    if (s->holds) s->holds->hold(s->holds->self, true);
+    wire_init(&s->wire, r->replicas);
+    wire_u64(&s->wire, index + 1);
+}
+
+/* The shard is still locked for the last of what it has in memory. */
+static void note_rest(struct shard *shard, struct replay_slices *s, struct vclock *applied) {
+    s->has_ghosts = s->holds ? shard_lacked_count(shard) : shard_evicted_count(shard);
+    if (s->holds) spilled_rest_begin(&s->rest, shard);
+    if (!applied) return;
+    vclock_fini(applied);
+    vclock_copy(applied, shard_applied(shard));
+}
+
+void replay_begin_locked_image(const struct replay *r, uint32_t index, struct replay_slices *s, struct vclock *applied) {
+    begin_slices(r, index, s);
+    enum status status = shard_write_answer(r->shards[index], &s->wire, &(struct shard_summary){.omits_spilled = s->holds});
+    assert(status == STATUS_OK);
+    (void)status;
+    note_rest(r->shards[index], s, applied);
+}
+
+/* Returns true after the last value. A record that cannot be read is asked for, so that the node finds out what it has lost. */
+static bool add_spilled(struct shard *shard, struct replay_slices *s) {
+    struct buf message = {0};
+    const struct spilled_key *next;
+    if (!s->rest.done) spilled_rest_sort(&s->rest);
+    for (size_t i = 0; !s->rest.done && i < EXPECTED_KEYS && (next = spilled_rest_ahead(&s->rest, i)); i++) s->holds->expect(s->holds->self, next->place);
+    for (size_t i = 0; i < SLICE_KEYS && (next = spilled_rest_ahead(&s->rest, 0)); i++) {
+        const struct spilled_key *later = spilled_rest_ahead(&s->rest, EXPECTED_KEYS);
+        if (later) s->holds->expect(s->holds->self, later->place);
+        message.len = 0;
+        bool is_read = s->holds->read(s->holds->self, *next, &message);
+        shard_lock(shard);
+        bool is_whole = spilled_rest_add(&s->rest, shard, is_read ? &(struct spill_record){.message = buf_bytes(&message)} : NULL, &s->wire);
+        if (!is_whole) shard_want(shard, next->key_hash, true);
+        shard_unlock(shard);
+        s->has_ghosts = s->has_ghosts || !is_whole;
+    }
+    buf_fini(&message);
+    return !spilled_rest_ahead(&s->rest, 0);
+}
+
 bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_slices *s, size_t elements, struct buf *out, struct vclock *applied) {
     struct shard *shard = r->shards[index];
-    if (!s->image) {
-        wire_init(&s->wire, r->replicas);
-        wire_u64(&s->wire, index + 1);
-        s->image = image_begin(shard, &s->wire, elements);
+    if (!s->is_begun) {
+        begin_slices(r, index, s);
+        s->image = image_begin(shard, &s->wire, elements, s->holds);
     }
-    image_prepare(s->image);
-    shard_lock(shard);
-    bool is_done = image_go_on(s->image);
-    if (is_done && applied) {
-        vclock_fini(applied);
-        vclock_copy(applied, shard_applied(shard));
+    if (s->image) {
+        image_prepare(s->image);
+        shard_lock(shard);
+        bool is_done = image_go_on(s->image);
+        if (is_done) note_rest(shard, s, applied);
+        shard_unlock(shard);
+        if (!is_done) return false;
+        image_end(s->image);
+        s->image = NULL;
     }
-    shard_unlock(shard);
-    if (!is_done) return false;
-    image_end(s->image);
-    s->image = NULL;
+    if (s->holds && !add_spilled(shard, s)) return false;
     wire_finish(&s->wire, out);
-    wire_fini(&s->wire);
+    replay_slices_fini(s);
     return true;
 }
 
 void replay_slices_fini(struct replay_slices *s) {
-    if (!s->image) return;
-    image_end(s->image);
-    s->image = NULL;
+    if (!s->is_begun) return;
+    if (s->image) image_end(s->image);
+    if (s->holds) s->holds->hold(s->holds->self, false);
+    spilled_rest_fini(&s->rest);
     wire_fini(&s->wire);
+    *s = (struct replay_slices){.has_ghosts = s->has_ghosts};
 }
 
 void replay_pieces_fini(struct replay_pieces *p) {
@@ -122,10 +171,25 @@ bool replay_deltas_end(struct replay_deltas *d, struct buf *out) {
 
 /* ----------------------------------------------------------------- reading */
 
+static void make_room(const struct replay_sink *s) {
+    if (s->to.values && s->to.values->make_room) s->to.values->make_room(s->to.values->self);
+}
+
+static enum status fill(const struct replay_sink *s, struct wire_reader *reader, uint32_t index, bool image) {
+    struct shard *shard = s->to.shards[index];
+    if (!s->only_fills[index]) return image ? STATUS_OK : shard_skip_delta(shard, reader);
+    shard_lock(shard);
+    enum status status = image ? shard_refill_from_image(shard, reader) : shard_refill_from_delta(shard, reader, s->bases);
+    shard_unlock(shard);
+    make_room(s);
+    return status;
+}
+
 /* Applies a delta or an image to its shard, and calls the callbacks if it brought anything new. `gathered`: the earlier
  * pieces of an image whose last piece this is. */
 static enum status apply(const struct replay_sink *s, struct wire_reader *reader, uint64_t number, bool image, struct shard *gathered) {
     if (number < 1 || number > s->to.shard_count) return STATUS_ERR_MALFORMED;
+    if (s->only_fills) return fill(s, reader, (uint32_t)(number - 1), image);
     struct shard *shard = s->to.shards[number - 1];
     struct vclock before = {0};
     shard_lock(shard);
@@ -134,9 +198,11 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
                                : shard_read_delta_of_series(shard, reader, s->bases, s->now_ms);
     bool news = (s->changed || s->changing) && !vclock_covers(&before, shard_applied(shard));
     if (news && s->changing) s->changing(s->arg, (uint32_t)(number - 1));
+    if (news && s->to.values && s->to.values->has_read) s->to.values->has_read(s->to.values->self, shard, &before);
     shard_unlock(shard);
     vclock_fini(&before);
     if (news && s->changed) s->changed(s->arg, (uint32_t)(number - 1));
+    make_room(s);
     return status;
 }
 

@@ -13,13 +13,27 @@
 #ifndef ANNEAL_PERSIST_REPLAY_H
 #define ANNEAL_PERSIST_REPLAY_H
 
+#include "lattice/cache/spill_image.h"
 #include "lattice/replication/feed.h"
 #include "lattice/shard.h"
+
+/* For shards that spill (lattice/cache/spill.h) or evict. The functions may wait for a disk. Each may be NULL. */
+struct replay_values {
+    void (*make_room)(void *self); /* is called after each image and delta that was read */
+    /* With these, images that are written in slices get the spilled values. If they are NULL, images have their ghosts. */
+    void (*hold)(void *self, bool holds); /* no record goes meanwhile */
+    void (*expect)(void *self, uint64_t place);
+    bool (*read)(void *self, struct spilled_key key, struct buf *message);
+    void *self;
+    /* Is called with the lock of a shard that has got news. `before`: what it had applied without them. */
+    void (*has_read)(void *self, struct shard *shard, const struct vclock *before);
+};
 
 struct replay {
     struct shard *const *shards;
     uint32_t shard_count;
     struct replicas *replicas;
+    const struct replay_values *values; /* may be NULL */
 };
 
 /* Appends an image of the shard. `applied`, if not NULL, is set to the writes that it contains. */
@@ -29,13 +43,19 @@ void replay_write_locked_image(const struct replay *r, uint32_t shard, struct bu
 
 /* An image that is written in slices, between which clients can use the shard (lattice/replication/image.h). Starts as {0}, and must not move. */
 struct replay_slices {
-    struct image *image; /* NULL: none is under way */
+    struct image *image; /* NULL: none is under way, or only spilled values are missing */
     struct wire_writer wire;
+    const struct replay_values *holds; /* not NULL while spilled values may follow */
+    struct spilled_rest rest;
+    bool is_begun;
+    bool has_ghosts; /* after the last slice */
 };
 #define REPLAY_SLICE_ELEMENTS 4096U /* take about 2 ms */
 #define REPLAY_PAUSE_US 200         /* between two slices. Threads that wait for the shard would not get it otherwise */
 /* Writes the next slice, of so many elements. After the last one it does what replay_write_image does, and returns true. */
 bool replay_write_slice(const struct replay *r, uint32_t shard, struct replay_slices *s, size_t elements, struct buf *out, struct vclock *applied);
+/* Writes all that the locked shard has in memory as the first slice. *applied is set now, and not by the last one. */
+void replay_begin_locked_image(const struct replay *r, uint32_t shard, struct replay_slices *s, struct vclock *applied);
 void replay_slices_fini(struct replay_slices *s); /* gives up an image that is under way */
 
 /* An image that is written or read in pieces. Starts as {0}. */
@@ -87,6 +107,7 @@ struct replay_sink {
     struct replay_counts *counts;
     struct replay_gaps *gaps; /* may be NULL */
     struct patch_bases *bases; /* of the series that is being read (feed.h); NULL: there is none */
+    const bool *only_fills;    /* by shard. If not NULL, nothing is applied, and only ghosts of these shards get their values */
     void (*changing)(void *arg, uint32_t shard);
     void (*changed)(void *arg, uint32_t shard);
     void *arg;

@@ -69,7 +69,7 @@ static bool take_option(struct command_line *line, int c, const char *text) {
     }
 }
 
-#define OPTIONS_MAX 128
+#define OPTIONS_MAX 160
 
 bool command_line_read(int argc, char **argv, struct command_line *line, bool *help) {
     *line = (struct command_line){.seed = 1, .seeds = 1};
@@ -80,7 +80,7 @@ bool command_line_read(int argc, char **argv, struct command_line *line, bool *h
         {"speed", 0, 0, OPT_SPEED}, {"watch", 1, 0, OPT_WATCH}, {"show", 0, 0, OPT_SHOW}, {"progress", 0, 0, OPT_PROGRESS},
         {"verbose", 0, 0, OPT_VERBOSE}, {"help", 0, 0, OPT_HELP}};
     enum { FIXED = sizeof fixed / sizeof *fixed };
-    struct option options[128] = {{0}};
+    struct option options[OPTIONS_MAX] = {{0}};
     assert(FIXED + swarm_count < (int)(sizeof options / sizeof *options)); /* an empty one is the end */
     for (int i = 0; i < FIXED; i++) options[i] = fixed[i];
     for (int i = 0; i < swarm_count; i++) options[FIXED + i] = (struct option){swarm_table[i].name, 1, 0, i};

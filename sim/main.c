@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "sim/command_line.h"
+#include "sim/groups/groups.h"
+#include "sim/judges/decided.h"
 #include "sim/judges/fitting.h"
 #include "sim/judges/run.h"
 #include "sim/judges/stopping.h"
@@ -17,12 +19,15 @@
 /* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240
 #define SEED_OPS 2000
+#define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, and one with groups and SSDs */
+#define SSD_BYTES 200000
 
 struct total {
     uint64_t seeds, failed, trace;
     struct world_stats world;
     struct run_counts counts;
     struct app_counts apps;
+    struct group_counts groups;
     struct shard_facts facts;
     struct shard_paths paths;
     struct gossip_stats gossip;
@@ -61,6 +66,7 @@ static void on_restart(void *arg, uint32_t node, enum world_change change) {
     if (r->swarm.stores) r->standings[node].behind = true;
     if (r->swarm.disks || r->swarm.stores) promises_lost(r, node, change);
     if (change != WORLD_DIED) collect(r, node);
+    voters_lost(r, node, change == WORLD_DIED);
     client_lost(r, node, change == WORLD_DIED);
 }
 
@@ -74,26 +80,35 @@ static void on_stopped(void *arg, uint32_t node, const char *why) { run_fail(arg
 
 static void on_step(void *arg, uint32_t node, const struct gossip_event *event) { watch(arg, node, event); }
 
+static int64_t on_part(void *arg, uint32_t node, unsigned part) { return voters_step(arg, node, part); }
+
+static bool may_lose(void *arg, uint32_t node) { return reseating_allows_loss(arg, node); }
+
 static void run_seed(struct run *r) {
-    struct world_ports ports = {on_restart, on_kept, on_loads, on_stored, on_stopped, r->watch ? on_step : NULL, r};
+    struct world_ports ports = {on_restart, on_kept, on_loads, on_stored, on_stopped, r->watch ? on_step : NULL, on_part, may_lose, r};
     r->world = world_new(r->seed, &r->swarm, &ports);
     r->model = model_new();
     apps_open(r);
+    voters_open(r);
     world_verbose(r->world, r->verbose);
-    world_run(r->world, 500000);
+    world_run(r->world, 500000 + 1000 * r->swarm.calm_ms);
     world_faults_begin(r->world);
     for (int64_t i = 0; i < r->swarm.ops && !r->failed; i++) {
         levels_act(r, i);
         fitting_look(r);
         stopping_acts(r);
+        reseating_acts(r);
         client_acts(r);
         world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(world_rng(r->world), (uint64_t)r->swarm.pause_us));
     }
+    verdicts_calm(r);
     if (!r->failed) check_settled(r);
+    verdicts_settled(r);
     if (!r->failed) levels_agree(r);
     if (!r->failed) fitting_check(r);
     check_ended(r);
     if (!r->failed && r->swarm.stores) check_comes_back(r);
+    verdicts_last(r);
     world_clear_up(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) on_restart(r, i, WORLD_DOWN);
@@ -104,6 +119,7 @@ static void run_free(struct run *r) {
     for (int i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&r->watched[i]);
     buf_fini(&r->whole);
     apps_close(r);
+    voters_close(r);
     checks_fini(r);
     promises_fini(r);
     world_free(r->world);
@@ -139,7 +155,7 @@ static void limit_time(int64_t ops) {
     setitimer(ITIMER_PROF, &limit, NULL);
 }
 
-static bool run_one(const struct command_line *line, uint64_t seed, struct total *total) {
+static bool run_without_groups(const struct command_line *line, uint64_t seed, struct total *total) {
     struct run *run = mem_zero(1, sizeof *run);
     struct world_stats stats;
     run->seed = seed;
@@ -152,7 +168,6 @@ static bool run_one(const struct command_line *line, uint64_t seed, struct total
     run_seed(run);
     bool failed = run->failed;
     world_stats(run->world, &stats);
-    total->seeds++;
     total->failed += failed;
     total->trace ^= world_trace_hash(run->world);
     add_all(&total->world, &stats, sizeof stats);
@@ -164,6 +179,36 @@ static bool run_one(const struct command_line *line, uint64_t seed, struct total
     run_free(run);
     mem_free(run);
     return !failed;
+}
+
+static bool run_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
+    struct swarm swarm;
+    swarm_pick(seed, &line->given, &swarm);
+    now_running.seed = seed;
+    now_running.given = &line->given;
+    limit_time(swarm.ops + swarm.nodes * swarm.nodes / 4);
+    struct group_result result = groups_run(seed, &swarm, line->verbose, line->watch);
+    total->failed += result.has_failed;
+    total->trace ^= result.trace;
+    add_all(&total->groups, &result.counts, sizeof result.counts);
+    return !result.has_failed;
+}
+
+static bool run_one(const struct command_line *line, uint64_t seed, struct total *total) {
+    total->seeds++;
+    return line->given.groups > 0 ? run_with_groups(line, seed, total) : run_without_groups(line, seed, total);
+}
+
+static bool run_again_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
+    bool has_ssds = seed % GROUPS_EVERY == GROUPS_EVERY / 2;
+    if ((seed % GROUPS_EVERY && !has_ssds) || line->given.groups != SWARM_UNSET || line->given.nodes != SWARM_UNSET) return true;
+    struct command_line again = *line;
+    again.given.groups = has_ssds ? 1 + (int64_t)(seed / GROUPS_EVERY % 2) : 2 + (int64_t)(seed / GROUPS_EVERY % 3);
+    if (has_ssds) again.given.ssds = SSD_BYTES;
+    bool right = run_with_groups(&again, seed, total);
+    if (!right) command_line_replay(seed, &again.given);
+    now_running.given = &line->given;
+    return right;
 }
 
 /* ------------------------------------------------------------------ summary */
@@ -180,6 +225,9 @@ static void print_total(const struct total *t) {
 #undef X
 #define X(name, help) print_taken(t->apps.name, help);
     APP_COUNTS(X)
+#undef X
+#define X(name, help) print_taken(t->groups.name, help);
+    GROUP_COUNTS(X)
 #undef X
 #define X(name, help) print_taken(t->world.name, help);
     WORLD_STATS(X)
@@ -241,6 +289,7 @@ int main(int argc, char **argv) {
         if (line.show) show(&line, line.seed + i);
         bool right = run_one(&line, line.seed + i, &total);
         if (!right) command_line_replay(line.seed + i, &line.given);
+        right = right && run_again_with_groups(&line, line.seed + i, &total);
         if (line.progress) fputc('.', stderr);
         if (!right && line.stop) break;
     }

@@ -18,41 +18,50 @@ lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h
 gossip/replication: core lattice/ gossip/members gossip/gossip.h
-gossip/services: core lattice/ gossip/members gossip/replication
+gossip/services: core lattice/ gossip/members gossip/replication gossip/lines.h
 gossip: core lattice/ gossip/
 
 persist: core lattice/
 persist/store: core
 persist/disk: core lattice/ persist
+persist/ssd: core lattice/ persist persist/disk
 persist/archive: core lattice/ persist persist/store
+persist/decided: core lattice/ persist persist/disk persist/store persist/archive
 persist/rdb: core lattice/
 persist/inspect: core lattice/ persist/
 
+net/tier: core lattice/ gossip/ persist/ net/node.h
 net/users: core
 net/script: core lattice/ net/reply.h
-net/clients: core lattice/ gossip/ persist/disk net/users net/script net/node.h net/options.h net/reclaim.h net/reply.h
+net/voters: core lattice/ gossip/ persist/disk persist/decided net/options.h
+net/groups: core lattice/ gossip/ net/voters/mailbox.h net/node.h net/options.h
+net/clients: core lattice/ gossip/ persist/disk persist/decided net/voters net/groups net/users net/script net/node.h net/options.h net/reclaim.h net/reply.h
 
-net/commands/engine: core lattice/ gossip/ persist/disk net/users net/script net/clients net/node.h net/options.h net/reply.h
+net/commands/engine: core lattice/ gossip/ persist/disk net/tier net/voters net/groups net/users net/script net/clients net/node.h net/options.h net/reply.h
 net/commands/rdb: core lattice/ persist/rdb net/commands/engine
-net/commands/types: core lattice/ gossip/ persist/rdb net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
-net/commands/admin: core lattice/ gossip/ persist/ net/users net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
+net/commands/types: core lattice/ gossip/ persist/rdb net/tier net/groups net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
+net/commands/admin: core lattice/ gossip/ persist/ net/tier net/voters net/groups net/users net/script net/clients net/commands/engine net/commands/rdb net/mesh.h net/metrics.h net/options.h
 net/commands: net/commands/engine
 
-net/server: core lattice/readers.h net/clients net/commands/engine
+net/server: core lattice/readers.h net/tier persist/decided net/voters net/clients net/commands/engine
+net/movers: core lattice/ gossip/ persist/ net/tier net/groups net/clients net/commands/ net/server net/node.h net/options.h
+net/decider: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/node.h net/options.h net/reply.h
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server
 net/memcached: core net/clients net/commands/ net/server
 net/import: core lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h
-net/peers: core net/node.h
-net/http: core lattice/ gossip/ persist/ net/users net/clients net/commands/engine net/server net/metrics.h net/options.h
+net/peers: core net/mesh.h net/node.h
+net/http: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/group_metrics.h net/metrics.h net/options.h
 net: core lattice/ gossip/ persist/ net/
 net/package: net/options.h
 
 sim/devices: core persist/disk persist/store
-sim/world: core lattice/ gossip/ persist/ net sim/devices
-sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/world
-sim/maelstrom: core lattice/ gossip/ net/
-sim: core sim/world sim/judges
+sim/connection: core net/
+sim/world: core lattice/ gossip/ persist/ net/ sim/devices
+sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/connection sim/world
+sim/maelstrom: core lattice/ gossip/ persist/ net/ sim/devices sim/connection
+sim/groups: core lattice/ gossip/ net/ sim/connection sim/world
+sim: core sim/world sim/judges sim/groups
 END
 }
 
@@ -63,7 +72,7 @@ hidden() {
 forms='\b(form_of|is_small|is_in_run|in_run|FORM_[A-Z_]+|(packed|small|run|runs)_[a-z_]+|key_(part|fields|loosen|shape))\b'
 hidden "$forms|struct (part|run) |(key|handle)(->|\.)(parts|loose|verdict|string|expiry|form)\b" 'values/|storage/' \
     "only storage knows forms" || exit 1
-hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|replication/(answer_|refill|units\.h)|cache/(evict|uses)' \
+hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|replication/(answer_|refill|units\.h)|cache/(evict|spill|uses)' \
     "only storage, answers and eviction know ghosts" || exit 1
 
 # shellcheck disable=SC2046 # no source has a space in its name

@@ -53,6 +53,9 @@ QUICK = [
 ]
 REST = [
     ("lint", 200, f"{MAKE} lint"),
+    ("differential, decided", 10, f"{PYTHON} test/integration/differential_decided.py {5000 if SAN else 20000} 1"),
+    ("differential, SSD", 10, f"{PYTHON} test/integration/differential_ssd.py {1000 if SAN else 4000} 1"),
+    ("differential, groups", 15, f"{PYTHON} test/integration/differential_groups.py {5000 if SAN else 20000} 1"),
     ("differential, newer", 20, f"{PYTHON} test/integration/differential_newer.py {10000 if SAN else 50000} 1"),  # installs servers for the next part, too
     ("integration, long", 50, f"{PYTEST} -n {CORES} --dist loadfile -m 'long and not seaweedfs' test/integration"),
     ("costs", 20, f"{MAKE} test-costs SAN= BUILD=build"),  # sanitizers would add nothing but time

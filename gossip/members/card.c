@@ -1,7 +1,7 @@
 /* The **card** is a section of a table of members in which its sender describes itself. Nodes read it before the records, and also when the sender
  * cannot become a member: it has another cluster-name, say, or the node id of another process.
  *
- *   card    := CARD running-ms home flags rival shards cluster-name count (option value hash)* notice
+ *   card    := CARD running-ms home flags rival shards cluster-name count (option value hash)* notice [label]  (see groups.c)
  *   notice  := 0 | kind to rival address
  *
  * A sender that is no member has no link from this node. It gets its answer by a **call**, a short connection made for that answer.
@@ -53,6 +53,7 @@ void card_write(struct gossip *g, struct wire_writer *w, const struct notice *no
         wire_u64(w, g->settings.at[i].hash);
     }
     write_notice(w, notice);
+    label_write(g, w);
 }
 
 /* ------------------------------------------------------------------- reading */
@@ -90,6 +91,7 @@ void card_read(const struct gossip *g, struct wire_reader *r, struct card *out) 
     out->setting_count = 0;
     read_settings(r, out);
     read_notice(r, &out->notice);
+    label_read(r, &out->label);
     out->process.told = !r->bad;
 }
 

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_GOSSIP_MEMBERS_CARD_H
 #define ANNEAL_GOSSIP_MEMBERS_CARD_H
 
+#include "gossip/members/groups.h"
 #include "gossip/members/joins.h"
 
 #define CARD_TEXT_MAX 100 /* longer names and values are cut off, and end with "..." */
@@ -40,6 +41,7 @@ struct card {
     struct setting settings[GOSSIP_SETTINGS_MAX];
     uint32_t setting_count;
     struct notice notice;
+    struct label label;
 };
 
 #define CALLS_MAX 4U

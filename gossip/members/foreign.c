@@ -90,6 +90,8 @@ bool foreign_is_heard(const struct gossip *g) {
 void foreign_look(struct gossip *g) {
     enum unfit before = g->foreign.unfit, unfit = foreign_strands(g, NULL) ? UNFIT_VERSION
                                                   : g->twins.held          ? UNFIT_NODE_ID
+                                                  : g->groups.refused      ? UNFIT_GROUP
+                                                  : g->groups.mesh.unfit   ? g->groups.mesh.unfit
                                                                            : g->misfits.unfit;
     if (unfit == before) return;
     g->foreign.unfit = unfit;

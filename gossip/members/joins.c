@@ -115,6 +115,7 @@ void joins_start(struct gossip *g) {
         memcpy(e->text, address, strlen(address));
         e->is_self = e->first->is_self;
     }
+    if (*g->config.group) g->joins.entries[g->joins.count++] = (struct join_entry){.text = "a member of its group", .kind = JOIN_HINTS};
 }
 
 void joins_free(struct gossip *g) {
@@ -150,7 +151,9 @@ void joins_heard(struct gossip *g, const struct member *m) {
     EACH_ENTRY(e, g) {
         if (!e->is_self && address_is_same(e->text, m->address)) e->answered = true;
         EACH_JOIN(j, e) {
-            if (!j->is_self && address_is_same(j->address, m->address)) e->answered = j->answered = true;
+            bool is_there = !j->is_self && address_is_same(j->address, m->address);
+            if (is_there) e->answered = j->answered = true;
+            if (!*m->group && (is_there || replica_id_compare(j->found, m->id) == 0)) j->is_ungrouped = true;
         }
     }
 }
@@ -164,7 +167,7 @@ static bool is_alive(const struct gossip *g, const struct member *m) {
 static bool is_settled(struct gossip *g, const struct join *j) {
     struct member *m = j->found.node || j->found.incarnation ? member_find(g, j->found) : NULL;
     if (j->self_us && g->now.mono_us - j->self_us < g->config.down_ms * MS) return true;
-    return j->is_self || (m && is_alive(g, m));
+    return j->is_self || j->is_in_mesh || (m && is_alive(g, m));
 }
 
 /* ----------------------------------------------------------------- dialling */
@@ -255,7 +258,7 @@ void joins_tick(struct gossip *g) {
 
 bool members_are_joining(struct gossip *g) {
     EACH_ENTRY(e, g) {
-        if (!e->first) return true;
+        if (!e->first && e->kind != JOIN_HINTS) return true;
         EACH_JOIN(j, e) {
             if (!is_settled(g, j)) return true;
         }
@@ -266,6 +269,7 @@ bool members_are_joining(struct gossip *g) {
 enum joins_reach joins_reach(const struct gossip *g) {
     enum joins_reach reach = JOINS_NOWHERE;
     EACH_ENTRY(e, g) {
+        if (e->kind == JOIN_HINTS) continue;
         if (e->answered) return JOINS_OTHER_NODE;
         if (e->kind == JOIN_NAME_ASKED) reach = JOINS_ASKED;
         if (reach == JOINS_NOWHERE && (e->found_self || !e->first)) reach = JOINS_SEARCHING;
@@ -276,8 +280,9 @@ enum joins_reach joins_reach(const struct gossip *g) {
 /* A name may list addresses where no node will ever be, such as those of IPv6 if nodes listen on IPv4. So its silent addresses count only
  * for new_cluster_ms, once another one has answered. */
 static bool is_silent(const struct gossip *g, const struct join_entry *e) {
-    if (!e->is_self && !e->answered && !e->found_self) return true;
+    if (e->kind != JOIN_HINTS && !e->is_self && !e->answered && !e->found_self) return true;
     EACH_JOIN(j, e) {
+        if (e->kind == JOIN_HINTS && !j->is_self && !j->answered) return true;
         bool is_new = !j->added_us || g->now.mono_us - j->added_us < g->config.new_cluster_ms * MS;
         if (e->kind == JOIN_NAME && is_new && !j->is_self && !j->self_us && !j->answered) return true;
     }
@@ -312,9 +317,61 @@ static bool is_of_unused_family(const struct join_entry *e, const struct join *o
 bool joins_may_hide_node(struct gossip *g) {
     EACH_ENTRY(e, g) {
         if (is_address_known(g, e->text)) continue;
-        if (!e->first) return true;
+        if (!e->first && e->kind != JOIN_HINTS) return true;
         EACH_JOIN(j, e) {
             if (!is_settled(g, j) && !is_address_known(g, j->address) && !is_of_unused_family(e, j)) return true;
+        }
+    }
+    return false;
+}
+
+/* ------------------------------------------------------------ with two gossips */
+
+void joins_hint(struct gossip *g, const char *addresses) { set_addresses(g, &g->joins.entries[g->joins.count - 1], addresses); }
+
+enum { MESH_SILENT, MESH_ANSWERED, MESH_HAS_MEMBER };
+
+/* Writes each address with its terminating 0, and one of these as a byte. */
+void joins_write_settled(struct gossip *g, struct buf *out) {
+    EACH_ENTRY(e, g) {
+        EACH_JOIN(j, e) {
+            if (e->kind == JOIN_HINTS) return;
+            const struct member *m = member_find(g, j->found);
+            buf_put(out, j->address, strlen(j->address) + 1);
+            buf_put_byte(out, m && is_alive(g, m) ? MESH_HAS_MEMBER : j->answered ? MESH_ANSWERED : MESH_SILENT);
+        }
+    }
+}
+
+/* Both gossips have the same addresses in the same order, except while a lookup has reached only one of them. */
+void joins_read_settled(struct gossip *g, struct bytes settled) {
+    EACH_ENTRY(e, g) {
+        EACH_JOIN(j, e) {
+            size_t len = strlen(j->address) + 1;
+            if (e->kind == JOIN_HINTS || settled.len <= len || memcmp(settled.data, j->address, len) != 0) return;
+            j->is_in_mesh = settled.data[len] == MESH_HAS_MEMBER;
+            if (settled.data[len] != MESH_SILENT) e->answered = j->answered = true;
+            if (j->is_in_mesh) j->unanswered = 0;
+            settled = bytes_of(settled.data + len + 1, settled.len - len - 1);
+        }
+    }
+}
+
+bool joins_name_others(const struct gossip *g) {
+    EACH_ENTRY(e, g) {
+        if (e->kind == JOIN_HINTS) break;
+        if (!e->first || e->answered) return true;
+        EACH_JOIN(j, e) {
+            if (!j->is_self && !j->self_us && !is_of_unused_family(e, j)) return true;
+        }
+    }
+    return false;
+}
+
+bool joins_led_to_ungrouped(const struct gossip *g) {
+    EACH_ENTRY(e, g) {
+        EACH_JOIN(j, e) {
+            if (e->kind != JOIN_HINTS && j->is_ungrouped) return true;
         }
     }
     return false;

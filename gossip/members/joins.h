@@ -22,6 +22,8 @@ struct join {
     int link;
     bool up, is_self;
     bool answered;           /* another node has answered there at some time */
+    bool is_ungrouped;       /* and was started without a group */
+    bool is_in_mesh;         /* the mesh has found a member there, so this gossip needs no link */
     int64_t self_us;         /* when this node last found itself there; 0: never */
     struct replica_id found; /* who answered; {0}: nobody yet */
     int64_t added_us;        /* when a lookup brought it */
@@ -34,14 +36,14 @@ struct join {
 struct join_entry {
     char text[GOSSIP_ADDRESS_MAX];
     struct join *first;
-    enum { JOIN_ADDRESS, JOIN_NAME_ASKED, JOIN_NAME } kind;
-    bool is_self;    /* it is this node's own address */
-    bool answered;   /* it has led to another node at some time, */
-    bool found_self; /* and to this node */
+    enum { JOIN_ADDRESS, JOIN_NAME_ASKED, JOIN_NAME, JOIN_HINTS } kind; /* HINTS: no entry of the option, see joins_hint */
+    bool is_self;                                                       /* it is this node's own address */
+    bool answered;                                                      /* it has led to another node at some time, */
+    bool found_self;                                                    /* and to this node */
 };
 
 struct joins {
-    struct join_entry entries[GOSSIP_JOINS_MAX];
+    struct join_entry entries[GOSSIP_JOINS_MAX + 1];
     uint32_t count;
     uint64_t tokens;
     int64_t names_us; /* when the addresses of names are next compared with those of the members */
@@ -57,6 +59,13 @@ bool joins_may_hide_node(struct gossip *g);       /* a node that no member knows
 bool members_are_joining(struct gossip *g);       /* no node answers at some address, or some name has none */
 const char *joins_silent(const struct gossip *g); /* an entry where a cluster may be that has not answered; NULL: there is none */
 void members_hangup_join(struct gossip *g, struct join *j);
+
+/* For the two gossips of a node in a group (mesh.c). */
+void joins_hint(struct gossip *g, const char *addresses);        /* members are there, too; replaces earlier hints */
+void joins_write_settled(struct gossip *g, struct buf *out);     /* where the mesh has found members, */
+void joins_read_settled(struct gossip *g, struct bytes settled); /* for the gossip of the group */
+bool joins_name_others(const struct gossip *g);                  /* see join_state.given */
+bool joins_led_to_ungrouped(const struct gossip *g);
 
 /* Where `join` has led so far. ASKED: a first lookup has not ended. SEARCHING: a name has no address, or an entry has led to this node itself,
  * so other addresses may turn up. NOWHERE: none of these. */

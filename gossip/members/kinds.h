@@ -35,7 +35,9 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(24, HISTORY, history_read, 0)                                                                                                        \
     X(25, PLAN, plan_read, 0)                                                                                                              \
     X(26, AGREED, agreed_read, 0)                                                                                                          \
-    X(27, RECEIPT, receipt_read, KIND_URGENT)
+    X(27, RECEIPT, receipt_read, KIND_URGENT)                                                                                              \
+    X(28, LINE, lines_read, KIND_URGENT)                                                                                                   \
+    X(29, BULLETIN, bulletin_read, 0)
 
 #define X(number, name, reader, flags) MESSAGE_##name = (number),
 enum message_kind { MESSAGES(X) MESSAGE_KINDS };

@@ -136,7 +136,7 @@ bool levels_ask_data(const struct gossip *g) {
 
 static enum origin own_origin(struct gossip *g, bool has_old_data) {
     if (!may_found(g) || has_old_data) return ORIGIN_UNKNOWN;
-    return joins_silent(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+    return joins_silent(g) || groups_await_mesh(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
 }
 
 static enum origin cluster_origin(const struct gossip *g) {

@@ -2,7 +2,7 @@
  *
  * Nodes send each other their tables, with a record for each member:
  *
- *   record  := id address epoch heartbeat flags  (if the node has a region, "/region" follows its address)
+ *   record  := id address epoch heartbeat flags  (if the node has a region, "/region" follows its address; in the mesh, "/region/group")
  *   MEMBERS := asks token answered-token record* clocks card places  (the sender's own record first; see time.c, card.c, places.c)
  *
  * Records are merged like other values, so tables may be sent in any order, and repeated. The heartbeat and the flags only grow. If a
@@ -24,14 +24,25 @@
 /* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. */
 enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAGS_ALL = 15 };
 
-void gossip_note(struct gossip *g, const char *format, ...) {
-    if (!g->config.note) return;
+__attribute__((format(printf, 2, 0))) static void note(struct gossip *g, const char *format, va_list args) {
     char text[800];
+    if (!g->config.note) return;
+    vsnprintf(text, sizeof text, format, args);
+    g->config.note(g->config.arg, text);
+}
+
+void gossip_note(struct gossip *g, const char *format, ...) {
     va_list args;
     va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
+    if (!g->config.is_mesh) note(g, format, args);
     va_end(args);
-    g->config.note(g->config.arg, text);
+}
+
+void member_note(struct gossip *g, const struct member *m, const char *format, ...) {
+    va_list args;
+    va_start(args, format);
+    if (!g->config.is_mesh || strcmp(m->group, g->config.group) != 0) note(g, format, args);
+    va_end(args);
 }
 
 void wake_sleeper(struct gossip *g) {
@@ -127,6 +138,7 @@ void member_cut_off(struct gossip *g, struct member *m) {
 static void note_change(struct gossip *g, struct member *m) {
     m->changed_us = g->now.mono_us;
     g->own.members_changed = true;
+    atomic_store(&g->groups.has_news, true);
 }
 
 void members_note_change(struct gossip *g, struct member *m) { note_change(g, m); }
@@ -134,7 +146,7 @@ void members_note_change(struct gossip *g, struct member *m) { note_change(g, m)
 struct record {
     struct replica_id id;
     uint32_t replica;
-    struct bytes address, region;
+    struct bytes address, region, group;
     uint64_t epoch, heartbeat, flags;
     bool unidentified; /* no member told this: writes of the process are here */
 };
@@ -154,6 +166,8 @@ static void note_status(struct gossip *g, struct member *m) {
     if (m->unidentified)
         gossip_note(g, "node %016llx, which is known only from its writes in the object store, is %s", (unsigned long long)m->id.node,
                     member_status_text(m->logged_status));
+    else if (g->config.is_mesh)
+        member_note(g, m, "node %016llx of group %s at %s is %s", (unsigned long long)m->id.node, m->group, address, member_status_text(m->logged_status));
     else
         gossip_note(g, "member %016llx at %s is %s", (unsigned long long)m->id.node, address, member_status_text(m->logged_status));
 }
@@ -165,6 +179,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     members_tell(g, MEMBER_BEGINS, m);
     if (r->address.len) memcpy(m->address, r->address.data, r->address.len);
     if (r->region.len) memcpy(m->region, r->region.data, r->region.len);
+    card_text(r->group, m->group, sizeof m->group);
     m->near = strcmp(m->region, g->config.region) == 0;
     m->left = says_left(g, r);
     m->gone = r->flags & FLAG_GONE;
@@ -304,8 +319,7 @@ static void read_record(struct gossip *g, const struct record *r, struct replica
     }
 }
 
-/* Another node answers at the member's address, so the member is not dialled any more. */
-static void replace(struct gossip *g, struct member *m) {
+void member_lose_address(struct gossip *g, struct member *m) {
     m->owns_address = false;
     m->replaced = true;
     member_cut_off(g, m);
@@ -319,7 +333,7 @@ static void claim_address(struct gossip *g, struct member *m) {
         struct member *other = g->known[i];
         if (other == m || !address_is_same(other->address, m->address)) continue;
         if (other->last_message_us && g->now.mono_us - other->last_message_us < g->config.heartbeat_ms * MS) m->owns_address = false;
-        else if (!other->replaced) replace(g, other);
+        else if (!other->replaced) member_lose_address(g, other);
     }
     if (!m->owns_address) return;
     m->replaced = false;
@@ -340,10 +354,10 @@ void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool m
 
 /* -------------------------------------------------------------- messages */
 
-static void write_record(struct wire_writer *w, uint32_t replica, const char *address, const char *region, uint64_t epoch,
-                         uint64_t heartbeat, uint64_t flags) {
-    char place[GOSSIP_ADDRESS_MAX + GOSSIP_REGION_MAX];
-    snprintf(place, sizeof place, "%s%s%s", address, *region ? "/" : "", region);
+static void write_record(struct wire_writer *w, uint32_t replica, const char *address, const char *region, const char *group,
+                         uint64_t epoch, uint64_t heartbeat, uint64_t flags) {
+    char place[GOSSIP_ADDRESS_MAX + GOSSIP_REGION_MAX + GOSSIP_GROUP_MAX];
+    snprintf(place, sizeof place, "%s%s%s%s%s", address, *region || *group ? "/" : "", region, *group ? "/" : "", group);
     wire_dot(w, dot_make(replica, 0));
     wire_bytes(w, bytes_str(place));
     wire_u64(w, epoch);
@@ -374,13 +388,14 @@ bool members_section(struct wire_reader *r, enum section section) {
     return true;
 }
 
-static void write_other(struct wire_writer *w, const struct member *m) {
-    write_record(w, m->replica, m->address, m->region, m->epoch, m->heartbeat,
+static void write_other(const struct gossip *g, struct wire_writer *w, const struct member *m) {
+    write_record(w, m->replica, m->address, m->region, g->config.is_mesh ? m->group : "", m->epoch, m->heartbeat,
                  (m->left ? FLAG_LEFT : 0u) | (m->gone ? FLAG_GONE : 0u) | (m->recovered ? FLAG_RECOVERED : 0u) | (m->present ? 0u : FLAG_ABSENT));
 }
 
 void members_write_own(struct gossip *g, struct wire_writer *w) {
-    write_record(w, g->config.self_index, g->config.address, g->config.region, g->own.epoch, g->own.heartbeat, (g->own.leaving ? FLAG_LEFT : 0u) | (g->own.recovered ? FLAG_RECOVERED : 0u));
+    write_record(w, g->config.self_index, g->config.address, g->config.region, g->config.is_mesh ? g->config.group : "", g->own.epoch,
+                 g->own.heartbeat, (g->own.leaving ? FLAG_LEFT : 0u) | (g->own.recovered ? FLAG_RECOVERED : 0u));
 }
 
 /* Present members come first, since a node that starts with this table dials them in this order. */
@@ -391,7 +406,7 @@ static void write_records(struct gossip *g, struct wire_writer *w, enum named na
     members_write_own(g, w);
     for (int present = 1; present >= 0; present--)
         for (uint32_t i = 0; i < g->known_count; i++)
-            if (g->known[i]->present == present && is_named(g, i, named)) write_other(w, g->known[i]);
+            if (g->known[i]->present == present && is_named(g, i, named)) write_other(g, w, g->known[i]);
 }
 
 static void write_members(struct gossip *g, struct wire_writer *w, enum named named, uint64_t asks, uint64_t token, uint64_t answered) {
@@ -413,7 +428,7 @@ void members_write_probe(struct gossip *g, struct wire_writer *w) {
     wire_u64(w, 0);
     wire_u64(w, 0);
     wire_u64(w, 1);
-    write_record(w, g->config.self_index, g->config.address, "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
+    write_record(w, g->config.self_index, g->config.address, "", "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
 }
 
 static void send_table(struct gossip *g, struct member *m, enum named named, bool wants_answer) {
@@ -427,8 +442,8 @@ void members_send(struct gossip *g, struct member *m, bool wants_answer) {
     send_table(g, m, m->present ? NAMES_ALL : NAMES_NEWS, wants_answer); /* an absent member may not know this node, and then takes no message of several parts */
 }
 
-/* Takes the region off the end of an address. */
-static struct bytes split_region(struct bytes *address) {
+/* Takes what follows the first slash off an address. */
+static struct bytes split_rest(struct bytes *address) {
     const uint8_t *slash = address->len ? memchr(address->data, '/', address->len) : NULL;
     if (!slash) return (struct bytes){0};
     size_t len = (size_t)(slash - address->data), rest = address->len - len - 1;
@@ -443,7 +458,9 @@ static bool parse_record(struct gossip *g, struct wire_reader *r, struct record 
     out->heartbeat = wire_read_u64(r);
     out->flags = wire_read_u64(r);
     if (out->flags > FLAGS_ALL || out->epoch > INT64_MAX || (out->address.len && memchr(out->address.data, 0, out->address.len))) r->bad = true;
-    out->region = split_region(&out->address);
+    out->region = split_rest(&out->address);
+    if (g->config.is_mesh) out->group = split_rest(&out->region);
+    if (g->config.is_mesh && (!out->group.len || out->group.len >= GOSSIP_GROUP_MAX)) r->bad = true;
     if (out->address.len >= GOSSIP_ADDRESS_MAX || out->region.len >= GOSSIP_REGION_MAX) r->bad = true;
     if (!r->bad) out->id = replicas_id(g->config.replicas, out->replica);
     return !r->bad;
@@ -456,7 +473,7 @@ static void refuse(struct gossip *g, struct member *m) {
     if (m->refused) return;
     m->refused = true;
     g->stats.members_refused++;
-    gossip_note(g, "this cluster has %d members, and no place for one more: %016llx at %s is refused", MEMBERS_MAX + 1,
+    member_note(g, m, "this cluster has %d members, and no place for one more: %016llx at %s is refused", MEMBERS_MAX + 1,
                 (unsigned long long)m->id.node, m->address);
 }
 
@@ -489,7 +506,8 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         g->stats.frames_own++;
         return;
     }
-    if (has_card && !twins_admit(g, sender, &card)) return;
+    atomic_store(&g->groups.has_news, true);
+    if (has_card && (!groups_admit(g, sender, &card) || !twins_admit(g, sender, &card))) return;
     if (count > KNOWN_MAX + 1) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         struct record record;
@@ -510,6 +528,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     }
     from = member_known(g, sender); /* its table may have made it a member */
     if (!from) return;
+    if (!g->config.is_mesh && card.label.flags & LABEL_NAMED) memcpy(from->group, card.label.name, sizeof from->group);
     levels_read(g, from, asks);
     bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
     if (speaks || !from->process.told) {
@@ -526,6 +545,7 @@ void members_write(struct gossip *g, struct buf *out) {
     wire_init(&w, g->config.replicas);
     write_records(g, &w, NAMES_ALL);
     places_write(g, &w, is_among_all);
+    groups_save(g, &w);
     levels_save(g, &w);
     wire_finish(&w, out);
     wire_fini(&w);
@@ -562,6 +582,7 @@ void members_restore(struct gossip *g, struct bytes table, bool is_own) {
         read_record(g, &record, g->config.self);
     }
     places_read(g, &r);
+    groups_restore(g, &r, is_own);
     if (is_own) levels_recover(g, &r);
     wire_close(&r);
 }
@@ -580,7 +601,8 @@ void members_link(struct gossip *g, int link, bool up) {
         m->up = up;
         if (up) {
             window_begin(g, m);
-            members_send(g, m, true);
+            m->owes_greeting = atomic_load(&g->paused);
+            if (!m->owes_greeting) members_send(g, m, true);
         } else {
             transfer_forget(g, m);
         }
@@ -590,6 +612,14 @@ void members_link(struct gossip *g, int link, bool up) {
     if (j) {
         j->up = up;
         j->said_us = 0;
+    }
+}
+
+void members_greet(struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        struct member *m = g->known[i];
+        if (m->owes_greeting && m->up) members_send(g, m, true);
+        m->owes_greeting = false;
     }
 }
 
@@ -681,6 +711,7 @@ void members_tick(struct gossip *g) {
     settings_tick(g);
     twins_tick(g);
     misfits_tick(g);
+    groups_tick(g);
     calls_tick(g);
     joins_tick(g);
     if (g->now.mono_us < g->own.next_heartbeat_us) return;
@@ -698,6 +729,7 @@ void members_tick(struct gossip *g) {
 void members_start(struct gossip *g) {
     g->foreign.knocker.link = -1;
     joins_start(g);
+    groups_start(g);
 }
 
 void members_free(struct gossip *g) {

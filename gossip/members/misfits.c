@@ -109,7 +109,7 @@ static bool must_yield(struct gossip *g, struct replica_id sender, const struct 
 void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
     struct misfits *f = &g->misfits;
     struct card card;
-    if (!g->config.home || !card_of_message(g, message, &card) || !*card.address) return;
+    if (!g->config.home || !card_of_message(g, message, &card) || !*card.address || card.label.flags & LABEL_MESH) return;
     note_misfit(g, sender, frame, &card);
     if (card.process.flags & CARD_UNFIT) {
         if (has_other_options(g) && f->culprit == sender.incarnation && g->config.self.incarnation < sender.incarnation)
@@ -157,7 +157,7 @@ static void on_turned_away(struct gossip *g, int link) {
 void misfits_link(struct gossip *g, int link, bool up) {
     struct misfits *f = &g->misfits;
     int64_t lasted_ms = since_ms(g, g->links.up_us[link]), dropped_us = f->dropped_us[link];
-    if (!g->config.home) return;
+    if (!g->config.home || g->config.is_mesh) return; /* nodes without a group never answer in the mesh */
     f->dropped_us[link] =
         !up && is_unanswered(g, link) && lasted_ms >= DROPPED_MS_LEAST && lasted_ms <= DROPPED_MS_MOST ? g->now.mono_us : 0;
     if (!up) return;

@@ -40,11 +40,13 @@ enum status frame_open(const struct keyring *ring, struct bytes frame, struct bu
     return frame_open_any(ring, frame, out);
 }
 
-bool frame_has_tag(const struct keyring *ring, struct bytes frame) {
-    uint8_t tag[8];
-    put_word(tag, ring->tag);
-    return memcmp(frame.data + TAG_AT, tag, sizeof tag) == 0;
+bool frame_is_tagged(struct bytes frame, uint64_t tag) {
+    uint8_t word[8];
+    put_word(word, tag);
+    return is_frame(frame) && memcmp(frame.data + TAG_AT, word, sizeof word) == 0;
 }
+
+bool frame_has_tag(const struct keyring *ring, struct bytes frame) { return frame_is_tagged(frame, ring->tag); }
 
 enum status frame_open_any(const struct keyring *ring, struct bytes frame, struct buf *out) {
     return is_frame(frame) && !frame_has_tag(ring, frame) ? STATUS_ERR_CLUSTER : frame_decrypt(ring, frame, out);

@@ -37,5 +37,6 @@ enum status frame_open_any(const struct keyring *ring, struct bytes frame, struc
 enum status frame_decrypt(const struct keyring *ring, struct bytes frame, struct buf *out) MUST_CHECK;
 unsigned frame_version(struct bytes frame); /* of a frame that is not malformed */
 bool frame_has_tag(const struct keyring *ring, struct bytes frame); /* the frame is not malformed */
+bool frame_is_tagged(struct bytes frame, uint64_t tag);             /* false if it is malformed */
 
 #endif

@@ -40,10 +40,11 @@ static void compare(struct gossip *g, struct member *m, uint32_t at, const struc
     if (differs == differed) return;
     m->differs ^= 1U << at;
     if (differs)
-        gossip_note(g, "member %016llx at %s has %s \"%s\", and this node has \"%s\": it should be the same on all nodes",
+        member_note(g, m, "member %016llx at %s has %s \"%s\", and this node has \"%s\": it should be the same on all nodes",
                     (unsigned long long)m->id.node, m->address, ours->name, theirs->value, ours->value);
     else
-        gossip_note(g, "member %016llx at %s has the same %s as this node again", (unsigned long long)m->id.node, m->address, ours->name);
+        member_note(g, m, "member %016llx at %s has the same %s as this node again", (unsigned long long)m->id.node, m->address,
+                    ours->name);
 }
 
 void settings_compare(struct gossip *g, struct member *m, const struct card *card) {

@@ -12,6 +12,7 @@
 #include "core/mem.h"
 #include "core/rng.h"
 #include "gossip/gossip.h"
+#include "gossip/members/groups.h"
 #include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
 #include "gossip/members/misfits.h"
@@ -29,7 +30,7 @@ _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a l
 enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
 
 /* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
-enum section { SECTION_CARD = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577 };
+enum section { SECTION_CARD = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577, SECTION_GROUP = 0x677270 };
 
 /* Whether a node takes its cluster for a new one (levels.c). */
 enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
@@ -94,6 +95,7 @@ struct member {
     struct replica_id id; /* the node, and the replica as which it writes now */
     uint32_t replica;     /* its index in g->config.replicas */
     char address[GOSSIP_ADDRESS_MAX], region[GOSSIP_REGION_MAX];
+    char group[GOSSIP_GROUP_MAX]; /* from its record in the mesh, and else from its card */
     bool near;          /* it is in this node's region */
     uint64_t epoch;     /* grows when the node starts again: of two records of a node, the one with the greater epoch is newer */
     uint64_t heartbeat; /* grows while the member lives */
@@ -111,6 +113,7 @@ struct member {
     int link;           /* -1: none */
     bool up;            /* the link has a connection, */
     bool broadcasts;    /* also for broadcasts */
+    bool owes_greeting; /* the connection came during a pause */
     int64_t dialled_us;
     struct {
         unsigned highest; /* the highest format level that it knows; 0: it has not told this node */
@@ -294,6 +297,7 @@ struct gossip {
     struct calls calls;
     struct twins twins;
     struct misfits misfits;
+    struct groups groups;
     struct settings settings;
     struct cluster_time time;
     struct {
@@ -405,6 +409,7 @@ void members_write_own(struct gossip *g, struct wire_writer *w);                
 void member_dial(struct gossip *g, struct member *m);
 void member_hangup(struct gossip *g, struct member *m);
 void member_cut_off(struct gossip *g, struct member *m); /* hangs up, and drops all messages */
+void member_lose_address(struct gossip *g, struct member *m); /* another node answers there, so it is not dialled any more */
 enum member_status member_status_of(const struct gossip *g, const struct member *m);
 bool member_counts(const struct member *m); /* it has not left and is not gone */
 /* Its writes may be on their way. */
@@ -423,6 +428,7 @@ void members_send(struct gossip *g, struct member *m, bool wants_answer);
 void members_tick(struct gossip *g);
 void members_heard(struct gossip *g, struct member *m, bool itself); /* otherwise a relay has passed on what it said */
 void members_link(struct gossip *g, int link, bool up);
+void members_greet(struct gossip *g);                   /* a pause has ended */
 void members_save(struct gossip *g);                    /* if the table has changed */
 void members_write(struct gossip *g, struct buf *out);  /* appends the table, in the form that is saved */
 struct replica_id members_owner(struct gossip *g, struct bytes table); /* the process of this node that saved it; {0}: none did */
@@ -433,7 +439,9 @@ bool members_have_majority(const struct gossip *g); /* more than half of them ar
 void members_declare_gone(struct gossip *g, struct member *m);
 void members_start_over(struct gossip *g); /* this node was declared gone: it drops its data, and goes on as a new replica */
 void members_free(struct gossip *g);
-void gossip_note(struct gossip *g, const char *format, ...) __attribute__((format(printf, 2, 3))); /* a line for the log */
+void gossip_note(struct gossip *g, const char *format, ...) __attribute__((format(printf, 2, 3))); /* a line for the log; the mesh writes none */
+/* A line about a member. The mesh writes it if the member is of another group, so that the log says nothing twice. */
+void member_note(struct gossip *g, const struct member *m, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void gossip_hurry(struct gossip *g); /* there is something to send. Any thread, with any locks held */
 void wake_sleeper(struct gossip *g); /* wakes the thread of gossip. Any thread */
 

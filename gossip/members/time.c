@@ -198,6 +198,11 @@ struct now gossip_now(const struct gossip *g, struct now now) {
     return now;
 }
 
+void gossip_set_time(struct gossip *g, struct now now) {
+    _Atomic int64_t *const offsets[] = {&g->time.early_ms, &g->time.late_ms, &g->time.earliest_ms, &g->time.latest_ms};
+    for (size_t i = 0; i < sizeof offsets / sizeof *offsets; i++) atomic_store_explicit(offsets[i], offset_of(now), memory_order_relaxed);
+}
+
 int64_t gossip_later_ms(const struct gossip *g, int64_t mono_us) {
     return mono_us / MS + atomic_load_explicit(&g->time.late_ms, memory_order_relaxed);
 }

@@ -393,6 +393,16 @@ static bool is_admitted(struct gossip *g, unsigned level, struct replica_id send
     return level == gossip_level(g) || foreign_admits(g, sender, whole_message(part));
 }
 
+/* False: the frame may be of another group. Not even its format level or its replicas may be taken. */
+static bool is_of_group(struct gossip *g, struct replica_id sender, const struct part *part) {
+    struct card card;
+    if (!groups_suspect(g, sender)) return true;
+    if (card_of_message(g, whole_message(part), &card)) return groups_admit(g, sender, &card);
+    twins_stranger(g, sender);
+    g->stats.frames_stranger++;
+    return false;
+}
+
 /* Takes a frame whose version is not read here. False: the cluster's keys do not open it, so anybody may have sent it. */
 static bool take_foreign(struct gossip *g, struct bytes frame) {
     struct replica_id sender = {0};
@@ -415,12 +425,13 @@ void transfer_frame(struct gossip *g, struct bytes frame) {
     struct replica_id sender;
     struct part part;
     count_frame(g, frame);
+    if (!g->config.is_mesh && gossip_is_for_mesh(g, frame)) return;
     enum status status = open_part(g, frame, &sender, &part);
     if (status == STATUS_ERR_VERSION && take_foreign(g, frame)) return;
     if (status == STATUS_ERR_CLUSTER || status == STATUS_ERR_KEY) take_misfit(g, frame, status);
     if (status != STATUS_OK)
         count_refused(g, status);
-    else if (is_admitted(g, seal_level(frame_version(frame)), sender, &part))
+    else if (is_of_group(g, sender, &part) && is_admitted(g, seal_level(frame_version(frame)), sender, &part))
         take_part(g, sender, &part);
 }
 
@@ -438,7 +449,7 @@ bool transfer_urgent(struct gossip *g, struct bytes frame) {
     struct part part;
     struct message m;
     if (open_part(g, frame, &sender, &part) != STATUS_OK || part.count != 1) return false;
-    if (frame_version(frame) != seal_version(gossip_level(g))) return false;
+    if (frame_version(frame) != seal_version(gossip_level(g)) || groups_suspect(g, sender)) return false;
     if (message_open(g, &m, part.bytes, sender) != STATUS_OK) return false;
     bool urgent = m.kind < MESSAGE_KINDS && g->kinds[m.kind].flags & KIND_URGENT;
     bool taken = urgent && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */

@@ -6,6 +6,7 @@
  *   asks        1: the receiver shall answer unless it evicts, and so tells all soon; 2: it shall answer in any case
  *   short       1 if the sender is too small for the data
  *   pass        see below. The list is of members that the sender does not hear. Releases of format level 1 pass over both
+ *   node 0      stands for the memory of a sender that spills. Its maxmemory includes its files
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
  * with a lower one. A node drops values that a node before it has applied. Only those that no member exceeds drop what any other has applied,
@@ -30,6 +31,11 @@ void gossip_evicts(struct gossip *g, uint64_t room_bytes) {
     if (!least || bytes < least) atomic_store(&e->least_bytes, bytes);
     if (bytes > atomic_load(&e->most_bytes)) atomic_store(&e->most_bytes, bytes);
     if (atomic_exchange(&e->room_bytes, room_bytes) != room_bytes) gossip_hurry(g);
+}
+
+void gossip_spills(struct gossip *g, uint64_t memory_bytes) { atomic_store(&g->replication->elsewhere.spill_memory, memory_bytes); }
+uint64_t gossip_spill_memory(const struct gossip *g) {
+    return atomic_load_explicit(&g->replication->elsewhere.spill_memory, memory_order_relaxed);
 }
 
 void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->replication->elsewhere.too_small, too_small); }
@@ -149,6 +155,10 @@ static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, c
     wire_u64(w, asks);
     wire_u64(w, atomic_load(&g->replication->elsewhere.too_small));
     wire_u64(w, to ? to->replication->room.asked_in : 0);
+    if (gossip_spill_memory(g)) {
+        wire_u64(w, 0);
+        wire_u64(w, gossip_spill_memory(g));
+    }
     for (uint32_t i = 0, told = 0; i < g->known_count && told < TOLD_MAX; i++) {
         const struct member *m = g->known[i];
         if (!member_may_hold(m) || !m->replication->room.known || (m->up && !member_is_away(g, m))) continue;
@@ -167,7 +177,7 @@ void room_send(struct gossip *g, struct member *m, bool asks) {
 void room_linked(struct gossip *g, struct member *m) {
     m->replication->room.being_asked = false;
     look_again(g);
-    if (m->up && room_of_self(g) != NO_LIMIT) room_send(g, m, true);
+    if (m->up && (room_of_self(g) != NO_LIMIT || gossip_spill_memory(g))) room_send(g, m, true);
 }
 
 static void tell_room(struct gossip *g) {
@@ -193,8 +203,10 @@ void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
     while (!r->bad && r->at != r->end) {
-        struct member *m = member_of_node(g, wire_read_u64(r));
+        uint64_t node = wire_read_u64(r);
+        struct member *m = member_of_node(g, node);
         bytes = wire_read_u64(r);
+        if (!r->bad && !node) from->replication->room.spill_memory = bytes;
         if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_room(g, m, bytes);
     }
     if (asks == ASKS_ANY || (asks && room_of_self(g) == NO_LIMIT)) room_send(g, from, false);

@@ -7,6 +7,8 @@
  * A node that has reached only itself has not joined, nor has one whose name in `join` has no address yet. It looks for others for new_cluster_ms. Then
  * it goes on alone, since the first pod of a service must become ready before the second one is started.
  *
+ * In a group, it also waits until the mesh has joined, and for the members of its group that are up there (members/mesh.c).
+ *
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
  *
  * A node without a limit also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
@@ -51,7 +53,7 @@ static bool has_joined(struct gossip *g) {
         lacks = lacks || !has_what_it_had(g, m);
     }
     if (!heard && is_searching(g, waited_us)) return false;
-    return !lacks && ((heard && sure) || settled || waited_us >= ALONE_MS * MS);
+    return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || waited_us >= ALONE_MS * MS)));
 }
 
 static bool has_writes_of_others(struct gossip *g) {
@@ -94,7 +96,16 @@ bool joining_is_over(struct gossip *g) {
     g->own.has_writes = g->own.has_writes || has_joined(g);
     g->own.has_values = g->own.has_writes && has_values(g);
     bool is_late = g->now.mono_us - g->own.since_us >= g->config.join_patience_ms * MS;
-    return g->own.joined = g->own.has_values || (g->own.has_writes && is_late);
+    bool joined = g->own.has_values || (g->own.has_writes && is_late);
+    if (joined != g->own.joined) atomic_store(&g->groups.has_news, true);
+    return g->own.joined = joined;
+}
+
+bool gossip_has_writes(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    bool has = g->own.has_writes;
+    pthread_mutex_unlock(&g->lock);
+    return has;
 }
 
 bool gossip_has_values(struct gossip *g) {

@@ -153,7 +153,8 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         shard_view_look(g, s);
         if (!is_source(g, m, s)) continue;
         if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
-        if (!open && !g->own.joined && room_of_self(g) != UINT64_MAX) room_send(g, m, true); /* so that the answers fit */
+        if (!open && !g->own.joined && (room_of_self(g) != UINT64_MAX || gossip_spill_memory(g)))
+            room_send(g, m, true); /* so that the answers fit */
         if (!open) message_begin(g, &w, MESSAGE_PULL);
         open = true;
         write_pull(g, &w, s, m);
@@ -243,7 +244,8 @@ static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard)
 /* A smaller node would evict most of a long answer, after it has needed the memory for all of it. So it gets values for half of the shard's
  * share of its memory, and ghosts for the others. */
 static uint64_t value_bytes_for(const struct gossip *g, const struct member *m) {
-    return gossip_level(g) > LEVEL_FIRST && room_of(m) < room_of_self(g) ? room_of(m) / g->config.shard_count / 2 + 1 : 0;
+    uint64_t memory = m->replication->room.spill_memory ? m->replication->room.spill_memory : room_of(m) < room_of_self(g) ? room_of(m) : 0;
+    return gossip_level(g) > LEVEL_FIRST && memory ? memory / g->config.shard_count / 2 + 1 : 0;
 }
 
 void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {

@@ -88,6 +88,7 @@ struct member_replication {
     } pulls;
     struct {                        /* elsewhere.c */
         bool known;                 /* it has told its maxmemory, */
+        uint64_t spill_memory;      /* see gossip_spills */
         uint64_t bytes;             /* of which this is the least that it ever was; UINT64_MAX: there is no limit */
         int64_t too_small_until_us; /* it has said lately that it is too small for the data */
         bool relied_on;             /* the shards were last told that they may drop what it has */
@@ -158,6 +159,7 @@ struct replication {
     } points;
     struct elsewhere {                            /* elsewhere.c */
         _Atomic uint64_t room_bytes;              /* maxmemory, if this node evicts; 0: it does not */
+        _Atomic uint64_t spill_memory;            /* see gossip_spills */
         _Atomic uint64_t least_bytes, most_bytes; /* that it ever was; UINT64_MAX: there was no limit; 0: not known yet */
         _Atomic enum company company;
         _Atomic unsigned traits;

@@ -19,7 +19,6 @@
 #include "gossip/services/services.h"
 
 #define FETCHES_MAX 4096u /* at one time */
-#define ANSWER_BYTES (64u << 10) /* short keys are sent together, in messages of about this size */
 #define PATIENCE_MS 5     /* besides four round trips */
 #define FILL_PATIENCE_MS 500 /* if no client waits */
 #define REMEMBER_MS 1000
@@ -331,35 +330,11 @@ void fetches_send(struct gossip *g) {
 int64_t fetches_tick(struct gossip *g) {
     struct fetches *f = &g->services->fetches;
     if (g->now.mono_us >= f->next_us || atomic_load_explicit(&f->any_wanted, memory_order_relaxed)) f->next_us = look(g, true);
-    return f->next_us;
+    int64_t answers_us = fetch_answers_tick(g);
+    return answers_us < f->next_us ? answers_us : f->next_us;
 }
 
-/* ---------------------------------------------------------------- answering */
-
-void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct wire_writer w;
-    bool open = false, held = message_with(r)->kind == MESSAGE_SEEK;
-    uint64_t number = held ? wire_read_u64(r) : 0;
-    for (uint32_t s; message_next_shard(g, r, &s);) {
-        uint64_t key_hash = wire_read_u64(r);
-        if (r->bad) break;
-        if (!shard_view_enter(g, s)) continue; /* a slow script has it; the sender asks again */
-        if (!open) message_begin(g, &w, held ? MESSAGE_HELD : MESSAGE_FETCHED);
-        if (!open && held) wire_u64(&w, number);
-        struct shard *shard = g->config.shards[s];
-        wire_u64(&w, s + 1);
-        wire_u64(&w, key_hash);
-        (held ? shard_write_held : shard_write_key)(shard, &w, key_hash);
-        shard_unlock(shard);
-        open = w.body.len < ANSWER_BYTES;
-        if (open) continue;
-        wire_u64(&w, 0);
-        transfer_send(g, from, &w);
-    }
-    if (!open) return;
-    wire_u64(&w, 0);
-    transfer_send(g, from, &w);
-}
+/* ------------------------------------------------------------------ answers */
 
 /* A member's reply to a fetch. */
 struct answer {
@@ -372,7 +347,7 @@ struct answer {
 /* The shard is locked. False: the message is malformed. */
 static bool read_key(struct shard *shard, struct wire_reader *r, uint64_t kind, struct answer *a) {
     enum status status = kind == MESSAGE_HELD ? shard_read_held(shard, r, a->key_hash, &a->sum) : shard_read_key(shard, r);
-    a->complete = !shard_has_ghosts(shard, a->key_hash);
+    a->complete = !shard_lacks_key(shard, a->key_hash);
     a->reply = kind != MESSAGE_HELD ? REPLY_UNTOLD : a->sum ? REPLY_LACKS : REPLY_REMOVED;
     return status == STATUS_OK;
 }
@@ -486,5 +461,6 @@ void fetches_free(struct gossip *g) {
     struct fetch *fetch;
     for (size_t at = 0; (fetch = table_next(&f->keys, &at));) fetch_free(fetch);
     table_fini(&f->keys, &f->account);
+    fetch_answers_free(g);
     pthread_mutex_destroy(&f->lock);
 }

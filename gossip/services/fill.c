@@ -12,13 +12,16 @@
 #define PAUSE_MS 1000
 #define PAUSE_MS_MAX 30000
 #define NEWS_MS 50
+#define FULL_MS 10 /* a node that spills has room again in a moment */
 
 void gossip_fills(struct gossip *g, bool has_room) {
     atomic_bool *now = &g->services->fill.has_room;
     if (atomic_load_explicit(now, memory_order_relaxed) != has_room) atomic_store(now, has_room);
 }
 
-bool fill_has_room(const struct gossip *g) { return room_of_self(g) == UINT64_MAX || atomic_load(&g->services->fill.has_room); }
+bool fill_has_room(const struct gossip *g) {
+    return (room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) || atomic_load(&g->services->fill.has_room);
+}
 
 void fill_soon(struct gossip *g) { g->services->fill.pause_us = 0; }
 
@@ -86,7 +89,8 @@ static void end_pass(struct gossip *g) {
 
 static uint32_t under_way_max(const struct gossip *g) {
     const struct fill *f = &g->services->fill;
-    uint64_t bytes = room_of_self(g) / SMALL_PART < UNDER_WAY_BYTES ? room_of_self(g) / SMALL_PART : UNDER_WAY_BYTES;
+    uint64_t memory = gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g);
+    uint64_t bytes = memory / SMALL_PART < UNDER_WAY_BYTES ? memory / SMALL_PART : UNDER_WAY_BYTES;
     uint64_t most = bytes / (f->answer_bytes ? f->answer_bytes : FIRST_ANSWER_BYTES) + 1;
     return most < UNDER_WAY_MAX ? (uint32_t)most : UNDER_WAY_MAX;
 }
@@ -98,7 +102,7 @@ static void go_on(struct gossip *g) {
     uint32_t most = under_way_max(g), under_way = fetches_filling(g);
     if (under_way > most / 2) return;
     while (under_way < most && f->shard < g->config.shard_count && shard_view_enter(g, f->shard)) {
-        size_t wanted = most - under_way, count = shard_evicted_keys(g->config.shards[f->shard], f->hash, hashes, wanted);
+        size_t wanted = most - under_way, count = shard_lacked_keys(g->config.shards[f->shard], f->hash, hashes, wanted);
         shard_unlock(g->config.shards[f->shard]);
         for (size_t i = 0; i < count; i++) fetch_to_fill(g, f->shard, hashes[i]);
         under_way += (uint32_t)count;
@@ -120,7 +124,7 @@ int64_t fill_tick(struct gossip *g) {
         begin_pass(g);
     }
     if (wants) go_on(g);
-    return wants ? g->now.mono_us + MS : INT64_MAX;
+    return wants ? g->now.mono_us + MS : gossip_spill_memory(g) ? g->now.mono_us + FULL_MS * MS : INT64_MAX;
 }
 
 void fill_free(struct gossip *g) { mem_free(g->services->fill.refilled); }

@@ -21,7 +21,7 @@ struct lacked_key {
 static void write_evicted(struct shard *shard, struct wire_writer *w) {
     uint64_t hashes[BATCH], from = 0;
     for (size_t count = BATCH; count == BATCH;) {
-        count = shard_evicted_keys(shard, from, hashes, BATCH);
+        count = shard_lacked_keys(shard, from, hashes, BATCH);
         for (size_t i = 0; i < count; i++)
             if (hashes[i]) wire_u64(w, hashes[i]);
         if (count && !(from = hashes[count - 1] + 1)) break;

@@ -38,6 +38,12 @@ void posts_init(struct gossip *g) {
     g->services->posts.end = &g->services->posts.first;
 }
 
+void posts_follow_members(struct gossip *g) {
+    uint32_t first = 0;
+    while (first < g->member_count && !posts_concern(g, g->members[first])) first++;
+    atomic_store_explicit(&g->services->posts.unheard, first == g->member_count, memory_order_relaxed);
+}
+
 enum status gossip_post(struct gossip *g, const struct post *post) {
     struct posts *p = &g->services->posts;
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
@@ -103,7 +109,7 @@ uint64_t posts_send(struct gossip *g) {
 void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct heard_posts *h = &from->services->posts;
     uint64_t number = wire_read_u64(r), kind;
-    if (r->bad) return;
+    if (r->bad || !posts_concern(g, from)) return;
     if (h->incarnation == from->id.incarnation && number <= h->number) {
         g->stats.posts_late++;
         return;

@@ -3,11 +3,12 @@
 #define ANNEAL_GOSSIP_SERVICES_H
 
 #include "gossip/replication/replication.h"
+#include "gossip/services/lines.h"
 
 struct member_services {
     struct heard_posts { /* the last batch of published messages that came from it (posts.c) */
         uint64_t incarnation, number;
-    } posts;
+    } posts, bulletins[TOPICS];
     struct wanted {       /* tokens.c */
         uint64_t point;   /* clients wait until a later point than this one is reached, */
         int64_t until_us; /* but no longer than this */
@@ -88,7 +89,10 @@ struct handover {
 struct services {
     struct awaited awaited;
     struct posts posts;
+    struct lines lines;
     struct fetches fetches;
+    struct owed_answer *owed; /* fetch_answers.c */
+    size_t owed_keys;
     struct fill fill;
     struct handover handover;
     struct { /* asks.c */
@@ -115,6 +119,11 @@ message_reader awaited_read;
 void awaited_free(struct gossip *g);
 
 /* posts.c: messages that clients publish. */
+/* False in the mesh for members of this node's group. Its own gossip brings them posts and censuses, as it does for members without a mesh. */
+static inline bool posts_concern(const struct gossip *g, const struct member *m) {
+    return !g->config.is_mesh || strcmp(m->group, g->config.group) != 0;
+}
+void posts_follow_members(struct gossip *g);
 void posts_init(struct gossip *g);
 uint64_t posts_send(struct gossip *g); /* returns how many there were */
 message_reader posts_read;
@@ -125,6 +134,8 @@ void fetches_init(struct gossip *g);
 void fetches_send(struct gossip *g);    /* asks for what clients want */
 int64_t fetches_tick(struct gossip *g); /* returns when to call again */
 message_reader fetch_read, fetched_read;
+int64_t fetch_answers_tick(struct gossip *g);
+void fetch_answers_free(struct gossip *g);
 void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash); /* for no client */
 uint32_t fetches_filling(struct gossip *g);                              /* how many of those have not ended */
 void fetches_free(struct gossip *g);

@@ -40,6 +40,7 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
 struct look {
     bool sent_is_enough; /* see `heard` in struct eviction */
     bool own_only;       /* likewise */
+    const struct vclock *stored; /* likewise */
     bool unshared;       /* no other node is known to have some write that a client made */
     bool unconfirmed;    /* or some value that would become a ghost */
     bool unfit;          /* a ghost has no room for some dot or time */
@@ -48,14 +49,16 @@ struct look {
     size_t count, elements;
     size_t beside; /* of `count`: expiries and notes */
     bool counts; /* some element has increments */
+    bool spills, has_patchable;
+    uint64_t sum, sum_beside; /* if it spills: of the hashes of all ghosts, and of those in `beside` */
 };
 
 /* An own write must also have reached the disk log and the object store. */
 static bool is_elsewhere(const struct shard *shard, const struct look *l, struct dot dot) {
     uint64_t counter = dot_counter(dot);
     bool own = dot_replica(dot) == self_of(shard);
-    bool unsent = own && (counter > feed_read_by_all(shard) || (l->sent_is_enough && counter > feed_sent(shard)));
-    return !unsent && (l->sent_is_enough || counter <= vclock_get(&cache_of(shard)->elsewhere, dot_replica(dot)));
+    bool unsent = own && (counter > (l->spills ? feed_read_as_deltas(shard) : feed_read_by_all(shard)) || (l->sent_is_enough && counter > feed_sent(shard)));
+    return !unsent && (l->sent_is_enough || counter <= vclock_get(l->stored ? l->stored : &cache_of(shard)->elsewhere, dot_replica(dot)));
 }
 
 static bool counts_for(const struct shard *shard, const struct look *l, uint32_t writer) { return !l->own_only || writer == self_of(shard); }
@@ -83,7 +86,18 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
         l->frees += is_beside(handle) ? GHOST_OTHER_BYTES : s->len + (handle->field ? field_name(handle->field).len : 0);
         l->takes += handle->field_hash == KIND_STRING ? GHOST_STRING_BYTES : GHOST_OTHER_BYTES;
         l->count++;
+        l->has_patchable = l->has_patchable || s->clock & MARK_PATCHABLE;
+        if (!l->spills) continue;
+        uint64_t hash = ghost_of_sibling(shard, handle, s).hash;
+        l->sum += hash;
+        l->sum_beside += is_beside(handle) ? hash : 0;
     }
+}
+
+static struct ghost ghost_left_by(const struct shard *shard, const struct handle *handle, const struct sibling *sibling, bool spills) {
+    struct ghost ghost = ghost_of_sibling(shard, handle, sibling);
+    ghost.learned = shard->spill && !spills;
+    return ghost;
 }
 
 /* Removes the siblings of an element, and notes their ghosts. */
@@ -91,7 +105,7 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
     struct look *l = arg;
     const struct element *e = handle->element;
     if (e->increment_count || !e->sibling_count || (l->counts && is_beside(handle))) return;
-    for (uint32_t i = 0; i < e->sibling_count; i++) l->ghosts[l->count++] = ghost_of_sibling(shard, handle, &e->siblings[i]);
+    for (uint32_t i = 0; i < e->sibling_count; i++) l->ghosts[l->count++] = ghost_left_by(shard, handle, &e->siblings[i], l->spills);
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, dot_is_any, NULL);
     handle_end_change(shard, handle);
@@ -151,7 +165,7 @@ static void take_one(struct shard *shard, struct handle *handle, void *taken) {
     look_at_element(shard, handle, &l);
     if (!l.count || l.unconfirmed || l.unfit) return;
     for (uint32_t i = 0; i < e->sibling_count; i++) {
-        struct ghost ghost = ghost_of_sibling(shard, handle, &e->siblings[i]);
+        struct ghost ghost = ghost_left_by(shard, handle, &e->siblings[i], false);
         ghosts_add(shard, &ghost);
     }
     key_note_partial(shard, handle->key_hash);
@@ -207,28 +221,89 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
     bool worth = how->how != EVICT_KEYS && may_have_ghosts(shard, key) &&
                  (how->all_sizes || (deletes ? key_is_large(key) : key_ghost_bytes(key) < key_mem_bytes(key, 2)));
     if (!worth && how->how != EVICT_UNSHARED) return deletes && key_live(key) ? FATE_DELETED : FATE_STAYS;
-    if (goes_in_slices(shard, key)) look_at_large(shard, key, l);
+    if (!how->stored && goes_in_slices(shard, key)) look_at_large(shard, key, l);
     else if (now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS) return FATE_STAYS;
     else key_each(shard, key, look_at_element, l);
+    if (how->replays && l->has_patchable) return FATE_STAYS;
     if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
     if (key_live(key) && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;
     if (l->elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l->elements / ELEMENTS_A_MS);
     return FATE_STAYS;
 }
 
-static bool is_wanted_here(const struct shard *shard, const struct eviction *how, uint64_t hash) {
+bool eviction_spares(const struct shard *shard, const struct eviction *how, uint64_t hash) {
     return watched_has(shard, hash) || shard_reserver(shard, hash) || (how->is_pinned && how->is_pinned(how->arg, hash));
 }
 
+/* ---------------------------------------------------------------- spilling */
+
+/* A third of the memory at least, since each read of the key costs a read of the disk. */
+static bool is_worth_spilling(uint64_t frees, uint64_t takes) { return 3 * (takes + SPILL_ENTRY_BYTES) <= 2 * frees; }
+
+/* Ghosts cannot tell when fields expire. A key that has expired stays until its end was told. */
+static bool may_spill(const struct shard *shard, const struct eviction *how, const struct key *key, uint64_t hash, int64_t now_ms) {
+    if ((how->news->is_full && !spill_has_copy(shard, hash)) || !may_have_ghosts(shard, key) || key_agenda(key)) return false;
+    if (key_mem_bytes(key, 2) > shard->spill->port->key_bytes_max) return false;
+    if (key_expiry(key) <= now_ms && cache_of(shard)->expired_ms && !held_find(shard, hash)) return false;
+    if (how->all_sizes || !key_is_whole(shard, hash)) return true;
+    return is_worth_spilling(key_mem_bytes(key, 2), key_ghost_bytes(key)) &&
+           !(now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS);
+}
+
+/* A key has one record. So one that has got more since it was spilled is read back first. */
+static bool spill(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, int64_t now_ms) {
+    struct look l = {.sent_is_enough = true, .spills = true};
+    if (!may_spill(shard, how, key, hash, now_ms)) return false;
+    key_each(shard, key, look_at_element, &l);
+    bool fits = ghosts_in(&l) && !l.unfit && !(how->replays && l.has_patchable) && (how->all_sizes || gains(key, &l));
+    bool waits = fits && (l.unconfirmed || shard_want(shard, hash, false));
+    how->news->waits = how->news->waits || waits;
+    if ((!fits || waits) && l.elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l.elements / ELEMENTS_A_MS);
+    if (!fits || waits) return false;
+    if (!spill_begin(shard, key, hash, l.sum - (l.counts ? l.sum_beside : 0), !how->news->is_full)) {
+        how->news->is_full = true;
+        return false;
+    }
+    heat_evicted(&cache_of(shard)->heat, hash);
+    bool is_warm = shard_key_uses(shard, key) > 1;
+    make_ghosts(shard, key, hash, &l);
+    spill_end(shard, is_warm);
+    return true;
+}
+
+void shard_spill_unused(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    if (key && shard_key_uses(shard, key) <= 1 && !eviction_spares(shard, how, key_hash)) spill(shard, how, key, key_hash, now_ms);
+}
+
+size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64_t now_ms) {
+    shard_assert_held(shard);
+    size_t count, waiting = 0;
+    struct key **keys = keys_list(shard, &count);
+    while (count--) {
+        struct spill_news news = {0};
+        struct eviction how = {.all_sizes = true, .news = &news};
+        uint64_t hash = key_hash(shard, keys[count]);
+        if (!eviction_spares(shard, spares, hash)) spill(shard, &how, keys[count], hash, now_ms);
+        waiting += news.is_full || news.waits;
+    }
+    mem_free(keys);
+    return waiting;
+}
+
+/* ------------------------------------------------------------------- going */
+
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
-    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard, .own_only = how->own_only};
-    if (is_wanted_here(shard, how, hash) || shard_is_filling(shard, hash, now_ms)) return false;
+    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard, .own_only = how->own_only, .stored = how->stored};
+    if (eviction_spares(shard, how, hash) || shard_is_filling(shard, hash, now_ms)) return false;
+    if (how->how == EVICT_SPILL) return spill(shard, how, key, hash, now_ms);
     if (end_lease(shard, how, key, hash, now_ms)) return true;
     enum fate fate = fate_of(shard, how, key, &look, now_ms);
     if (fate == FATE_STAYS) return false;
     heat_evicted(&cache_of(shard)->heat, hash);
-    if (fate == FATE_GHOSTS ? goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, key, hash, fate == FATE_GHOSTS, now_ms);
+    if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, key, hash, fate == FATE_GHOSTS, now_ms);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
     else key_clear_all(shard, key, hash, now_ms);
     return true;
@@ -293,10 +368,11 @@ struct candidate {
 #define FRESH_COUNT 12u
 
 /* How often it was used lately. A key that was used a moment ago counts as used often, since it has had no time to be. Of
- * equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. */
-static unsigned worth_of_use(const struct heat *heat, uint16_t note) {
+ * equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. But the oldest
+ * spills, since a few old values would keep all pages of the allocator while the index of spilled keys needs them. */
+static unsigned worth_of_use(const struct heat *heat, uint16_t note, bool spills) {
     unsigned age = heat_age(heat, note);
-    if (age >= FRESH_TICKS) return heat_count(note) * (HEAT_TICK_MAX + 1) + age;
+    if (age >= FRESH_TICKS) return heat_count(note) * (HEAT_TICK_MAX + 1) + (spills ? HEAT_TICK_MAX - age : age);
     return (FRESH_COUNT + heat_count(note)) * (HEAT_TICK_MAX + 1) - age;
 }
 
@@ -304,7 +380,7 @@ static uint64_t worth_of(const struct shard *shard, const struct table *t, const
     if (how->by == EVICT_TTL) return (uint64_t)key_expiry(key);
     if (how->by == EVICT_RANDOM) return rng_next(rng);
     if (!t->notes) return rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
-    return worth_of_use(&cache_of(shard)->heat, t->notes[at]);
+    return worth_of_use(&cache_of(shard)->heat, t->notes[at], how->how == EVICT_SPILL);
 }
 
 /* Adds up to `most` neighbours, from the slot *next on, and moves that behind them. */
@@ -365,7 +441,7 @@ static struct key *take_worst(const struct eviction *how, struct candidate *foun
 static bool may_delete_ghosts(const struct shard *shard, const struct eviction *how, uint64_t hash, int64_t *expiry) {
     uint32_t origin;
     *expiry = how->expiring ? ghosts_expiry(shard, hash, &origin) : 0;
-    return *expiry != INT64_MIN && *expiry != EXPIRY_NEVER && !is_wanted_here(shard, how, hash);
+    return *expiry != INT64_MIN && *expiry != EXPIRY_NEVER && !shard_is_spilled(shard, hash) && !eviction_spares(shard, how, hash);
 }
 
 /* Deletes the evicted keys on the hand's way that no peer uses; in a hurry, the next one. Returns how many. */
@@ -382,10 +458,10 @@ static size_t delete_unused(struct shard *shard, const struct eviction *how, boo
 
 /* Deletes any evicted key, or by EVICT_TTL the one of some that expires first. */
 static bool delete_ghosts(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
-    if (how->by == EVICT_UNUSED) return delete_unused(shard, how, true, now_ms);
+    if (how->by == EVICT_UNUSED && !shard->spill) return delete_unused(shard, how, true, now_ms);
     uint64_t hashes[SAMPLES], best = 0, least = UINT64_MAX;
-    size_t count = shard_evicted_keys(shard, rng_next(rng), hashes, SAMPLES);
-    if (!count) count = shard_evicted_keys(shard, 0, hashes, SAMPLES);
+    size_t count = shard_lacked_keys(shard, rng_next(rng), hashes, SAMPLES);
+    if (!count) count = shard_lacked_keys(shard, 0, hashes, SAMPLES);
     for (size_t i = 0; i < count; i++) {
         int64_t expiry;
         if (!may_delete_ghosts(shard, how, hashes[i], &expiry)) continue;
@@ -438,16 +514,28 @@ static bool evict_any(struct shard *shard, const struct eviction *how, struct rn
     return false;
 }
 
+/* The index of spilled keys takes memory, too. */
+static size_t evict_colder(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t aim, int64_t now_ms) {
+    if (!how->culls || (how->spares && how->spares < how->culls)) return evict_together(shard, how, rng, aim, now_ms);
+    struct eviction sparing = *how;
+    sparing.spares = how->culls;
+    size_t evicted = evict_together(shard, &sparing, rng, aim, now_ms);
+    return evicted ? evicted : spill_cull_any(shard, how, rng, now_ms) ? 1 : evict_together(shard, how, rng, aim, now_ms);
+}
+
 #define KEYS_MOST 512u /* in one call */
 
 size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms) {
     shard_assert_held(shard);
-    shard_reclaim(shard, true, now_ms); /* memory that is on its way goes before more keys do */
+    /* Memory that is on its way goes before more keys do. But that deletes, and the rest of a log may yet bring the key back. */
+    if (!how->replays) shard_reclaim(shard, true, now_ms);
     uint64_t before = data_bytes(shard), part = before / PART_MOST + (before > 0), aim = before - (bytes < part ? bytes : part);
     size_t evicted = 0;
+    for (struct key *key; how->how == EVICT_SPILL && data_bytes(shard) > aim && (key = spill_next_on_probation(shard));)
+        evicted += make_go(shard, how, key, now_ms);
     for (size_t some = 1; some && evicted < KEYS_MOST && data_bytes(shard) > aim && !shard->reclaims; evicted += some) {
         if (how->how == EVICT_GHOSTS) some = delete_ghosts(shard, how, rng, now_ms);
-        else if (!(some = evict_together(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
+        else if (!(some = evict_colder(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
     }
     if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !(cache_of(shard)->uses.sharing.tells || cache_of(shard)->uses.sharing.hears)) return evicted;
     uses_pass(shard, before - data_bytes(shard));

@@ -3,6 +3,7 @@
 
 #define KEYS_READ_A_STEP 4U /* to read the next key of a table is so much quicker than to look one up */
 #define TRIES_A_STEP 4U     /* entries of a heap that are looked at for each key that may be removed, since many are out of date */
+#define READ_BACK_MS 10
 
 /* One call of shard_expire_due. */
 struct pass {
@@ -35,6 +36,10 @@ static void look_at(struct pass *p, uint64_t hash) {
     uint32_t origin = 0;
     int64_t at_ms = expiry_due(shard, key, hash, &origin);
     if (at_ms > p->now_ms || held_find(shard, hash)) return; /* the key is gone, or has another entry */
+    if (shard->spill && spill_delays_expiry(shard, key, hash)) {
+        due_push(&cache_of(shard)->due, (struct due){p->now_ms + READ_BACK_MS, hash});
+        return;
+    }
     bool is_note = key && key_is_only_note(key) && key_is_whole(shard, hash);
     bool is_held = !is_note && !(key && database_of(key_name(key)) == DATABASE_REVOKED);
     if (is_note && !notes_may_go(shard, key, &origin)) return;

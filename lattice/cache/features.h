@@ -7,6 +7,7 @@
 /* NULL if the key does not exist, was removed, or has expired. */
 struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms);
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms); /* the same, but does not count as a use of the key */
+struct key *shard_peek_hash(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 /* True if the key was visible. An invisible key may have leftovers, such as an expiry; they are removed as well. */
 bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms);
 /* By how much the process has grown for this shard: for its data, and for the log of its writes. */
@@ -47,6 +48,13 @@ enum evict_how {
     EVICT_SHARED,   /* for a node that no member exceeds: large values become ghosts, and other keys are deleted for all nodes (uses.h) */
     EVICT_KEYS,     /* any keys. They are deleted, for all nodes */
     EVICT_GHOSTS,   /* keys whose values are evicted already, in the same way */
+    EVICT_SPILL,    /* values go to the shard's port (spill.h) */
+};
+/* Why keys could not be spilled. */
+struct spill_news {
+    bool is_full;  /* the port has refused one */
+    bool is_short; /* too few have gone */
+    bool waits;    /* one can go in a moment, when its writes are sent and logged, or its record is read */
 };
 struct eviction {
     enum evict_by by;
@@ -56,6 +64,11 @@ struct eviction {
     unsigned spares; /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
     bool own_only;   /* for EVICT_UNSHARED: only writes of this node count */
     bool heard;      /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
+    bool replays;    /* a log is being read, whose patches need their bases */
+    const struct vclock
+        *stored;    /* if not NULL, these writes count as held elsewhere, and no others. No client waits, so large keys go at once */
+    unsigned culls; /* spilled keys go before keys in memory that were used so often; 0: they stay */
+    struct spill_news *news;                         /* for EVICT_SPILL */
     bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */
     void *arg;
 };
@@ -66,6 +79,9 @@ size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *
 size_t shard_evict_held(struct shard *shard, struct rng *rng, int64_t now_ms);
 /* For DEBUG EVICT: evicts all values that other nodes have. Returns how many keys stay because no other node has them yet. */
 size_t shard_evict_all(struct shard *shard);
+void shard_spill_unused(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms); /* if it was only read back */
+/* shard_evict_all for a shard that spills. Returns how many keys can go in a moment. Only the pins of `spares` count. */
+size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64_t now_ms);
 bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* the key is visible, and nothing of it is evicted */
 /* Deletes a key of which no node has all values, if shard_evicted_sum still is `sum`. 0: whatever it is. */
 bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
@@ -100,6 +116,8 @@ int shard_key_uses(struct shard *shard, const struct key *key);
 bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int64_t now_ms);
 /* Until when the key is revoked. A time that has passed, or INT64_MIN, if it is not. Clients may not write it before then. */
 int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
+/* Calls `visit` for each revocation, also for those that have ended, with the stored name of its key. */
+void shard_each_revocation(const struct shard *shard, void (*visit)(void *arg, struct bytes name, int64_t until_ms), void *arg);
 /* A shard takes only so many revocations from clients, and fewer for keys that it does not know. TOO_LARGE: those of all
  * shards take revoked_bytes_max. */
 enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN, REVOKED_TOO_LARGE };

@@ -38,6 +38,7 @@ void heat_fit(struct heat *h, uint64_t keys, struct mem_account *account);
 void heat_fini(struct heat *h, struct mem_account *account);
 
 /* A key that comes back soon after it was evicted is worth more than one that is new. */
+#define USES_OF_BACK 2 /* it counts as used so often */
 static inline uint8_t *gone_place(const struct heat *h, uint64_t hash) { return &h->gone[hash >> 8 & ((UINT64_C(1) << h->gone_bits) - 1)]; }
 static inline uint8_t gone_mark(uint64_t hash) { return (uint8_t)(hash | 1); }
 static inline void heat_evicted(struct heat *h, uint64_t hash) {

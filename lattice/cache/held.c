@@ -49,6 +49,7 @@ void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int
     count(shard, &one, 1);
     sorted_add(&cache_of(shard)->held.keys, &one, &shard->aside);
     shard->tells_keys = true;
+    if (shard->spill) spill_review(shard, key_hash);
     if (now_ms > cache_of(shard)->held.latest_ms) cache_of(shard)->held.latest_ms = now_ms;
 }
 
@@ -60,8 +61,9 @@ static void release(struct shard *shard, const struct held_key *one, const struc
     if (is_back && cache_of(shard)->watched) watched_lives(shard, key, hash, true);
     sorted_remove(&h->keys, sorted_find(&h->keys, hash), &shard->aside);
     if (is_back && cache_of(shard)->watched) watched_shown(shard, key, hash);
+    if (shard->spill) spill_review(shard, hash);
     if (h->keys.count) return;
-    shard->tells_keys = false;
+    shard->tells_keys = shard->spill != NULL;
     due_fini(&h->waiting);
     due_fini(&h->ripe);
 }

@@ -39,6 +39,7 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
     if (cache_of(shard)->watched && live != was_live) watched_lives(shard, key, hash, live);
     if (has_new_verdict) expiry_note_due(shard, key, hash);
     if (cache_of(shard)->held.keys.count) held_changed(shard, key, hash);
+    if (shard->spill && !(live && was_live)) spill_review(shard, hash);
     if (!live && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key, hash);
 }
 
@@ -71,6 +72,7 @@ static void arrived_evicted(struct shard *shard, uint64_t hash, const int64_t *a
     for (size_t i = 0; is_new && listener && i < sizeof awaited / sizeof *awaited; i++)
         listener->added(listener->arg, hash, awaited[i], self_of(shard));
     if (is_new) held_changed(shard, shard_key_by_hash(shard, hash), hash);
+    if (is_new && shard->spill) spill_review(shard, hash);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }
 
@@ -81,6 +83,7 @@ static void flushes(struct shard *shard, bool begins) {
 static void refills(struct shard *shard, uint64_t hash, bool begins) {
     const struct key *key = begins ? NULL : shard_key_by_hash(shard, hash);
     if (cache_of(shard)->watched) watched_hush(shard, begins);
+    if (shard->spill) spill_refills(shard, hash, begins);
     if (key) key_used(shard, key, hash); /* so that it stays until a client has read it */
 }
 
@@ -99,6 +102,7 @@ const struct hooks cache_hooks = {
     .arrived_evicted = arrived_evicted,
     .flushes = flushes,
     .refills = refills,
+    .ghosts_removed = spill_review,
     .folds = folds,
     .merge_ends = mend_merge_ends,
 };

@@ -20,6 +20,24 @@ void purges_limit(struct purges *p, uint64_t bytes) {
     atomic_store(&p->most, bytes && most < PURGES_MOST ? most : PURGES_MOST);
 }
 
+static size_t bucket_of(uint64_t tag) { return table_tag(tag) / (TABLE_TAGS / PURGES_BUCKETS); }
+
+static uint64_t sum_of(const struct purges *p, const struct purge *one) {
+    uint64_t sum = 0;
+    for (enum purge_how how = 0; how < PURGE_HOWS; how++) {
+        uint64_t state = one->clock[how] * PURGE_HOWS + how;
+        if (one->clock[how] > p->floor.clock[PURGE_HARD]) sum += rng_mix(&(uint64_t){rng_mix(&state) + one->tag});
+    }
+    return sum;
+}
+
+static void sum_anew(struct purges *p) {
+    const struct purge *one;
+    if (!p->sums) return;
+    memset(p->sums, 0, PURGES_BUCKETS * sizeof *p->sums);
+    for (size_t at = 0; (one = table_next(&p->table, &at));) p->sums[bucket_of(one->tag)] += sum_of(p, one);
+}
+
 /* Drops the tags whose purges are not later than `clock`. */
 static void drop_upto(struct purges *p, uint64_t clock) {
     struct purge *one, **old = mem_alloc(p->table.count * sizeof *old);
@@ -32,11 +50,13 @@ static void drop_upto(struct purges *p, uint64_t clock) {
     }
     if (!p->table.count) table_fini(&p->table, &p->account);
     mem_free(old);
+    sum_anew(p);
 }
 
 void purges_fini(struct purges *p) {
     drop_upto(p, UINT64_MAX);
     lanes_fini_lock(&p->lock);
+    mem_free(p->sums);
 }
 
 static bool is_of_tag(void *item, const void *tag) { return ((const struct purge *)item)->tag == *(const uint64_t *)tag; }
@@ -75,9 +95,45 @@ static struct purge *find_or_add(struct purges *p, uint64_t tag) {
 
 static void raise_clock(struct purges *p, struct purge *one, enum purge_how how, uint64_t clock) {
     if (clock <= one->clock[how]) return;
+    uint64_t *sum = p->sums && one != &p->floor ? &p->sums[bucket_of(one->tag)] : NULL;
+    if (sum) *sum -= sum_of(p, one);
     one->clock[how] = clock;
+    if (sum) *sum += sum_of(p, one);
     one->heard = atomic_fetch_add(&p->heard, 1) + 1;
     saw_clock(p, clock);
+}
+
+/* ---------------------------------------------------------------- other groups */
+
+void purges_share(struct purges *p) {
+    lanes_lock_all(&p->lock);
+    if (!p->sums) p->sums = mem_alloc(PURGES_BUCKETS * sizeof *p->sums);
+    sum_anew(p);
+    lanes_unlock_all(&p->lock);
+}
+
+void purges_sums(struct purges *p, uint64_t sums[PURGES_BUCKETS]) {
+    lanes_lock_own(&p->lock);
+    memcpy(sums, p->sums, PURGES_BUCKETS * sizeof *sums);
+    lanes_unlock_own(&p->lock);
+}
+
+uint64_t purges_floor(struct purges *p) {
+    lanes_lock_own(&p->lock);
+    uint64_t clock = p->floor.clock[PURGE_HARD];
+    lanes_unlock_own(&p->lock);
+    return clock;
+}
+
+void purges_each(struct purges *p, size_t bucket, purge_visit *visit, void *arg) {
+    const struct purge *one;
+    uint32_t first = (uint32_t)bucket * (TABLE_TAGS / PURGES_BUCKETS);
+    lanes_lock_own(&p->lock);
+    size_t at = table_first(&p->table, table_home(&p->table, first), first);
+    while ((one = table_next(&p->table, &at)) && bucket_of(one->tag) <= bucket)
+        for (enum purge_how how = 0; how < PURGE_HOWS && bucket_of(one->tag) == bucket; how++)
+            if (one->clock[how] > p->floor.clock[PURGE_HARD]) visit(arg, one->tag, how, one->clock[how]);
+    lanes_unlock_own(&p->lock);
 }
 
 /* ------------------------------------------------------------- the hidden hash */

@@ -13,7 +13,8 @@
  *
  *   field := how (1) | tag (8)     value := clock (8)      the field without a name is the floor
  *
- * When there are too many, the oldest ones are replaced by the **floor**: a purge of all tags. FLUSHALL replaces all of them by the floor.
+ * When there are too many, the oldest ones are replaced by the **floor**: a purge of all tags. FLUSHALL replaces all of them by the floor,
+ * unless other groups share them: their values have not gone.
  *
  * All shards of a node look purges up in one table, `struct purges`, which follows that hash. A node that finds a purged value removes it by a write of
  * its own, like DEL. So merges know nothing of purges.
@@ -28,6 +29,7 @@
 
 #define PURGES_KEY DATABASE_HEAD "\xff" "purges"
 #define PURGES_MOST (1u << 18)
+#define PURGES_BUCKETS 4096u
 
 enum purge_how { PURGE_HARD, PURGE_SOFT, PURGE_HOWS };
 
@@ -49,6 +51,7 @@ struct purges {
     struct table table;      /* of struct purge */
     struct mem_account account;
     struct purge floor;
+    uint64_t *sums; /* of PURGES_BUCKETS; NULL: they are not shared */
 };
 
 void purges_init(struct purges *p, uint32_t shard);
@@ -58,6 +61,15 @@ void purges_limit(struct purges *p, uint64_t bytes); /* of memory for them; 0: o
 static inline uint64_t purges_heard(const struct purges *p) { return atomic_load_explicit(&p->heard, memory_order_relaxed); }
 struct purge purges_of(struct purges *p, uint64_t tag); /* with the floor */
 uint64_t purges_count(struct purges *p);                /* tags in the table */
+
+/* For nodes whose purges other groups share. Each bucket of tags has a sum of its purges that are later than the floor. */
+typedef void purge_visit(void *arg, uint64_t tag, enum purge_how how, uint64_t clock);
+void purges_share(struct purges *p);
+void purges_sums(struct purges *p, uint64_t sums[PURGES_BUCKETS]);
+void purges_each(struct purges *p, size_t bucket, purge_visit *visit, void *arg); /* with the table's lock held */
+uint64_t purges_floor(struct purges *p);
+/* Writes a field of PURGES_KEY that another group has, if its clock is later than the one that is known. Returns true then. */
+bool shard_join_purge(struct shard *shard, struct bytes field, uint64_t clock, int64_t now_ms);
 
 /* Purges a tag. `shard` is the one with PURGES_KEY. No node's time is later than latest_ms now. */
 void shard_purge(struct shard *shard, struct bytes tag, enum purge_how how, int64_t latest_ms, int64_t now_ms);

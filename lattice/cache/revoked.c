@@ -238,6 +238,12 @@ void revoked_tidy(struct shard *shard, int64_t now_ms) {
 
 /* ------------------------------------------------------------------ FLUSHALL */
 
+void shard_each_revocation(const struct shard *shard, void (*visit)(void *arg, struct bytes name, int64_t until_ms), void *arg) {
+    const struct base *base = shard->bases ? base_find(shard, DATABASE_REVOKED) : NULL;
+    const struct key *key;
+    for (size_t at = 0; base && (key = table_next(&base->keys, &at));) visit(arg, database_shown(key_name(key)), key_expiry(key));
+}
+
 void revoked_copy(const struct shard *shard, struct buf *out) {
     const struct base *base = shard->bases ? base_find(shard, DATABASE_REVOKED) : NULL;
     const struct key *key;

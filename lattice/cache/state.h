@@ -12,6 +12,7 @@
 #include "lattice/cache/purges.h"
 #include "lattice/cache/reclaim.h"
 #include "lattice/cache/revoked.h"
+#include "lattice/cache/spill_state.h"
 #include "lattice/cache/uses.h"
 #include "lattice/replication/reserved.h"
 #include "lattice/replication/state.h"
@@ -65,6 +66,9 @@ static inline bool held_is_hidden(const struct shard *shard, uint64_t key_hash) 
     return one && one->hidden;
 }
 
+/* evict.c: true if a client watches the key, works on it, or waits for it. */
+bool eviction_spares(const struct shard *shard, const struct eviction *how, uint64_t key_hash);
+
 /* ------------------------------------------------- hints.c: when keys expire */
 
 void expiry_hint(struct shard *shard, int64_t at_ms, uint64_t key_hash); /* the key is to be looked at then */
@@ -104,6 +108,7 @@ void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash
 /* The value of a key is about to be evicted or to come back, or that is over. The observer is not told. */
 void watched_hush(struct shard *shard, bool hush);
 bool watched_has(const struct shard *shard, uint64_t key_hash);       /* a client watches the key; `watched` may be NULL */
+bool watched_is_observed(const struct shard *shard);                  /* there is an observer; `watched` may be NULL */
 void watched_ends(struct shard *shard, struct key_ref ref);           /* an evicted key is about to be deleted */
 void watched_unnamed(struct shard *shard, uint64_t key_hash);         /* a write has come without its name and value */
 uint64_t watched_state(const struct shard *shard, uint64_t key_hash); /* of a key that is watched */

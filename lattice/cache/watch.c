@@ -174,6 +174,8 @@ void watched_hush(struct shard *shard, bool hush) { cache_of(shard)->watched->hu
 
 bool watched_has(const struct shard *shard, uint64_t key_hash) { return find(shard, key_hash); }
 
+bool watched_is_observed(const struct shard *shard) { return cache_of(shard)->watched && cache_of(shard)->watched->observer; }
+
 void watched_ends(struct shard *shard, struct key_ref ref) {
     tell(shard, ref);
     show(shard, (struct shard_change){.key = ref, .kind = CHANGE_ENDS});

@@ -5,8 +5,6 @@
 #include "lattice/cache/shortcuts.h"
 #include "lattice/values/score.h"
 
-#define USES_OF_BACK 2 /* a key that was evicted lately counts as used so often */
-
 void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
     struct table *table = shard_table(shard, ref.name);
     struct key *key = shard_key_by_ref(shard, ref);
@@ -22,6 +20,11 @@ struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) 
     struct key *key = shard_key_by_ref(shard, ref);
     if (!key || !key_visible(key, now_ms) || key_is_partial(shard, ref.hash)) return NULL;
     return held_may_hide(&cache_of(shard)->held, now_ms) && held_is_hidden(shard, ref.hash) ? NULL : key;
+}
+
+struct key *shard_peek_hash(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    return key ? shard_peek(shard, (struct key_ref){key_name(key), key_hash}, now_ms) : NULL;
 }
 
 struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {

@@ -376,6 +376,19 @@ static bool is_gathered_void(struct shard *shard, struct shard *gathered) {
     return search.found;
 }
 
+enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader) {
+    shard_assert_held(shard);
+    static const struct shard_summary nothing;
+    struct answer a = {.asked = &nothing};
+    bool good = parse_answer(shard, reader, &a);
+    if (good) refill(shard, &a.parsed);
+    if (good) shard->hooks->merge_ends(shard);
+    context_fini(&a.context);
+    parsed_fini(&a.parsed);
+    mem_free(a.records);
+    return good ? STATUS_OK : STATUS_ERR_MALFORMED;
+}
+
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked, int64_t now_ms) {
     return shard_read_last_piece(shard, reader, asked, NULL, now_ms);
 }

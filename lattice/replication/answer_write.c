@@ -152,7 +152,19 @@ static bool write_recorded(struct shard *shard, struct answer_writer *a, const s
     return !a->again || write_gone(a, &name);
 }
 
-static void write_ghost(struct wire_writer *w, const struct ghost *ghost) {
+void answer_write_value(struct wire_writer *w, const struct unit *of, const struct payload *value) {
+    wire_u64(w, kind_of(of->field_hash));
+    wire_u64(w, FLAG_NAMED);
+    wire_bytes(w, of->key);
+    if (kind_has_field(kind_of(of->field_hash))) wire_bytes(w, of->field);
+    wire_u64(w, 1);
+    wire_dot(w, value->dot);
+    wire_u64(w, value->clock);
+    wire_bytes(w, value->value);
+    wire_increments(w, &(struct element){0});
+}
+
+void answer_write_ghost(struct wire_writer *w, const struct ghost *ghost) {
     wire_u64(w, kind_of(ghost->field_hash));
     wire_u64(w, FLAG_EVICTED | (ghost->timed ? FLAG_UNTIL : 0u) | (ghost->database ? FLAG_DATABASE : 0u));
     wire_element_hashes(w, ghost->key_hash, ghost->field_hash);
@@ -166,7 +178,7 @@ static void write_if_large(struct shard *shard, struct handle *handle, void *arg
     const struct answer_writer *a = arg;
     if (!may_leave_out(shard, handle) || (a->mask && !mask_has(a->mask, handle->key_hash, handle->field_hash))) return;
     struct ghost ghost = ghost_of_sibling(shard, handle, handle->element->siblings);
-    write_ghost(a->wire, &ghost);
+    answer_write_ghost(a->wire, &ghost);
 }
 
 /* Writes ghosts of all values that may have been left out. The asker passes over those whose values it has. */
@@ -193,9 +205,15 @@ static void write_ghosts(const struct shard *shard, struct wire_writer *w, enum 
     if (!ghosts_count(&shard->ghosts)) return;
     for (size_t i = 0; i < count; i++)
         for (struct ghost_walk walk = ghosts_of(shard, records[i].key_hash); ghosts_next(shard, &walk, &ghost);)
-            if (kind_of(records[i].field_hash) == KIND_KEY || ghost.field_hash == records[i].field_hash) write_ghost(w, &ghost);
+            if (kind_of(records[i].field_hash) == KIND_KEY || ghost.field_hash == records[i].field_hash) answer_write_ghost(w, &ghost);
     for (struct ghost_walk walk = ghosts_all(); scope != SCOPE_NAMED && ghosts_next(shard, &walk, &ghost);)
-        if (scope == SCOPE_ALL || mask_has(mask, ghost.key_hash, ghost.field_hash)) write_ghost(w, &ghost);
+        if (scope == SCOPE_ALL || mask_has(mask, ghost.key_hash, ghost.field_hash)) answer_write_ghost(w, &ghost);
+}
+
+static void write_lacked_ghosts(const struct shard *shard, struct wire_writer *w) {
+    struct ghost ghost;
+    for (struct ghost_walk walk = ghosts_all(); shard_lacks_values(shard) && ghosts_next(shard, &walk, &ghost);)
+        if (ghost.learned) answer_write_ghost(w, &ghost);
 }
 
 static void write_named(struct shard *shard, struct answer_writer *a, struct record *records, size_t count) {
@@ -231,6 +249,7 @@ struct rest {
     struct shard_refinement refinement;
     struct mask mask;
     struct unit_marks *marks; /* not sent; see answer_write_slice */
+    bool omits_spilled;       /* not sent; as in the summary */
 };
 
 static void rest_fini(struct rest *r) {
@@ -368,7 +387,8 @@ static void write_evicted(struct shard *shard, struct wire_writer *w, const stru
     if (refills_since(shard, r->filled, &hashes, &refilled))
         for (size_t i = 0; i < refilled; i++) write_elements(shard, w, hashes[i], r->marks);
     mark(&(struct answer_writer){.wire = w, .marks = r->marks}, (struct unit_mark){.what = MARKS_END});
-    write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, r->marks ? 0 : count);
+    if (r->omits_spilled) write_lacked_ghosts(shard, w);
+    else write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, r->marks ? 0 : count);
     struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL};
     void *names = r->left_out && all ? records_find_names(shard, all, count) : NULL;
     if (r->left_out) write_left_out(shard, &a, (enum scope)r->scope, all ? all : records, count);
@@ -425,7 +445,7 @@ enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const
                                struct unit_marks *marks) {
     shard_assert_held(shard);
     assert(bytes_max > 0);
-    struct rest r = {.marks = marks};
+    struct rest r = {.marks = marks, .omits_spilled = shard->spill && asker->omits_spilled};
     enum status status = rest->len ? rest_continue(shard, buf_bytes(rest), &r) : rest_begin(shard, asker, &r);
     r.mask.refinement = &r.refinement;
     rest->len = 0;

@@ -222,7 +222,7 @@ static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct
     d->hi = dot_counter(end);
     d->lo = wire_read_u64(r);
     d->clock = wire_read_u64(r);
-    if (r->bad || d->origin == 0 || d->lo >= d->hi || d->origin == shard->config.self) return false;
+    if (r->bad || d->origin == 0 || d->lo >= d->hi) return false;
     for (;;) {
         uint64_t past = wire_read_u64(r);
         if (r->bad) return false;
@@ -300,7 +300,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     shard_assert_held(shard);
     struct delta d = {0};
     enum status status = STATUS_OK;
-    if (!parse_delta(shard, reader, &d)) {
+    if (!parse_delta(shard, reader, &d) || d.origin == shard->config.self) {
         status = STATUS_ERR_MALFORMED;
         goto out;
     }
@@ -341,6 +341,19 @@ enum status shard_offer_delta(struct shard *shard, struct wire_reader *reader, i
 
 enum status shard_read_delta_of_series(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, int64_t now_ms) {
     return read_delta(shard, reader, bases, false, now_ms);
+}
+
+enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases) {
+    shard_assert_held(shard);
+    struct delta d = {0};
+    bool valid = parse_delta(shard, reader, &d);
+    if (valid && d.parsed.has_patchables) patches_find_bases(shard, &d.parsed, reader->source, bases, true);
+    if (valid && !shard_is_whole(shard)) {
+        refill(shard, &d.parsed);
+        shard->hooks->merge_ends(shard);
+    }
+    parsed_fini(&d.parsed);
+    return valid ? STATUS_OK : STATUS_ERR_MALFORMED;
 }
 
 bool delta_skip(const struct shard *shard, struct wire_reader *r) {

@@ -73,6 +73,7 @@ struct shard_summary {
     struct shard_refinement refinement; /* the cells that `fine` has; 0 bits: none */
     uint32_t *fine;                     /* owned: the low 32 bits of each part's sum, cell by cell */
     uint64_t value_bytes; /* not sent. The asker has little room: beyond so many bytes, its answer has ghosts for large values. 0: never */
+    bool omits_spilled;   /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
 };
 void shard_summarise(const struct shard *shard, bool cells, struct shard_summary *out);
 /* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */
@@ -98,6 +99,10 @@ enum status shard_write_answer(struct shard *shard, struct wire_writer *writer, 
  * over with the others' data. This is not checked for images. */
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
                               int64_t now_ms) MUST_CHECK;
+
+/* These read a delta or an image only for the values of ghosts. The delta may be this node's own. */
+enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases) MUST_CHECK;
+enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
 
 /* Writes the next piece of an answer that is too long for one message. A piece has about bytes_max bytes, or one large
  * value. *rest is empty before the first piece. Each call stores there what the next call needs. If *rest is empty

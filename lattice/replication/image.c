@@ -19,14 +19,14 @@ struct image {
     size_t begin; /* in the body of `to` */
     struct buf rest;
     struct unit_marks marks;
+    struct shard_summary nothing;
     bool is_in_slices, is_done;
 };
 
-static const struct shard_summary NOTHING;
-
-struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t elements) {
+struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t elements, bool omits_spilled) {
     struct image *image = mem_alloc(sizeof *image);
     *image = (struct image){.shard = shard, .to = to, .begin = to->body.len, .marks = {.most = elements}};
+    image->nothing.omits_spilled = omits_spilled;
     __atomic_fetch_add(&replication_of(shard)->images, 1, __ATOMIC_RELAXED);
     return image;
 }
@@ -39,11 +39,11 @@ void image_prepare(struct image *image) {
 }
 
 bool image_go_on(struct image *image) {
-    enum status status = answer_write_slice(image->shard, image->to, &NOTHING, &image->rest, SLICE_BYTES, &image->marks);
+    enum status status = answer_write_slice(image->shard, image->to, &image->nothing, &image->rest, SLICE_BYTES, &image->marks);
     if (status != STATUS_OK) {
         image->to->body.len = image->begin;
         image->is_in_slices = false;
-        status = shard_write_answer(image->shard, image->to, &NOTHING);
+        status = shard_write_answer(image->shard, image->to, &image->nothing);
         assert(status == STATUS_OK);
     }
     image->is_done = !image->rest.len;

@@ -11,7 +11,7 @@
 
 struct image;
 /* The image is appended to `to`, which nothing else may use until image_end. A slice has up to `elements`. Needs no lock. */
-struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t elements);
+struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t elements, bool omits_spilled);
 /* Takes the memory for the next slice. Call it without the lock, since that may copy all slices so far. */
 void image_prepare(struct image *image);
 /* Writes the next slice, with the shard locked. Returns true after the last one. If the shard was changed in ways that its log does not tell,

@@ -33,10 +33,7 @@ static bool is_offered(const struct ghost *ghost, void *of_one_key) {
     const struct offers *o = of_one_key;
     struct offer *offer = bsearch(&ghost->dot, o->offers, o->offer_count, sizeof *offer, dot_compare);
     if (!offer || offer->taken || offer->unit->field_hash != ghost->field_hash) return false;
-    const struct payload *value = offer->payload;
-    struct sibling one = {value->dot, value->clock, (uint8_t *)value->value.data, (uint32_t)value->value.len};
-    struct element alone = {.siblings = &one, .sibling_count = 1};
-    offer->taken = element_hash(&alone, o->shard->config.replicas, ghost->key_hash, ghost->field_hash) == ghost->hash;
+    offer->taken = ghost_is_of(o->shard, ghost, offer->payload);
     return offer->taken;
 }
 

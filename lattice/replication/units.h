@@ -97,6 +97,10 @@ struct unit_marks {
 enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max,
                                struct unit_marks *marks) MUST_CHECK;
 
+/* Units of an answer: one value of an element that another message has, and a ghost. */
+void answer_write_value(struct wire_writer *w, const struct unit *of, const struct payload *value);
+void answer_write_ghost(struct wire_writer *w, const struct ghost *ghost);
+
 /* --------------------------------------------------------------- joining */
 
 static inline void remove_from_unit(struct shard *shard, const struct unit *u, struct removal *removal) {

@@ -74,6 +74,12 @@ struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *ha
     return g;
 }
 
+bool ghost_is_of(const struct shard *shard, const struct ghost *ghost, const struct payload *value) {
+    struct sibling one = {value->dot, value->clock, (uint8_t *)value->value.data, (uint32_t)value->value.len};
+    struct element alone = {.siblings = &one, .sibling_count = 1};
+    return element_hash(&alone, shard->config.replicas, ghost->key_hash, ghost->field_hash) == ghost->hash;
+}
+
 /* ------------------------------------------------------------------ walking */
 
 struct ghost_walk ghosts_of(const struct shard *shard, uint64_t key_hash) {
@@ -129,11 +135,66 @@ int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint32_t *or
     return latest;
 }
 
+struct ghosts_summary ghosts_summarise(const struct shard *shard, uint64_t key_hash) {
+    struct ghosts_summary s = {.expiry = INT64_MIN};
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
+        ++*(ghost.learned ? &s.lacked : &s.spilled);
+        s.sum += ghost.hash;
+        s.database = ghost.database;
+        if (ghost.field_hash == KIND_EXPIRY && ghost.at_ms > s.expiry) s.expiry = ghost.at_ms;
+        s.has_spilled_value |= !ghost.learned && ghost.field_hash != KIND_EXPIRY && !kind_is_remark(kind_of(ghost.field_hash));
+    }
+    return s;
+}
+
+/* The word with a ghost's dot and flags is the last but one. */
+static uint64_t *flags_of(const struct sorted *in, void *record) { return (uint64_t *)record + in->width / sizeof(uint64_t) - 2; }
+
+/* Both kinds are read together, so that a kind without learned ghosts is not read to its end for each one of the other. */
+bool ghosts_next_learned(const struct shard *shard, uint64_t from, uint64_t *key_hash) {
+    const struct sorted *kinds[2] = {&shard->ghosts.strings, &shard->ghosts.others};
+    struct sorted_at at[2] = {sorted_find(kinds[0], from), sorted_find(kinds[1], from)};
+    for (;;) {
+        uint64_t *next[2] = {sorted_next(kinds[0], &at[0]), sorted_next(kinds[1], &at[1])};
+        size_t first = !next[0] || (next[1] && *next[1] < *next[0]);
+        if (!next[first]) return false;
+        *key_hash = *next[first];
+        if (*flags_of(kinds[first], next[first]) & GHOST_LEARNED) return true;
+        at[first].at++;
+    }
+}
+
 /* ----------------------------------------------------------------- changing */
 
 static uint64_t *cell_of(struct shard *shard, const struct ghost *g) { return &shard->cells[cell_index(g->key_hash, g->field_hash)]; }
 
 static void count_learned(struct ghosts *g, uint64_t more) { __atomic_store_n(&g->learned, g->learned + more, __ATOMIC_RELAXED); }
+
+/* `more` may wrap around. */
+static void count_in_total(const struct shard *shard, uint64_t more, bool learned) {
+    struct mem_total *total = shard->config.total;
+    if (total && more) atomic_fetch_add_explicit(shard->spill && !learned ? &total->spilled : &total->ghosts, more, memory_order_relaxed);
+}
+
+static uint64_t set_learned_in(const struct sorted *in, uint64_t key_hash, bool learned) {
+    uint64_t changed = 0;
+    void *record;
+    for (struct sorted_at at = sorted_find(in, key_hash); (record = sorted_with(in, at, key_hash)); at.at++) {
+        if (!(*flags_of(in, record) & GHOST_LEARNED) != learned) continue;
+        *flags_of(in, record) ^= GHOST_LEARNED;
+        changed++;
+    }
+    return changed;
+}
+
+void ghosts_set_learned(struct shard *shard, uint64_t key_hash, bool learned) {
+    uint64_t changed = set_learned_in(&shard->ghosts.strings, key_hash, learned) + set_learned_in(&shard->ghosts.others, key_hash, learned);
+    count_learned(&shard->ghosts, learned ? changed : 0 - changed);
+    count_in_total(shard, changed, learned);
+    count_in_total(shard, 0 - changed, !learned);
+    if (learned && shard->config.total) atomic_fetch_add_explicit(&shard->config.total->learned, changed, memory_order_relaxed);
+}
 
 void ghosts_add(struct shard *shard, const struct ghost *g) {
     uint64_t dot = pack_dot(&shard->ghosts, g->dot) | (g->learned ? GHOST_LEARNED : 0) | (g->timed ? GHOST_TIMED : 0) | (uint64_t)g->database << GHOST_DATABASE_SHIFT;
@@ -146,7 +207,7 @@ void ghosts_add(struct shard *shard, const struct ghost *g) {
     *cell_of(shard, g) += g->hash;
     if (!shard->config.total) return;
     atomic_store_explicit(&shard->config.total->evicts, true, memory_order_relaxed);
-    atomic_fetch_add_explicit(&shard->config.total->ghosts, 1, memory_order_relaxed);
+    count_in_total(shard, 1, g->learned);
 }
 
 static void forget_partial(struct shard *shard, uint64_t key_hash) {
@@ -160,7 +221,7 @@ struct taking {
     bool others;
     bool (*gone)(const struct ghost *ghost, void *arg);
     void *arg;
-    size_t count;
+    size_t count, learned;
 };
 
 static bool take_record(const void *record, void *arg) {
@@ -171,15 +232,17 @@ static bool take_record(const void *record, void *arg) {
     if (g.learned) count_learned(&t->shard->ghosts, (uint64_t)-1);
     *cell_of(t->shard, &g) -= g.hash;
     t->count++;
+    t->learned += g.learned;
     return true;
 }
 
 size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg) {
-    struct taking t = {shard, false, gone, arg, 0};
+    struct taking t = {shard, false, gone, arg, 0, 0};
     sorted_remove_if(&shard->ghosts.strings, key_hash, take_record, &t, &shard->aside);
     t.others = true;
     sorted_remove_if(&shard->ghosts.others, key_hash, take_record, &t, &shard->aside);
-    if (t.count && shard->config.total) atomic_fetch_sub_explicit(&shard->config.total->ghosts, t.count, memory_order_relaxed);
+    count_in_total(shard, 0 - (uint64_t)t.learned, true);
+    count_in_total(shard, (uint64_t)t.learned - t.count, false);
     if (t.count && shard->ghosts.partial.count) forget_partial(shard, key_hash);
     return t.count;
 }
@@ -197,17 +260,23 @@ static bool is_dropped(const struct ghost *ghost, void *arg) {
     return (d->element == KIND_KEY || ghost->field_hash == d->element) && (!d->in_scope || d->in_scope(ghost, d->scope)) && d->gone(ghost->dot, d->arg);
 }
 
+static size_t drop(struct shard *shard, uint64_t key_hash, struct dropping *d) {
+    size_t count = ghosts_take_if(shard, key_hash, is_dropped, d);
+    if (count && shard->spill) shard->hooks->ghosts_removed(shard, key_hash);
+    return count;
+}
+
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg) {
     if (!ghosts_count(&shard->ghosts)) return 0;
     struct dropping d = {.element = kind_of(field_hash) == KIND_KEY ? KIND_KEY : element_of(field_hash), .gone = gone, .arg = arg};
-    return ghosts_take_if(shard, key_hash, is_dropped, &d);
+    return drop(shard, key_hash, &d);
 }
 
 void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg) {
     struct dropping d = {KIND_KEY, in_scope, scope, gone, arg};
     for (uint64_t hash = 0; ghosts_next_key(shard, hash, &hash);) {
-        ghosts_take_if(shard, hash, is_dropped, &d);
+        drop(shard, hash, &d);
         if (!++hash) break;
     }
 }
@@ -238,7 +307,8 @@ void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
 }
 
 void ghosts_fini(struct shard *shard) {
-    if (shard->config.total) atomic_fetch_sub_explicit(&shard->config.total->ghosts, ghosts_count(&shard->ghosts), memory_order_relaxed);
+    count_in_total(shard, 0 - shard->ghosts.learned, true);
+    count_in_total(shard, shard->ghosts.learned - ghosts_count(&shard->ghosts), false);
     sorted_fini(&shard->ghosts.strings, &shard->aside);
     sorted_fini(&shard->ghosts.others, &shard->aside);
     sorted_fini(&shard->ghosts.partial, &shard->aside);
@@ -345,13 +415,16 @@ static bool has_terms(const struct shard *shard, uint64_t key_hash, const struct
     return key && key_agenda(key);
 }
 
-bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
-    if (!shard_has_ghosts(shard, ref.hash) || !ghosts_have_value(shard, ref.hash)) return false;
-    const struct key *key = shard_key_by_ref(shard, ref);
+bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     uint32_t origin;
-    if (has_terms(shard, ref.hash, key)) return true;
-    bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, ref.hash, &origin) != INT64_MIN;
-    return expires ? has_rivals(shard, ref.hash, key) || has_loose_expiry(shard, ref.hash, key) : is_all_timed(shard, ref.hash, key);
+    if (!ghosts_have_value(shard, key_hash)) return false;
+    if (has_terms(shard, key_hash, key)) return true;
+    bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, key_hash, &origin) != INT64_MIN;
+    return expires ? has_rivals(shard, key_hash, key) || has_loose_expiry(shard, key_hash, key) : is_all_timed(shard, key_hash, key);
+}
+
+bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
+    return shard_has_ghosts(shard, ref.hash) && evicted_expiry_is_unsure(shard, ref.hash, shard_key_by_ref(shard, ref));
 }
 
 int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint32_t *origin) {

@@ -28,7 +28,7 @@ struct ghost {
     uint64_t hash; /* of the element with this sibling alone: element_hash */
     int64_t at_ms; /* KIND_EXPIRY: its value */
     bool timed;    /* a value with MARK_TIMED */
-    bool learned;  /* a peer sent it: the value was never here */
+    bool learned;  /* a peer sent it: the value was never here. In a shard that spills: the value is in no record */
     uint8_t database;
 };
 
@@ -59,6 +59,18 @@ size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const
 bool ghosts_set_wanted(struct shard *shard, uint64_t key_hash, bool wanted);
 /* Finds the evicted key with the least hash from `from` on. False: there is none. */
 bool ghosts_next_key(const struct shard *shard, uint64_t from, uint64_t *key_hash);
+
+/* For shards that spill (cache/spill.h). */
+struct ghosts_summary {
+    uint64_t spilled, lacked, sum; /* the sum of their hashes */
+    int64_t expiry;                /* as ghosts_expiry */
+    bool has_spilled_value;
+    uint8_t database;
+};
+struct ghosts_summary ghosts_summarise(const struct shard *shard, uint64_t key_hash);
+void ghosts_set_learned(struct shard *shard, uint64_t key_hash, bool learned);
+bool ghosts_next_learned(const struct shard *shard, uint64_t from, uint64_t *key_hash); /* as ghosts_next_key */
+bool ghost_is_of(const struct shard *shard, const struct ghost *ghost, const struct payload *value);
 
 /* Goes through the ghosts of a key, or through all. The ghosts must not change meanwhile. */
 struct ghost_walk {

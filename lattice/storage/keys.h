@@ -101,6 +101,7 @@ bool key_has_field_expiries(const struct key *key);                       /* of 
 double field_score(const struct shard *shard, const struct field *field); /* of a member of a sorted set */
 
 uint64_t shard_key_count(const struct shard *shard);      /* of all databases; needs no lock */
+uint64_t shard_resident_count(const struct shard *shard); /* the same, without those on the SSD */
 uint64_t shard_expiring_count(const struct shard *shard); /* keys with a time to live; needs no lock */
 struct database_counts {
     uint64_t keys, expiring;

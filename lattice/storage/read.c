@@ -123,17 +123,18 @@ struct field *key_field_next(const struct key *key, enum key_type type, size_t *
 
 /* The counts change meanwhile, so for a moment the others may seem to have more than there are. */
 static uint64_t without(uint64_t all, uint64_t others) { return all > others ? all - others : 0; }
-static uint64_t shown(const uint64_t *all, const uint64_t *hidden) {
-    return without(__atomic_load_n(all, __ATOMIC_RELAXED), __atomic_load_n(hidden, __ATOMIC_RELAXED));
+static uint64_t shown(const uint64_t *all, const uint64_t *hidden, const uint64_t *spilled) {
+    return without(__atomic_load_n(all, __ATOMIC_RELAXED), __atomic_load_n(hidden, __ATOMIC_RELAXED)) + __atomic_load_n(spilled, __ATOMIC_RELAXED);
 }
 
-uint64_t shard_key_count(const struct shard *shard) { return shown(&shard->live, &shard->hidden.keys); }
-uint64_t shard_expiring_count(const struct shard *shard) { return shown(&shard->timed, &shard->hidden.timed); }
+uint64_t shard_key_count(const struct shard *shard) { return shown(&shard->live, &shard->hidden.keys, &shard->spilled.keys); }
+uint64_t shard_expiring_count(const struct shard *shard) { return shown(&shard->timed, &shard->hidden.timed, &shard->spilled.timed); }
+uint64_t shard_resident_count(const struct shard *shard) { return shown(&shard->live, &shard->hidden.keys, &(uint64_t){0}); }
 
 struct database_counts shard_database_counts(const struct shard *shard, unsigned database) {
     struct database_counts others = {0};
     for (const struct base *base = __atomic_load_n(&shard->bases, __ATOMIC_ACQUIRE); base; base = base->next) {
-        struct database_counts counts = {shown(&base->live, &base->hidden.keys), shown(&base->timed, &base->hidden.timed)};
+        struct database_counts counts = {shown(&base->live, &base->hidden.keys, &base->spilled.keys), shown(&base->timed, &base->hidden.timed, &base->spilled.timed)};
         if (base->database == database) return counts;
         others.keys += counts.keys;
         others.expiring += counts.expiring;

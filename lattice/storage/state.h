@@ -41,7 +41,7 @@ struct base {
     unsigned database;
     struct table keys;
     uint64_t live, timed; /* its part of the shard's */
-    struct hidden hidden;
+    struct hidden hidden, spilled;
 };
 
 /* Evicted values: see ghosts.h. */
@@ -83,15 +83,17 @@ struct shard {
         uintptr_t slots;
         uint32_t cap;
     } homes;
+    struct spill *spill; /* cache/spill.h; NULL: no value goes to a file */
     uint64_t clock;
-    struct table keys;    /* of database 0. shard_reset clears this and all that follows */
-    uint64_t live;        /* keys that clients see, of all databases; read without the lock, so atomic */
-    uint64_t elements;    /* live elements */
-    uint64_t expiring;    /* keys with an expiry */
-    uint64_t timed;       /* of these, the ones without PERSIST */
-    struct hidden hidden; /* of `live` and `timed`, the keys that are held */
-    bool tells_keys;      /* the hooks want every change of a key */
-    bool touched;         /* an element has changed since the hooks cleared this */
+    struct table keys;     /* of database 0. shard_reset clears this and all that follows */
+    uint64_t live;         /* keys that clients see, of all databases; read without the lock, so atomic */
+    uint64_t elements;     /* live elements */
+    uint64_t expiring;     /* keys with an expiry */
+    uint64_t timed;        /* of these, the ones without PERSIST */
+    struct hidden hidden;  /* of `live` and `timed`, the keys that are held */
+    struct hidden spilled; /* keys that clients see, of which nothing lives in memory */
+    bool tells_keys;       /* the hooks want every change of a key */
+    bool touched;          /* an element has changed since the hooks cleared this */
     struct context context;
     uint64_t retired_writes; /* that its vector has ceased to count */
     struct mem_account account;
@@ -312,6 +314,7 @@ static inline bool key_lacks_values(const struct shard *shard, const struct key 
 bool evicted_next_of(const struct shard *shard, unsigned database, uint64_t *key_hash);
 bool evicted_are_all_of(const struct shard *shard, unsigned database);
 bool key_lacks_notes(const struct shard *shard, uint64_t key_hash);
+bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, const struct key *key); /* see shard_expiry_is_unsure */
 bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot);
 /* When a key that is not whole expires. `key` is NULL if nothing of it is here. *origin wrote the expiry that applies. */
 int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint32_t *origin);

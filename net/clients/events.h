@@ -68,6 +68,9 @@ void events_drop(struct key_event *list);
 
 /* Sends an event to subscribers, if its class is wanted. `key` is a stored name. Any locks may be held but that of pub/sub. */
 void events_send(struct host *host, enum event_class class, const char *name, struct bytes key);
+/* The same for an event that another node has told of, with the names that clients know. */
+void events_publish(struct host *host, enum event_class class, struct bytes name, unsigned database, struct bytes key);
+int64_t events_chosen(const struct host *host); /* the classes for this node's clients; 0 if they get no event */
 bool events_want(const struct host *host, enum event_class class);
 /* The class of events about elements of a type, and the names above. NULL: there is no event. */
 enum event_class event_class_of(enum key_type type);

@@ -2,13 +2,16 @@
 
 #include "net/clients/accounts.h"
 #include "net/clients/events.h"
+#include "net/clients/grouped.h"
 #include "net/clients/pubsub.h"
+#include "net/clients/route.h"
 #include "net/clients/scripts.h"
 #include "net/clients/sentinel.h"
 #include "net/clients/session.h"
 #include "net/clients/slowlog.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
+#include "net/groups/common.h"
 #include "net/options.h"
 
 /* Without a limit for each client, one may use what all of them may use together. */
@@ -30,9 +33,11 @@ void host_set_limits(struct host *h) {
     atomic_fetch_add(&h->limited, 1);
 }
 
-void host_init(struct host *h, struct node *node, struct config *config, const struct host_ports *ports) {
-    *h = (struct host){.node = node, .config = config, .limits = REQUEST_LIMITS_DEFAULT, .started = node_now(node)};
-    if (ports) h->ports = *ports;
+/* All that commands on keys need. */
+static void init_for_keys(struct host *h) {
+    struct node *node = h->node;
+    h->limits = (struct request_limits)REQUEST_LIMITS_DEFAULT;
+    h->started = node_now(node);
     pthread_mutex_init(&h->lock, NULL);
     lanes_init(&h->commands, 1);
     host_counts_init(&h->counts);
@@ -40,29 +45,53 @@ void host_init(struct host *h, struct node *node, struct config *config, const s
     monitors_init(&h->monitors);
     host_set_limits(h);
     key_uses_init(&h->key_uses, node);
-    if (config_bool(config, OPTION_NOTE_IDLE_TIMES)) key_uses_begin(&h->key_uses, h->started.mono_us);
-    sentinel_init(h);
+    if (config_bool(h->config, OPTION_NOTE_IDLE_TIMES)) key_uses_begin(&h->key_uses, h->started.mono_us);
     h->trackers = trackers_new(h);
-    h->slowlog = slowlog_new();
     h->scripts = scripts_new();
     for (int i = 0; i < 2; i++) h->run_id[i] = node->clock.entropy(node->clock.self);
     h->waiters = waiters_new(h);
     h->channels = channels_new(h);
     h->events = events_new(h);
+}
+
+void host_init_behind(struct host *h, struct node *node, struct host *front, struct held_notices *notices) {
+    *h = (struct host){.node = node, .config = front->config, .front = front, .notices = notices, .accounts = front->accounts, .slowlog = front->slowlog};
+    init_for_keys(h);
+    room_set(node, 0, ROOM_NOEVICTION);
+}
+
+void host_init(struct host *h, struct node *node, struct config *config, const struct host_ports *ports) {
+    *h = (struct host){.node = node, .config = config};
+    if (ports) h->ports = *ports;
+    init_for_keys(h);
+    sentinel_init(h);
+    h->slowlog = slowlog_new();
     accounts_open(h);
+    if (node->mesh) h->common = common_new(node);
+    if (node->mesh) h->grouped = grouped_new(h);
+    h->route = route_new(h, PLACE_LEADER);
+    h->board = board_new(&(struct board_config){node_wide(node), node->clock, config, config_bool(config, OPTION_VOTER), &h->rule, route_aim, h->route});
     host_set_room(h);
     host_set_asks(h);
     options_warn(config, NULL);
 }
 
-void host_fini(struct host *h) {
+static void fini_front(struct host *h) {
+    board_free(h->board);
+    route_free(h->route);
+    common_free(h->common);
+    if (h->grouped) grouped_free(h->grouped);
     accounts_close(h);
     sentinel_fini(h);
+    slowlog_free(h->slowlog);
+}
+
+void host_fini(struct host *h) {
+    if (!h->front) fini_front(h);
     key_uses_fini(&h->key_uses);
     events_free(h->events);
     channels_free(h->channels);
     trackers_free(h->trackers);
-    slowlog_free(h->slowlog);
     scripts_free(h->scripts);
     waiters_free(h->waiters);
     lanes_fini(&h->commands);
@@ -74,7 +103,8 @@ void host_fini(struct host *h) {
 
 void host_set_asks(struct host *h) {
     atomic_store(&h->node->asks, config_integer(h->config, OPTION_ASK_PEERS) > 0);
-    atomic_store(&h->node->saves, config_integer(h->config, OPTION_SAVE) != 0);
+    atomic_store(&h->node->saves, config_integer(h->config, OPTION_SAVE) != 0 || h->node->tier);
+    board_follow_options(h->board);
 }
 
 void host_set_room(struct host *h) {

@@ -33,6 +33,12 @@ void login_copy(struct session *to, const struct session *from) {
     login_look(to);
 }
 
+void login_borrow(struct session *s, struct account *account) {
+    account_drop(s->login.account);
+    s->login.account = account_keep(account);
+    login_look(s);
+}
+
 void login_fini(struct session *s) {
     if (s->login.is_counted) atomic_fetch_sub(&s->login.account->connections, 1);
     account_drop(s->login.account);

@@ -104,7 +104,8 @@ static uint64_t subscribers_of(void *channels, bool sharded, struct bytes channe
 enum status pubsub_publish(struct host *h, const struct post *post, uint64_t *receivers) {
     enum status status = gossip_post(h->node->gossip, post);
     if (status == STATUS_ERR_TOO_LARGE) return status;
-    if (status != STATUS_OK) atomic_fetch_add(&h->pubsub_messages_dropped, 1);
+    enum status wide = h->node->mesh ? gossip_post(h->node->mesh->gossip, post) : STATUS_OK;
+    if (status != STATUS_OK || wide != STATUS_OK) atomic_fetch_add(&h->pubsub_messages_dropped, 1);
     *receivers = pubsub_tell(h->channels, post);
     return STATUS_OK;
 }
@@ -269,11 +270,13 @@ struct channels *channels_new(struct host *host) {
     c->host = host;
     pthread_mutex_init(&c->lock, NULL);
     node_hear_posts(host->node, on_posted, subscribers_of, c);
+    if (host->node->mesh) node_hear_posts(host->node->mesh, on_posted, subscribers_of, c);
     return c;
 }
 
 void channels_free(struct channels *c) {
     node_hear_posts(c->host->node, NULL, NULL, NULL);
+    if (c->host->node->mesh) node_hear_posts(c->host->node->mesh, NULL, NULL, NULL);
     for (enum subject subject = 0; subject < SUBJECTS; subject++) {
         assert(!c->topics[subject].count);
         table_fini(&c->topics[subject], &c->account);

@@ -1,5 +1,6 @@
 #include "net/clients/ready.h"
 
+#include "net/clients/grouped.h"
 #include "net/clients/worker.h"
 #include "persist/disk/keeper.h"
 
@@ -30,6 +31,8 @@ const char *ready_why_not(struct host *h) {
     if (ready_silent_ms(h) >= READY_SILENT_MS) return "silent: a thread that serves clients does not answer";
     if (!gossip_has_joined(h->node->gossip) || atomic_load(&h->loading))
         return "behind: the node has just started, and is still getting data from the others";
+    if (h->grouped && !grouped_has_map(h->grouped))
+        return "slots: the node does not know yet which group has which keys; see ANNEAL GROUPS";
     if (!gossip_has_values(h->node->gossip))
         return "values: the node has just started, and is still fetching values that its peers had evicted";
     return NULL;

@@ -26,7 +26,7 @@ static void write_sha(struct bytes body, char sha[SHA_BYTES]) {
     for (size_t i = 0; i < SHA_BYTES; i++) sha[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
 }
 
-static struct script *script_new(struct bytes body) {
+struct script *script_new(struct bytes body) {
     struct script *script = mem_alloc(sizeof *script + body.len);
     *script = (struct script){.body = bytes_of(script + 1, body.len)};
     atomic_init(&script->refs, 1);
@@ -40,7 +40,7 @@ void script_drop(struct script *script) {
     if (atomic_fetch_sub(&script->refs, 1) == 1) mem_free(script);
 }
 
-static struct script *keep(struct script *script) {
+struct script *script_keep(struct script *script) {
     if (script) atomic_fetch_add(&script->refs, 1);
     return script;
 }
@@ -111,7 +111,7 @@ static struct script *find(struct scripts *s, struct bytes sha) {
 
 struct script *scripts_find(struct scripts *s, struct bytes sha) {
     pthread_mutex_lock(&s->lock);
-    struct script *found = keep(find(s, sha));
+    struct script *found = script_keep(find(s, sha));
     pthread_mutex_unlock(&s->lock);
     return found;
 }
@@ -119,11 +119,11 @@ struct script *scripts_find(struct scripts *s, struct bytes sha) {
 struct script *scripts_add(struct scripts *s, struct bytes body) {
     struct script *script = script_new(body);
     pthread_mutex_lock(&s->lock);
-    struct script *there = keep(find(s, bytes_str(script->sha)));
+    struct script *there = script_keep(find(s, bytes_str(script->sha)));
     if (!there) {
         if (s->count == SCRIPTS_MAX) drop_oldest(s);
         *(s->oldest ? &s->newest->newer : &s->oldest) = script;
-        s->newest = keep(script);
+        s->newest = script_keep(script);
         s->count++;
         table_insert(&s->texts, script->hash, script, &s->account);
     }
@@ -170,6 +170,7 @@ void interpreter_free(struct scripts *s, struct interpreter *i) {
     interpreter_clear(i);
     vm_free(i->scripts);
     libraries_free(i->libraries);
+    if (i->packed_libraries) script_drop(i->packed_libraries);
     mem_free(i);
 }
 

@@ -22,6 +22,7 @@
 #define SCRIPTS_QUICK_SLOTS 4096u
 #define SCRIPTS_BUSY_SCRIPT "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 #define SCRIPTS_BUSY_FUNCTION "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+#define SCRIPTS_TOO_LONG "A script on decided keys may run for half of decided-timeout-ms. It was stopped, and has changed nothing."
 
 /* A text. It does not change, and is counted by reference. */
 struct script {
@@ -62,6 +63,8 @@ struct interpreter {
     uint64_t flushes; /* scripts.flushes when the scripts were compiled */
     struct libraries *libraries; /* NULL until the first function */
     uint64_t code_hash, code_changes; /* of the libraries, and node.code.changes + 1, when they were compiled */
+    struct script *packed_libraries; /* their texts for errands (errand.h); NULL until one needs them */
+    uint64_t packed_changes;         /* node.code.changes + 1, when they were packed */
     struct running running;
     struct counts *counts; /* counts.h; only for threads that run one script, since others have a worker's */
 };
@@ -89,6 +92,8 @@ void scripts_heard(struct scripts *s, uint64_t flushes_hash);
 /* Returns a reference to the text, which the caller must drop. */
 struct script *scripts_add(struct scripts *s, struct bytes body);
 struct script *scripts_find(struct scripts *s, struct bytes sha); /* NULL: it is not known */
+struct script *script_new(struct bytes body);       /* that is in no table */
+struct script *script_keep(struct script *script); /* NULL is allowed */
 void script_drop(struct script *script);
 size_t scripts_count(struct scripts *s);
 /* Returns when the slow script began that runs for longest, or 0 if there is none. */

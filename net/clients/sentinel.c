@@ -6,6 +6,7 @@
 
 #include "core/big_endian.h"
 #include "core/log.h"
+#include "net/clients/grouped.h"
 #include "net/clients/pubsub.h"
 #include "net/clients/ready.h"
 #include "net/options.h"
@@ -73,7 +74,11 @@ struct beacon sentinel_beacon(const struct host *h) {
     const struct sentinel *s = h->sentinel;
     uint64_t port = (uint64_t)config_integer(h->config, OPTION_REPLICA_ANNOUNCE_PORT);
     bool is_ready = atomic_load(&s->is_ready) && !atomic_load(&s->stops);
-    return (struct beacon){is_ready ? (uint64_t)h->started.wall_ms : 0, port ? port : atomic_load(&h->port), {s->ip[0], s->ip[1]}};
+    return (struct beacon){is_ready ? (uint64_t)h->started.wall_ms : 0,
+                           port ? port : atomic_load(&h->port),
+                           {s->ip[0], s->ip[1]},
+                           (uint64_t)config_integer(h->config, OPTION_CLUSTER_CLIENT_PORT),
+                           (uint64_t)config_integer(h->config, OPTION_CLUSTER_CLIENT_TLS_PORT)};
 }
 
 /* ---------------------------------------------------------------- choosing */
@@ -86,18 +91,24 @@ struct census_of_nodes {
 
 static bool is_reached(const struct member_info *m) { return m->status == MEMBER_UP && m->connected; }
 
+static struct sentinel_node node_of(uint64_t id, const char *address, bool is_near, const struct beacon *b) {
+    struct sentinel_node node = {.id = id, .since_ms = b->ready_since_ms, .port = (uint16_t)b->port, .is_near = is_near};
+    node.cluster_port = (uint16_t)b->cluster_port;
+    node.cluster_tls_port = (uint16_t)b->cluster_tls_port;
+    put_host(b, address, node.host);
+    return node;
+}
+
 static void add_node(struct census_of_nodes *c, const struct member_info *m, const struct beacon *b) {
-    struct sentinel_node node = {.id = m->id.node, .since_ms = b->ready_since_ms, .port = (uint16_t)b->port};
-    node.is_near = strcmp(m->region, c->members[0].region) == 0;
-    put_host(b, m->address, node.host);
+    struct sentinel_node node = node_of(m->id.node, m->address, strcmp(m->region, c->members[0].region) == 0, b);
     if (node.since_ms && node.port) buf_put(c->nodes, &node, sizeof node);
 }
 
 static void add_view(void *census, const struct gossip_view *view) {
     struct census_of_nodes *c = census;
     struct beacon b = {0};
-    if (view->report_count * sizeof *view->report >= SENTINEL_REPORT_AT * sizeof *view->report + sizeof b)
-        memcpy(&b, view->report + SENTINEL_REPORT_AT, sizeof b);
+    size_t told = view->report_count > SENTINEL_REPORT_AT ? (view->report_count - SENTINEL_REPORT_AT) * sizeof *view->report : 0;
+    if (told) memcpy(&b, view->report + SENTINEL_REPORT_AT, told < sizeof b ? told : sizeof b); /* earlier releases tell less */
     for (size_t i = 1; i < c->count; i++) {
         if (c->members[i].id.node != view->node || !is_reached(&c->members[i])) continue;
         if (view->age_ms > VIEW_MS + VIEW_MS_A_MEMBER * (int64_t)c->count) continue;
@@ -172,4 +183,43 @@ bool sentinel_tick(struct host *h) {
 void sentinel_stop(struct host *h) {
     atomic_store(&h->sentinel->stops, true);
     sentinel_tick(h);
+}
+
+/* ------------------------------------------------- clients of Redis Cluster */
+
+void sentinel_keep_for_clusters(struct buf *nodes, size_t from, bool is_tls) {
+    struct sentinel_node *all = (struct sentinel_node *)(void *)nodes->data;
+    size_t kept = from;
+    for (size_t i = from; i < nodes->len / sizeof *all; i++) {
+        struct sentinel_node node = all[i];
+        node.port = is_tls ? node.cluster_tls_port : node.cluster_port;
+        if (node.port && (kept == from || node.is_near == all[from].is_near)) all[kept++] = node;
+    }
+    nodes->len = kept * sizeof *all;
+}
+
+void sentinel_list_group(const struct fellows *all, const struct group_name *group, bool is_tls, struct buf *nodes) {
+    size_t from = nodes->len / sizeof(struct sentinel_node), count = 0;
+    FELLOWS_EACH (f, all) {
+        struct beacon b;
+        if (!group_is(&f->group, group) || !f->is_up || !(f->placard.flags & PLACARD_READY)) continue;
+        memcpy(&b, f->placard.beacon, sizeof b);
+        struct sentinel_node node = node_of(f->node, f->address, f->is_near, &b);
+        buf_put(nodes, &node, sizeof node);
+        count++;
+    }
+    if (count) qsort(nodes->data + from * sizeof(struct sentinel_node), count, sizeof(struct sentinel_node), master_first);
+    sentinel_keep_for_clusters(nodes, from, is_tls);
+}
+
+bool sentinel_master_of(struct host *h, unsigned group, bool is_tls, struct sentinel_node *out) {
+    struct fellows all = {0};
+    struct buf nodes = {0};
+    roster_look(h->grouped->roster, &all);
+    sentinel_list_group(&all, &h->grouped->atlas->names[group], is_tls, &nodes);
+    bool has_master = nodes.len;
+    if (has_master) memcpy(out, nodes.data, sizeof *out);
+    fellows_fini(&all);
+    buf_fini(&nodes);
+    return has_master;
 }

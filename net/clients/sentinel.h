@@ -20,13 +20,14 @@ struct beacon {
     uint64_t ready_since_ms; /* when its process started; 0: it is not ready, or is of a release that does not say so */
     uint64_t port;
     uint64_t ip[2]; /* IPv6, or IPv4 mapped into it; 0: clients use the host of its gossip address */
+    uint64_t cluster_port, cluster_tls_port;
 };
 #define SENTINEL_REPORT_AT 7 /* where a beacon stands among the numbers of a report */
 
 struct sentinel_node {
     uint64_t id, since_ms;
     char host[GOSSIP_ADDRESS_MAX];
-    uint16_t port;
+    uint16_t port, cluster_port, cluster_tls_port;
     bool is_near; /* in this node's region */
 };
 
@@ -44,6 +45,14 @@ struct beacon sentinel_beacon(const struct host *h); /* may be called with the l
 /* Appends the ready nodes (struct sentinel_node), the master first, and announces a new master. Returns false while a node that is up has not
  * told whether it is ready. */
 bool sentinel_look(struct host *h, struct buf *nodes);
+/* For clients of Redis Cluster: of the nodes from `from` on, leaves those that have the client's kind of port, and makes that their `port`.
+ * Nodes of other regions name another master, so they count only if none is near. */
+void sentinel_keep_for_clusters(struct buf *nodes, size_t from, bool is_tls);
+/* Appends the ready nodes of a group in that way. */
+struct fellows;
+struct group_name;
+void sentinel_list_group(const struct fellows *all, const struct group_name *group, bool is_tls, struct buf *nodes);
+bool sentinel_master_of(struct host *h, unsigned group, bool is_tls, struct sentinel_node *out); /* the first of these; false: none */
 /* Call it about once a second, and every 100 ms while it returns true. */
 bool sentinel_tick(struct host *h);
 /* The node will stop, so it is not ready any more. Its subscribers hear of the next master before their connections close. */

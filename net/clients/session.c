@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "net/clients/forward.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
@@ -44,20 +45,34 @@ struct session *session_new(struct worker *worker, uint64_t id, const char *peer
     return s;
 }
 
-void session_free(struct session *s) {
+struct session *session_new_visitor(struct worker *worker, struct visiting *visit, const char *peer) {
+    struct session *s = mem_alloc(sizeof *s);
+    *s = (struct session){.worker = worker, .host = worker->host, .counts = worker->counts, .visit = visit, .authenticated = true};
+    snprintf(s->peer, sizeof s->peer, "%s", peer);
+    s->vouched_us = node_now(s->host->node).mono_us;
+    login_init(s);
+    return s;
+}
+
+static void unlist(struct session *s) {
     struct host *h = s->host;
-    assert(!s->unsettled.listed);
     pthread_mutex_lock(&h->lock);
     if (s->prev) s->prev->next = s->next;
     else h->sessions = s->next;
     if (s->next) s->next->prev = s->prev;
     h->session_count--;
     pthread_mutex_unlock(&h->lock);
+}
+
+void session_free(struct session *s) {
+    assert(!s->unsettled.listed);
+    if (!s->visit) unlist(s);
+    forward_free(s);
     monitors_remove(s);
     tracking_free(s);
     pubsub_free(s);
-    outbox_close(s->outbox);
-    outbox_drop(s->outbox);
+    if (s->outbox) outbox_close(s->outbox);
+    if (s->outbox) outbox_drop(s->outbox);
     wait_end(s);
     transaction_discard(s);
     login_fini(s);

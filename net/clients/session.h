@@ -3,6 +3,7 @@
 #ifndef ANNEAL_NET_CLIENTS_SESSION_H
 #define ANNEAL_NET_CLIENTS_SESSION_H
 
+#include "net/clients/errand.h"
 #include "net/clients/login.h"
 #include "net/clients/names.h"
 #include "net/clients/pubsub.h"
@@ -14,6 +15,9 @@ enum reply_mode { REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIPPING };
 
 struct command;
 struct rdb_value;
+/* The port for clients of Redis Cluster by which a client has come. */
+enum cluster_port { CLUSTER_PORT_NONE, CLUSTER_PORT_PLAIN, CLUSTER_PORT_TLS };
+
 struct session {
     struct host *host;
     struct worker *worker; /* of the thread that runs its requests */
@@ -23,6 +27,7 @@ struct session {
     char peer[64], at[64]; /* addresses of the client, and of the server as the client sees it */
     int fd;     /* of its connection; 0: unknown */
     bool local; /* the client is on this machine */
+    uint8_t cluster_port; /* an enum cluster_port */
     atomic_bool no_evict; /* CLIENT NO-EVICT ON: its connection is not closed to save memory */
     atomic_bool no_touch; /* CLIENT NO-TOUCH ON */
     bool authenticated; /* login.c sets it */
@@ -73,6 +78,9 @@ struct session {
         bool listed;
         bool writes; /* the current command has written */
     } unsettled;
+    struct forwarding *forwarding; /* after its first command that another node runs (forward.h); else NULL */
+    unsigned placed;               /* atlas.changes, when the keys of its command were found to be here; 0: they must be checked */
+    struct visiting *visit;           /* it stands for a client of another node; else NULL */
     struct transaction *transaction; /* after MULTI or WATCH; else NULL */
     struct tracking *tracking; /* after CLIENT TRACKING; else NULL */
     struct subscriber *subscriber; /* after SUBSCRIBE; else NULL */
@@ -92,6 +100,8 @@ struct session {
 
 /* If protected mode refuses the client, appends an error to out and sets session->closing. */
 struct session *session_new(struct worker *worker, uint64_t id, const char *peer, const char *at, bool local, struct buf *out);
+/* A session for a client of another node. It is in no list, and gets no messages. The caller sets its login. */
+struct session *session_new_visitor(struct worker *worker, struct visiting *visit, const char *peer);
 /* Must not be called between a write of this client and worker_commit. */
 void session_free(struct session *s);
 

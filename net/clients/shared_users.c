@@ -5,6 +5,7 @@
 #include "core/log.h"
 #include "net/clients/accounts.h"
 #include "net/clients/session.h"
+#include "net/groups/common.h"
 #include "net/users/versions.h"
 
 #define PAUSE_US_A_FIELD 10 /* between two looks, so that a hash with very many scripts costs little */
@@ -150,13 +151,17 @@ void shared_users_follow(struct shared_users *s, bool now, struct session *by) {
 
 /* ----------------------------------------------------------------- writing */
 
-static void write_part(struct node *node, struct versions all, const struct fresh_version *fresh, int64_t now_ms) {
+static void write_part(struct node *node, struct versions all, const struct fresh_version *fresh, int64_t now_ms, struct buf *news) {
     struct shard *shard = node->shards[node->code.shard];
     struct buf field = {0}, value = {0};
     version_write(all, fresh, &field, &value);
     shard_set_field(shard, node->code.key, buf_bytes(&field), buf_bytes(&value), now_ms);
-    for (size_t i = 0; i < all.count; i++)
-        if (version_part(&all.at[i]) == fresh->part) shard_remove_field(shard, node->code.key, KEY_HASH, all.at[i].field, now_ms);
+    for (size_t i = 0; i < all.count; i++) {
+        if (version_part(&all.at[i]) != fresh->part) continue;
+        shard_remove_field(shard, node->code.key, KEY_HASH, all.at[i].field, now_ms);
+        stamps_note_field(node, all.at[i].field, now_ms, news);
+    }
+    stamps_note_field(node, buf_bytes(&field), now_ms, news); /* last, so that it is later than the floors */
     buf_fini(&field);
     buf_fini(&value);
 }
@@ -167,14 +172,16 @@ void shared_users_write(struct shared_users *s, struct bytes name, const struct 
     struct user *unused = user_new(false);
     struct merged m = versions_merge(all, unused);
     int64_t now_ms = node_now(node).wall_ms;
+    struct buf news = {0};
     user_drop(unused);
     node_lock(node, node->code.shard);
     for (enum user_part part = 0; part < USER_PARTS; part++) {
         if (!((parts | ~m.parts) >> part & 1)) continue;
         uint64_t id = rng_mix(&(uint64_t){node->clock.entropy(node->clock.self) + s->hash});
-        struct fresh_version fresh = {name, part, id, m.deaths + !user, user};
-        write_part(node, all, &fresh, now_ms);
+        struct fresh_version fresh = {name, part, stamps_version_id(node, id, now_ms), m.deaths + !user, user};
+        write_part(node, all, &fresh, now_ms, &news);
     }
+    common_tell(s->host->common, &news);
     bool wrote = node_unlock(node, node->code.shard);
     if (wrote && by) session_wrote(by, node->code.shard);
     if (wrote && !by) node_flush(node);

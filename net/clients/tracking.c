@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "lattice/values/hash.h"
 #include "net/clients/session.h"
 #include "net/options.h"
 #include "net/reply.h"
@@ -11,6 +12,7 @@
 struct tracking {
     size_t refs; /* this and the rest are guarded by trackers.lock; the client's own thread writes `choice` and `prefixes`, and may read them */
     bool on, broken;
+    bool is_listener; /* for a node of another group. It hears only of keys here, or two nodes would tell each other for ever */
     struct tracking_choice choice;
     struct outbox *own, *to; /* to: NULL if there is no redirection */
     struct bytes *prefixes;
@@ -34,12 +36,15 @@ struct trackers {
     pthread_mutex_t lock;
     struct tracking *list;
     _Atomic uint64_t clients, broadcasts, keys;
+    _Atomic uint64_t own_broadcasts; /* without listeners */
     uint64_t keys_max; /* of each shard */
     const struct session *_Atomic flushes; /* runs FLUSHALL; if several do, one of them */
     struct shard_keys {
         struct table table;
         struct mem_account account;
     } *shards; /* NULL: nobody has tracked keys yet */
+    pthread_mutex_t elsewhere_lock; /* is to `elsewhere` what a shard's lock is to its keys */
+    struct shard_keys elsewhere;
 };
 
 static _Thread_local const struct session *running_session; /* this thread runs commands of this client */
@@ -125,20 +130,21 @@ static void forget_all(struct trackers *t, struct shard_keys *keys) {
     table_fini(&keys->table, &keys->account);
 }
 
-static void tell_all(struct trackers *t) {
+static void tell_all(struct trackers *t, bool of_elsewhere) {
     struct message *m = message_new(bytes_str(">2\r\n$10\r\ninvalidate\r\n_\r\n"));
-    for (struct tracking *one = t->list; one; one = one->next) send(one, m);
+    for (struct tracking *one = t->list; one; one = one->next)
+        if (!of_elsewhere || !one->is_listener) send(one, m);
     message_drop(m);
 }
 
-static void key_changed(struct trackers *t, struct shard_keys *keys, struct key_ref ref) {
-    struct read_key *key = find(keys, ref.hash);
+static void key_changed(struct trackers *t, struct shard_keys *keys, uint64_t hash, struct bytes name) {
+    struct read_key *key = find(keys, hash);
     if (!key && !atomic_load(&t->broadcasts)) return;
-    struct message *m = key_message(database_shown(ref.name));
+    struct message *m = key_message(name);
     pthread_mutex_lock(&t->lock);
     if (key) forget(t, keys, key, m);
     for (struct tracking *one = atomic_load(&t->broadcasts) ? t->list : NULL; one; one = one->next)
-        if (wants(one, database_shown(ref.name))) send(one, m);
+        if (wants(one, name) && (keys != &t->elsewhere || !one->is_listener)) send(one, m);
     pthread_mutex_unlock(&t->lock);
     message_drop(m);
 }
@@ -147,12 +153,12 @@ static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
     struct trackers *t = arg;
     if (database_is_hidden(database_of(key.name))) return;
     if (key.hash) {
-        key_changed(t, &t->shards[shard], key);
+        key_changed(t, &t->shards[shard], key.hash, database_shown(key.name));
         return;
     }
     pthread_mutex_lock(&t->lock);
     forget_all(t, &t->shards[shard]);
-    if (!running_session || atomic_load(&t->flushes) != running_session) tell_all(t);
+    if (!running_session || atomic_load(&t->flushes) != running_session) tell_all(t, false);
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -166,7 +172,7 @@ void tracking_flush_ends(const struct session *s) {
 
 void tracking_tell_all(struct trackers *t) {
     pthread_mutex_lock(&t->lock);
-    tell_all(t);
+    tell_all(t, false);
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -196,7 +202,7 @@ static void add_reader(struct trackers *t, struct read_key *key, struct tracking
 /* If the table is full, a random key makes room. Its clients are told that it has changed. */
 static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed) {
     struct rng rng;
-    if (keys->table.count < t->keys_max) return;
+    if (keys->table.count / (keys == &t->elsewhere ? t->host->node->shard_count : 1) < t->keys_max) return;
     rng_seed(&rng, seed);
     struct read_key *key = table_random(&keys->table, &rng);
     struct message *m = key_message(buf_bytes(&key->name));
@@ -206,21 +212,55 @@ static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed
     message_drop(m);
 }
 
-void tracking_read(struct session *s, uint32_t shard, struct key_ref ref) {
-    struct tracking *by = s->tracking;
-    struct trackers *t = s->host->trackers;
-    if (!by->on || by->choice.bcast || (by->choice.optin && !by->except) || (by->choice.optout && by->except)) return;
-    struct shard_keys *keys = &t->shards[shard];
-    struct read_key *key = find(keys, ref.hash);
+static void note_read(struct trackers *t, struct shard_keys *keys, struct tracking *by, uint64_t hash, struct bytes name) {
+    struct read_key *key = find(keys, hash);
     if (!key) {
-        make_room(t, keys, ref.hash);
+        make_room(t, keys, hash);
         key = mem_zero(1, sizeof *key);
-        key->hash = ref.hash;
-        buf_put_bytes(&key->name, database_shown(ref.name));
-        table_insert(&keys->table, ref.hash, key, &keys->account);
+        key->hash = hash;
+        buf_put_bytes(&key->name, name);
+        table_insert(&keys->table, hash, key, &keys->account);
         atomic_fetch_add(&t->keys, 1);
     }
     add_reader(t, key, by);
+}
+
+bool tracking_notes_reads(const struct session *s) {
+    const struct tracking *by = s->tracking;
+    return by->on && !by->choice.bcast && !(by->choice.optin && !by->except) && !(by->choice.optout && by->except);
+}
+
+void tracking_read(struct session *s, uint32_t shard, struct key_ref ref) {
+    struct trackers *t = s->host->trackers;
+    if (tracking_notes_reads(s)) note_read(t, &t->shards[shard], s->tracking, ref.hash, database_shown(ref.name));
+}
+
+/* ----------------------------------------------------------- keys elsewhere */
+
+static uint64_t hash_elsewhere(const struct trackers *t, unsigned database, struct bytes key) {
+    return hash_key(&t->host->node->seed, key) + database;
+}
+
+void tracking_read_elsewhere(struct session *s, unsigned database, struct bytes key) {
+    struct trackers *t = s->host->trackers;
+    pthread_mutex_lock(&t->elsewhere_lock);
+    if (s->tracking) note_read(t, &t->elsewhere, s->tracking, hash_elsewhere(t, database, key), key);
+    pthread_mutex_unlock(&t->elsewhere_lock);
+}
+
+void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key) {
+    pthread_mutex_lock(&t->elsewhere_lock);
+    key_changed(t, &t->elsewhere, hash_elsewhere(t, database, key), key);
+    pthread_mutex_unlock(&t->elsewhere_lock);
+}
+
+void tracking_elsewhere_flushed(struct trackers *t) {
+    pthread_mutex_lock(&t->elsewhere_lock);
+    pthread_mutex_lock(&t->lock);
+    if (t->elsewhere.table.count || atomic_load(&t->own_broadcasts)) tell_all(t, true);
+    forget_all(t, &t->elsewhere);
+    pthread_mutex_unlock(&t->lock);
+    pthread_mutex_unlock(&t->elsewhere_lock);
 }
 
 /* --------------------------------------------------------------- on and off */
@@ -237,6 +277,7 @@ static void listen(struct trackers *t, bool on) {
         pthread_mutex_unlock(&t->lock);
         shard_unlock(node->shards[i]);
     }
+    if (!on) tracking_elsewhere_flushed(t);
 }
 
 static void link_up(struct trackers *t, struct tracking *one, bool on) {
@@ -276,6 +317,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
     if (!s->tracking) {
         s->tracking = mem_zero(1, sizeof *s->tracking);
         s->tracking->refs = 1;
+        s->tracking->is_listener = s->visit;
         s->tracking->own = s->outbox;
         outbox_keep(s->outbox);
     }
@@ -287,6 +329,7 @@ void tracking_on(struct session *s, const struct tracking_choice *choice, struct
     if (!s->tracking->on) {
         atomic_fetch_add(&t->clients, 1);
         atomic_fetch_add(&t->broadcasts, choice->bcast);
+        atomic_fetch_add(&t->own_broadcasts, choice->bcast && !s->tracking->is_listener);
         link_up(t, s->tracking, true);
     }
     pthread_mutex_unlock(&t->lock);
@@ -301,6 +344,7 @@ void tracking_off(struct session *s) {
     pthread_mutex_lock(&t->lock);
     link_up(t, one, false);
     atomic_fetch_sub(&t->broadcasts, one->choice.bcast);
+    atomic_fetch_sub(&t->own_broadcasts, one->choice.bcast && !one->is_listener);
     for (size_t i = 0; i < one->prefix_count; i++) mem_free((void *)(uintptr_t)one->prefixes[i].data);
     one->prefix_count = 0;
     one->except = one->broken = false;
@@ -348,6 +392,7 @@ struct trackers *trackers_new(struct host *host) {
     t->keys_max = most ? (most + host->node->shard_count - 1) / host->node->shard_count : UINT64_MAX;
     pthread_mutex_init(&t->switching, NULL);
     pthread_mutex_init(&t->lock, NULL);
+    pthread_mutex_init(&t->elsewhere_lock, NULL);
     return t;
 }
 
@@ -355,9 +400,11 @@ void trackers_free(struct trackers *t) {
     assert(!t->list);
     pthread_mutex_destroy(&t->switching);
     pthread_mutex_destroy(&t->lock);
+    pthread_mutex_destroy(&t->elsewhere_lock);
     mem_free(t->shards);
     mem_free(t);
 }
 
 uint64_t trackers_clients(const struct trackers *t) { return atomic_load(&t->clients); }
+uint64_t trackers_broadcasts(const struct trackers *t) { return atomic_load(&t->own_broadcasts); }
 uint64_t trackers_keys(const struct trackers *t) { return atomic_load(&t->keys); }

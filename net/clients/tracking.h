@@ -27,6 +27,7 @@ struct tracking_choice {
 struct trackers *trackers_new(struct host *host);
 void trackers_free(struct trackers *t); /* free the sessions first */
 uint64_t trackers_clients(const struct trackers *t);
+uint64_t trackers_broadcasts(const struct trackers *t); /* clients with BCAST */
 uint64_t trackers_keys(const struct trackers *t);
 
 /* Begins to track, or changes the choice. `to`: the outbox of choice->redirect, or NULL; the caller keeps its reference. The prefixes are
@@ -47,6 +48,11 @@ bool tracking_excepts(const struct session *s);
 void tracking_runs(const struct session *s);
 /* The client has read a key, whose shard is still locked. */
 void tracking_read(struct session *s, uint32_t shard, struct key_ref key);
+bool tracking_notes_reads(const struct session *s); /* of its present command */
+/* The same for decided keys and those of other groups, which are in no shard of this node. Their node says which were read, and which have changed. Any thread. */
+void tracking_read_elsewhere(struct session *s, unsigned database, struct bytes key);
+void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key);
+void tracking_elsewhere_flushed(struct trackers *t);
 void tracking_tell_all(struct trackers *t); /* all keys may have changed */
 /* The session runs FLUSHALL: one message is sent at its end, not one for each shard. */
 void tracking_flush_begins(const struct session *s);

@@ -66,6 +66,12 @@ bool transaction_watch(struct session *s, struct shard *shard, struct key_ref re
     return true;
 }
 
+void transaction_watch_elsewhere(struct session *s, unsigned place) {
+    struct transaction *t = transaction_of(s);
+    t->is_watched_apart |= t->watches_elsewhere++ && t->watched_place != place;
+    t->watched_place = place;
+}
+
 bool transaction_is_broken(const struct transaction *t, int64_t now_ms) {
     for (const struct watching *w = t->watches; w; w = w->next)
         if (shard_watch_broken(w->shard, w->ref, &w->watch, now_ms)) return true;

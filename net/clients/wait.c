@@ -13,6 +13,8 @@ struct kept_state {
     uint64_t state[];
 };
 
+static const struct wait_reason COPY = {.name = "arguments"};
+
 void *wait_state(const struct session *s, const struct wait_reason *reason) {
     for (struct kept_state *k = s->wait.states; k; k = k->next)
         if (k->reason == reason) return k->state;
@@ -31,7 +33,6 @@ static void *keep(struct wait *w, const struct wait_reason *reason, size_t bytes
 /* The buffer of the request will be reused. A handler may wait with other arguments than it got, as XREAD does for $. Its caller still reads
  * the older copy then, so all copies stay until the end. */
 static void copy_arguments(struct wait *w, const struct bytes *argv, size_t argc) {
-    static const struct wait_reason COPY = {.name = "arguments"};
     size_t total = argc * sizeof *argv;
     for (size_t i = 0; i < argc; i++) total += argv[i].len;
     w->argv = keep(w, &COPY, total + 1);
@@ -48,8 +49,8 @@ void *wait_park(struct session *s, const struct wait_reason *reason, int64_t dea
     int before = BLOCKED_NOT;
     assert(!w->parked);
     if (!w->reason) atomic_fetch_add(&s->host->parked, 1);
-    if (argv != w->argv) copy_arguments(w, argv, argc);
-    if (reason->in_handler && !reason->must_end) atomic_compare_exchange_strong(&w->blocked, &before, BLOCKED);
+    if (argv != w->argv || argc != w->argc) copy_arguments(w, argv, argc);
+    if ((reason->in_handler && !reason->must_end) || reason->is_elsewhere) atomic_compare_exchange_strong(&w->blocked, &before, BLOCKED);
     if (reason->in_handler || !w->begun) {
         w->reason = reason;
         w->deadline_us = deadline_us;
@@ -57,8 +58,30 @@ void *wait_park(struct session *s, const struct wait_reason *reason, int64_t dea
     }
     w->due_us = deadline_us;
     w->parked = true;
+    return wait_keep(s, reason);
+}
+
+void *wait_keep(struct session *s, const struct wait_reason *reason) {
     void *state = wait_state(s, reason);
-    return state ? state : keep(w, reason, reason->state_bytes);
+    return state ? state : keep(&s->wait, reason, reason->state_bytes);
+}
+
+void wait_restart(struct session *s, const struct wait_reason *kept) {
+    static const struct wait_reason ANEW = {.name = "restart"};
+    struct wait *w = &s->wait;
+    if (!w->reason) return;
+    for (struct kept_state **at = &w->states, *k; (k = *at);) {
+        if (k->reason == kept || k->reason == &COPY) {
+            at = &k->next;
+            continue;
+        }
+        *at = k->next;
+        if (k->reason->cancel) k->reason->cancel(s, k->state);
+        mem_free(k);
+    }
+    atomic_store(&w->blocked, BLOCKED_NOT);
+    w->reason = &ANEW;
+    w->begun = false;
 }
 
 void *wait_begin(struct session *s, const struct wait_reason *reason) {
@@ -91,7 +114,7 @@ void wait_end(struct session *s) {
     atomic_fetch_sub(&s->host->parked, 1);
     w->argv = NULL;
     w->reason = NULL;
-    w->parked = w->begun = w->hurries = false;
+    w->parked = w->begun = w->hurries = w->is_early = false;
 }
 
 bool wait_unblock(struct session *s, bool error) {
@@ -99,6 +122,18 @@ bool wait_unblock(struct session *s, bool error) {
     if (!atomic_compare_exchange_strong(&s->wait.blocked, &before, error ? UNBLOCKED_BY_ERROR : UNBLOCKED_BY_TIMEOUT)) return false;
     worker_add_ready(s->worker, s);
     return true;
+}
+
+bool wait_take_unblock(struct session *s, bool *error) {
+    int blocked = atomic_load(&s->wait.blocked);
+    if (!s->wait.reason->is_elsewhere || blocked == BLOCKED || blocked == BLOCKED_NOT) return false;
+    *error = blocked == UNBLOCKED_BY_ERROR;
+    atomic_store(&s->wait.blocked, BLOCKED);
+    return true;
+}
+
+void wait_is_back(struct session *s) {
+    if (s->wait.reason->is_elsewhere) atomic_store(&s->wait.blocked, BLOCKED_NOT);
 }
 
 bool wait_is_blocked(const struct session *s) { return atomic_load(&s->wait.blocked) != BLOCKED_NOT; }

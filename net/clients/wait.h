@@ -32,8 +32,11 @@ struct wait_reason {
     bool in_handler;
     /* worker_add_ready tells when the command can go on. It is tried only then and at due_us, and not whenever its thread is woken. */
     bool is_told;
+    bool outlasts_input; /* with is_told: a client that closes its side of the connection still gets the reply */
     /* The handler has done a part of its work. So nobody can unblock it, and it is run to its end when its client leaves (request_finish). */
     bool must_end;
+    /* Another node has the waiting command. CLIENT UNBLOCK only wakes the session, whose owner passes it on (wait_take_unblock). */
+    bool is_elsewhere;
     /* Both may be NULL, and are called with no shard locked. */
     void (*wake)(struct session *s, void *state);   /* the command is about to be tried again */
     void (*cancel)(struct session *s, void *state); /* the wait is over, with or without a reply: lets go of what the state holds */
@@ -42,6 +45,7 @@ struct wait_reason {
 struct wait {
     bool parked;
     bool begun;                       /* the handler has waited; reason and deadline_us then stay the handler's */
+    bool is_early;                    /* the command waits in front of the gate, which has not counted it yet */
     bool hurries;                     /* for a reason that must_end: the client is gone, */
     uint8_t database;                 /* and the stored database in which it began, whatever SWAPDB has done since */
     const struct wait_reason *reason; /* NULL: the present command has not waited */
@@ -61,6 +65,10 @@ void *wait_park(struct session *s, const struct wait_reason *reason, int64_t dea
 /* Returns a new state for a handler that is going to park for this reason, but works first. */
 void *wait_begin(struct session *s, const struct wait_reason *reason);
 static inline bool wait_must_end(const struct wait *w) { return w->reason && w->reason->must_end; }
+/* Returns a state that lasts as long as the wait, for a command that is about to park for another reason. */
+void *wait_keep(struct session *s, const struct wait_reason *reason);
+/* The command begins anew, or elsewhere, and parks again: ends all its states but that of `kept`, which may be NULL. No shard may be locked. */
+void wait_restart(struct session *s, const struct wait_reason *kept);
 /* Returns NULL if the present command has not waited for this reason. */
 void *wait_state(const struct session *s, const struct wait_reason *reason);
 /* Call this before the command is tried again. Returns false if CLIENT UNBLOCK wants an error in its place. */
@@ -71,6 +79,9 @@ void wait_end(struct session *s);
 /* For CLIENT UNBLOCK, from any thread: a command that has begun is tried again as if its time were over, or is replaced by an error. Returns false
  * if there is none. The session must not be freed meanwhile. */
 bool wait_unblock(struct session *s, bool error);
+/* For a wait that is_elsewhere: true once after wait_unblock. */
+bool wait_take_unblock(struct session *s, bool *error);
+void wait_is_back(struct session *s); /* that wait is over, and CLIENT UNBLOCK is too late for it */
 bool wait_is_blocked(const struct session *s);
 
 #endif

@@ -1,6 +1,8 @@
 #include "net/clients/worker.h"
 
 #include "net/clients/accounts.h"
+#include "net/clients/grouped.h"
+#include "net/clients/route.h"
 #include "net/clients/scripts.h"
 #include "net/clients/session.h"
 #include "net/options.h"
@@ -9,11 +11,16 @@
 #include "net/clients/waiters.h"
 #include "persist/disk/keeper.h"
 
-void worker_init(struct worker *w, struct host *host) {
-    *w = (struct worker){.host = host, .number = atomic_fetch_add(&host->workers, 1), .counts = counts_new(host)};
-    w->reader = w->number + 1 < host->node->seats.count ? w->number + 1 : 0;
+void worker_init_aside(struct worker *w, struct host *host) {
+    *w = (struct worker){.host = host, .number = UINT32_MAX, .counts = counts_new(host)};
     pthread_mutex_init(&w->ready_lock, NULL);
     hotkeys_init(&w->hotkeys, host->run_id[0]);
+}
+
+void worker_init(struct worker *w, struct host *host) {
+    worker_init_aside(w, host);
+    w->number = atomic_fetch_add(&host->workers, 1);
+    w->reader = w->number + 1 < host->node->seats.count ? w->number + 1 : 0;
     pthread_mutex_lock(&host->lock);
     w->next = host->worker_list;
     host->worker_list = w;
@@ -24,9 +31,11 @@ void worker_fini(struct worker *w) {
     if (w->interpreter) interpreter_free(w->host->scripts, w->interpreter);
     pthread_mutex_lock(&w->host->lock);
     struct worker **at = &w->host->worker_list;
-    while (*at != w) at = &(*at)->next;
-    *at = w->next;
+    while (*at && *at != w) at = &(*at)->next;
+    if (*at) *at = w->next;
     pthread_mutex_unlock(&w->host->lock);
+    shelf_free(w->shelf);
+    errands_free_spares(&w->spares);
     hotkeys_fini(&w->hotkeys);
     outboxes_fini(&w->outboxes);
     pthread_mutex_destroy(&w->ready_lock);
@@ -57,6 +66,8 @@ void worker_rejoin(struct worker *usual, struct session *s) {
     s->unsettled.listed = false;
     if (s->unsettled.places.len) worker_add_unsettled(usual, s);
     outbox_pause(s->outbox, false);
+    shelf_free(own->shelf);
+    errands_free_spares(&own->spares);
     hotkeys_fini(&own->hotkeys);
     pthread_mutex_destroy(&own->ready_lock);
     mem_free(own);
@@ -170,9 +181,22 @@ bool worker_is_behind(const struct worker *w) {
     return !atomic_load(&w->host->loading) && (w->expiry.goes_on || (w->number == 0 && (room_shrinks(w->host->node) || node_has_reclaims(w->host->node))));
 }
 
+static void tick_shelf(struct worker *w, int64_t now_us) {
+    shelf_tick(w->shelf, (uint64_t)config_integer(w->host->config, OPTION_HOT_COPIES_BYTES) / atomic_load(&w->host->workers), now_us);
+}
+
+struct shelf *worker_shelf(struct worker *w) {
+    if (w->shelf) return w->shelf;
+    w->shelf = shelf_new(&w->host->grouped->staleness);
+    tick_shelf(w, 0);
+    return w->shelf;
+}
+
 void worker_tick(struct worker *w) {
     int64_t now_us = node_now(w->host->node).mono_us;
     atomic_store_explicit(&w->alive_us, now_us, memory_order_relaxed);
     hotkeys_cool(&w->hotkeys, now_us);
+    if (w->shelf) tick_shelf(w, now_us);
     accounts_follow_cluster(w->host, false);
+    if (w->number == 0) route_tick(w->host->route);
 }

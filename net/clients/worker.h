@@ -14,6 +14,7 @@
 #ifndef ANNEAL_NET_CLIENTS_WORKER_H
 #define ANNEAL_NET_CLIENTS_WORKER_H
 
+#include "net/clients/errand.h"
 #include "net/clients/host.h"
 #include "net/clients/hotkeys.h"
 #include "net/clients/outbox.h"
@@ -30,6 +31,8 @@ struct worker {
     struct session *ready, *last_ready; /* list, the first one to be served first */
     struct interpreter *interpreter; /* runs scripts (scripts.h); NULL until the first one */
     struct hotkeys hotkeys;    /* the keys that its clients use most */
+    struct shelf *shelf;       /* its hot copies (copies.h); NULL until it reads from another group */
+    struct spare_errands spares;
     struct expire_round expiry;
     _Atomic int64_t alive_us;  /* when worker_tick was called last; 0: never */
     struct worker *next;       /* in the host's list */
@@ -37,6 +40,8 @@ struct worker {
 
 /* Initialise all workers before the first command runs. A worker must not move in memory. */
 void worker_init(struct worker *w, struct host *host);
+/* For a thread without clients of its own. It does no chores, and may be made at any time. */
+void worker_init_aside(struct worker *w, struct host *host);
 /* Free the sessions first. No thread may send messages to its clients any more. */
 void worker_fini(struct worker *w);
 
@@ -51,6 +56,7 @@ void worker_add_unsettled(struct worker *w, struct session *s);
 enum status worker_commit(struct worker *w);
 void worker_flush(struct worker *w);
 void worker_tick(struct worker *w);
+struct shelf *worker_shelf(struct worker *w);
 /* Adds a session of this worker to its list of ready ones, and wakes its thread. Any thread. The session must not be freed meanwhile. */
 void worker_add_ready(struct worker *w, struct session *s);
 struct session *worker_next_ready(struct worker *w);

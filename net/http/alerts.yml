@@ -47,8 +47,79 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its log, and refuses writes"
+      # After a failure the node tries again, and may succeed for some seconds each time.
+      - alert: AnnealSsdFails
+        expr: max_over_time(anneal_ssd_failed[2m]) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its SSD, so it evicts keys or refuses writes when its memory is full"
+          description: Its log names the error. Make room on the disk, or replace it. The node tries again by itself.
+      - alert: AnnealSsdFull
+        expr: max_over_time(anneal_ssd_full[2m]) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The SSD files of {{ $labels.instance }} are full, and nothing can make room in them"
+          description: Writes may get the error OOM. Delete keys, set a maxmemory-policy that evicts, or restart with a larger ssd-max-size.
+      - alert: AnnealSsdDamaged
+        expr: increase(anneal_ssd_damaged_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has met records on its SSD that cannot be read"
+          description: It fetches their values from a peer or the object store. evicted_keys_lost counts those that neither has. Check the disk.
+      - alert: AnnealNoLeader
+        expr: anneal_decided_available == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No leader of the voters answers {{ $labels.instance }}, so its commands on decided keys fail"
+          description: ANNEAL VOTERS shows which voters the node hears. Bring back a majority of them. Other keys are served meanwhile.
+      - alert: AnnealVoterDown
+        expr: anneal_decided_voters - anneal_decided_voters_up > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} misses {{ $value }} of the voters"
+          description: A voter is not heard, has lost its disk, or cannot write it. If it will not come back, send ANNEAL VOTER REPLACE.
+      - alert: AnnealVoterLags
+        expr: anneal_decided_lag > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A voter lacks {{ $value }} entries of the leader's log, as {{ $labels.instance }} hears"
+          description: ANNEAL VOTERS names it. Its disk or its network is too slow, and decided keys will wait for it if another voter fails.
+      - alert: AnnealVoterOptionsDiffer
+        expr: anneal_decided_options_differ == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A voter has other decided-keys or decided-databases than {{ $labels.instance }}"
+          description: The keys that are decided change only when all voters have the same options. Set them alike on all nodes.
+      - alert: AnnealGroupDown
+        expr: anneal_groups_down > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} hears no node of {{ $value }} of the groups, so its commands on their keys fail"
+          description: ANNEAL GROUPS names them. Start their nodes, or look at the network. Keys of other groups are served meanwhile.
+      - alert: AnnealNoSlots
+        expr: anneal_groups_have_slots == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no group with slots, and serves no keys"
+          description: Its log says what the slots wait for. A new cluster needs as many groups as the option groups says.
+      # A move that fails again and again does not wait during each new attempt.
+      - alert: AnnealMoveWaits
+        expr: max_over_time(anneal_groups_moves_waiting[2m]) > 0 and anneal_groups_slots_to_move > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Slots cannot move between groups, as {{ $labels.instance }} hears"
+          description: ANNEAL GROUPS says what they wait for. The move goes on by itself when that has ended.
       - alert: AnnealObjectStoreBehind
-        expr: anneal_object_store_behind_seconds > 60
+        expr: anneal_object_store_behind_seconds > 60 or anneal_decided_store_behind_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:

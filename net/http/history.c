@@ -2,6 +2,7 @@
 
 #include "net/clients/host.h"
 #include "net/commands/engine/command.h"
+#include "net/tier/tier.h"
 
 struct history {
     struct host *host;
@@ -45,6 +46,22 @@ static void take_latencies(struct history *history, struct history_sample *out) 
     out->p99_us = (int64_t)command_percentile_us(since, 0.99);
 }
 
+static void take_ssd(struct node *node, struct history_sample *out) {
+    struct tier_status tier;
+    struct gossip_stats gossip;
+    tier_status(node->tier, &tier);
+    gossip_stats(node->gossip, &gossip);
+    out->ssd_hits = (int64_t)tier.hits;
+    out->fetched = (int64_t)gossip.fetches_answered;
+    out->ssd_reads = (int64_t)tier.reads;
+    out->ssd_read_us = (int64_t)tier.read_seconds;
+    out->ssd_read_bytes = (int64_t)tier.files.read_bytes;
+    out->ssd_written_bytes = (int64_t)tier.files.written_bytes;
+    out->ssd_used_bytes = tier.files.used_bytes;
+    out->ssd_live_bytes = tier.files.live_bytes;
+    out->ssd_p99_us = tier.read_p99_seconds;
+}
+
 static struct history_sample take(struct history *history, int64_t now_us) {
     struct host *h = history->host;
     struct host_traffic traffic = host_traffic(h);
@@ -54,6 +71,7 @@ static struct history_sample take(struct history *history, int64_t now_us) {
                                .received = (int64_t)traffic.received, .sent = (int64_t)traffic.sent, .written = (int64_t)node_write_count(h->node),
                                .memory = (int64_t)node_mem_bytes(h->node, NULL)};
     take_latencies(history, &s);
+    if (h->node->tier) take_ssd(h->node, &s);
     return s;
 }
 
@@ -66,9 +84,11 @@ int64_t history_tick(struct history *history, int64_t now_us) {
 void history_put(const struct history *history, int64_t since_ms, struct buf *out) {
     uint64_t at = history->count > HISTORY_SAMPLES ? history->count - HISTORY_SAMPLES : 0;
     const char *comma = "";
+    bool has_ssd = history->host->node->tier;
 #define X(name) ",\"" #name "\""
     buf_put_str(out, "{\"fields\":[");
     buf_put_str(out, &(HISTORY_FIELDS(X))[1]);
+    if (has_ssd) buf_put_str(out, HISTORY_SSD_FIELDS(X));
 #undef X
     buf_put_str(out, "],\"samples\":[");
     for (; at < history->count; at++) {
@@ -78,6 +98,9 @@ void history_put(const struct history *history, int64_t since_ms, struct buf *ou
         comma = "";
 #define X(name) buf_printf(out, "%s%lld", comma, (long long)s->name), comma = ",";
         HISTORY_FIELDS(X)
+        if (has_ssd) {
+            HISTORY_SSD_FIELDS(X)
+        }
 #undef X
         buf_put_byte(out, ']');
     }

@@ -23,9 +23,21 @@
     X(memory)                                                  \
     X(p50_us)   /* half of the commands took at most so long */ \
     X(p99_us)
+/* These follow on a node with an SSD. */
+#define HISTORY_SSD_FIELDS(X)                             \
+    X(ssd_hits)                                           \
+    X(fetched) /* values that peers have sent */          \
+    X(ssd_reads)                                          \
+    X(ssd_read_us) /* the time of these reads, added up */ \
+    X(ssd_read_bytes)                                     \
+    X(ssd_written_bytes)                                  \
+    X(ssd_used_bytes)                                     \
+    X(ssd_live_bytes)                                     \
+    X(ssd_p99_us) /* of the last 10 to 20 s */
 struct history_sample {
 #define X(name) int64_t name;
     HISTORY_FIELDS(X)
+    HISTORY_SSD_FIELDS(X)
 #undef X
 };
 

@@ -63,6 +63,13 @@ function each(parent, items, keyOf, create, fill) {
 /* ------------------------------------------------------------------- nodes */
 
 const host = (address) => address.replace(/:[\d@]+$/, "");
+const page_of = (address, port) => `http://${host(address)}:${port}/`;
+
+// The host, the port or both: as much as tells so many nodes on so many hosts apart.
+function node_name(node, hosts, nodes) {
+  const port = node.port ? `:${node.port}` : node.address.slice(host(node.address).length);
+  return hosts === nodes && hosts > 1 ? host(node.address) : hosts === 1 ? `node ${port.slice(1)}` : host(node.address) + port;
+}
 
 // Adds to each node what it says of itself, a name, and how it is.
 function describe() {
@@ -72,12 +79,12 @@ function describe() {
     node.self = i === 0;
     if (!node.self) Object.assign(node, views.get(node.id) && { ...views.get(node.id), told: true });
     if (state.paused && !node.self) node.heard = false;
-    const port = node.port ? `:${node.port}` : node.address.slice(host(node.address).length);
-    node.name = hosts.size === state.nodes.length && hosts.size > 1 ? host(node.address) : hosts.size === 1 ? `node ${port.slice(1)}` : host(node.address) + port;
+    node.name = node_name(node, hosts.size, state.nodes.length);
     node.late_ms = node.self ? 0 : lateness(node.behind);
     node.kind = !node.heard ? "lost" : node.late_ms > LATE_MS || (node.self && lacks()) ? "late" : "well";
   });
   state.byId = new Map(state.nodes.map((node) => [node.id, node]));
+  if (state.groups) describe_fellows();
 }
 
 // How long ago this node had no more writes than a node has that is so many behind.
@@ -182,7 +189,7 @@ function show_chosen() {
   let link = $("about").querySelector("a");
   if (!node.http_port || node.self) return link && link.parentNode.remove();
   if (!link) $("about").append(make("p", {}, (link = make("a"))));
-  link.href = `http://${host(node.address)}:${node.http_port}/`;
+  link.href = page_of(node.address, node.http_port);
   put(link, `See the cluster as ${node.name} sees it`);
 }
 
@@ -192,6 +199,134 @@ function put_facts(parent, facts) {
 }
 
 const name_of = (id) => (state.byId.has(id) ? state.byId.get(id).name : `a former node`);
+
+/* ------------------------------------------------------------------ groups */
+
+const SLOTS = 16384;
+const total = (items, name) => items.reduce((sum, item) => sum + item[name], 0);
+const fellows = () => (state.groups ? state.groups.all.flatMap((group) => group.nodes) : []);
+
+// Adds to the nodes of all groups a name, how they are, and the address of their page.
+function describe_fellows() {
+  const views = new Map(state.groups.views.map((view) => [view.id, view])), all = fellows();
+  const hosts = new Set(all.map((node) => host(node.address)));
+  views.set(state.nodes[0].id, { port: state.nodes[0].port });
+  for (const node of all) {
+    const view = views.get(node.id) || {};
+    node.name = node_name({ ...node, port: view.port }, hosts.size, all.length);
+    node.kind = !node.heard ? "lost" : node.loaded ? "well" : "late";
+    node.page = node.heard && view.http_port ? page_of(node.address, view.http_port) : "";
+    if (state.byId.has(node.id)) state.byId.get(node.id).name = node.name;
+  }
+}
+
+function put_fellow(item, node) {
+  put(item.firstElementChild, node.name + { well: "", late: " (loads)", lost: " (not heard)" }[node.kind]);
+  item.firstElementChild.className = node.kind;
+}
+
+const make_fellow = (node) => make("li", {}, node.page ? make("a", { href: node.page }) : make("span"));
+const make_bar = () => make("div", { class: "bar", "aria-hidden": "true" });
+const make_group = () => make("li", {}, make("div", {}, make("strong"), make("small")), make("div", {}, make_bar(), make("small")), make("small"),
+  make("ul", { class: "fellows" }), make("p", { class: "waits" }));
+
+function put_group(item, group, most) {
+  const [title, slots, figures, nodes, waits] = item.children, bar = slots.children[0], changes = group.planned !== group.slots;
+  put(title.children[0], group.name);
+  put(title.children[1], group.state + (group.name === state.groups.own ? " · own" : ""));
+  title.children[1].className = group.state === "down" ? "down" : "";
+  bar.classList.toggle("planned", changes);
+  bar.style.setProperty("--has", `${(100 * group.slots) / most}%`);
+  bar.style.setProperty("--will", `${(100 * group.planned) / most}%`);
+  put(slots.children[1], several(group.slots, "slot") + (changes ? `, ${count(group.planned)} planned` : ""));
+  put(figures, group.state === "down" ? "" : `${short(group.keys)} ${group.keys === 1 ? "key" : "keys"} · ${bytes(group.memory)}`);
+  each(nodes, group.nodes.sort((a, b) => in_order(a.name, b.name)), (node) => node.id + node.page, make_fellow, put_fellow);
+  put(waits, `Its slots wait because ${group.waits_for}`);
+  waits.hidden = !group.waits_for;
+}
+
+function show_moves() {
+  const moves = new Map(), shards = state.groups.shards;
+  const keyOf = (move) => `${move.from} ${move.to}`;
+  for (const range of state.groups.moves) moves.set(keyOf(range), { ...range, slots: range.slots + (moves.get(keyOf(range)) || { slots: 0 }).slots });
+  each($("moves"), [...moves.values()], keyOf, () => make("li", {}, make("span"), make_bar()), (item, move) => {
+    put(item.children[0], `Moving ${several(move.slots, "slot")} from ${move.from} to ${move.to}: ${count(move.shards_done)} of ${several(shards, "shard")} done`);
+    item.children[1].style.setProperty("--has", `${(100 * move.shards_done) / shards}%`);
+  });
+}
+
+function show_groups() {
+  const groups = state.groups;
+  $("groups").hidden = !groups;
+  put($("nodes-title"), groups ? `Nodes of group ${groups.own}` : "Nodes");
+  if (!groups) return;
+  const most = Math.max(1, ...groups.all.flatMap((group) => [group.slots, group.planned]));
+  put($("group-count"), `with ${several(fellows().length, "node")} and about ${several(total(groups.all, "keys"), "key")}`);
+  show_moves();
+  each($("group-list"), groups.all.sort((a, b) => in_order(a.name, b.name)), (group) => group.name, make_group, (item, group) => put_group(item, group, most));
+  put_facts($("group-traffic"), [
+    ["Commands forwarded from here", count(groups.commands_forwarded)], ["Of these, failed", count(groups.commands_refused + groups.commands_unknown)],
+    ["Run for other nodes", count(groups.commands_served)], ["Redirected (MOVED)", count(groups.commands_redirected)],
+    ["Answered by hot copies", count(groups.hot_copy_hits)], ["Memory for hot copies", bytes(groups.hot_copy_bytes)]]);
+}
+
+// A verdict on groups whose keys this node cannot serve, or null.
+function judge_slots() {
+  const down = state.groups.all.filter((group) => group.state === "down" && (group.slots || group.planned)), slots = total(down, "slots");
+  if (!state.groups.have_slots) return ["lost", "No group has slots yet", "Commands on keys fail. The log says what the slots wait for."];
+  if (!down.length) return null;
+  return ["lost", `${down.length > 1 ? "The groups" : "The group"} ${list(down.map((group) => group.name))} ${down.length > 1 ? "are" : "is"} down`,
+    slots ? `Commands on the keys of ${count(slots)} of the ${count(SLOTS)} slots fail here. Other keys are served.` : "Slots cannot move there meanwhile."];
+}
+
+// The verdict if this node's own group is well, as `own` says.
+function judge_groups(own) {
+  const all = state.groups.all, waiting = all.find((group) => group.waits_for), left = total(all, "to_give");
+  const lost = fellows().filter((node) => !node.heard), empty = all.filter((group) => group.state === "empty");
+  if (waiting) return ["late", `The slots of group ${waiting.name} cannot move`, `The move goes on by itself when it can. It waits because ${waiting.waits_for}.`];
+  if (lost.length) return ["late", `${list(lost.map((node) => node.name))} ${lost.length > 1 ? "are" : "is"} not heard`, "Other nodes serve all slots."];
+  if (left) return ["well", `${several(left, "slot")} still ${left === 1 ? "has" : "have"} to move`, "All keys are served meanwhile."];
+  if (all.length === 1) return own;
+  if (empty.length) return ["well", `All slots are served, and ${list(empty.map((group) => group.name))} ${empty.length > 1 ? "have" : "has"} none`, "ANNEAL REBALANCE gives each group its share."];
+  return ["well", `All ${all.length} groups serve their slots`, state.nodes.length > 1 ? `${own[1]} in group ${state.groups.own}.` : `This node is the only one of group ${state.groups.own}.`];
+}
+
+/* ------------------------------------------------------------------ voters */
+
+const LAG_ENTRIES = 1000; // as in alerts.yml
+// ANNEAL VOTER takes the id, which is all that is left of a node that was forgotten.
+const voter_name = (voter) => (state.byId.get(voter.id) || fellows().find((node) => node.id === voter.id) || { name: voter.id }).name;
+const has_leader = () => state.decided.voters.some((voter) => voter.role === "leader");
+
+function majority() {
+  const voting = state.decided.voters.filter((voter) => voter.votes), up = voting.filter((voter) => voter.up).length;
+  if (!voting.length) return "This node has heard of no voters. The first election needs as many nodes with voter yes as the option voters says.";
+  return `${up} of ${several(voting.length, "voter")} ${up === 1 ? "is" : "are"} up. Decided keys need ${Math.floor(voting.length / 2) + 1}.`;
+}
+
+function show_voters() {
+  const decided = state.decided;
+  $("decided").hidden = !decided;
+  if (!decided) return;
+  put($("decided-count"), `of ${several(decided.keys, "decided key")}, ${bytes(decided.memory)}`);
+  put($("majority"), majority());
+  $("voter-table").hidden = !decided.voters.length;
+  // A node that has lost its disk is there twice: as a voter that is down, and as a spare.
+  each($("voter-rows"), decided.voters, (voter) => voter.id + voter.votes + voter.up, () => make("tr", {}, make("td"), make("td"), make("td"), make("td")), (row, voter) => {
+    [voter_name(voter), voter.role, voter.up ? "up" : "down", count(voter.lag)].forEach((text, i) => put(row.children[i], text));
+    row.children[2].className = voter.up ? "" : "down";
+  });
+}
+
+// A verdict on voters that have a leader, or null if they are well.
+function judge_voters() {
+  const voting = state.decided.voters.filter((voter) => voter.votes);
+  const down = voting.filter((voter) => !voter.up), slow = voting.find((voter) => voter.lag > LAG_ENTRIES);
+  if (down.length) return ["late", `${list(down.map(voter_name))} ${down.length > 1 ? "do" : "does"} not vote`, majority()];
+  if (slow) return ["late", `The voter ${voter_name(slow)} is behind`, `It lacks ${several(slow.lag, "entry", "entries")} of the leader's log.`];
+  if (state.decided.options_differ) return ["late", "A voter has other options than this node", "decided-keys and decided-databases take effect when all voters have the same."];
+  return null;
+}
 
 /* ----------------------------------------------------------------- verdict */
 
@@ -223,12 +358,16 @@ function judge() {
   if (state.loading) return ["late", "This node is reading the data that it had", "Its clients get an error until that is done."];
   if (self.state === "refused") return ["lost", "The cluster has no place for this node", "Its clients get an error until another node is stopped."];
   if (state.paused && others.length) return ["lost", "This node does not listen to the others", `DEBUG GOSSIP PAUSE has stopped it. ${later}`];
+  if (state.groups && judge_slots()) return judge_slots();
+  if (state.decided && !has_leader()) return ["lost", "This node hears no leader of the voters", `Commands on decided keys fail here, and other keys are served. ${majority()}`];
+  if (state.ssd && SSD_FAULTS[state.ssd.state]) return SSD_FAULTS[state.ssd.state];
   if (lost.length && lost.length === others.length) return ["lost", all === 2 ? "The two nodes do not hear each other" : `This node hears none of the ${others.length} others`, later];
   if (down.length && down.length === lost.length) return ["lost", `${list(down.map((node) => node.name))} ${down.length > 1 ? "are" : "is"} silent`, `No node hears ${down.length > 1 ? "them" : "it"}. The ${several(all - lost.length, "other node")} go on, and tell it later what it missed.`];
   if (lost.length) return ["lost", `The cluster is split: ${list(places(lost))} ${places(lost).length > 1 ? "are" : "is"} not heard here`, later];
   if (lacks()) return ["late", `This node is getting ${several(lacks(), "write")} that it missed`, "It serves clients meanwhile with what it has."];
   if (late.length) return ["late", `${list(late.map((node) => node.name))} ${late.length > 1 ? "are" : "is"} behind`, `${late.length > 1 ? "The slowest" : "It"} lacks ${several(Math.max(...late.map((node) => node.behind)), "write")}.`];
   if (pairs.length) return ["late", `${pairs[0][0]} does not hear ${pairs[0][1]}`, `${pairs.length > 1 ? `Nor do ${pairs.length - 1} other pairs. ` : ""}Other nodes pass on the writes.`];
+  if (state.decided && judge_voters()) return judge_voters();
   if (odd.length) return ["late", `${list(odd.map((node) => node.name))} ${odd.length > 1 ? "have" : "has"} other options than this node`, `${list(options)} should be the same on all nodes. The log has the values.`];
   if (!others.length) return ["well", "This node is alone, and well", "Others join it with the option join."];
   if (others.every((node) => node.same)) return ["well", `All ${all} nodes have the same data`, "Every write has reached every node."];
@@ -250,6 +389,7 @@ function hit_ratio(now, before) {
   return all > 0 ? (100 * hits) / all : null;
 }
 const ms = (us) => time(us / 1000);
+const LINES = ["one", "two", "three"];
 const CHARTS = [
   { title: "Requests a second", lines: [rate("commands")], show: short },
   { title: "Hit ratio", lines: [hit_ratio], show: (n) => `${n.toFixed(n < 99.95 && n ? 1 : 0)} %`, top: 100 },
@@ -274,8 +414,8 @@ function line(values, from, top) {
 }
 
 function make_chart(chart) {
-  const paths = chart.lines.map((_, i) => make("path", { class: i ? "two" : "one" }));
-  const values = chart.lines.flatMap((_, i) => [make("b", { class: i ? "two" : "one" }), make("span", {}, (chart.names || [""])[i])]);
+  const paths = chart.lines.map((_, i) => make("path", { class: LINES[i] }));
+  const values = chart.lines.flatMap((_, i) => [make("b", { class: LINES[i] }), make("span", {}, (chart.names || [""])[i])]);
   return make("figure", {}, make("figcaption", {}, chart.title, make("p", {}, ...values)), make("div", { class: "top", "aria-hidden": "true" }),
     make("svg", { viewBox: "0 0 300 100", preserveAspectRatio: "none", role: "img" }, ...paths),
     make("div", { class: "axis", "aria-hidden": "true" }, make("span", {}, "5 min ago"), make("span", {}, "now")));
@@ -296,6 +436,34 @@ function put_chart(figure, chart) {
 }
 
 const show_curves = () => samples.length && each($("charts"), CHARTS, (chart) => chart.title, make_chart, put_chart);
+
+/* --------------------------------------------------------------------- SSD */
+
+const SSD_FAULTS = {
+  failed: ["lost", "This node cannot write to its SSD", "New values stay in memory, and maxmemory-policy decides when that is full. The log names the error."],
+  full: ["lost", "The SSD of this node is full", "Nothing can make room in its files, so writes may get the error OOM. Delete keys, or raise ssd-max-size."],
+};
+const memory_hits = (now, before) => Math.max(0, rate("hits")(now, before) - rate("ssd_hits")(now, before));
+const mean_read_us = (now, before) => (now.ssd_reads > before.ssd_reads ? (now.ssd_read_us - before.ssd_read_us) / (now.ssd_reads - before.ssd_reads) : null);
+const SSD_CHARTS = [
+  { title: "Hits a second", names: ["in memory", "on the SSD", "from peers"], lines: [memory_hits, rate("ssd_hits"), rate("fetched")], show: short },
+  { title: "Time for a read", names: ["mean", "for 99 %"], lines: [mean_read_us, (now) => now.ssd_p99_us || null], show: ms },
+  { title: "Traffic a second", names: ["written", "read"], lines: [rate("ssd_written_bytes"), rate("ssd_read_bytes")], show: bytes },
+  { title: "Files", names: ["used", "live"], lines: [(now) => now.ssd_used_bytes, (now) => now.ssd_live_bytes], show: bytes },
+];
+
+function show_ssd() {
+  const ssd = state.ssd;
+  $("ssd").hidden = !ssd;
+  if (!ssd) return;
+  put($("ssd-count"), `of this node, with ${several(ssd.keys, "key")}`);
+  if (samples.length) each($("ssd-charts"), SSD_CHARTS, (chart) => chart.title, make_chart, put_chart);
+  put_facts($("ssd-list"), [
+    ["State", ssd.state], ["Files", `${bytes(ssd.used_bytes)} of ${bytes(ssd.limit_bytes)}`], ["Memory for these keys", bytes(ssd.index_bytes)],
+    ["Moved to the files", bytes(ssd.moved_bytes)], ["Written, with copies", bytes(ssd.written_bytes)], ["Keys evicted", count(ssd.evicted_keys)],
+    ["Damaged records", count(ssd.damaged)], ["Writes that failed", count(ssd.write_errors)],
+  ]);
+}
 
 /* ---------------------------------------------------- keys, conflicts, storage */
 
@@ -361,9 +529,13 @@ function add_samples(history) {
 
 function show() {
   describe();
-  show_verdict(judge());
+  const verdict = judge();
+  show_verdict(state.groups && verdict[0] === "well" ? judge_groups(verdict) : verdict);
+  show_groups();
   show_nodes();
+  show_voters();
   show_curves();
+  show_ssd();
   show_hot();
   show_conflicts();
   show_storage();

@@ -51,6 +51,7 @@ static void put_name(const char *prefix, const struct metric *m, struct buf *out
     const char *name = strncmp(m->name, "total_", 6) == 0 ? m->name + 6 : m->name;
     size_t len = strlen(name);
     if (is_time(m->unit) && (ends(name, len, "_ms") || ends(name, len, "_us"))) len -= 3;
+    if (ends(name, len, "_count")) len -= 6; /* Prometheus keeps this ending for histograms */
     buf_printf(out, "anneal_%s%.*s", prefix, (int)len, name);
     if (is_time(m->unit) && !ends(name, len, "_seconds")) buf_put_str(out, "_seconds");
     if (m->unit == METRIC_BYTES && !strstr(name, "bytes")) buf_put_str(out, "_bytes");

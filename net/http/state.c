@@ -5,9 +5,13 @@
 #include "lattice/replication/conflicts.h"
 #include "net/clients/hotkeys.h"
 #include "net/clients/host.h"
+#include "net/group_metrics.h"
 #include "net/http/json.h"
 #include "net/http/report.h"
+#include "net/options.h"
+#include "net/tier/tier.h"
 #include "net/users/user.h"
+#include "net/voters/roll.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 
@@ -99,11 +103,106 @@ static void put_view(void *arg, const struct gossip_view *view) {
 }
 
 /* What the other nodes say, which is some seconds old if they are not heard any more. */
-static void put_views(struct host *h, struct buf *out) {
+static void put_views(struct gossip *gossip, struct buf *out) {
     json_put_name("views", out);
     buf_put_byte(out, '[');
-    gossip_views(h->node->gossip, put_view, &(struct views){out, false});
+    gossip_views(gossip, put_view, &(struct views){out, false});
     buf_put_byte(out, ']');
+}
+
+/* ------------------------------------------------------------------ groups */
+
+/* Opens an object, as the next item of a list. */
+static void begin_item(const char *name, const char *text, struct buf *out) {
+    buf_printf(out, "%s{\"%s\":", out->data[out->len - 1] == '[' ? "" : ",", name);
+    json_put_text(bytes_str(text), out);
+}
+
+static void put_group(const struct group_line *l, const struct fellows *fellows, struct buf *out) {
+    begin_item("name", l->name.text, out);
+    put_text("state", l->state, out);
+    put_number("slots", l->share.slots, out);
+    put_number("planned", l->share.planned, out);
+    put_number("to_give", l->slots_left, out);
+    put_text("waits_for", l->obstacle, out);
+    put_number("keys", (int64_t)l->keys, out);
+    put_number("memory", (int64_t)l->bytes, out);
+    buf_put_str(out, ",\"nodes\":[");
+    FELLOWS_EACH (f, fellows) {
+        if (!group_is(&f->group, &l->name)) continue;
+        begin_item("address", f->address, out);
+        json_put_name("id", out);
+        put_id(f->node, out);
+        put_yes("heard", f->is_heard, out);
+        put_yes("loaded", fellow_has(f, PLACARD_LOADED), out);
+        buf_put_byte(out, '}');
+    }
+    buf_put_str(out, "]}");
+}
+
+/* An item for each range of slots, so a move may have several. */
+static void put_moves(const struct map *map, struct buf *out) {
+    buf_put_str(out, ",\"moves\":[");
+    RANGES_EACH (range, &map->claims) {
+        if (!claim_moves(&range->claim)) continue;
+        begin_item("from", range->claim.owner.text, out);
+        put_text("to", range->claim.to.text, out);
+        put_number("slots", range->last - range->first + 1, out);
+        put_number("shards_done", range->claim.done, out);
+        buf_put_byte(out, '}');
+    }
+    buf_put_byte(out, ']');
+}
+
+static void put_groups(struct host *h, struct buf *out) {
+    struct group_metrics m;
+    group_metrics_take(h->grouped, &m);
+    buf_put_str(out, ",\"groups\":{\"own\":");
+    json_put_text(bytes_str(m.group_name), out);
+    put_yes("have_slots", m.groups_have_slots, out);
+    put_number("shards", h->node->shard_count, out);
+#define X(name, ...) put_number(#name, (int64_t)m.name, out);
+    GROUPS_TRAFFIC(X)
+#undef X
+    buf_put_str(out, ",\"all\":[");
+    for (size_t i = 0; i < m.overview.count; i++) put_group(&m.overview.lines[i], &m.overview.fellows, out);
+    buf_put_byte(out, ']');
+    put_moves(&m.overview.map, out);
+    put_views(node_wide(h->node), out);
+    buf_put_byte(out, '}');
+    overview_fini(&m.overview);
+}
+
+/* ------------------------------------------------------------------ voters */
+
+static void put_roll(const struct roll *roll, struct buf *out) {
+    uint64_t keys = 0;
+    for (unsigned i = 0; i < DATABASES_MAX; i++) keys += roll->summary.databases[i].keys;
+    buf_printf(out, "{\"keys\":%llu", (unsigned long long)keys);
+    put_number("memory", (int64_t)roll->summary.bytes, out);
+    put_yes("options_differ", roll->options_differ, out);
+    json_put_name("voters", out);
+    buf_put_byte(out, '[');
+    for (const struct roll_line *line = roll->lines; line < roll->lines + roll->count; line++) {
+        buf_put_str(out, line > roll->lines ? ",{\"id\":" : "{\"id\":");
+        put_id(line->node, out);
+        put_text("role", line->role, out);
+        put_yes("votes", line->votes, out);
+        put_yes("up", line->is_up, out);
+        put_number("lag", (int64_t)line->lag, out);
+        buf_put_byte(out, '}');
+    }
+    buf_put_str(out, "]}");
+}
+
+static void put_decided(struct host *h, struct buf *out) {
+    struct roll *roll = mem_alloc(sizeof *roll);
+    roll_take(h->board, roll);
+    if (roll->count || atomic_load(&h->rule) || config_bool(h->config, OPTION_VOTER)) {
+        json_put_name("decided", out);
+        put_roll(roll, out);
+    }
+    mem_free(roll);
 }
 
 /* ------------------------------------------------------------ keys, conflicts */
@@ -198,6 +297,21 @@ static void put_storage(struct host *h, struct buf *out) {
     }
 }
 
+static void put_ssd(struct tier *tier, struct buf *out) {
+    struct tier_status s;
+    tier_status(tier, &s);
+    buf_put_str(out, ",\"ssd\":{\"state\":");
+    json_put_text(bytes_str(s.state), out);
+    put_number("keys", s.keys, out);
+    put_number("index_bytes", s.index_bytes, out);
+    put_number("damaged", (int64_t)s.damaged, out);
+    put_number("evicted_keys", (int64_t)s.evicted_keys, out);
+#define X(name, ...) put_number(#name, (int64_t)s.files.name, out);
+    SSD_COUNTS(X)
+#undef X
+    buf_put_byte(out, '}');
+}
+
 void state_put(struct host *h, const struct user *user, struct buf *out) {
     struct now now = node_now(h->node);
     buf_printf(out, "{\"now_ms\":%lld", (long long)now.wall_ms);
@@ -208,9 +322,12 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     if (unfit > UNFIT_UNANSWERED) put_text("unfit", unfit_text(unfit)->text, out);
     put_yes("paused", gossip_paused(h->node->gossip), out);
     put_members(h, out);
-    put_views(h, out);
+    put_views(h->node->gossip, out);
+    if (h->grouped) put_groups(h, out);
+    put_decided(h, out);
     put_hot_keys(h, user, out);
     put_conflicts(h, user, out);
     put_storage(h, out);
+    if (h->node->tier) put_ssd(h->node->tier, out);
     buf_put_byte(out, '}');
 }

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "net/commands/engine/place.h"
 #include "net/options.h"
 #include "net/server/pipeline.h"
 
@@ -18,12 +19,19 @@ void apply_error(struct applier *a, const char *format, ...) {
 
 static struct bytes error_text(struct bytes reply) { return bytes_of(reply.data + 1, reply.len - 3); }
 
+/* A TRYAGAIN about voters or a move passes. One about an evicted value may never. */
+static bool is_about_a_place(struct bytes text) {
+    for (struct bytes word; (word = bytes_take_word(&text)).len;)
+        if (bytes_is(word, "decided") || bytes_is(word, "moving") || bytes_is(word, "moves;")) return true;
+    return false;
+}
+
 /* These errors are about the node and not about the command, so later writes would be lost as well. */
 static bool is_refused(struct applier *a, struct bytes reply) {
     if (*reply.data != '-') return false;
     struct bytes text = error_text(reply), rest = text, code = bytes_take_word(&rest);
     if (!bytes_is(code, "oom") && !bytes_is(code, "misconf") && !bytes_is(code, "loading") && !bytes_is(code, "busy") &&
-        !bytes_is(code, "execabort"))
+        !bytes_is(code, "execabort") && !bytes_is(code, "clusterdown") && !(bytes_is(code, "tryagain") && is_about_a_place(rest)))
         return false;
     apply_error(a, "this node refuses writes: %.*s", (int)text.len, (const char *)text.data);
     return true;
@@ -75,7 +83,7 @@ void apply_begin_snapshot(struct applier *a) {
     imported_begin_snapshot(&a->keys);
 }
 
-/* RESTORE takes the value as it was read, which saves a copy and a checksum. */
+/* RESTORE takes the value as it was read, which saves a copy and a checksum. Only a key that another node writes needs them. */
 static struct bytes write_key(struct applier *a) {
     const struct rdb_reader *r = &a->reader;
     char text[24];
@@ -84,10 +92,15 @@ static struct bytes write_key(struct applier *a) {
         struct bytes argv[] = {bytes_str("set"), r->key, r->value.elements->name, bytes_str("pxat"), expiry};
         return writer_call(&a->writer, &(struct call){.argv = argv, .argc = r->expires_ms ? 5 : 3});
     }
+    const struct rule *rule = atomic_load(&a->writer.session.host->rule);
+    struct buf dump = {0};
+    if (a->writer.session.host->grouped || (rule && rule_side(rule, (unsigned)r->database, r->key) == SIDE_DECIDED))
+        rdb_reader_dump(r, &dump);
     a->writer.session.restores = &r->value;
     struct bytes reply =
-        WRITER_RUN(&a->writer, bytes_str("restore"), r->key, expiry, bytes_str(""), bytes_str("replace"), bytes_str("absttl"));
+        WRITER_RUN(&a->writer, bytes_str("restore"), r->key, expiry, buf_bytes(&dump), bytes_str("replace"), bytes_str("absttl"));
     a->writer.session.restores = NULL;
+    buf_fini(&dump);
     return reply;
 }
 
@@ -182,7 +195,9 @@ static void count_reply(struct applier *a, const struct command *c, struct bytes
     }
 }
 
+/* The keys of a source's transaction may be in several places here. Its commands then run one by one. */
 static enum applied begin_transaction(struct applier *a) {
+    if (place_is_one_of_several(a->writer.session.host)) return APPLIED_ALL;
     if (!a->in_transaction && is_refused(a, WRITER_RUN(&a->writer, bytes_str("multi")))) return APPLIED_REFUSED;
     a->in_transaction = true;
     return APPLIED_ALL;

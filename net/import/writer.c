@@ -1,5 +1,6 @@
 #include "net/import/writer.h"
 
+#include "net/clients/forward.h"
 #include "net/clients/scripts.h"
 #include "persist/disk/keeper.h"
 
@@ -18,6 +19,7 @@ void writer_init(struct writer *w, struct host *host, struct counts *counts, boo
 void writer_fini(struct writer *w) {
     struct session *s = &w->session;
     writer_flush(w);
+    forward_free(s);
     transaction_discard(s);
     login_fini(s);
     buf_fini(&s->unsettled.places);
@@ -27,6 +29,7 @@ void writer_fini(struct writer *w) {
     names_forget(&s->names, NULL);
     mem_free(s->wrote);
     if (w->worker.interpreter) interpreter_free(s->host->scripts, w->worker.interpreter);
+    errands_free_spares(&w->worker.spares);
     hotkeys_fini(&w->worker.hotkeys);
     pthread_mutex_destroy(&w->worker.ready_lock);
     buf_fini(&w->reply);

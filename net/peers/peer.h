@@ -44,6 +44,7 @@ struct peers_config {
     const char *host;         /* to listen on: a name, an IPv4 or an IPv6 address; "": every IPv4 address */
     struct peer_ports ports;  /* 0: any free one, which peers_ports returns */
     bool one_port;            /* broadcasts come to the direct port, also if that is any free one */
+    bool only_sends;          /* it does not listen, and has no ports or stats: its peers answer to another `struct peers` */
     uint32_t frame_bytes_max; /* largest frame, sent or received */
     uint32_t send_frames_max; /* per link */
     uint64_t send_bytes_max;  /* per link; at least frame_bytes_max */

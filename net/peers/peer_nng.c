@@ -686,7 +686,7 @@ static void stop_receiving(struct peers *p) {
     p->closing = true;
     pthread_cond_signal(&p->room);
     pthread_mutex_unlock(&p->lock);
-    inbound_close(p->inbound);
+    if (p->inbound) inbound_close(p->inbound);
 }
 
 struct peers *peers_open(const struct peers_config *config, enum status *status) {
@@ -700,7 +700,7 @@ struct peers *peers_open(const struct peers_config *config, enum status *status)
     *status = STATUS_ERR_IO;
     if ((p->fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)) < 0) goto no_fd;
     if (pub_open(p)) goto no_pub;
-    if (!(p->inbound = open_inbound(p, config, status))) goto no_inbound;
+    if (!config->only_sends && !(p->inbound = open_inbound(p, config, status))) goto no_inbound;
     if (thread_start(&p->watchdog, watch, p)) return p;
 
     *status = STATUS_ERR_MEMORY;

@@ -7,12 +7,15 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "net/mesh.h"
 #include "net/peers/address.h"
 
 #define EVENTS_AT_ONCE 256 /* then gossip may do what is due */
 
 struct replicator {
     struct peers *peers;
+    struct peers *mesh; /* only sends; NULL: the node is in no group */
+    struct peers_config config;
     int wake_fd;
 };
 
@@ -22,26 +25,37 @@ static enum status dial(void *self, int link, const char *address, bool broadcas
     struct address to;
     if (!address_read(address, &to)) return STATUS_ERR_INVALID;
     if (!broadcasts) to.ports.broadcast = 0;
-    return peers_dial(((struct replicator *)self)->peers, link, to.host, to.ports);
+    return peers_dial(self, link, to.host, to.ports);
 }
 
-static void hangup(void *self, int link) { peers_hangup(((struct replicator *)self)->peers, link); }
+static void hangup(void *self, int link) { peers_hangup(self, link); }
 
 static enum status send_frame(void *self, int link, struct bytes frame) {
-    return peers_send(((struct replicator *)self)->peers, link, frame);
+    return peers_send(self, link, frame);
 }
 
 /* A frame that cannot be sent is lost, as others are: peers notice that its number is missing. */
 static void broadcast(void *self, struct bytes frame) {
-    if (peers_broadcast(((struct replicator *)self)->peers, frame) != STATUS_OK) return;
+    if (peers_broadcast(self, frame) != STATUS_OK) return;
 }
 
-struct transport_port replicator_port(struct replicator *r) {
-    return (struct transport_port){dial, hangup, send_frame, broadcast, r};
+static struct transport_port port_of(struct peers *peers) { return (struct transport_port){dial, hangup, send_frame, broadcast, peers}; }
+
+struct transport_port replicator_port(struct replicator *r) { return port_of(r->peers); }
+
+enum status replicator_open_mesh(struct replicator *r, struct transport_port *out) {
+    enum status status;
+    r->config.host = "";
+    r->config.only_sends = true;
+    r->mesh = peers_open(&r->config, &status);
+    if (!r->mesh) return status;
+    *out = port_of(r->mesh);
+    return STATUS_OK;
 }
 
 struct replicator *replicator_open(const struct peers_config *config, enum status *status) {
     struct replicator *r = mem_zero(1, sizeof *r);
+    r->config = *config;
     r->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     r->peers = r->wake_fd >= 0 ? peers_open(config, status) : NULL;
     if (r->peers) return r;
@@ -52,6 +66,7 @@ struct replicator *replicator_open(const struct peers_config *config, enum statu
 }
 
 void replicator_close(struct replicator *r) {
+    if (r->mesh) peers_close(r->mesh);
     peers_close(r->peers);
     close(r->wake_fd);
     mem_free(r);
@@ -71,24 +86,42 @@ static struct gossip_event event_of(const struct peer_event *e) {
     return (struct gossip_event){.kind = kinds[e->kind], .link = e->link, .frame = e->bytes};
 }
 
-/* Returns when gossip must be called again. */
-static int64_t take_events(struct replicator *r, struct node *node) {
+/* The events of links are for `owner`, and each frame is for the gossip whose tag it has. */
+static void take_events(struct peers *peers, struct node *owner) {
     struct peer_event e;
-    for (int i = 0; i < EVENTS_AT_ONCE && peers_next(r->peers, &e); i++) {
+    for (int i = 0; i < EVENTS_AT_ONCE && peers_next(peers, &e); i++) {
         struct gossip_event event = event_of(&e);
+        struct node *node = e.kind == PEER_FRAME ? node_of_frame(owner, e.bytes) : owner;
         gossip_step(node->gossip, &event, node_now(node));
         peers_release(&e);
         room_follow(node);
     }
-    return gossip_step(node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(node));
+}
+
+static int64_t tick(struct node *node) { return gossip_step(node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(node)); }
+
+/* Returns when the node's gossip must be called again. */
+static int64_t tick_before_sleep(struct node *node) {
+    int64_t due_us = tick(node);
+    return gossip_may_sleep(node->gossip) ? due_us : tick(node);
+}
+
+/* Returns when to call it again. */
+static int64_t work(struct replicator *r, struct node *node) {
+    take_events(r->peers, node);
+    if (!node->mesh) return tick_before_sleep(node);
+    take_events(r->mesh, node->mesh);
+    int64_t group_us = tick_before_sleep(node), mesh_us = tick_before_sleep(node->mesh);
+    if (node_couple(node)) return 0;
+    return group_us < mesh_us ? group_us : mesh_us;
 }
 
 /* Returns false if extra_fd is readable. */
 static bool sleep_until(struct replicator *r, int64_t due_us, int64_t now_us, int extra_fd) {
     int64_t left_us = due_us > now_us ? due_us - now_us : 0;
     struct timespec left = {left_us / 1000000, left_us % 1000000 * 1000};
-    struct pollfd fds[] = {{peers_fd(r->peers), POLLIN, 0}, {r->wake_fd, POLLIN, 0}, {extra_fd, POLLIN, 0}};
-    if (ppoll(fds, 3, &left, NULL) <= 0) return true;
+    struct pollfd fds[] = {{peers_fd(r->peers), POLLIN, 0}, {r->wake_fd, POLLIN, 0}, {extra_fd, POLLIN, 0}, {r->mesh ? peers_fd(r->mesh) : -1, POLLIN, 0}};
+    if (ppoll(fds, 4, &left, NULL) <= 0) return true;
     uint64_t count;
     if (fds[1].revents & POLLIN && read(r->wake_fd, &count, sizeof count) < 0) return true;
     return !(fds[2].revents & (POLLIN | POLLHUP | POLLERR));
@@ -96,7 +129,7 @@ static bool sleep_until(struct replicator *r, int64_t due_us, int64_t now_us, in
 
 /* Called by the thread that reads frames. */
 static bool take_urgent(void *arg, struct bytes frame) {
-    struct node *node = arg;
+    struct node *node = node_of_frame(arg, frame);
     bool taken = gossip_urgent(node->gossip, frame, node_now(node));
     if (taken) room_follow(node);
     return taken;
@@ -108,13 +141,12 @@ void replicator_run(struct replicator *r, struct node *node, int extra_fd, int64
     bool going = true;
     peers_take(r->peers, take_urgent, knows, node);
     while (going) {
-        int64_t due_us = take_events(r, node);
-        if (!gossip_may_sleep(node->gossip))
-            due_us = gossip_step(node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(node));
+        int64_t due_us = work(r, node);
         int64_t now_us = node_now(node).mono_us;
         going = sleep_until(r, due_us < deadline_us ? due_us : deadline_us, now_us, extra_fd) &&
                 node_now(node).mono_us < deadline_us;
         gossip_awake(node->gossip);
+        if (node->mesh) gossip_awake(node->mesh->gossip);
     }
     peers_take(r->peers, NULL, NULL, NULL);
 }

@@ -15,6 +15,8 @@ struct replicator *replicator_open(const struct peers_config *config, enum statu
 void replicator_close(struct replicator *r);
 struct peer_ports replicator_listens(const struct replicator *r);
 struct transport_port replicator_port(struct replicator *r);
+/* Opens links of their own for the mesh of a node in a group. Its frames arrive at the same ports. */
+enum status replicator_open_mesh(struct replicator *r, struct transport_port *out) MUST_CHECK;
 /* Wakes the loop, for gossip_config.wake. Any thread. */
 void replicator_wake(struct replicator *r);
 /* Runs the loop until extra_fd is readable (-1: none), or until deadline_us on the node's monotonic clock. */

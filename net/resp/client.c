@@ -40,6 +40,12 @@ struct ahead {
     struct bytes args[AHEAD_ARGS];
 };
 
+static bool all_need_values(const struct ahead *a) {
+    for (const struct parsed *r = a->requests; r < a->requests + a->count; r++)
+        if (r->command && command_specs(r->command)->any && command_specs(r->command)->at->flags & (USE_BLIND | USE_EXISTS)) return false;
+    return true;
+}
+
 static void look_ahead(struct ahead *a, struct session *s, struct bytes query, size_t at) {
     unsigned flags = 0;
     pipeline_init(&a->keys);
@@ -53,6 +59,7 @@ static void look_ahead(struct ahead *a, struct session *s, struct bytes query, s
         pipeline_add(&a->keys, s, argv[1]);
     }
     a->keys.writes = flags & COMMAND_WRITE;
+    a->keys.needs_values = s->host->node->tier && !a->keys.writes && !s->transaction && all_need_values(a);
     pipeline_fetch(&a->keys, s->host->node);
 }
 
@@ -124,5 +131,17 @@ static void put_message(void *client, struct bytes message, struct buf *out) {
     if (s->resp3 && begins(message, "*")) out->data[at] = '>';
 }
 
-const struct protocol resp_protocol = {.open = open_client, .close = close_client, .data = take_data, .message = put_message,
-                                       .too_many = "-ERR max number of clients reached\r\n"};
+static void *open_for_clusters(struct session *s) {
+    s->cluster_port = CLUSTER_PORT_PLAIN;
+    return resp_client_new(s);
+}
+
+static void *open_for_tls_clusters(struct session *s) {
+    s->cluster_port = CLUSTER_PORT_TLS;
+    return resp_client_new(s);
+}
+
+#define RESP .close = close_client, .data = take_data, .message = put_message, .too_many = "-ERR max number of clients reached\r\n"
+const struct protocol resp_protocol = {.open = open_client, RESP};
+const struct protocol resp_cluster_protocol = {.open = open_for_clusters, RESP};
+const struct protocol resp_cluster_tls_protocol = {.open = open_for_tls_clusters, RESP};

@@ -75,7 +75,7 @@ static void set_limit(struct client *client) {
     connection_never_evict(client->connection, atomic_load_explicit(&client->session->no_evict, memory_order_relaxed));
 }
 
-/* What a client waits for may have come after its command looked, and before it was listed. So it is tried again if there are news. This counts
+/* A wake-up can be lost between a command's check and the parking of its client. So the command is retried if there are news. This counts
  * and then reads has_news, while clients_wake sets has_news and then reads the count, so one of them wakes the thread. */
 static void count_parked(struct thread *t) {
     atomic_fetch_add(&t->parked_count, 1);
@@ -151,7 +151,7 @@ static void tick_when_due(struct client *client) {
 static void keep_parked(struct client *client) {
     if (client->parked_at && client->is_told != client->session->wait.reason->is_told) list_drop(client);
     if (!client->parked_at) list_add(client);
-    if (client->is_told) connection_close_with_client(client->connection);
+    if (client->is_told && !client->session->wait.reason->outlasts_input) connection_close_with_client(client->connection);
     if (client->is_told) deadlines_set(&client->thread->deadlines, &client->due, client->session->wait.due_us);
     tick_when_due(client);
 }

@@ -1,6 +1,7 @@
 #include "net/server/pipeline.h"
 
 #include "lattice/readers.h"
+#include "net/tier/tier.h"
 #include "net/clients/session.h"
 
 #define NEAR_KEYS 50000u /* a node with fewer keys than this has them in the processor's cache, so prefetching does not help */
@@ -24,11 +25,22 @@ void pipeline_add(struct pipeline *p, struct session *s, struct bytes key) {
 
 static bool is_new(const struct pipeline *p, size_t i) { return !i || p->refs[i].hash != p->refs[i - 1].hash; }
 
+static void want_values(const struct pipeline *p, struct node *node) {
+    for (size_t i = 0; i < p->count; i++) {
+        struct shard *shard = node->shards[p->shards[i]];
+        if (!shard_try_lock_closed(shard)) continue;
+        bool asks = !shard_wants(shard, p->refs[i].hash) && shard_want(shard, p->refs[i].hash, false);
+        if (asks && shard_wants(shard, p->refs[i].hash)) tier_count_hit(node->tier);
+        shard_unlock(shard);
+    }
+}
+
 /* A prefetch waits until the processor has found the page, which takes as long as the memory itself. Several wait together, unless a lock is
  * taken between them. So the addresses are collected first. */
 void pipeline_fetch(const struct pipeline *p, struct node *node) {
     const void *keys[PIPELINE_AHEAD];
     size_t found = 0;
+    if (p->needs_values && p->count > 1) want_values(p, node);
     if (!p->count || shard_key_count(node->shards[p->shards[0]]) * node->shard_count < NEAR_KEYS) return;
     for (size_t i = 0; i < p->count; i++)
         if (is_new(p, i)) shard_expect(node->shards[p->shards[i]], p->refs[i].hash, p->writes);

@@ -14,6 +14,7 @@ struct pipeline {
     size_t upto; /* the query was read ahead up to this offset */
     size_t count, next;
     bool writes; /* false: the commands only read */
+    bool needs_values; /* all of them do, so those on an SSD are read together */
     const uint8_t *keys[PIPELINE_AHEAD]; /* in the query; refs has their stored names */
     struct key_ref refs[PIPELINE_AHEAD];
     uint32_t shards[PIPELINE_AHEAD];
@@ -23,6 +24,7 @@ struct pipeline {
 static inline void pipeline_init(struct pipeline *p) {
     p->upto = p->count = p->next = 0;
     p->writes = true;
+    p->needs_values = false;
 }
 /* Notes the key of a command that is still to run. The pipeline must have fewer than PIPELINE_AHEAD. */
 void pipeline_add(struct pipeline *p, struct session *s, struct bytes key);

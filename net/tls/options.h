@@ -5,6 +5,8 @@
 /* A context is made of the options from TLS_CERT_FILE to TLS_SESSION_CACHE_TIMEOUT. */
 #define TLS_OPTIONS(X)                                                                                                                     \
     X("tls-port", TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "TCP port for clients with TLS, on the addresses of bind; 0: none")      \
+    X("cluster-client-tls-port", CLUSTER_CLIENT_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                            \
+      "like cluster-client-port, with TLS; 0: none")                                                                                       \
     X("memcached-tls-port", MEMCACHED_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like memcached-port, with TLS; 0: none")            \
     X("http-tls-port", HTTP_TLS_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "", "like http-port, with TLS; 0: none")                           \
     X("tls-cert-file", TLS_CERT_FILE, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                            \

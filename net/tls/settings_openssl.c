@@ -31,7 +31,7 @@ static void put_to_use(struct tls *tls, SSL_CTX *context) {
 
 bool tls_is_wanted(const struct config *config) {
     return config_integer(config, OPTION_TLS_PORT) || config_integer(config, OPTION_MEMCACHED_TLS_PORT) ||
-           config_integer(config, OPTION_HTTP_TLS_PORT);
+           config_integer(config, OPTION_HTTP_TLS_PORT) || config_integer(config, OPTION_CLUSTER_CLIENT_TLS_PORT);
 }
 
 struct tls *tls_open(struct host *host, struct buf *error) {

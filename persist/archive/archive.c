@@ -151,7 +151,7 @@ struct archive *archive_new(const struct archive_config *config) {
     size_t words = (config->shard_count + 63) / 64;
     a->config = *config;
     a->level = shard_level(config->shards[0]);
-    a->shards = (struct replay){config->shards, config->shard_count, config->replicas};
+    a->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values};
     a->source = config->source.store.submit ? &a->config.source.store : &a->config.store;
     lanes_init(&a->dirty, words);
     a->stream.owed = mem_zero(words, sizeof *a->stream.owed);
@@ -196,6 +196,7 @@ void archive_free(struct archive *a) {
     free_reader(a);
     compact_fini(a);
     tail_fini(a);
+    refill_fini(a);
     store_request_fini(&a->probe.request);
     listing_fini(&a->claim.listing);
     fetch_fini(&a->claim.fetch);
@@ -282,6 +283,11 @@ bool archive_is_secure(struct archive *a) {
 }
 
 void archive_save(struct archive *a) { atomic_store(&a->save, true); }
+void archive_hurry(struct archive *a) {
+    atomic_store(&a->hurries, true);
+    if (a->config.wake) a->config.wake(a->config.wake_arg);
+}
+
 void archive_flush(struct archive *a) { atomic_store(&a->flushing, true); }
 
 void archive_set(struct archive *a, const struct archive_settings *settings) {
@@ -424,6 +430,7 @@ int64_t archive_step(struct archive *a, struct now now) {
         case ARCHIVE_STREAMING:
             stream_step(a);
             tail_step(a);
+            refill_step(a);
             claim_watch(a);
             if (now.mono_us >= a->settled_us) compact_step(a);
             update_status(a);

@@ -37,6 +37,7 @@
 #include "core/metric.h"
 #include "core/port.h"
 #include "lattice/shard.h"
+#include "persist/replay.h"
 #include "persist/store/store.h"
 
 /* Settings that may change at run time. */
@@ -54,6 +55,7 @@ struct archive_config {
     struct shard *const *shards;
     uint32_t shard_count;
     struct replicas *replicas;
+    const struct replay_values *values; /* NULL: no shard spills */
     struct replica_id self;
     struct replica_id before; /* the process of this node that wrote the data on the disk; {0}: there is none, or it is unknown */
     struct keyring keys;    /* the tag of the cluster, and keys if objects are to be encrypted */
@@ -96,6 +98,8 @@ struct archive_config {
     void (*level_found)(void *arg, unsigned level);
     void (*note)(void *arg, const char *text); /* a line for the log */
     void *arg;
+    void (*wake)(void *wake_arg); /* makes its thread call archive_step soon, for archive_hurry; may be NULL */
+    void *wake_arg;
 };
 #define ARCHIVE_CONFIG_DEFAULT                                                                                              \
     .settings = {.segment_us = 500000, .rewrite_percent = 100, .rewrite_bytes_min = 64u << 20, .checkpoints = 2}, .segment_bytes = 8u << 20, \
@@ -129,6 +133,9 @@ void archive_dirty(struct archive *a, uint32_t shard);
  * Example: this node writes x, and a peer that hears of it overwrites it with y. If x were copied after that, the
  * store would get neither x nor, if the peer dies, y. Call with the shard's lock. */
 void archive_capture(struct archive *a, uint32_t shard);
+/* Looks for the values of the ghosts that these shards lack. Call it only while archive_refills is false, which it is again when that is over. */
+void archive_refill(struct archive *a, const bool *shards);
+bool archive_refills(struct archive *a);
 void archive_members(struct archive *a, struct bytes table);
 /* The format level (lattice/storage/level.h) is about to rise. Objects have it from now on, and a segment is stored at once to say so. */
 void archive_raise(struct archive *a, unsigned level);
@@ -153,6 +160,8 @@ void archive_save(struct archive *a);
 void archive_set(struct archive *a, const struct archive_settings *settings);
 /* Replaces the keys that encrypt objects. From the thread of archive_step. */
 enum keyring_change archive_set_keys(struct archive *a, const struct keyring *keys);
+/* Sends the writes so far at once. Any thread. */
+void archive_hurry(struct archive *a);
 /* Sends all writes at once from now on, without waiting for segment_us. For the shutdown. */
 void archive_flush(struct archive *a);
 /* True if everything written before archive_flush is in the store. */

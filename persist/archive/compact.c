@@ -134,12 +134,26 @@ static bool has_grown(struct archive *a) {
            (bytes >= atomic_load(&a->rewrite_bytes_min) && bytes >= c->manifest_bytes / 100 * percent);
 }
 
+/* A node that evicts in front of a larger one leaves checkpoints to that one. */
+static bool has_most_values(struct archive *a) {
+    uint32_t whole = 0;
+    for (uint32_t s = 0; s < a->config.shard_count; s++) {
+        shard_lock(a->config.shards[s]);
+        whole += !shard_lacked_count(a->config.shards[s]);
+        shard_unlock(a->config.shards[s]);
+    }
+    return 2 * whole >= a->config.shard_count;
+}
+
 /* Decides after a check whether to make a checkpoint. If much has grown, it checks a second time after a random wait,
  * so that not all nodes begin at once. */
 static void decide(struct archive *a) {
     struct compactor *c = &a->compactor;
     bool save = atomic_load(&a->save);
     if (!save && !has_grown(a)) {
+        compact_idle(a);
+    } else if (!has_most_values(a)) {
+        atomic_store(&a->save, false);
         compact_idle(a);
     } else if (save || c->second_look) {
         mark_streams(c);
@@ -200,6 +214,12 @@ static bool fill_part(struct archive *a) {
             return false;
         }
         part->count++;
+        if (c->slices.has_ghosts) { /* the older checkpoint and the segments stay, since these have the values */
+            archive_log_failure(a, "this node lacks values of shard %u, so its checkpoint leaves that shard out", c->shard++);
+            object_record_drop(&c->body, begun);
+            vclock_fini(applied);
+            continue;
+        }
         archive_end_image(a, &c->body, begun, c->shard++, applied);
     }
     return true;

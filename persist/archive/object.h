@@ -31,7 +31,8 @@
 #define OBJECT_HEAD_BYTES_MAX (64u << 20)
 #define OBJECT_PLAIN_BYTES_MAX ((uint64_t)1 << 32)
 
-#define OBJECT_KINDS(X) X(SEGMENT, "segment") X(PART, "checkpoint") X(MANIFEST, "manifest") X(CLAIM, "claim") X(VERDICT, "verdict")
+#define OBJECT_KINDS(X) \
+    X(SEGMENT, "segment") X(PART, "checkpoint") X(MANIFEST, "manifest") X(CLAIM, "claim") X(VERDICT, "verdict") X(DECIDED, "decided")
 enum object_kind {
     OBJECT_NONE,
 #define X(kind, name) OBJECT_##kind,

@@ -187,6 +187,8 @@ static void note_applied(struct archive *a) {
     bool any = false;
     archive_free_vectors(a, r->had);
     r->had = archive_applied(a);
+    for (uint32_t s = 0; r->again && s < a->config.shard_count; s++) /* an image with ghosts may have come before their values */
+        if (shard_lacks_values(a->config.shards[s])) vclock_fini(&r->had[s]);
     for (uint32_t s = 0; s < a->config.shard_count; s++) any = any || r->had[s].count;
     if (any) return;
     archive_free_vectors(a, r->had);

@@ -360,6 +360,24 @@ void garbage_begin(struct archive *a);
 void garbage_step(struct archive *a);
 void garbage_fini(struct archive *a);
 
+/* ---- refill.c ---- */
+
+#define REFILL_REPEATS 3u
+struct refill {
+    atomic_bool runs;
+    bool *shards;
+    enum { REFILL_BEGIN, REFILL_LISTING_SEGMENTS, REFILL_LISTING, REFILL_MANIFEST, REFILL_PARTS, REFILL_SEGMENTS } step;
+    struct listing segments, manifests;
+    size_t manifests_left;
+    struct fetch fetch;
+    struct sweep sweep;
+    struct patch_bases bases;
+    bool has_missed; /* an object */
+    uint32_t repeats;
+};
+void refill_step(struct archive *a);
+void refill_fini(struct archive *a);
+
 /* ---- archive.c ---- */
 
 struct archive {
@@ -381,6 +399,7 @@ struct archive {
     struct stream stream;
     struct tails tails;
     struct compactor compactor;
+    struct refill refill;
     uint32_t failing_reads;         /* requests that a restore would need too, and that keep failing */
     _Atomic int64_t unreadable_us; /* since when there are any; 0: there are none */
     int64_t noted_us; /* when a failure was last logged */
@@ -390,7 +409,7 @@ struct archive {
     struct lanes dirty; /* one bit for each shard: has own writes to capture */
     atomic_bool any_dirty;
     LINE_GAP(behind_dirty);
-    atomic_bool flushing, save;
+    atomic_bool flushing, save, hurries;
     /* Archive_reset was called, and the next step has not seen it yet: send nothing as the old replica. Set with the
      * stream's lock. */
     atomic_bool reset;

@@ -51,6 +51,7 @@ static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
         if (reached) s->flushed[shard] = after;
         else owe(s, shard);
     }
+    if (s->owed[shard / 64] & bit_of(shard)) feed_owe(a->config.shards[shard], FEED_STORE);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -118,8 +119,9 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     struct segment_image *one = &head->images[head->image_count++];
     *one = (struct segment_image){.shard = shard};
     size_t begun = object_record_begin(body, OBJECT_IMAGE);
+    struct replay_slices slices;
     shard_lock(a->config.shards[shard]);
-    replay_write_locked_image(&a->shards, shard, body, &one->applied);
+    replay_begin_locked_image(&a->shards, shard, &slices, &one->applied);
     pthread_mutex_lock(&s->lock);
     bool ours = !atomic_load(&a->reset);
     if (ours) {
@@ -129,8 +131,13 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     pthread_mutex_unlock(&s->lock);
     if (ours) feed_hold(a->config.shards[shard], FEED_STORE, shard_own(a->config.shards[shard]));
     shard_unlock(a->config.shards[shard]);
+    while (!replay_write_slice(&a->shards, shard, &slices, 0, body, NULL)) continue;
     archive_end_image(a, body, begun, shard, &one->applied);
     uint64_t own = vclock_get(&one->applied, a->self_index); /* 0 if the image was too large */
+    if (slices.has_ghosts) { /* own writes keep their values until the store has them, and those of others may not */
+        vclock_fini(&one->applied);
+        if (own) vclock_raise(&one->applied, a->self_index, own);
+    }
     if (ours && own) head->upto[shard] = own;
     return ours;
 }
@@ -244,9 +251,10 @@ static bool is_due(struct archive *a) {
     pthread_mutex_unlock(&a->lock);
     s->force_next = s->force_next || must_show_end(a);
     if (s->force_next) return true;
+    bool hurries = atomic_exchange(&a->hurries, false);
     size_t pending = pending_bytes(a);
     if (!any && !pending && !atomic_load(&a->any_dirty) && !may_send_owed(a)) return false;
-    if (a->now.mono_us < s->next_us && !atomic_load(&a->flushing) && pending < a->config.segment_bytes) {
+    if (a->now.mono_us < s->next_us && !hurries && !atomic_load(&a->flushing) && pending < a->config.segment_bytes) {
         archive_wake_by(a, s->next_us);
         return false;
     }

@@ -8,7 +8,7 @@
  * written since the last good sync is safe, even if a later sync succeeds: the kernel may drop pages that it could
  * not write, and still show them to readers.
  *
- * Threads: any, but only one at a time for each file. One thread may append to a file while another one syncs it. */
+ * Threads: any. One at a time may append to a file, while others read or sync it. */
 #ifndef ANNEAL_PERSIST_DISK_DISK_H
 #define ANNEAL_PERSIST_DISK_DISK_H
 
@@ -29,6 +29,7 @@ struct disk_port {
     enum status (*remove)(void *self, const char *name);
     enum status (*list)(void *self, void (*visit)(void *arg, const char *name, uint64_t size), void *arg);
     void *self;
+    void (*expect)(void *self, int file, uint64_t at, size_t len); /* these bytes will be read soon; may be NULL */
 };
 
 #endif

@@ -3,8 +3,11 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <sys/file.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "core/file_posix.h"
@@ -13,6 +16,8 @@
 
 struct disk {
     int dir;
+    const char *files;         /* what the log calls them */
+    _Atomic time_t complained; /* of a failed read */
 };
 
 static enum status failed(const char *what, const char *name) {
@@ -39,13 +44,11 @@ static void disk_close_file(void *self, int file) {
 }
 
 static enum status disk_append(void *self, int file, struct bytes bytes) {
-    (void)self;
-    return file_write(file, bytes) ? STATUS_OK : failed("write to", "the log");
+    return file_write(file, bytes) ? STATUS_OK : failed("write to", ((struct disk *)self)->files);
 }
 
 static enum status disk_sync(void *self, int file) {
-    (void)self;
-    return fdatasync(file) == 0 ? STATUS_OK : failed("sync", "the log");
+    return fdatasync(file) == 0 ? STATUS_OK : failed("sync", ((struct disk *)self)->files);
 }
 
 static enum status disk_cut(void *self, int file, uint64_t size) {
@@ -54,8 +57,15 @@ static enum status disk_cut(void *self, int file, uint64_t size) {
 }
 
 static enum status disk_read(void *self, int file, uint64_t at, size_t len, struct buf *out) {
+    struct disk *d = self;
+    if (file_read(file, at, len, out)) return STATUS_OK;
+    time_t now = time(NULL);
+    return atomic_exchange(&d->complained, now) == now ? STATUS_ERR_IO : failed("read", "a file");
+}
+
+static void disk_expect(void *self, int file, uint64_t at, size_t len) {
     (void)self;
-    return file_read(file, at, len, out) ? STATUS_OK : failed("read", "a file");
+    posix_fadvise(file, (off_t)at, (off_t)len, POSIX_FADV_WILLNEED);
 }
 
 static enum status disk_rename(void *self, const char *from, const char *to) {
@@ -98,7 +108,13 @@ struct disk *disk_open(const char *dir, struct buf *error) {
     }
     struct disk *d = mem_zero(1, sizeof *d);
     d->dir = fd;
+    d->files = "the log";
     return d;
+}
+
+bool disk_take(struct disk *d, const char *files) {
+    d->files = files;
+    return flock(d->dir, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
 }
 
 void disk_close(struct disk *d) {
@@ -108,5 +124,5 @@ void disk_close(struct disk *d) {
 
 struct disk_port disk_port(struct disk *d) {
     return (struct disk_port){disk_open_file, disk_close_file, disk_append, disk_sync, disk_cut, disk_read,
-                              disk_rename, disk_remove, disk_list, d};
+                              disk_rename, disk_remove, disk_list, d, disk_expect};
 }

@@ -6,6 +6,8 @@
 
 /* Opens an existing directory. NULL, with the reason in *error, if that fails. */
 struct disk *disk_open(const char *dir, struct buf *error);
+/* For a directory without the lock of a node. `files` is what the log calls them. False: another process has taken it. */
+bool disk_take(struct disk *d, const char *files);
 void disk_close(struct disk *disk);
 struct disk_port disk_port(struct disk *disk);
 

@@ -33,6 +33,7 @@
 #define SYNC_US 1000000
 #define RETRY_US 1000000
 #define STEP_US 100000
+#define SECURE_US 2000
 #define LOGS_MAX 64u /* each start begins a log; so many are replaced by a checkpoint, however short they are */
 #define NUMBER_DIGITS 20
 #define NUMBERS ((uint64_t)INT64_MAX) /* greater numbers are not ours: after such a file there would be no number for the next log */
@@ -102,7 +103,7 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->config = *config;
     if (!config->slice_elements) k->config.slice_elements = REPLAY_SLICE_ELEMENTS;
     if (!config->image_bytes_max) k->config.image_bytes_max = IMAGE_BYTES;
-    k->shards = (struct replay){config->shards, config->shard_count, config->replicas};
+    k->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values ? &config->values->replay : NULL};
     k->log = journal_new(&config->disk);
     k->next_number = 1;
     k->level = shard_level(config->shards[0]);
@@ -453,6 +454,17 @@ static void remove_covered(struct keeper *k) {
     buf_fini(&c.names);
 }
 
+void keeper_discard(struct keeper *k) {
+    assert(!k->config.logs && !k->image);
+    k->image_number = k->next_number;
+    remove_covered(k);
+    atomic_store(&k->found_bytes, 0);
+    atomic_store(&k->found_logs, 0);
+    pthread_mutex_lock(&k->lock);
+    k->status.checkpoint_bytes = 0;
+    pthread_mutex_unlock(&k->lock);
+}
+
 static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms) {
     uint64_t bytes = journal_bytes(k->image);
     journal_free(k->image);
@@ -487,6 +499,7 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     k->healing = k->config.logs && keeper_failure(k) != STATUS_OK;
     k->image_shard = 0;
     k->image_synced = 0;
+    if (k->config.values) k->config.values->begin(k->config.values->replay.self);
     /* The images are taken after the new log has begun, so they contain everything from the old logs. If an earlier
      * attempt to recover has already begun a log, that one is used. */
     bool begun = k->healing && journal_status(k->log) == STATUS_OK;
@@ -531,8 +544,15 @@ static void continue_checkpoint(struct keeper *k, int64_t now_ms) {
         if (status != STATUS_OK) end_checkpoint(k, status, now_ms);
         return;
     }
+    status = k->config.values ? k->config.values->secure(k->config.values->replay.self) : STATUS_OK;
+    if (status == STATUS_ERR_BUSY) return;
+    if (status == STATUS_ERR_STALE) { /* the last image of a shard counts, and fills the ghosts of the one before */
+        k->config.values->begin(k->config.values->replay.self);
+        k->image_shard = 0;
+        return;
+    }
     journal_add(k->image, RECORD_END, (struct bytes){0});
-    status = journal_sync(k->image);
+    if (status == STATUS_OK) status = journal_sync(k->image);
     keeper_file_name(name, KEEPER_CHECKPOINT, k->image_number);
     if (status == STATUS_OK) status = disk->rename(disk->self, KEEPER_CHECKPOINT_TMP, name);
     if (status == STATUS_OK) remove_covered(k);
@@ -598,6 +618,7 @@ int64_t keeper_step(struct keeper *k, struct now now) {
         continue_checkpoint(k, now.wall_ms);
     else if (wants_checkpoint(k, now.mono_us))
         begin_checkpoint(k, now.wall_ms);
+    if (k->image && k->config.values && k->image_shard == k->config.shard_count) return SECURE_US;
     return k->slices.image ? REPLAY_PAUSE_US : k->image ? 0 : STEP_US;
 }
 

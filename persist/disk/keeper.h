@@ -32,8 +32,16 @@
 #include "core/port.h"
 #include "lattice/shard.h"
 #include "persist/disk/disk.h"
+#include "persist/replay.h"
 
 enum keeper_sync { SYNC_NO, SYNC_EVERYSEC, SYNC_ALWAYS };
+
+/* For shards that spill. Their images have ghosts, so a checkpoint is complete only when the records of these are safe. */
+struct keeper_values {
+    struct replay_values replay;
+    void (*begin)(void *self);        /* a checkpoint begins */
+    enum status (*secure)(void *self); /* its images are written. ERR_BUSY: ask again. ERR_STALE: write them again */
+};
 
 struct keeper_config {
     struct disk_port disk;
@@ -48,6 +56,7 @@ struct keeper_config {
     size_t slice_elements;    /* a checkpoint reads so many while a shard is locked once; 0: REPLAY_SLICE_ELEMENTS */
     uint64_t rewrite_percent;  /* makes a checkpoint when the log is this much larger than the last one; 0: never */
     uint64_t rewrite_bytes_min;
+    const struct keeper_values *values; /* NULL: no shard spills */
     /* Called with a line for the server's log; may be NULL. */
     void (*note)(void *arg, const char *text);
     void *arg;
@@ -131,6 +140,8 @@ uint64_t keeper_save(struct keeper *k, bool after);
 /* Makes sure that a restart finds all that is applied now, and the table of members, if it finds anything. Without a log that takes a checkpoint,
  * which is asked for if `may_save`, and else waited for. Call it until it returns true, with `anew` the first time. One call at a time. */
 bool keeper_secure(struct keeper *k, bool anew, bool may_save);
+/* For a node without a log, right after keeper_recover: removes the files that were read. */
+void keeper_discard(struct keeper *k);
 void keeper_set_sync(struct keeper *k, enum keeper_sync sync);
 void keeper_set_rewrite(struct keeper *k, uint64_t percent, uint64_t bytes_min);
 /* OK, or the error because of which writes must be refused. */

@@ -18,6 +18,7 @@
 #include "core/os_posix.h"
 #include "lattice/storage/level.h"
 #include "persist/archive/layout.h"
+#include "persist/decided/ledger_file.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper_files.h"
 #include "persist/inspect/inspect.h"
@@ -78,6 +79,14 @@ static void port_close(void *self, int file) {
 static enum status port_read(void *self, int file, uint64_t at, size_t len, struct buf *out) {
     (void)self;
     return file_read(file, at, len, out) ? STATUS_OK : STATUS_ERR_IO;
+}
+
+/* Only the voter's file is looked for this way. */
+static enum status port_list(void *self, void (*found)(void *arg, const char *name, uint64_t size), void *arg) {
+    const struct directory *d = self;
+    struct stat st;
+    if (fstatat(d->fd, LEDGER_FILE, &st, AT_SYMLINK_NOFOLLOW) == 0) found(arg, LEDGER_FILE, (uint64_t)st.st_size);
+    return STATUS_OK;
 }
 
 /* ----------------------------------------------------------------- listing */
@@ -204,6 +213,7 @@ static bool choose_shards(struct directory *d) {
     if (!other && shards) {
         state_init(&d->state, name, shards, replicas_new());
         d->has_image = mem_zero(shards, sizeof *d->has_image);
+        if (i->action != INSPECT_LIST && !i->object) state_decided_file(&d->state, i, name, d->port);
     }
     return !other;
 }
@@ -503,7 +513,7 @@ static enum inspect_exit look(struct directory *d) {
 
 enum inspect_exit inspect_dir(struct inspect *i) {
     struct directory d = {.inspect = i, .fd = open(i->where, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
-    d.port = (struct disk_port){.open = port_open, .close = port_close, .read = port_read, .self = &d};
+    d.port = (struct disk_port){.open = port_open, .close = port_close, .read = port_read, .list = port_list, .self = &d};
     if (d.fd < 0) {
         buf_printf(&i->error, "cannot open %s: %s", i->where, strerror(errno));
         return INSPECT_UNREADABLE;

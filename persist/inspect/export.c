@@ -10,8 +10,27 @@ static void print(struct buf *out) {
     if (out) out->len = 0;
 }
 
+static bool is_decided(const void *state, unsigned database, struct bytes name) {
+    const struct state *decided = state;
+    struct database_order order = state_order(decided);
+    struct buf stored = {0};
+    shard_lock(decided->shards[0]);
+    if (order.stored[database] || database_has_head(name)) {
+        buf_grow(&stored, DATABASE_HEAD_BYTES + name.len);
+        name = database_store(order.stored[database], name, stored.data);
+    }
+    bool is_there = shard_peek(decided->shards[0], shard_ref(decided->shards[0], name), INT64_MIN);
+    shard_unlock(decided->shards[0]);
+    buf_fini(&stored);
+    return is_there;
+}
+
 static enum rdb_progress pass(const struct state *s, struct rdb_export *e, struct buf *out) {
     enum rdb_progress progress = RDB_SHARD_DONE;
+    e->replicas = s->replicas;
+    e->order = state_order(s);
+    e->skips = s->decided ? is_decided : NULL;
+    e->arg = s->decided;
     for (uint32_t n = 0; n < s->shard_count && progress == RDB_SHARD_DONE; n++) {
         shard_lock(s->shards[n]);
         rdb_export_libraries(e, s->shards[n], out);
@@ -21,12 +40,12 @@ static enum rdb_progress pass(const struct state *s, struct rdb_export *e, struc
         } while (progress == RDB_GOES_ON);
         shard_unlock(s->shards[n]);
     }
-    return progress;
+    return s->decided && progress == RDB_SHARD_DONE ? pass(s->decided, e, out) : progress;
 }
 
 bool state_export(const struct state *s, struct inspect *i, int64_t now_ms) {
     struct buf *error = &i->error;
-    struct rdb_export e = {.replicas = s->replicas, .order = state_order(s), .for_valkey = i->valkey, .now_ms = now_ms};
+    struct rdb_export e = {.for_valkey = i->valkey, .now_ms = now_ms};
     struct buf out = {0};
     enum rdb_progress progress = pass(s, &e, NULL);
     if (progress == RDB_EVICTED)

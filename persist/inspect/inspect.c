@@ -22,6 +22,7 @@ enum {
         OPTION_OBJECT_STORE_KEY_FILE,
     OPTION_KEY_FILE,
     OPTION_CLUSTER_NAME,
+    OPTION_GROUP,
     OPTION_SHARDS,
     OPTION_MANIFEST,
     OPTION_UNTIL,
@@ -37,6 +38,7 @@ static const struct config_option option_table[OPTION_COUNT] = {
     {"key-file", CONFIG_STRING, 0, "", 0, 0, "", "short for object-store-key-file"},
     {"cluster-name", CONFIG_STRING, 0, "", 0, 0, "",
      "name of the cluster; data of others are refused. Needed for the keys in an object store, unless the name is " CLUSTER_NAME_DEFAULT},
+    {"group", CONFIG_STRING, 0, "", 0, 0, "", "read only this group of an object store; dump and rdb need it if there are several"},
     {"shards", CONFIG_INTEGER, 0, "0", 0, LAYOUT_SHARDS_MAX, "",
      "number of shards of the cluster, if no file has it any more; 0 reads it from the files"},
     {"manifest", CONFIG_INTEGER, 0, "0", 0, INT64_MAX, "", "read only the objects that this manifest names; 0 for the newest one and all segments"},
@@ -149,6 +151,8 @@ static bool read_until(const struct config *config, struct inspect *i) {
 static bool read_options(const struct config *config, struct inspect *i) {
     store_options_read(config, OPTION_OBJECT_STORE, &i->store);
     config_string(config, OPTION_CLUSTER_NAME, &i->cluster);
+    config_string(config, OPTION_GROUP, &i->group);
+    buf_put_byte(&i->group, 0);
     i->shards = (uint32_t)config_integer(config, OPTION_SHARDS);
     i->manifest = (uint64_t)config_integer(config, OPTION_MANIFEST);
     i->until_ms = INT64_MAX;
@@ -200,6 +204,7 @@ int main(int argc, char **argv) {
     store_options_fini(&i.store);
     sodium_memzero(&i.keys, sizeof i.keys);
     buf_fini(&i.cluster);
+    buf_fini(&i.group);
     buf_fini(&i.error);
     mem_free(args.options);
     config_free(config);

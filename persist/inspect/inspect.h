@@ -12,6 +12,7 @@
 #include "lattice/cache/purges.h"
 #include "lattice/shard.h"
 #include "lattice/values/past.h"
+#include "persist/disk/disk.h"
 #include "persist/replay.h"
 #include "persist/store/options.h"
 
@@ -27,6 +28,8 @@ struct inspect {
     int64_t until_ms;    /* ignore what was stored later; INT64_MAX: use everything */
     uint32_t shards;     /* 0: read the number from the files */
     struct buf cluster;  /* refuse the files of another cluster; empty: accept any */
+    struct buf group;    /* the only one to read, with a terminating 0; "": all */
+    bool has_groups;     /* the store has some below its root */
     struct keyring keys; /* without a key, encrypted bodies cannot be read */
     struct store_options store;
     struct buf error; /* the reason for INSPECT_UNREADABLE */
@@ -69,6 +72,7 @@ struct state {
     bool has_series;             /* false for a directory, whose logs need none */
     struct purges *purges;
     int64_t now_ms;
+    struct state *decided; /* owned, with its replicas; NULL: there are no decided keys */
 };
 struct tally {
     uint64_t images, messages, gaps, malformed;
@@ -97,6 +101,13 @@ void state_cost(const struct loss *loss, struct buf *out);
 struct database_order state_order(const struct state *s);
 /* Prints the keys that clients would see at now_ms, as the action says: a line of JSON for each, or a file for Redis. */
 enum inspect_exit state_print(const struct state *s, struct inspect *i, int64_t now_ms);
+
+/* ---- decided.c ---- */
+
+/* Applies a batch of the voters' log. False: it is invalid. */
+bool state_decided_batch(struct state *s, struct bytes cluster, struct bytes batch);
+/* Reads a voter's file, if there is one, and reports its damage. Its last writes may not have been committed. */
+void state_decided_file(struct state *s, struct inspect *i, struct bytes cluster, struct disk_port disk);
 
 /* ---- export.c ---- */
 

@@ -25,7 +25,15 @@ void state_init(struct state *s, struct bytes cluster, uint32_t shard_count, str
     }
 }
 
+static void free_decided(struct state *decided) {
+    struct replicas *replicas = decided->replicas;
+    state_fini(decided);
+    replicas_free(replicas);
+    mem_free(decided);
+}
+
 void state_fini(struct state *s) {
+    if (s->decided) free_decided(s->decided);
     for (uint32_t n = 0; n < s->shard_count; n++) {
         shard_free(s->shards[n]);
         vclock_fini(&s->stored[n]);
@@ -148,7 +156,7 @@ void state_cost(const struct loss *loss, struct buf *out) {
 /* ------------------------------------------------------------------ values */
 
 uint64_t state_keys(const struct state *s, int64_t now_ms) {
-    uint64_t count = 0;
+    uint64_t count = s->decided ? state_keys(s->decided, now_ms) : 0;
     const struct key *key;
     for (uint32_t n = 0; n < s->shard_count; n++) {
         shard_lock(s->shards[n]);
@@ -226,6 +234,7 @@ static void dump_keys(const struct state *s, int64_t now_ms) {
             dump_key(s->shards[n], key, &order);
         shard_unlock(s->shards[n]);
     }
+    if (s->decided) dump_keys(s->decided, now_ms);
 }
 
 /* Writes to revoked keys may be stored without their removal, which a node makes before its clients see them. */

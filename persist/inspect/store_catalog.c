@@ -1,5 +1,6 @@
 /* The catalog: lists all objects of a store, and reads single ones. */
 #include "persist/inspect/store.h"
+#include "persist/archive/sites.h"
 #include "persist/store/cursor.h"
 
 #include <stdarg.h>
@@ -15,10 +16,12 @@
 
 static enum object_kind object_kind_of(struct bytes key, struct item *item) {
     int64_t began_ms = 0;
+    uint32_t number;
     if (layout_read_segment_key(key, &item->writer, &item->number)) return OBJECT_SEGMENT;
     if (layout_read_manifest_key(key, &item->number)) return OBJECT_MANIFEST;
     if (layout_read_claim_key(key, object_kind_name(OBJECT_CLAIM), &item->writer.node, &item->number)) return OBJECT_CLAIM;
     if (layout_read_claim_key(key, object_kind_name(OBJECT_VERDICT), &item->writer.node, &item->number)) return OBJECT_VERDICT;
+    if (vault_read_key(key, &item->row, &number)) return item->number = number, OBJECT_DECIDED;
     if (!layout_read_part_key(key, &item->writer, &began_ms, &item->first)) return OBJECT_NONE;
     item->number = (uint64_t)began_ms;
     return OBJECT_PART;
@@ -32,8 +35,22 @@ static void clear_items(struct catalog *c) {
     c->foreign = (struct foreign){0};
 }
 
+static bool is_of_other_group(const struct catalog *c, struct bytes key) {
+    size_t len = strlen(SITES_FOLDER);
+    return c->inspect->has_groups && key.len > len && memcmp(key.data, SITES_FOLDER, len) == 0;
+}
+
+/* Moves the cursor behind the objects of the other groups, if it is among them. */
+static void skip_other_groups(const struct catalog *c, struct store_cursor *cursor) {
+    if (!is_of_other_group(c, buf_bytes(&cursor->after))) return;
+    cursor->after.len = strlen(SITES_FOLDER);
+    cursor->after.data[cursor->after.len - 1]++;
+    cursor->token.len = 0;
+}
+
 static void add_entry(struct catalog *c, const struct store_entry *entry, size_t *cap) {
     struct item item = {.size = entry->size};
+    if (is_of_other_group(c, entry->key) || bytes_equal(entry->key, bytes_str(SITES_MARKER))) return;
     item.kind = object_kind_of(entry->key, &item);
     if (item.kind == OBJECT_NONE || entry->key.len >= sizeof item.key) {
         if (!c->foreign.count++)
@@ -60,6 +77,7 @@ bool catalog_list(struct catalog *c) {
         store_cursor_ask(&cursor, &r);
         remote_ask(&c->remote, &r);
         store_cursor_advance(&cursor, &r);
+        skip_other_groups(c, &cursor);
         good = r.result == STORE_DONE;
         if (!good) buf_printf(&c->inspect->error, "%s: cannot be listed: %s: %s", c->inspect->where, store_result_text(r.result), r.why);
         for (size_t n = 0; n < r.count; n++) add_entry(c, &r.entries[n], &cap);

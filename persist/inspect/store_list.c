@@ -134,7 +134,7 @@ static void describe(struct lister *l, struct item *item, json_t *line, struct b
     struct segment_head head;
     struct manifest m;
     struct buf plain = {0};
-    bool whole = item->kind != OBJECT_SEGMENT && item->kind != OBJECT_PART;
+    bool whole = item->kind != OBJECT_SEGMENT && item->kind != OBJECT_PART && item->kind != OBJECT_DECIDED;
     bool good = whole ? catalog_read(c, item, &r, &object, &plain) : catalog_read_head(c, item, &r, &object);
     if (good && item->kind == OBJECT_SEGMENT && catalog_segment(c, item, &object, &head)) {
         describe_segment(l, item, &head, line, text);
@@ -144,6 +144,8 @@ static void describe(struct lister *l, struct item *item, json_t *line, struct b
         manifest_fini(&m);
     } else if (good && item->kind == OBJECT_PART) {
         describe_part(item, line, text);
+    } else if (good && item->kind == OBJECT_DECIDED && !item->number) {
+        add_time(item->row.time_ms, line, text);
     } else if (good && whole && item->kind != OBJECT_MANIFEST) {
         describe_text(buf_bytes(&plain), line, text);
     }
@@ -178,6 +180,7 @@ static void print_totals(const struct lister *l) {
     json_t *line = json_pack("{s:s}", "what", "total");
     for (int kind = 1; kind < OBJECT_KIND_COUNT; kind++) {
         const char *name = object_kind_name((enum object_kind)kind);
+        if (kind == OBJECT_DECIDED && !l->count[kind]) continue;
         json_object_set_new(line, name,
                             json_pack("{s:I, s:I}", "objects", (json_int_t)l->count[kind], "bytes", (json_int_t)l->bytes[kind]));
         if (l->count[kind])
@@ -260,7 +263,7 @@ static void add_body(struct catalog *c, struct item *item, struct bytes plain, j
         if (!catalog_manifest(c, item, plain, &m)) return;
         json_object_set_new(line, "body", json_manifest(c, &m));
         manifest_fini(&m);
-    } else
+    } else if (item->kind != OBJECT_DECIDED)
         json_object_set_new(line, "text", inspect_json(plain));
 }
 

@@ -77,6 +77,7 @@ static void take_key(struct key *key, void *arg) {
     struct rdb_export *e = v->export;
     struct rdb_key k = {v->shard, key, e->replicas, e->now_ms};
     struct rdb_form form;
+    if (e->skips && e->skips(e->arg, database_selected(&e->order, database_of(key_name(key))), database_shown(key_name(key)))) return;
     if (!rdb_form_of(&k, &form)) {
         v->unknown = true;
         return;
@@ -113,6 +114,14 @@ enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, str
     if (end < TABLE_TAGS) return RDB_EVICTED;
     e->cursor = 0;
     return RDB_SHARD_DONE;
+}
+
+void rdb_export_keys_of(struct rdb_export *e, unsigned version, uint64_t count, struct bytes keys, struct buf *out) {
+    need(e, version);
+    if (!out) return;
+    buf_put_bytes(out, keys);
+    add_to_checksum(e, out, out->len - keys.len);
+    e->keys += count;
 }
 
 void rdb_export_end(struct rdb_export *e, struct buf *out) {

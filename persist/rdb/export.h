@@ -16,12 +16,15 @@
 
 #define RDB_EXPORT_BYTES (128U << 10) /* rdb_export_keys returns when `out` is so long. It ends the key that it has begun */
 
-/* The caller sets the first four. The rest starts as 0. */
+/* The caller sets the first six. The rest starts as 0. */
 struct rdb_export {
     const struct replicas *replicas;
     struct database_order order;
-    bool for_valkey;   /* see rdb_form_for_valkey */
-    int64_t now_ms;    /* keys that have expired then are left out */
+    bool for_valkey; /* see rdb_form_for_valkey */
+    int64_t now_ms;  /* keys that have expired then are left out */
+    /* True for a key that another part of the file has: a merged one that a decided one hides. NULL: there is none. */
+    bool (*skips)(const void *arg, unsigned database, struct bytes name);
+    const void *arg;
     unsigned version;  /* that the data need */
     uint32_t cursor;   /* within the present shard, as for shard_key_scan */
     unsigned database; /* that the file has selected */
@@ -42,6 +45,8 @@ void rdb_export_libraries(struct rdb_export *e, struct shard *shard, struct buf 
 enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, struct buf *out) MUST_CHECK;
 /* Stores the hashes of the next evicted keys, and returns how many. */
 size_t rdb_export_evicted(const struct rdb_export *e, const struct shard *shard, uint64_t *out, size_t most);
+/* Takes the keys that another export has written, which had no begin and no end. They must be the last ones. */
+void rdb_export_keys_of(struct rdb_export *e, unsigned version, uint64_t count, struct bytes keys, struct buf *out);
 void rdb_export_end(struct rdb_export *e, struct buf *out);
 
 #endif

@@ -33,7 +33,7 @@
 
 struct dir_store {
     struct work_queue queue;
-    char *path;
+    char *path, *folder;
     bool read_only;
     int root; /* the open directory; find_root may replace what is behind this descriptor */
     uint32_t threads_count;
@@ -323,9 +323,21 @@ static bool make_root(const char *path) {
     return sync_folder(AT_FDCWD, parent);
 }
 
-static int open_root(const char *path, bool read_only) {
+/* Opens a folder in `root`, and closes `root`. */
+static int descend(int root, const char *folder, bool read_only) {
+    char inside[KEY_TEXT];
+    snprintf(inside, sizeof inside, "%s/", folder);
+    bool is_there = read_only || (make_folders(root, inside) && sync_folders(root, inside));
+    int fd = is_there ? openat(root, folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1, why = errno;
+    close(root);
+    errno = why;
+    return fd;
+}
+
+static int open_root(const char *path, const char *folder, bool read_only) {
     if (!read_only && !make_root(path)) return -1;
     int root = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (root >= 0 && *folder) root = descend(root, folder, read_only);
     if (root < 0 || read_only) return root;
     if (make_temporary(root)) return root;
     int why = errno;
@@ -339,7 +351,7 @@ static int open_root(const char *path, bool read_only) {
 static void find_root(struct dir_store *d) {
     struct stat s;
     if (fstat(d->root, &s) == 0 && s.st_nlink > 0) return;
-    int root = open_root(d->path, d->read_only);
+    int root = open_root(d->path, d->folder, d->read_only);
     if (root < 0) return;
     dup3(root, d->root, O_CLOEXEC);
     close(root);
@@ -379,6 +391,7 @@ static void dir_close(void *self) {
     work_queue_fini(&d->queue);
     close(d->root);
     free(d->path);
+    free(d->folder);
     mem_free(d->threads);
     mem_free(d);
 }
@@ -398,7 +411,8 @@ static void remove_leftovers(int root, int64_t wall_ms) {
 }
 
 enum status store_dir_open(const char *path, const struct store_settings *settings, struct store *store, struct buf *error) {
-    int root = open_root(path, settings->read_only);
+    const char *folder = settings->folder ? settings->folder : "";
+    int root = open_root(path, folder, settings->read_only);
     if (root < 0) {
         buf_printf(error, "object store %s: %s", path, strerror(errno));
         return STATUS_ERR_IO;
@@ -408,6 +422,7 @@ enum status store_dir_open(const char *path, const struct store_settings *settin
     work_queue_init(&d->queue, settings);
     d->root = root;
     d->path = strdup(path);
+    d->folder = strdup(folder);
     d->read_only = settings->read_only;
     d->threads = mem_zero(settings->concurrency, sizeof *d->threads);
     uint32_t *count = &d->threads_count;

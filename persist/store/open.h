@@ -21,6 +21,7 @@ struct store_settings {
     const char *region;   /* default: AWS_REGION, the profile, then us-east-1 */
     const char *access_key_id, *secret_access_key, *session_token;
     const char *credentials_file;
+    const char *folder;  /* a valid key: all objects are in this folder of the store */
     const char *ca_file; /* PEM; default: the system's */
     enum store_addressing addressing; /* AUTO: the bucket is in the host name at AWS, and in the path elsewhere */
     uint32_t requests_max; /* submitted and not yet polled */

@@ -11,7 +11,11 @@ static enum status open_s3(const char *rest, const struct store_settings *settin
         buf_printf(error, "object store s3://%s: want s3://bucket or s3://bucket/prefix", rest);
         return STATUS_ERR_INVALID;
     }
-    struct buf region = {0}, endpoint = {0}, why = {0};
+    struct buf region = {0}, endpoint = {0}, why = {0}, longer = {0};
+    if (settings->folder && *settings->folder) {
+        buf_printf(&longer, "%.*s%s%s", (int)prefix.len, (const char *)prefix.data, prefix.len ? "/" : "", settings->folder);
+        prefix = buf_bytes(&longer);
+    }
     enum status status = aws_find_place(settings, &region, &endpoint, &why);
     resolved.region = (const char *)region.data;
     resolved.endpoint = (const char *)endpoint.data;
@@ -20,6 +24,7 @@ static enum status open_s3(const char *rest, const struct store_settings *settin
     buf_fini(&region);
     buf_fini(&endpoint);
     buf_fini(&why);
+    buf_fini(&longer);
     return status;
 }
 

@@ -233,7 +233,7 @@ void disk_sim_dark(struct disk_sim *d, uint64_t operations) { d->until_dark = op
 bool disk_sim_is_dark(const struct disk_sim *d) { return d->dark; }
 
 struct disk_port disk_sim_port(struct disk_sim *d) {
-    return (struct disk_port){port_open, sim_close, port_append, port_sync, port_cut, sim_read, port_rename, port_remove, sim_list, d};
+    return (struct disk_port){port_open, sim_close, port_append, port_sync, port_cut, sim_read, port_rename, port_remove, sim_list, d, NULL};
 }
 
 static void close_all(struct disk_sim *d) {
@@ -313,4 +313,9 @@ bool disk_sim_rot(struct disk_sim *d) {
         at -= f->data.len;
     }
     return false;
+}
+
+void disk_sim_rot_at(struct disk_sim *d, const char *name, size_t at) {
+    struct file *f = find(d, name);
+    if (f && at < f->data.len) f->data.data[at] ^= (uint8_t)(1u << rng_below(&d->rng, 8));
 }

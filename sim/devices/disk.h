@@ -45,6 +45,7 @@ bool disk_sim_is_dark(const struct disk_sim *disk);
 void disk_sim_limit(struct disk_sim *disk, uint64_t bytes);
 /* Flips a random bit. False: the disk is empty. */
 bool disk_sim_rot(struct disk_sim *disk);
+void disk_sim_rot_at(struct disk_sim *disk, const char *name, size_t at); /* flips a bit of that byte, if the file has it */
 bool disk_sim_has(const struct disk_sim *disk, const char *name);
 uint64_t disk_sim_bytes(const struct disk_sim *disk);
 void disk_sim_stats(const struct disk_sim *disk, struct disk_stats *out);

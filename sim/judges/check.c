@@ -78,7 +78,7 @@ static bool has_all_of(const struct run *r, uint32_t index, uint32_t other) {
 /* A node is behind after it came back with less than it had, or started over in a run with an object store, which may have more writes of
  * some nodes than of others. It is behind until it has all that the store and the other nodes have, and all of these are up. */
 static bool is_behind(struct run *r, uint32_t index) {
-    struct standing *s = &r->standings[index];
+    struct footing *s = &r->standings[index];
     const struct node *node = world_node(r->world, index);
     struct replica_id self = self_of(node);
     if (r->swarm.stores && s->self.incarnation && replica_id_compare(s->self, self) != 0) s->behind = true;
@@ -395,6 +395,7 @@ static bool all_are_whole(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         if (!evicted_on(r, i)) continue;
         if (r->swarm.caps) client_limit(r, i, 0); /* it may have started just now */
+        world_read_ssd(r->world, i);
         client_expires(r, i);
         whole = false;
     }

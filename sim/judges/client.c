@@ -7,7 +7,10 @@
 #include "net/clients/accounts.h"
 #include "net/commands/engine/command.h"
 #include "net/options.h"
+#include "net/server/request.h"
+#include "net/tier/tier.h"
 #include "persist/disk/keeper.h"
+#include "sim/judges/decided.h"
 #include "sim/judges/run.h"
 
 /* A command that a client sends to a node. */
@@ -92,6 +95,7 @@ void client_up(struct run *r, uint32_t index) {
     if (r->swarm.rooms || r->swarm.caps) set_option(c->config, "evicted-reads-ms", "0");
     if (r->swarm.caps && !r->is_over) limit(c->config, r->swarm.caps, r->seed % 3);
     if (r->swarm.users) share_users(c->config);
+    voters_configure(r, index, c->config);
     host_init(&c->host, world_node(r->world, index), c->config, NULL);
     accounts_follow_cluster(&c->host, true);
     if (r->swarm.revokes) make_deletes_final(c->config);
@@ -193,6 +197,19 @@ static bool settle(struct node *node, struct worker *w) {
     return (w->unsettled ? worker_commit(w) : keeper_commit(node->keeper)) == STATUS_OK;
 }
 
+/* The judges need each reply at once. So the SSD answers at once, and a client that would wait for a peer, or for room, gives up. */
+static void await_ssd(struct node *node, struct session *s, struct buf *reply) {
+    struct ssd_buffers buffers = {0};
+    while (s->wait.parked && tier_read(node->tier, &buffers))
+        if (request_retry(s, reply)) break;
+    ssd_buffers_fini(&buffers);
+    if (s->wait.parked && (!s->wait.begun || strcmp(s->wait.reason->name, "keys") == 0)) {
+        wait_end(s);
+        if (s->transaction && s->last && s->last->flags & COMMAND_EXECUTES) transaction_discard(s);
+        resp_error(reply, "TRYAGAIN evicted");
+    }
+}
+
 static void serve(void *arg) {
     struct request *q = arg;
     struct client *c = &q->r->clients[q->index];
@@ -203,6 +220,7 @@ static void serve(void *arg) {
     c->session->wait.hurries = true; /* its judges need each reply at once, so it does not work in slices */
     feed(q->r, resp, query, buf_bytes(&q->r->whole), reply);
     struct node *node = world_node(q->r->world, q->index);
+    if (node->tier) await_ssd(node, q->waiter ? c->waiter : c->session, reply);
     if (q->settles) q->promised = settle(node, &c->worker);
     if (q->r->swarm.writers) worker_flush(&c->worker);
 }
@@ -247,7 +265,9 @@ struct wanted {
 
 static void fetch(void *arg) {
     const struct wanted *w = arg;
-    gossip_fetch(w->node->gossip, w->shard, w->key_hash, node_now(w->node).mono_us);
+    shard_lock(w->node->shards[w->shard]);
+    node_fetch(w->node, w->shard, w->key_hash, node_now(w->node).mono_us);
+    shard_unlock(w->node->shards[w->shard]);
 }
 
 /* True if the command names a key whose value is evicted on the node. The server would keep the client waiting. Here the value is only asked for,
@@ -265,8 +285,9 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
         struct bytes key = bytes_str(argv[i]);
         uint32_t shard = node_locate(node, database && key.len <= KEY_BYTES_MAX ? database_store(database, key, stored) : key, &ref);
         shard_lock(node->shards[shard]);
+        bool is_only_spilled = node->tier && !shard_lacks_key(node->shards[shard], ref.hash);
         bool evicted = !blind && shard_is_evicted(node->shards[shard], ref, node_now(node).wall_ms, &expiry);
-        evicted = evicted || shard_expiry_is_unsure(node->shards[shard], ref);
+        evicted = !is_only_spilled && (evicted || shard_expiry_is_unsure(node->shards[shard], ref));
         shard_unlock(node->shards[shard]);
         if (evicted && !world_enter(r->world, index, fetch, &(struct wanted){node, shard, ref.hash})) return true;
         any = any || evicted;

@@ -83,5 +83,5 @@ void fitting_check(struct run *r) {
         if (world_times_given_up(r->world, i)) run_fail(r, i, "was declared gone, and no new node had taken its place");
     if (s->misfits && !r->failed) check_guest(r, faults[rng_below(world_rng(r->world), 3)]);
     if (s->copies && !r->failed) check_guest(r, UNFIT_NODE_ID);
-    if (s->replaced_ms && s->pods && s->nodes > 1 && !r->failed) check_replacing(r);
+    if (s->replaced_ms && s->pods && s->nodes > 1 && !s->voters && !r->failed) check_replacing(r);
 }

@@ -60,7 +60,8 @@ static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
     struct refusals *f = &r->full.refusals[index];
     const struct node *node = world_node(r->world, index);
     int64_t now_us = world_now_us(r->world);
-    if (!node || !r->swarm.caps || reply.data[0] != '-' || reply.data[1] != 'O') {
+    bool keeps_resets = r->swarm.store_fails || r->swarm.store_outs; /* they wait for the store, and may fill the node */
+    if (!node || !r->swarm.caps || keeps_resets || reply.data[0] != '-' || reply.data[1] != 'O') {
         if (reply.data[0] != '-') *f = (struct refusals){0};
         return;
     }
@@ -78,9 +79,11 @@ static void judge_kept(struct run *r, uint32_t index, const struct cached *c) {
     *shown = *shown || is_there > 0;
 }
 
+/* An SSD has so few keys here that the policy may come round twice between two uses of one. */
 static bool is_calm(const struct swarm *s) {
     return !(s->cuts || s->crashes || s->crashes_all || s->stops || s->slows || s->leaves || s->forgets || s->ooms || s->loss ||
-             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big) &&
+             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->stores || s->big ||
+             s->ssds) &&
            s->latency_us < s->pause_us;
 }
 

@@ -68,6 +68,19 @@
     X(stops_checked, "nodes that stopped in good order, and whose writes the others had")              \
     X(long_read, "long strings that were as some write had left them")                                 \
     X(long_last, "long strings that were as their last write had left them")                           \
+    X(decided_done, "operations on decided keys that were answered")                                   \
+    X(decided_refused, "operations on decided keys that got TRYAGAIN")                                 \
+    X(decided_closed, "connections that were closed, since an outcome was unknown")                    \
+    X(decided_sundries, "commands of all types on decided keys")                                       \
+    X(histories, "histories of decided keys that were checked")                                        \
+    X(elections, "voters that began to lead")                                                          \
+    X(snapshots_made, "snapshots that voters made")                                                    \
+    X(snapshots_shipped, "snapshots that voters got from their leader")                                \
+    X(reseated, "changes of the voters that were answered with OK")                                    \
+    X(voters_lost, "nodes with voter yes that lost their disk, or found it damaged")                                        \
+    X(majorities, "clusters that served decided keys after the faults while one voter was away")       \
+    X(decided_wiped, "clusters whose decided keys came back from the object store alone")              \
+    X(recoveries, "voters that went on alone after ANNEAL VOTER RECOVER")                              \
     X(recounts, "shards whose counts were checked")                                                    \
     X(chunks, "runs with more than 256 replicas")
 
@@ -220,7 +233,7 @@ struct run {
         struct replica_id self;
         struct vclock *applied; /* by shard */
     } before[WORLD_NODES_MAX];
-    struct standing {
+    struct footing {
         struct replica_id self;
         bool behind; /* see model.h */
     } standings[WORLD_NODES_MAX];
@@ -252,6 +265,7 @@ struct run {
     } levels; /* see levels.c */
     struct long_strings *long_strings; /* NULL: none was used yet */
     struct apps *apps;
+    struct decided *decided; /* NULL: there are no voters */
     struct app_counts app_counts;
     struct run_counts counts;
     struct shard_facts facts;
@@ -295,6 +309,7 @@ int words_to_read(const char *type, const char *key, const char *argv[5]);
 
 /* workload.c */
 void client_acts(struct run *r);
+int words_of_any_command(struct rng *rng, char texts[7][32], const char *argv[7]); /* one that the model does not know; returns argc */
 void flush_database(struct run *r, uint32_t index, unsigned database); /* FLUSHDB */
 
 /* databases.c */

@@ -65,10 +65,11 @@ static enum model_kind pick_kind(struct run *r, uint32_t key) {
 }
 
 /* A write that was done must have taken a dot. Without one, a concurrent removal would delete what it wrote. A write that was refused
- * must not have taken any. */
+ * must not have taken any. But a purged key is removed when it is read back from an SSD, which takes a dot as well. */
 static void judge_dot(struct run *r, uint32_t index, const struct model_op *op, struct bytes reply, bool took) {
     bool wrote = model_takes_away(op->kind) ? reply.data[1] != '0' : true;
-    if (reply.data[0] == '-' && took && !was_in_doubt(reply) && !was_lost(reply)) run_fail(r, index, "%s was refused and took a dot", MODEL_COMMANDS[op->kind]);
+    bool may_clear = world_node(r->world, index) && world_node(r->world, index)->tier;
+    if (reply.data[0] == '-' && took && !may_clear && !was_in_doubt(reply) && !was_lost(reply)) run_fail(r, index, "%s was refused and took a dot", MODEL_COMMANDS[op->kind]);
     if (reply.data[0] != '-' && wrote && !took) run_fail(r, index, "%s was done and took no dot", MODEL_COMMANDS[op->kind]);
 }
 
@@ -280,6 +281,17 @@ static int fill_in(struct rng *rng, const struct other *form, char texts[7][32],
         if (word == 'S') snprintf(text, 32, "%u", 1 + (unsigned)rng_below(rng, 60));
     }
     return argc;
+}
+
+int words_of_any_command(struct rng *rng, char texts[7][32], const char *argv[7]) {
+#define TABLE(forms) {forms, sizeof forms / sizeof *forms}
+    static const struct {
+        const struct other *forms;
+        size_t count;
+    } tables[] = {TABLE(OTHERS), TABLE(OTHERS), TABLE(OTHERS), TABLE(LISTS), TABLE(STREAMS), TABLE(SKETCHES)};
+#undef TABLE
+    size_t table = rng_below(rng, sizeof tables / sizeof *tables);
+    return fill_in(rng, &tables[table].forms[rng_below(rng, tables[table].count)], texts, argv);
 }
 
 static uint64_t own_mutations(const struct node *node) {

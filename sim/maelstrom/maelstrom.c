@@ -13,7 +13,7 @@
 
 _Static_assert(LINE_BYTES_MAX > GOSSIP_FRAME_BYTES_MAX * 4 / 3 + 4096, "a frame fits into a line");
 
-bool maelstrom_kind_of(const char *workload, enum maelstrom_kind *out) {
+bool maelstrom_take_workload(const char *workload, struct maelstrom_config *config) {
     static const struct {
         const char *name;
         enum maelstrom_kind kind;
@@ -22,7 +22,8 @@ bool maelstrom_kind_of(const char *workload, enum maelstrom_kind *out) {
                  {"txn-rw-register", KIND_UNKNOWN}};
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         if (strcmp(table[i].name, workload) != 0) continue;
-        *out = table[i].kind;
+        config->kind = table[i].kind;
+        config->decides = config->decides || !strcmp(workload, "lin-kv");
         return true;
     }
     return false;
@@ -37,6 +38,7 @@ struct maelstrom *maelstrom_new(const struct maelstrom_config *config) {
 }
 
 void maelstrom_free(struct maelstrom *m) {
+    if (m->decided) decided_close(m);
     if (m->node) node_free(m->node);
     for (uint32_t i = 0; i < m->peer_count; i++) buf_fini(&m->peers[i].name);
     for (uint32_t i = 0; i < m->early_count; i++) buf_fini(&m->early[i]);
@@ -97,6 +99,7 @@ static void start_node(struct maelstrom *m) {
     config.gossip.suspect_ms = 2 * config.gossip.heartbeat_ms; /* sooner than in the server, since a partition in a test lasts for seconds */
     config.gossip.down_ms = 10 * config.gossip.heartbeat_ms;
     m->node = node_new(&config);
+    if (m->config.decides) decided_open(m);
 }
 
 /* A peer's number is its place in node_ids. All nodes get the same list. */
@@ -237,7 +240,9 @@ int64_t maelstrom_tick(struct maelstrom *m) {
     if (!m->node) return INT64_MAX;
     struct now now = node_now(m->node);
     int64_t next = peers_tick(m, now);
-    next = earlier(next, gossip_step(m->node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, now));
+    if (m->decided) next = earlier(next, decided_tick(m, now));
+    next = earlier(next, gossip_step(m->node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(m->node)));
+    if (m->decided && decided_is_woken(m)) next = now.mono_us;
     return earlier(next, work_tick(m, now));
 }
 

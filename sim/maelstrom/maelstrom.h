@@ -23,6 +23,8 @@ struct maelstrom_config {
     struct clock_port clock;
     /* KIND_UNKNOWN: the first write that this node or a peer gets tells the workload */
     enum maelstrom_kind kind;
+    /* Registers are decided keys, so they are linearizable, and need a majority */
+    bool decides;
     /* logs a line; may be NULL */
     void (*say)(const char *line);
 };
@@ -32,7 +34,7 @@ struct maelstrom *maelstrom_new(const struct maelstrom_config *config);
 void maelstrom_free(struct maelstrom *m);
 
 /* Reads Maelstrom's name of a workload. Returns false if there is none with this name. */
-bool maelstrom_kind_of(const char *workload, enum maelstrom_kind *out);
+bool maelstrom_take_workload(const char *workload, struct maelstrom_config *config);
 
 /* Takes input, in pieces of any size. */
 void maelstrom_input(struct maelstrom *m, struct bytes bytes);

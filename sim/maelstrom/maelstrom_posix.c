@@ -8,32 +8,42 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "core/log.h"
 #include "core/os_posix.h"
 #include "sim/maelstrom/maelstrom.h"
 
 static void say(const char *line) { fprintf(stderr, "anneal-maelstrom: %s\n", line); }
 
+static void say_of_voter(enum log_level level, const char *line) {
+    (void)level;
+    if (!strncmp(line, "voter", strlen("voter"))) say(line);
+}
+
 static int usage(int code) {
     printf("anneal-maelstrom: a node for Maelstrom, on standard input and output\n\n"
            "  --workload NAME  what a read without a key asks for: broadcast, g-set, g-counter, pn-counter;\n"
-           "                   by default what Maelstrom was told by -w, else what is written tells\n");
+           "                   by default what Maelstrom was told by -w, else what is written tells\n"
+           "  --decided        registers are decided keys: linearizable, with cas, and not served without a majority;\n"
+           "                   by default for lin-kv, and if Maelstrom's --consistency-models names a serializable one\n");
     return code;
 }
 
 /* Maelstrom does not tell its nodes which workload it runs. But it is our parent process, and its own command line says so:
  * "... test -w g-set ...". If the parent is something else, the workload stays unknown. */
-static void ask_parent(enum maelstrom_kind *kind) {
+static void ask_parent(struct maelstrom_config *config) {
     char path[32];
     struct buf line = {0}, error = {0};
     snprintf(path, sizeof path, "/proc/%d/cmdline", (int)getppid());
     bool known = os_read_file(path, 1 << 20, &line, &error) == STATUS_OK;
     buf_put_byte(&line, 0);
-    bool tests = false, names = false;
+    bool tests = false, names = false, models = false;
     for (size_t at = 0; known && at < line.len; at += strlen((char *)line.data + at) + 1) {
         const char *word = (char *)line.data + at;
-        if (names && maelstrom_kind_of(word, kind)) break;
+        if (names) maelstrom_take_workload(word, config);
+        if (models && strstr(word, "serializable")) config->decides = true;
         tests = tests || !strcmp(word, "test");
         names = tests && (!strcmp(word, "-w") || !strcmp(word, "--workload"));
+        models = tests && !strcmp(word, "--consistency-models");
     }
     buf_fini(&line);
     buf_fini(&error);
@@ -83,13 +93,15 @@ static void finish(struct maelstrom *m) {
 }
 
 int main(int argc, char **argv) {
-    static const struct option options[] = {{"workload", 1, 0, 'w'}, {"help", 0, 0, 'h'}, {0}};
+    static const struct option options[] = {{"workload", 1, 0, 'w'}, {"decided", 0, 0, 'd'}, {"help", 0, 0, 'h'}, {0}};
     struct maelstrom_config config = {.clock = os_clock(), .say = say};
-    ask_parent(&config.kind);
+    ask_parent(&config);
     for (int c; (c = getopt_long(argc, argv, "", options, NULL)) != -1;)
-        if (c != 'w' || !maelstrom_kind_of(optarg, &config.kind)) return usage(c == 'h' ? 0 : 1);
+        if (c == 'd') config.decides = true;
+        else if (c != 'w' || !maelstrom_take_workload(optarg, &config)) return usage(c == 'h' ? 0 : 1);
     if (optind != argc) return usage(1);
     if (sodium_init() < 0 || fcntl(STDOUT_FILENO, F_SETFL, fcntl(STDOUT_FILENO, F_GETFL) | O_NONBLOCK) < 0) return 1;
+    log_to(say_of_voter, LOG_NOTICE);
     struct maelstrom *m = maelstrom_new(&config);
     serve(m, config.clock);
     finish(m);

@@ -8,13 +8,15 @@
 #include "net/node.h"
 #include "sim/maelstrom/maelstrom.h"
 
-/* The error codes of Maelstrom that the node uses. All of them say that the request had no effect, and never will have. */
+/* The error codes of Maelstrom that the node uses. All but CRASH say that the request had no effect, and never will have. */
 enum maelstrom_error {
     ERROR_NOT_SUPPORTED = 10,
     ERROR_UNAVAILABLE = 11,
     ERROR_MALFORMED = 12,
+    ERROR_CRASH = 13,
     ERROR_ABORT = 14,
     ERROR_NO_KEY = 20,
+    ERROR_PRECONDITION = 22,
 };
 
 #define MAELSTROM_COUNTERS(X)                                           \
@@ -59,6 +61,7 @@ struct maelstrom {
     struct maelstrom_config config;
     enum maelstrom_kind kind; /* KIND_UNKNOWN until a request tells */
     struct node *node;        /* NULL before init */
+    struct decided *decided;  /* NULL: registers are merged */
     char join[1024];
     char address[12];
     uint32_t self, peer_count; /* self is this node's place in peers, which has all nodes in Maelstrom's order */
@@ -95,6 +98,8 @@ void maelstrom_count(struct maelstrom *m, uint64_t *counter, const char *what);
 void text_put_json(struct buf *out, const json_t *value);      /* keys stay in their order */
 void text_put_canonical(struct buf *out, const json_t *value); /* keys are sorted, so equal values have equal texts */
 bool text_of(const json_t *value, struct bytes *out);          /* *out points into value; false if it is no string */
+/* Takes the next text from a RESP reply, also out of arrays. Returns false at its end. For a null, out->data is NULL. */
+bool text_next_of_reply(struct bytes *reply, struct bytes *out);
 void reply_begin(struct request *r, const char *type);
 void reply_field(struct request *r, const char *name); /* the caller appends the value */
 void reply_end(struct request *r);
@@ -122,6 +127,14 @@ bool store_get(struct maelstrom *m, const json_t *key, struct buf *out);        
 bool store_set(struct maelstrom *m, const json_t *const *pairs, size_t count, struct buf *error);
 /* Finds out from the data, which peers may have written, which workload runs. */
 enum maelstrom_kind store_kind(struct maelstrom *m);
+
+/* maelstrom_decided.c: registers in decided keys. */
+enum register_use { REGISTER_READ, REGISTER_WRITE, REGISTER_CAS, REGISTER_TXN };
+void decided_open(struct maelstrom *m);
+void decided_close(struct maelstrom *m);
+void decided_ask(struct request *r, enum register_use use); /* the request has all its fields; a later tick replies */
+int64_t decided_tick(struct maelstrom *m, struct now now);
+bool decided_is_woken(const struct maelstrom *m); /* since the last tick began */
 
 /* maelstrom_work.c: the workloads. Returns false for an unknown type of request. */
 bool work_request(struct request *r);

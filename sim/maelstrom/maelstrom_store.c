@@ -1,7 +1,5 @@
 /* The data of the workloads, written and read by shipped commands: sets by SADD, the counter by INCRBY, registers by SET and MSET. All
  * registers have the same hash tag, so a transaction is one command on one shard, and peers see all of it or nothing. */
-#include <stdlib.h>
-
 #include "sim/maelstrom/maelstrom_state.h"
 
 static struct bytes key_of(enum maelstrom_kind kind) {
@@ -18,31 +16,12 @@ static struct buf run(struct maelstrom *m, const struct bytes *argv, size_t argc
     return reply;
 }
 
-/* Takes the next text from a RESP reply, also out of arrays. Returns false at its end. For a null, out->data is NULL. */
-static bool next_text(struct bytes *reply, struct bytes *out) {
-    while (reply->len) {
-        const uint8_t *end = memchr(reply->data, '\r', reply->len);
-        char kind = (char)reply->data[0];
-        size_t line = (size_t)(end - reply->data), used = line + 2;
-        *out = bytes_of(reply->data + 1, line - 1);
-        if (kind == '$' && reply->data[1] == '-') {
-            *out = (struct bytes){0};
-        } else if (kind == '$') {
-            *out = bytes_of(end + 2, (size_t)strtoull((const char *)reply->data + 1, NULL, 10));
-            used += out->len + 2;
-        }
-        *reply = bytes_of(reply->data + used, reply->len - used);
-        if (kind != '*') return true;
-    }
-    return false;
-}
-
 /* Runs a command whose reply only says whether it succeeded. */
 static bool succeeds(struct maelstrom *m, const struct bytes *argv, size_t argc, struct buf *error) {
     struct buf reply = run(m, argv, argc);
     bool refused = reply.data[0] == '-';
     struct bytes rest = buf_bytes(&reply), text;
-    if (refused && next_text(&rest, &text)) buf_put_bytes(error, text);
+    if (refused && text_next_of_reply(&rest, &text)) buf_put_bytes(error, text);
     buf_fini(&reply);
     return !refused;
 }
@@ -67,7 +46,7 @@ static void read_set(struct maelstrom *m, enum maelstrom_kind kind, struct buf *
     struct buf reply = run(m, (struct bytes[]){bytes_str("SMEMBERS"), key_of(kind)}, 2);
     struct bytes rest = buf_bytes(&reply), member;
     buf_put_byte(out, '[');
-    for (bool first = true; next_text(&rest, &member); first = false) {
+    for (bool first = true; text_next_of_reply(&rest, &member); first = false) {
         if (!first) buf_put_byte(out, ',');
         buf_put_bytes(out, member);
     }
@@ -78,7 +57,7 @@ static void read_set(struct maelstrom *m, enum maelstrom_kind kind, struct buf *
 static void read_counter(struct maelstrom *m, struct buf *out) {
     struct buf reply = run(m, (struct bytes[]){bytes_str("GET"), key_of(KIND_COUNTER)}, 2);
     struct bytes rest = buf_bytes(&reply), text;
-    if (next_text(&rest, &text) && text.data) buf_put_bytes(out, text);
+    if (text_next_of_reply(&rest, &text) && text.data) buf_put_bytes(out, text);
     else buf_put_byte(out, '0');
     buf_fini(&reply);
 }
@@ -110,7 +89,7 @@ bool store_get(struct maelstrom *m, const json_t *key, struct buf *out) {
     put_register(&name, key);
     struct buf reply = run(m, (struct bytes[]){bytes_str("GET"), buf_bytes(&name)}, 2);
     struct bytes rest = buf_bytes(&reply), text;
-    bool there = next_text(&rest, &text) && text.data;
+    bool there = text_next_of_reply(&rest, &text) && text.data;
     if (there) buf_put_bytes(out, text);
     buf_fini(&reply);
     buf_fini(&name);

@@ -1,4 +1,6 @@
 /* Writes JSON. Replies are put together as text: values are stored as JSON text, so a set of thousands is not parsed to be sent. */
+#include <stdlib.h>
+
 #include "sim/maelstrom/maelstrom_state.h"
 
 static int put(const char *data, size_t len, void *arg) {
@@ -16,6 +18,24 @@ bool text_of(const json_t *value, struct bytes *out) {
     if (!json_is_string(value)) return false;
     *out = bytes_of(json_string_value(value), json_string_length(value));
     return true;
+}
+
+bool text_next_of_reply(struct bytes *reply, struct bytes *out) {
+    while (reply->len) {
+        const uint8_t *end = memchr(reply->data, '\r', reply->len);
+        char kind = (char)reply->data[0];
+        size_t line = (size_t)(end - reply->data), used = line + 2;
+        *out = bytes_of(reply->data + 1, line - 1);
+        if (kind == '$' && reply->data[1] == '-') {
+            *out = (struct bytes){0};
+        } else if (kind == '$') {
+            *out = bytes_of(end + 2, (size_t)strtoull((const char *)reply->data + 1, NULL, 10));
+            used += out->len + 2;
+        }
+        *reply = bytes_of(reply->data + used, reply->len - used);
+        if (kind != '*') return true;
+    }
+    return false;
 }
 
 static void put_string(struct buf *out, struct bytes text) {

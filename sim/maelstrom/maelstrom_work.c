@@ -1,5 +1,5 @@
 /* The workloads of Maelstrom (its doc/workloads.md). Each type of request has a function, which replies with the fields of its schema and
- * no others. Requests are answered at once, from this node's memory.
+ * no others. Requests are answered at once, from this node's memory, unless registers are decided (maelstrom_decided.c).
  *
  * There is one exception: a read without a key, before anything was written. A counter is then 0, a g-set is [], and a broadcast replies
  * with another field, but the request does not tell the workload. So it waits for the first write, here or at a peer. If none comes, the
@@ -113,13 +113,19 @@ static void read_register(struct request *r, const json_t *key) {
 static void do_write(struct request *r) {
     const json_t *pair[] = {json_object_get(r->body, "key"), json_object_get(r->body, "value")};
     struct buf error = {0};
-    if (pair[0] && pair[1]) done(r, store_set(r->m, pair, 1, &error), "write_ok", &error);
+    if (pair[0] && pair[1] && r->m->decided) decided_ask(r, REGISTER_WRITE);
+    else if (pair[0] && pair[1]) done(r, store_set(r->m, pair, 1, &error), "write_ok", &error);
     else malformed(r, "write wants a key and a value");
 }
 
 static void do_cas(struct request *r) {
+    if (r->m->decided) {
+        if (json_object_get(r->body, "key") && json_object_get(r->body, "from") && json_object_get(r->body, "to")) decided_ask(r, REGISTER_CAS);
+        else malformed(r, "cas wants a key, from and to");
+        return;
+    }
     COUNT(r->m, requests_refused, "cas");
-    reply_error(r, ERROR_NOT_SUPPORTED, "cas is unsupported: without consensus no node may compare and set for all");
+    reply_error(r, ERROR_NOT_SUPPORTED, "cas is unsupported on merged keys; start the node with --decided");
 }
 
 /* ------------------------------------------------------------- transactions */
@@ -188,6 +194,10 @@ static void do_txn(struct request *r) {
         malformed(r, fault);
         return;
     }
+    if (r->m->decided) {
+        decided_ask(r, REGISTER_TXN);
+        return;
+    }
     t.pairs = mem_zero(2 * json_array_size(t.ops) + 1, sizeof *t.pairs);
     txn_run(&t, &result);
     if (t.writes && !store_set(r->m, t.pairs, t.writes, &error)) {
@@ -228,7 +238,9 @@ static void read_guess(struct request *r) {
 static void do_read(struct request *r) {
     struct maelstrom *m = r->m;
     const json_t *key = json_object_get(r->body, "key");
-    if (key) {
+    if (key && m->decided) {
+        decided_ask(r, REGISTER_READ);
+    } else if (key) {
         read_register(r, key);
     } else if (known_kind(m) != KIND_UNKNOWN) {
         read_all(r, m->kind);

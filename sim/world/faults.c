@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "persist/decided/ledger_file.h"
 #include "sim/world/world_state.h"
 
 /* -------------------------------------------------------------- partitions */
@@ -21,6 +22,12 @@ static void cut_at_random(struct world *w) {
     unsigned percent = 10 + (unsigned)rng_below(&w->rng, 60);
     for (uint32_t a = 0; a < w->node_count; a++)
         for (uint32_t b = 0; b < w->node_count; b++) w->cut[a][b] = a != b && rng_percent(&w->rng, percent);
+}
+
+void world_isolate(struct world *w, uint32_t index) {
+    bool side[WORLD_NODES_MAX] = {0};
+    side[index] = true;
+    cut_sides(w, side, false);
 }
 
 static void change_partition(struct world *w) {
@@ -99,8 +106,21 @@ static void black_out(struct world *w) {
     disk_sim_dark(n->disk, 1 + rng_below(&w->rare, UINT64_C(1) << rng_below(&w->rare, 8)));
 }
 
+#define HEAD_BYTES 32 /* of a voter's file, which has a whole record behind them */
+
+/* A voter would take a flipped bit in its last record for a torn write. So only the head of its file is hit, just before it starts again. */
+static void rot_votes(struct world *w, struct sim_node *n) {
+    if (!n->disk || !n->node || !disk_may_be_lost(n)) return;
+    world_crash(w, n->index, world_between(w, 1000, 3000000));
+    disk_sim_rot_at(n->disk, LEDGER_FILE, rng_below(&w->rng, HEAD_BYTES));
+}
+
 static void rot(struct world *w) {
     struct sim_node *n = any_node(w);
+    if (w->swarm->voters) {
+        rot_votes(w, n);
+        return;
+    }
     if (!n->disk || !disk_sim_rot(n->disk)) return;
     n->rotten = true;
     w->stats.rots++;
@@ -109,7 +129,7 @@ static void rot(struct world *w) {
 /* Loses a machine with its disk. What it had is then only in the object store and on other nodes. */
 static void lose_disk(struct world *w) {
     struct sim_node *n = any_node(w);
-    world_lose(w, n->index, world_between(w, 1000, 3000000));
+    if (disk_may_be_lost(n)) world_lose(w, n->index, world_between(w, 1000, 3000000));
 }
 
 static void store_out(struct world *w) {
@@ -120,7 +140,7 @@ static void store_out(struct world *w) {
 
 /* ------------------------------------------------------------------- rates */
 
-void fault_happens(struct world *w) {
+void fault_happens(struct world *w, bool is_extra) {
     const struct swarm *s = w->swarm;
     const struct {
         int64_t rate;
@@ -136,7 +156,16 @@ void fault_happens(struct world *w) {
     size_t i = 0;
     while (pick >= table[i].rate) pick -= table[i++].rate;
     table[i].happen(w);
-    event_push(w, (struct event){.at_us = w->now_us + world_between(w, 1, 2 * MINUTE_US / all), .kind = EVENT_FAULT});
+    if (!is_extra) event_push(w, (struct event){.at_us = w->now_us + world_between(w, 1, 2 * MINUTE_US / all), .kind = EVENT_FAULT});
+}
+
+void world_ambush(struct world *w, int64_t after_us) { event_push(w, (struct event){.at_us = w->now_us + after_us, .kind = EVENT_FAULT, .from = 1}); }
+
+void world_mend(struct world *w) {
+    memset(w->cut, 0, sizeof w->cut);
+    if (w->verbose) printf("%10lld network is mended\n", (long long)w->now_us);
+    for (uint32_t i = 0; i < w->node_count; i++)
+        if (!w->nodes[i].node && w->nodes[i].life) node_start(&w->nodes[i]);
 }
 
 void world_faults_begin(struct world *w) {

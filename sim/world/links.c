@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "net/mesh.h"
 #include "sim/world/world_state.h"
 
 #define QUEUE_FRAMES 64u
@@ -106,10 +107,9 @@ static enum status send(void *self, int link, struct bytes bytes) {
 }
 
 /* Sends a frame to all peers that were dialled for broadcasts and are connected. Gossip limits how much it broadcasts at once, so there is no queue here that could be full. */
-static void broadcast(void *self, struct bytes bytes) {
-    struct sim_node *n = self;
+static void broadcast_from(struct sim_node *n, int first, struct bytes bytes) {
     struct world *w = n->world;
-    for (int i = 0; i < GOSSIP_LINKS; i++) {
+    for (int i = first; i < first + GOSSIP_LINKS; i++) {
         struct link *l = &n->links[i];
         if (l->target < 0 || !l->connected || !l->broadcasts) continue;
         int64_t at = arrival_us(n, l, &l->last_broadcast_us, bytes.len);
@@ -125,10 +125,19 @@ static void broadcast(void *self, struct bytes bytes) {
     }
 }
 
+static void broadcast(void *self, struct bytes bytes) { broadcast_from(self, 0, bytes); }
+
 struct transport_port links_port(struct sim_node *n) { return (struct transport_port){dial, hangup, send, broadcast, n}; }
 
+static enum status mesh_dial(void *self, int link, const char *address, bool broadcasts) { return dial(self, GOSSIP_LINKS + link, address, broadcasts); }
+static void mesh_hangup(void *self, int link) { hangup(self, GOSSIP_LINKS + link); }
+static enum status mesh_send(void *self, int link, struct bytes bytes) { return send(self, GOSSIP_LINKS + link, bytes); }
+static void mesh_broadcast(void *self, struct bytes bytes) { broadcast_from(self, GOSSIP_LINKS, bytes); }
+
+struct transport_port links_mesh_port(struct sim_node *n) { return (struct transport_port){mesh_dial, mesh_hangup, mesh_send, mesh_broadcast, n}; }
+
 void links_clear(struct sim_node *n) {
-    for (int i = 0; i < GOSSIP_LINKS; i++) {
+    for (int i = 0; i < 2 * GOSSIP_LINKS; i++) {
         n->links[i].target = -1;
         n->links[i].connected = false;
         n->links[i].generation++;
@@ -165,7 +174,7 @@ void link_disconnect(struct sim_node *n, int link) {
 void links_lose(struct world *w, uint32_t target) {
     for (uint32_t i = 0; i <= w->node_count; i++) {
         struct sim_node *n = &w->nodes[i];
-        for (int k = 0; k < GOSSIP_LINKS && n->node; k++) {
+        for (int k = 0; k < 2 * GOSSIP_LINKS && n->node; k++) {
             const struct link *l = &n->links[k];
             if (l->target != (int)target || !l->connected) continue;
             event_push(w, (struct event){.at_us = w->now_us + world_between(w, 100, 20000), .kind = EVENT_DISCONNECT, .node = i,
@@ -189,8 +198,9 @@ struct arriving {
 
 static void offer(void *arg) {
     struct arriving *a = arg;
-    gossip_awake(a->node->gossip);
-    a->taken = gossip_urgent(a->node->gossip, a->frame, node_now(a->node));
+    struct node *node = node_of_frame(a->node, a->frame);
+    gossip_awake(node->gossip);
+    a->taken = gossip_urgent(node->gossip, a->frame, node_now(node));
 }
 
 /* Nodes with odd numbers first offer a frame to gossip_urgent, as the server's other threads do with deltas. Only what it does not take

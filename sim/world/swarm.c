@@ -309,8 +309,8 @@ static void pick_apps(uint64_t seed, struct swarm *s) {
  * the moment, so the checks that need a reply at once are left out. A node that knows only dead members takes itself for cut off: it deletes for
  * good what does not fit, and the model does not know. */
 static void keep_values(struct swarm *s) {
-    s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->stores = s->pods = s->dead = s->late = s->terms = 0;
-    s->lives = s->transactions = s->caches = 0;
+    s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->disks_lost = s->pods = s->dead = s->late = s->terms = 0;
+    s->lives = s->transactions = s->caches = s->ssd_rots = 0;
     if (s->revokes) s->skew_ms = s->jumps = s->drift = 0; /* without `lives`, all clocks would be wrong */
     s->gone_ms = INT64_C(86400000);
 }
@@ -319,7 +319,7 @@ static void keep_values(struct swarm *s) {
  * At the first format level, no key is found to be lost. */
 static void expect_deletes(struct swarm *s) {
     s->lives = s->transactions = s->caches = s->apps = s->revokes = s->tags = s->jobs = s->travels = s->databases = s->waits = 0;
-    s->rooms = s->stores = s->pods = s->dead = s->ooms = s->rots = s->upgrade = s->terms = 0;
+    s->rooms = s->pods = s->dead = s->ooms = s->rots = s->upgrade = s->terms = 0;
     s->others = 100;
 }
 
@@ -389,6 +389,92 @@ static void pick_patches(uint64_t seed, struct swarm *s) {
     s->patches = rng_percent(&rng, 25) ? 10 + upto(&rng, 40) : 0;
 }
 
+#define VOTERS_PERCENT 12 /* of the runs */
+
+/* A run with voters needs time for elections, and a network that lets some commands through. */
+static void pick_voters(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    static const int64_t counts[] = {1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5};
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x707e5);
+    bool votes = rng_percent(&rng, VOTERS_PERCENT) && given->nodes == SWARM_UNSET && !s->rooms && !s->caps;
+    s->voters = counts[rng_below(&rng, sizeof counts / sizeof *counts)];
+    if (given->voters != SWARM_UNSET) s->voters = given->voters;
+    else if (!votes) s->voters = 0;
+    s->spares = s->voters ? upto(&rng, s->voters < 3 ? s->voters - 1 : 2) : 0;
+    s->reseats = maybe(&rng, 60, 40);
+    s->election_ms = 100 + upto(&rng, 400);
+    s->voter_log_bytes = rng_percent(&rng, 80) ? 256 + any_size(&rng, 14) : 8 << 20;
+    s->voter_piece_bytes = rng_percent(&rng, 50) ? 30 + any_size(&rng, 10) : 256 << 10;
+    s->wake_us = any_size(&rng, 14);
+    s->calm_ms = s->sundries = 0;
+    if (!s->voters) return;
+    s->nodes = s->voters + s->spares + maybe(&rng, 40, 2);
+    s->pause_us = 20000 + upto(&rng, 60000);
+    if (rng_percent(&rng, 80)) s->latency_us = 100 + upto(&rng, 20000);
+    if (rng_percent(&rng, 50)) s->skew_ms = s->drift = 0;
+    if (rng_percent(&rng, 60)) s->cuts = 5 + upto(&rng, 40);
+    if (rng_percent(&rng, 80)) s->calm_ms = 3000;
+    if (s->calm_ms) s->late = 0;
+    if (given->nodes == SWARM_UNSET) s->sundries = maybe(&rng, 50, 8);
+    s->election_ms += (8 * (s->regions ? s->far_us : 0) + 4 * s->latency_us) / 1000;
+}
+
+/* The other judges need each reply at once, and FLUSHALL would wait for the leader. Decided keys need format level 2, and count towards
+ * maxmemory. */
+static void expect_voters(struct swarm *s) {
+    s->flushes = s->upgrade = s->founds = s->rooms = s->caps = s->pages = 0;
+    if (s->voters > s->nodes) s->voters = s->nodes;
+    if (s->spares > s->nodes - s->voters) s->spares = s->nodes - s->voters;
+    if (s->spares >= s->voters) s->spares = s->voters - 1;
+}
+
+/* A move needs all members of two groups. So faults are mostly rarer here, and some are aimed at moves. */
+static void pick_groups(uint64_t seed, int64_t groups, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x64095);
+    s->nodes = groups + upto(&rng, groups);
+    if (rng_percent(&rng, 75)) s->nodes = 2 * groups + upto(&rng, groups < 4 ? groups : 1);
+    s->late = maybe(&rng, 30, 3);
+    s->keys = 1 + upto(&rng, 7);
+    s->pause_us = 5000 + upto(&rng, 50000);
+    s->plans = 10 + upto(&rng, 100);
+    s->ambushes = maybe(&rng, 70, 40);
+    s->calm_ms = rng_percent(&rng, 85) ? 3000 : 0;
+    s->terms = maybe(&rng, 30, 10);
+    if (rng_percent(&rng, 85)) s->latency_us = 100 + upto(&rng, 10000);
+    if (rng_percent(&rng, 40)) s->disks = 1, s->sync = 2, s->rots = s->disks_lost = 0, s->crashes = 1 + upto(&rng, 30);
+    int64_t *const rates[] = {&s->cuts, &s->crashes, &s->ooms, &s->stops, &s->slows, &s->leaves, &s->crashes_all, &s->blackouts, &s->loss};
+    bool is_mild = rng_percent(&rng, 80);
+    for (size_t i = 0; is_mild && i < sizeof rates / sizeof *rates; i++) *rates[i] = (*rates[i] + 3) / 4;
+    s->rooms = rng_percent(&rng, 12) ? 2000 + any_size(&rng, 13) : 0;
+    s->caps = s->dead = s->misfits = s->copies = s->rekeys = s->upgrade = s->founds = s->budget = s->voters = s->names = 0;
+    s->apps = s->lives = s->users = s->revokes = 0;
+}
+
+/* Without groups, the SSDs are those of nodes that evict, and may be small. With groups no key may be lost, so they have room for all. */
+static void pick_ssds(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x55d);
+    bool is_drawn = rng_percent(&rng, 40) && given->nodes == SWARM_UNSET && given->groups <= 0 && (s->rooms || s->caps);
+    s->ssds = is_drawn ? 4000 + any_size(&rng, 16) : 0;
+    s->ssd_spills = 1 + maybe(&rng, 80, 30);
+    s->ssd_us = 1 + any_size(&rng, 16);
+    s->ssd_fails = maybe(&rng, 40, 20000);
+    s->ssd_rots = maybe(&rng, 25, 30);
+}
+
+static void shape_measured(struct swarm *s) {
+    shape_calm(s);
+    s->ooms = s->jumps = s->skew_ms = s->drift = s->duplicates = s->reorders = s->stores = s->rooms = s->terms = s->plans = s->past = 0;
+    s->heartbeat_ms = s->calm_ms = 1000;
+    s->gone_ms = INT64_C(86400000);
+    s->log_bytes = s->piece_bytes = 1 << 22;
+    s->batch_us = 2000;
+    s->pause_us = 20000;
+    s->far_us = 100000;
+    s->wake_us = 100;
+}
+
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     struct rng rng;
     rng_seed(&rng, seed ^ 0x5eed);
@@ -437,10 +523,19 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     else if (shape < 15) shape_late_deltas(out);
     else if (shape < 45 && (given->caps != SWARM_UNSET ? given->caps : out->caps)) shape_calm(out);
     if (given->rooms > 0) out->caps = 0;
+    pick_voters(seed, given, out);
+    out->groups = out->plans = out->ambushes = out->measures = 0;
+    if (given->groups > 0) pick_groups(seed, given->groups, out);
+    pick_ssds(seed, given, out);
+    if (given->groups > 0 && given->measures > 0) shape_measured(out);
     for (int i = 0; i < swarm_count; i++) {
         int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
         if (value != SWARM_UNSET) *swarm_at(out, i) = value;
     }
+    if (out->groups > out->nodes) out->groups = out->nodes;
+    if (out->groups) out->voters = out->caps = out->misfits = out->copies = 0;
+    if (out->groups && out->ssds) out->rooms = 0;
+    if (out->voters) expect_voters(out);
     if (out->caps) expect_deletes(out);
     if (out->caps) out->patches = 0; /* a key may be deleted between a read and the change of what was read */
     if (out->users) out->ooms = out->blackouts = out->rots = 0; /* they may leave a part of a change, of which nothing is promised */
@@ -451,10 +546,11 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->apps) out->upgrade = 0; /* the promises of lifetimes hold only for writes of the highest format level */
     if (out->rooms) keep_values(out);
     if (out->apps && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
-    if (!out->disks) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
-    if (!out->stores) out->store_fails = out->store_outs = out->disks_lost = out->list_lag_ms = 0;
+    if (!out->disks && !out->voters) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
+    if (!out->stores) out->store_fails = out->store_outs = out->list_lag_ms = 0;
+    if (!out->stores && !out->voters) out->disks_lost = 0;
     if (!out->stores) out->short_pages = out->store_expires = out->store_locked = 0;
-    if (!out->disks && !out->stores) out->crashes_all = 0;
+    if (!out->disks && !out->stores && !out->voters) out->crashes_all = 0;
     if (out->disks || out->stores) out->pods = 0;
     if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;
     /* A known limit (troubleshooting.md): a peer that restarts while it waits for its store looks like one with another key. */

@@ -12,7 +12,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#define WORLD_NODES_MAX 100
+#define WORLD_NODES_MAX 200
+#define WORLD_GROUPS_MAX 20
 #define SWARM_UNSET (-1)
 
 /* name, least, most, help */
@@ -84,7 +85,7 @@
     X(waiting_bytes, 1, 1 << 30, "most bytes of writes that wait for the store")                                                    \
     X(store_fails, 0, 1000000, "requests to the store that go wrong, of a million, for each kind of fault")                         \
     X(store_outs, 0, 1000, "outages of the store a minute")                                                                         \
-    X(disks_lost, 0, 1000, "machines a minute that are lost with their disks, if there is a store")                                 \
+    X(disks_lost, 0, 1000, "machines a minute that are lost with their disks, if there is a store or a voter")                      \
     X(list_lag_ms, 0, 1000000, "time until a new object is listed")                                                                 \
     X(short_pages, 0, 90, "percent of the pages of lists that end early, or are empty")                                             \
     X(store_expires, 0, 1000000, "of a million requests to the store, those whose token has expired")                               \
@@ -114,7 +115,25 @@
     X(users, 0, 100, "percent of commands that change the users of the cluster; no node then ends inside its code")                 \
     X(large, 0, 4096, "elements that make a collection large, so that it is buried, or goes in slices; 0: the usual number")        \
     X(editions, 0, 100, "percent of commands that rename large collections in slices, or read them; needs --large")                  \
-    X(rekeys, 0, 1000, "nodes a minute that take the next step of a change of the cluster's key")
+    X(rekeys, 0, 1000, "nodes a minute that take the next step of a change of the cluster's key")                          \
+    X(voters, 0, 9, "nodes that begin as the voters of decided keys; 0: no key is decided")                                         \
+    X(spares, 0, 8, "further nodes with voter yes; fewer than voters, or two groups could begin")                                   \
+    X(reseats, 0, 1000, "changes of the voters a minute")                                                                           \
+    X(sundries, 0, 1000, "most commands in a pipeline of all types on decided keys; 0: there are none")                             \
+    X(election_ms, 100, 60000, "decided-election-ms")                                                                               \
+    X(voter_log_bytes, 1, 1 << 30, "a voter makes a snapshot when its log is longer")                                               \
+    X(voter_piece_bytes, 1, 1 << 30, "longer batches take several entries of that log")                                             \
+    X(calm_ms, 0, 1000000, "faults begin so much later, so that the voters have met")                                               \
+    X(wake_us, 1, 1000000, "most time until a thread of a voter, or of a node in a group, runs that was woken")                     \
+    X(groups, 0, WORLD_GROUPS_MAX, "groups that share the keys; such a run has its own clients and judges. 0: none")                \
+    X(plans, 0, 1000, "times a minute that an operator sends ANNEAL REBALANCE or DRAIN")                                            \
+    X(ambushes, 0, 100, "percent of the frozen shards that meet a further fault")                                                   \
+    X(ssds, 0, 1 << 30, "ssd-max-size of the nodes with a limit; with groups, of three nodes in four. 0: no node has an SSD")        \
+    X(ssd_spills, 0, 100, "percent of the steps of gossip after which all values of a shard move to the SSD")                       \
+    X(ssd_us, 1, 1000000, "most time that an SSD takes")                                                                            \
+    X(ssd_fails, 0, 1000000, "writes and syncs of SSDs that fail, in a million; SSDs then also run full")                           \
+    X(ssd_rots, 0, 600, "bits that flip on each SSD in a minute")                                                                   \
+    X(measures, 0, 1, "1: groups have no faults and the server's settings, and the run prints their traffic")
 
 struct swarm {
 #define X(name, least, most, help) int64_t name;
@@ -124,6 +143,7 @@ struct swarm {
 
 /* Picks all settings from the seed, except those that are set in `given`. */
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out);
+static inline uint32_t swarm_group(const struct swarm *s, uint32_t index) { return (uint32_t)(index * s->groups / s->nodes); }
 /* The maxmemory of a node; 0: it has none. */
 static inline int64_t swarm_limit(const struct swarm *s, uint32_t index) { return s->caps ? s->caps : index >= s->larges ? s->rooms : 0; }
 /* Makes all settings SWARM_UNSET. */

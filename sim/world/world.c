@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "net/mesh.h"
 #include "sim/world/world_state.h"
 
 #define BASE_WALL_MS INT64_C(1700000000000)
@@ -141,7 +142,10 @@ static void start(void *arg) {
     const struct starting *s = arg;
     struct sim_node *n = s->n;
     n->node = node_new(s->config);
-    if (swarm_limit(n->world->swarm, n->index)) room_set(n->node, (uint64_t)swarm_limit(n->world->swarm, n->index), ROOM_ALLKEYS_LRU);
+    ssd_open(n);
+    const struct swarm *swarm = n->world->swarm; /* with a store, the large nodes may still load, and in the end all must hold what it has */
+    bool is_limited_later = swarm->groups || (swarm->stores && (swarm->rooms || !n->world->hostile));
+    if (!is_limited_later && swarm_limit(n->world->swarm, n->index)) room_set(n->node, (uint64_t)swarm_limit(n->world->swarm, n->index), ROOM_ALLKEYS_LRU);
     if (n->world->swarm->budget) n->node->budget.least_bytes = (uint64_t)n->world->swarm->budget;
     name_is_asked(n);
     remember_past(n);
@@ -152,11 +156,14 @@ static void start(void *arg) {
     }
     node_free(n->node);
     n->node = NULL;
+    ssd_ends(n);
 }
 
 void node_is_up(struct sim_node *n) {
     struct world *w = n->world;
+    n->is_up = true;
     schedule_tick(n, w->now_us);
+    parts_begin(n);
     if (w->ports.restart) w->ports.restart(w->ports.arg, n->index, WORLD_UP);
     n->is_void = n->lost_doubted = false;
 }
@@ -166,7 +173,8 @@ void node_is_up(struct sim_node *n) {
 /* Lets some nodes restart as a Kubernetes pod without a volume does: with a new id, and at a new address. */
 static void take_new_id(struct sim_node *n) {
     struct world *w = n->world;
-    if (!n->is_replaced && (!n->life || !w->swarm->pods || !rng_percent(&w->rare, (unsigned)w->swarm->pods))) return;
+    if (!n->is_replaced && (!n->life || !w->swarm->pods || !rng_percent(&w->rare, (unsigned)w->swarm->pods) || !disk_may_be_lost(n))) return;
+    node_throw_disk_away(n);
     n->is_replaced = false;
     n->id += POD_IDS;
     n->port++;
@@ -188,6 +196,8 @@ struct node_config node_config_of(struct sim_node *n) {
     config.gossip.address = n->address;
     config.gossip.join = name_to_join(n);
     config.gossip.region = n->region;
+    config.gossip.group = n->group;
+    config.mesh_transport = links_mesh_port(n);
     config.gossip.region_batch_us = 5 * s->batch_us;
     config.gossip.batch_us = s->batch_us;
     config.gossip.piece_bytes = (uint64_t)s->piece_bytes;
@@ -202,12 +212,13 @@ struct node_config node_config_of(struct sim_node *n) {
     if (s->upgrade) config.gossip.level = LEVEL_FIRST;
     config.gossip.founds = s->founds;
     if (s->rekeys) keys_of(n, &config.gossip.keys);
-    config.gossip.home = s->copies || s->misfits ? (uint64_t)n->port << 8 | n->index : 0;
+    config.gossip.home = s->copies || s->misfits || s->groups ? (uint64_t)n->port << 8 | n->index : 0;
     return config;
 }
 
 void node_begin_life(struct sim_node *n) {
     n->life++;
+    n->is_up = false;
     n->up_us = n->world->now_us;
     n->tick_at_us = INT64_MAX;
     n->stopped_until_us = 0;
@@ -239,19 +250,29 @@ struct stepping {
     int64_t next_us;
 };
 
+static void step_gossip(struct stepping *s, struct node *node) {
+    gossip_awake(node->gossip);
+    int64_t next_us = gossip_step(node->gossip, &s->event, node_clock(s->n));
+    if (!gossip_may_sleep(node->gossip)) next_us = gossip_step(node->gossip, &(struct gossip_event){0}, node_clock(s->n));
+    if (next_us < s->next_us) s->next_us = next_us;
+}
+
 static void step(void *arg) {
     struct stepping *s = arg;
     struct sim_node *n = s->n;
-    gossip_awake(n->node->gossip);
-    s->next_us = gossip_step(n->node->gossip, &s->event, node_clock(n));
-    if (!gossip_may_sleep(n->node->gossip)) s->next_us = gossip_step(n->node->gossip, &(struct gossip_event){0}, node_clock(n));
+    struct node *node = s->event.link >= GOSSIP_LINKS ? n->node->mesh : n->node;
+    s->event.link %= GOSSIP_LINKS;
+    step_gossip(s, s->event.kind == GOSSIP_FRAME ? node_of_frame(node, s->event.frame) : node);
+    if (s->event.kind == GOSSIP_TICK && node->mesh) step_gossip(s, node->mesh);
+    if (node_couple(n->node)) s->next_us = 0;
     room_follow(n->node);
+    ssd_spill_some(n);
     if (n->incarnation) node_recovered_step(n);
 }
 
 void node_step(struct sim_node *n, struct gossip_event event) {
     struct world *w = n->world;
-    struct stepping s = {n, event, 0};
+    struct stepping s = {n, event, INT64_MAX};
     if (n->loading) return; /* a node that still reads the object store does not gossip yet */
     if (!node_runs(n, &w->stats.ooms_step, step, &s)) return;
     if (w->ports.step && n->index < w->node_count) w->ports.step(w->ports.arg, n->index, &event);
@@ -272,8 +293,10 @@ static void node_stop(struct world *w, uint32_t index, int64_t down_us, enum wor
     if (w->ports.restart && !n->loading) w->ports.restart(w->ports.arg, index, how);
     node_forget_archive(n, true);
     node_forget_disk(n, power);
+    ssd_count(n);
     node_free(n->node);
     n->node = NULL;
+    ssd_ends(n);
     assert(!n->memory || memory_pieces(n->memory) == 0);
     w->stats.crashes++;
     is_down(w, index, down_us);
@@ -304,7 +327,7 @@ void world_clear_up(struct world *w) {
 }
 
 void world_crash(struct world *w, uint32_t index, int64_t down_us) {
-    if (w->nodes[index].node) node_stop(w, index, down_us, WORLD_DOWN, w->swarm->disks && rng_percent(&w->rng, (unsigned)w->swarm->power));
+    if (w->nodes[index].node) node_stop(w, index, down_us, WORLD_DOWN, w->nodes[index].disk && rng_percent(&w->rng, (unsigned)w->swarm->power));
 }
 
 void world_replace(struct world *w, uint32_t index, int64_t down_us) {
@@ -357,7 +380,7 @@ static void run_event(struct world *w, const struct event *e) {
     case EVENT_START:
         if (!n->node) node_start(n);
         break;
-    case EVENT_FAULT: fault_happens(w); break;
+    case EVENT_FAULT: fault_happens(w, e->from); break;
     case EVENT_KEEPER:
         if (same_life) node_keeps(n);
         break;
@@ -370,6 +393,12 @@ static void run_event(struct world *w, const struct event *e) {
         break;
     case EVENT_LOOKUP:
         if (same_life) name_is_looked_up(n);
+        break;
+    case EVENT_PART:
+        if (same_life) part_is_due(n, e);
+        break;
+    case EVENT_SSD:
+        if (same_life) ssd_is_due(n, e);
         break;
     case EVENT_STORE_BACK: store_is_back(w); break;
     }
@@ -400,6 +429,8 @@ static bool postpone(struct world *w, const struct event *e) {
     later.at_us = n->stopped_until_us;
     if (e->kind == EVENT_TICK && n->tick_at_us == e->at_us) n->tick_at_us = later.at_us;
     if (e->kind == EVENT_ARCHIVE && n->archive_at_us == e->at_us) n->archive_at_us = later.at_us;
+    if (e->kind == EVENT_PART && n->parts[e->from].at_us == e->at_us) n->parts[e->from].at_us = later.at_us;
+    if (e->kind == EVENT_SSD && n->ssd.at_us[e->from] == e->at_us) n->ssd.at_us[e->from] = later.at_us;
     event_push(w, later);
     return true;
 }
@@ -429,6 +460,7 @@ static void node_init(struct world *w, uint32_t i, bool ring) {
     n->port = 1;
     snprintf(n->address, sizeof n->address, "n%u:1", i);
     if (w->swarm->regions) snprintf(n->region, sizeof n->region, "r%u", (unsigned)(i % w->swarm->regions));
+    if (w->swarm->groups) snprintf(n->group, sizeof n->group, "g%u", swarm_group(w->swarm, i));
     /* Each node joins through its neighbour (a ring), or all join through the first two nodes. Both must become one cluster. */
     snprintf(n->join, sizeof n->join, "n%u:1,n%u:1", ring ? (i + 1) % nodes : 0, ring ? i : 1 % nodes);
     if (i + late < nodes) {
@@ -465,6 +497,7 @@ void world_free(struct world *w) {
         if (n->node) node_forget_disk(n, false);
         if (n->node) node_free(n->node);
         node_throw_disk_away(n);
+        ssd_throw_away(n);
         if (n->memory) memory_free(n->memory);
     }
     world_store_close(w);
@@ -507,7 +540,7 @@ void world_stats(const struct world *w, struct world_stats *out) {
     *out = w->stats;
     for (uint32_t i = 0; i < w->node_count; i++)
         if (w->nodes[i].disk) disk_counts(w->nodes[i].disk, &out->disks);
-    if (w->bucket) bucket_sim_stats(w->bucket, &out->bucket);
+    if (w->buckets[0]) bucket_sim_stats(w->buckets[0], &out->bucket);
 }
 
 uint64_t world_trace_hash(const struct world *w) { return w->trace; }

@@ -11,6 +11,7 @@
 
 #include "core/rng.h"
 #include "net/node.h"
+#include "net/voters/mailbox.h"
 #include "sim/devices/disk.h"
 #include "sim/devices/store.h"
 #include "sim/world/swarm.h"
@@ -18,6 +19,11 @@
 #define WORLD_STATS(X)                                                                                 \
     X(events, "events")                                                                                \
     X(frames, "frames")                                                                                \
+    X(ssd_reads, "values read back from SSDs by nodes that ended")                                     \
+    X(ssd_found, "values that restarted nodes found on their SSDs")                                    \
+    X(ssd_rots, "bits that flipped on SSDs")                                                           \
+    X(ssd_damaged, "records on SSDs that could not be read")                                           \
+    X(ssd_failures, "writes and syncs of SSDs that failed")                                            \
     X(lost, "frames lost")                                                                             \
     X(duplicated, "frames repeated")                                                                   \
     X(reordered, "frames that overtook others")                                                        \
@@ -44,6 +50,7 @@
     X(ooms_step, "nodes whose memory ran out while they gossiped")                                     \
     X(ooms_command, "nodes whose memory ran out in a command")                                         \
     X(ooms_keeper, "nodes whose memory ran out while they wrote to their disk")                        \
+    X(ooms_part, "nodes whose memory ran out in their voter, or with clients of decided keys")         \
     X(ooms_start, "nodes whose memory ran out while they started")                                     \
     X(crashes_all, "crashes of all nodes at once")                                                     \
     X(fulls, "disks that were full")                                                                   \
@@ -104,8 +111,13 @@ struct world_ports {
     void (*stopped)(void *arg, uint32_t node, const char *why);
     /* A node's gossip has made a step, to handle `event`. */
     void (*step)(void *arg, uint32_t node, const struct gossip_event *event);
+    /* In runs with voters or groups: runs a step of a node's part, inside its code, and returns when to call again. Part 0 is woken at the start. */
+    int64_t (*part)(void *arg, uint32_t node, unsigned part);
+    /* In runs with voters: a fault is about to take the node's disk. False forbids that. */
+    bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
+#define WORLD_PARTS 4
 
 /* The nodes start at the addresses n0:1, n1:1 and so on. `swarm` is not copied and must outlive the world. Faults begin later, with
  * world_faults_begin. */
@@ -119,6 +131,9 @@ size_t world_members(struct world *w, uint32_t index, struct member_info *out, s
 /* Runs code of a node's process. False: the node is down, or its process ended inside that code, for example because memory ran out.
  * Then world_node returns NULL, but pointers into the node stay valid until the next world_clear_up. */
 bool world_enter(struct world *w, uint32_t index, void (*code)(void *arg), void *arg);
+struct waker world_waker(struct world *w, uint32_t index, unsigned part);
+struct disk_port world_disk(struct world *w, uint32_t index); /* in runs with voters, each node has one */
+struct store world_store(struct world *w, uint32_t index); /* a new client of the object store, which a part polls; {0}: there is no store */
 bool world_stands_still(const struct world *w, uint32_t index);
 uint64_t world_node_id(const struct world *w, uint32_t index); /* a restart may have changed it */
 uint32_t world_others_before(const struct world *w, uint32_t index); /* how many other ids the node had before */
@@ -133,6 +148,12 @@ void world_clear_up(struct world *w);
 void world_run(struct world *w, int64_t until_us);
 /* Lets the faults happen that the swarm asks for. */
 void world_faults_begin(struct world *w);
+/* Lets one more of them happen after this time. */
+void world_ambush(struct world *w, int64_t after_us);
+/* Ends the cuts, and starts the nodes that are down. New faults follow. */
+void world_mend(struct world *w);
+/* Cuts a node off from all others, until world_heal. */
+void world_isolate(struct world *w, uint32_t index);
 /* Ends all faults: links work, nodes that are down start, clocks are right. */
 void world_heal(struct world *w);
 /* lost_power: the node's last crash was one of the whole machine, which loses what was not synced. has_rotted: bits on the node's disk
@@ -167,10 +188,16 @@ void world_guest_goes(struct world *w);
 struct node *world_guest(struct world *w); /* NULL: there is none */
 
 /* Crashes the node and throws its disk away. */
+bool world_has_ssd(const struct world *w, uint32_t index);
+uint64_t world_ssd_rots(const struct world *w); /* so far */
+void world_rot_ssd(struct world *w, uint32_t index);
+void world_replace_ssd(struct world *w, uint32_t index, int64_t down_us); /* stops the node, which comes back with an empty one */
+void world_read_ssd(struct world *w, uint32_t index);                     /* all its values are to come back into memory */
 void world_lose(struct world *w, uint32_t index, int64_t down_us);
 /* Asks all nodes to bring everything to the object store soon. world_is_flushed tells whether it is there. */
 void world_flush(struct world *w);
 bool world_is_flushed(struct world *w);
+bool world_has_stored(struct world *w, uint32_t index); /* all that this node has written */
 
 void world_stats(const struct world *w, struct world_stats *out);
 uint64_t world_trace_hash(const struct world *w);

@@ -1,6 +1,7 @@
 /* The disks of simulated nodes: the logs on them, how a node recovers from its log, and the faults of disks. */
 #include <stdio.h>
 
+#include "net/tier/tier.h"
 #include "persist/disk/keeper_files.h"
 #include "sim/world/world_state.h"
 
@@ -38,14 +39,17 @@ bool node_recover(struct sim_node *n) {
     struct world *w = n->world;
     struct keeper_recovery recovery;
     struct buf error = {0};
-    if (!w->swarm->disks) return true;
+    if (!w->swarm->disks) ssd_loaded(n, false);
+    if (!w->swarm->disks && !w->swarm->voters) return true;
     if (!n->disk) n->disk = new_disk(w);
     let_fail(n);
     disk_sim_holes(n->disk, (unsigned)w->swarm->holes);
+    if (!w->swarm->disks) return true;
     struct keeper_config config = {
         .disk = disk_sim_port(n->disk), .shards = n->node->shards, .shard_count = n->node->shard_count,
         .replicas = n->node->replicas, .cluster = "sim", .logs = true, .sync = (enum keeper_sync)w->swarm->sync,
         .rewrite_percent = 100, .rewrite_bytes_min = (uint64_t)w->swarm->rewrite_bytes, .image_bytes_max = (uint64_t)w->swarm->piece_bytes, .note = note, .arg = n};
+    config.values = node_kept_values(n->node);
     n->keeper = keeper_new(&config);
     enum status status = keeper_recover(n->keeper, node_now(n->node).wall_ms, &recovery, &error);
     buf_fini(&error);
@@ -60,6 +64,7 @@ bool node_recover(struct sim_node *n) {
         printf("%10lld n%u recovers %llu images, %llu messages, %llu gaps\n", (long long)w->now_us, n->index,
                (unsigned long long)recovery.images, (unsigned long long)recovery.messages, (unsigned long long)recovery.gaps);
     node_keep(n->node, n->keeper, any);
+    ssd_loaded(n, any);
     n->incarnation = any ? gossip_self(n->node->gossip).incarnation : 0;
     n->failure = keeper_failure(n->keeper); /* an earlier process may have left the log failed */
     n->saves = 0;
@@ -77,8 +82,8 @@ static void disk_ends(struct sim_node *n) {
 }
 
 void node_forget_disk(struct sim_node *n, bool power) {
-    if (!n->keeper) return;
-    keeper_free(n->keeper);
+    if (!n->disk) return;
+    if (n->keeper) keeper_free(n->keeper);
     n->keeper = NULL;
     n->node->keeper = NULL;
     n->lost_power = power;
@@ -90,6 +95,7 @@ void node_forget_all(struct sim_node *n) {
     n->keeper = NULL;
     n->node = NULL;
     if (n->disk) disk_ends(n);
+    ssd_ends(n);
     memory_give_back(n->memory);
 }
 
@@ -156,9 +162,14 @@ void node_throw_disk_away(struct sim_node *n) {
     n->disk = NULL;
 }
 
+struct disk_port world_disk(struct world *w, uint32_t index) { return disk_sim_port(w->nodes[index].disk); }
+
+bool disk_may_be_lost(struct sim_node *n) { return !n->world->swarm->voters || n->world->ports.may_lose(n->world->ports.arg, n->index); }
+
 void world_lose(struct world *w, uint32_t index, int64_t down_us) {
     struct sim_node *n = &w->nodes[index];
     world_crash(w, index, down_us);
+    if (!n->node && n->ssd.disk && rng_percent(&w->rare, 50)) ssd_throw_away(n);
     if (!n->disk) return;
     node_throw_disk_away(n);
     n->rotten = true;
@@ -178,6 +189,7 @@ void disk_has_room(struct sim_node *n, uint64_t times) {
 }
 
 void disk_heals(struct sim_node *n) {
+    ssd_heals(n);
     if (!n->disk) return;
     disk_sim_limit(n->disk, UINT64_MAX);
     disk_sim_dark(n->disk, 0);

@@ -11,13 +11,14 @@
 #define MINUTE_US INT64_C(60000000)
 
 enum event_kind { EVENT_TICK, EVENT_CONNECT, EVENT_DISCONNECT, EVENT_ARRIVE, EVENT_SENT, EVENT_START, EVENT_FAULT, EVENT_KEEPER, EVENT_ROOM,
-                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH, EVENT_LOOKUP };
+                  EVENT_ARCHIVE, EVENT_STORE_BACK, EVENT_CRASH, EVENT_LOOKUP, EVENT_PART, EVENT_SSD };
 
 struct event {
     int64_t at_us;
     uint64_t seq;
     enum event_kind kind;
-    uint32_t node, from; /* from: the sender; for SENT, the size of the frame; for CRASH, how long the node is down */
+    uint32_t node, from; /* from: the sender; for SENT, the size of the frame; for CRASH, how long the node is down; for PART and SSD, the thread;
+                          * for FAULT, 1 if no other follows from it */
     uint64_t life, generation; /* the event is dropped if the node has restarted since, or the link was lost */
     int link;
     struct buf *frame;
@@ -43,12 +44,13 @@ struct sim_node {
     int64_t slow_us; /* frames to this node are late by up to this time */
     int64_t tick_at_us;
     int64_t up_us;    /* when its process started */
+    bool is_up;       /* it has loaded its data */
     bool is_replaced; /* its next start has a new id */
     uint64_t id;
     uint32_t port; /* its present port; port 1 always leads to the node, like a DNS name */
     char address[32];
-    char join[32], region[16];
-    struct link links[GOSSIP_LINKS];
+    char join[32], region[16], group[16];
+    struct link links[2 * GOSSIP_LINKS]; /* the second half is that of the mesh */
     struct disk_sim *disk; /* NULL: the node has no disk */
     struct keeper *keeper; /* NULL while the node is down */
     uint64_t incarnation;  /* the one that it recovered from disk; 0: there was none */
@@ -67,6 +69,15 @@ struct sim_node {
     struct archive *archive; /* NULL while the node is down */
     int64_t archive_at_us;
     bool loading;            /* the node still reads the object store, and does nothing else */
+    struct {
+        struct disk_sim *disk; /* NULL: the node has none */
+        int64_t at_us[3];      /* by enum tier_thread */
+        int64_t faults_us, full_until_us;
+    } ssd;
+    struct sim_part {
+        struct sim_node *node;
+        int64_t at_us;
+    } parts[WORLD_PARTS];
 };
 
 struct world {
@@ -90,7 +101,7 @@ struct world {
     uint64_t trace;
     bool verbose;
     struct world_ports ports;
-    struct bucket_sim *bucket; /* the object store that all nodes share; NULL: there is none */
+    struct bucket_sim *buckets[WORLD_GROUPS_MAX]; /* the object store of each group, or of all nodes; NULL: there is none */
     bool store_out;
 };
 
@@ -117,12 +128,29 @@ void node_recovered_step(struct sim_node *n);          /* call it after each ste
 void disk_fills(struct world *w, struct sim_node *n);
 void disk_has_room(struct sim_node *n, uint64_t times);
 void disk_heals(struct sim_node *n);
+bool disk_may_be_lost(struct sim_node *n);
+
+/* parts.c */
+void parts_begin(struct sim_node *n); /* the node is up */
+void parts_wake(struct sim_node *n);  /* as when values have come */
+void part_is_due(struct sim_node *n, const struct event *e);
+
+/* world_ssd.c */
+void ssd_open(struct sim_node *n); /* the node has just been made */
+void ssd_loaded(struct sim_node *n, bool has_data);
+void ssd_spill_some(struct sim_node *n);
+void ssd_is_due(struct sim_node *n, const struct event *e);
+void ssd_heals(struct sim_node *n);
+void ssd_count(struct sim_node *n); /* before the node is freed */
+void ssd_ends(struct sim_node *n);  /* after its process has ended */
+void ssd_throw_away(struct sim_node *n);
 
 /* rekeys.c */
 void keys_of(const struct sim_node *n, struct keyring *out); /* what its key file holds now */
 void next_key_file_changes(struct world *w);
 
 /* world_store.c */
+struct bucket_sim *bucket_of(const struct sim_node *n);
 void world_store_open(struct world *w, uint64_t seed);
 void world_store_close(struct world *w);
 void store_faults(struct world *w);
@@ -134,6 +162,7 @@ void node_archives(struct sim_node *n);                   /* runs a step of the 
 
 /* links.c: the port by which gossip sends frames, and their way to the peer. */
 struct transport_port links_port(struct sim_node *n);
+struct transport_port links_mesh_port(struct sim_node *n);
 void links_clear(struct sim_node *n); /* a starting node has no connections */
 void links_lose(struct world *w, uint32_t target);
 void link_connect(struct sim_node *n, int link);
@@ -154,6 +183,6 @@ void guest_connects(struct sim_node *n, int link); /* any node has got a connect
 
 /* faults.c */
 void clock_goes_wrong(struct world *w, struct sim_node *n);
-void fault_happens(struct world *w);
+void fault_happens(struct world *w, bool is_extra);
 
 #endif

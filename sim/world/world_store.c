@@ -1,6 +1,7 @@
 /* The object store that all simulated nodes share: how they stream to it and start from it, and its faults. */
 #include <stdio.h>
 
+#include "net/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "sim/devices/memory.h"
 #include "sim/devices/store.h"
@@ -13,26 +14,26 @@ static void note(void *arg, const char *text) {
     if (n->world->verbose) printf("%10lld n%u store: %s\n", (long long)n->world->now_us, n->index, text);
 }
 
+struct bucket_sim *bucket_of(const struct sim_node *n) { return n->world->buckets[swarm_group(n->world->swarm, n->index)]; }
+
 void world_store_open(struct world *w, uint64_t seed) {
-    if (w->swarm->stores) w->bucket = bucket_sim_new(seed);
+    for (uint32_t i = 0; w->swarm->stores && (!i || i < w->swarm->groups); i++) w->buckets[i] = bucket_sim_new(seed + i);
 }
 
 void world_store_close(struct world *w) {
-    if (w->bucket) bucket_sim_free(w->bucket);
-    w->bucket = NULL;
+    for (uint32_t i = 0; i < WORLD_GROUPS_MAX && w->buckets[i]; i++) bucket_sim_free(w->buckets[i]);
 }
 
 void store_faults(struct world *w) {
     struct bucket_faults faults = {0};
     uint32_t rate = w->hostile ? (uint32_t)w->swarm->store_fails : 0;
-    if (!w->bucket) return;
     faults.fail = faults.lose = faults.late = faults.slow = rate;
     faults.list_lag_us = w->hostile ? w->swarm->list_lag_ms * 1000 : 0;
     faults.short_page = (uint32_t)w->swarm->short_pages * (BUCKET_RATE_ALL / 100);
     faults.expire = w->hostile ? (uint32_t)w->swarm->store_expires : 0;
     faults.keep_objects = w->hostile && w->swarm->store_locked;
     faults.out = w->hostile && w->store_out;
-    bucket_sim_faults(w->bucket, &faults);
+    for (uint32_t i = 0; i < WORLD_GROUPS_MAX && w->buckets[i]; i++) bucket_sim_faults(w->buckets[i], &faults);
 }
 
 void store_goes_out(struct world *w) {
@@ -66,21 +67,29 @@ static void level_found(void *arg, unsigned level) { node_found_level(((struct s
 static void judged(void *arg) { node_judged(((struct sim_node *)arg)->node); }
 static void members_heard(void *arg, struct bytes table) { node_heard_members(((struct sim_node *)arg)->node, table); }
 
-void node_open_archive(struct sim_node *n) {
-    struct world *w = n->world;
-    const struct swarm *s = w->swarm;
-    if (!w->bucket) return;
+struct store world_store(struct world *w, uint32_t index) {
+    struct bucket_sim *bucket = bucket_of(&w->nodes[index]);
     struct store_settings settings = STORE_SETTINGS_DEFAULT;
     settings.deadline_ms = DEADLINE_MS;
     struct memory *caller = memory_switch(NULL);
-    n->store = store_sim_open(w->bucket, &settings);
+    struct store store = bucket ? store_sim_open(bucket, &settings) : (struct store){0};
     memory_switch(caller);
+    return store;
+}
+
+void node_open_archive(struct sim_node *n) {
+    struct world *w = n->world;
+    const struct swarm *s = w->swarm;
+    if (!bucket_of(n)) return;
+    n->store = world_store(w, n->index);
     struct archive_config config = {ARCHIVE_CONFIG_DEFAULT};
     config.store = n->store;
     config.clock = n->node->clock;
     config.shards = n->node->shards;
     config.shard_count = n->node->shard_count;
     config.replicas = n->node->replicas;
+    config.values = node_stored_values(n->node);
+    n->node->room.loading_spare = 0;
     config.self = gossip_self(n->node->gossip);
     config.before = gossip_previous_process(n->node->gossip);
     config.place = n->address;
@@ -104,7 +113,7 @@ void node_open_archive(struct sim_node *n) {
     node_stream(n->node, n->archive);
     n->loading = true;
     plan_step(n, w->now_us);
-    caller = memory_switch(NULL);
+    struct memory *caller = memory_switch(NULL);
     if (w->ports.loads) w->ports.loads(w->ports.arg, n->index);
     memory_switch(caller);
 }
@@ -150,7 +159,7 @@ void node_archives(struct sim_node *n) {
     struct world *w = n->world;
     struct stepping s = {.n = n};
     struct archive_status before, now;
-    bucket_sim_now(w->bucket, w->now_us);
+    bucket_sim_now(bucket_of(n), w->now_us);
     archive_status(n->archive, 0, &before);
     if (!node_runs(n, &w->stats.ooms_archive, step, &s)) return;
     archive_status(n->archive, 0, &now);
@@ -173,8 +182,10 @@ void world_flush(struct world *w) {
         if (w->nodes[i].archive) archive_flush(w->nodes[i].archive);
 }
 
+bool world_has_stored(struct world *w, uint32_t index) { return w->nodes[index].archive && archive_is_flushed(w->nodes[index].archive); }
+
 bool world_is_flushed(struct world *w) {
     for (uint32_t i = 0; i < w->node_count; i++)
-        if (!w->nodes[i].archive || !archive_is_flushed(w->nodes[i].archive)) return false;
+        if (!world_has_stored(w, i)) return false;
     return true;
 }

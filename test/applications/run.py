@@ -2,6 +2,7 @@
 
     run.py                    all of them
     run.py bullmq express     some
+    run.py decided            those on decided keys
     run.py --redis            on one redis-server and one memcached in place of the nodes: does the application itself work?"""
 import argparse
 import contextlib
@@ -11,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 
 import redis
 
@@ -18,9 +20,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "test", "integration"))
 from certificates import Authority  # noqa: E402
-from servers import PATIENCE, Cluster, Server, connected, free_port  # noqa: E402
+from decided import trials  # noqa: E402
+from servers import PATIENCE, Cluster, Server, connected, free_port, until  # noqa: E402
 
-MODULES = os.path.join(ROOT, "build", "applications", "node_modules")
+os.environ["NODE_PATH"] = os.path.join(ROOT, "build", "applications", "node_modules")
 INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["ruby"], ".php": ["php"]}
 FROM_CONDA = {"redis_py_cache": os.path.join(ROOT, "build", "conda", "redis-py", "bin", "python")}  # Debian's library is too old
 HELPERS = "run", "story", "shop"
@@ -47,7 +50,7 @@ def run(name, program, ports):
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="anneal-test-") as directory, open(os.path.join(directory, "log"), "w+", errors="replace") as log:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, stdin=subprocess.DEVNULL, cwd=directory, text=True,
-                                   env={**os.environ, "NODE_PATH": MODULES}, process_group=0)
+                                   process_group=0)
         try:
             said = process.communicate(timeout=LIMIT_S)[0].strip()
         except subprocess.TimeoutExpired:
@@ -93,19 +96,47 @@ def one_redis():
         yield [port] * 3
 
 
+@contextlib.contextmanager
+def voters(trial):
+    with Cluster(3, "--voter", "yes", "--" + trial.option, trial.value) as cluster:
+        until(lambda: all(redis.Redis(port=port).info("decided")["decided_available"] for port in cluster.ports))
+        yield cluster
+
+
+def run_trial(name, trial, on_redis):
+    """Prints what a trial on decided keys showed; True if it did."""
+    command = INTERPRETERS[os.path.splitext(trial.program)[1]] + [os.path.join(trials.HERE, trial.program)]
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="anneal-test-") as directory, open(f"{directory}/log", "a+", errors="replace") as log:
+        try:
+            with one_redis() if on_redis else voters(trial) as servers:
+                ports, cluster = (servers, None) if on_redis else (servers.ports, servers)
+                with contextlib.closing(trials.Stage(command, ports, cluster, trial.database, directory, log)) as stage:
+                    said = trial.run(stage)
+        except Exception:
+            log.seek(0)
+            print(f"{name} FAILED: {traceback.format_exc()}{log.read()[-4000:]}", flush=True)
+            return False
+    print(f"{name}: {said} ({time.monotonic() - began:.1f} s)", flush=True)
+    return True
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*")
     parser.add_argument("--redis", action="store_true")
     args, known = parser.parse_args(), programs()
-    if not known.keys() >= set(args.names):
-        parser.error("there are " + ", ".join(known))
-    chosen = {name: known[name] for name in args.names or known}
+    every = [*known, *trials.TRIALS]
+    names = [name for word in args.names or every for name in (trials.TRIALS if word == "decided" else [word])]
+    if not set(every) >= set(names):
+        parser.error("there are " + ", ".join(every))
+    chosen = {name: known[name] for name in names if name in known}
     for name in [name for name in chosen if name in FROM_CONDA and (args.redis or not os.path.exists(FROM_CONDA[name]))]:
         print(f"{name} is skipped: it needs Redis 7.4, and a library that make applications installs with micromamba")
         del chosen[name]
     with one_redis() if args.redis else nodes() as ports:
         results = [run(name, program, ports) for name, program in chosen.items()]
+    results += [run_trial(name, trials.TRIALS[name], args.redis) for name in names if name in trials.TRIALS]
     print(f"{sum(results)} passed, {len(results) - sum(results)} failed")
     return not all(results)
 

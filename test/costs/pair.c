@@ -14,7 +14,7 @@
 #define TICK_US 100000 /* of the threads that serve clients */
 #define PATIENCE_US 60000000
 
-static struct side {
+static struct partner {
     struct node *node;
     struct host host;
     struct worker worker;
@@ -46,11 +46,11 @@ static uint64_t entropy(void *self) {
 
 static enum status dial(void *side, int link, const char *address, bool broadcasts) {
     (void)address, (void)broadcasts;
-    ((struct side *)side)->dialled[link] = true;
+    ((struct partner *)side)->dialled[link] = true;
     return STATUS_OK;
 }
 
-static void hangup(void *side, int link) { ((struct side *)side)->dialled[link] = ((struct side *)side)->up[link] = false; }
+static void hangup(void *side, int link) { ((struct partner *)side)->dialled[link] = ((struct partner *)side)->up[link] = false; }
 
 static enum status send_frame(void *side, int link, struct bytes frame) {
     struct buf copy = {0};
@@ -62,9 +62,11 @@ static enum status send_frame(void *side, int link, struct bytes frame) {
 
 static void broadcast(void *side, struct bytes frame) { send_frame(side, 0, frame); }
 
-static void step(struct side *s, struct gossip_event event) { s->gossip_due_us = gossip_step(s->node->gossip, &event, node_now(s->node)); }
+static void step(struct partner *s, struct gossip_event event) {
+    s->gossip_due_us = gossip_step(s->node->gossip, &event, node_now(s->node));
+}
 
-static void run_gossip(struct side *s) {
+static void run_gossip(struct partner *s) {
     for (int link = 0; link < GOSSIP_LINKS; link++) {
         if (!s->dialled[link] || s->up[link]) continue;
         s->up[link] = true;
@@ -90,7 +92,7 @@ static void wait_for_gossip(int64_t until_us) {
 
 /* -------------------------------------------------------------------- the nodes */
 
-static void open_side(struct side *s, uint64_t id, const char *address, const char *join) {
+static void open_side(struct partner *s, uint64_t id, const char *address, const char *join) {
     struct node_config config = {.clock = {.now = now, .entropy = entropy},
                                  .shards = SHARDS,
                                  .cluster_name = "c",
@@ -149,7 +151,7 @@ struct bytes pair_ask(struct bytes requests, bool to_memcached, struct cost *cos
 }
 
 /* Returns its steps. */
-static uint64_t tick(struct side *s) {
+static uint64_t tick(struct partner *s) {
     uint64_t before = steps_so_far();
     if (mono_us < s->tick_due_us) return 0;
     worker_expire(&s->worker);

@@ -27,13 +27,18 @@ class Unclear(Exception):
 
 
 def binary(test):
-    return "anneal-sim" if test in ("simulator", "kept seeds") else "test/unit/" + test
+    return "anneal-sim" if test in ("simulator", "simulated groups", "simulated SSDs", "kept seeds") else "test/unit/" + test
 
 
 def commands(test, program, seeds):
     """What to run, one after the other."""
     if test == "simulator":
         return [[program, "--seed", "1", "--seeds", str(seeds), "--ops", "400", "--stop"]]
+    if test == "simulated groups":
+        return [[program, "--groups", "3", "--seeds", str(seeds), "--ops", "1000", "--stop"]]
+    if test == "simulated SSDs":
+        return [[program, "--groups", "1", "--ssds", "200000", "--disks", "1", "--sync", "2", "--power", "80", "--rots", "0", "--ssd_rots", "0",
+                 "--rewrite_bytes", "500", "--crashes_all", "6", "--seeds", str(seeds), "--ops", "1000", "--stop"]]
     if test == "kept seeds":
         lines = (plant.ROOT / "sim/seeds").read_text().splitlines()
         return [[program, "--sketches", "0", "--streams", "0", "--tags", "0", *shlex.split(line), "--stop"] for line in lines if line and line[0] != "#"]

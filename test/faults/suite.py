@@ -94,6 +94,8 @@ def all_tests():
             yield Pytest(path.stem, path, SERVERS)
     yield Program("differential", "test/integration/grammar.py", SERVERS, f"{sys.executable} test/integration/differential.py", ["10000 1", "200000 1"])
     yield Program("simulator", "sim/world/swarm.c", ("anneal-sim",), "$BUILD/anneal-sim --ops 1000 --seed", [str(seed + 1) for seed in range(SEEDS)])
+    yield Program("simulated_groups", "sim/groups/groups.c", ("anneal-sim",), "$BUILD/anneal-sim --groups 3 --ops 1000 --seed",
+                  [str(seed + 1) for seed in range(SEEDS // 4)])
     younger = re.search('younger="(.*)"', (plant.ROOT / "sim/run-kept.sh").read_text())[1]
     yield Program("kept_seeds", "sim/seeds", ("anneal-sim",), f"$BUILD/anneal-sim {younger}", re.findall("(?m)^-.*", (plant.ROOT / "sim/seeds").read_text()))
     for path in sorted(plant.ROOT.glob("test/unit/*.c")):

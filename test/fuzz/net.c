@@ -36,6 +36,14 @@ static void broadcast(void *self, struct bytes bytes) {
         if (((struct net_node *)self)->links[i].broadcasts && send(self, i, bytes) == STATUS_ERR_BUSY) return;
 }
 
+/* Each answer is shorter than its message, so two nodes come to an end. */
+static void on_message(void *gossip, uint64_t line, uint64_t node, struct bytes message) {
+    (void)node;
+    if (message.len) gossip_line_send(gossip, line, bytes_of(message.data + 1, message.len - 1));
+}
+
+static void on_closed(void *gossip, uint64_t line) { CHECK(gossip_line_backlog(gossip, line) == 0); }
+
 static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max) {
     struct net_node *node = &n->nodes[index];
     node->net = n;
@@ -56,6 +64,8 @@ static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max) {
     config.gossip.message_bytes_max = 1 << 20;
     config.gossip.gone_ms = 30000;
     node->node = node_new(&config);
+    node->listener = (struct line_user){on_message, on_closed, node->node->gossip};
+    gossip_listen(node->node->gossip, LINE_RAFT, &node->listener);
 }
 
 void net_open(struct net *n, uint64_t log_bytes_max) {

@@ -7,6 +7,7 @@ What hangs on chance (SPOP, SRANDMEMBER, HRANDFIELD, ZRANDMEMBER, RANDOMKEY) or 
 asked between the batches, and judged by what it may say. ACCEPTED lists the differences that are none,
 each with its reason; everything else is a bug of ours. The seed of a run is printed, and replays it.
 """
+import contextlib
 import random
 import re
 import socket
@@ -448,11 +449,17 @@ def explain(seed, done, difference):
         print("         ", *map(short, value if isinstance(value, list) else [value]), sep="\n    ")
 
 
-def run(count, seed, lines=GRAMMAR, program="redis-server", checks=CHECKS):
+@contextlib.contextmanager
+def one_node(program):
+    with Cluster(1, redis=program) as cluster:
+        yield cluster.ports[0], cluster.redis.port
+
+
+def run(count, seed, lines=GRAMMAR, program="redis-server", checks=CHECKS, servers=one_node):
     r = random.Random(seed)
     generator, tally, allowed, done = Generator(r, lines), {}, {}, 0
-    with Cluster(1, redis=program) as cluster:
-        ours, theirs = Connection(cluster.ports[0]), Connection(cluster.redis.port)
+    with servers(program) as ports:
+        ours, theirs = map(Connection, ports)
         theirs.ask(b"CONFIG", b"SET", b"hz", b"500")  # else a BLPOP that waits for 1 ms takes 100 there
         started, shown = time.monotonic(), 0.0
         try:

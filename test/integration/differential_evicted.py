@@ -5,6 +5,7 @@ judges the replies. After each round, the large node must have Redis's keys and 
 shortened before it is printed. The seed of a run is printed, and replays it."""
 import argparse
 import collections
+import functools
 import itertools
 import random
 import shlex
@@ -18,7 +19,6 @@ from servers import PATIENCE, Cluster, until
 
 ROUND = 100
 SMALL = ["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"]
-WAIT = [b"WAIT", b"1", b"20000"]
 SHORTEN_S = 60
 READS = {b"+string": b"GET", b"+hash": b"HGETALL", b"+set": b"SMEMBERS", b"+zset": b"ZRANGE 0 -1 WITHSCORES", b"+list": b"LRANGE 0 -1",
          b"+stream": b"XRANGE - +"}
@@ -36,26 +36,29 @@ def number_in_info(connection, section, name):
 class Small:
     """A client of the small node. Before each of its commands, the large node gets the client's writes and the small one evicts."""
 
+    peers, of_held_keys = 1, OF_HELD_KEYS
+
     def __init__(self, port, large, evicts):
         self.client, self.control, self.large = Connection(port), Connection(port), large
         self.eviction = [b"DEBUG", b"EVICT"] if evicts else [b"EXISTS", b"no such key"]
+        self.wait, self.waited = [b"WAIT", b"%d" % self.peers, b"20000"], b":%d" % self.peers
         self.in_transaction = False
 
     def evict(self):
         deadline = time.monotonic() + 10 * PATIENCE
         while True:
             # WAIT counts the writes of its own connection. A transaction would queue it, but has written nothing yet.
-            peers, left = ask_all(self.control if self.in_transaction else self.client, [WAIT, self.eviction])
-            must(peers == b":1" and not is_error(left), [WAIT, self.eviction], [peers, left])
+            peers, left = ask_all(self.control if self.in_transaction else self.client, [self.wait, self.eviction])
+            must(peers == self.waited and not is_error(left), [self.wait, self.eviction], [peers, left])
             if left == b":0":
                 return
-            must(time.monotonic() < deadline, self.eviction, left, "(keys stay, although the large node has them)")
+            must(time.monotonic() < deadline, self.eviction, left, "(keys stay in memory, although they could go)")
             time.sleep(0.001)
 
     def ask(self, *command):
         self.evict()
         name = command[0].upper()
-        reply = (self.large if name in OF_HELD_KEYS else self.client).ask(*command)
+        reply = (self.large if name in self.of_held_keys else self.client).ask(*command)
         if name == b"EXEC" or name in (b"MULTI", b"DISCARD") and not is_error(reply):
             self.in_transaction = name == b"MULTI"
         return reply
@@ -79,9 +82,12 @@ class ScriptedTransaction(Transaction):
 class Sides:
     """The two nodes and redis-server. Each client of a node has a twin at Redis."""
 
+    new_small, new_rounds, checks = Small, Rounds, CHECKS
+    fetches = b"gossip_fetches_answered"  # the field of INFO that counts the values that came back
+
     def __init__(self, cluster, evicts):
-        self.large, self.waiter = Connection(cluster.ports[1]), Connection(cluster.ports[0])
-        self.small = Small(cluster.ports[0], self.large, evicts)
+        self.large, self.waiter = Connection(cluster.ports[-1]), Connection(cluster.ports[0])
+        self.small = self.new_small(cluster.ports[0], self.large, evicts)
         self.redis = {who: Connection(cluster.redis.port) for who in ("small", "large", "waiter")}
         self.allowed = {}
 
@@ -105,8 +111,8 @@ class Sides:
         self.small.evict()
 
     def stock(self, who, commands):
-        ours = ask_all(self.small.client if who == "small" else self.large, commands + [WAIT])
-        must(ours[-1] == b":1", WAIT, ours[-1])
+        ours = ask_all(self.small.client if who == "small" else self.large, commands + [self.small.wait])
+        must(ours[-1] == self.small.waited, self.small.wait, ours[-1])
         return any(judge(*answer, self.allowed, []) for answer in zip(commands, ours, ask_all(self.redis[who], commands)))
 
     def at_large(self, command):
@@ -148,6 +154,10 @@ class Sides:
     def both(self, command):
         judge(command, self.small.ask(*command), self.redis["small"].ask(*command), self.allowed, [])
 
+    def held_keys(self):
+        """The keys of the client's database that are in the small node's memory."""
+        return self.small.client.ask(b"KEYS", b"*")
+
 
 # ------------------------------------------------------------------- clients that wait
 
@@ -175,7 +185,7 @@ def check_waiter(sides, first, waits, wakes):
         until(lambda: number_in_info(other, b"clients", b"blocked_clients") == 1)
     sides.both(wakes.split())
     judge(waits.split(), sides.waiter.reply(), sides.redis["waiter"].reply(), sides.allowed, [first, wakes])
-    must(sides.waiter.ask(*WAIT) == b":1", WAIT)
+    must(sides.waiter.ask(*sides.small.wait) == sides.small.waited, sides.small.wait)
     sides.compare_large()
 
 
@@ -196,14 +206,14 @@ def check_that_all_is_evicted(r, sides):
     for database in DATABASES:
         sides.stock("small", [[b"SELECT", database], *itertools.chain(*values(r))])
         sides.small.evict()
-        held = sides.small.client.ask(b"KEYS", b"*")
+        held = sides.held_keys()
         must(held == [], words(b"KEYS *"), held, "(the small node still holds these keys of database %s)" % database.decode())
 
 
-def difference_in(cluster, evicts, protocol, steps):
+def difference_in(connect, protocol, steps):
     """Plays the steps on new connections, since a difference may leave replies unread."""
     try:
-        Sides(cluster, evicts).play(protocol, steps)
+        connect().play(protocol, steps)
     except Difference as difference:
         return difference
     except (EOFError, OSError):
@@ -212,14 +222,14 @@ def difference_in(cluster, evicts, protocol, steps):
     return None
 
 
-def shortened(cluster, evicts, protocol, steps, difference):
+def shortened(connect, protocol, steps, difference):
     """Leaves out ever smaller runs of steps, as long as some difference remains. Returns the steps and their difference."""
     deadline, size = time.monotonic() + SHORTEN_S, len(steps)
     while size > 1:
         size = (size + 1) // 2
         for at in reversed(range(0, len(steps), size)):
             fewer = steps[:at] + steps[at + size:]
-            found = time.monotonic() < deadline and difference_in(cluster, evicts, protocol, fewer)
+            found = time.monotonic() < deadline and difference_in(connect, protocol, fewer)
             if found:
                 steps, difference = fewer, found
     return steps, difference
@@ -232,9 +242,10 @@ def show(title, protocol, steps):
         print(f"  {step.who}{'' if step.is_stock else ', evicted'}> {line}")
 
 
-def compare(cluster, count, seed, evicts):
-    r = random.Random(seed)
-    rounds, sides, names, started = Rounds(r), Sides(cluster, evicts), collections.Counter(), time.monotonic()
+def compare(cluster, count, seed, evicts, kind=Sides):
+    r, connect = random.Random(seed), functools.partial(kind, cluster, evicts)
+    Connection(cluster.redis.port).ask(b"CONFIG", b"SET", b"hz", b"500")  # else a BLPOP that waits for 1 ms takes 100 there
+    rounds, sides, names, started = kind.new_rounds(r), connect(), collections.Counter(), time.monotonic()
     playing = None
     try:
         if evicts:
@@ -249,15 +260,15 @@ def compare(cluster, count, seed, evicts):
             names.update(step.command[0].upper() for step in compared)
             if states_are_equal:
                 sides.select(r.choice(DATABASES[:3]))
-                r.choice(CHECKS)(r, sides.small, sides.redis["small"])
+                r.choice(sides.checks)(r, sides.small, sides.redis["small"])
         for story in WAKES:
             check_waiter(sides, *story)
-        fetched = number_in_info(sides.small.control, b"all", b"gossip_fetches_answered")
-        must(fetched >= count // 10 or not evicts, b"INFO", fetched, "(too few values came back from the large node)")
+        fetched = number_in_info(sides.small.control, b"all", sides.fetches)
+        must(fetched >= count // 10 or not evicts, b"INFO", fetched, "(too few values came back)")
     except Difference as difference:
         explain(seed, names.total(), difference)
         if playing:
-            steps, last = shortened(cluster, evicts, *playing, difference)
+            steps, last = shortened(connect, *playing, difference)
             show("the round, shortened", playing[0], steps)
             explain(seed, names.total(), last)
         return False
@@ -271,15 +282,18 @@ def compare(cluster, count, seed, evicts):
     return True
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def arguments(description):
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("commands", nargs="?", type=int, default=20000)
     parser.add_argument("seed", nargs="?", type=int, default=random.SystemRandom().randrange(1 << 32))
     parser.add_argument("--keep", action="store_true", help="evict nothing: a difference that remains has another cause")
-    args = parser.parse_args()
+    return parser.parse_args()
+
+
+def main():
+    args = arguments(__doc__)
     with Cluster(2, "--evicted-reads-ms", "5000", redis=True, own={0: SMALL}) as cluster:
         nodes = [Connection(port) for port in cluster.ports]
-        Connection(cluster.redis.port).ask(b"CONFIG", b"SET", b"hz", b"500")  # else a BLPOP that waits for 1 ms takes 100 there
         until(lambda: all(number_in_info(node, b"replication", b"peers_up") == 1 for node in nodes))
         until(lambda: args.keep or nodes[0].ask(b"DEBUG", b"EVICT") == b":0")  # refused until the node knows its peer's limit
         return compare(cluster, args.commands, args.seed, not args.keep)

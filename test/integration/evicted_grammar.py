@@ -99,13 +99,9 @@ def several_of(command):
     return commands
 
 
-def is_comparable(command):
-    """OBJECT FREQ tells how an eviction policy counts, which differs from Redis by design."""
-    inner = [word.upper() for word in without_script(command)]
-    return inner[0] not in OF_HELD_KEYS and inner[:2] != [b"OBJECT", b"FREQ"]
-
-
 class Rounds(Generator):
+    left_out = OF_HELD_KEYS
+
     def __init__(self, r):
         super().__init__(r)
         self.lines += lines(FREQUENT) * 4 + lines("FLUSHDB") * 20  # grammar.RARE lets one FLUSHDB in 20 pass
@@ -114,8 +110,13 @@ class Rounds(Generator):
     def word(self, w):
         return b"new%d" % next(self.times) if w == "new" else super().word(w)
 
+    def is_comparable(self, command):
+        """OBJECT FREQ tells how an eviction policy counts, which differs from Redis by design."""
+        inner = [word.upper() for word in without_script(command)]
+        return inner[0] not in self.left_out and inner[:2] != [b"OBJECT", b"FREQ"]
+
     def single(self, wrong):
-        return next(filter(is_comparable, iter(lambda: Generator.command(self, wrong), None)))
+        return next(filter(self.is_comparable, iter(lambda: Generator.command(self, wrong), None)))
 
     def command(self, wrong=0.05):
         return self.script() if self.r.random() < 0.12 else self.single(wrong)

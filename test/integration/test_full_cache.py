@@ -234,6 +234,9 @@ def test_small_counters_that_only_one_node_reads_stay(fill, reader, writer):
         hot, keys = cache.client(reader, db=3), [f"hot:{i}" for i in range(50)]
         for key in keys:
             hot.incrby(key, 7)
+        hot.wait(1, 0)
+        told = hot.info("gossip")["gossip_uses_sent"]
+        until(lambda: hot.mget(keys) and hot.info("gossip")["gossip_uses_sent"] > told + 1)  # a cache may fill before the first report
         for turn in range(100):
             assert hot.mget(keys) == ["7"] * len(keys), f"in turn {turn}"
             fill(cache.clients[writer], turn)

@@ -15,6 +15,13 @@ import redis
 import stores
 from servers import PATIENCE, ROOT, Cluster, agree, connected, free_port, until
 
+ONE_GROUP = ("--group", "a", "--groups", "1")
+
+
+def with_ssd(folder):
+    """For `own`: the first node has an SSD."""
+    return {0: ["--maxmemory", "20mb", "--ssd-dir", str(folder / "ssd"), "--ssd-max-size", "100mb"]}
+
 
 def get(port, path, password=None, method="GET"):
     """Status, headers, body."""
@@ -192,13 +199,31 @@ def metrics(port):
     return types, values
 
 
+def test_hits_by_tier_add_up_and_only_a_node_with_an_ssd_has_them(tmp_path):
+    def hits():
+        values = metrics(cluster.http[0])[1]
+        return [values[f"anneal_{name}_hits_total", None] for name in ("ssd_memory", "ssd", "keyspace")]
+
+    with Web(2, own=with_ssd(tmp_path)) as cluster:
+        client = redis.Redis(port=cluster.ports[0])
+        client.set("k", "v" * 5000)
+        until(lambda: client.execute_command("DEBUG", "EVICT") == 0 and client.info("ssd")["ssd_keys"])
+        assert [client.strlen("k") for _ in range(3)] == [5000] * 3 and hits() == [2, 1, 3]
+        client.config_resetstat()
+        assert client.get("k") and hits() == [1, 0, 1]
+        assert [state(port).get("ssd", {}).get("keys") for port in cluster.http] == [1, None]
+        assert ["ssd_hits" in get(port, "/history.json")[2] for port in cluster.http] == [True, False]
+        assert [name for name in metrics(cluster.http[1])[0] if "ssd" in name] == ["anneal_ssd_enabled"]
+
+
 def listed():
     with open(os.path.join(ROOT, "net", "docs", "metrics.md")) as f:
         return re.findall(r"^\| `(\w+)` \| (\w+)", f.read(), re.M)
 
 
 def test_metrics_are_those_of_info_and_those_that_dashboard_and_alerts_use(tmp_path):
-    with Web(2, "--appendonly", "yes", *stores.on_directory(tmp_path)) as cluster:
+    with Web(2, "--appendonly", "yes", "--voter", "yes", "--voters", "2", *ONE_GROUP, *stores.on_directory(tmp_path),
+             own=with_ssd(tmp_path)) as cluster:
         clients = [redis.Redis(port=port) for port in cluster.ports]
         connected(clients)
         clients[0].set("k", "v")
@@ -208,7 +233,7 @@ def test_metrics_are_those_of_info_and_those_that_dashboard_and_alerts_use(tmp_p
             if kind == "text" and re.search("^instantaneous_|_human$|_ratio$|_names$", name):
                 assert f"anneal_{name}_info" not in types  # each new value would be a new series
                 continue
-            stem = re.sub("_(ms|us)$", "", name.removeprefix("total_"))
+            stem = re.sub("_(ms|us|count)$", "", name.removeprefix("total_"))
             end = {"counter": "_total", "gauge": "", "text": "_info"}[kind]
             assert any(f"anneal_{stem}{unit}{end}" in types for unit in ("", "_seconds", "_bytes")), name
         assert values["anneal_db_keys", '{db="0"}'] == 1

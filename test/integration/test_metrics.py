@@ -30,7 +30,7 @@ def printed(port):
     for line in info.splitlines():
         if line.startswith("# "):
             section = line[2:]
-        elif line and not re.match(r"peer\d+:|db0:|errorstat_", line):
+        elif line and not re.match(r"peer\d+:|voter\d+:|group\d+:|db0:|errorstat_", line):
             metrics.append((section, line.split(":")[0]))
     return metrics
 
@@ -42,7 +42,8 @@ def test_the_list_of_metrics_is_fresh():
 
 
 def test_info_prints_each_metric_once(tmp_path):
-    with Cluster(2, "--appendonly", "yes", *stores.on_directory(tmp_path)) as cluster:
+    ssd = ["--maxmemory", "64mb", "--ssd-dir", str(tmp_path / "ssd"), "--ssd-max-size", "64mb"]
+    with Cluster(2, "--appendonly", "yes", "--voter", "yes", "--group", "a", *stores.on_directory(tmp_path / "store"), own={0: ssd}) as cluster:
         connected([redis.Redis("127.0.0.1", port) for port in cluster.ports])
         metrics = listed()
         assert len({name for _, name in metrics}) == len(metrics)

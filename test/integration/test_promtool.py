@@ -11,7 +11,7 @@ import redis
 
 import stores
 from servers import ROOT, connected
-from test_http import Web, get
+from test_http import ONE_GROUP, Web, get, with_ssd
 
 pytestmark = pytest.mark.long
 ALERTS = os.path.join(ROOT, "net", "http", "alerts.yml")
@@ -35,7 +35,8 @@ def promtool(tmp_path_factory):
 
 
 def test_metrics_pass(promtool, tmp_path):
-    with Web(2, "--appendonly", "yes", *stores.on_directory(tmp_path)) as cluster:
+    with Web(2, "--appendonly", "yes", "--voter", "yes", "--voters", "2", *ONE_GROUP, *stores.on_directory(tmp_path),
+             own=with_ssd(tmp_path)) as cluster:
         clients = [redis.Redis(port=port) for port in cluster.ports]
         connected(clients)
         clients[0].set("k", "v")
@@ -51,6 +52,14 @@ def test_metrics_pass(promtool, tmp_path):
 
 def test_rules_pass(promtool):
     promtool("check", "rules", "--lint-fatal", ALERTS)
+
+
+def test_the_queries_of_the_dashboard_pass(promtool, tmp_path):
+    panels = json.loads(pathlib.Path(ROOT, "net", "http", "grafana.json").read_text())["panels"]
+    queries = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel.get("targets", [])]
+    rules = [{"record": f"query{n}", "expr": query} for n, query in enumerate(queries)]
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
+    promtool("check", "rules", tmp_path / "rules.yml")
 
 
 def test_the_configuration_of_the_manual_passes(promtool, tmp_path):
@@ -70,6 +79,24 @@ WELL = node("anneal", "1x30", "7x30", "well")
 PEER = '{job="anneal", instance="a", node="1"}'
 
 
+def voters(**changed):
+    """The metrics of decided keys at one node, with three voters that are well."""
+    values = {"available": "1x30", "voters": "3x30", "voters_up": "3x30", "lag": "2x30", "options_differ": "0x30", **changed}
+    return {**WELL, **{f'anneal_decided_{name}{{job="anneal", instance="a"}}': value for name, value in values.items()}}
+
+
+def groups(**changed):
+    """The metrics of groups at one node, while slots move and all is well."""
+    values = {"have_slots": "1x30", "down": "0x30", "moves_waiting": "0x30", "slots_to_move": "5000-100x30", **changed}
+    return {**WELL, **{f'anneal_groups_{name}{{job="anneal", instance="a"}}': value for name, value in values.items()}}
+
+
+def ssd(**changed):
+    """The metrics of an SSD that is well, and had two damaged records long ago."""
+    values = {"failed": "0x30", "full": "0x30", "damaged_total": "2x30", **changed}
+    return {**WELL, **{f'anneal_ssd_{name}{{job="anneal", instance="a"}}': value for name, value in values.items()}}
+
+
 @pytest.mark.parametrize("series, firing", [
     (WELL, {}),
     ({**WELL, **node("anneal", "0x30", "_x30")}, {"AnnealNotScraped": "a"}),
@@ -79,7 +106,22 @@ PEER = '{job="anneal", instance="a", node="1"}'
     (node("anneal", "1x5 stale", "7x5 stale"), {"AnnealNoNodes": ""}),
     ({**WELL, "anneal_peer_heard" + PEER: "0x30", "anneal_peer_up" + PEER: "1x30"}, {"AnnealCutOff": "a"}),
     ({**WELL, "anneal_peer_heard" + PEER: "0x30", "anneal_peer_up" + PEER: "0x30"}, {"AnnealNodeSilent": "a"}),
-], ids=["well", "never scraped", "another job", "restart", "another program", "no targets", "cut off", "silent"])
+    (voters(), {}),
+    (voters(available="1x19 0 1x10", voters_up="3x17 2x3 3x8", lag="0x17 5000x3 0x8", options_differ="0x10 1x12 0x6"), {}),
+    (voters(available="0x30", voters_up="1x30"), {"AnnealNoLeader": "a", "AnnealVoterDown": "a"}),
+    (voters(voters_up="2x30"), {"AnnealVoterDown": "a"}),
+    (voters(lag="0+500x30"), {"AnnealVoterLags": "a"}),
+    (voters(options_differ="1x30"), {"AnnealVoterOptionsDiffer": "a"}),
+    (groups(have_slots="0x2 1x27", down="0x19 1 0x10", moves_waiting="0x10 1x12 0x6"), {}),
+    (groups(down="1x30", moves_waiting="1 0 " * 15), {"AnnealGroupDown": "a", "AnnealMoveWaits": "a"}),
+    (groups(have_slots="0x30"), {"AnnealNoSlots": "a"}),
+    (ssd(failed="0x17 1 0x10", full="0x18 1 0x10"), {}),
+    (ssd(failed="1 0 " * 15), {"AnnealSsdFails": "a"}),
+    (ssd(full="1x30"), {"AnnealSsdFull": "a"}),
+    (ssd(damaged_total="2x15 3x15"), {"AnnealSsdDamaged": "a"}),
+], ids=["well", "never scraped", "another job", "restart", "another program", "no targets", "cut off", "silent",
+        "voters", "voters restart", "no leader", "voter down", "voter lags", "options of voters",
+        "groups restart", "group down", "no slots", "ssd recovers", "ssd fails", "ssd full", "ssd damaged"])
 def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
     expected = [{"labels": f'{{alertname="{name}", instance="{at}"}}' if at else f'{{alertname="{name}"}}', "value": 1}
                 for name, at in firing.items()]

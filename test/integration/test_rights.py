@@ -14,14 +14,14 @@ NEED_NO_LOGIN = {b"auth", b"hello", b"quit", b"reset"}
 # As in Redis, these use all keys whatever the user's patterns are. An operator takes them away.
 CHANGE_ALL_KEYS = {b"flushall", b"flushdb", b"swapdb"}
 TELL_OF_ALL_KEYS = {b"keys", b"scan", b"randomkey", b"dbsize", b"cluster|countkeysinslot", b"cluster|getkeysinslot",
-                    b"client|tracking", b"info", b"memory|stats", b"memory|doctor", b"anneal|digest"}
+                    b"client|tracking", b"info", b"memory|stats", b"memory|doctor", b"anneal|digest", b"anneal|groups"}
 # These ask for the rights to keys themselves; test/unit/net_users.c shows it.
 ASK_THEMSELVES = {b"purge", b"anneal|hotkeys", b"exec"}
 CHANGE_THE_NODE = set(b"function|delete function|flush function|kill function|load function|restore script|flush script|kill script|load "
                       b"memory|purge".split())
-USE_NO_KEYS = set(b"""acl|cat acl|genpass acl|whoami anneal|await anneal|lag anneal|nodes anneal|token asking auth client|caching
+USE_NO_KEYS = set(b"""acl|cat acl|genpass acl|whoami anneal|await anneal|lag anneal|nodes anneal|token anneal|voters asking auth
     client|no-touch client|setinfo memory|malloc-stats sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|myid
-    sentinel|replicas sentinel|sentinels sentinel|slaves
+    client|caching sentinel|replicas sentinel|sentinels sentinel|slaves
     client|getname client|getredir client|id client|info client|reply client|setname client|trackinginfo cluster|info cluster|keyslot
     cluster|links cluster|myid cluster|myshardid cluster|nodes cluster|shards cluster|slots command|count command|docs command|getkeys
     command|getkeysandflags command|info command|list discard echo function|dump function|list function|stats hello lolwut multi ping

@@ -49,7 +49,8 @@ def state(port):
 
 def test_lists_are_printed():
     sections = re.findall(r"\n\n([A-Z][a-z ]+)\n\s*--([\w-]+)", printed("-h"))
-    assert sections == [("Clients", "port"), ("Files", "dir"), ("Cluster", "join"), ("Disk log", "appendonly"), ("Object store", "object-store"),
+    assert sections == [("Clients", "port"), ("Files", "dir"), ("Cluster", "join"), ("Groups", "group"), ("Decided keys", "decided-keys"),
+                        ("Disk log", "appendonly"), ("Object store", "object-store"),
                         ("Restoring", "restore-from")]
     with open(os.path.join(ROOT, "net/docs/commands.md")) as f:
         assert printed("--commands") == f.read()
@@ -72,7 +73,11 @@ REFUSALS = {
     "--bind 192.0.2.1": "cannot listen for clients on 192.0.2.1 port 0: Cannot assign requested address",
     "--bind 192.0.2.1 --memcached-port 7": "cannot listen for clients on 192.0.2.1 port 0 or memcached-port 7: Cannot assign requested address",
     "--http-port 7 --http-bind x": "http-bind: 'x' is not an IP address",
-    "--object-store file://DIR/new --maxmemory-policy allkeys-lru": "maxmemory-policy must be noeviction on a node with an object store",
+    "--ssd-dir ssd --maxmemory 1mb": "ssd-dir needs ssd-max-size, .*",
+    "--ssd-dir ssd --ssd-max-size 1gb": "ssd-dir needs maxmemory, .*",
+    "--ssd-max-size 1gb": "ssd-max-size needs ssd-dir, .*",
+    "--ssd-dir no/ssd --ssd-max-size 1gb --maxmemory 1mb": "ssd-dir no/ssd: cannot create it: No such file or directory",
+    "--ssd-dir ssd --ssd-max-size 1gb --maxmemory 1mb --ssd-key-file bad": "ssd-dir ssd: ssd-key-file bad, .+",
     "--object-store file://DIR/new --object-store-key-file bad": "object-store-key-file bad, .+",
     "--restore-to 1": "to restore, set .* merged in",
     "--restore-from file://DIR/old": "to restore, set .* merged in",

@@ -154,8 +154,9 @@ def test_all_nodes_may_be_stopped_at_once():
 @pytest.mark.long
 def test_a_member_that_is_down_is_not_waited_for_and_counts_with_what_it_had():
     with Cluster(2, *PATIENT, own={1: ["--appendonly", "yes"]}) as cluster:
-        a, _ = clients_of(cluster)
+        a, b = clients_of(cluster)
         write(a, 50)
+        agree([a, b])
         assert cluster.nodes[1].stop() == 0
         until(lambda: "is down" in cluster.nodes[0].output())
         write(a, 7)

@@ -50,7 +50,7 @@ class Pod:
             if "secretKeyRef" in source:
                 value = self.kubelet.secret(source["secretKeyRef"]["name"])[source["secretKeyRef"]["key"]]
             elif source:
-                value = {"status.podIP": self.address}[source["fieldRef"]["fieldPath"]]
+                value = {"status.podIP": self.address, "metadata.name": self.name}[source["fieldRef"]["fieldPath"]]
             else:
                 value = expand(variable.get("value", ""), env)
             env[variable["name"]] = value

@@ -7,6 +7,7 @@ from control import CHART, ROOT, with_image
 
 EVERYTHING = {
     "existingSecret": "mine", "region": "eu", "join": ["us.example.org", "10.1.0.1:16379"], "ipv6": True, "maxUnavailable": "34%",
+    "voters": 3,
     "persistence": {"size": "100Gi", "storageClass": "fast"}, "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
     "objectStore": {"url": "s3://b/p", "region": "eu-1", "credentialsSecret": "aws", "keySecret": "key"},
     "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::1:role/r"}},
@@ -23,7 +24,7 @@ LEAST = {"persistence": {"enabled": False}, "resources": None, "drainSeconds": 0
 
 @pytest.fixture(scope="module")
 def render(kube):
-    """Returns the objects as the API server would store them, by kind. Any warning fails, such as one of Pod Security."""
+    """Returns the objects as the API server would store them, by kind, or those of one kind. Any warning fails, as of Pod Security."""
     namespace = kube.new_namespace()
     for kind in "PodMonitor", "PrometheusRule":  # only their names: the operator's schemas are not at hand
         plural, anything = kind.lower() + "s", {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
@@ -33,10 +34,11 @@ def render(kube):
                      "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": anything}}]}})
     kube.kubectl("wait", "--for=condition=Established", "--timeout=10m", "crd", "--all")
 
-    def objects(values, release="anneal"):
+    def objects(values, release="anneal", kind=None):
         text = kube.helm("template", release, CHART, "-n", namespace, "-f", "-", input=with_image(values))
         stored = kube.kubectl("apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f", "-", input=text)
-        return {item["kind"]: item for item in json.loads(stored)["items"]}
+        items = json.loads(stored)["items"]
+        return [item for item in items if item["kind"] == kind] if kind else {item["kind"]: item for item in items}
 
     return objects
 
@@ -52,8 +54,9 @@ def options_of(objects):
 @pytest.mark.parametrize("values, kinds", [
     ({}, "Job NetworkPolicy Secret ServiceAccount"),
     (LEAST, "Secret"),
+    ({"groups": 3, "clusterClientPort": 6380}, "Job NetworkPolicy Secret ServiceAccount"),
     (EVERYTHING, "Job PodMonitor PrometheusRule Secret ServiceAccount"),
-], ids=["defaults", "least", "everything"])
+], ids=["defaults", "least", "groups", "everything"])
 def test_helm_and_the_api_server_accept_the_chart(kube, render, values, kinds):
     kube.helm("lint", "--strict", CHART, "-f", "-", input=with_image(values))
     assert set(render(values)) == {"StatefulSet", "Service", "PodDisruptionBudget", *kinds.split()}
@@ -61,6 +64,43 @@ def test_helm_and_the_api_server_accept_the_chart(kube, render, values, kinds):
 
 def test_the_longest_name_of_a_release_fits(render):
     assert len(render(EVERYTHING, "r" * 53)["StatefulSet"]["metadata"]["name"]) == 52
+    assert max(len(item["metadata"]["name"]) for item in render({"groups": 10}, "r" * 53, "StatefulSet")[1:]) <= 52
+
+
+def test_the_first_group_keeps_all_that_an_upgrade_cannot_change(render):
+    def fixed(item):
+        return item["metadata"]["name"], {key: value for key, value in item["spec"].items() if key != "template"}
+
+    before = render({})
+    assert not {"group", "groups"} & options_of(before).keys()
+    assert [fixed(render({"groups": count}, kind="StatefulSet")[0]) for count in (1, 3)] == [fixed(before["StatefulSet"])] * 2
+
+
+def test_each_group_has_its_own_pods_and_budget_and_only_the_first_one_votes(render):
+    values = {"groups": 3, "voters": 3}
+    sets = [{"StatefulSet": item} for item in render(values, kind="StatefulSet")]
+    labels = [objects["StatefulSet"]["spec"]["template"]["metadata"]["labels"] for objects in sets]
+
+    def groups_of(selector):
+        return [i for i in range(3) if selector.items() <= labels[i].items()]
+
+    assert [(options["group"], options["groups"]) for options in map(options_of, sets)] == [("g1", "3"), ("g2", "3"), ("g3", "3")]
+    assert len({options_of(objects)["join"] for objects in sets}) == 1
+    assert ["command" in pod_of(objects)["containers"][0] for objects in sets] == [True, False, False]
+    assert [groups_of(item["spec"]["selector"]) for item in render(values, kind="Service")] == [[0, 1, 2]] * 2
+    assert [groups_of(item["spec"]["selector"]["matchLabels"]) for item in render(values, kind="PodDisruptionBudget")] == [[0], [1], [2]]
+    for i, pod in enumerate(map(pod_of, sets)):
+        [apart] = pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+        for term in apart["podAffinityTerm"], *pod["topologySpreadConstraints"]:
+            assert groups_of(term["labelSelector"]["matchLabels"]) == [i]
+
+
+def test_cluster_clients_reach_their_port(render):
+    values = {"clusterClientPort": 6380}
+    objects = render(values)
+    assert options_of(objects)["cluster-client-port"] == "6380"
+    for ports in objects["NetworkPolicy"]["spec"]["ingress"][0]["ports"], render(values, kind="Service")[0]["spec"]["ports"]:
+        assert 6380 in [port["port"] for port in ports]
 
 
 def test_the_package_takes_the_version_of_the_release(kube, version, tmp_path):
@@ -78,6 +118,11 @@ def test_options_arrive_as_the_server_reads_them(render):
     given = {"maxmemory": 0, "gossip-gone-ms": 86400000, "protected-mode": False, "save": [3600, 1000000], "ask-peers": 's": 20 #'}
     wanted = {"maxmemory": "0", "gossip-gone-ms": "86400000", "protected-mode": "no", "save": "3600 1000000", "ask-peers": 's": 20 #'}
     assert wanted.items() <= options_of(render({"options": given})).items()
+
+
+def test_cold_values_go_to_the_volume_unless_another_directory_is_named(render):
+    given = [{}, {"ssd-max-size": "5gb"}, {"ssd-max-size": "5gb", "ssd-dir": "/nvme"}]
+    assert [options_of(render({"options": options})).get("ssd-dir") for options in given] == [None, "/data/ssd", "/nvme"]
 
 
 def test_a_pod_has_time_to_stop(render):
@@ -99,6 +144,15 @@ def test_prometheus_gets_the_rules_and_the_password(render):
     ({"options": {"requirepass": "x"}}, "options.requirepass cannot be set"),
     ({"options": {"port": 1}}, "options.port cannot be set"),
     ({"options": {"save": "60 1"}, "persistence": {"enabled": False}}, "needs persistence"),
+    ({"options": {"ssd-max-size": "5gb"}, "persistence": {"enabled": False}}, "ssd-max-size needs persistence"),
+    ({"options": {"voter": True}}, "options.voter cannot be set"),
+    ({"voters": 3, "persistence": {"enabled": False}}, "voters needs persistence"),
+    ({"voters": 3, "replicas": 2}, "replicas is below voters"),
+    ({"options": {"decided-keys": "lock:"}}, "decided keys need voters"),
+    ({"groups": -1}, "groups must be a number"),
+    ({"groups": "two"}, "groups must be a number"),
+    ({"options": {"group": "a"}}, "options.group cannot be set"),
+    ({"clusterClientPort": 6379}, "clusterClientPort must be"),
     ({"join": ["a.example.org"]}, "join needs region"),
     ({"resources": {"limits": {"memory": "1gb"}}}, "1gb is not a size"),
     ({"maxmemoryPercent": 100}, "from 0 to 90"),

@@ -33,15 +33,18 @@ class Release:
 
     def _is_rolled_out(self):
         self.kubelet.check()
-        now = self.kube.get(f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/anneal")
+        sets = self.kube.get(f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets")["items"]
         running = {pod.address for pod in list(self.kubelet.pods.values()) if not pod.deleted.is_set() and "forget" not in pod.name}
-        return (now["status"].get("observedGeneration") == now["metadata"]["generation"] and running == set(self.addresses())
-                and all(now["status"].get(key, 0) == self.values["replicas"] for key in ("replicas", "readyReplicas", "updatedReplicas")))
+        return running == set(self.addresses()) and all(
+            now["status"].get("observedGeneration") == now["metadata"]["generation"]
+            and all(now["status"].get(key, 0) == self.values["replicas"] for key in ("replicas", "readyReplicas", "updatedReplicas"))
+            for now in sets)
 
-    def clients(self):
-        """Waits for the rollout, and for one cluster. Returns a client of each node."""
+    def clients(self, group=None):
+        """Waits for the rollout, and for one cluster or group. Returns a client of each of its nodes."""
         until(self._is_rolled_out, 60)
         clients = [redis.Redis(address, password=self.secret()["password"], socket_timeout=60) for address in self.addresses()]
+        clients = [client for client in clients if not group or client.config_get("group") == {"group": group}]
         connected(clients)
         return clients
 
@@ -116,6 +119,40 @@ def test_a_cluster_forms_and_keeps_its_data_through_restarts_and_scaling(kubelet
         release.clients()
         release.apply(replicas=3)
         settled(release, count)
+
+
+def test_the_first_pods_vote_and_keep_decided_keys_through_restarts_and_scaling(kubelet):
+    release = Release(kubelet, replicas=4, voters=3, options={"decided-keys": ["lock:", "match", "*_LOCK"]})
+
+    def locks_granted():
+        clients = release.clients()
+        for client in clients:
+            until(lambda: (info := client.info("decided"))["decided_available"] and info["decided_voters_up"] == 3, 60)
+        assert sum(client.config_get("voter")["voter"] == "yes" for client in clients) == 3
+        return sum(bool(client.set("a_LOCK", 1, nx=True)) for client in clients)
+
+    release.apply()
+    assert locks_granted() == 1
+    release.apply(replicas=3, options={**release.values["options"], "maxclients": 777})
+    assert locks_granted() == 0
+
+
+def test_a_release_becomes_the_first_group_and_gets_a_second_one(kubelet):
+    release = Release(kubelet, replicas=2)
+    release.apply()
+    release.clients()[0].incr("count")
+    first = settled(release, 1)
+    with pytest.raises(AssertionError, match="set groups to 1 first"):
+        release.apply(groups=2)
+    release.apply(groups=1)
+    assert settled(release, 1) == first
+    for replicas in 3, 2:
+        release.apply(groups=2, replicas=replicas)
+        old, new = ({client.info("server")["node_id"] for client in release.clients(group)} for group in ("g1", "g2"))
+        assert first <= old and len(old) == len(new) == replicas and release.clients("g1")[0].get("count") == b"1"
+    until(lambda: all(len(expected_members(client)) == 2 for group in ("g1", "g2") for client in release.clients(group)))
+    with pytest.raises(AssertionError, match="has several groups"):
+        release.apply(groups=0)
 
 
 def test_helm_template_with_an_existing_secret_runs_a_cluster_that_is_scraped(kubelet):

@@ -79,7 +79,11 @@ def node_without_disk_replaced(life, rng):
     def dead():
         return {node.name: states for node in life.nodes if (states := set(node.member_states()) - {'self', 'up', 'left', 'gone'})}
 
-    node = rng.choice([node for node in life.nodes if not node.policy])
+    diskless = [node for node in life.nodes if not node.policy and not node.has_ssd]
+    if not diskless:
+        new_machine(life, rng)
+        return
+    node = rng.choice(diskless)
     node.kill()
     node.wipe()
     life.go_on(rng.uniform(0, 1))
@@ -202,17 +206,17 @@ def users_on_both_sides(life, rng):
     life.cut_off(minority(life, rng), rng.uniform(2.5, TTL_S + 2))
 
 
-def replace_program(life, nodes, program):
+def replace_program(life, nodes, program, for_good=False):
     for node in nodes:
         life.note(f'{node.name} gets {program}')
         node.stop()
-        node.program = program
+        node.program, node.may_have_ssd = program, for_good
         node.start()
         life.sync()
 
 
 def upgrade(life, rng):
-    replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program)
+    replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program, for_good=True)
     life.expect_level('1')
     node = rng.choice(life.nodes)
     until(life.patience_s, lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')

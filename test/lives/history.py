@@ -20,6 +20,10 @@ Seen = collections.namedtuple('Seen', 'value left_s')
 Sync = collections.namedtuple('Sync', 'sent done starts')
 
 
+def is_grouped(start):
+    return getattr(start, 'is_grouped', False)
+
+
 class Op:
     """One request to the process `start`. `ttl_s`: the time to live that it asks for, if any. `last`: asked when all was over.
 
@@ -28,6 +32,7 @@ class Op:
     def __init__(self, start, kind, key, value=None, ttl_s=None, sent=None, done=None, reply=None, last=False, lag_s=0):
         self.start, self.kind, self.key, self.value, self.ttl_s = start, kind, key, value, ttl_s
         self.sent, self.done, self.reply, self.last, self.lag_s = sent, done, reply, last, lag_s
+        self.broke = FOR_EVER  # when its connection ended without a reply
 
     @property
     def refused(self):
@@ -39,8 +44,8 @@ class Op:
 
     @property
     def ran_by(self):
-        """The latest moment at which it may have run."""
-        return next(t for t in (self.done, self.start.ended, FOR_EVER) if t is not None)
+        """The latest moment at which it may have run. A request that was passed on to another group outlives its process."""
+        return next(t for t in (self.done, None if is_grouped(self.start) else self.start.ended, FOR_EVER) if t is not None)
 
     def __repr__(self):
         asked = ' '.join(str(word) for word in (self.kind, self.key, self.value) if word is not None)
@@ -52,8 +57,11 @@ class Op:
 class History:
     """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade."""
 
-    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits()):
+    waived = ()  # promises that need not be tried
+
+    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), has_voters=False):
         self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
+        self.has_voters = has_voters
         self.syncs_sent = [sync.sent for sync in syncs]
         bulk = sorted((op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value)
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
@@ -63,19 +71,31 @@ class History:
 
         A process that was stopped has promised that its peers have the writes which it acknowledged until `handed_over_until`."""
         at = bisect.bisect_left(self.syncs_sent, write.done)
-        if at == len(self.syncs):
-            return None
-        handed_over = write.done <= getattr(write.start, 'handed_over_until', -math.inf)
-        return at if handed_over or any(sees(start, write.start) for start in self.syncs[at].starts) else None
+        return at if at < len(self.syncs) and self.survives(write, write.start, at) else None
+
+    def survives(self, write, start, at):
+        """Whether a write that the process `start` has run was there for the Sync with the index `at`."""
+        return write.done <= getattr(start, 'handed_over_until', -math.inf) or any(sees(later, start) for later in self.syncs[at].starts)
+
+    def is_steady(self, first, second):
+        """Whether one process has run both requests for certain."""
+        return first.start is second.start
+
+    def has_reached(self, read, sync):
+        return read.start in sync.starts
+
+    def excuses(self, op):
+        """Whether the state of the cluster allows that a request gets an error, or no reply."""
+        return self.limits.may_refuse(op)
 
     def knows(self, read, write):
         """Whether the process of a read had a write for certain, or should have had it."""
         if not write.answered or write.done > read.sent:
             return False
-        if write.start is read.start:
+        if self.is_steady(write, read):
             return True
         at = self.spread_by(write)
-        return at is not None and any(sync.done <= read.sent and read.start in sync.starts for sync in self.syncs[at:])
+        return at is not None and any(sync.done <= read.sent and self.has_reached(read, sync) for sync in self.syncs[at:])
 
     def keeps(self, read, writes):
         """Whether a key must have outlasted eviction until a read, however cold it is. `writes` are all that went to the key."""

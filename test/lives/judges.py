@@ -2,11 +2,12 @@
 import collections
 
 import apps
+from apps.photos import PHOTO_BYTES
 from history import FOR_EVER, Verdict
 from shared import by
 
-# What a node says in the end. `data_bytes` is how much used_memory_dataset has grown since the cluster was empty.
-End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evicted mismatches')
+# What a node says in the end. `data_bytes` is how much used_memory_dataset and ssd_live_bytes have grown since the cluster was empty.
+End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evicted mismatches group', defaults=[None])
 
 KEY_BYTES = 1500  # for each key that was ever used: it may be there, or revoked, and tables do not shrink at once
 SPARE_BYTES = 500_000
@@ -20,7 +21,7 @@ def judge_requests(history):
         applications[key.split(':')[0]].judge_all(history, sorted(ops, key=lambda op: op.sent), verdict)
     for op in history.ops:  # the balancer sends nothing to a node that is loading, so LOADING is a fault too
         taken = op.answered or (op.done is None and op.start.ended is not None)
-        verdict.check('a request is taken', taken or history.limits.may_refuse(op), 'request not taken', op)
+        verdict.check('a request is taken', taken or applications[op.key.split(':')[0]].excuses(history, op), 'request not taken', op)
     return verdict
 
 
@@ -32,22 +33,32 @@ def data_bytes_max(history):
     return SPARE_BYTES + KEY_BYTES * len({op.key for op in history.ops})
 
 
+def photo_bytes(history):
+    """Photos stay to the end. Some are in memory and on the SSD, and the allocator rounds up."""
+    return 2 * PHOTO_BYTES * len({op.key for op in history.ops if op.key.startswith('photo:')})
+
+
 def untried(history, verdict):
     """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
     limits = history.limits
-    begun = tuple(app for app in apps.WITH_LEVEL_2 if any(op.key.startswith(app.prefix + ':') for op in history.ops))
-    due = [promise for app in (apps.WITH_LIMITS if limits else apps.ALWAYS + begun) for promise in app.promised(limits)]
-    missing = [promise for promise in due if not verdict.tried[promise]]
-    return missing + ['memory comes back'] * (not limits and uploaded_bytes(history) < 2 * data_bytes_max(history))
+    prefixes = {op.key.split(':')[0] for op in history.ops}
+    later = apps.WITH_SSDS + (() if limits else apps.WITH_LEVEL_2 + apps.WITH_ROOMY_SSDS)
+    begun = tuple(app for app in later if app.prefix in prefixes)
+    working = (apps.WITH_LIMITS if limits else apps.ALWAYS) + begun + apps.WITH_VOTERS * history.has_voters
+    due = [promise for app in working for promise in app.promised(limits)]
+    missing = [promise for promise in due if not verdict.tried[promise] and promise not in history.waived]
+    stays_full = limits or 'photo' in prefixes
+    return missing + ['memory comes back'] * (not stays_full and uploaded_bytes(history) < 2 * data_bytes_max(history))
 
 
 def judge_nodes(history, ends, verdict):
     """For nodes that all hear each other, when all short times to live are over."""
-    verdict.check('nodes agree', len({end.digest for end in ends}) == 1, 'nodes differ', {end.name: end.digest for end in ends})
+    agree = len({(end.group, end.digest) for end in ends}) == len({end.group for end in ends})
+    verdict.check('nodes agree', agree, 'nodes differ', {end.name: end.digest for end in ends})
     for end in ends:
         verdict.check('nodes agree', not end.mismatches, 'nodes differ', end.name, 'counts', end.mismatches, 'mismatches')
         small = end.name in history.limits.small
-        rss_max = PROCESS_BYTES + (0 if small else 4 * history.bulk_bytes(-FOR_EVER, FOR_EVER))
+        rss_max = PROCESS_BYTES + (0 if small else 4 * history.bulk_bytes(-FOR_EVER, FOR_EVER) + 2 * photo_bytes(history))
         verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
         verdict.check('nothing is evicted', small or not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
         if not history.limits:  # ballast stays
@@ -56,7 +67,8 @@ def judge_nodes(history, ends, verdict):
 
 
 def judge_memory_left(history, end, verdict):
-    found, data_max = len({op.key for op in history.ops if op.last and op.reply and op.start.node == end.name}), data_bytes_max(history)
+    found = len({op.key for op in history.ops if op.last and op.reply and (end.group or op.start.node == end.name)})
+    data_max = data_bytes_max(history) + photo_bytes(history)
     verdict.check('memory comes back', end.keys <= found, 'memory kept', end.name, 'has', end.keys, 'keys, and shows', found)
     verdict.check('memory comes back', end.data_bytes <= data_max, 'memory kept', end.name, 'has', end.data_bytes, 'of', data_max)
 

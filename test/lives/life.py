@@ -1,18 +1,24 @@
 """One life of a cluster: starts its nodes and users, lets things happen, and collects what the judges need.
 
 The seed decides on options and happenings, but not when threads and processes run. So a seed finds its fault again often, not always."""
+import concurrent.futures
 import math
 import os
 import random
+import shutil
 import time
 
 import apps
+import grouping
 import judges
 from apps.sessions import TTL_S
+from banners import Banners
 from guests import is_ready
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
 from rights import Operator
+from routes import GroupedHistory
+from seats import Seats
 from users import Agenda, Client, Worker
 from network import Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
@@ -27,7 +33,8 @@ class Machine(Node):
     def __init__(self, cluster, i, policy, program, options, outages, plan):
         super().__init__(cluster, i, policy)
         self.program, self.options, self.outages, self.has_users = program, options, outages, True
-        self.plan = plan
+        self.plan, self.group, self.lag_s = plan, plan.founders[i] if i < len(plan.founders) else None, 0
+        self.may_have_ssd = servers.knows_levels(program)  # else from the upgrade on, since such a node cannot go back
         self.memcached_port = 11211 if cluster.network.apart else servers.free_port()
         self.http_port = 8080 if cluster.network.apart else servers.free_port()
 
@@ -35,15 +42,26 @@ class Machine(Node):
         words = super().command()[1:]
         at = words.index('--join-patience-ms')
         ports = ['--memcached-port', str(self.memcached_port), '--http-port', str(self.http_port)]
-        words = [self.program, *words[:at], *words[at + 2:], *ports, *self.options]
+        ssd = self.plan.ssd_options(self.i, self.cluster.dir, self.data) if self.may_have_ssd else []
+        words = [self.program, *words[:at], *words[at + 2:], *ports, *ssd, *self.options]
         if not servers.knows_levels(self.program):
             return words
-        words += ['--gossip-replaced-ms', '1000']
+        words += ['--gossip-replaced-ms', '1000', *self.plan.voter_options(self.i)]
+        words += ['--group', self.group, '--groups', str(len(set(self.plan.founders)) or 1)] * bool(self.group)
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
         if not (self.plan.by_name and self.cluster.network.apart and servers.hosts_are_private()):
             return words
         words[words.index('--join') + 1] = SERVICE
         return servers.with_hosts(self.cluster.dir) + words
+
+    @property
+    def has_ssd(self):
+        return self.may_have_ssd and self.plan.ssds[self.i]
+
+    def new_start(self):
+        start = super().new_start()
+        start.is_grouped, start.looks = bool(self.group), []
+        return start
 
     def member_states(self):
         return [dict(zip(member[::2], member[1::2]))['state'] for member in self.ask('ANNEAL', 'NODES')]
@@ -81,16 +99,19 @@ class Life:
     def __init__(self, plan, directory, program, first_program, loopback=False):
         """Nodes begin with `first_program`. An upgrade gives them `program`."""
         self.plan, self.program = plan, program
-        network = Loopback(plan.nodes, plan.seed) if loopback else make_network(plan.nodes, plan.seed)[0]
+        machines = plan.nodes + grouping.ADDED * plan.has_groups
+        network = Loopback(machines, plan.seed) if loopback else make_network(machines, plan.seed)[0]
         self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions)
         self.nodes, self.outages, self.limits_since = self.cluster.nodes, [], math.inf
         self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages, plan)
                        for i, log in enumerate(plan.logs)]
         os.makedirs(os.path.join(directory, 'store'))
+        shutil.copy(self.cluster.key, os.path.join(directory, 'ssd-key'))
         with open(os.path.join(directory, 'hosts'), 'w') as f:
             f.writelines(f'{host} {SERVICE}\n' for host in ('::1', '127.0.0.2', *(network.host(i) for i in range(plan.nodes))))
         self.agenda, self.workers = Agenda(), []
-        self.applications = {}
+        self.applications, self.seats, self.decided_agenda = {}, None, Agenda()
+        self.banners, self.moves = Banners(self), []
         self.operator = Operator(self) if plan.shares_users else None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
         self.expiry_since = math.inf if plan.upgrade else -math.inf
@@ -102,6 +123,15 @@ class Life:
 
     def others(self, nodes):
         return [node for node in self.nodes if node not in nodes]
+
+    def members(self):
+        """The names of the nodes of each group. Empty until all nodes have a group."""
+        groups = {node.group for node in self.nodes}
+        return {} if None in groups else {group: {node.name for node in self.nodes if node.group == group} for group in groups}
+
+    def fellows(self, node):
+        """The nodes that hold the same keys as this one, and itself."""
+        return [other for other in self.nodes if other.group == node.group or not self.members()]
 
     def order(self, node, *words):
         reply = node.ask(*words, timeout_s=self.patience_s)
@@ -131,6 +161,7 @@ class Life:
         self.begin_cut(nodes)
         if self.operator:
             self.operator.act_apart(nodes[0], self.others(nodes)[0])
+        self.banners.purge(nodes[0])
         self.go_on(seconds)
         if self.cluster.network.apart:
             self.cluster.set_rules({})
@@ -155,6 +186,30 @@ class Life:
         """Begins the applications that need it, unless the nodes run a release without their commands."""
         if self.nodes[0].ask('COMMAND', 'INFO', 'HSETEX')[0]:
             self.begin_applications(apps.WITH_LEVEL_2)
+            self.begin_applications(apps.WITH_SSDS * any(self.plan.ssds) + apps.WITH_ROOMY_SSDS * self.plan.ssds_have_room)
+            if self.plan.voters:
+                self.use_voters()
+
+    def use_voters(self):
+        self.seats = Seats(self)
+        self.begin_applications(apps.WITH_VOTERS, self.decided_agenda)
+        self.workers += [Worker(node, self.decided_agenda, self.ops, f'{self.plan.seed} decided') for node in self.nodes]
+
+    def add_group(self, name, count):
+        options, logs = self.plan.server_options(self.cluster.dir), self.plan.logs
+        added = [Machine(self.cluster, len(self.nodes) + n, logs[n], self.program, list(options), self.outages, self.plan)
+                 for n in range(count)]
+        for node in added:
+            node.group = name
+        self.nodes += added
+        if self.cluster.network.apart:
+            self.cluster.set_rules({})
+        for node in added:
+            node.start()
+            self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed)]
+            if self.seats:
+                self.workers += [Worker(node, self.decided_agenda, self.ops, f'{self.plan.seed} decided')]
+        self.sync()
 
     def expect_level(self, level):
         """None: the program has no format levels."""
@@ -164,20 +219,24 @@ class Life:
         until(self.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')
 
     def sync(self):
-        """Waits until all nodes hear each other, and each has what the others have now."""
+        """Waits until all nodes hear each other, and each has what the others of its group have now."""
         def heard():
             return {node.name: node.ask('PING') == 'PONG' and int(info(node)['peers_up']) for node in self.nodes}
 
         def spread():
             sent, tokens = time.monotonic(), {node: node.ask('ANNEAL', 'TOKEN') for node in self.nodes}
             for node in self.nodes:
-                if set(node.ask_all([['ANNEAL', 'AWAIT', tokens[other], 10000] for other in self.others([node])])) != {1}:
+                awaits = [['ANNEAL', 'AWAIT', tokens[other], 10000] for other in self.fellows(node) if other is not node]
+                if set(node.ask_all(awaits)) != {1}:
                     return None
             return Sync(sent, time.monotonic(), [node.start_ for node in self.nodes])
 
-        until(self.patience_s, lambda: self.check() or set(heard().values()) == {len(self.nodes) - 1}, lambda: f'peers up: {heard()}')
+        peers = {node.name: len(self.fellows(node)) - 1 for node in self.nodes}
+        until(self.patience_s, lambda: self.check() or heard() == peers, lambda: f'peers up: {heard()}')
+        if self.members():
+            grouping.await_groups(self)
         self.syncs.append(until(self.patience_s, spread, lambda: 'writes do not reach all nodes'))
-        if any(self.plan.limits):  # a node may have a write, and only the ghost of its value
+        if any(self.plan.limits) or any(self.plan.ssds):  # a node may have a write, and only the ghost of its value
             until(self.patience_s, lambda: all(node.is_ready() for node in self.nodes), lambda: 'not all nodes are ready')
         for outage in self.outages:
             outage.ended = min(outage.ended, time.monotonic())
@@ -196,11 +255,12 @@ class Life:
     def history(self):
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
         limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages)
-        return History(list(self.ops), self.syncs, self.expiry_since, limits)
+        history = History(list(self.ops), self.syncs, self.expiry_since, limits, bool(self.plan.voters))
+        return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves) if self.members() else history
 
-    def begin_applications(self, kinds):
+    def begin_applications(self, kinds, agenda=None):
         for kind in kinds:
-            self.applications[kind.prefix] = kind(self.plan, self.agenda)
+            self.applications[kind.prefix] = kind(self.plan, agenda or self.agenda)
             self.applications[kind.prefix].begin()
 
     def read(self, client, key):
@@ -211,19 +271,31 @@ class Life:
 
         until(self.patience_s, is_over, lambda: f'{client.node.name} gives no value of {key}, and no miss')
 
+    def read_on(self, node, keys, last):
+        client = Client(node, self.ops, last)
+        try:
+            for key in keys:
+                self.read(client, key)
+        finally:
+            client.close()
+
     def read_everywhere(self, keys, last=False):
-        for node in self.nodes:
-            client = Client(node, self.ops, last)
-            try:
-                for key in keys:
-                    self.read(client, key)
-            finally:
-                client.close()
+        """With groups most reads cross the network. So the nodes read side by side, and each key is read on two of them."""
+        if not self.members():
+            for node in self.nodes:
+                self.read_on(node, keys, last)
+            return
+        half = len(self.nodes) // 2
+        with concurrent.futures.ThreadPoolExecutor(len(self.nodes)) as pool:
+            list(pool.map(lambda node: self.read_on(node, keys[node.i % half::half], last), self.nodes))
 
     def heal(self):
         self.sync()
         if self.operator:
             self.operator.judge()
+        if self.seats:
+            self.seats.fill()
+        self.banners.judge()
         self.send_users_to(self.nodes)
         self.read_everywhere([key for app in self.applications.values() for key in app.watched()])
 
@@ -244,6 +316,8 @@ class Life:
             self.operator.make_users()
         self.go_on(2)
         self.sync()
+        if self.operator:  # no token stands for the users in other groups
+            self.operator.judge()
 
     def work_until_all_is_tried(self):
         """A slow machine gives the judges less to go by in the same time."""
@@ -261,11 +335,18 @@ class Life:
                 raise RuntimeError(f'{worker.node.name} does not answer')
         self.check()
 
+    def count_keys(self, node):
+        """DBSIZE asks the leader, if there are decided keys."""
+        replies = []
+        until(self.patience_s, lambda: replies.append(node.ask('DBSIZE')) or isinstance(replies[-1], int), lambda: str(replies[-1:]))
+        return replies[-1]
+
     def ends(self):
         said, digest = {node: info(node) for node in self.nodes}, digests(self.cluster)
-        return [judges.End(node.name, digest[node.name], node.ask('DBSIZE'), int(of['used_memory_dataset']) - self.empty_bytes,
+        return [judges.End(node.name, digest[node.name], self.count_keys(node),
+                           int(of['used_memory_dataset']) + int(of.get('ssd_live_bytes', 0)) - self.empty_bytes,
                            int(of['used_memory_rss']) // (10 if os.environ.get('SAN') else 1), int(of['evicted_keys']),
-                           int(of['gossip_audit_mismatches'])) for node, of in said.items()]
+                           int(of['gossip_audit_mismatches']), node.group) for node, of in said.items()]
 
     def come_to_rest(self):
         """What the nodes say when they have removed what has expired, or when they have had far more than enough time for it."""
@@ -282,6 +363,8 @@ class Life:
     def live(self):
         self.begin()
         for number, happening in enumerate(self.plan.happenings):
+            if self.members():
+                self.banners.hang_up()
             self.note(happening.__name__)
             happening(self, random.Random(f'{self.plan.seed} {number}'))
             self.note(happening.__name__ + ' is over')

@@ -2,28 +2,34 @@
 import os
 import random
 
+import grouping
 import happenings
+import ssds
+from apps import WITH_VOTERS
 from apps.sessions import REVOKED_S
 from limits import READS_WAIT_S
 
 OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
+ROOMY_SSD, SMALL_SSD = '256mb', '4mb'
+SSD_WAIT_MS = 30000  # for a value, where none may be missed: longer than a node is frozen
 
 
 class Plan:
-    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False):
-        """`is_old`: all nodes run OLD_RELEASE."""
+    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None):
+        """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`: whether the life has some; None draws it."""
         self.seed = seed
-        self.nodes = self.draw('nodes', 2, 3, 3, 3, 4, 5)
+        self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
+        self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
+        self.founders = self.draw('founders', '', 'aabb', 'aabb') if self.has_groups and not self.upgrade else ''
+        self.nodes = len(self.founders) or self.draw('nodes', *((2, 3) if self.has_groups else (2, 3, 3, 3, 4, 5)))
         self.regions = min(self.nodes, self.draw('regions', 0, 0, 2, 3))
         logs = self.draw('logs', (None,), ('everysec',), ('always', None, 'no'))
         self.logs = [logs[i % len(logs)] for i in range(self.nodes)]
         self.store = self.draw('store', False, False, True)
         self.final_deletes = self.draw('final deletes', False, True)
-        policy = self.draw('maxmemory', None, 'noeviction', 'allkeys-lru', 'volatile-ttl')
-        self.maxmemory_policy = 'noeviction' if policy and self.store else policy  # nodes with a store do not evict
+        self.maxmemory_policy = self.draw('maxmemory', None, 'noeviction', 'allkeys-lru', 'volatile-ttl')
         self.shards = self.draw('shards', 4, 32, 256)
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
-        self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.happenings = happenings.draw(random.Random(f'{seed} happenings'), self.upgrade)
         self.shares_users = self.draw('users', False, True) and may_upgrade and not self.upgrade  # earlier releases have none
         self.by_name = self.draw('join', False, True) and not is_old
@@ -31,10 +37,36 @@ class Plan:
         if not is_old:
             self.happenings += happenings.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
             self.happenings += [happenings.cluster_key_changes] * self.draw('new key', 0, 0, 1)
-        self.limits = self.draw_limits() if may_limit and not self.store else [0] * self.nodes
+        self.voters = self.draw('voters', 0, 0, 3, 5 if self.nodes == 5 else 3) if may_decide and self.nodes > 2 else 0
+        has_ssds = self.draw('ssd', False, False, True) if ssd is None else ssd
+        may_limit = may_limit and not self.has_groups and not (has_ssds and self.draw('roomy', False, True))
+        self.limits = self.draw_limits() if may_limit else [0] * self.nodes
         if any(self.limits):
             self.maxmemory_policy = self.draw('eviction', 'allkeys-lru', 'allkeys-lru', 'allkeys-lfu', 'allkeys-random')
             self.happenings += [happenings.large_nodes_restart_in_turn] * (self.limits.count(0) > 1)
+        if self.has_groups:
+            self.draw_groups()
+        self.ssds, self.ssds_have_room = [bool(has_ssds and limit) for limit in self.limits], has_ssds and not any(self.limits)
+        if self.ssds_have_room:
+            self.draw_roomy_ssds()
+
+    def draw_roomy_ssds(self):
+        """All nodes get one, or some. Their happenings take the place of others, so that the life is no longer."""
+        rng, share = random.Random(f'{self.seed} ssds'), self.draw('share of SSDs', 0.5, 1, 1)
+        self.ssds = [rng.random() < share for _ in self.limits]
+        self.ssds[rng.randrange(self.nodes)] = True
+        self.maxmemory_policy = None
+        self.happenings = self.happenings[:-1] + ssds.draw(rng)
+
+    def draw_groups(self):
+        """Other happenings take the place of the first ones, so that the life is no longer. Each shard of a move takes some round trips."""
+        rng = random.Random(f'{self.seed} moves')
+        self.shards = 4 if self.regions else self.draw('few shards', 2, 4, 8)
+        self.limits += [0] * grouping.ADDED
+        growth, faults = grouping.draw(rng, bool(self.founders), all(self.logs))
+        faults += rng.sample(self.happenings[3 if self.upgrade else 4:], 1 + bool(self.founders))
+        faults = [grouping.while_slots_move(fault) if not n or rng.random() < 0.6 else fault for n, fault in enumerate(faults)]
+        self.happenings = [happenings.upgrade] * self.upgrade + growth + faults
 
     def draw_limits(self):
         """The maxmemory of each node, 0 for none: for no node, for all, or for all but one or two."""
@@ -42,6 +74,8 @@ class Plan:
         others = self.draw('limits', None, None, None, (), (), (2 * small,), (0,), (0, 0), (0, 0))
         if others is None:
             return [0] * self.nodes
+        if self.store:  # a node that starts holds all of the store for a moment, which is too much in front of a larger node
+            others = ()
         limits = [small, *others, *[small] * self.nodes][:self.nodes]
         random.Random(f'{self.seed} small nodes').shuffle(limits)
         return limits
@@ -58,14 +92,31 @@ class Plan:
         with_room_to_spare = bool(self.maxmemory_policy) and not any(self.limits)
         return words + ['--maxmemory', '512mb', '--maxmemory-policy', self.maxmemory_policy] * with_room_to_spare
 
+    def voter_options(self, i):
+        """For a program that knows them. The first nodes vote. Elections get more time where packets are slow."""
+        words = ['--decided-keys', ' '.join(app.prefix + ':' for app in WITH_VOTERS), '--voters', str(self.voters)]
+        words += ['--voter', 'yes'] * (i < self.voters) + ['--decided-election-ms', '1200'] * bool(self.regions or self.nodes > 3)
+        return words if self.voters else []
+
+    def ssd_options(self, i, directory, data):
+        """For a program that knows them. Options that follow may lower maxmemory."""
+        memory = '3mb' if self.ssds_have_room else '512mb'
+        words = ['--ssd-dir', os.path.join(data, ssds.FOLDER), '--maxmemory', memory]
+        words += ['--ssd-max-size', ROOMY_SSD if self.ssds_have_room else SMALL_SSD]
+        words += ['--ssd-key-file', os.path.join(directory, 'ssd-key')] * self.draw('SSD key', False, True)
+        waits = ['--evicted-reads-ms', str(SSD_WAIT_MS), '--evicted-writes-ms', str(SSD_WAIT_MS)]
+        return words * self.ssds[i] + waits * self.ssds_have_room
+
     def limit_options(self, i):
         """The options that node i gets once the cluster has the highest format level, by their names."""
         limit = {'maxmemory-policy': self.maxmemory_policy, 'maxmemory': self.limits[i]} if self.limits[i] else {}
         return {**limit, 'evicted-reads-ms': int(READS_WAIT_S * 1000)}
 
     def __str__(self):
-        parts = [f'{self.nodes} nodes', self.regions and f'{self.regions} regions', any(self.logs) and 'logs', self.store and 'store',
+        parts = [f'{self.nodes} nodes', self.founders and f'groups {self.founders}',
+                 self.regions and f'{self.regions} regions', any(self.logs) and 'logs', self.store and 'store',
                  self.final_deletes and 'final deletes', self.by_name and 'join by name', self.shares_users and 'users',
-                 self.retire_after_ms and f'retire after {self.retire_after_ms} ms', self.maxmemory_policy,
+                 self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
+                 self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
         return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)

@@ -25,6 +25,8 @@ def parse():
     other = p.add_mutually_exclusive_group()
     other.add_argument('--release', metavar='COMMIT', help='build this commit, and run all nodes with it; no upgrades')
     other.add_argument('--binary', metavar='PATH', help='run all nodes with this program; no upgrades')
+    p.add_argument('--groups', choices=('yes', 'no'), help='all lives have groups, or none; one in three if not given')
+    p.add_argument('--ssd', choices=('yes', 'no'), help='all lives have nodes with an SSD, or none; one in three if not given')
     p.add_argument('--loopback', action='store_true', help='all nodes in one network, even where they could have their own')
     p.add_argument('--keep', action='store_true', help='keep the folders of lives that pass, and tell what they have tried')
     args = p.parse_args()
@@ -43,8 +45,10 @@ def release(commit):
 
 
 def again(seed, args):
+    more = ' '.join(['--loopback'] * args.loopback + [f'--groups {args.groups}'] * bool(args.groups) +
+                    [f'--ssd {args.ssd}'] * bool(args.ssd))
     words = [f'make lives SEED={seed}', args.release and f'RELEASE={args.release}', args.binary and f'BINARY={args.binary}',
-             os.environ.get('SAN') and f'SAN={os.environ["SAN"]}', args.loopback and 'LIVES_ARGS=--loopback']
+             os.environ.get('SAN') and f'SAN={os.environ["SAN"]}', more and f'LIVES_ARGS="{more}"']
     return ' '.join(filter(None, words))
 
 
@@ -87,7 +91,11 @@ def main():
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, end_once)
     other = release(args.release) if args.release else args.binary and os.path.abspath(args.binary)
-    plans = [Plan(seed, may_upgrade=not other, may_limit=args.release != OLD_RELEASE, is_old=args.release == OLD_RELEASE)
+    options = subprocess.run([other or servers.SERVER, '--help'], capture_output=True, timeout=60).stdout
+    groups = {'yes': True, 'no': False}.get(args.groups) if b'hot-copies-bytes' in options else False
+    ssd = {'yes': True, 'no': False}.get(args.ssd) if b'ssd-dir' in options else False
+    plans = [Plan(seed, may_upgrade=not other, may_limit=args.release != OLD_RELEASE, is_old=args.release == OLD_RELEASE,
+                  may_decide=b'decided-keys' in options, groups=groups, ssd=ssd)
              for seed in range(args.first, args.first + args.seeds)]
     old = release(OLD_RELEASE) if any(plan.upgrade for plan in plans) else None
     print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)

@@ -7,10 +7,13 @@ import pytest
 sys.dont_write_bytecode = True
 import judges  # noqa: E402
 from apps.ballast import Memory  # noqa: E402
+from apps.photos import content, number  # noqa: E402
 from apps.records import Found  # noqa: E402
+from apps.tiers import Usage  # noqa: E402
 from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
 from limits import Limits, Outage  # noqa: E402
 from plan import Plan  # noqa: E402
+from routes import GroupedHistory  # noqa: E402
 from shared import Error, Start  # noqa: E402
 
 SESSION, MEMBERS = 'sess:hash:1', ('role', 'user')
@@ -377,8 +380,42 @@ def test_limits_are_drawn_for_all_nodes_some_or_none_and_change_nothing_else():
     plans = [Plan(seed) for seed in range(100)]
     assert {(any(plan.limits), all(plan.limits)) for plan in plans} == {(False, False), (True, False), (True, True)}
     assert any(plan.upgrade and any(plan.limits) for plan in plans)
-    assert not any(plan.store and any(plan.limits) for plan in plans)
+    assert any(plan.store and any(plan.limits) for plan in plans)
     assert all(str(plan) == str(Plan(plan.seed, may_limit=False)) for plan in plans if not any(plan.limits))
+
+
+# ----------------------------------------------------------------------- SSDs
+
+@pytest.mark.parametrize('reply, faults', [
+    (content(2), set()), (content(1), {'write lost'}), (None, {'write lost'}),
+    (content(3), {'photo invented', 'write lost'}), (content(2)[:-1] + 'x', {'photo invented', 'write lost'})],
+    ids=['newest', 'replaced', 'missed', 'invented', 'damaged'])
+def test_a_photo_is_the_newest_one_and_whole(tale, reply, faults):
+    tale.ask(0, 'a', 'set', 'photo:0', 'OK', 1)
+    tale.ask(2, 'a', 'set', 'photo:0', 'OK', 2)
+    tale.sync(3)
+    tale.ask(4, 'b', 'read', 'photo:0', number(reply))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('wrong, faults', [
+    ({}, set()), ({'used_memory': 3 * MB}, {'limit exceeded'}), ({'ssd_used_bytes': 5 * MB}, {'limit exceeded'})])
+def test_a_node_with_an_ssd_keeps_both_limits(tale, wrong, faults):
+    tale.ask(0, 'a', 'measure', 'tier:a.0', Usage(MB, MB, 4 * MB, 4 * MB, 1, 0)._replace(**wrong))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('reads', [0, 1])
+def test_a_life_must_read_from_its_ssds(tale, reads):
+    tale.ask(0, 'a', 'measure', 'tier:a.0', Usage(MB, MB, MB, 4 * MB, reads, 0))
+    assert ('values come back from the SSD' in judges.untried(tale.history(), judges.judge_requests(tale.history()))) == (not reads)
+
+
+def test_ssds_are_drawn_beside_all_other_options():
+    plans = [plan for plan in map(Plan, range(300)) if any(plan.ssds)]
+    for word in 'groups', 'store', 'logs', 'voters', 'upgrade', 'allkeys', 'warm_restart', 'files_damaged', 'files_removed':
+        assert any(word in str(plan) for plan in plans), word
+    assert not any('SSD' in str(Plan(seed, ssd=False)) for seed in range(50))
 
 
 # --------------------------------------------------------- requests and nodes
@@ -415,7 +452,120 @@ def test_a_life_in_which_little_was_tried_fails(tale):
     assert {'a prolonged session is there', 'a logout stays', 'memory comes back'} <= {promise for _, promise in faults}
 
 
+def push(tale, *jobs):
+    return [tale.ask(at, 'a', 'push', 'jobs:waiting', at + 1, job) for at, job in enumerate(jobs)]
+
+
+@pytest.mark.parametrize('taken, left, faults', [
+    ('xy', 'z', set()), ('xx', 'yz', {'job taken twice'}), ('x', 'z', {'job lost or overtaken'}), ('yx', 'z', {'job lost or overtaken'}),
+    ('x', 'xyz', {'job is back'}), ('x', 'yzz', {'job invented'}), ('w', 'xyz', {'job invented'}),
+    ([None], 'xyz', {'job lost or overtaken'})])
+def test_jobs_are_taken_once_and_in_order(tale, taken, left, faults):
+    push(tale, *'xyz')
+    for at, job in enumerate(taken):
+        tale.ask(5 + at, 'ab'[at], 'take', 'jobs:waiting', job)
+    tale.ask(9, 'b', 'read', 'jobs:waiting', list(left))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('left, faults', [('xyz', set()), ('yz', set()), ('z', {'job lost or overtaken'})])
+def test_a_take_without_a_reply_may_cost_one_job(tale, left, faults):
+    push(tale, *'xyz')
+    tale.ask(5, 'b', 'take', 'jobs:waiting', None).done = None
+    tale.ask(6, 'b', 'take', 'jobs:waiting', Error('TRYAGAIN'))
+    tale.ask(9, 'b', 'read', 'jobs:waiting', list(left))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('reply, left, faults', [
+    (None, 'x', set()), (None, '', set()), (Error('TRYAGAIN'), '', set()), (Error('TRYAGAIN'), 'x', {'job invented'}),
+    (Error('OOM'), '', {'request not taken'})])
+def test_a_push_that_is_refused_has_not_run_and_one_without_a_reply_may_have(tale, reply, left, faults):
+    op, = push(tale, 'x')
+    op.reply, op.done = reply, reply and op.done
+    tale.ask(9, 'b', 'read', 'jobs:waiting', list(left))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('at, reply, released, faults', [
+    (1, None, 1, set()), (3, 'OK', 1, set()), (1, 'OK', 1, {'two holders'}), (0, 'OK', 1, {'two holders'}), (1, None, 0, {'lock lost'}),
+    (3, None, 1, {'lock without a holder'}), (2.5, 'OK', None, {'two holders'}), (4, 'OK', None, set()), (5, None, None, set()),
+    (7, None, None, {'lock without a holder'})])
+def test_a_lock_has_one_holder_until_it_is_released_or_its_time_is_over(tale, at, reply, released, faults):
+    tale.ask(0, 'a', 'acquire', 'lock:door', 'OK', 'first', 4)
+    if released is not None:
+        tale.ask(2, 'a', 'release', 'lock:door', released, 'first')
+    tale.ask(at, 'b', 'acquire', 'lock:door', reply, 'second', 4)
+    assert tale.faults() == faults
+
+
+def test_a_life_with_voters_must_try_the_queue_and_the_lock():
+    assert {'no job is lost', 'a lock has one holder'} <= set(judges.untried(History([], [], has_voters=True), Verdict()))
+    plans = [Plan(seed) for seed in range(100)]
+    assert any(plan.voters and plan.upgrade for plan in plans) and any(plan.voters and any(plan.limits) for plan in plans)
+    assert not any(Plan(seed, may_decide=False).voters for seed in range(100))
+
+
 def test_a_seed_always_draws_the_same_life_and_another_program_gets_no_upgrade():
     assert [str(Plan(seed)) for seed in range(50)] == [str(Plan(seed)) for seed in range(50)]
     assert any('upgrade' in str(Plan(seed)) for seed in range(50))
     assert not any('upgrade' in str(Plan(seed, may_upgrade=False)) for seed in range(50))
+
+
+# ------------------------------------------------------------------ groups
+
+class GroupedTale(Tale):
+    """The nodes a and b are the group g, and c is the group h. Only `a` keeps a log."""
+
+    def __init__(self):
+        super().__init__()
+        self.running['c'], self.moves = Start('c', 0, False, 0), []
+        self.starts = list(self.running.values())
+        for start in self.starts:
+            start.is_grouped, start.looks = True, [(0, 1), (9, 1)]
+
+    def kill(self, at, node):
+        super().kill(at, node)
+        self.starts.append(self.running[node])
+
+    def history(self):
+        return GroupedHistory(super().history(), self.starts, {'g': {'a', 'b'}, 'h': {'c'}}, self.moves)
+
+
+@pytest.mark.parametrize('turns, moves, faults', [(1, [], {'write lost'}), (2, [], set()), (1, [[0, 1.5]], set())])
+def test_a_client_reads_its_writes_while_its_node_keeps_to_the_same_nodes(turns, moves, faults):
+    tale = GroupedTale()
+    tale.running['c'].looks[1], tale.moves = (9, turns), moves
+    tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
+    tale.ask(2, 'c', 'read', 'ledger:count:0', None)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('killed, faults', [('a', {'write lost'}), ('b', set())])
+def test_a_move_may_lose_no_write_but_a_node_without_a_log_may_have_run_it(killed, faults):
+    tale = GroupedTale()
+    tale.moves = [[0, 9]]
+    tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
+    tale.kill(2, killed)
+    tale.sync(3)
+    tale.ask(4, 'c', 'read', 'ledger:count:0', None)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('how, away, reply, is_excused', [
+    ('kill', 'a', "CLUSTERDOWN the group 'g'", False), ('kill', 'ab', "CLUSTERDOWN the group 'g'", True),
+    ('kill', 'ab', "CLUSTERDOWN the group 'h'", False), ('cut', 'c', "CLUSTERDOWN the group 'g'", True),
+    ('cut', 'a', "CLUSTERDOWN the group 'g'", False), ('kill', 'a', 'TRYAGAIN the key is moving', False),
+    ('kill', 'ab', 'TRYAGAIN the key is moving', True), ('kill', 'a', None, True), ('stop', 'a', None, False)])
+def test_only_the_keys_of_a_group_that_is_out_of_reach_may_fail(how, away, reply, is_excused):
+    tale = GroupedTale()
+    tale.limit({}, Outage(how, away, 0, 2))
+    op = tale.ask(1, 'c', 'count', 'ledger:count:0', reply and Error(reply))
+    op.done = reply and op.done
+    assert tale.faults() == (set() if is_excused else {'request not taken'})
+
+
+def test_each_life_with_groups_has_a_move_under_a_fault():
+    plans = [plan for plan in map(Plan, range(100)) if plan.has_groups]
+    assert any(plan.upgrade for plan in plans) and any(plan.founders for plan in plans) and all('+moves' in str(plan) for plan in plans)
+    assert not any('group' in str(Plan(seed, groups=False)) for seed in range(50))

@@ -8,12 +8,12 @@ import re
 import threading
 import time
 
-from history import FOR_EVER, Op, Seen
+from history import FOR_EVER, Op, Seen, is_grouped
 from shared import Error
 from nodes import Broken, Connection
 
 PAUSE_S = 0.2  # at most, between two looks at the agenda
-LAG_EVERY_S = 0.5
+LOOK_EVERY_S = 0.5
 TIMEOUT_S = 120  # longer than a node is frozen: a request stays without a reply only if its process ends
 
 
@@ -59,7 +59,7 @@ class Client:
 
     def __init__(self, node, ops, last=False):
         self.node, self.start, self.ops, self.last = node, node.start_, ops, last
-        self.memcached_connection, self.lag_s, self.lag_asked = None, 0, -FOR_EVER
+        self.memcached_connection, self.looked, self.op = None, -FOR_EVER, None
         self.connection, self.db = self.connect(node.port), 0
 
     def connect(self, port):
@@ -71,16 +71,26 @@ class Client:
         return connection
 
     def close(self):
+        if self.op and self.op.done is None:
+            self.op.broke = time.monotonic()
         for connection in filter(None, (self.connection, self.memcached_connection)):
             connection.close()
 
+    def look(self):
+        """Notes the lag of the node's clock, and how often it has turned to another node of a group."""
+        self.looked, said = time.monotonic(), self.connection.ask('INFO', 'replication', 'groups')
+        self.node.lag_s = abs(int(re.search(r'^clock_offset_ms:(\S+)', said, re.M)[1])) / 1000
+        if is_grouped(self.start):
+            turns = int(re.search(r'^groups_node_changes:(\d+)', said, re.M)[1])
+            self.start.looks += [(self.looked, turns), (time.monotonic(), turns)]
+
     def begin(self, kind, key, value, ttl_s):
-        if time.monotonic() > self.lag_asked + LAG_EVERY_S:
-            self.lag_asked = time.monotonic()
-            self.lag_s = abs(int(re.search(r'^clock_offset_ms:(\S+)', self.connection.ask('INFO', 'replication'), re.M)[1])) / 1000
-        op = Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=self.lag_s)
-        self.ops.append(op)
-        return op
+        if time.monotonic() > self.looked + LOOK_EVERY_S:
+            self.look()
+        lag_s = max(node.lag_s for node in (self.node.cluster.nodes if is_grouped(self.start) else [self.node]))
+        self.op = Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=lag_s)
+        self.ops.append(self.op)
+        return self.op
 
     def ask(self, kind, key, commands, meaning=lambda reply: reply, value=None, ttl_s=None, db=0):
         """Runs one command, or several in a transaction. The reply of the Op is meaning(*replies), or the first error."""

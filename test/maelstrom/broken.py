@@ -19,6 +19,8 @@ FAULTS = {
     'lww-register': [('last-to-arrive-wins', 'stale'), ('trusts-its-clock', 'stale'), ('does-cas', 'schema')],
     'txn-rw-register': [('writes-twice', 'G1b'), ('does-half', 'G1a'), ('mixes', 'G0'), ('reads-late', 'G1c'),
                         ('reads-before-it-writes', 'internal'), ('keeps-to-itself', 'disagree')],
+    'lin-kv': [('asks-nobody', 'order')],  # as the node always does
+    'txn-rw-register-strict': [('asks-nobody', 'order')],
 }
 WORKLOAD = sys.argv[1] if len(sys.argv) > 1 else ''
 FAULT = sys.argv[2] if len(sys.argv) > 2 else ''

@@ -22,6 +22,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TOGETHER_S = 0.01       # clients act at multiples of it: at the same millisecond, where clocks tie
 LOAD_MORE_S = 10        # that a load may last longer for its least number of operations
 PROBE_S = 0.1           # between looks whether all nodes show the same
+DECIDED_TIMES = 3       # as long are load and cuts on decided keys, so that the voters elect new leaders
+DECIDED_LEAST = 50      # operations that must be served in it
+DECIDED_WAIT_S = 60     # for a reply, a leader, and those operations
 AT_ONCE_NODES = 60      # that run beside each other
 
 
@@ -36,6 +39,10 @@ class Run:
         self.weight = count
         self.healed = self.settled_s = None
         self.done = False
+        if workload.decided and argv[0] == options.binary:
+            longer = {'seconds': DECIDED_TIMES * options.seconds, 'cut': DECIDED_TIMES * options.cut}
+            waits = {'answer': DECIDED_WAIT_S, 'settle': DECIDED_WAIT_S}
+            self.options = argparse.Namespace(**{**vars(options), **longer, **waits})
 
     def start(self):
         self.rng = random.Random(f'{self.seed} {self.title}')
@@ -43,7 +50,7 @@ class Run:
         o = self.options
         faults = network.Faults(o.latency, o.loss / 100, o.repeat / 100, o.steady)
         self.cluster = network.Cluster(self.loop, self.rng, self.count, self.argv, self.env, self.log, faults)
-        self.names = self.cluster.names
+        self.names, self.started = self.cluster.names, time.monotonic()
         self.workload = self.workload_class(self.rng, self.names)
         for i, name in enumerate(self.names):
             self.cluster.clients[f'c{i}'] = self.reply
@@ -101,7 +108,14 @@ class Run:
 
     def init_answered(self, op):
         if self.workload.setup:
-            self.ask(op.node, self.workload.setup(), lambda op: self.all_done(op, self.load))
+            self.ask(op.node, self.workload.setup(), self.setup_answered)
+        else:
+            self.all_done(op, self.load)
+
+    def setup_answered(self, op):
+        """The first voters must all meet, so the nemesis waits for them."""
+        if self.workload.decided and not workloads.is_served(op) and time.monotonic() < self.started + DECIDED_WAIT_S:
+            self.loop.after(PROBE_S, lambda: self.init_answered(op))
         else:
             self.all_done(op, self.load)
 
@@ -113,10 +127,17 @@ class Run:
         if self.count > 1 and self.options.cut:
             self.loop.after(self.rng.random() * self.options.cut / 2, self.nemesis)
 
+    def has_enough(self, overtime_s):
+        if self.workload.decided and sum(op.ok for op in self.history) < DECIDED_LEAST:
+            if overtime_s > DECIDED_WAIT_S:
+                self.faults.append(('unavailable', f'fewer than {DECIDED_LEAST} operations were served'))
+            return overtime_s > DECIDED_WAIT_S
+        return len(self.history) >= self.options.least or overtime_s > LOAD_MORE_S
+
     def next_op(self, name):
         pause = self.rng.expovariate(self.options.rate / len(self.names))
         when = math.ceil((time.monotonic() + pause) / TOGETHER_S) * TOGETHER_S
-        if when > self.load_ends and (len(self.history) >= self.options.least or when > self.load_ends + LOAD_MORE_S):
+        if when > self.load_ends and self.has_enough(when - self.load_ends):
             self.loop.at(when, lambda: self.all_done(None, self.heal))
         else:
             self.loop.at(when, lambda: self.ask(name, self.workload.next(), lambda op: self.next_op(name)))
@@ -126,7 +147,7 @@ class Run:
             return
         if self.cluster.cut:
             self.cluster.heal()
-        else:
+        elif not self.workload.decided or time.monotonic() < self.load_ends:
             self.cluster.partition()
         self.loop.after((0.3 + self.rng.random()) * self.options.cut, self.nemesis)
 
@@ -208,8 +229,9 @@ def print_faults(run):
 
 def describe(run):
     asked = len(run.history)
+    refused = f' ({sum(not workloads.is_served(op) for op in run.history)} not served)' * run.workload.decided
     settled = f'settled {run.settled_s:.1f} s after' if run.settled_s is not None else 'never settled after'
-    return f'{asked} operations, {run.cluster.sent} messages between nodes, {run.cluster.dropped} dropped, {settled} the last heal'
+    return f'{asked} operations{refused}, {run.cluster.sent} messages between nodes, {run.cluster.dropped} dropped, {settled} the last heal'
 
 
 def judge_run(run, expected):
@@ -250,7 +272,7 @@ def own_runs(loop, options, names):
         for count in (int(n) for n in options.nodes.split(',')):
             for name in names:
                 title = f'{name}, {count} nodes' + (f', round {round_ + 1}' if options.rounds > 1 else '')
-                yield Run(loop, title, workloads.ALL[name], count, [options.binary, '--workload', name], options.seed, options)
+                yield Run(loop, title, workloads.ALL[name], count, [options.binary, *workloads.ALL[name].arguments()], options.seed, options)
 
 
 PROOF_TRIES = 6 # some faults show only if two operations meet, which one run in fifty may miss
@@ -261,7 +283,7 @@ def proof_runs(loop, options, names):
     whole = argparse.Namespace(**{**vars(options), 'seconds': 1.4, 'rate': 170, 'cut': 0.5, 'least': 200})
     short = argparse.Namespace(**{**vars(whole), 'settle': 1.5, 'answer': 2})
     for name in names:
-        for fault, expected in [(None, None)] + broken.FAULTS[name]:
+        for fault, expected in [(None, None)] * (not workloads.ALL[name].decided) + broken.FAULTS[name]:
             argv = [sys.executable, '-I', '-S', os.path.join(HERE, 'broken.py'), name] + ([fault] if fault else [])
             title = f'{name} by a node that is broken: {fault}' if fault else f'{name} by the same node, not broken'
             run = Run(loop, title, workloads.ALL[name], 3, argv, options.seed, short if fault else whole)
@@ -288,7 +310,7 @@ def main():
     loop = network.Loop()
     for good in protocol.check(options.binary):
         passed, failed = passed + good, failed + (not good)
-    runs = list(own_runs(loop, options, names))
+    runs = sorted(own_runs(loop, options, names), key=lambda run: not run.workload_class.decided) # the long ones first
     if not options.no_proof:
         runs += proof_runs(loop, options, names)
     for run in run_all(loop, runs):

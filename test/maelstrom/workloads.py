@@ -5,8 +5,9 @@ judged in judges.py. `finals` are the reads that every node must answer in the e
 import json
 
 import judges
+import orders
 
-NOT_SUPPORTED, MALFORMED, ABORT, NO_KEY = 10, 12, 14, 20
+NOT_SUPPORTED, UNAVAILABLE, MALFORMED, CRASH, ABORT, NO_KEY, PRECONDITION = 10, 11, 12, 13, 14, 20, 22
 DEFINITE = {1, 10, 11, 12, 14, 20, 21, 22, 30}
 
 
@@ -27,9 +28,14 @@ class Workload:
     replies = {}       # type of request: (type of reply, {field: judge of its value})
     errors = {}        # type of request: codes that are answers as well
     setup = None       # a request to every node before all else
+    decided = False    # it needs a majority, so a node may refuse
 
     def __init__(self, rng, names):
         self.rng, self.names, self.count = rng, names, 0
+
+    @classmethod
+    def arguments(cls):
+        return ['--workload', cls.name]
 
     def next(self):
         self.count += 1
@@ -217,4 +223,64 @@ class TxnRwRegister(Workload):
         return judges.transactions(history, self.must_fail)
 
 
-ALL = {w.name: w for w in (Echo, UniqueIds, Broadcast, GSet, GCounter, PnCounter, LwwRegister, TxnRwRegister)}
+def is_served(op):
+    return op.body is not None and op.body.get('code') not in (UNAVAILABLE, CRASH)
+
+
+class Decided(Workload):
+    decided = True
+
+    def setup(self):
+        return self.finals()[0]
+
+    def may_be_done(self, _history, answers):
+        return all(is_served(op) for ops in answers.values() for op in ops)
+
+    def judge(self, history):
+        return [('final', f'{op.node} refuses a final read') for op in history if op.final and not is_served(op)] + \
+            orders.linearizable(history, self.group_of)
+
+
+class LinKv(Decided):
+    """Values are few, as Maelstrom's are, so that many a cas finds its own."""
+    name = 'lin-kv'
+    keys, era_ops = 2, 60
+    replies = {'read': ('read_ok', {'value': is_any}), 'write': ('write_ok', {}), 'cas': ('cas_ok', {})}
+    errors = {'read': {UNAVAILABLE, NO_KEY}, 'write': {UNAVAILABLE, CRASH}, 'cas': {UNAVAILABLE, CRASH, NO_KEY, PRECONDITION}}
+
+    def op(self):
+        key, chance = self.count // self.era_ops * self.keys + self.rng.randrange(self.keys), self.rng.random()
+        one, other = (stagger_values(self.rng.randrange(5)) for _ in range(2))
+        if chance < 0.4:
+            return {'type': 'read', 'key': key}
+        if chance < 0.65:
+            return {'type': 'write', 'key': key, 'value': one}
+        return {'type': 'cas', 'key': key, 'from': one, 'to': other}
+
+    def finals(self):
+        return [{'type': 'read', 'key': key} for key in range((self.count // self.era_ops + 1) * self.keys)]
+
+    @staticmethod
+    def group_of(key):
+        return key
+
+
+class StrictTxnRwRegister(Decided, TxnRwRegister):
+    name = 'txn-rw-register-strict'
+    errors = {'txn': {UNAVAILABLE, CRASH}}
+
+    @classmethod
+    def arguments(cls):
+        return TxnRwRegister.arguments() + ['--decided']
+
+    def reply_fault(self, request, body):
+        fault = super().reply_fault(request, body)
+        if not fault and 'txn' in body and [[f, k, v if f == 'w' else None] for f, k, v in body['txn']] != request['txn']:
+            return 'schema', f'{request} is answered by {body}'
+        return fault
+
+    def group_of(self, key):
+        return key // self.keys
+
+
+ALL = {w.name: w for w in (Echo, UniqueIds, Broadcast, GSet, GCounter, PnCounter, LwwRegister, TxnRwRegister, LinKv, StrictTxnRwRegister)}

@@ -22,13 +22,56 @@ def samples(seconds=300):
                int(1.5e9 + 2e6 * second), 18 + dice.randrange(4), 130 + dice.randrange(60)]
 
 
+SSD_FIELDS = ["ssd_hits", "fetched", "ssd_reads", "ssd_read_us", "ssd_read_bytes", "ssd_written_bytes", "ssd_used_bytes", "ssd_live_bytes", "ssd_p99_us"]
+
+
+def with_ssd(sample):
+    """A fifth of the hits are on the SSD."""
+    reads = sample[2] // 5
+    return sample + [reads, reads // 50, reads, reads * 180, reads * 1100, reads * 300, int(81e9), int(64e9), 5 * sample[-1]]
+
+
+def ssd(state="ok"):
+    return {"state": state, "keys": 58000000, "index_bytes": 2700000000, "damaged": 0, "evicted_keys": 0, "used_bytes": int(81e9),
+            "live_bytes": int(64e9), "limit_bytes": int(100e9), "moved_bytes": int(410e9), "written_bytes": int(620e9), "write_errors": 0}
+
+
+def decided(**third):
+    """The first three nodes vote, and the first leads. The arguments change what is said of the third."""
+    voters = [{"id": f"{i + 1:016x}", "role": "follower" if i else "leader", "votes": True, "up": True, "lag": i} for i in range(3)]
+    voters[2].update(third)
+    return {"keys": 5200, "memory": 3100000, "options_differ": False, "voters": voters}
+
+
+def groups(count, moving=False, **last):
+    """Each group has three nodes, and the first group is this node's. moving: the last one is new. The arguments change what is said of the last."""
+    def node(i):
+        return {"id": f"{i + 1:016x}", "address": f"10.0.0.{i + 1}:16379", "heard": True, "loaded": True}
+
+    def share(n, among):
+        return (n + 1) * 16384 // among - n * 16384 // among if n < among else 0
+
+    def group(n):
+        slots, planned = share(n, count - moving), share(n, count)
+        return {"name": f"g{n + 1}", "state": "giving" if slots > planned else "taking" if moving else "serving", "slots": slots, "planned": planned,
+                "to_give": max(0, slots - planned), "waits_for": "", "keys": 700 * slots, "memory": 900000 * slots, "nodes": [node(3 * n + i) for i in range(3)]}
+
+    every = [group(n) for n in range(count)]
+    every[-1].update(last)
+    moves = [{"from": "g1", "to": f"g{count}", "slots": slots, "shards_done": 24} for slots in (40, every[0]["to_give"] - 40) if moving]
+    return {"own": "g1", "have_slots": True, "shards": 64, "all": every, "moves": moves,
+            "views": [{"id": node(i)["id"], "port": 6379, "http_port": 8001} for i in range(1, 3 * count)],
+            "commands_forwarded": 81000000, "commands_refused": 0, "commands_unknown": 0, "commands_served": 79000000, "commands_redirected": 12,
+            "hot_copy_hits": 5200000, "hot_copy_bytes": 340000}
+
+
 class Cluster:
     """Nodes are numbered from 0, which is the one that is asked. cut: those that it does not hear; down: those that no node hears; late: how many
     writes some are behind, by node."""
 
     def __init__(self, nodes=100, regions=10, cut=(), down=(), late=None, **more):
         self.nodes, self.regions, self.cut, self.down, self.late, self.more = nodes, regions, set(cut) | set(down), set(down), late or {}, more
-        self.history = list(samples())
+        self.history = [with_ssd(sample) if more.get("ssd") else sample for sample in samples()]
         self.began = time.monotonic()
 
     def id(self, i):
@@ -68,7 +111,8 @@ def serve(cluster, port=0):
         def do_GET(self):
             path = self.path.split("?")[0]
             if path.endswith(".json"):
-                history = {"fields": ["at_ms", "commands", "hits", "misses", "received", "sent", "written", "memory", "p50_us", "p99_us"],
+                history = {"fields": ["at_ms", "commands", "hits", "misses", "received", "sent", "written", "memory", "p50_us", "p99_us"]
+                           + SSD_FIELDS * bool(cluster.more.get("ssd")),
                            "samples": [] if "?" in self.path else cluster.history}
                 body, kind = json.dumps(history if path == "/history.json" else cluster.state()).encode(), "application/json"
             else:

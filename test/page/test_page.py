@@ -9,8 +9,9 @@ import redis
 
 import made_up
 from browser import ENTER, TAB, Browser, is_there
-from servers import ROOT, agree, connected
-from test_http import Web
+from groups import grouped, key_in, plan
+from servers import ROOT, agree, connected, free_port, until
+from test_http import Web, with_ssd
 
 PICTURES = os.path.join(ROOT, "build", "page")
 
@@ -110,18 +111,142 @@ def test_a_node_that_is_down(answers):
         picture(browser, "down-dark")
 
 
+def test_voters_elect_a_leader_and_lose_their_majority():
+    with Web(3, "--voter", "yes", "--decided-keys", "lock:") as cluster, Browser() as browser:
+        browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
+        roles = "[...document.querySelectorAll('#voter-rows td:nth-child(2)')].map((cell) => cell.innerText).sort().join()"
+        browser.until(f"return {roles} == 'follower,follower,leader'")
+        until(lambda: redis.Redis(port=cluster.ports[0]).info("decided")["decided_available"])
+        redis.Redis(port=cluster.ports[0]).set("lock:a", 1)
+        browser.until("return document.getElementById('decided-count').innerText.includes('1 decided key,')")
+        picture(browser, "voters")
+        for node in cluster.nodes[1:]:
+            node.kill()
+        browser.until("return document.getElementById('detail').innerText.includes('1 of 3 voters is up. Decided keys need 2.')")
+        browser.until("return document.getElementById('headline').innerText == 'This node hears no leader of the voters'")
+        assert browser.run("return document.querySelectorAll('#voter-rows .down').length") == 2
+        picture(browser, "no-leader")
+        assert browser.complaints() == []
+
+
+@pytest.mark.parametrize("decided, headline", [
+    (None, "All 3 nodes have the same data"),
+    (made_up.decided(), "All 3 nodes have the same data"),
+    (made_up.decided(up=False), "10.0.0.3 does not vote"),
+    (made_up.decided(up=False, id="00000000000000ff"), "00000000000000ff does not vote"),
+    (made_up.decided(lag=5000), "The voter 10.0.0.3 is behind"),
+    ({**made_up.decided(), "options_differ": True}, "A voter has other options than this node"),
+    ({**made_up.decided(), "voters": []}, "This node hears no leader of the voters"),
+], ids=["none", "well", "down", "forgotten", "behind", "options", "not met"])
+def test_the_verdict_names_what_is_wrong_with_the_voters(answers, decided, headline):
+    with Browser() as browser:
+        browser.open(answers(nodes=3, regions=1, decided=decided))
+        is_shown(browser)
+        assert browser.text("#headline") == headline
+        assert browser.run("return document.getElementById('decided').hidden") == (decided is None)
+
+
+def test_groups_serve_move_wait_and_fail():
+    http = [free_port() for _ in "aabbc"]
+    with grouped("aabbc", own={i: ["--http-port", str(port)] for i, port in enumerate(http)}) as (cluster, clients), Browser() as browser:
+        shows = lambda where, text: browser.until(f"return document.getElementById({where!r}).innerText.includes({text!r})")
+        clients[0].mset({f"k{n}": "x" * 100 for n in range(3000)})
+        for _ in range(100):
+            clients[0].get(key_in(1, 3))
+        browser.open(f"http://127.0.0.1:{http[0]}/")
+        shows("headline", "All 3 groups serve their slots")
+        shows("group-count", "with 5 nodes and about 3,000 keys")
+        browser.until("return document.querySelectorAll('.fellows a[href]').length == 4")
+        assert browser.run("return document.querySelector('#group-list > li:last-child a').href") == f"http://127.0.0.1:{http[4]}/"
+        picture(browser, "groups")
+        plan(clients[0], "DRAIN", "b", "LIMIT", "1")
+        shows("moves", "slots from b to ")
+        shows("headline", "still have to move")
+        cluster.nodes[3].kill()
+        shows("headline", "The slots of group b cannot move")
+        shows("group-list", "(not heard)")
+        picture(browser, "groups-waiting")
+        cluster.nodes[2].kill()
+        shows("headline", "The group b is down")
+        picture(browser, "groups-down")
+        assert browser.complaints() == []
+
+
+@pytest.mark.parametrize("name, window", [("20-groups", {}), ("20-groups-phone", {"width": 360, "height": 740, "phone": True}), ("20-groups-dark", {"dark": True})])
+def test_twenty_groups(answers, name, window):
+    with Browser(**window) as browser:
+        browser.open(answers(nodes=3, regions=1, groups=made_up.groups(20, moving=True, name="the-longest-name-that-group-has.")))
+        is_shown(browser)
+        assert browser.run("return document.querySelectorAll('#group-list > li').length") == 20
+        assert browser.text("#moves") == "Moving 43 slots from g1 to g20: 24 of 64 shards done"
+        assert browser.run(CONTRAST) == []
+        picture(browser, name)
+
+
+def test_the_verdict_names_what_is_wrong_with_the_groups(answers):
+    silent = [{"id": "ff", "address": "10.0.0.99:16379", "heard": False, "loaded": False}]
+    with Browser() as browser:
+        for groups, headline in [
+            (made_up.groups(1), "All 3 nodes have the same data"),
+            ({**made_up.groups(3), "have_slots": False}, "No group has slots yet"),
+            (made_up.groups(3, state="empty", slots=0, planned=0), "All slots are served, and g3 has none"),
+            (made_up.groups(3, state="down", nodes=silent), "The group g3 is down"),
+            (made_up.groups(3, state="down", nodes=silent, slots=0, planned=0), "10.0.0.99 is not heard"),
+            (made_up.groups(3, waits_for="<img src=x>"), "The slots of group g3 cannot move"),
+        ]:
+            browser.open(answers(nodes=3, regions=1, groups=groups))
+            is_shown(browser)
+            assert browser.text("#headline") == headline and browser.run(CONTRAST) == []
+        assert "<img src=x>" in browser.text("#group-list") and not browser.run("return document.images.length")
+
+
+def test_values_move_to_the_ssd_and_come_back(tmp_path):
+    with Web(1, own=with_ssd(tmp_path)) as cluster, Browser() as browser:
+        client = redis.Redis(port=cluster.ports[0])
+        client.mset({f"k{n}": "x" * 10000 for n in range(200)})
+        browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
+
+        def shows_reads():
+            client.execute_command("DEBUG", "EVICT")
+            assert all(client.get(f"k{n}") for n in range(200))
+            figures = browser.run("return [...document.querySelectorAll('#ssd-charts b')].map((value) => value.innerText)")
+            return figures and figures[1] not in ("0", "–") and figures[3].endswith("s") and figures[-1] == "2.0 MB"
+
+        until(shows_reads)
+        assert browser.text("#ssd-count") == "of this node, with 200 keys"
+        assert "2.0 MB of 105 MB" in browser.text("#ssd-list") and "NaN" not in browser.text("#ssd")
+        assert browser.complaints() == []
+        picture(browser, "ssd")
+
+
+@pytest.mark.parametrize("name, window", [("ssd-phone", {"width": 360, "height": 740, "phone": True}), ("ssd-dark", {"dark": True})])
+def test_the_verdict_names_what_is_wrong_with_the_ssd(answers, name, window):
+    with Browser(**window) as browser:
+        for ssd, headline in [
+            (None, "All 3 nodes have the same data"),
+            (made_up.ssd("failed"), "This node cannot write to its SSD"),
+            (made_up.ssd("full"), "The SSD of this node is full"),
+            (made_up.ssd(), "All 3 nodes have the same data"),
+        ]:
+            browser.open(answers(nodes=3, regions=1, ssd=ssd))
+            is_shown(browser)
+            assert browser.text("#headline") == headline and browser.run(CONTRAST) == []
+            assert browser.run("return document.getElementById('ssd').hidden") == (ssd is None)
+        picture(browser, name)
+
+
 def test_phone(answers):
     with Browser(width=360, height=740, phone=True) as browser:
-        browser.open(answers(nodes=3, regions=1))
+        browser.open(answers(nodes=3, regions=1, decided=made_up.decided()))
         is_shown(browser)
         picture(browser, "phone")
 
 
 def test_keyboard_and_names(answers):
     with Browser() as browser:
-        browser.open(answers(nodes=3, regions=1))
+        browser.open(answers(nodes=3, regions=1, decided=made_up.decided(), groups=made_up.groups(1)))
         is_shown(browser)
-        browser.press(TAB, TAB)  # past the link that skips to the nodes
+        browser.press(TAB, TAB, TAB, TAB)  # past the link that skips to the nodes, and those to the pages of the two others
         focus = "return document.activeElement.getAttribute('aria-label') || ''"
         assert browser.run(focus).startswith("10.0.0.1: this node")
         browser.press(TAB, ENTER)
@@ -167,6 +292,6 @@ return poor;
 def test_texts_can_be_read(answers, dark):
     """Each text has the contrast that WCAG 2 asks for."""
     with Browser(dark=dark) as browser:
-        browser.open(answers(nodes=5, regions=2, down=[2], late={1: 100000000}))
+        browser.open(answers(nodes=5, regions=2, down=[2], late={1: 100000000}, decided=made_up.decided(up=False)))
         is_shown(browser)
         assert browser.run(CONTRAST) == []

@@ -7,6 +7,7 @@ import threading
 import urllib.error
 import urllib.request
 
+import groups
 import pytest
 import redis
 from servers import ROOT, SERVER, Cluster, Server, agree, connected, free_port, freeze, until
@@ -318,3 +319,46 @@ def test_long_strings_are_changed_in_parts_before_during_and_after_an_upgrade(ol
         until(lambda: upgrade(cluster.clients()[0]) is None)
         change_on_each_node()
         assert [level(c) for c in cluster.clients()] == [2, 2]
+
+
+def test_keys_of_b70f733_become_decided_with_the_upgrade(old):
+    with Nodes(old, 3) as cluster:
+        connected(cluster.clients())
+        connect(cluster, 0).rpush("q:jobs", "a", "b")
+        agree(cluster.clients())
+        for i in range(3):
+            assert cluster.nodes[i].stop() == 0
+            cluster.start(i, "--voter", "yes", "--decided-timeout-ms", "1000", binary=SERVER)
+            connected(cluster.clients())
+        clients = cluster.clients()
+        clients[0].config_set("decided-keys", "q:")
+        with pytest.raises(redis.ResponseError, match="send ANNEAL UPGRADE"):
+            clients[0].lpop("q:jobs")
+        for client in clients:
+            client.config_set("decided-keys", "q:")
+            client.config_set("decided-timeout-ms", 60000)
+        until(lambda: upgrade(clients[0]) is None)
+        until(lambda: all(client.info("decided")["decided_available"] for client in clients))
+        assert [client.lpop("q:jobs") for client in clients] == [b"a", b"b", None]
+
+
+def test_a_cluster_of_b70f733_becomes_a_group_under_load_and_shares_its_keys(old, tmp_path):
+    with Nodes(old, 2, "--appendonly", "yes", *on_directory(tmp_path)) as cluster:
+        connected(cluster.clients())
+        with Load(cluster) as load:
+            for i in range(2):
+                load.goes_on()
+                cluster.own[i] = ["--group", "old"]
+                cluster.replace(i, SERVER)
+                connected(cluster.clients())
+            load.goes_on()
+        until(lambda: upgrade(connect(cluster, 0)) is None)
+        cluster.binary, cluster.cluster_ports, cluster.names = SERVER, [free_port(), free_port()], ["old", "old"]
+        cluster.pages.append(free_port())
+        clients = [groups.client(cluster, 0), groups.client(cluster, 1), groups.add(cluster, "new")]
+        groups.serve(clients, cluster.names)
+        assert groups.plan(clients[2], "REBALANCE") == groups.SLOTS // 2
+        groups.settle(clients)
+        for client in cluster.clients():
+            load.check(client)
+        assert 0 < clients[2].info("keyspace")["db0"]["keys"] < len(load.written)

@@ -98,8 +98,11 @@ class Node:
             words += ['--region', f'r{self.region()}']
         return words + (['--appendonly', 'yes', '--appendfsync', self.policy] if self.policy else [])
 
+    def new_start(self):
+        return Start(self.name, len(self.starts), self.policy is not None, time.monotonic())
+
     def start(self):
-        life = Start(self.name, len(self.starts), self.policy is not None, time.monotonic())
+        life = self.new_start()
         self.starts.append(life)
         with self.cluster.network.inside(self.i):
             self.server = servers.Server(self.command(), self.port, self.dir)

@@ -227,9 +227,9 @@ static inline bool has(struct site *s, uint64_t which, const char *value) {
 }
 
 static inline void merge_shard(struct site *to, struct site *from, uint32_t shard) {
-    struct replay source = {from->shards, SHARDS, from->replicas};
+    struct replay source = {from->shards, SHARDS, from->replicas, NULL};
     struct replay_counts counts = {0};
-    struct replay_sink sink = {.to = {to->shards, SHARDS, to->replicas}, .now_ms = now_of(to->world).wall_ms, .counts = &counts};
+    struct replay_sink sink = {.to = {to->shards, SHARDS, to->replicas, NULL}, .now_ms = now_of(to->world).wall_ms, .counts = &counts};
     struct buf image = {0};
     replay_write_image(&source, shard, &image, NULL);
     replay_read_image(&sink, buf_bytes(&image));

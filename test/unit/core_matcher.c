@@ -5,8 +5,10 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "core/glob.h"
 #include "core/matcher.h"
 #include "core/mem.h"
+#include "core/rng.h"
 #include "test/unit/texts.h"
 
 static struct matcher *rules(const char *text) {
@@ -122,6 +124,94 @@ static void many_stars_and_a_long_key_come_to_an_end(void **state) {
     matcher_drop(m);
 }
 
+/* ---------------------------------------------------- rules without numbers */
+
+static struct matcher *names(const char *text) {
+    struct buf error = {0};
+    struct matcher *m = matcher_new(bytes_str(text), 0, 0, &error);
+    if (!m) fail_msg("%s: %.*s", text, (int)error.len, (char *)error.data);
+    return m;
+}
+
+static void rules_without_numbers_give_their_keys_a_one(void **state) {
+    (void)state;
+    struct matcher *m = names(" lock: except lock:local:* 7 match *_LOCK except a* q ");
+    static const char *const chosen[] = {"lock:a", "7up", "sess_LOCK", "q", "lock:local:x_LOCK"};
+    static const char *const others[] = {"", "lock", "lock:local:a", "a_LOCK", "match", "except"};
+    for (size_t i = 0; i < sizeof chosen / sizeof *chosen; i++) assert_int_equal(matcher_number(m, bytes_str(chosen[i])), 1);
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) assert_int_equal(matcher_number(m, bytes_str(others[i])), 0);
+    assert_int_equal(matcher_rule_count(m), 4);
+    matcher_drop(m);
+}
+
+static void errors_of_rules_without_numbers_say_what_is_wrong(void **state) {
+    static const char *const cases[][2] = {{"lock: match", "a pattern is missing behind 'match'"},
+                                           {"lock: except", "a pattern is missing behind 'except'"},
+                                           {"except a* lock:", "as in lock: except lock:local:*"}};
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct buf error = {0};
+        assert_null(matcher_new(bytes_str(cases[i][0]), 0, 0, &error));
+        buf_put_byte(&error, 0);
+        if (!strstr((char *)error.data, cases[i][1])) fail_msg("%s: %s", cases[i][0], (char *)error.data);
+        buf_fini(&error);
+    }
+}
+
+static void shares(const char *text, const char *pattern, enum matcher_share want) {
+    struct matcher *m = names(text);
+    enum matcher_share got = matcher_share(m, bytes_str(pattern));
+    matcher_drop(m);
+    if (got != want) fail_msg("'%s' has the share %d of %s, and not %d", text, got, pattern, want);
+}
+
+static void the_share_of_a_pattern_follows_from_its_beginning(void **state) {
+    (void)state;
+    shares("lock: q:", "q:*", MATCHES_ALL);
+    shares("lock: q:", "lock:a?", MATCHES_ALL);
+    shares("lock: q:", "page:*", MATCHES_NONE);
+    shares("lock: q:", "lo*", MATCHES_SOME);
+    shares("lock: except lock:a*", "lock:*", MATCHES_SOME);
+    shares("lock: except lock:a*", "lock:b", MATCHES_ALL);
+    shares("match app:*_LOCK", "app:*", MATCHES_SOME);
+    shares("match app:*_LOCK", "page:*", MATCHES_NONE);
+    shares("", "*", MATCHES_NONE);
+}
+
+static char *random_word(struct rng *rng, unsigned pieces) {
+    static const char *const all[] = {"a", "b", "a", "b", "*", "?", "[ab]", "\\a"};
+    const char *first = all[rng_below(rng, pieces)], *second = rng_below(rng, 2) ? all[rng_below(rng, pieces)] : "";
+    return text_of("%s%s%s", first, second, rng_below(rng, 2) ? all[rng_below(rng, pieces)] : "");
+}
+
+/* SCAN and KEYS leave a side out by the share, so a wrong one would hide keys. */
+static void a_share_of_all_or_none_holds_for_each_key(void **state) {
+    unsigned seen[MATCHES_ALL + 1] = {0};
+    struct rng rng;
+    (void)state;
+    rng_seed(&rng, 1);
+    for (int round = 0; round < 5000; round++) {
+        char text[100] = "";
+        for (uint64_t i = 0, terms = 1 + rng_below(&rng, 3); i < terms; i++) {
+            uint64_t kind = rng_below(&rng, i ? 3 : 2);
+            const char *word = kind == 2 ? "except" : kind ? "match" : "";
+            snprintf(text + strlen(text), sizeof text - strlen(text), " %s %s", word, random_word(&rng, kind ? 8 : 2));
+        }
+        struct matcher *m = names(text);
+        const char *pattern = random_word(&rng, 8);
+        enum matcher_share share = matcher_share(m, bytes_str(pattern));
+        seen[share]++;
+        for (unsigned bits = 1; bits < 64 && share != MATCHES_SOME; bits++) {
+            char key[8] = "";
+            for (unsigned rest = bits, len = 0; rest > 1; rest /= 2) key[len++] = rest % 2 ? 'b' : 'a';
+            if (glob_match(bytes_str(pattern), bytes_str(key), false) && matcher_number(m, bytes_str(key)) != (share == MATCHES_ALL))
+                fail_msg("'%s' has the share %d of %s, but not of the key %s", text, share, pattern, key);
+        }
+        matcher_drop(m);
+    }
+    for (size_t i = 0; i <= MATCHES_ALL; i++) assert_true(seen[i] > 500);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_word_before_a_number_is_a_plain_prefix),
@@ -131,6 +221,10 @@ int main(void) {
         cmocka_unit_test(errors_say_what_is_wrong),
         cmocka_unit_test(prefixes_that_look_like_patterns_are_found),
         cmocka_unit_test(many_stars_and_a_long_key_come_to_an_end),
+        cmocka_unit_test(rules_without_numbers_give_their_keys_a_one),
+        cmocka_unit_test(errors_of_rules_without_numbers_say_what_is_wrong),
+        cmocka_unit_test(the_share_of_a_pattern_follows_from_its_beginning),
+        cmocka_unit_test(a_share_of_all_or_none_holds_for_each_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -53,7 +53,7 @@ static int copy_in_slices(void (*between)(void)) {
     struct wire_writer sliced, whole;
     int slices = 1;
     wire_init(&sliced, cast.replicas[A]);
-    struct image *image = image_begin(node[A], &sliced, SLICE);
+    struct image *image = image_begin(node[A], &sliced, SLICE, false);
     for (; !image_go_on(image); slices++) {
         between();
         image_prepare(image);
@@ -122,7 +122,7 @@ static void an_image_may_be_given_up(void **state) {
     (void)state;
     for (int i = 0; i < 40; i++) set(A, nth(i), "v");
     wire_init(&w, cast.replicas[A]);
-    struct image *image = image_begin(node[A], &w, SLICE);
+    struct image *image = image_begin(node[A], &w, SLICE, false);
     assert_false(image_go_on(image));
     image_end(image);
     wire_fini(&w);

@@ -204,10 +204,6 @@ static void options_hold_from_their_reply_on(void **state) {
     talk(&a, text_of("MULTI; ECHO %s; EXEC", zeros(892)), "+OK +QUEUED [0...0]");
     talk(&a, text_of("MULTI; ECHO %s; WAIT 0 0; EXEC; PING", zeros(893)), "+OK +QUEUED +QUEUED -ERR the transaction was done, but ...-limit");
     assert_int_equal(p->host.client_output_buffer_limit_disconnections, 1);
-    p->node->archive = (struct archive *)(void *)p; /* only its presence matters */
-    talk(&b, "CONFIG SET timeout 1 maxmemory-policy allkeys-lru",
-         "-ERR CONFIG SET failed (... 'maxmemory-policy') - must be noeviction on a node with an object store");
-    p->node->archive = NULL;
 }
 
 static void options_hold_from_the_start(void **state) {

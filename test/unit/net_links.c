@@ -479,10 +479,10 @@ TEST(gossip_dials_with_or_without_broadcasts) {
     struct replicator *r = replicator_open(&c, &status);
     struct transport_port port = replicator_port(r);
     address_of_node("127.0.0.1", replicator_listens(r), "", address);
-    assert_int_equal(port.dial(r, 0, "127.0.0.1:1x", true), STATUS_ERR_INVALID);
-    assert_int_equal(port.dial(r, 0, address, true), STATUS_OK);
+    assert_int_equal(port.dial(port.self, 0, "127.0.0.1:1x", true), STATUS_ERR_INVALID);
+    assert_int_equal(port.dial(port.self, 0, address, true), STATUS_OK);
     UNTIL((replicator_stats(r, &s), s.inbound == 2));
-    assert_int_equal(port.dial(r, 1, address, false), STATUS_OK);
+    assert_int_equal(port.dial(port.self, 1, address, false), STATUS_OK);
     UNTIL((replicator_stats(r, &s), s.inbound == 3));
     replicator_close(r);
 }

@@ -47,8 +47,8 @@ static void leave_folder(void) {
 }
 
 static struct archive_status archive_now(void) {
-    struct archive_status status;
-    archive_status(a->node->archive, clock_us, &status);
+    struct archive_status status = {0};
+    if (a->node->archive) archive_status(a->node->archive, clock_us, &status);
     return status;
 }
 
@@ -279,7 +279,7 @@ TEST(the_store_has_the_members_but_a_restored_cluster_has_only_the_data_of_its_t
         assert_int_equal(info(a, "peers"), 0);
         lose_disk();
     }
-    assert_null(archiver_open(&open_home(1, "object-store x:\nrestore-from file:///proc/self/cwd/bucket")->host, ".", "c", home_wake, a, &error));
+    assert_null(archiver_open(&open_home(1, "object-store x:\nrestore-from file:///proc/self/cwd/bucket")->host, ".", "c", NULL, (struct waker){home_wake, a}, &error));
     buf_fini(&error);
     close_home(a);
     leave_folder();

@@ -357,7 +357,7 @@ static void an_image_counts_only_with_all_its_pieces(void **state) {
     size_t count = 0;
     open_world(&w, 11, SYNC_ALWAYS);
     for (int i = 0; i < 60; i++) write_something(&w);
-    struct replay from = {w.shards, SHARDS, w.replicas};
+    struct replay from = {w.shards, SHARDS, w.replicas, NULL};
     shard_lock(w.shards[0]);
     do {
         assert_true(count < PIECES);
@@ -370,7 +370,7 @@ static void an_image_counts_only_with_all_its_pieces(void **state) {
         struct replay_pieces reading = {0};
         open_world(&other, 12, SYNC_ALWAYS);
         restart(&other); /* as another process than the one that wrote */
-        struct replay_sink to = {.to = {other.shards, SHARDS, other.replicas}, .now_ms = 1000, .counts = &counts};
+        struct replay_sink to = {.to = {other.shards, SHARDS, other.replicas, NULL}, .now_ms = 1000, .counts = &counts};
         for (size_t i = 0; i < count; i++)
             if (i != missing) replay_read_piece(&to, &reading, buf_bytes(&pieces[i]), i + 1 == count);
         assert_int_equal(counts.images, missing == count);
@@ -393,7 +393,7 @@ static void deltas_too_large_for_a_record_are_replaced_by_an_image(void **state)
     uint64_t after = 0;
     open_world(&w, 11, SYNC_ALWAYS);
     for (uint64_t before = shard_own(w.shards[0]); shard_own(w.shards[0]) < before + 3;) write_something(&w);
-    struct replay all = {w.shards, SHARDS, w.replicas};
+    struct replay all = {w.shards, SHARDS, w.replicas, NULL};
     replay_deltas_begin(&deltas, &all);
     deltas.wire.body_bytes_max = 20;
     assert_false(replay_deltas_add(&deltas, &all, 0, FEED_STORE, &after));
@@ -1078,14 +1078,14 @@ static void a_write_is_logged_with_the_value_that_it_replaced(void **state) {
 
 /* Applies the writes of a peer's shard 0, and logs them, as gossip does. */
 static void hear_peer(struct world *w, struct world *peer, uint64_t *position) {
-    struct replay from = {peer->shards, SHARDS, peer->replicas};
+    struct replay from = {peer->shards, SHARDS, peer->replicas, NULL};
     struct replay_counts counts = {0};
     struct replay_deltas deltas;
     struct buf message = {0};
     replay_deltas_begin(&deltas, &from);
     assert_true(replay_deltas_add(&deltas, &from, 0, FEED_PEERS, position));
     assert_true(replay_deltas_end(&deltas, &message));
-    replay_read_deltas(&(struct replay_sink){.to = {w->shards, SHARDS, w->replicas}, .counts = &counts}, buf_bytes(&message));
+    replay_read_deltas(&(struct replay_sink){.to = {w->shards, SHARDS, w->replicas, NULL}, .counts = &counts}, buf_bytes(&message));
     keeper_arriving(w->keeper, 0);
     keeper_deltas(w->keeper, buf_bytes(&message));
     buf_fini(&message);
@@ -1106,8 +1106,8 @@ static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void *
     shard_patch(w.shards[0], ref, 2000, bytes_str("base"), w.now.wall_ms);
     keeper_dirty(w.keeper, 0);
     assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
-    replay_write_image(&(struct replay){w.shards, SHARDS, w.replicas}, 0, &image, NULL);
-    replay_read_image(&(struct replay_sink){.to = {peer.shards, SHARDS, peer.replicas}, .counts = &counts}, buf_bytes(&image));
+    replay_write_image(&(struct replay){w.shards, SHARDS, w.replicas, NULL}, 0, &image, NULL);
+    replay_read_image(&(struct replay_sink){.to = {peer.shards, SHARDS, peer.replicas, NULL}, .counts = &counts}, buf_bytes(&image));
     assert_true(shard_delete(peer.shards[0], ref, w.now.wall_ms));
     shard_patch(w.shards[0], ref, 5, bytes_str("patch"), w.now.wall_ms);
     hear_peer(&w, &peer, &position);

@@ -1,10 +1,10 @@
-/* Commands of Redis about replicas, clusters and modules, of which a node has none. They answer as a Redis that stands alone, so
+/* Commands of Redis about replicas and modules, of which a node has none. They answer as a Redis that stands alone, so
  * that clients made for one are content. Commands that would change something are refused, with the reason. */
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 
-/* -------------------------------------------------------- replicas, clusters */
+/* ------------------------------------------------------------------ replicas */
 
 static void cmd_role(struct call *call) {
     resp_array(call->out, 3);
@@ -21,8 +21,6 @@ static void cmd_replicaof(struct call *call) {
             call->out,
             "ERR not supported: nodes are no replicas here, and all of them take writes. The option 'join' names the nodes of a cluster");
 }
-
-static void no_cluster(struct call *call) { resp_error(call->out, "ERR This instance has cluster support disabled"); }
 
 static void no_failover(struct call *call) {
     resp_error(call->out, "ERR not supported: all nodes take writes, so none has to take over from another");
@@ -52,38 +50,6 @@ static void cmd_lolwut(struct call *call) {
 
 #define ALONE (COMMAND_CLIENT | COMMAND_LOADING)
 #define REFUSED (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT)
-#define CHANGES "admin stale no_async_loading -loading"
-#define TELLS_STATE "stale -loading nondeterministic_output"
-#define NO_CLUSTER_HELP "Always an error: there is no Redis Cluster"
-#define NO_CLUSTER(name, arity, syntax, since, traits) {"cluster|" name, no_cluster, arity, ALONE, NO_KEYS, traits, syntax, since, "O(1)", NO_CLUSTER_HELP}
-
-static const struct command cluster_rows[] = {
-    {"readonly", no_cluster, 1, ALONE, NO_KEYS, "stale fast @connection", "", "3.0.0", "O(1)", "Always an error: there is no Redis Cluster"},
-    {"readwrite", no_cluster, 1, ALONE, NO_KEYS, "stale fast @connection", "", "3.0.0", "O(1)", "Always an error: there is no Redis Cluster"},
-    {"asking", no_cluster, 1, ALONE, NO_KEYS, "fast -loading @connection", "", "3.0.0", "O(1)", "Always an error: there is no Redis Cluster"},
-    {"cluster", NULL, -2, ALONE | COMMAND_FAMILY, NO_KEYS, "", "", "3.0.0", "Depends on subcommand.", "Commands of Redis Cluster. ANNEAL shows this cluster"},
-    NO_CLUSTER("addslots", -3, "slot [slot ...]", "3.0.0", CHANGES),
-    NO_CLUSTER("addslotsrange", -4, "start-slot end-slot [start-slot end-slot ...]", "7.0.0", CHANGES),
-    NO_CLUSTER("bumpepoch", 2, "", "3.0.0", "admin stale no_async_loading -loading nondeterministic_output"),
-    NO_CLUSTER("count-failure-reports", 3, "node-id", "3.0.0", "admin stale -loading nondeterministic_output"),
-    NO_CLUSTER("countkeysinslot", 3, "slot", "3.0.0", "stale -loading"), NO_CLUSTER("delslots", -3, "slot [slot ...]", "3.0.0", CHANGES),
-    NO_CLUSTER("delslotsrange", -4, "start-slot end-slot [start-slot end-slot ...]", "7.0.0", CHANGES),
-    NO_CLUSTER("failover", -2, "[FORCE | TAKEOVER]", "3.0.0", CHANGES), NO_CLUSTER("flushslots", 2, "", "3.0.0", CHANGES),
-    NO_CLUSTER("forget", 3, "node-id", "3.0.0", CHANGES), NO_CLUSTER("getkeysinslot", 4, "slot count", "3.0.0", TELLS_STATE),
-    NO_CLUSTER("info", 2, "", "3.0.0", TELLS_STATE), NO_CLUSTER("keyslot", 3, "key", "3.0.0", "stale -loading"),
-    NO_CLUSTER("links", 2, "", "7.0.0", TELLS_STATE), NO_CLUSTER("meet", -4, "ip port [cluster-bus-port]", "3.0.0", CHANGES),
-    NO_CLUSTER("myid", 2, "", "3.0.0", "stale -loading"), NO_CLUSTER("nodes", 2, "", "3.0.0", TELLS_STATE),
-    NO_CLUSTER("myshardid", 2, "", "7.2.0", "stale nondeterministic_output"),
-    NO_CLUSTER("replicas", 3, "node-id", "5.0.0", "admin stale -loading nondeterministic_output"), NO_CLUSTER("replicate", 3, "node-id", "3.0.0", CHANGES),
-    {"cluster|reset", no_cluster, -2, ALONE | COMMAND_NO_SCRIPT, NO_KEYS, "admin stale -loading", "[HARD | SOFT]", "3.0.0", "O(1)", NO_CLUSTER_HELP},
-    NO_CLUSTER("saveconfig", 2, "", "3.0.0", CHANGES), NO_CLUSTER("set-config-epoch", 3, "config-epoch", "3.0.0", CHANGES),
-    NO_CLUSTER("setslot", -4, "slot (STABLE | IMPORTING node-id | MIGRATING node-id | NODE node-id)", "3.0.0", CHANGES),
-    NO_CLUSTER("shards", 2, "", "7.0.0", TELLS_STATE),
-    {"cluster|slaves", no_cluster, 3, ALONE, NO_KEYS, "admin stale -loading nondeterministic_output", "node-id", "3.0.0", "O(1)", NO_CLUSTER_HELP, .outdated = {"5.0.0", "CLUSTER REPLICAS"}},
-    {"cluster|slots", no_cluster, 2, ALONE, NO_KEYS, TELLS_STATE, "", "3.0.0", "O(1)", NO_CLUSTER_HELP, .outdated = {"7.0.0", "CLUSTER SHARDS"}},
-    NO_CLUSTER("help", 2, "", "5.0.0", "stale"),
-};
-COMMAND_TABLE(redis_cluster_commands, "cluster", cluster_rows);
 
 static const struct command rows[] = {
     {"role", cmd_role, 1, ALONE | COMMAND_NO_SCRIPT, NO_KEYS, "stale fast @admin @dangerous", "", "2.8.12", "O(1)",

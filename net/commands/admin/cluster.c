@@ -3,9 +3,12 @@
 #include <stdlib.h>
 
 #include "gossip/services/parting.h"
+#include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/mesh.h"
 #include "net/options.h"
+#include "net/voters/roll.h"
 
 /* -------------------------------------------------------------------- WAIT */
 
@@ -85,11 +88,13 @@ static bool has_seen_only_ours(struct call *call, bool *over) {
     return only;
 }
 
-/* A token in text: the ids of the node and of its process, and the point, as hex digits with dashes in between. */
+/* A token in text: the ids of the node and of its process, and the point, as hex digits with dashes in between. The name of the node's group
+ * and a colon may come first. */
 static void anneal_token(struct call *call) {
     struct session *s = call->session;
     struct gossip_token token;
-    char text[64];
+    const char *group = s->host->grouped ? s->host->grouped->atlas->names[GROUP_OWN].text : "";
+    char text[64 + GOSSIP_GROUP_MAX];
     bool over;
     if (!has_seen_only_ours(call, &over)) {
         if (over) resp_error(call->out, "ERR this connection has read something of another node that does not arrive here; from now on, tokens count again");
@@ -100,8 +105,8 @@ static void anneal_token(struct call *call) {
         resp_error(call->out, "ERR this node has started over, so it may lack what this connection has written; from now on, tokens count again");
         return;
     }
-    snprintf(text, sizeof text, "%016llx-%016llx-%llx", (unsigned long long)token.of.node, (unsigned long long)token.of.incarnation,
-             (unsigned long long)token.point);
+    snprintf(text, sizeof text, "%s%s%016llx-%016llx-%llx", group, *group ? ":" : "", (unsigned long long)token.of.node,
+             (unsigned long long)token.of.incarnation, (unsigned long long)token.point);
     resp_bulk(call->out, bytes_str(text));
 }
 
@@ -118,6 +123,8 @@ static bool take_hex(struct bytes *text, bool last, uint64_t *out) {
 }
 
 static bool read_token(struct bytes text, struct gossip_token *out) {
+    const uint8_t *colon = text.len ? memchr(text.data, ':', text.len) : NULL;
+    if (colon) text = bytes_of(colon + 1, text.len - (size_t)(colon + 1 - text.data));
     return take_hex(&text, false, &out->of.node) && take_hex(&text, false, &out->of.incarnation) && take_hex(&text, true, &out->point);
 }
 
@@ -156,13 +163,16 @@ static size_t load_members(struct call *call, struct member_info **out) {
 
 static void anneal_nodes(struct call *call) {
     struct member_info *m;
+    struct roll roll = {0};
     size_t count = load_members(call, &m);
+    if (call->session) roll_take(call->session->host->board, &roll);
     resp_array(call->out, count);
     for (size_t i = 0; i < count; i++) {
         char id[20], incarnation[20];
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
-        resp_map(call->out, 14);
+        const struct roll_line *voter = roll_find(&roll, m[i].id.node);
+        resp_map(call->out, roll.count ? 16 : 14);
         put_text(call, "node", id);
         put_text(call, "incarnation", incarnation);
         put_text(call, "address", m[i].address);
@@ -181,6 +191,8 @@ static void anneal_nodes(struct call *call) {
         resp_bulk(call->out, bytes_str("format-level-highest"));
         if (m[i].level_highest) resp_integer(call->out, m[i].level_highest);
         else resp_null(call->out);
+        if (roll.count) put_text(call, "voter", voter ? voter->role : "no");
+        if (roll.count) put_number(call, "voter-lag", voter ? (int64_t)voter->lag : 0);
     }
     mem_free(m);
 }
@@ -280,7 +292,7 @@ static bool may_leave(struct call *call) {
 
 static void anneal_leave(struct call *call) {
     if (call->session && !may_leave(call)) return; /* only a client can wait */
-    gossip_leave(call->node->gossip, node_now(call->node));
+    node_leave(call->node);
     resp_status(call->out, "OK");
 }
 
@@ -288,7 +300,7 @@ static void anneal_forget(struct call *call) {
     char text[20] = {0}, *end = text;
     if (call->argv[2].len && call->argv[2].len <= 16) memcpy(text, call->argv[2].data, call->argv[2].len);
     uint64_t node = strtoull(text, &end, 16);
-    enum status status = *text && !*end ? gossip_forget(call->node->gossip, node) : STATUS_ERR_NOT_FOUND;
+    enum status status = *text && !*end ? node_forget(call->node, node) : STATUS_ERR_NOT_FOUND;
     if (status == STATUS_OK)
         resp_status(call->out, "OK");
     else if (status == STATUS_ERR_BUSY)
@@ -317,10 +329,10 @@ static void anneal_upgrade(struct call *call) {
 static const struct command rows[] = {
     {"wait", cmd_wait, -3, COMMAND_CLIENT | COMMAND_ALONE | COMMAND_NO_SCRIPT | COMMAND_WAITS, NO_KEYS,
      "-blocking @connection request_policy:all_shards response_policy:agg_min", "numreplicas timeout [REGION LOCAL]", "3.0.0", "O(1)",
-     "Wait until other nodes have applied what this client wrote"},
+     "Wait until other nodes have applied what this client wrote", .span = SPAN_WRITES},
     {"anneal", NULL, -2, COMMAND_READ | COMMAND_FAMILY, NO_KEYS, "readonly", "", "1.0.0", "Depends on subcommand.", "Look at the cluster"},
     {"anneal|await", anneal_await, 4, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "token timeout", "1.0.0", "O(1)",
-     "Wait until this node has all that a token of another node stands for; 0 if that takes more than so many milliseconds"},
+     "Wait until this node has all that a token of another node stands for; 0 if that takes more than so many milliseconds", .span = SPAN_AWAIT},
     {"anneal|digest", anneal_digest, -2, CLUSTER, NO_KEYS, "", "[shard]", "1.0.0", "O(N) for N shards",
      "Get a hash that is equal on nodes that hold the same data"},
     {"anneal|forget", anneal_forget, 3, CLUSTER, NO_KEYS, CHANGES, "node", "1.0.0", "O(1)",
@@ -333,7 +345,7 @@ static const struct command rows[] = {
      "Tell the peers that this node leaves; it serves until it is stopped"},
     {"anneal|nodes", anneal_nodes, 2, CLUSTER, NO_KEYS, "", "", "1.0.0", "O(N) for N nodes", "List the members of the cluster, this node first"},
     {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "", "1.0.0", "O(1)",
-     "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node"},
+     "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node", .span = SPAN_TOKEN},
     {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(N) for N nodes",
      "Raise the cluster to the highest format level; after that no node can go back to an older release"},
     COMMAND_HELP("anneal", ""),

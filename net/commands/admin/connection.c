@@ -119,7 +119,7 @@ static void reply_hello(struct call *call) {
     resp_bulk(call->out, bytes_str("id"));
     resp_integer(call->out, (int64_t)call->session->id);
     resp_bulk(call->out, bytes_str("mode"));
-    resp_bulk(call->out, bytes_str("standalone"));
+    resp_bulk(call->out, bytes_str(call->session->cluster_port ? "cluster" : "standalone"));
     resp_bulk(call->out, bytes_str("role"));
     resp_bulk(call->out, bytes_str("master"));
     resp_bulk(call->out, bytes_str("modules"));

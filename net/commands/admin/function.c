@@ -63,13 +63,41 @@ static void load_all(struct call *call, struct libraries *to, const struct codes
     }
 }
 
-/* Returns the libraries as all nodes know them. They are compiled anew if they have changed. */
-static struct libraries *libraries_of(struct call *call) {
+static void pack_code(void *out, struct bytes name, struct bytes text) {
+    pack_text(out, name);
+    pack_text(out, text);
+}
+
+static void fcall_brings(struct call *call, struct brought *to) {
     struct interpreter *i = call_interpreter(call);
     uint64_t changes = atomic_load(&call->node->code.changes) + 1;
+    if (i->packed_changes != changes) {
+        struct buf packed = {0};
+        code_each(call, CODE_LIBRARY, pack_code, &packed);
+        if (i->packed_libraries) script_drop(i->packed_libraries);
+        i->packed_libraries = script_new(buf_bytes(&packed));
+        i->packed_changes = changes;
+        buf_fini(&packed);
+    }
+    if (!to->libraries) to->libraries = script_keep(i->packed_libraries);
+}
+
+static void unpack_codes(struct bytes packed, struct codes *all) {
+    for (struct unpacker u = {packed, false}; unpack_more(&u);) {
+        struct bytes name = unpack_text(&u);
+        add_code(all, name, unpack_text(&u));
+    }
+}
+
+/* Returns the libraries as all nodes know them, or as the node of a visitor does. They are compiled anew if they have changed. */
+static struct libraries *libraries_of(struct call *call) {
+    struct interpreter *i = call_interpreter(call);
+    const struct script *brought = call->session->visit ? call->session->visit->brought.libraries : NULL;
+    uint64_t changes = brought ? brought->hash : atomic_load(&call->node->code.changes) + 1;
     if (i->libraries && i->code_changes == changes) return i->libraries;
     struct codes all = {0};
-    code_each(call, CODE_LIBRARY, add_code, &all);
+    if (brought) unpack_codes(brought->body, &all);
+    else code_each(call, CODE_LIBRARY, add_code, &all);
     if (all.count) qsort(all.codes, all.count, sizeof *all.codes, by_name);
     uint64_t hash = hash_codes(&all);
     if (!i->libraries || i->code_hash != hash) {
@@ -353,9 +381,9 @@ static void function_restore(struct call *call) {
 
 static const struct command rows[] = {
     {"fcall", cmd_fcall, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
-     "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function of a library"},
+     "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function of a library", .brings = fcall_brings},
     {"fcall_ro", cmd_fcall, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
-     "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function that does not write"},
+     "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function that does not write", .brings = fcall_brings},
     {"function", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "7.0.0", "Depends on subcommand.", "Load libraries of functions"},
     {"function|delete", function_delete, 3, WRITES, NO_KEYS, "request_policy:all_shards response_policy:all_succeeded", "library-name",
      "7.0.0", "O(1)", "Delete a library, on all nodes"},

@@ -63,10 +63,21 @@ static void cmd_unsubscribe(struct call *call) { unsubscribe(call, SUBJECT_CHANN
 static void cmd_punsubscribe(struct call *call) { unsubscribe(call, SUBJECT_PATTERN); }
 static void cmd_sunsubscribe(struct call *call) { unsubscribe(call, SUBJECT_SHARD_CHANNEL); }
 
+/* A message of a script or transaction on decided keys must not be heard before its writes are committed. So it goes back with the reply. */
+static enum status hold_post(const struct session *s, const struct post *post, uint64_t *receivers) {
+    if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
+    pack_number(&s->visit->posts, post->sharded);
+    pack_text(&s->visit->posts, post->channel);
+    pack_text(&s->visit->posts, post->text);
+    *receivers = pubsub_subscribers(s->host->front->channels, post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, post->channel);
+    return STATUS_OK;
+}
+
 static void publish(struct call *call, bool to_shard) {
+    const struct session *s = call->session;
     struct post post = {to_shard, call->argv[1], call->argv[2]};
     uint64_t receivers;
-    if (pubsub_publish(call->session->host, &post, &receivers) == STATUS_OK)
+    if ((s->host->front ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, &receivers)) == STATUS_OK)
         resp_integer(call->out, (int64_t)receivers);
     else
         resp_error(call->out, "ERR channel and message are longer than 4 MB, which is the most that nodes send to each other");
@@ -116,26 +127,50 @@ static void put_counts(struct call *call, enum subject subject, const uint64_t *
     }
 }
 
-static void end_census(struct session *s, void *state) { gossip_census_free(s->host->node->gossip, *(struct census **)state); }
+/* A node's own gossip counts in its group, and the mesh in the others. */
+struct censuses {
+    struct census *group, *mesh; /* `mesh` is NULL without groups */
+};
 
-static const struct wait_reason CENSUS = {.name = "census", .state_bytes = sizeof(struct census *), .in_handler = true, .cancel = end_census};
+static void end_censuses(struct session *s, void *state) {
+    const struct censuses *c = state;
+    gossip_census_free(s->host->node->gossip, c->group);
+    if (c->mesh) gossip_census_free(node_wide(s->host->node), c->mesh);
+}
+
+static const struct wait_reason CENSUS = {.name = "census", .state_bytes = sizeof(struct censuses), .in_handler = true, .cancel = end_censuses};
+
+static bool begin_censuses(const struct call *call, bool sharded, struct censuses *c) {
+    const struct node *node = call->node;
+    if (gossip_census(node->gossip, sharded, call->argv + 2, call->argc - 2, &c->group) != STATUS_OK) return false;
+    if (node->mesh && gossip_census(node->mesh->gossip, sharded, call->argv + 2, call->argc - 2, &c->mesh) != STATUS_OK) c->mesh = NULL;
+    return true;
+}
+
+/* `counts` has room for two rows, and gets their sum in the first. */
+static bool censuses_ended(const struct call *call, const struct censuses *c, uint64_t *counts) {
+    size_t row = call->argc - 2;
+    bool ended = gossip_census_ended(call->node->gossip, c->group, counts);
+    if (c->mesh && !gossip_census_ended(node_wide(call->node), c->mesh, counts + row)) ended = false;
+    for (size_t i = 0; i < row; i++) counts[i] += counts[row + i];
+    return ended;
+}
 
 /* Asks the other nodes, and waits for their answers. */
 static void count_everywhere(struct call *call, enum subject subject) {
     struct session *s = call->session;
-    struct gossip *g = call->node->gossip;
     int64_t deadline_us = s->wait.begun ? s->wait.deadline_us : call->mono_us + COUNT_US;
-    struct census **kept = wait_state(s, &CENSUS), *census = kept ? *kept : NULL;
-    if (!kept && gossip_census(g, subject == SUBJECT_SHARD_CHANNEL, call->argv + 2, call->argc - 2, &census) != STATUS_OK) {
+    struct censuses *kept = wait_state(s, &CENSUS), c = kept ? *kept : (struct censuses){0};
+    if (!kept && !begin_censuses(call, subject == SUBJECT_SHARD_CHANNEL, &c)) {
         resp_error(call->out, "ERR the names of the channels are longer than 1 MB, which is the most that nodes ask each other for");
         return;
     }
-    uint64_t *elsewhere = mem_zero(call->argc - 2, sizeof *elsewhere);
-    if (gossip_census_ended(g, census, elsewhere) || call->mono_us >= deadline_us) {
-        if (!kept) gossip_census_free(g, census);
+    uint64_t *elsewhere = mem_zero(2 * (call->argc - 2), sizeof *elsewhere);
+    if (censuses_ended(call, &c, elsewhere) || call->mono_us >= deadline_us) {
+        if (!kept) end_censuses(s, &c);
         put_counts(call, subject, elsewhere);
     } else {
-        *(struct census **)call_park(call, &CENSUS, deadline_us) = census;
+        *(struct censuses *)call_park(call, &CENSUS, deadline_us) = c;
     }
     mem_free(elsewhere);
 }

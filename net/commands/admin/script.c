@@ -10,7 +10,9 @@
 #include "net/commands/engine/gate.h"
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/place.h"
 #include "net/commands/engine/secrets.h"
+#include "net/commands/engine/spread.h"
 #include "net/options.h"
 
 #define LOAD_US 500000 /* a library has so long to register its functions */
@@ -23,6 +25,7 @@ struct execution {
     struct holding holding;
     enum held held;   /* not HELD: it was stopped because it needs a shard that it must not wait for (holding.h) */
     bool moves;       /* it was stopped because it takes long, and must go on in a thread of its own */
+    unsigned goes_to; /* it was stopped because its first key is not here: see fence_sends_script */
     int64_t first_us; /* when it first asked whether it may go on */
     bool reads_only;
     bool full;        /* the data take more than maxmemory */
@@ -30,6 +33,11 @@ struct execution {
 };
 
 /* ------------------------------------------------------- commands of a script */
+
+/* A script that declares no key runs in the group of the first one that it uses. */
+static bool is_unplaced(const struct execution *e) {
+    return e->call->node->mesh && !e->holding.count && !e->holding.every && !e->holding.writes && !e->holding.slow && !grouped_has_all(e->call->session->host->grouped);
+}
 
 static const char *call_command(void *arg, const struct bytes *argv, size_t argc, bool resp3, struct buf *reply) {
     struct execution *e = arg;
@@ -42,6 +50,7 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
                         .holding = &e->holding, .no_touch = e->call->no_touch};
     e->call->passes_secret |= secret_is_in(&call);
     if (gate_admit(&call) != GATE_RUN) return NULL;
+    if (is_unplaced(e) && (e->goes_to = fence_sends_script(&call))) return "The script goes to the group of its keys.";
     e->held = holding_add(&e->holding, &call);
     if (e->held == HELD) {
         resp_speak(resp3);
@@ -96,7 +105,7 @@ static void end_slow(struct execution *e) {
 /* A script can go on in a thread of its own if it has not written yet. CLIENT TRACKING needs the session of the client. */
 static bool may_move(const struct call *call) {
     const struct session *s = call->session;
-    return s->host->ports.run && !s->background && !call->in_transaction && !s->tracking;
+    return s->host->ports.run && !s->background && !call->in_transaction && !s->tracking && !(s->visit && s->visit->tracks);
 }
 
 /* True if it has run for longer than busy-reply-threshold. */
@@ -104,11 +113,21 @@ static bool is_too_slow(const struct running *r, const struct host *h, int64_t n
     return r->slow && now_us - r->since_us >= 1000 * config_integer(h->config, OPTION_BUSY_REPLY_THRESHOLD);
 }
 
+/* All other commands on decided keys wait for a script, and their nodes would give the leader up. Its writes can be undone, since they are not
+ * in the log yet. */
+static const char *stops_visitor(const struct execution *e, int64_t now_us) {
+    const struct session *s = e->call->session;
+    if (now_us - e->call->mono_us < config_integer(s->host->config, OPTION_DECIDED_TIMEOUT_MS) * 1000 / 2) return NULL;
+    s->visit->must_be_undone |= e->holding.writes || e->call->in_transaction;
+    return SCRIPTS_TOO_LONG;
+}
+
 static const char *stops(void *arg) {
     struct execution *e = arg;
     const struct host *h = e->call->session->host;
     int64_t now_us = h->node->clock.now(h->node->clock.self).mono_us;
     if (e->loads) return now_us - e->call->mono_us > LOAD_US ? "FUNCTION LOAD timeout" : NULL;
+    if (h->front) return stops_visitor(e, now_us);
     struct running *r = &e->interpreter->running;
     if (!e->first_us) e->first_us = now_us;
     if (!r->slow && now_us - e->first_us > SCRIPTS_QUICK_US) {
@@ -187,9 +206,11 @@ static bool is_full(const struct call *call) {
 struct script_job {
     struct job job;
     struct session session;
+    struct visiting visit; /* only its code */
     struct worker worker;
     struct call call;
     struct buf words, out;
+    unsigned goes_to;
     struct bytes *argv;
 };
 
@@ -197,6 +218,7 @@ static void job_free(struct job *job) {
     struct script_job *j = (struct script_job *)job;
     names_forget(&j->session.names, NULL);
     login_fini(&j->session);
+    brought_fini(&j->visit.brought);
     buf_fini(&j->session.script_lines);
     matcher_drop(j->session.final_keys);
     matcher_drop(j->session.asked_keys);
@@ -230,6 +252,10 @@ static struct script_job *job_new(const struct call *call) {
     j->session = (struct session){.host = s->host, .worker = &j->worker, .id = s->id, .resp3 = s->resp3, .background = true,
                                   .database = s->database};
     login_copy(&j->session, s);
+    if (s->visit) {
+        j->session.visit = &j->visit;
+        brought_copy(&j->visit.brought, &s->visit->brought);
+    }
     j->session.timing.is_seen = s->timing.is_seen;
     memcpy(j->session.peer, s->peer, sizeof s->peer);
     for (size_t i = 0; i < call->argc; i++) total += call->argv[i].len;
@@ -275,6 +301,10 @@ bool call_collects(struct call *call) {
         call_park(call, &JOB, INT64_MAX);
         return true;
     }
+    if (!j->out.len) { /* its keys are not here, or have begun to move */
+        place_script(call, j->goes_to ? j->goes_to : GROUP_OWN);
+        return true;
+    }
     buf_put_bytes(call->out, buf_bytes(&j->out));
     call->passes_secret = j->call.passes_secret;
     s->script_lines.len = 0;
@@ -293,12 +323,24 @@ static bool run_once(struct execution *e, const struct vm_run *described, bool h
     e->first_us = 0;
     e->held = holding_begin(&e->holding, call, heavy, call->session->background);
     if (e->held != HELD) return false;
+    if (fence_matters(call) && fence_gather(call, call, 1) != GATE_RUN) {
+        holding_end(&e->holding);
+        return true;
+    }
     vm_run(e->run->vm, described, call->out);
     *e->run->writes = e->holding.writes;
     holding_end(&e->holding);
     if (e->holding.slow) wake_others(call->session->host);
     atomic_store(&call->session->database, selected); /* SELECT in a script holds for the script only */
-    return e->held == HELD && !e->moves;
+    return e->held == HELD && !e->moves && !e->goes_to;
+}
+
+static void send_away(struct call *call, const struct script_run *run, unsigned group) {
+    scripts_set_quick(call->session->host->scripts, run->hash, true); /* its part here is */
+    if (call->session->background && !call->session->imports)
+        ((struct script_job *)(void *)((char *)call - offsetof(struct script_job, call)))->goes_to = group;
+    else
+        place_script(call, group);
 }
 
 void call_script(struct call *call, const struct script_run *run) {
@@ -322,8 +364,9 @@ void call_script(struct call *call, const struct script_run *run) {
         call->out->len = before;
         heavy = true;
         end_slow(&e); /* its next run must say anew that it is slow */
-        if (e.held != HELD_SLOW && !e.moves) continue;
-        if (e.moves) begin_job(call);
+        if (e.held != HELD_SLOW && !e.moves && !e.goes_to) continue;
+        if (e.goes_to) send_away(call, run, e.goes_to);
+        else if (e.moves) begin_job(call);
         else command_set_aside(call);
         return;
     }
@@ -454,6 +497,29 @@ static bool find_text(struct call *call, struct bytes sha, struct buf *text) {
     return code_get(call, CODE_SCRIPT, bytes_of(small, sizeof small), text);
 }
 
+/* EVALSHA on this node may follow, and the leader need not hear of the text again. */
+static void eval_brings(struct call *call, struct brought *to) {
+    (void)to;
+    hear_flushes(call);
+    script_drop(scripts_add(call->session->host->scripts, call->argv[1]));
+}
+
+static void evalsha_brings(struct call *call, struct brought *to) {
+    struct scripts *all = call->session->host->scripts;
+    struct buf text = {0};
+    hear_flushes(call);
+    struct script *script = scripts_find(all, call->argv[1]);
+    brought_add(to, !script && find_text(call, call->argv[1], &text) ? scripts_add(all, buf_bytes(&text)) : script);
+    buf_fini(&text);
+}
+
+/* The scripts that a visitor may run are those that its own node knows. */
+static void run_brought(struct call *call, const struct script *script) {
+    struct compiled *c = interpreter_find_sha(call_interpreter(call), call->argv[1]);
+    if (!c) c = compile(call, script->body);
+    if (c) run_compiled(call, c);
+}
+
 static void cmd_evalsha(struct call *call) {
     static const char unknown[] = "NOSCRIPT No matching script. Please use EVAL.";
     if (call_collects(call)) return;
@@ -462,6 +528,12 @@ static void cmd_evalsha(struct call *call) {
         return;
     }
     if (!call_script_keys(call)) return;
+    if (call->session->visit) {
+        const struct script *script = brought_find(&call->session->visit->brought, call->argv[1]);
+        if (script) run_brought(call, script);
+        else resp_error(call->out, unknown);
+        return;
+    }
     hear_flushes(call);
     struct compiled *c = interpreter_find_sha(call_interpreter(call), call->argv[1]);
     struct buf text = {0};
@@ -541,13 +613,13 @@ static void script_kill(struct call *call) { call_kill(call, false); }
 
 static const struct command rows[] = {
     {"eval", cmd_eval, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
-     "script numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a Lua script"},
+     "script numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a Lua script", .brings = eval_brings},
     {"evalsha", cmd_evalsha, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
-     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a script that the node knows, by its SHA1"},
+     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a script that the node knows, by its SHA1", .brings = evalsha_brings},
     {"eval_ro", cmd_eval, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
-     "script numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a Lua script that may not write"},
+     "script numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a Lua script that may not write", .brings = eval_brings},
     {"evalsha_ro", cmd_evalsha, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
-     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a known script that may not write"},
+     "sha1 numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a known script that may not write", .brings = evalsha_brings},
     {"script", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "2.6.0", "Depends on subcommand.", "Load scripts, and stop them"},
     {"script|debug", script_debug, 3, COMMAND_CLIENT | COMMAND_NO_SCRIPT, NO_KEYS, "", "(YES | SYNC | NO)", "3.2.0", "O(1)",
      "Always an error: there is no debugger"},

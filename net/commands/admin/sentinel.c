@@ -1,38 +1,7 @@
 /* The questions that clients ask Redis Sentinel. Each node is a sentinel, and names one ready node as the master (net/clients/sentinel.h). */
-#include "net/clients/sentinel.h"
-
-#include <stdio.h>
-
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/commands/admin/survey.h"
 #include "net/options.h"
-
-#define REPORTS_US 1500000 /* the first question waits so long for the other nodes */
-#define AGAIN_US 20000
-
-static const struct wait_reason REPORTS = {.name = "sentinel"};
-
-struct survey {
-    struct buf list;
-    const struct sentinel_node *nodes; /* the master first */
-    size_t count;
-};
-
-/* Returns false if the call is parked. Otherwise the caller frees s->list. */
-static bool survey(struct call *call, struct survey *s) {
-    struct session *client = call->session;
-    int64_t deadline_us = wait_state(client, &REPORTS) ? client->wait.deadline_us : call->mono_us + REPORTS_US;
-    *s = (struct survey){0};
-    if (!sentinel_look(client->host, &s->list) && !call->in_transaction && call->mono_us < deadline_us) {
-        buf_fini(&s->list);
-        call_park(call, &REPORTS, deadline_us);
-        client->wait.due_us = call->mono_us + AGAIN_US;
-        return false;
-    }
-    s->nodes = (const struct sentinel_node *)(void *)s->list.data;
-    s->count = s->list.len / sizeof *s->nodes;
-    return true;
-}
 
 static bool is_known(const struct call *call, struct bytes wanted) {
     struct buf names = {0};
@@ -60,12 +29,10 @@ static void put_number(struct buf *out, const char *name, int64_t value) {
     resp_bulk_integer(out, value);
 }
 
-static void format_id(uint64_t node, char out[41]) { snprintf(out, 41, "%040llx", (unsigned long long)node); }
-
 /* `more` fields follow. */
 static void put_node(struct buf *out, struct bytes name, const struct sentinel_node *node, const char *flags, size_t more) {
-    char id[41];
-    format_id(node->id, id);
+    char id[SURVEY_ID_BYTES];
+    survey_id(node->id, id);
     resp_map(out, 5 + more);
     resp_bulk(out, bytes_str("name"));
     resp_bulk(out, name.len ? name : bytes_str(id));
@@ -147,8 +114,8 @@ static void sentinel_replicas(struct call *call) {
 }
 
 static void sentinel_myid(struct call *call) {
-    char id[41];
-    format_id(gossip_self(call->node->gossip).node, id);
+    char id[SURVEY_ID_BYTES];
+    survey_id(gossip_self(call->node->gossip).node, id);
     resp_bulk(call->out, bytes_str(id));
 }
 

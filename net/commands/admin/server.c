@@ -11,8 +11,10 @@
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 #include "core/glob.h"
+#include "net/mesh.h"
 #include "net/metrics.h"
 #include "net/options.h"
+#include "net/tier/tier.h"
 #include "persist/disk/keeper.h"
 
 /* ------------------------------------------------------------------ CONFIG */
@@ -69,11 +71,6 @@ static void set_failed(struct call *call, struct bytes name, enum status status,
     resp_error(call->out, text);
 }
 
-/* See may_evict in main.c. */
-static bool evicts_beside_store(const struct call *call, const struct config_pair *pair) {
-    return call->node->archive && bytes_is(pair->name, "maxmemory-policy") && !bytes_is(pair->value, "noeviction");
-}
-
 static enum status set_options(struct host *h, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *why) {
     return h->ports.set ? h->ports.set(h->ports.arg, pairs, count, failed, why) : config_set(h->config, pairs, count, failed, why);
 }
@@ -88,9 +85,7 @@ static void config_set_command(struct call *call) {
     struct config_pair *pairs = mem_alloc(count * sizeof *pairs);
     struct buf why = {0};
     for (size_t i = 0; i < count; i++) pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
-    while (failed < count && !evicts_beside_store(call, &pairs[failed])) failed++;
-    if (failed < count) buf_put_str(&why, "must be noeviction on a node with an object store");
-    enum status status = failed < count ? STATUS_ERR_INVALID : set_options(h, pairs, count, &failed, &why);
+    enum status status = set_options(h, pairs, count, &failed, &why);
     if (status == STATUS_OK) {
         log_level_set((enum log_level)config_integer(h->config, OPTION_LOGLEVEL));
         events_choose(h->events);
@@ -130,6 +125,7 @@ static void config_rewrite_command(struct call *call) {
 
 static void config_resetstat(struct call *call) {
     host_reset_stats(call->session->host);
+    if (call->node->tier) tier_reset_hits(call->node->tier);
     counts_renew(call->session->host, call->session->counts); /* so that this command is the first one that counts again */
     resp_status(call->out, "OK");
 }
@@ -138,7 +134,7 @@ static void config_resetstat(struct call *call) {
 
 static void cmd_info(struct call *call) {
     struct buf text = {0};
-    metrics_info(call->session->host, call->argv + 1, call->argc - 1, &text);
+    metrics_info(call->session->host, call->session->cluster_port, call->argv + 1, call->argc - 1, &text);
     resp_text(call->out, buf_bytes(&text));
     buf_fini(&text);
 }
@@ -234,7 +230,7 @@ static void debug_gossip(struct call *call) {
         reply_syntax(call);
         return;
     }
-    gossip_pause(call->node->gossip, pause);
+    node_pause(call->node, pause);
     resp_status(call->out, "OK");
 }
 
@@ -255,19 +251,21 @@ static void debug_object(struct call *call) {
 }
 
 static bool evict_all(struct call *call, uint32_t index, void *unshared) {
-    *(size_t *)unshared += shard_evict_all(call->node->shards[index]);
+    struct shard *shard = call->node->shards[index];
+    struct eviction how = room_eviction(call->node);
+    *(size_t *)unshared += call->node->tier ? shard_spill_all(shard, &how, call->now_ms) : shard_evict_all(shard);
     return true;
 }
 
 static void debug_evict(struct call *call) {
     size_t unshared = 0;
     if (!may_debug(call)) return;
-    if (gossip_company(call->node->gossip) == COMPANY_UNKNOWN || atomic_load(&call->node->room.policy) == ROOM_NOEVICTION) {
+    if (!call->node->tier && (gossip_company(call->node->gossip) == COMPANY_UNKNOWN || atomic_load(&call->node->room.policy) == ROOM_NOEVICTION)) {
         resp_error(call->out, "ERR DEBUG EVICT needs maxmemory, and a maxmemory-policy that evicts");
         return;
     }
-    atomic_store(&call->node->room.stays_empty, true);
-    gossip_fills(call->node->gossip, false);
+    if (!call->node->tier) atomic_store(&call->node->room.stays_empty, true);
+    if (!call->node->tier) gossip_fills(call->node->gossip, false);
     call_each_shard(call, 0, evict_all, &unshared);
     resp_integer(call->out, (int64_t)unshared);
 }

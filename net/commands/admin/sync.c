@@ -4,14 +4,18 @@
  *
  * The client is parked meanwhile. Each call of the handler takes a few keys, unless the client has not read the last ones, so the file is
  * never in memory. Both passes fetch evicted values. A failure in the first pass is an error. In the second one no reply fits any more: the
- * connection closes without the mark, and the log has the reason. */
+ * connection closes without the mark, and the log has the reason.
+ *
+ * The decided keys come from the leader in one piece, before the first pass, and are the last ones of the file. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "core/log.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/span.h"
 #include "net/options.h"
+#include "net/tier/tier.h"
 #include "persist/rdb/export.h"
 
 #define MARK_BYTES 40
@@ -100,7 +104,7 @@ static bool fetch(const struct call *call, struct sync *sync) {
         unpin(call->node, sync);
         for (; sync->pins < count; sync->pins++) room_pin(&call->node->room, sync->pinned[sync->pins] = hashes[sync->pins]);
     }
-    for (size_t i = 0; i < count; i++) gossip_fetch(call->node->gossip, sync->shard, hashes[i], call->mono_us);
+    for (size_t i = 0; i < count; i++) node_fetch(call->node, sync->shard, hashes[i], call->mono_us);
     return true;
 }
 
@@ -144,16 +148,53 @@ static bool is_pass_done(const struct call *call, const struct sync *sync) {
     return sync->has_libraries && sync->shard == call->node->shard_count;
 }
 
+/* At the leader. The reply is a plus sign, and then the version, the number of keys, and the keys, packed as core/pack.h says. */
+static void give_decided(struct call *call) {
+    struct node *node = call->node;
+    struct rdb_export export = {.replicas = node->replicas, .order = databases_order(&node->databases), .now_ms = call->now_ms};
+    struct buf keys = {0}, some = {0};
+    enum rdb_progress progress = RDB_GOES_ON;
+    shard_lock(node->shards[0]);
+    for (; progress == RDB_GOES_ON; some.len = 0) {
+        progress = rdb_export_keys(&export, node->shards[0], &some);
+        buf_put_bytes(&keys, buf_bytes(&some));
+    }
+    shard_unlock(node->shards[0]);
+    if (progress == RDB_SHARD_DONE) {
+        buf_put_byte(call->out, '+');
+        pack_number(call->out, export.version);
+        pack_number(call->out, export.keys);
+        pack_text(call->out, buf_bytes(&keys));
+    } else {
+        resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know");
+    }
+    buf_fini(&keys);
+    buf_fini(&some);
+}
+
+static void take_decided(const struct call *call, struct sync *sync, struct buf *out) {
+    struct bytes part = span_others(call);
+    if (!part.len || call->session->sync_wishes & WISH_NO_KEYS) return;
+    struct unpacker u = {bytes_of(part.data + 1, part.len - 1), false};
+    unsigned version = (unsigned)unpack_at_most(&u, UINT8_MAX);
+    uint64_t count = unpack_number(&u);
+    rdb_export_keys_of(&sync->export, version, count, unpack_text(&u), out);
+}
+
+static bool is_decided(const void *rule, unsigned database, struct bytes name) { return rule_side(rule, database, name) == SIDE_DECIDED; }
+
 static void begin_file(const struct call *call, struct sync *sync) {
     struct rng rng = call_rng(call);
     for (size_t i = 0; i < MARK_BYTES; i++) sync->mark[i] = "0123456789abcdef"[rng_below(&rng, 16)];
     buf_printf(call->out, "$EOF:%s\r\n", sync->mark);
+    take_decided(call, sync, NULL);
     rdb_export_begin(&sync->export, call->out);
     sync->stage = SYNC_SENDS;
     sync->has_libraries = false;
 }
 
 static void end_file(const struct call *call, struct sync *sync) {
+    take_decided(call, sync, call->out);
     rdb_export_end(&sync->export, call->out);
     buf_put_str(call->out, sync->mark);
     sync->stage = SYNC_SENT;
@@ -204,14 +245,18 @@ static const char *refusal(const struct call *call) {
 
 static void cmd_sync(struct call *call) {
     struct sync *sync = wait_state(call->session, &SYNC);
-    const char *error = refusal(call);
+    const char *error = call->session->visit ? NULL : refusal(call);
     if (error) {
         resp_error(call->out, error);
+    } else if (call->session->visit) {
+        give_decided(call);
     } else if (sync) {
         go_on(call, sync);
     } else {
         sync = call_park(call, &SYNC, call->mono_us);
         sync->export = (struct rdb_export){.replicas = call->node->replicas, .order = databases_order(&call->node->databases)};
+        sync->export.arg = atomic_load(&call->session->host->rule);
+        sync->export.skips = sync->export.arg ? is_decided : NULL;
         sync->moved_us = call->mono_us;
     }
 }
@@ -222,7 +267,7 @@ static const struct command rows[] = {
     {"replconf", cmd_replconf, -1, OF_ADMINS | COMMAND_LOADING, NO_KEYS, "stale allow_busy syscmd", "", "3.0.0", "O(1)",
      "Say what SYNC is to send, as redis-cli --rdb does"},
     {"sync", cmd_sync, 1, OF_ADMINS | COMMAND_NO_MULTI, NO_KEYS, "no_async_loading", "", "1.0.0", "O(N) for N elements of all keys",
-     "Get all data as a file that Redis loads, for redis-cli --rdb"},
+     "Get all data as a file that Redis loads, for redis-cli --rdb", .span = SPAN_EXPORT},
     {"psync", no_replicas, -3, OF_ADMINS | COMMAND_LOADING, NO_KEYS, "no_async_loading no_multi -loading", "replicationid offset [arg ...]",
      "2.8.0", "O(1)", "Always an error: Redis cannot be a replica of this node"},
 };

@@ -1,5 +1,8 @@
 #include "net/commands/engine/code.h"
 
+#include "net/clients/session.h"
+#include "net/groups/common.h"
+
 struct access {
     enum code_kind kind;
     struct buf field; /* the whole name of the field */
@@ -8,6 +11,7 @@ struct access {
     bool found;
     void (*visit)(void *arg, struct bytes name, struct bytes text);
     void *arg;
+    struct buf news; /* for other groups */
 };
 
 static struct shard *shard_of(const struct call *call) { return call->node->shards[call->node->code.shard]; }
@@ -17,12 +21,15 @@ static struct key *find(const struct call *call) {
     return key && key_type(shard_of(call), key) == KEY_HASH ? key : NULL;
 }
 
+void call_tell_groups(const struct call *call, struct buf *news) { common_tell(call->session ? call->session->host->common : NULL, news); }
+
 /* Calls `act` with the shard locked. */
 static void with_shard(struct call *call, struct access *a, const struct bytes *name, call_visit act) {
     buf_put_byte(&a->field, (uint8_t)a->kind);
     if (name) buf_put_bytes(&a->field, *name);
     call_shard(call, call->node->code.shard, act, a);
     buf_fini(&a->field);
+    call_tell_groups(call, &a->news);
 }
 
 /* Threads compare this number to learn that they must look again. */
@@ -46,9 +53,10 @@ bool code_get(struct call *call, enum code_kind kind, struct bytes name, struct 
 }
 
 static bool set(struct call *call, uint32_t index, void *arg) {
-    const struct access *a = arg;
+    struct access *a = arg;
     (void)index;
     shard_set_field(shard_of(call), call->node->code.key, buf_bytes(&a->field), a->text, call->now_ms);
+    stamps_note_field(call->node, buf_bytes(&a->field), call->now_ms, &a->news);
     return true;
 }
 
@@ -105,6 +113,13 @@ static bool remove_one(struct call *call, uint32_t index, void *arg) {
     return true;
 }
 
+static bool remove_named(struct call *call, uint32_t index, void *arg) {
+    struct access *a = arg;
+    remove_one(call, index, a);
+    if (a->found) stamps_note_field(call->node, buf_bytes(&a->field), call->now_ms, &a->news);
+    return true;
+}
+
 static bool remove_all(struct call *call, uint32_t index, void *arg) {
     struct access *a = arg;
     struct buf names = {0};
@@ -119,13 +134,14 @@ static bool remove_all(struct call *call, uint32_t index, void *arg) {
         remove_one(call, index, a);
     }
     a->found = names.len > 0;
+    stamps_note_flush(call->node, (uint8_t)a->kind, call->now_ms, &a->news);
     buf_fini(&names);
     return true;
 }
 
 bool code_remove(struct call *call, enum code_kind kind, const struct bytes *name) {
     struct access a = {.kind = kind};
-    with_shard(call, &a, name, name ? remove_one : remove_all);
+    with_shard(call, &a, name, name ? remove_named : remove_all);
     note_change(call);
     return a.found;
 }
@@ -150,6 +166,7 @@ void code_flush_shard(struct call *call, uint32_t index) {
     struct buf kept = {0};
     struct scratch scratch;
     size_t at = 0;
+    uint64_t order_clock = stamps_flush_begins(call->node, index, call->now_ms);
     const struct key *key = index == call->node->code.shard ? find(call) : NULL;
     for (const struct field *field; key && (field = key_field_next(key, KEY_HASH, &at));) {
         put_field(&kept, field_name(field));
@@ -160,5 +177,6 @@ void code_flush_shard(struct call *call, uint32_t index) {
         struct bytes name = take_field(&left);
         shard_set_field(shard, call->node->code.key, name, take_field(&left), call->now_ms);
     }
+    stamps_flush_ends(call->node, order_clock, call->now_ms);
     buf_fini(&kept);
 }

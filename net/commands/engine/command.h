@@ -101,6 +101,27 @@ enum command_flag {
     COMMAND_ANY_KEY = 1 << 30,        /* it may remove keys that it does not name */
 };
 
+/* How a command that concerns several places joins their replies (span.h). */
+enum span {
+    SPAN_NONE,
+    SPAN_SUM,       /* DBSIZE */
+    SPAN_LIST,      /* KEYS: argument 1 is a pattern */
+    SPAN_CURSORS,   /* SCAN */
+    SPAN_ANY,       /* RANDOMKEY */
+    SPAN_DATABASE,  /* FLUSHDB: any reply will do, as for the next two */
+    SPAN_DATABASES, /* FLUSHALL */
+    SPAN_SWAP,      /* SWAPDB */
+    SPAN_EXPORT,    /* SYNC */
+    /* The rest concern the groups that the client has used. */
+    SPAN_WRITES, /* WAIT and WAITAOF: the least numbers count */
+    SPAN_TOKEN,
+    SPAN_AWAIT,
+};
+static inline bool span_uses_keys(enum span span) { return span && span < SPAN_WRITES; }
+/* How a command whose keys are in several groups joins their replies (split.h). SPLIT_NOT: it is refused. */
+enum split { SPLIT_NOT, SPLIT_SUM, SPLIT_LIST, SPLIT_OK };
+
+struct brought;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
 struct command {
     const char *name; /* in lower case */
@@ -117,6 +138,12 @@ struct command {
     void (*describe)(const struct call *call, struct description *d); /* adds what depends on options. The arity is right; nothing else need be */
     bool (*is_secret)(const struct call *call, size_t i); /* a rule of secrets.h */
     struct event_names events;
+    enum span span;
+    enum split split;
+    bool watches; /* WATCH */
+    bool is_idle_in_multi; /* UNWATCH: so another node may run it, too */
+    /* Adds the code that another node needs to run the call (clients/errand.h). Nothing is locked. */
+    void (*brings)(struct call *call, struct brought *to);
     bool only_looks; /* it leaves the idle time of its keys as it is */
     const char *as; /* a command without a name of its own is allowed to users who may run this one */
     struct {
@@ -230,7 +257,10 @@ bool command_times_all(const struct host *h);
 /* The time from which EX 10 counts: now_ms, or a later one if the clocks of the nodes differ and no majority agrees (gossip.h). */
 int64_t call_later_ms(const struct call *call);
 /* Finds, checks and runs a command without a client. */
-void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out);
+void command_run_in(struct node *node, unsigned stored_database, const struct bytes *argv, size_t argc, struct buf *out);
+static inline void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out) {
+    command_run_in(node, 0, argv, argc, out);
+}
 
 /* For commands with COMMAND_EVERY_SHARD: calls `visit` for each shard from `first` on, with the shard locked, until it returns false. */
 typedef bool (*call_visit)(struct call *call, uint32_t index, void *arg);

@@ -7,6 +7,8 @@
  * store or return something wrong then. So it waits for evicted-writes-ms, and is refused after that. Strict are writes, all commands of transactions and scripts,
  * reads that combine keys, and reads between WATCH and EXEC.
  *
+ * A value on the SSD is waited for in the same way, and is never taken to be absent. Nor is any value on a node with an SSD and `noeviction`.
+ *
  * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values. Otherwise the key may be lost, and so
  * absent, which only a fetch finds out.
  *
@@ -19,8 +21,10 @@
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
+#include "net/tier/tier.h"
 
 #define ROOM_LOOK_US 2000
+#define SSD_PATIENCE_MS_LEAST 1000
 #define BEGUN_LOOK_US 5000 /* a client that waits for items is not woken when a fetch ends */
 #define IN_PLACE_US_LEAST 20
 #define IN_PLACE_US_MOST 1000
@@ -38,11 +42,12 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
     if ((need == NEEDS_VALUE || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref)) return LACKS_VALUE;
-    return evicted && may_be_lost(call->node) ? LACKS_PROOF : LACKS_NOTHING;
+    return evicted && may_be_lost(call->node) && shard_lacks_key(shard, ref.hash) ? LACKS_PROOF : LACKS_NOTHING;
 }
 
 static bool is_strict(const struct call *call, unsigned use_flags) {
     const struct transaction *t = call->session ? call->session->transaction : NULL;
+    if (call->node->tier && atomic_load_explicit(&call->node->room.policy, memory_order_relaxed) == ROOM_NOEVICTION) return true;
     return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || (t && t->watches);
 }
 
@@ -51,10 +56,15 @@ static int64_t patience_us(const struct call *call, bool strict) {
     if (!call->session) return 0;
     int64_t reads_ms = config_integer(call->session->host->config, OPTION_EVICTED_READS_MS);
     int64_t writes_ms = config_integer(call->session->host->config, OPTION_EVICTED_WRITES_MS);
+    if (strict && call->node->tier) return 1000 * (writes_ms > SSD_PATIENCE_MS_LEAST ? writes_ms : SSD_PATIENCE_MS_LEAST);
     return (strict && reads_ms && writes_ms > reads_ms ? writes_ms : reads_ms) * 1000;
 }
 
 static enum verdict refuse(struct call *call) {
+    if (call->node->tier) {
+        resp_error(call->out, "TRYAGAIN the value is not in memory, and has not come from the SSD or another node in time; nothing was written");
+        return GATE_REFUSE;
+    }
     resp_error(call->out, gossip_level(call->node->gossip) > LEVEL_FIRST
                               ? "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written"
                               : "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written. If no node has "
@@ -88,7 +98,6 @@ static void pin(struct node *node, struct awaited_values *v, uint64_t hash) {
 
 /* The evicted keys of one command or transaction. */
 struct missing {
-    bool fetches;
     bool strict;             /* a strict call lacks a value */
     bool coming, coming_strict;
     struct sorted replaced;  /* keys that an earlier call of the transaction replaces as a whole */
@@ -106,10 +115,13 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     if (m->pins) pin(call->node, m->pins, ref.hash);
     bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
     if (m->pins || sorted_has(&m->replaced, ref.hash) || (locks && !node_enter(call->node, index))) return; /* the command will wait for the slow script first */
-    enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
+    struct shard *shard = call->node->shards[index];
+    if (!call->session && call->node->tier) tier_read_now(call->node->tier, index, ref.hash); /* no client's thread runs it */
+    enum lack lack = lack_of(call, use_need(use), shard, ref);
+    bool is_spilled = lack != LACKS_NOTHING && shard_is_spilled(shard, ref.hash), strict = is_spilled || (lack != LACKS_NOTHING && is_strict(call, use->flags));
+    if (is_spilled && call->command->flags & COMMAND_READ && !shard_wants(shard, ref.hash)) tier_count_hit(call->node->tier);
+    bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && node_fetch(call->node, index, ref.hash, call->mono_us);
     if (locks) node_unlock(call->node, index);
-    if (lack == LACKS_NOTHING) return;
-    bool strict = is_strict(call, use->flags), coming = m->fetches && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us);
     m->strict = m->strict || (strict && lack == LACKS_VALUE);
     m->coming = m->coming || coming;
     m->coming_strict = m->coming_strict || (coming && strict);
@@ -140,7 +152,7 @@ static struct awaited_values *park(struct call *call, bool strict) {
 }
 
 static enum verdict await(struct call *waiter, const struct call *calls, size_t count) {
-    struct missing m = {.fetches = patience_us(waiter, false)};
+    struct missing m = {0};
     look_at_calls(calls, count, &m);
     bool begun = waiter->session && waiter->session->wait.begun;
     struct awaited_values *v = m.coming || (m.strict && begun) ? park(waiter, m.coming_strict) : NULL;
@@ -180,10 +192,25 @@ static void say_slow(const struct call *call, bool slow) {
 
 static int64_t mono_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
 
+/* Returns `has_come`. */
+static bool tidy_up(const struct call *call, uint32_t index, bool has_come) {
+    struct shard *shard = call->node->shards[index];
+    if (has_come && events_collected && call->session) command_notify_plainly(call);
+    if (shard_has_void(shard)) shard_remove_void(shard, call->now_ms, gossip_removes_expired(call->node->gossip));
+    return has_come;
+}
+
 /* Only a server has other threads, which can fetch meanwhile. False: the value has not come. */
 static bool fetch_in_place(const struct call *call, uint32_t index, uint64_t hash) {
     struct node *node = call->node;
-    if (!patience_us(call, true) || !call->session->host->ports.run || !(call->holding || call->locks)) return false;
+    bool has_others = patience_us(call, true) && call->session->host->ports.run && (call->holding || call->locks);
+    if (shard_is_spilled(node->shards[index], hash)) {
+        if (has_others) say_slow(call, true);
+        tier_read_now(node->tier, index, hash);
+        if (has_others) say_slow(call, false);
+        if (!shard_has_ghosts(node->shards[index], hash)) return tidy_up(call, index, true);
+    }
+    if (!has_others) return false;
     int64_t began_us = mono_us(node), now_us = began_us;
     enum fetch_news news;
     say_slow(call, true);
@@ -193,10 +220,7 @@ static bool fetch_in_place(const struct call *call, uint32_t index, uint64_t has
         now_us = mono_us(node);
     }
     say_slow(call, false);
-    if (news == FETCH_IS_LOST) room_end_lost(node, node->shards[index], hash, 0);
-    if (news != FETCH_FAILED && events_collected) command_notify_plainly(call);
-    if (shard_has_void(node->shards[index])) shard_remove_void(node->shards[index], call->now_ms, gossip_removes_expired(node->gossip));
-    return news != FETCH_FAILED;
+    return tidy_up(call, index, news == FETCH_IS_LOST ? room_end_lost(node, index, hash, 0) : news != FETCH_FAILED);
 }
 
 enum verdict evicted_prepare(struct call *call, const struct description *d) {
@@ -224,7 +248,7 @@ bool call_has_late(struct call *call, struct bytes key) {
     if (lack_of(call, NEEDS_VALUE, call->node->shards[index], ref) == LACKS_NOTHING) return true;
     if (call->late == LATE_FAILED) return false;
     if (call->in_transaction && fetch_in_place(call, index, ref.hash)) return true;
-    bool coming = !call->in_transaction && patience_us(call, true) && gossip_fetch(call->node->gossip, index, ref.hash, call->mono_us);
+    bool coming = !call->in_transaction && patience_us(call, true) && node_fetch(call->node, index, ref.hash, call->mono_us);
     call->late = coming ? LATE_COMING : LATE_FAILED;
     return false;
 }

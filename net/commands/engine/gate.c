@@ -9,8 +9,10 @@
 #include "net/clients/tracking.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/permit.h"
+#include "net/commands/engine/place.h"
 #include "net/commands/engine/sharing.h"
 #include "net/commands/engine/slices.h"
+#include "net/commands/engine/spread.h"
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
 #include "persist/disk/keeper.h"
@@ -24,12 +26,12 @@ static enum verdict refuse(struct call *call, const char *error) {
     return GATE_REFUSE;
 }
 
-static enum verdict admit_user(struct call *call, unsigned flags) {
+static inline enum verdict admit_user(struct call *call, unsigned flags) {
     return login_is_free(&call->session->login) ? GATE_RUN : permit_admit(call, flags);
 }
 
 /* Some commands cannot run while shards are locked. */
-static enum verdict admit_nested(struct call *call, unsigned flags) {
+static inline enum verdict admit_nested(struct call *call, unsigned flags) {
     if (!call->in_script) {
         bool fits = !(flags & COMMAND_NO_MULTI) || !transaction_is_open(call->session->transaction);
         return fits ? GATE_RUN : refuse(call, "ERR Command not allowed inside a transaction");
@@ -44,18 +46,19 @@ static enum verdict admit_nested(struct call *call, unsigned flags) {
 static const char OOM[] = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /* Commands that wait for EXEC need memory, too. A script holds shards, so room is made before it begins, and it is refused at its first write. */
-static enum verdict admit_memory(struct call *call, unsigned flags) {
+static inline enum verdict admit_memory(struct call *call, unsigned flags) {
     const struct session *s = call->session;
     if (call->in_script) return call->is_full && flags & COMMAND_ADDS ? refuse(call, OOM) : GATE_RUN;
     if (!atomic_load_explicit(&call->node->room.most, memory_order_relaxed) || s->wait.begun) return GATE_RUN; /* the command has begun */
     bool adds = flags & COMMAND_ADDS || (transaction_is_open(s->transaction) && !(flags & COMMAND_AT_ONCE));
     if (!(adds || (flags & (COMMAND_SCRIPT | COMMAND_READ)) == COMMAND_SCRIPT) || room_make(call->node)) return GATE_RUN;
+    if (place_is_other_group(call)) return GATE_RUN;
     enum verdict verdict = evicted_await_room(call);
     return verdict != GATE_REFUSE ? verdict : adds ? refuse(call, OOM) : GATE_RUN;
 }
 
 /* A client that speaks RESP2 cannot tell replies from messages, so while it is subscribed it may run a few commands only. */
-static enum verdict admit_listener(struct call *call, unsigned flags) {
+static inline enum verdict admit_listener(struct call *call, unsigned flags) {
     const struct session *s = call->session;
     char text[192];
     if (!s->subscriber || flags & COMMAND_SUBSCRIBED || s->resp3 || !pubsub_is_subscribed(s)) return GATE_RUN;
@@ -65,7 +68,7 @@ static enum verdict admit_listener(struct call *call, unsigned flags) {
     return refuse(call, text);
 }
 
-static enum verdict admit_loaded(struct call *call, unsigned flags) {
+static inline enum verdict admit_loaded(struct call *call, unsigned flags) {
     const struct host *h = call->session->host;
     bool loading = atomic_load_explicit(&h->loading, memory_order_relaxed),
          refused = atomic_load_explicit(&h->node->refused, memory_order_relaxed);
@@ -90,13 +93,17 @@ bool gate_disk_failed(struct call *call) {
     return failure != STATUS_OK;
 }
 
-static enum verdict admit_disk(struct call *call, unsigned flags) {
-    return flags & COMMAND_WRITE && gate_disk_failed(call) ? GATE_REFUSE : GATE_RUN;
+static inline enum verdict admit_disk(struct call *call, unsigned flags) {
+    size_t before = call->out->len;
+    if (!(flags & COMMAND_WRITE) || !gate_disk_failed(call)) return GATE_RUN;
+    if (!place_is_other_group(call)) return GATE_REFUSE;
+    call->out->len = before;
+    return GATE_RUN;
 }
 
 static const struct wait_reason PAUSE = {.name = "client pause"};
 
-static enum verdict admit_unpaused(struct call *call, unsigned flags) {
+static inline enum verdict admit_unpaused(struct call *call, unsigned flags) {
     struct session *s = call->session;
     int64_t until_us = atomic_load_explicit(&s->host->paused_until_us, memory_order_relaxed);
     if (until_us <= call->mono_us || s->wait.begun || flags & COMMAND_ALWAYS) return GATE_RUN;
@@ -105,16 +112,27 @@ static enum verdict admit_unpaused(struct call *call, unsigned flags) {
     return GATE_WAIT;
 }
 
+/* request.c has placed the commands of this node's own clients. */
+static inline enum verdict admit_placed(struct call *call, unsigned flags) {
+    (void)flags;
+    bool applies = call->in_script ? atomic_load_explicit(&call->session->host->rule, memory_order_relaxed) != NULL
+                                   : call->session->host->front != NULL;
+    return applies ? place_admit(call) : GATE_RUN;
+}
+
 enum caller { CLIENTS = 1, SCRIPTS = 2 };
 
 /* The order is that of Redis, so that a client gets the same error from both. For scripts, Redis looks at the disk before the memory. */
-static const struct admission {
-    unsigned callers;
-    enum verdict (*admit)(struct call *call, unsigned flags);
-} admissions[] = {
-    {CLIENTS | SCRIPTS, admit_user}, {CLIENTS | SCRIPTS, admit_nested}, {SCRIPTS, admit_disk}, {CLIENTS | SCRIPTS, admit_memory},
-    {CLIENTS, admit_listener},       {CLIENTS, admit_loaded},           {CLIENTS, admit_disk}, {CLIENTS, admit_unpaused},
-};
+#define ADMISSIONS(X)                                                                                                                      \
+    X(CLIENTS | SCRIPTS, admit_user)                                                                                                       \
+    X(CLIENTS | SCRIPTS, admit_nested)                                                                                                     \
+    X(SCRIPTS, admit_disk)                                                                                                                 \
+    X(CLIENTS | SCRIPTS, admit_memory)                                                                                                     \
+    X(CLIENTS, admit_listener)                                                                                                             \
+    X(CLIENTS, admit_loaded)                                                                                                               \
+    X(CLIENTS, admit_disk)                                                                                                                 \
+    X(CLIENTS, admit_unpaused)                                                                                                             \
+    X(CLIENTS | SCRIPTS, admit_placed)
 
 /* EXEC needs all that its commands need. */
 static unsigned flags_of(const struct call *call) {
@@ -124,15 +142,15 @@ static unsigned flags_of(const struct call *call) {
     return (t->loaded ? flags & ~(unsigned)COMMAND_LOADING : flags) | (t->writes ? COMMAND_WRITE : 0) | (t->grows ? COMMAND_ADDS : 0);
 }
 
-/* The loops over tables are unrolled, so that the compiler can inline the steps. */
-static inline enum verdict admit(struct call *call, enum caller caller) {
+/* The tables of this file are macros, since the compiler inlines no step that it finds in an array. */
+static inline __attribute__((always_inline)) enum verdict admit(struct call *call, enum caller caller) {
     unsigned flags = flags_of(call);
-#pragma GCC unroll 16
-    for (size_t i = 0; i < COUNT(admissions); i++) {
-        enum verdict verdict = admissions[i].callers & caller ? admissions[i].admit(call, flags) : GATE_RUN;
-        if (verdict != GATE_RUN) return verdict;
-    }
-    return GATE_RUN;
+    enum verdict verdict = GATE_RUN;
+#define X(callers, step)                                                                                                                   \
+    if (verdict == GATE_RUN && (callers)&caller) verdict = step(call, flags);
+    ADMISSIONS(X)
+#undef X
+    return verdict;
 }
 
 enum verdict gate_admit(struct call *call) {
@@ -166,22 +184,28 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     return GATE_RUN;
 }
 
-static const struct preparation {
-    bool (*is_active)(const struct call *call);
-    enum verdict (*prepare)(struct call *call, const struct description *d);
-    bool spares_shared; /* it has nothing to do for the reads that sharing.c runs without a lock. If in doubt, false */
-} preparations[] = {
-    {has_busy, busy_prepare, false},      {evicts, evicted_prepare, true},    {asks, ask_prepare, true},
-    {has_revoked, revoked_prepare, true}, {has_purges, purged_prepare, true}, {deletes_finally, final_prepare, false},
-};
+/* X(is_active, prepare, spares_shared). spares_shared: it has nothing to do for the reads that sharing.c runs without a lock. If in doubt,
+ * false. */
+#define PREPARATIONS(X)                                                                                                                    \
+    X(fence_matters, fence_prepare, false)                                                                                                 \
+    X(has_busy, busy_prepare, false)                                                                                                       \
+    X(evicts, evicted_prepare, true)                                                                                                       \
+    X(asks, ask_prepare, true)                                                                                                             \
+    X(has_revoked, revoked_prepare, true)                                                                                                  \
+    X(has_purges, purged_prepare, true)                                                                                                    \
+    X(deletes_finally, final_prepare, false)
 
 static bool needs_preparing(const struct call *call) {
-    for (size_t i = 0; i < COUNT(preparations); i++)
-        if (!preparations[i].spares_shared && preparations[i].is_active(call)) return true;
+#define X(is_active, prepare, spares_shared)                                                                                               \
+    if (!(spares_shared) && is_active(call)) return true;
+    PREPARATIONS(X)
+#undef X
     return false;
 }
 
 enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) {
+    enum verdict verdict = fence_matters(waiter) && !waiter->session->wait.begun ? fence_gather(waiter, calls, count) : GATE_RUN;
+    if (verdict != GATE_RUN) return verdict;
     if (has_busy(waiter) && busy_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     return evicts(waiter) ? evicted_gather(waiter, calls, count) : GATE_RUN;
 }
@@ -191,6 +215,9 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
 static bool has_finals(const struct call *call) { return call->finals; }
 static bool has_events(const struct call *call) { return events_collected && call->session; }
 static bool is_tracked(const struct call *call) { return call->session && call->session->tracking && call->command->flags & COMMAND_READ; }
+static bool is_tracked_elsewhere(const struct call *call) {
+    return call->session && call->session->visit && call->session->visit->tracks && call->command->flags & COMMAND_READ;
+}
 static bool is_noted(const struct call *call) {
     return call->session && key_uses_are_noted(&call->session->host->key_uses) && !call->no_touch && !call->command->only_looks;
 }
@@ -206,28 +233,53 @@ static void track_reads(struct call *call, const struct description *d) {
     }
 }
 
+/* A copy of the reply is right until the key expires, or one of its fields may. */
+static void track_for_guest(const struct call *call, const struct key_use *use, struct visiting *visit) {
+    struct key_ref ref;
+    uint32_t shard = use_shard(call, use, &ref);
+    const struct key *key = shard_peek(call->node->shards[shard], ref, call->now_ms);
+    tracking_read(visit->listener, shard, ref);
+    visit->lasts_ms = !key ? COPY_MS : key_has_field_expiries(key) ? 0 : (uint64_t)(key_expiry(key) - call->now_ms);
+    if (call->shown || shard_has_ghosts(call->node->shards[shard], ref.hash)) visit->lasts_ms = 0;
+}
+
+/* A node of a group tells of changes by names alone, as Redis does. */
+static void report_reads(struct call *call, const struct description *d) {
+    struct visiting *visit = call->session->visit;
+    for (size_t i = 0; i < d->keys; i++) {
+        if (visit->listener) track_for_guest(call, &d->at[i], visit);
+        pack_number(&visit->reads, visit->listener ? 0 : atomic_load_explicit(&call->session->database, memory_order_relaxed));
+        pack_text(&visit->reads, call->argv[d->at[i].at]);
+    }
+}
+
 static void end_showing(struct call *call, const struct description *d) {
     (void)d;
     shard_free(call->shown);
     call->shown = NULL;
 }
 
-static const struct finish {
-    bool (*is_active)(const struct call *call);
-    void (*finish)(struct call *call, const struct description *d);
-} finishes[] = {
-    {has_finals, final_finish}, {has_events, tell_events}, {is_tracked, track_reads}, {is_noted, idle_finish}, {was_shown, end_showing}};
+/* X(is_active, finish) */
+#define FINISHES(X)                                                                                                                        \
+    X(has_finals, final_finish)                                                                                                            \
+    X(has_events, tell_events)                                                                                                             \
+    X(is_tracked, track_reads)                                                                                                             \
+    X(is_tracked_elsewhere, report_reads)                                                                                                  \
+    X(is_noted, idle_finish)                                                                                                               \
+    X(was_shown, end_showing)
 
 /* ------------------------------------------------------------------ running */
 
 static void pass(struct call *call) {
-#pragma GCC unroll 16
-    for (size_t i = 0; i < COUNT(preparations); i++)
-        if (preparations[i].is_active(call) && preparations[i].prepare(call, call_description(call)) != GATE_RUN) return;
+#define X(is_active, prepare, spares_shared)                                                                                               \
+    if (is_active(call) && prepare(call, call_description(call)) != GATE_RUN) return;
+    PREPARATIONS(X)
+#undef X
     call->command->handler(call);
-#pragma GCC unroll 16
-    for (size_t i = 0; i < COUNT(finishes); i++)
-        if (finishes[i].is_active(call)) finishes[i].finish(call, call_description(call));
+#define X(is_active, finish)                                                                                                               \
+    if (is_active(call)) finish(call, call_description(call));
+    FINISHES(X)
+#undef X
 }
 
 /* The commands that a script calls pass the gate one by one. */
@@ -271,13 +323,14 @@ void gate_run(struct call *call) { run(call, lock_and_pass); }
 void gate_run_locked(struct call *call) { run(call, pass); }
 
 /* Replies as a client that has not said HELLO 3 would get them. */
-void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out) {
+void command_run_in(struct node *node, unsigned stored_database, const struct bytes *argv, size_t argc, struct buf *out) {
     const struct command *c = command_find(argv, argc);
     struct now now = node_now(node);
     struct names names = {0};
     struct call call = {
         .node = node, .command = c, .argv = argv, .argc = argc, .out = out, .now_ms = now.wall_ms, .mono_us = now.mono_us, .names = &names};
     size_t before = out->len;
+    call.database = (uint8_t)stored_database;
     resp_speak(false);
     if (gate_admit(&call) == GATE_RUN) gate_run(&call);
     names_forget(&names, NULL);

@@ -142,7 +142,8 @@ static enum verdict admit_rate(struct call *call, unsigned flags) {
     enum user_limit limit;
     uint64_t bytes = 0;
     char when[48];
-    if (call->in_script || s->wait.reason) return GATE_RUN;
+    if (call->in_script || (s->wait.reason && !s->wait.is_early)) return GATE_RUN;
+    s->wait.is_early = false;
     for (size_t i = 0; i < call->argc; i++) bytes += call->argv[i].len;
     int64_t wait_us = account_admit(s->login.account, s->login.user, bytes, call->mono_us, &limit);
     if (!wait_us || flags & (COMMAND_AT_ONCE | COMMAND_SELECTS)) return GATE_RUN;

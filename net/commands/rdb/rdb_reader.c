@@ -125,6 +125,7 @@ static enum rdb_found read_key(struct rdb_reader *r, struct rdb_source *s, unsig
     }
     enum rdb_found found = RDB_FOUND_KEY;
     r->key = rdb_take_text(s);
+    const uint8_t *value = s->at;
     if (type == TYPE_MODULE)
         found = skip_module(r, s);
     else if (type == TYPE_ARRAY)
@@ -132,6 +133,8 @@ static enum rdb_found read_key(struct rdb_reader *r, struct rdb_source *s, unsig
     else
         rdb_add_value(s, type, r->version);
     if (s->bad) return NOTHING;
+    r->type = (uint8_t)type;
+    r->encoded = bytes_of(value, (size_t)(s->at - value));
     r->expires_ms = r->next_expires_ms;
     r->next_expires_ms = 0;
     return found == RDB_FOUND_KEY && !r->value.count ? NOTHING : found; /* old servers left empty keys, which Redis skips, too */
@@ -229,6 +232,12 @@ struct bytes rdb_reader_peek(struct bytes *bytes) {
     if (s.bad) return (struct bytes){0};
     *bytes = bytes_of(s.at, (size_t)(s.end - s.at));
     return key;
+}
+
+void rdb_reader_dump(const struct rdb_reader *r, struct buf *out) {
+    buf_put_byte(out, r->type);
+    buf_put_bytes(out, r->encoded);
+    rdb_end(out, r->version);
 }
 
 void rdb_reader_fini(struct rdb_reader *r) { rdb_value_fini(&r->value); }

@@ -29,6 +29,8 @@ struct rdb_reader {
     uint64_t offset;         /* of the next record */
     /* The rest is private. */
     unsigned version;
+    uint8_t type;
+    struct bytes encoded; /* the key's value */
     uint64_t crc;
     int64_t next_expires_ms;
 };
@@ -37,6 +39,7 @@ struct rdb_reader {
 enum rdb_found rdb_reader_next(struct rdb_reader *r, struct bytes *bytes);
 /* For prefetching: if the next record is a string or a small hash, moves *bytes past it, and returns its key. Else returns nothing. */
 struct bytes rdb_reader_peek(struct bytes *bytes);
+void rdb_reader_dump(const struct rdb_reader *r, struct buf *out); /* the key's value for RESTORE, into an empty buffer */
 void rdb_reader_fini(struct rdb_reader *r);
 
 #endif

@@ -1,10 +1,18 @@
 /* Tags (lattice/cache/purges.h), and leases (cache.h). */
 #include "net/commands/types/cache.h"
 
+#include "net/clients/session.h"
+#include "net/commands/engine/code.h"
+#include "net/groups/common_facts.h"
+
 /* -------------------------------------------------------------------- tags */
 
 bool call_add_tags(struct call *call, const struct place *place, size_t from, struct note *note) {
     _Static_assert(NOTE_TAGS_MAX == 64, "the error names the limit");
+    if (call->session && call->session->host->front) { /* PURGE would have to wait for the voters */
+        resp_error(call->out, "ERR a decided key cannot have tags; nothing was written");
+        return false;
+    }
     for (size_t i = from; i < call->argc; i++) {
         if (note_add_tag(note, shard_tag(place->shard, call->argv[i], call->now_ms))) continue;
         resp_error(call->out, "ERR a value can have at most 64 tags; nothing was written");
@@ -28,8 +36,14 @@ static bool purge(struct call *call, uint32_t index, void *arg) {
     (void)arg;
     bool soft = call->argc > 2 && bytes_is(call->argv[call->argc - 1], "soft");
     int64_t latest_ms = gossip_latest_ms(call->node->gossip, call->mono_us);
-    for (size_t i = 1; i < call->argc - soft; i++)
-        shard_purge(call->node->shards[index], call->argv[i], soft ? PURGE_SOFT : PURGE_HARD, latest_ms, call->now_ms);
+    int64_t widest_ms = gossip_latest_ms(node_wide(call->node), call->mono_us);
+    enum purge_how how = soft ? PURGE_SOFT : PURGE_HARD;
+    struct buf news = {0};
+    for (size_t i = 1; i < call->argc - soft; i++) {
+        shard_purge(call->node->shards[index], call->argv[i], how, latest_ms > widest_ms ? latest_ms : widest_ms, call->now_ms);
+        facts_note_purge(call->node, call->argv[i], how, &news);
+    }
+    call_tell_groups(call, &news);
     return true;
 }
 

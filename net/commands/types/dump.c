@@ -4,22 +4,27 @@
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/final.h"
+#include "net/commands/types/dump.h"
 #include "net/commands/types/field_expiry.h"
 #include "net/commands/types/group.h"
 #include "net/commands/rdb/rdb.h"
 #include "persist/rdb/value.h"
 
+bool dump_value(const struct rdb_key *key, struct buf *out) {
+    struct rdb_form form;
+    if (!rdb_form_of(key, &form)) return false;
+    buf_put_byte(out, form.type);
+    rdb_put_value(out, key, &form);
+    rdb_end(out, form.version > RDB_OF_REDIS_7_0 ? form.version : RDB_OF_REDIS_7_0);
+    return true;
+}
+
 static void cmd_dump(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
-    struct rdb_key key = {place.shard, place.key, call->node->replicas, call->now_ms};
-    struct rdb_form form;
     struct buf out = {0};
     if (!place.key) {
         resp_null(call->out);
-    } else if (rdb_form_of(&key, &form)) {
-        buf_put_byte(&out, form.type);
-        rdb_put_value(&out, &key, &form);
-        rdb_end(&out, form.version > RDB_OF_REDIS_7_0 ? form.version : RDB_OF_REDIS_7_0);
+    } else if (dump_value(&(struct rdb_key){place.shard, place.key, call->node->replicas, call->now_ms}, &out)) {
         resp_bulk(call->out, buf_bytes(&out));
     } else {
         resp_error(call->out, "ERR the value has a type that this version of anneal does not know, so it cannot be dumped here");
@@ -145,15 +150,13 @@ static void write_value(struct call *call, const struct place *to, const struct 
     restore_groups(call, to, value->groups, value->group_count);
 }
 
-/* Replaces the key. If its time is over already, it is only removed. */
-static void restore(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms) {
+void restore_value(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms) {
     if (place->key) shard_delete(place->shard, place->ref, call->now_ms);
     if (at_ms > call->now_ms) {
         write_value(call, place, value);
         if (value->fields_expire) call_place_again(call, place); /* all fields may have expired */
         if (at_ms != EXPIRY_NEVER && (place->key || !value->fields_expire)) shard_expire(place->shard, place->ref, at_ms, call->now_ms);
     }
-    resp_status(call->out, "OK");
 }
 
 /* RESTORE key ttl dump [options] */
@@ -171,8 +174,10 @@ static void cmd_restore(struct call *call) {
     if (!read_ttl(call, &ttl) || (!value && !read_value(call, &read))) return;
     if (!value) value = &read;
     bool may = !value->fields_expire || call_may_expire_fields(call, place.shard);
-    if (may && find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY)))
-        restore(call, &place, value, at_ms);
+    if (may && find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY))) {
+        restore_value(call, &place, value, at_ms);
+        resp_status(call->out, "OK");
+    }
     if (value == &read) rdb_value_fini(&read);
 }
 

@@ -1,9 +1,12 @@
 #include "net/commands/types/flush.h"
 
+#include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/slices.h"
+
+#define FROZEN_LOOK_US 1000
 
 struct flush {
     bool all; /* databases */
@@ -39,11 +42,16 @@ static bool thin(struct call *call, struct flush *f, struct shard *shard) {
     return !slices_hurry(call);
 }
 
+/* Copies of its keys may be on their way to another group, or from one. */
+static bool is_frozen(const struct call *call, uint32_t index) {
+    return call->node->mesh && call->session && atlas_freezes(call->session->host->grouped->atlas, index);
+}
+
 /* Returns false if the command must pause before this shard. */
 static bool flush_shard(struct call *call, uint32_t index, void *arg) {
     struct flush *f = arg;
     struct shard *shard = call->node->shards[index];
-    bool is_late = f->keys >= shard_large(shard) || call_meets_busy(call, shard);
+    bool is_late = f->keys >= shard_large(shard) || call_meets_busy(call, shard) || is_frozen(call, index);
     if ((is_late && may_pause(call, f)) || (f->thinned && slices_wait(f->job, call)) || thin(call, f, shard)) return false;
     f->keys += shard_key_count(shard);
     if (f->all)
@@ -64,6 +72,7 @@ static bool flush(struct call *call, bool all) {
     f.job->numbers[0] = f.next_shard;
     f.job->numbers[1] = f.thinned;
     if (!call->session->wait.parked) slices_pause(f.job, call);
+    if (is_frozen(call, (uint32_t)f.next_shard)) call->session->wait.due_us = call->mono_us + FROZEN_LOOK_US;
     return false;
 }
 

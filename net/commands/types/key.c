@@ -1,8 +1,10 @@
 /* Commands on keys of any type. */
 #include "net/clients/session.h"
+#include "net/commands/engine/code.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/types/flush.h"
+#include "net/groups/common_stamps.h"
 
 static void cmd_del(struct call *call) {
     uint64_t removed;
@@ -166,8 +168,11 @@ static void cmd_dbsize(struct call *call) { resp_integer(call->out, (int64_t)nod
 
 static bool swap(struct call *call, uint32_t index, void *arg) {
     const unsigned *numbers = arg;
+    struct buf news = {0};
     (void)index;
     databases_swap(call->node, numbers[0], numbers[1], call->now_ms);
+    stamps_note_order(call->node, call->now_ms, &news);
+    call_tell_groups(call, &news);
     return true;
 }
 
@@ -187,13 +192,13 @@ static void cmd_touch(struct call *call) {
 
 static const struct command rows[] = {
     {"del", cmd_del, -2, COMMAND_WRITE, USES("RM delete blind 1:-1,1,0"), "request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "1.0.0",
-     "O(N) for N keys", "Delete keys"},
+     "O(N) for N keys", "Delete keys", .split = SPLIT_SUM},
     {"unlink", cmd_del, -2, COMMAND_WRITE, USES("RM delete blind 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]",
-     "4.0.0", "O(N) for N keys", "Delete keys (as DEL)"},
+     "4.0.0", "O(N) for N keys", "Delete keys (as DEL)", .split = SPLIT_SUM},
     {"exists", cmd_exists, -2, COMMAND_READ, USES("RO exists 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "1.0.0",
-     "O(N) for N keys", "Count how many of the keys exist", .only_looks = true},
+     "O(N) for N keys", "Count how many of the keys exist", .split = SPLIT_SUM, .only_looks = true},
     {"touch", cmd_touch, -2, COMMAND_READ, USES("RO exists 1:-1,1,0"), "fast request_policy:multi_shard response_policy:agg_sum", "key [key ...]", "3.2.1",
-     "O(N) for N keys", "Count how many of the keys exist, and count that as a use of them"},
+     "O(N) for N keys", "Count how many of the keys exist, and count that as a use of them", .split = SPLIT_SUM},
     {"type", cmd_type, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Get the type of a key", .only_looks = true},
     {"expire", cmd_expire, -3, COMMAND_WRITE | COMMAND_QUICK, USES("RW update 1"), "fast", "key seconds [NX | XX | GT | LT]", "1.0.0", "O(1)",
      "Let a key expire after seconds"},
@@ -213,18 +218,19 @@ static const struct command rows[] = {
     {"pexpiretime", cmd_pexpiretime, 2, COMMAND_READ, USES("RO access exists 1"), "fast", "key", "7.0.0", "O(1)",
      "Get the Unix time in milliseconds at which a key expires", .only_looks = true},
     {"dbsize", cmd_dbsize, 1, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "fast request_policy:all_shards response_policy:agg_sum", "", "1.0.0", "O(1)",
-     "Count the keys of this database"},
+     "Count the keys of this database", .span = SPAN_SUM},
     {"flushall", cmd_flushall, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards response_policy:all_succeeded",
-     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys that this node has seen, of all databases"},
+     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys that this node has seen, of all databases", .span = SPAN_DATABASES},
     {"flushdb", cmd_flushdb, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards response_policy:all_succeeded",
-     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys of this database that this node has seen"},
+     "[ASYNC | SYNC]", "1.0.0", "O(N) for N keys", "Delete all keys of this database that this node has seen", .span = SPAN_DATABASE},
     {"swapdb", cmd_swapdb, 3, COMMAND_SWAPS | COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "fast @dangerous", "index1 index2", "4.0.0", "O(1)",
-     "Exchange the keys of two databases"},
+     "Exchange the keys of two databases", .span = SPAN_SWAP},
 };
 COMMAND_TABLE(key_commands, "generic", rows);
 
 static const struct command revoke_rows[] = {
     {"revoke", cmd_revoke, -4, COMMAND_WRITE | COMMAND_SEES_REVOKED, USES("RW access update blind 1:-3,1,0"), "",
-     "key [key ...] (EX seconds | PX milliseconds)", "1.0.0", "O(N) for N keys", "Delete keys on all nodes, and let no write bring them back for a time"},
+     "key [key ...] (EX seconds | PX milliseconds)", "1.0.0", "O(N) for N keys", "Delete keys on all nodes, and let no write bring them back for a time",
+     .split = SPLIT_SUM},
 };
 COMMAND_TABLE(revoke_commands, "generic", revoke_rows);

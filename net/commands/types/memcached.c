@@ -306,6 +306,7 @@ static void cmd_mn(struct call *call) { memcached_line(call->out, "MN"); }
 #define WRITES (COMMAND_WRITE | COMMAND_QUICK | COMMAND_SEES_REVOKED)
 #define ADDS (WRITES | COMMAND_ADDS)
 #define ROW(name, like, handler, flags, keys) {"memcached|" name, handler, -1, flags, USES(keys), "", "", "", "", "", .as = (like)}
+#define FLUSH(name, handler) {"memcached|" name, handler, -1, COMMAND_WRITE | COMMAND_EVERY_SHARD, NO_KEYS, "", "", "", "", "", .span = SPAN_DATABASE, .as = "flushdb"}
 #define LOOKS "RO access 1"
 #define EDITS "RW access update 1"
 
@@ -324,7 +325,7 @@ static const struct command rows[MC_COMMANDS] = {
     [MC_DECR] = ROW("decr", "decrby", cmd_decr, ADDS, EDITS),
     [MC_TOUCH] = ROW("touch", "expire", cmd_touch, WRITES, EDITS),
     [MC_DELETE] = ROW("delete", "del", cmd_delete, WRITES, "RM delete blind 1"),
-    [MC_FLUSH_ALL] = ROW("flush_all", "flushdb", memcached_flush_all, COMMAND_WRITE | COMMAND_EVERY_SHARD, ""),
+    [MC_FLUSH_ALL] = FLUSH("flush_all", memcached_flush_all),
     [MC_STATS] = ROW("stats", "info", memcached_stats, COMMAND_ALONE | COMMAND_LOADING, ""),
     [MC_VERSION] = ROW("version", "ping", cmd_version, COMMAND_NO_AUTH | COMMAND_QUICK | COMMAND_LOADING, ""),
     [MC_VERBOSITY] = ROW("verbosity", "ping", memcached_verbosity, COMMAND_ALONE | COMMAND_LOADING, ""),
@@ -352,7 +353,7 @@ static const struct command rows[MC_COMMANDS] = {
     [MC_BINARY_DECR] = ROW("binary_decr", "decrby", packet_count, ADDS, EDITS),
     [MC_BINARY_DELETE] = ROW("binary_delete", "del", packet_delete, WRITES, "RM delete blind 1"),
     [MC_BINARY_DELETE_READS] = ROW("binary_delete_read", "del", packet_delete, WRITES, EDITS),
-    [MC_BINARY_FLUSH] = ROW("binary_flush", "flushdb", packet_flush, COMMAND_WRITE | COMMAND_EVERY_SHARD, ""),
+    [MC_BINARY_FLUSH] = FLUSH("binary_flush", packet_flush),
     [MC_BINARY_STATS] = ROW("binary_stats", "info", packet_stats, COMMAND_ALONE | COMMAND_LOADING, ""),
     [MC_BINARY_VERSION] = ROW("binary_version", "ping", packet_version, COMMAND_NO_AUTH | COMMAND_QUICK | COMMAND_LOADING, ""),
     [MC_BINARY_NOOP] = ROW("binary_noop", "ping", packet_noop, COMMAND_NO_AUTH | COMMAND_QUICK | COMMAND_LOADING, ""),

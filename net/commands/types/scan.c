@@ -6,8 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/clients/wait.h"
+#include "net/clients/grouped.h"
+#include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/types/scan_spilled.h"
 #include "core/glob.h"
 
 #define COUNT_DEFAULT 10
@@ -76,14 +78,22 @@ struct found {
 
 static bool matches(const struct scan_options *o, struct bytes name) { return !o->has_match || glob_match(o->match, name, false); }
 
-static void visit_key(struct key *key, void *arg) {
+static bool is_shown(const struct call *call, const struct key *key) {
+    return !call->session || grouped_shows(call->session->host->grouped, key_name(key));
+}
+
+static void list_key(struct shard *shard, struct key *key, void *arg) {
     struct found *f = arg;
-    f->seen++;
     struct bytes name = database_shown(key_name(key));
-    if (!matches(f->options, name)) return;
-    if (f->options->has_type && !bytes_is(f->options->type, type_table[key_type(f->shard, key)].name)) return;
+    if (!matches(f->options, name) || !is_shown(f->call, key)) return;
+    if (f->options->has_type && !bytes_is(f->options->type, type_table[key_type(shard, key)].name)) return;
     resp_bulk(&f->replies, name);
     f->count++;
+}
+
+static void visit_key(struct shard *shard, struct key *key, void *arg) {
+    ((struct found *)arg)->seen++;
+    list_key(shard, key, arg);
 }
 
 static void visit_field(struct field *field, void *arg) {
@@ -107,30 +117,6 @@ static void reply_found(struct call *call, struct found *f, uint64_t cursor) {
     buf_fini(&f->replies);
 }
 
-struct scan {
-    struct found found;
-    uint64_t cursor;
-};
-
-static bool scan_shard(struct call *call, uint32_t index, void *arg) {
-    struct scan *scan = arg;
-    struct found *found = &scan->found;
-    size_t wanted = found->options->count - found->seen;
-    found->shard = call->node->shards[index];
-    uint32_t next = shard_key_scan(found->shard, call->database, (uint32_t)(scan->cursor % TABLE_TAGS), wanted, call->now_ms, visit_key, found);
-    scan->cursor = (uint64_t)index * TABLE_TAGS + next;
-    return next == TABLE_TAGS && found->seen < found->options->count;
-}
-
-static void cmd_scan(struct call *call) {
-    struct scan_options options;
-    struct scan scan = {.found = {.call = call, .options = &options}};
-    uint64_t end = (uint64_t)call->node->shard_count * TABLE_TAGS;
-    if (!call_scan_cursor(call, call->argv[1], end, &scan.cursor) || !call_scan_options(call, 2, true, &options)) return;
-    call_each_shard(call, (uint32_t)(scan.cursor / TABLE_TAGS), scan_shard, &scan);
-    reply_found(call, &scan.found, scan.cursor >= end ? 0 : scan.cursor);
-}
-
 /* key cursor [MATCH pattern] [COUNT count] */
 void call_scan_fields(struct call *call, enum key_type type) {
     struct scan_options options;
@@ -149,33 +135,85 @@ void call_scan_fields(struct call *call, enum key_type type) {
 
 #define KEYS_AT_ONCE 8192 /* that KEYS looks at before other clients get a turn */
 
-/* What KEYS has found in its earlier turns. */
-struct listing {
+/* The state of a command between its turns. */
+struct scan {
+    struct found found;
+    struct met_keys met;
     uint64_t cursor;
-    struct buf replies;
-    size_t count;
     uint8_t database; /* the stored one: SWAPDB may come in between */
+    bool is_spent;    /* it has looked at enough keys for now, although some had expired */
 };
 
-static void drop_listing(struct session *s, void *listing) {
-    (void)s;
-    buf_fini(&((struct listing *)listing)->replies);
+static void drop_scan(struct session *s, void *state) {
+    struct scan *scan = state;
+    buf_fini(&scan->found.replies);
+    met_keys_fini(&scan->met, s->host->node);
 }
 
-static const struct wait_reason LISTING = {.name = "keys", .state_bytes = sizeof(struct listing), .in_handler = true, .cancel = drop_listing};
+static const struct wait_reason LISTING = {.name = "keys", .state_bytes = sizeof(struct scan), .in_handler = true, .cancel = drop_scan};
 
-/* A scan to its end. Transactions and scripts cannot pause. */
+/* Transactions and scripts cannot pause. */
+static bool may_pause(const struct call *call) { return call->session && !call->in_transaction && !call->session->host->front; }
+
+static struct scan resume(struct call *call, uint64_t cursor, const struct scan_options *options) {
+    struct scan *kept = may_pause(call) ? wait_state(call->session, &LISTING) : NULL;
+    struct scan scan = kept ? *kept : (struct scan){.cursor = cursor, .database = call->database};
+    if (kept) *kept = (struct scan){0};
+    scan.found.call = call;
+    scan.found.options = options;
+    call->database = scan.database;
+    return scan;
+}
+
+static void pause_scan(struct call *call, const struct scan *scan, int64_t for_us) {
+    *(struct scan *)call_park(call, &LISTING, call->mono_us + for_us) = *scan;
+}
+
+/* Lists the keys that were met on the SSD. False: the client waits for them, or has an error. */
+static bool has_met_all(struct call *call, struct scan *scan) {
+    enum met_news news = met_keys_visit(&scan->met, call, may_pause(call), list_key, &scan->found);
+    if (news == MET_WAITS) pause_scan(call, scan, MET_LOOK_US);
+    if (news == MET_LATE) drop_scan(call->session, scan);
+    return news == MET_ALL;
+}
+
+static bool scan_shard(struct call *call, uint32_t index, void *arg) {
+    struct scan *scan = arg;
+    struct found *found = &scan->found;
+    uint32_t next = met_keys_scan(&scan->met, call, index, (uint32_t)(scan->cursor % TABLE_TAGS), found->options->count - found->seen, visit_key, found,
+                                  &found->seen);
+    scan->cursor = (uint64_t)index * TABLE_TAGS + next;
+    scan->is_spent = next != TABLE_TAGS && !scan->met.keys.len && found->options->count != SIZE_MAX;
+    return next == TABLE_TAGS && found->seen < found->options->count && !met_keys_are_enough(&scan->met, call->node);
+}
+
+static uint64_t end_of_keys(const struct call *call) { return (uint64_t)call->node->shard_count * TABLE_TAGS; }
+
+/* Goes on until it has seen as many keys as the options say. False: as has_met_all. */
+static bool scan_on(struct call *call, struct scan *scan) {
+    while (has_met_all(call, scan)) {
+        if (scan->cursor >= end_of_keys(call) || scan->is_spent || scan->found.seen >= scan->found.options->count) return true;
+        call_each_shard(call, (uint32_t)(scan->cursor / TABLE_TAGS), scan_shard, scan);
+    }
+    return false;
+}
+
+static void cmd_scan(struct call *call) {
+    struct scan_options options;
+    uint64_t cursor;
+    if (!call_scan_cursor(call, call->argv[1], end_of_keys(call), &cursor) || !call_scan_options(call, 2, true, &options)) return;
+    struct scan scan = resume(call, cursor, &options);
+    if (scan_on(call, &scan)) reply_found(call, &scan.found, scan.cursor >= end_of_keys(call) ? 0 : scan.cursor);
+}
+
 static void cmd_keys(struct call *call) {
-    bool pauses = call->session && !call->in_transaction;
-    struct listing *kept = pauses ? wait_state(call->session, &LISTING) : NULL, so_far = kept ? *kept : (struct listing){.database = call->database};
-    struct scan_options options = {.match = call->argv[1], .has_match = true, .count = pauses ? KEYS_AT_ONCE : SIZE_MAX};
-    struct scan scan = {{.call = call, .options = &options, .replies = so_far.replies, .count = so_far.count}, so_far.cursor};
-    if (kept) kept->replies = (struct buf){0};
-    call->database = so_far.database;
-    call_each_shard(call, (uint32_t)(scan.cursor / TABLE_TAGS), scan_shard, &scan);
-    if (scan.cursor < (uint64_t)call->node->shard_count * TABLE_TAGS) {
-        kept = call_park(call, &LISTING, call->mono_us);
-        *kept = (struct listing){scan.cursor, scan.found.replies, scan.found.count, so_far.database};
+    struct scan_options options = {.match = call->argv[1], .has_match = true, .count = may_pause(call) ? KEYS_AT_ONCE : SIZE_MAX};
+    struct scan scan = resume(call, 0, &options);
+    scan.found.seen = 0;
+    scan.is_spent = false;
+    if (!scan_on(call, &scan)) return;
+    if (scan.cursor < end_of_keys(call)) {
+        pause_scan(call, &scan, 0);
         return;
     }
     resp_array(call->out, scan.found.count);
@@ -183,37 +221,54 @@ static void cmd_keys(struct call *call) {
     buf_fini(&scan.found.replies);
 }
 
+#define DRAWS_ON_SSD 8u /* after so many keys that have gone meanwhile, it takes one in memory */
+
 struct draw {
     struct rng rng;
-    bool done;
+    struct scan *scan;
 };
 
 static bool draw_key(struct call *call, uint32_t index, void *arg) {
     struct draw *draw = arg;
-    struct key *key = shard_key_random(call->node->shards[index], call->database, &draw->rng, call->now_ms);
-    if (key) resp_bulk(call->out, database_shown(key_name(key)));
-    draw->done = key != NULL;
-    return !draw->done;
+    struct shard *shard = call->node->shards[index];
+    struct found *found = &draw->scan->found;
+    uint64_t spilled = found->seen < DRAWS_ON_SSD ? shard_spilled_count(shard, call->database) : 0;
+    bool is_in_memory = !spilled || rng_below(&draw->rng, shard_database_counts(shard, call->database).keys) >= spilled;
+    struct key *key = is_in_memory ? shard_key_random(shard, call->database, &draw->rng, call->now_ms) : NULL;
+    if (key) list_key(shard, key, found);
+    if (!found->count && spilled) found->seen += met_keys_draw(&draw->scan->met, call, index, &draw->rng);
+    return !found->count && !met_keys_wait(&draw->scan->met);
 }
 
 /* Chooses a shard, with a probability by its number of keys, and then one of its keys. If all keys of the shard have expired, the next
  * shard that has a key is taken. */
-static void cmd_randomkey(struct call *call) {
-    struct draw draw = {.rng = call_rng(call)};
-    uint64_t keys = node_database_counts(call->node, call->database).keys, pick = keys ? rng_below(&draw.rng, keys) : 0, here;
+static void draw_once(struct call *call, struct draw *draw) {
+    uint64_t keys = node_database_counts(call->node, call->database).keys, pick = keys ? rng_below(&draw->rng, keys) : 0, here;
     uint32_t first = 0, shards = call->node->shard_count;
     for (; first < shards - 1 && pick >= (here = shard_database_counts(call->node->shards[first], call->database).keys); first++) pick -= here;
-    if (keys) call_each_shard(call, first, draw_key, &draw);
-    if (keys && !draw.done) call_each_shard(call, 0, draw_key, &draw);
-    if (!draw.done) resp_null(call->out);
+    if (keys) call_each_shard(call, first, draw_key, draw);
+    if (keys && !draw->scan->found.count && !met_keys_wait(&draw->scan->met)) call_each_shard(call, 0, draw_key, draw);
+}
+
+static void cmd_randomkey(struct call *call) {
+    struct scan_options options = {0};
+    struct scan scan = resume(call, 0, &options);
+    struct draw draw = {call_rng(call), &scan};
+    do {
+        if (!has_met_all(call, &scan)) return;
+        if (!scan.found.count) draw_once(call, &draw);
+    } while (met_keys_wait(&scan.met));
+    if (!scan.found.count) resp_null(call->out);
+    buf_put_bytes(call->out, buf_bytes(&scan.found.replies));
+    buf_fini(&scan.found.replies);
 }
 
 static const struct command rows[] = {
     {"keys", cmd_keys, 2, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "@dangerous request_policy:all_shards nondeterministic_output_order", "pattern",
-     "1.0.0", "O(N) for N keys", "List the keys that match a pattern"},
+     "1.0.0", "O(N) for N keys", "List the keys that match a pattern", .span = SPAN_LIST},
     {"scan", cmd_scan, -2, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "nondeterministic_output request_policy:special",
-     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "O(1) a call, O(N) for all N keys", "List the keys, some at a time"},
+     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "O(1) a call, O(N) for all N keys", "List the keys, some at a time", .span = SPAN_CURSORS},
     {"randomkey", cmd_randomkey, 1, COMMAND_READ | COMMAND_EVERY_SHARD, NO_KEYS, "request_policy:all_shards nondeterministic_output", "", "1.0.0", "O(1)",
-     "Get a random key"},
+     "Get a random key", .span = SPAN_ANY},
 };
 COMMAND_TABLE(scan_commands, "generic", rows);

@@ -4,16 +4,17 @@
 # A node with a disk cannot tell a restart from its removal, so the others would wait a day for it. ANNEAL LEAVE before the stop would
 # lose the writes of clients that are still connected. So a removed node stops as usual and hands its writes over, and is forgotten
 # when it is down. A member counts as removed if it is in this region and no pod has its id. A pod that only restarts is thus safe.
+# SETS names the StatefulSets, one for each group.
 set -eu
-: "${NAME:?}" "${DOMAIN:?}" "${REPLICAS:?}" "${REGION=}"
+: "${SETS:?}" "${DOMAIN:?}" "${REPLICAS:?}" "${REGION=}"
 
 ask() {
-    pod=$NAME-$1.$DOMAIN
+    pod=$name-$1.$DOMAIN
     shift
     timeout 10 redis-cli -e -h "$pod" ANNEAL "$@" # the name may still lead to a pod that was replaced
 }
 
-# Prints the id of each member of this region that a pod expects, its own first. Fails if the pod does not answer.
+# Prints the id of each member that a pod expects in its group and region, its own first. Fails if the pod does not answer.
 members_at() {
     nodes=$(ask "$1" NODES) || return 1
     echo "$nodes" | while read -r field && read -r value; do
@@ -56,5 +57,7 @@ forget_removed() {
 }
 
 [ "$REPLICAS" -gt 0 ] || exit 0
-until forget_removed; do sleep 2; done
+for name in $SETS; do
+    until forget_removed; do sleep 2; done
+done
 echo "the cluster expects no removed node"

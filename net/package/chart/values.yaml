@@ -3,8 +3,16 @@ image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The number of nodes. Each one holds all data.
+# The number of nodes in each group. Each one holds all data of its group.
 replicas: 3
+
+# The number of groups, which share the keys: g1, g2 and so on. 0: the nodes have no group, and each one holds all keys.
+# Raise an existing release from 0 to 1 first. Send ANNEAL REBALANCE after you raise it further, and ANNEAL DRAIN before you lower it.
+groups: 0
+
+# The first so many pods of the first group vote on the keys of options.decided-keys and options.decided-databases: 0, 1, 3 or 5.
+# They need persistence. After the first election, a change of this number needs ANNEAL VOTER ADD or REMOVE too.
+voters: 0
 
 # A node has one thread for each core of limits.cpu. Without that limit it has one for each core of the machine,
 # unless options.threads says otherwise.
@@ -16,6 +24,7 @@ resources:
 maxmemoryPercent: 40
 
 # Any option of `anneal-server --help`, such as maxmemory-policy: allkeys-lru. Secrets do not belong here.
+# With ssd-max-size, cold values move to /data/ssd on the node's volume: add that much to persistence.size.
 options: {}
 
 persistence:
@@ -53,6 +62,8 @@ service:
   type: ClusterIP
   port: 6379
   annotations: {}
+# The port for clients of Redis Cluster, such as 6380; 0: none. They must reach the pods by their own addresses.
+clusterClientPort: 0
 clusterDomain: cluster.local
 ipv6: false  # true if the first address of a pod is of IPv6
 # Lets only the nodes reach the gossip port. It is left out if `join` is set.
@@ -63,7 +74,7 @@ networkPolicy: true
 drainSeconds: 5
 shutdownTimeoutSeconds: 10
 closeSeconds: 30
-# How many nodes a drain of machines may stop at one time.
+# How many nodes of each group a drain of machines may stop at one time.
 maxUnavailable: 1
 
 metrics:
@@ -94,4 +105,4 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
-topologySpreadConstraints: []  # empty: over machines and zones, as far as possible
+topologySpreadConstraints: []  # empty: each group over machines and zones, as far as possible

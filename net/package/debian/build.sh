@@ -73,6 +73,7 @@ add_documents() {
     put "$doc/copyright" <LICENSE
     {
         licence_of nng libnng-dev
+        licence_of "cowsql's raft" libraft-dev
         licence_of Lua liblua5.1-0-dev
         licence_of msgpack-c libmsgpack-c-dev libmsgpack-dev
         licence_of xxHash libxxhash-dev

@@ -3,16 +3,23 @@ from apps.ballast import Ballast
 from apps.devices import Devices
 from apps.editions import Editions
 from apps.favourites import Favourites
+from apps.jobs import Jobs
 from apps.journals import Journals
 from apps.ledger import Ledger
 from apps.limiters import Limiters
+from apps.locks import Locks
 from apps.pages import Pages
+from apps.photos import Photos
 from apps.records import Records
 from apps.sessions import Sessions
 from apps.settings import Settings
+from apps.tiers import Tiers
 from apps.uploads import Uploads
 
 ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals)
 WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
 WITH_LEVEL_2 = (Devices, Editions)  # they begin when the cluster has that format level
-ALL = ALWAYS + WITH_LIMITS + WITH_LEVEL_2
+WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of their own, since these may wait for a leader
+WITH_SSDS = (Tiers,)  # it begins with level 2 too
+WITH_ROOMY_SSDS = (Photos, Records)  # they take the place of WITH_LIMITS where the SSDs have room for all
+ALL = ALWAYS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS

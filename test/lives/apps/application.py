@@ -27,6 +27,11 @@ class Application:
         """The keys to read on each node after each happening."""
         return []
 
+    @staticmethod
+    def excuses(history, op):
+        """Whether a request may end with an error, or without a reply from a process that goes on."""
+        return history.excuses(op)
+
     @classmethod
     def judge_all(cls, history, ops, verdict):
         """Checks the requests for one key, also the refused ones."""
@@ -38,3 +43,13 @@ class Application:
     def judge(history, ops, verdict):
         """Checks the requests for one key. Refused ones are left out."""
         raise NotImplementedError
+
+
+class Decided(Application):
+    """Its keys are decided. Without a leader, a request gets TRYAGAIN and has not run, or loses its connection and may have run.
+
+    A slow machine can cost the leader at any time, so the judges allow both. But each node must serve again after each happening."""
+
+    @staticmethod
+    def excuses(history, op):
+        return op.reply.startswith('TRYAGAIN') if op.refused else op.kind != 'read'

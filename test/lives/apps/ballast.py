@@ -1,7 +1,8 @@
 """Ballast keeps the cache full: counters and pages that are written in bulk, in several databases, and never read.
 
 Nodes with equal limits get new counters without end. A small node in front of a larger one evicts no increments and keeps a ghost of each
-key, so there the names repeat."""
+key, so there the names repeat. They also do beside an object store, where each evicted counter takes memory while a member is away,
+and with SSDs: five such nodes whose memory is all counters need more than two processors."""
 import collections
 import re
 
@@ -32,7 +33,7 @@ class Ballast(Application):
         self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
 
     def load(self, client, n):
-        endless = len(set(self.plan.limits)) == 1
+        endless = len(set(self.plan.limits)) == 1 and not self.plan.store and not any(self.plan.ssds)
         counters, pages = (300, 4) if endless else (20, 10)
         turn, db = divmod(n, len(DATABASES))
 

@@ -11,19 +11,27 @@ class Editions(Application):
 
     def begin(self):
         """Small nodes have no room for them."""
-        if not any(self.plan.limits):
+        if not any(self.plan.limits) and not any(self.plan.ssds):
             self.agenda.every(EDITION_EVERY_S, self.publish)
 
     def read(self, client, key):
         return client.ask('read', key, [['SCARD', key]])
 
     def publish(self, client, n):
-        key, draft = f'edition:{n}', f'edition:draft:{n}'
+        key, draft = f'edition:{{{n}}}', f'edition:draft:{{{n}}}'
         if client.ask('build', draft, [['EVAL', BUILD, 1, draft, MEMBERS, LIFE_S]]).reply != 1:
             return
         for later_s in READS_AFTER_S:
             self.agenda.after(later_s, self.read, key)
         client.ask('rename', key, [['RENAME', draft, key]])
+
+    @staticmethod
+    def excuses(history, op):
+        """With groups, RENAME may come to a node that does not have the draft yet."""
+        if op.refused and op.kind == 'rename' and 'no such key' in op.reply:
+            draft = op.key.replace(':', ':draft:')
+            return not any(build.kind == 'build' and build.key == draft and history.knows(op, build) for build in history.ops)
+        return history.excuses(op)
 
     @staticmethod
     def judge(history, ops, verdict):

@@ -1,5 +1,6 @@
 """Each process appends lines to a journal of its own, which soon is a long string. No line may be lost, moved or damaged."""
 import collections
+import itertools
 from typing import Any
 
 from apps.application import Application
@@ -39,8 +40,10 @@ class Journals(Application):
             asked = [op for op in writes if op.sent <= read.done]
             lines = read.reply.value.splitlines(keepends=True) if read.reply else []
             in_order = [line_of(op.value) for op in asked if line_of(op.value) in lines]
-            verdict.check('no line is invented', lines == in_order, 'write invented', [line[:8] for line in lines], 'by', read)
+            is_chain = all(history.knows(later, op) for op, later in itertools.pairwise(asked))  # of concurrent APPENDs, one wins
+            is_sound = lines == in_order if is_chain else sorted(lines) == sorted(in_order)
+            verdict.check('no line is invented', is_sound, 'write invented', [line[:8] for line in lines], 'by', read)
             known = [op for op in asked if history.knows(read, op)]
-            if known and history.keeps(read, asked):
+            if known and is_chain and history.keeps(read, asked):
                 lost = [op for op in known if line_of(op.value) not in lines]
                 verdict.check('a journal has its lines', not lost, 'write lost', lost[:3], 'by', read)

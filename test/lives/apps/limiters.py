@@ -38,5 +38,5 @@ def left_open(history, incr, ops):
     """Whether a crash may have come between an INCR and its EXPIRE. The key without an expiry is the application's fault then."""
     if incr.answered and incr.reply != 1:
         return False
-    return not any(op.kind == 'expire' and op.start is incr.start and op.sent >= incr.ran_by and op.answered and
+    return not any(op.kind == 'expire' and history.is_steady(incr, op) and op.sent >= incr.ran_by and op.answered and
                    history.spread_by(op) is not None for op in ops)

@@ -60,11 +60,11 @@ class Records(Application):
 
     @classmethod
     def promised(cls, limits):
-        return ('a record is whole', 'a cold record is there' if limits.large else 'a vanished record is written again')
+        return ('a record is whole', 'a cold record is there' if limits.large or not limits else 'a vanished record is written again')
 
     def begin(self):
         self.keys = []
-        self.agenda.every(RECORD_EVERY_S, self.create)
+        self.agenda.every(RECORD_EVERY_S * (4 if self.plan.has_groups else 1), self.create)  # reads cross the network there
 
     def watched(self):
         return self.rng.sample(self.keys, min(WATCHED, len(self.keys)))
@@ -85,7 +85,7 @@ class Records(Application):
 
     def visit(self, client, key, part, left):
         self.come_again(key, part + 1, left - 1)
-        how = self.rng.choice(('plain', 'transaction', 'script', 'undeclared'))
+        how = self.rng.choice(('plain', 'transaction', 'script', *['undeclared'] * (not self.plan.has_groups)))
         self.ask(client, key, how, (part,) if self.rng.random() < 0.6 else ())
 
     def ask(self, client, key, how, parts):

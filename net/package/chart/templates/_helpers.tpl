@@ -18,6 +18,49 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: node
 {{- end }}
 
+{{/* The groups, as JSON. The first one has the objects of a release without groups, whose selector cannot change. That selector also matches
+the pods of the other groups, which does no harm: a StatefulSet takes only pods with its own name. */}}
+{{- define "anneal.groups" -}}
+{{- $count := int .Values.groups }}
+{{- if or (lt $count 0) (gt $count 200) (ne (toString $count) (include "anneal.text" .Values.groups | default "0")) }}
+{{- fail "groups must be a number from 0 to 200" }}
+{{- end }}
+{{- $name := include "anneal.name" . }}
+{{- $all := include "anneal.selector" . | fromYaml }}
+{{- $groups := list }}
+{{- range $i := until (int (max $count 1)) }}
+{{- $group := ternary (printf "g%d" (add1 $i)) "" (gt $count 0) }}
+{{- $labels := merge (ternary (dict "anneal/group" $group) dict (gt $count 0)) $all }}
+{{- $groups = append $groups (dict
+    "group" $group
+    "isFirst" (not $i)
+    "name" (ternary $name (printf "%s-%s" (include "anneal.stem" $) $group) (not $i))
+    "labels" $labels
+    "selector" (ternary $all $labels (not $i))
+    "pods" (ternary $labels $all (gt $count 1))) }}
+{{- end }}
+{{- toJson $groups }}
+{{- end }}
+
+{{/* Leaves room for the name of a group. */}}
+{{- define "anneal.stem" -}}
+{{ include "anneal.name" . | trunc 47 | trimSuffix "-" }}
+{{- end }}
+
+{{/* Nodes without a group must never meet a second group. `helm template` sees no release, and so checks nothing. */}}
+{{- define "anneal.checkGroups" -}}
+{{- $first := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "anneal.name" .) }}
+{{- $second := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-g2" (include "anneal.stem" .)) }}
+{{- if and $second (not (int .Values.groups)) }}{{ fail "the release has several groups: drain the others, and set groups to 1" }}{{ end }}
+{{- if and $first (not $second) (gt (int .Values.groups) 1) }}
+{{- $isSeen := eq (int $first.metadata.generation) (int $first.status.observedGeneration) }}
+{{- $isRolledOut := and $isSeen (eq (int $first.status.updatedReplicas) (int $first.status.replicas)) }}
+{{- if not (and $isRolledOut (hasKey $first.spec.template.metadata.labels "anneal/group")) }}
+{{- fail "set groups to 1 first, and wait until all pods are replaced: the nodes need their group before they meet a second one" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "anneal.labels" -}}
 app.kubernetes.io/name: anneal
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -80,12 +123,30 @@ securityContext: {{ toJson .Values.securityContext }}
     "shutdown-timeout" $v.shutdownTimeoutSeconds
     "requirepass-file" "/etc/anneal/secret/password"
     "cluster-key-file" "/etc/anneal/secret/cluster-key" }}
+{{- with int $v.groups }}{{ $_ := set $fixed "groups" . }}{{ end }}
+{{- with int $v.clusterClientPort }}
+{{- if or (lt . 1024) (gt . 65535) (has . (list 6379 16379 8001 (int $v.service.port))) }}
+{{- fail "clusterClientPort must be a port from 1024 to 65535 that the nodes and the service do not use otherwise" }}
+{{- end }}
+{{- $_ := set $fixed "cluster-client-port" . }}
+{{- end }}
 {{- range $name, $_ := $v.options }}
-{{- if or (hasKey $fixed $name) (has $name (list "requirepass" "object-store-secret-access-key" "node-id" "daemonize")) }}
+{{- if or (hasKey $fixed $name) (has $name (list "requirepass" "object-store-secret-access-key" "node-id" "daemonize" "voter" "group" "groups")) }}
 {{- fail (printf "options.%s cannot be set: the chart decides it, from its other values and its secrets" $name) }}
 {{- end }}
 {{- end }}
 {{- if and (get $v.options "save") (not $v.persistence.enabled) }}{{ fail "options.save needs persistence.enabled" }}{{ end }}
+{{- if and (get $v.options "ssd-max-size") (not $v.persistence.enabled) }}
+{{- fail "options.ssd-max-size needs persistence.enabled: a node with an SSD stays a member, so it must come back with its id" }}
+{{- end }}
+{{- $voters := int $v.voters }}
+{{- if and $voters (not $v.persistence.enabled) }}{{ fail "voters needs persistence.enabled: a voter must keep its log" }}{{ end }}
+{{- if and (int $v.replicas) (lt (int $v.replicas) $voters) }}
+{{- fail "replicas is below voters: send ANNEAL VOTER REMOVE for the last pods, then lower both" }}
+{{- end }}
+{{- if and (or (get $v.options "decided-keys") (hasKey $v.options "decided-databases")) (not $voters) (not $v.join) }}
+{{- fail "decided keys need voters, or a join to a release that has them" }}
+{{- end }}
 
 {{- $options := dict "bind" "0.0.0.0 -::" "gossip-bind" "$(POD_IP)" "http-bind" (ternary "::" "0.0.0.0" $v.ipv6) }}
 {{- with ($v.resources | default dict | dig "limits" "memory" "") }}
@@ -97,6 +158,8 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- end }}
 {{- /* A node that loses patience is ready without all data, and an upgrade would then stop the nodes that have them. */}}
 {{- if not $v.persistence.enabled }}{{ $_ := set $options "join-patience-ms" 600000 }}{{ end }}
+{{- if get $v.options "ssd-max-size" }}{{ $_ := set $options "ssd-dir" "/data/ssd" }}{{ end }}
+{{- with $voters }}{{ $_ := set $options "voters" . }}{{ end }}
 {{- if $v.objectStore.url }}
 {{- $_ := set $options "object-store" $v.objectStore.url }}
 {{- with $v.objectStore.endpoint }}{{ $_ := set $options "object-store-endpoint" . }}{{ end }}

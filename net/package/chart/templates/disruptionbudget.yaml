@@ -1,10 +1,13 @@
+{{- range $group := include "anneal.groups" . | fromJsonArray }}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "anneal.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "anneal.labels" . | nindent 4 }}
+  name: {{ $group.name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "anneal.labels" $ | nindent 4 }}
 spec:
-  maxUnavailable: {{ .Values.maxUnavailable }}
+  maxUnavailable: {{ $.Values.maxUnavailable }}
   selector:
-    matchLabels: {{- include "anneal.selector" . | nindent 6 }}
+    matchLabels: {{ toJson $group.pods }}
+{{- end }}

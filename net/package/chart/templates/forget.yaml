@@ -22,7 +22,8 @@ spec:
           {{- /* Kubernetes reads $$ as one dollar sign, and would take $(...) for a variable of its own. */}}
           command: [sh, -c, {{ .Files.Get "forget.sh" | replace "$" "$$" | toJson }}]
           env:
-            - {name: NAME, value: {{ include "anneal.name" . | quote }}}
+            - name: SETS
+              value: "{{ range include "anneal.groups" . | fromJsonArray }}{{ .name }} {{ end }}"
             - {name: DOMAIN, value: {{ include "anneal.domain" . | quote }}}
             - {name: REPLICAS, value: {{ int .Values.replicas | quote }}}
             - {name: REGION, value: {{ quote .Values.region }}}

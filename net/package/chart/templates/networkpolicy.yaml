@@ -13,6 +13,9 @@ spec:
     - ports:
         - port: 6379
         - port: 8001
+        {{- with int .Values.clusterClientPort }}
+        - port: {{ . }}
+        {{- end }}
         {{- with get .Values.options "memcached-port" }}
         - port: {{ int . }}
         {{- end }}

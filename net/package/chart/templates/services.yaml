@@ -13,6 +13,9 @@ spec:
   selector: {{- include "anneal.selector" . | nindent 4 }}
   ports:
     - {name: redis, port: {{ int .Values.service.port }}, targetPort: redis}
+    {{- with int .Values.clusterClientPort }}
+    - {name: cluster, port: {{ . }}}
+    {{- end }}
     {{- with get .Values.options "memcached-port" }}
     - {name: memcached, port: {{ int . }}}
     {{- end }}

@@ -1,7 +1,12 @@
+{{- include "anneal.checkGroups" . }}
+{{- range $group := include "anneal.groups" . | fromJsonArray }}
+{{- with $ }}
+{{- $voters := ternary (int .Values.voters) 0 $group.isFirst }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "anneal.name" . }}
+  name: {{ $group.name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "anneal.labels" . | nindent 4 }}
 spec:
@@ -10,11 +15,11 @@ spec:
   # No node is the first: all start together, and one that is stuck holds up no other. Updates still go pod by pod.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {{- include "anneal.selector" . | nindent 6 }}
+    matchLabels: {{ toJson $group.selector }}
   template:
     metadata:
       labels:
-        {{- include "anneal.selector" . | nindent 8 }}
+        {{- toYaml $group.labels | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
@@ -23,8 +28,18 @@ spec:
       {{- include "anneal.pod" . | nindent 6 }}
       serviceAccountName: {{ .Values.serviceAccount.name | default (include "anneal.name" .) }}
       terminationGracePeriodSeconds: {{ include "anneal.graceSeconds" . }}
-      {{- with .Values.affinity }}
-      affinity: {{ toJson . }}
+      {{- if .Values.affinity }}
+      affinity: {{ toJson .Values.affinity }}
+      {{- else if $group.group }}
+      # The nodes of a group hold the only copies of its keys.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{ toJson $group.pods }}
       {{- end }}
       topologySpreadConstraints:
         {{- with .Values.topologySpreadConstraints }}
@@ -35,16 +50,31 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "anneal.selector" $ | nindent 14 }}
+            matchLabels: {{ toJson $group.pods }}
         {{- end }}
         {{- end }}
       containers:
         - name: anneal
           {{- include "anneal.container" . | nindent 10 }}
+          {{- with $voters }}
+          # Scaling down removes the last pods, so only the first ones vote. Kubernetes reads $$ as one dollar sign.
+          command:
+            - sh
+            - -c
+            - '[ "$${POD_NAME##*-}" -lt {{ . }} ] && voter=yes || voter=no; exec anneal-server "$$@" --voter=$$voter'
+            - anneal-server
+          {{- end }}
           args: {{- include "anneal.arguments" . | trim | nindent 12 }}
+            {{- with $group.group }}
+            - --group={{ . }}
+            {{- end }}
           env:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            {{- if $voters }}
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- end }}
             {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.objectStore.credentialsSecret }}
           envFrom:
@@ -54,6 +84,9 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: gossip, containerPort: 16379}
             - {name: http, containerPort: 8001}
+            {{- with int .Values.clusterClientPort }}
+            - {name: cluster, containerPort: {{ . }}}
+            {{- end }}
           # /healthz also answers while the node loads its data, so a long start is not taken for a failure.
           startupProbe:
             httpGet: {path: /healthz, port: http}
@@ -110,3 +143,5 @@ spec:
         {{- end }}
         resources: {requests: {storage: {{ include "anneal.text" .Values.persistence.size | quote }}}}
   {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,50 @@
+/* Lines and bulletins: messages between nodes that are not about the shards. Both need format level 2, and cost nothing while unused.
+ *
+ * A **line** connects two processes, or a process with itself, as TCP would. Its messages have any length, and arrive once and in order,
+ * until the line closes. It closes when an end closes it, when the connection to the peer is lost, or after LINE_SILENCE_MS without a
+ * frame. Then nobody knows which of the last messages have arrived.
+ *
+ * A **bulletin** goes to all members and to this node. It may be lost, and never arrives after a later one of its process and topic.
+ *
+ * Threads: any, with any locks held, unless a comment says otherwise. Callbacks run with the lock of gossip held. They may call the
+ * functions here, except gossip_listen and gossip_hear_bulletins. */
+#ifndef ANNEAL_GOSSIP_LINES_H
+#define ANNEAL_GOSSIP_LINES_H
+
+#include "gossip/gossip.h"
+
+#define LINE_SILENCE_MS 5000
+
+/* Says who takes the line at the other end. The numbers are sent. */
+enum line_port { LINE_RAFT, LINE_SNAPSHOT, LINE_DECIDER, LINE_GUESTS, LINE_MAP, LINE_MOVE, LINE_COMMON, LINE_PORTS };
+
+/* It may be called for a line that it has just closed. */
+struct line_user {
+    void (*message)(void *arg, uint64_t line, uint64_t node, struct bytes message);
+    void (*closed)(void *arg, uint64_t line);
+    void *arg;
+};
+
+/* Takes the lines that others open to a port. NULL refuses them. No shard may be locked. */
+void gossip_listen(struct gossip *g, enum line_port port, const struct line_user *user);
+/* Closes all lines of a user, whose functions are not called any more. No shard may be locked. */
+void gossip_lines_leave(struct gossip *g, const struct line_user *user);
+/* Returns the line's number, which is never 0. `user` must stay until gossip_lines_leave. */
+uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user);
+/* Copies the message. Nothing happens if the line is closed. The caller bounds what it sends, by gossip_line_backlog or by replies. */
+void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message);
+size_t gossip_line_backlog(struct gossip *g, uint64_t line); /* bytes that the other end has not confirmed */
+/* Messages that wait are sent once more at most. */
+void gossip_line_close(struct gossip *g, uint64_t line);
+
+enum bulletin_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPICS }; /* the numbers are sent */
+typedef void bulletin_hearer(void *arg, uint64_t node, struct bytes bulletin);
+/* NULL ends that. No shard may be locked. */
+void gossip_hear_bulletins(struct gossip *g, enum bulletin_topic topic, bulletin_hearer *hear, void *arg);
+void gossip_bulletin(struct gossip *g, enum bulletin_topic topic, struct bytes bulletin); /* replaces one that was not sent yet */
+
+/* Sends what the calls above have left to send, or wakes the thread of gossip for it. Cheap if there is nothing. Callbacks need not call it,
+ * and others may hold no lock that a callback takes. */
+void gossip_lines_flush(struct gossip *g);
+
+#endif

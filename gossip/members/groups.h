@@ -1,0 +1,50 @@
+/* Keeps the groups of a cluster apart (groups.c), and couples the two gossips of a node in a group (mesh.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_GROUPS_H
+#define ANNEAL_GOSSIP_MEMBERS_GROUPS_H
+
+#include <stdatomic.h>
+
+#include "gossip/gossip.h"
+
+/* NAMED: the sender was started with the name; else a member of its cluster was. MESH: the card is of a mesh. SEVERAL: the sender's
+ * cluster has other groups. REFUSED: the sender has given way, and does not serve. */
+enum { LABEL_NAMED = 1, LABEL_MESH = 2, LABEL_SEVERAL = 4, LABEL_REFUSED = 8 };
+
+struct label {
+    char name[GOSSIP_GROUP_MAX];
+    uint64_t flags;
+};
+
+struct groups {
+    uint64_t mesh_tag;
+    char stored[GOSSIP_GROUP_MAX]; /* the name in a stored table, if it is not this node's */
+    bool in_doubt;                 /* the data and the members are from before this node had a group, and none has answered yet */
+    bool refused;                  /* until the process ends */
+    int64_t noted_us;
+    /* mesh.c */
+    atomic_bool has_news;      /* for the other gossip */
+    _Atomic int64_t couple_us; /* when they are coupled without news */
+    bool other_answered;       /* `join` has answered in the other gossip */
+    struct mesh_news {
+        bool told;    /* the mesh has joined, */
+        bool awaited; /* and has a member of this group that is up only there */
+        bool several; /* there are other groups */
+        enum unfit unfit;
+    } mesh;
+};
+
+struct card;
+void groups_start(struct gossip *g);
+void groups_tick(struct gossip *g);
+void label_write(struct gossip *g, struct wire_writer *w); /* the end of a card */
+void label_read(struct wire_reader *r, struct label *out);
+void groups_save(const struct gossip *g, struct wire_writer *w); /* for the table that is stored */
+void groups_restore(struct gossip *g, struct wire_reader *r, bool is_own);
+/* False: the sender of this table must not be a member. */
+bool groups_admit(struct gossip *g, struct replica_id sender, const struct card *card) MUST_CHECK;
+/* True if a process that is no member may be of another group. Then only a table that groups_admit takes may be read. */
+bool groups_suspect(struct gossip *g, struct replica_id sender);
+/* True while the mesh may still bring members of this node's group. */
+bool groups_await_mesh(const struct gossip *g);
+
+#endif

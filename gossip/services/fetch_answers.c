@@ -1,0 +1,126 @@
+/* Answers FETCH and SEEK (fetch.c). If some of the values are in files (lattice/cache/spill.h), the answer is **owed** until they are read back.
+ * The keys are pinned meanwhile. */
+#include "gossip/services/services.h"
+
+#define ANSWER_BYTES (64U << 10) /* short keys are sent together, in messages of about this size */
+#define OWED_KEYS_MAX 16384U     /* a further message is dropped, and its sender asks again */
+#define OWED_MS 2000
+#define LOOK_US 250
+
+struct asked_key {
+    uint64_t hash;
+    uint32_t shard;
+};
+
+struct owed_answer {
+    struct owed_answer *next;
+    struct replica_id to;
+    bool tells_held; /* it answers SEEK */
+    uint64_t number;
+    int64_t since_us;
+    struct buf keys;
+    size_t read; /* so many of the keys are in memory */
+};
+
+static const struct asked_key *keys_of(const struct owed_answer *a) { return (const struct asked_key *)(const void *)a->keys.data; }
+static size_t count_of(const struct owed_answer *a) { return a->keys.len / sizeof(struct asked_key); }
+
+/* This node must not say that it lacks a value which it may yet find. */
+static bool can_tell(const struct gossip *g, struct asked_key key) {
+    const struct shard *shard = g->config.shards[key.shard];
+    if (shard_is_spilled(shard, key.hash)) return false;
+    return !g->config.seeks || !shard_lacks_key(shard, key.hash) || !g->config.seeks(g->config.applied.self, key.shard);
+}
+
+static void send_answer(struct gossip *g, const struct owed_answer *a, struct member *to) {
+    struct wire_writer w;
+    bool is_open = false;
+    for (size_t i = 0; i < count_of(a); i++) {
+        struct asked_key key = keys_of(a)[i];
+        struct shard *shard = g->config.shards[key.shard];
+        if (!shard_view_enter(g, key.shard)) continue; /* a slow script has it; the sender asks again */
+        if (can_tell(g, key)) {
+            if (!is_open) message_begin(g, &w, a->tells_held ? MESSAGE_HELD : MESSAGE_FETCHED);
+            if (!is_open && a->tells_held) wire_u64(&w, a->number);
+            is_open = true;
+            wire_u64(&w, key.shard + 1);
+            wire_u64(&w, key.hash);
+            (a->tells_held ? shard_write_held : shard_write_key)(shard, &w, key.hash);
+        }
+        shard_unlock(shard);
+        if (!is_open || w.body.len < ANSWER_BYTES) continue;
+        wire_u64(&w, 0);
+        transfer_send(g, to, &w);
+        is_open = false;
+    }
+    if (!is_open) return;
+    wire_u64(&w, 0);
+    transfer_send(g, to, &w);
+}
+
+/* Returns true if the key is being read. */
+static bool want(struct gossip *g, struct asked_key key) {
+    if (!shard_view_enter(g, key.shard)) return false;
+    bool is_spilled = shard_want(g->config.shards[key.shard], key.hash, true);
+    shard_unlock(g->config.shards[key.shard]);
+    return is_spilled;
+}
+
+static void set_pins(struct gossip *g, const struct owed_answer *a, bool pins) {
+    for (size_t i = 0; i < count_of(a); i++) g->config.pin(g->config.applied.self, keys_of(a)[i].hash, pins);
+    g->services->owed_keys += pins ? count_of(a) : 0 - count_of(a);
+}
+
+/* Returns true if it has taken the answer. */
+static bool owe(struct gossip *g, const struct owed_answer *a) {
+    bool waits = false;
+    if (!gossip_spill_memory(g) || g->services->owed_keys >= OWED_KEYS_MAX) return false;
+    set_pins(g, a, true);
+    for (size_t i = 0; i < count_of(a); i++) waits |= want(g, keys_of(a)[i]);
+    if (!waits) return false;
+    struct owed_answer *kept = mem_alloc(sizeof *kept);
+    *kept = *a;
+    kept->next = g->services->owed;
+    g->services->owed = kept;
+    return true;
+}
+
+void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct owed_answer a = {.to = from->id, .tells_held = message_with(r)->kind == MESSAGE_SEEK, .since_us = g->now.mono_us};
+    size_t pinned = g->services->owed_keys;
+    if (a.tells_held) a.number = wire_read_u64(r);
+    for (struct asked_key key; message_next_shard(g, r, &key.shard);) {
+        key.hash = wire_read_u64(r);
+        if (!r->bad) buf_put(&a.keys, &key, sizeof key);
+    }
+    if (owe(g, &a)) return;
+    send_answer(g, &a, from);
+    if (g->services->owed_keys != pinned) set_pins(g, &a, false);
+    buf_fini(&a.keys);
+}
+
+static void drop(struct owed_answer **at) {
+    struct owed_answer *a = *at;
+    *at = a->next;
+    buf_fini(&a->keys);
+    mem_free(a);
+}
+
+int64_t fetch_answers_tick(struct gossip *g) {
+    for (struct owed_answer **at = &g->services->owed, *a; (a = *at);) {
+        while (a->read < count_of(a) && !want(g, keys_of(a)[a->read])) a->read++;
+        if (a->read < count_of(a) && g->now.mono_us - a->since_us < OWED_MS * MS) {
+            at = &a->next;
+            continue;
+        }
+        struct member *to = member_known(g, a->to);
+        if (to && to->up) send_answer(g, a, to);
+        set_pins(g, a, false);
+        drop(at);
+    }
+    return g->services->owed ? g->now.mono_us + LOOK_US : INT64_MAX;
+}
+
+void fetch_answers_free(struct gossip *g) {
+    while (g->services->owed) drop(&g->services->owed);
+}

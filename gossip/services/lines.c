@@ -1,0 +1,341 @@
+/* Lines (gossip/lines.h): a stream of bytes in each direction, cut into segments of one frame.
+ *
+ *   LINE   := receiver's number, sender's number, flags, port, confirmed, offset, bytes
+ *   stream := (length message)*
+ *
+ * Each end draws its own number for the line. The opener sends the receiver's number 0 until it is answered, and no bytes before that. So a
+ * frame that is repeated after its line has closed finds no line, and no message is delivered twice.
+ *
+ * Frames travel over TCP, and are lost only when a queue overflows. So recovery is simple: a receiver drops what comes too early and says so,
+ * and the sender goes back to the last confirmed byte.
+ *
+ * `lines.lock` guards the head of the list, and `out` and `closing` of each line. It is taken last. The lock of gossip guards the rest. */
+#include "gossip/services/lines.h"
+
+#include "core/pack.h"
+#include "gossip/services/services.h"
+
+#define SEGMENT_BYTES (128U << 10)
+#define WINDOW_BYTES (2U << 20)
+#define KEPT_BYTES (256U << 10) /* of a buffer that is empty */
+#define CONFIRM_MS 20           /* a confirmation waits so long for bytes to travel with */
+#define RESEND_MS 60            /* and two round trips; it doubles up to RESENDS_DOUBLED times */
+#define RESENDS_DOUBLED 3U
+#define KEEPALIVE_MS 1000
+
+enum { CLOSES = 1, LACKS = 2 };
+
+struct line {
+    struct line *next;
+    uint64_t number, peer_number; /* the latter is 0 until the other end has answered */
+    struct replica_id peer;       /* the incarnation is 0 until the first frame is sent */
+    enum line_port port;
+    const struct line_user *user; /* NULL: it has left */
+    bool closing, lost;           /* by its user; by the other end or the network */
+    struct buf out;               /* the stream from `out_offset` on */
+    uint64_t out_offset, sent, confirmed, rewound;
+    struct buf in; /* the beginning of a message */
+    uint64_t received, received_told;
+    bool lacks;
+    unsigned resends;
+    int64_t heard_us, sent_us, resend_us, confirm_us; /* the last two are 0 if nothing is due */
+};
+
+struct segment {
+    uint64_t to, from, flags, port, confirmed, offset;
+    struct bytes bytes;
+};
+
+static struct lines *lines_of(const struct gossip *g) { return &g->services->lines; }
+static bool is_loop(const struct gossip *g, const struct line *l) { return l->peer.node == lines_of(g)->own_node; }
+
+static struct line *first_line(struct lines *all) {
+    pthread_mutex_lock(&all->lock);
+    struct line *first = all->first;
+    pthread_mutex_unlock(&all->lock);
+    return first;
+}
+
+static struct line *find(struct line *l, uint64_t number) {
+    while (l && l->number != number) l = l->next;
+    return l;
+}
+
+/* -------------------------------------------------------------- any thread */
+
+static uint64_t add(struct lines *all, const struct line *fresh) {
+    struct line *l = mem_alloc(sizeof *l);
+    *l = *fresh;
+    pthread_mutex_lock(&all->lock);
+    uint64_t number = l->number = ++all->numbers;
+    l->next = all->first;
+    all->first = l;
+    pthread_mutex_unlock(&all->lock);
+    atomic_store(&all->waiting, true);
+    return number;
+}
+
+uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user) {
+    return add(lines_of(g), &(struct line){.peer.node = node, .port = port, .user = user});
+}
+
+void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&all->lock);
+    struct line *l = find(all->first, line);
+    if (l && !l->closing) pack_text(&l->out, message);
+    pthread_mutex_unlock(&all->lock);
+    atomic_store(&all->waiting, true);
+}
+
+size_t gossip_line_backlog(struct gossip *g, uint64_t line) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&all->lock);
+    const struct line *l = find(all->first, line);
+    size_t bytes = l ? l->out_offset + l->out.len - l->confirmed : 0;
+    pthread_mutex_unlock(&all->lock);
+    return bytes;
+}
+
+void gossip_line_close(struct gossip *g, uint64_t line) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&all->lock);
+    struct line *l = find(all->first, line);
+    if (l) l->closing = true;
+    pthread_mutex_unlock(&all->lock);
+    atomic_store(&all->waiting, true);
+}
+
+void gossip_listen(struct gossip *g, enum line_port port, const struct line_user *user) {
+    pthread_mutex_lock(&g->lock);
+    lines_of(g)->listeners[port] = user;
+    pthread_mutex_unlock(&g->lock);
+}
+
+void gossip_lines_leave(struct gossip *g, const struct line_user *user) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&g->lock);
+    for (enum line_port port = 0; port < LINE_PORTS; port++)
+        if (all->listeners[port] == user) all->listeners[port] = NULL;
+    for (struct line *l = first_line(all); l; l = l->next) {
+        if (l->user != user) continue;
+        l->user = NULL;
+        gossip_line_close(g, l->number);
+    }
+    pthread_mutex_unlock(&g->lock);
+}
+
+/* ---------------------------------------------------------------- receiving */
+
+static int64_t patience_us(struct gossip *g, const struct line *l) {
+    const struct member *m = member_find(g, l->peer);
+    return (RESEND_MS * MS + (m ? 2 * round_trip_us(m) : 0)) << l->resends;
+}
+
+static void take_confirmation(struct gossip *g, struct line *l, const struct segment *s) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&all->lock);
+    bool is_new = s->confirmed > l->confirmed && s->confirmed <= l->out_offset + l->out.len;
+    if (is_new) l->confirmed = s->confirmed;
+    size_t done = l->confirmed - l->out_offset;
+    if (done && done >= l->out.len / 2) {
+        buf_drop_front(&l->out, done);
+        l->out_offset = l->confirmed;
+        if (!l->out.len) buf_empty(&l->out, KEPT_BYTES);
+    }
+    pthread_mutex_unlock(&all->lock);
+    if (l->sent < l->confirmed) l->sent = l->confirmed;
+    if (is_new) l->resends = 0;
+    if (is_new) l->resend_us = l->sent > l->confirmed ? g->now.mono_us + patience_us(g, l) : 0;
+    if (s->flags & LACKS && s->confirmed == l->confirmed && l->rewound != l->confirmed + 1) { /* once for each gap */
+        l->rewound = l->confirmed + 1;
+        l->sent = l->confirmed;
+    }
+}
+
+/* Delivers the whole messages at the front, and returns how many bytes they had. */
+static size_t deliver(const struct line *l, struct bytes stream) {
+    struct unpacker u = {stream, false};
+    size_t left = stream.len;
+    while (l->user && unpack_more(&u)) {
+        struct bytes message = unpack_text(&u);
+        if (u.bad) break;
+        left = u.rest.len;
+        l->user->message(l->user->arg, l->number, l->peer.node, message);
+    }
+    return stream.len - left;
+}
+
+static void take_bytes(struct gossip *g, struct line *l, const struct segment *s) {
+    if (!s->bytes.len) return;
+    bool fits = s->offset <= l->received && s->offset + s->bytes.len > l->received;
+    l->lacks = s->offset > l->received;
+    if (!l->confirm_us) l->confirm_us = g->now.mono_us + CONFIRM_MS * MS;
+    if (!fits || l->received + s->bytes.len - l->received_told >= WINDOW_BYTES / 4) l->confirm_us = g->now.mono_us;
+    if (!fits) return;
+    size_t known = l->received - s->offset;
+    struct bytes fresh = bytes_of(s->bytes.data + known, s->bytes.len - known);
+    l->received += fresh.len;
+    size_t done = l->in.len ? 0 : deliver(l, fresh);
+    buf_put(&l->in, fresh.data + done, fresh.len - done);
+    if (l->in.len && (done = deliver(l, buf_bytes(&l->in)))) buf_drop_front(&l->in, done);
+    if (!l->in.len) buf_empty(&l->in, KEPT_BYTES);
+    if (l->in.len > 2 * g->config.message_bytes_max) l->lost = true;
+}
+
+/* Returns the line that a frame without the receiver's number opens, or has opened before. NULL: nobody listens. */
+static struct line *accept_line(struct gossip *g, struct replica_id peer, const struct segment *s) {
+    struct lines *all = lines_of(g);
+    struct line *l = first_line(all);
+    while (l && !(l->peer_number == s->from && replica_id_compare(l->peer, peer) == 0)) l = l->next;
+    if (!l && !(s->flags & CLOSES) && s->port < LINE_PORTS && all->listeners[s->port]) {
+        struct line fresh = {.peer_number = s->from, .peer = peer, .port = (enum line_port)s->port, .user = all->listeners[s->port]};
+        uint64_t number = add(all, &fresh);
+        l = find(first_line(all), number);
+    }
+    if (l) l->confirm_us = g->now.mono_us;
+    return l;
+}
+
+/* Returns false if there is no such line. */
+static bool take_segment(struct gossip *g, struct replica_id peer, const struct segment *s) {
+    struct line *l = s->to ? find(first_line(lines_of(g)), s->to) : accept_line(g, peer, s);
+    if (!l || replica_id_compare(l->peer, peer) != 0 || (l->peer_number && l->peer_number != s->from)) return false;
+    if (!l->peer_number) l->resend_us = l->resends = 0;
+    l->peer_number = s->from;
+    l->heard_us = g->now.mono_us;
+    take_confirmation(g, l, s);
+    if (!l->lost) take_bytes(g, l, s);
+    l->lost = l->lost || s->flags & CLOSES;
+    atomic_store(&lines_of(g)->waiting, true);
+    return true;
+}
+
+static void write_segment(struct gossip *g, struct member *to, const struct segment *s) {
+    const uint64_t numbers[] = {s->to, s->from, s->flags, s->port, s->confirmed, s->offset};
+    struct wire_writer w;
+    message_begin(g, &w, MESSAGE_LINE);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) wire_u64(&w, numbers[i]);
+    wire_bytes(&w, s->bytes);
+    transfer_send(g, to, &w);
+}
+
+void lines_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct segment s;
+    uint64_t *const numbers[] = {&s.to, &s.from, &s.flags, &s.port, &s.confirmed, &s.offset};
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) *numbers[i] = wire_read_u64(r);
+    s.bytes = wire_read_bytes(r);
+    if (!s.from || s.offset > INT64_MAX) r->bad = true;
+    if (r->bad || take_segment(g, from->id, &s) || s.flags & CLOSES) return;
+    write_segment(g, from, &(struct segment){.to = s.from, .from = s.to ? s.to : 1, .flags = CLOSES});
+}
+
+/* ------------------------------------------------------------------ sending */
+
+static void send_segment(struct gossip *g, struct line *l, struct member *to, struct bytes bytes, uint64_t flags) {
+    struct segment s = {l->peer_number, l->number, flags | (l->lacks ? LACKS : 0), l->port, l->received, l->sent, bytes};
+    l->sent += bytes.len;
+    l->sent_us = g->now.mono_us;
+    l->received_told = l->received;
+    l->confirm_us = 0;
+    l->lacks = false;
+    if ((bytes.len || !l->peer_number) && !l->resend_us) l->resend_us = g->now.mono_us + patience_us(g, l);
+    if (!to)
+        l->lost = !take_segment(g, l->peer, &s) || l->lost;
+    else if (!atomic_load(&g->paused))
+        write_segment(g, to, &s);
+}
+
+/* Returns the bytes that may be sent next. They are copied, since other threads append meanwhile. */
+static struct bytes next_bytes(struct lines *all, const struct line *l, bool *closing) {
+    all->segment.len = 0;
+    pthread_mutex_lock(&all->lock);
+    size_t at = l->sent - l->out_offset, len = l->out.len - at < SEGMENT_BYTES ? l->out.len - at : SEGMENT_BYTES;
+    if (len && l->peer_number && l->sent - l->confirmed < WINDOW_BYTES) buf_put(&all->segment, l->out.data + at, len);
+    *closing = l->closing;
+    pthread_mutex_unlock(&all->lock);
+    return buf_bytes(&all->segment);
+}
+
+/* Finds the other end. *to stays NULL for a line to this process. False: it cannot be reached. */
+static bool reach(struct gossip *g, struct line *l, struct member **to) {
+    if (!l->heard_us) l->heard_us = g->now.mono_us;
+    if (is_loop(g, l)) return true;
+    struct member *m = *to = member_of_node(g, l->peer.node);
+    if (!m || !m->present || !m->up || !member_may_write(m) || gossip_level(g) == LEVEL_FIRST) return false;
+    if (!l->peer.incarnation) l->peer = m->id;
+    return l->peer.incarnation == m->id.incarnation && g->now.mono_us - l->heard_us < LINE_SILENCE_MS * MS;
+}
+
+static bool is_due(const struct gossip *g, int64_t at_us) { return at_us && at_us <= g->now.mono_us; }
+
+/* Returns false if the line has ended. */
+static bool serve(struct gossip *g, struct line *l) {
+    struct member *to = NULL;
+    bool closing = false, asks = !l->sent_us || g->now.mono_us - l->sent_us >= KEEPALIVE_MS * MS;
+    if (l->lost || !reach(g, l, &to)) return false;
+    if (is_due(g, l->resend_us)) {
+        l->sent = l->confirmed;
+        l->resend_us = 0;
+        l->resends += l->resends < RESENDS_DOUBLED;
+        asks = true;
+    }
+    for (struct bytes bytes; (bytes = next_bytes(lines_of(g), l, &closing)).len; asks = false) send_segment(g, l, to, bytes, 0);
+    if (closing || asks || is_due(g, l->confirm_us)) send_segment(g, l, to, (struct bytes){0}, closing ? CLOSES : 0);
+    return !closing && !l->lost;
+}
+
+static void line_free(struct line *l) {
+    buf_fini(&l->out);
+    buf_fini(&l->in);
+    mem_free(l);
+}
+
+static void end(struct lines *all, struct line *l) {
+    pthread_mutex_lock(&all->lock);
+    struct line **at = &all->first;
+    while (*at != l) at = &(*at)->next;
+    *at = l->next;
+    pthread_mutex_unlock(&all->lock);
+    if (l->user && !l->closing) l->user->closed(l->user->arg, l->number);
+    line_free(l);
+}
+
+static int64_t sooner(int64_t next_us, int64_t at_us) { return at_us && at_us < next_us ? at_us : next_us; }
+
+#define ROUNDS_MOST 16 /* a line to this process is answered at once, and other threads may keep sending */
+
+int64_t lines_tick(struct gossip *g) {
+    struct lines *all = lines_of(g);
+    if (g->now.mono_us >= all->next_us) atomic_store(&all->waiting, true);
+    for (int round = 0; atomic_load(&all->waiting); round++) {
+        if (round == ROUNDS_MOST) return g->now.mono_us;
+        atomic_store(&all->waiting, false);
+        bulletins_send(g);
+        all->next_us = INT64_MAX;
+        for (struct line *l = first_line(all), *next; l; l = next) {
+            next = l->next;
+            if (serve(g, l))
+                all->next_us = sooner(sooner(sooner(all->next_us, l->resend_us), l->confirm_us), l->sent_us + KEEPALIVE_MS * MS);
+            else
+                end(all, l);
+        }
+    }
+    return all->next_us;
+}
+
+void lines_init(struct gossip *g) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_init(&all->lock, NULL);
+    all->own_node = g->config.self.node;
+    all->numbers = (g->config.self.incarnation >> 2) + 1; /* no other process of this node has these */
+    all->next_us = INT64_MAX;
+}
+
+void lines_free(struct gossip *g) {
+    struct lines *all = lines_of(g);
+    for (struct line *l; (l = all->first); line_free(l)) all->first = l->next;
+    buf_fini(&all->segment);
+    for (enum bulletin_topic topic = 0; topic < TOPICS; topic++) buf_fini(&all->bulletins[topic]);
+    pthread_mutex_destroy(&all->lock);
+}

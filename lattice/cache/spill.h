@@ -1,0 +1,79 @@
+/* Values in files. A full shard **spills** a cold key: it gives the key's bytes to a port, as one **record**, and keeps ghosts (ghosts.h) and the
+ * record's **place**.
+ *
+ * In a shard that spills, each ghost that is not `learned` is in its key's record. The others are **lacked**: only another node, or the object
+ * store, can have them. A value comes back only in place of the ghost of the same write. So an outdated record does no harm, and a delete writes nothing.
+ *
+ * A key that was read back is **resident**, and keeps its record while a write of it lives. It spills again for nothing if it has not changed. And the last
+ * checkpoint may have its ghosts only.
+ *
+ * Threads: hold the shard's lock for every call. The port is called with that lock, so it must not wait for a disk. */
+#ifndef ANNEAL_LATTICE_CACHE_SPILL_H
+#define ANNEAL_LATTICE_CACHE_SPILL_H
+
+#include "lattice/cache/features.h"
+
+#define SPILL_PLACE_BITS 52U
+#define SPILL_ENTRY_BYTES 19U /* of memory for each record, with the free places around it */
+
+struct spill_record {
+    uint32_t shard;
+    uint64_t key_hash;
+    uint64_t sum;         /* of the hashes of the ghosts that the key has left */
+    struct bytes message; /* shard_write_key */
+};
+
+struct spilled_key {
+    uint64_t key_hash, place;
+};
+
+struct spill_port {
+    bool (*put)(void *self, const struct spill_record *record, uint64_t *place); /* false: there is no room now */
+    void (*release)(void *self, uint64_t place);                                 /* the record is needed no more */
+    /* Somebody shall read the record, and call shard_unspill. False: too many wait already, and no client needs this one. */
+    bool (*want)(void *self, uint32_t shard, struct spilled_key key, bool is_for_client);
+    void *self;
+    uint64_t key_bytes_max; /* larger keys stay in memory */
+};
+
+/* Call it before the shard has keys. The port must outlive the shard. */
+void shard_spill_to(struct shard *shard, const struct spill_port *port);
+bool shard_is_spilled(const struct shard *shard, uint64_t key_hash); /* some value of the key is in its record, and not in memory */
+bool shard_lacks_key(const struct shard *shard, uint64_t key_hash);  /* some value of the key is neither here nor in its record */
+uint64_t shard_lacked_count(const struct shard *shard);              /* such values */
+size_t shard_lacked_keys(const struct shard *shard, uint64_t from, uint64_t *out, size_t most); /* as shard_evicted_keys */
+bool shard_spilled_key(const struct shard *shard, uint64_t key_hash, struct spilled_key *out);  /* false: it is not spilled */
+
+uint64_t spill_index_bytes(const struct mem_total *total); /* about the memory of all entries, and of the ghosts that they stand for */
+
+/* ----------------------------------------------------------------- reading back */
+
+/* Asks the port for a key, unless that has been done. False: the key is not spilled. */
+bool shard_want(struct shard *shard, uint64_t key_hash, bool is_for_client);
+bool shard_wants(const struct shard *shard, uint64_t key_hash); /* the port has been asked, and has not answered yet */
+/* Gives the values back. `record` is NULL if it could not be read: the values are lacked from now on. MOVED: it was asked for again. */
+enum unspill { UNSPILL_DONE, UNSPILL_NEEDLESS, UNSPILL_MOVED, UNSPILL_LOST };
+enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record, int64_t now_ms);
+/* The next spilled key of the database that exists, from this hash on. False: there is none. */
+bool shard_spilled_next(const struct shard *shard, unsigned database, uint64_t from, struct spilled_key *out);
+uint64_t shard_spilled_count(const struct shard *shard, unsigned database); /* of these, the ones of which nothing lives in memory */
+
+/* ------------------------------------------------------------ keeping the files */
+
+/* Appends a struct spilled_key for each record whose place is chosen. NULL: all are. */
+void shard_list_records(const struct shard *shard, bool (*chooses)(void *arg, uint64_t place), void *arg, struct buf *out);
+/* True if the record at this place is still needed. If not, it is released. */
+bool shard_needs_record(struct shard *shard, const struct spill_record *record, uint64_t place);
+/* The record has a copy. False: it was released meanwhile. Else its old place is. */
+bool shard_move_record(struct shard *shard, struct spilled_key key, uint64_t to);
+/* Releases a record that cannot be relied on. Read it back first. */
+void shard_drop_record(struct shard *shard, struct spilled_key key);
+/* For when the files are full: deletes the key, or lacks its values if `how` allows that and another node has them. A key that was read since the last
+ * call stays. Returns true if the record is released. */
+bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct eviction *how, int64_t now_ms);
+
+/* Offers a record of an earlier process. KEPT: it is the key's record now. READ: it has filled ghosts, but the key has another record. */
+enum claim_news { CLAIM_NEEDLESS, CLAIM_KEPT, CLAIM_READ };
+enum claim_news shard_claim_record(struct shard *shard, const struct spill_record *record, uint64_t place);
+
+#endif

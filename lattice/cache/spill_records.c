@@ -1,0 +1,205 @@
+/* What becomes of a shard's records: they are read back, moved, given up, and found again after a restart. */
+#include "lattice/cache/spill_state.h"
+#include "lattice/cache/writes.h"
+#include "lattice/replication/units.h"
+#include "lattice/storage/ghosts.h"
+
+#define CULL_LOOKS 32U
+#define SWEEP_LOOKS 64U /* entries in one call, of which one is read back at most */
+
+static struct spill_entry *entry_at(const struct shard *shard, struct spilled_key key) {
+    struct spill_entry *e = spill_find(shard, key.key_hash);
+    return e && e->place == key.place ? e : NULL;
+}
+
+/* The shard lacks what the key has spilled. */
+static void lose(struct shard *shard, uint64_t key_hash) {
+    ghosts_set_learned(shard, key_hash, true);
+    spill_drop(shard, key_hash);
+}
+
+/* ------------------------------------------------------------- reading back */
+
+bool shard_want(struct shard *shard, uint64_t key_hash, bool is_for_client) {
+    shard_assert_held(shard);
+    if (!shard_is_spilled(shard, key_hash)) return false;
+    const struct spill_port *port = shard->spill->port;
+    struct spill_entry *e = spill_find(shard, key_hash);
+    if (!e->is_wanted) e->is_wanted = port->want(port->self, shard->index, (struct spilled_key){key_hash, e->place}, is_for_client);
+    return true;
+}
+
+bool shard_wants(const struct shard *shard, uint64_t key_hash) {
+    const struct spill_entry *e = shard->spill ? spill_find(shard, key_hash) : NULL;
+    return e && e->is_wanted;
+}
+
+/* Clients that watch or track the key notice nothing. */
+static void read_back(struct shard *shard, const struct spill_record *record) {
+    struct wire_reader r;
+    if (wire_open_from(&r, record->message, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return;
+    if (cache_of(shard)->watched) watched_pause(shard, true);
+    enum status status = shard_read_key(shard, &r);
+    (void)status; /* the ghosts tell what it has brought */
+    if (cache_of(shard)->watched) watched_pause(shard, false);
+    wire_close(&r);
+}
+
+/* A key that has spilled only a moment ago was wanted twice. */
+static void put_on_probation(struct shard *shard, uint64_t key_hash) {
+    struct spill *s = shard->spill;
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (heat_comes_back(&cache_of(shard)->heat, key_hash)) {
+        for (unsigned i = 0; key && i < USES_OF_BACK; i++) key_used(shard, key, key_hash);
+        return;
+    }
+    buf_put(&s->probation, &key_hash, sizeof key_hash);
+    while ((s->probation.len - s->probation_at) / sizeof key_hash > shard_key_total(shard) + 1) spill_take_from_probation(s);
+}
+
+enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct spill_entry *e = spill_find(shard, key.key_hash);
+    if (e) e->is_wanted = false;
+    if (!e || !shard_is_spilled(shard, key.key_hash)) return UNSPILL_NEEDLESS;
+    if (e->place != key.place) return shard_want(shard, key.key_hash, true), UNSPILL_MOVED;
+    e->was_read = true;
+    if (record) read_back(shard, record);
+    if (!record || shard_is_spilled(shard, key.key_hash)) return lose(shard, key.key_hash), UNSPILL_LOST;
+    if (spill_find(shard, key.key_hash)) spill_note_sum(shard, key.key_hash, record->sum);
+    put_on_probation(shard, key.key_hash);
+    struct key *here = shard_key_by_hash(shard, key.key_hash);
+    if (here && key_live(here) && key_is_whole(shard, key.key_hash) && key_is_purged(shard, here)) key_clear(shard, here, now_ms);
+    return UNSPILL_DONE;
+}
+
+bool spill_delays_expiry(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    if (!shard_is_spilled(shard, key_hash)) return false;
+    return (watched_is_observed(shard) || evicted_expiry_is_unsure(shard, key_hash, key)) && shard_want(shard, key_hash, false);
+}
+
+void spill_sweep_purged(struct shard *shard) {
+    struct spill *s = shard->spill;
+    if (!s->sweep.runs && s->sweep.heard == purges_heard(shard->config.purges)) return;
+    if (!s->sweep.runs) s->sweep.heard = purges_heard(shard->config.purges);
+    struct sorted_at at = sorted_find(&s->entries, s->sweep.runs ? s->sweep.from : 0);
+    const struct spill_entry *e = NULL;
+    for (unsigned looks = 0; looks < SWEEP_LOOKS && (e = sorted_next(&s->entries, &at)); looks++, at.at++) {
+        s->sweep.from = e->key_hash + 1;
+        if (key_lacks_notes(shard, e->key_hash) && shard_want(shard, e->key_hash, false)) break;
+    }
+    s->sweep.runs = e && s->sweep.from;
+}
+
+/* -------------------------------------------------------- keeping the files */
+
+static bool has_write_of(struct shard *shard, struct key *key, const struct parsed *p) {
+    struct handle handle;
+    for (const struct unit *u = p->units; u < p->units + p->unit_count; u++) {
+        if (!u->dots_count || !handle_find(shard, key, u->key_hash, u->field_hash, u->field, &handle)) continue;
+        for (uint32_t i = 0; i < u->dots_count; i++)
+            if (element_find(handle.element, p->payloads[u->dots_at + i].dot)) return true;
+    }
+    return false;
+}
+
+static bool is_of_resident(struct shard *shard, const struct spill_record *record) {
+    struct key *key = shard_key_by_hash(shard, record->key_hash);
+    struct parsed p = {0};
+    struct wire_reader r;
+    if (!key || wire_open_from(&r, record->message, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return false;
+    bool is_so = read_wholes(shard, &r, &p, false) && has_write_of(shard, key, &p);
+    parsed_fini(&p);
+    wire_close(&r);
+    return is_so;
+}
+
+bool shard_needs_record(struct shard *shard, const struct spill_record *record, uint64_t place) {
+    shard_assert_held(shard);
+    if (!entry_at(shard, (struct spilled_key){record->key_hash, place})) return false;
+    if (shard_is_spilled(shard, record->key_hash) || is_of_resident(shard, record)) return true;
+    spill_drop(shard, record->key_hash);
+    return false;
+}
+
+bool shard_move_record(struct shard *shard, struct spilled_key key, uint64_t to) {
+    shard_assert_held(shard);
+    struct spill_entry *e = entry_at(shard, key);
+    if (!e) return false;
+    e->place = to & ((UINT64_C(1) << SPILL_PLACE_BITS) - 1);
+    shard->spill->port->release(shard->spill->port->self, key.place);
+    return true;
+}
+
+void shard_drop_record(struct shard *shard, struct spilled_key key) {
+    shard_assert_held(shard);
+    if (entry_at(shard, key)) lose(shard, key.key_hash);
+}
+
+static bool is_all_elsewhere(const struct shard *shard, uint64_t key_hash) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (dot_counter(ghost.dot) > vclock_get(&cache_of(shard)->elsewhere, dot_replica(ghost.dot))) return false;
+    return true;
+}
+
+bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct eviction *how, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct spill_entry *e = entry_at(shard, key);
+    if (!e || e->is_resident || e->is_wanted || eviction_spares(shard, how, key.key_hash)) return false;
+    bool was_used = ghosts_set_wanted(shard, key.key_hash, false) || e->was_read;
+    e->was_read = false;
+    if (was_used && how->by == EVICT_UNUSED) return false;
+    struct key *here = shard_key_by_hash(shard, key.key_hash);
+    uint32_t origin;
+    if (how->expiring && evicted_due(shard, key.key_hash, here, &origin) == EXPIRY_NEVER) return false;
+    bool may_lack = how->how == EVICT_VALUES || how->how == EVICT_UNSHARED;
+    if (may_lack && is_all_elsewhere(shard, key.key_hash))
+        lose(shard, key.key_hash);
+    else if (how->how != EVICT_VALUES)
+        key_clear_all(shard, here, key.key_hash, now_ms);
+    return !spill_find(shard, key.key_hash);
+}
+
+static bool is_used(struct shard *shard, const struct spill_entry *e) {
+    if (e->was_read || ghosts_set_wanted(shard, e->key_hash, true)) return true;
+    ghosts_set_wanted(shard, e->key_hash, false);
+    return false;
+}
+
+/* Keys that were read stay for as long as warm ones in memory do. */
+bool spill_cull_any(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
+    const struct sorted *entries = &shard->spill->entries;
+    uint64_t from = rng_next(rng);
+    for (unsigned looks = 0; looks < CULL_LOOKS && looks <= entries->count; looks++) {
+        struct sorted_at at = sorted_find(entries, from);
+        const struct spill_entry *e = sorted_next(entries, &at);
+        from = e ? e->key_hash + 1 : 0;
+        if (e && !(how->spares && is_used(shard, e)) && shard_cull_record(shard, (struct spilled_key){e->key_hash, e->place}, how, now_ms))
+            return true;
+    }
+    return false;
+}
+
+/* ---------------------------------------------------------- after a restart */
+
+enum claim_news shard_claim_record(struct shard *shard, const struct spill_record *record, uint64_t place) {
+    shard_assert_held(shard);
+    uint64_t hash = record->key_hash;
+    struct ghosts_summary before = ghosts_summarise(shard, hash);
+    if (!before.lacked) return CLAIM_NEEDLESS;
+    if (!before.spilled && before.sum == record->sum && !spill_find(shard, hash)) {
+        spill_enter(shard, (struct spilled_key){hash, place}, before.database);
+        ghosts_set_learned(shard, hash, false);
+        ghosts_set_wanted(shard, hash, false);
+        spill_review(shard, hash);
+        return CLAIM_KEPT;
+    }
+    read_back(shard, record);
+    if (ghosts_summarise(shard, hash).lacked == before.lacked) return CLAIM_NEEDLESS;
+    if (spill_find(shard, hash)) return CLAIM_READ;
+    spill_enter(shard, (struct spilled_key){hash, place}, before.database);
+    spill_find(shard, hash)->is_resident = true;
+    spill_note_sum(shard, hash, record->sum);
+    return CLAIM_KEPT;
+}

@@ -1,0 +1,78 @@
+#include "net/clients/errand.h"
+
+#include "net/clients/route.h"
+#include "net/clients/scripts.h"
+
+#define SPARES_MAX 1024U
+#define SPARE_BYTES 512U
+
+void brought_add(struct brought *b, struct script *script) {
+    if (!script) return;
+    if (brought_find(b, bytes_str(script->sha))) {
+        script_drop(script);
+        return;
+    }
+    b->scripts = mem_realloc(b->scripts, (b->count + 1) * sizeof(struct script *));
+    b->scripts[b->count++] = script;
+}
+
+const struct script *brought_find(const struct brought *b, struct bytes sha) {
+    for (size_t i = 0; i < b->count; i++)
+        if (bytes_is(sha, b->scripts[i]->sha)) return b->scripts[i];
+    return NULL;
+}
+
+void brought_copy(struct brought *to, const struct brought *from) {
+    for (size_t i = 0; i < from->count; i++) brought_add(to, script_keep(from->scripts[i]));
+    if (from->libraries && to->libraries) script_drop(to->libraries);
+    if (from->libraries) to->libraries = script_keep(from->libraries);
+}
+
+void brought_fini(struct brought *b) {
+    if (b->libraries) script_drop(b->libraries);
+    while (b->count) script_drop(b->scripts[--b->count]);
+    mem_free(b->scripts);
+    *b = (struct brought){0};
+}
+
+void token_pack(struct buf *out, const struct gossip_token *token) {
+    pack_number(out, token->of.node);
+    pack_number(out, token->of.incarnation);
+    pack_number(out, token->point);
+}
+
+struct gossip_token token_unpack(struct unpacker *u) {
+    struct gossip_token token = {.of.node = unpack_number(u)};
+    token.of.incarnation = unpack_number(u);
+    token.point = unpack_number(u);
+    return token;
+}
+
+struct errand *errands_take_spare(struct spare_errands *s) {
+    struct errand *e = s->first;
+    if (!e) return mem_zero(1, sizeof *e);
+    s->first = e->next;
+    s->count--;
+    *e = (struct errand){.bytes = e->bytes};
+    return e;
+}
+
+void errands_give_back(struct spare_errands *s, struct errand *e) {
+    if (e->brought.count || e->brought.libraries) brought_fini(&e->brought);
+    buf_empty(&e->bytes, s->count < SPARES_MAX ? SPARE_BYTES : 0);
+    if (s->count == SPARES_MAX) {
+        mem_free(e);
+        return;
+    }
+    e->next = s->first;
+    s->first = e;
+    s->count++;
+}
+
+void errands_free_spares(struct spare_errands *s) {
+    while (s->first) {
+        struct errand *e = errands_take_spare(s);
+        buf_fini(&e->bytes);
+        mem_free(e);
+    }
+}

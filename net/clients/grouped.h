@@ -1,0 +1,56 @@
+/* The part of a host that only a node with the option `group` has. net/movers/README.md explains how groups work.
+ *
+ * Threads: any. */
+#ifndef ANNEAL_NET_CLIENTS_GROUPED_H
+#define ANNEAL_NET_CLIENTS_GROUPED_H
+
+#include "core/metric.h"
+#include "net/clients/copies.h"
+#include "net/groups/atlas.h"
+#include "net/groups/roster.h"
+
+#define GROUPED_COUNTERS(X)                                                                                                                \
+    X(commands_served, COUNTER, COUNT, "commands and transactions that this node has run for clients of other nodes")                      \
+    X(commands_redirected, COUNTER, COUNT, "commands of cluster clients that got MOVED")                                                   \
+    X(commands_delayed, COUNTER, COUNT, "commands that waited because their keys were moving")                                             \
+    X(moved_keys_sent, COUNTER, COUNT, "keys that this node has sent to another group")                                                    \
+    X(moved_bytes_sent, COUNTER, BYTES, "bytes of these keys")                                                                             \
+    X(moved_keys_received, COUNTER, COUNT, "keys that this node has got from another group")                                               \
+    X(moves_interrupted, COUNTER, COUNT, "times that a move which this node drove had to stop, and to go on later")
+
+struct host;
+struct route;
+struct grouped {
+    struct host *host;
+    struct atlas *atlas;
+    struct roster *roster;
+    struct staleness staleness;
+    struct route *_Atomic routes[GROUP_NUMBERS]; /* by the numbers of the atlas */
+    pthread_mutex_t lock;                        /* for making a route, and of `events` and the wakers */
+    struct waker mover, guests;
+    _Atomic int64_t event_classes; /* that other nodes want */
+    struct buf events;             /* for them, as items of errand.h */
+    atomic_bool is_mapless;        /* the node has waited in vain for the first map */
+    atomic_bool stops;             /* the node takes no more commands of others, and no part in moves */
+#define X(name, ...) _Atomic uint64_t name;
+    GROUPED_COUNTERS(X)
+#undef X
+};
+
+struct grouped *grouped_new(struct host *host);
+void grouped_free(struct grouped *g);
+struct route *grouped_route(struct grouped *g, unsigned group);
+void grouped_ring(struct grouped *g, const struct waker *which); /* &g->mover or &g->guests */
+void grouped_wake_by(struct grouped *g, struct waker *which, struct waker waker);
+void grouped_stop(struct grouped *g);
+bool grouped_serves(struct grouped *g);
+void grouped_hold_event(struct grouped *g, struct bytes item);
+struct buf grouped_take_events(struct grouped *g);
+/* False while keys must be looked up in the atlas. `g` may be NULL. */
+static inline bool grouped_has_all(const struct grouped *g) {
+    return !g || atomic_load_explicit(&g->atlas->is_whole, memory_order_acquire);
+}
+static inline bool grouped_shows(const struct grouped *g, struct bytes stored_name) { return !g || atlas_shows(g->atlas, stored_name); }
+static inline bool grouped_has_map(const struct grouped *g) { return atomic_load(&g->atlas->words[SLOTS - 1]); }
+
+#endif

@@ -1,0 +1,428 @@
+#include "net/clients/route.h"
+
+#include "core/sorted.h"
+#include "net/clients/events.h"
+#include "net/clients/grouped.h"
+#include "net/clients/scripts.h"
+#include "net/clients/session.h"
+#include "net/clients/tracking.h"
+#include "net/groups/common.h"
+#include "net/options.h"
+
+#define MS INT64_C(1000)
+#define REOPEN_MS 50
+#define GROUP_TIMEOUT_MS 3000 /* while nodes of a group seem to serve, and none takes the line */
+#define KEPT_BYTES (256U << 10)
+
+struct route {
+    struct host *host;
+    unsigned place;
+    struct line_user user;
+    pthread_mutex_t lock;
+    uint64_t node, line; /* 0: none */
+    bool is_welcome;     /* the node takes errands on this line */
+    bool is_aimless;     /* its group has no node that serves */
+    int64_t heard_us, aimed_us;
+    struct gossip_token farewell;
+    struct lineage lineage;
+    uint64_t seen;
+    struct table customers;
+    struct mem_account account;
+    uint64_t customer_numbers, open_count; /* the latter counts customers with open errands */
+    struct sorted codes;                   /* hashes of the texts that this line has carried */
+    int64_t wanted_events;
+    unsigned wants; /* enum want */
+    bool has_tracked;
+    uint64_t facts_told;
+    struct buf out;
+    struct route_counts counts;
+};
+
+static struct gossip *gossip_of(const struct route *r) { return node_wide(r->host->node); }
+static int64_t now_us(const struct route *r) { return node_now(r->host->node).mono_us; }
+static bool is_lost(const struct route *r) {
+    if (r->place) return !r->is_welcome && (r->is_aimless || now_us(r) - r->heard_us > GROUP_TIMEOUT_MS * MS);
+    return now_us(r) - r->heard_us > config_integer(r->host->config, OPTION_DECIDED_TIMEOUT_MS) * MS;
+}
+
+static bool has_number(void *customer, const void *number) { return ((struct customer *)customer)->number == *(const uint64_t *)number; }
+
+static void send_out(struct route *r) {
+    if (r->out.len) gossip_line_send(gossip_of(r), r->line, buf_bytes(&r->out));
+    buf_empty(&r->out, KEPT_BYTES);
+}
+
+/* ------------------------------------------------------------------ errands */
+
+static void end_errand(struct route *r, struct customer *c, enum errand_state state) {
+    struct errand *ended = c->open;
+    c->open = ended->later;
+    atomic_store_explicit(&ended->state, state, memory_order_release);
+    r->open_count -= !c->open;
+    r->counts.commands_refused += state == ERRAND_REFUSED;
+    r->counts.commands_unknown += state == ERRAND_UNKNOWN;
+}
+
+static bool may_have_run(const struct errand *e) {
+    return e && atomic_load_explicit(&e->state, memory_order_relaxed) == ERRAND_SENT && e->is_logged;
+}
+
+static void give_up(struct route *r, struct customer *c) {
+    if (!c->open) return;
+    if (may_have_run(c->open)) end_errand(r, c, ERRAND_UNKNOWN);
+    while (c->open) end_errand(r, c, ERRAND_REFUSED);
+    worker_add_ready(c->worker, c->session);
+}
+
+static void put_code(struct route *r, const struct script *code) {
+    if (!code || sorted_has(&r->codes, code->hash)) return;
+    sorted_add(&r->codes, &code->hash, &r->account);
+    pack_number(&r->out, ITEM_CODE);
+    pack_text(&r->out, code->body);
+}
+
+static void forget_codes(struct route *r) {
+    sorted_fini(&r->codes, &r->account);
+    r->codes.width = sizeof(uint64_t);
+}
+
+/* The leader tells of all changes. A node of a group could have far more of them than this node's clients care for. */
+static unsigned wanted_changes(const struct route *r) {
+    const struct trackers *t = r->host->trackers;
+    if (!r->place) return trackers_clients(t) ? WANT_READ | WANT_TOLD | WANT_ALL : 0;
+    if (r->place != GROUP_OWN && trackers_broadcasts(t)) return WANT_READ | WANT_TOLD | WANT_ALL;
+    return r->has_tracked ? WANT_READ | (trackers_clients(t) ? WANT_TOLD : 0U) : 0;
+}
+
+static int64_t wanted_events(const struct route *r) {
+    struct channels *c = r->host->channels;
+    int64_t classes = r->place == GROUP_OWN ? 0 : events_chosen(r->host);
+    return !classes || !r->place || pubsub_names(c, SUBJECT_CHANNEL) || pubsub_names(c, SUBJECT_PATTERN) ? classes : 0;
+}
+
+static void put_wants(struct route *r) {
+    int64_t events = wanted_events(r);
+    unsigned changes = wanted_changes(r);
+    if (events == r->wanted_events && changes == r->wants) return;
+    pack_number(&r->out, ITEM_WANT);
+    pack_number(&r->out, (uint64_t)(r->wanted_events = events));
+    pack_number(&r->out, r->wants = changes);
+}
+
+/* A client that has sent PURGE must not read a purged value in another group. */
+static void put_facts(struct route *r) {
+    struct buf facts = {0};
+    if (r->place > GROUP_OWN) common_recent(r->host->common, &r->facts_told, &facts);
+    if (!facts.len) return;
+    pack_number(&r->out, ITEM_FACTS);
+    pack_text(&r->out, buf_bytes(&facts));
+    buf_fini(&facts);
+}
+
+static void put_errands(struct route *r, struct errand *first) {
+    put_facts(r);
+    for (struct errand *e = first; e; e = e->later) {
+        if (r->codes.count >= ERRAND_CODES_MAX) {
+            forget_codes(r);
+            pack_number(&r->out, ITEM_FORGET);
+        }
+        put_code(r, e->brought.libraries);
+        for (size_t i = 0; i < e->brought.count; i++) put_code(r, e->brought.scripts[i]);
+        pack_number(&r->out, ITEM_ERRAND);
+        pack_number(&r->out, e->is_logged);
+        pack_text(&r->out, buf_bytes(&e->bytes));
+        atomic_store_explicit(&e->state, ERRAND_SENT, memory_order_relaxed);
+    }
+}
+
+void route_send(struct route *r, struct customer *c) {
+    struct errand *first = c->unsent;
+    c->unsent = NULL;
+    pthread_mutex_lock(&r->lock);
+    c->open = first;
+    r->open_count++;
+    for (const struct errand *e = first; e; e = e->later) {
+        r->counts.commands++;
+        r->has_tracked |= e->tracks;
+    }
+    if (r->is_welcome) {
+        put_wants(r);
+        put_errands(r, first);
+        send_out(r);
+    } else if (r->heard_us && is_lost(r)) {
+        give_up(r, c);
+    }
+    pthread_mutex_unlock(&r->lock);
+}
+
+enum writes_there route_writes_of(struct route *r, struct customer *c, bool forgets) {
+    pthread_mutex_lock(&r->lock);
+    enum writes_there writes = !c->wrote_on ? WROTE_NOTHING : c->wrote_on == r->line ? WROTE_THERE : WROTE_ON_LOST_NODE;
+    if (forgets && writes == WROTE_ON_LOST_NODE) c->wrote_on = 0;
+    pthread_mutex_unlock(&r->lock);
+    return writes;
+}
+
+void route_unblock(struct route *r, const struct customer *c, bool error) {
+    pthread_mutex_lock(&r->lock);
+    if (r->is_welcome && c->open) {
+        pack_number(&r->out, ITEM_UNBLOCK);
+        pack_number(&r->out, c->number);
+        pack_number(&r->out, error);
+        send_out(r);
+    }
+    pthread_mutex_unlock(&r->lock);
+    gossip_lines_flush(gossip_of(r));
+}
+
+void route_add_customer(struct route *r, struct customer *c) {
+    pthread_mutex_lock(&r->lock);
+    c->number = ++r->customer_numbers;
+    table_insert(&r->customers, visitor_hash(c->number), c, &r->account);
+    pthread_mutex_unlock(&r->lock);
+}
+
+void route_drop_customer(struct route *r, struct customer *c) {
+    pthread_mutex_lock(&r->lock);
+    table_remove(&r->customers, visitor_hash(c->number), c, &r->account);
+    r->open_count -= c->open != NULL;
+    if (r->is_welcome) {
+        pack_number(&r->out, ITEM_END);
+        pack_number(&r->out, c->number);
+        send_out(r);
+    }
+    pthread_mutex_unlock(&r->lock);
+}
+
+/* ----------------------------------------------------------------- the line */
+
+static void open_line(struct route *r) {
+    r->line = gossip_line_open(gossip_of(r), r->place ? LINE_GUESTS : LINE_DECIDER, r->node, &r->user);
+    r->aimed_us = now_us(r);
+    pack_number(&r->out, ITEM_HELLO);
+    pack_number(&r->out, r->host->run_id[0]);
+    lineage_pack(&r->out, r->lineage);
+    pack_number(&r->out, r->open_count ? r->seen : 0);
+    token_pack(&r->out, &r->farewell);
+    send_out(r);
+}
+
+/* Changes of keys go unnoticed from now on. */
+static void close_line(struct route *r) {
+    if (r->line) gossip_line_close(gossip_of(r), r->line);
+    if (r->is_welcome && r->wants & WANT_TOLD) tracking_elsewhere_flushed(r->host->trackers);
+    if (r->is_welcome && r->place) {
+        copies_end(&r->host->grouped->staleness, SLOTS);
+        r->heard_us = now_us(r);
+    }
+    r->line = r->facts_told = r->wants = 0;
+    r->is_welcome = r->has_tracked = false;
+    r->wanted_events = 0;
+    forget_codes(r);
+}
+
+static void lose_line(struct route *r) {
+    close_line(r);
+    if (r->place) grouped_ring(r->host->grouped, &r->host->grouped->mover);
+}
+
+static void give_all_up(struct route *r) {
+    size_t at = 0;
+    for (struct customer *c; r->open_count && (c = table_next(&r->customers, &at));) give_up(r, c);
+}
+
+void route_aim(void *route, uint64_t node) {
+    struct route *r = route;
+    pthread_mutex_lock(&r->lock);
+    close_line(r);
+    if (r->is_aimless && node) r->heard_us = now_us(r);
+    r->node = node;
+    r->is_aimless = !node;
+    r->counts.leader_changes += node || r->place == PLACE_LEADER;
+    if (node)
+        open_line(r);
+    else
+        give_all_up(r);
+    pthread_mutex_unlock(&r->lock);
+}
+
+struct route_view route_look(struct route *r) {
+    pthread_mutex_lock(&r->lock);
+    struct route_view view = {r->node, r->line, r->is_welcome, r->aimed_us};
+    pthread_mutex_unlock(&r->lock);
+    return view;
+}
+
+void route_leave(struct route *r) {
+    pthread_mutex_lock(&r->lock);
+    if (r->is_welcome) pack_number(&r->out, ITEM_LEAVE);
+    send_out(r);
+    pthread_mutex_unlock(&r->lock);
+}
+
+static void on_closed(void *route, uint64_t line) {
+    struct route *r = route;
+    pthread_mutex_lock(&r->lock);
+    if (line == r->line) lose_line(r);
+    pthread_mutex_unlock(&r->lock);
+}
+
+/* The voters of a new cluster cannot meet before it has its format level. */
+static bool is_starting(const struct route *r) {
+    const struct host *h = r->host;
+    int64_t most_us = (config_integer(h->config, OPTION_NEW_CLUSTER_MS) + 1000) * MS;
+    return !r->heard_us || atomic_load(&h->loading) || (gossip_level_may_rise(h->node->gossip) && now_us(r) - h->started.mono_us < most_us);
+}
+
+void route_tick(struct route *r) {
+    pthread_mutex_lock(&r->lock);
+    if (!r->place && !r->is_welcome && is_starting(r)) r->heard_us = now_us(r) + 1;
+    bool has_lost = is_lost(r);
+    if (has_lost && r->is_welcome) close_line(r);
+    if (has_lost) give_all_up(r);
+    if (!r->place && r->node && !r->line && now_us(r) >= r->aimed_us + REOPEN_MS * MS) open_line(r);
+    if (r->is_welcome) put_wants(r);
+    send_out(r);
+    pthread_mutex_unlock(&r->lock);
+    gossip_lines_flush(gossip_of(r));
+}
+
+/* ------------------------------------------------------- -- the node's items */
+
+static void publish(struct route *r, struct unpacker posts) {
+    for (uint64_t receivers; unpack_more(&posts);) {
+        struct post post = {.sharded = unpack_number(&posts)};
+        post.channel = unpack_text(&posts);
+        post.text = unpack_text(&posts);
+        if (!posts.bad && pubsub_publish(r->host, &post, &receivers) != STATUS_OK) return;
+    }
+}
+
+static void track(struct customer *c, struct unpacker reads) {
+    while (unpack_more(&reads)) {
+        unsigned database = (unsigned)unpack_number(&reads);
+        tracking_read_elsewhere(c->session, database, unpack_text(&reads));
+    }
+}
+
+static void take_reply(struct route *r, struct unpacker u) {
+    uint64_t visitor = unpack_number(&u), number = unpack_number(&u);
+    unsigned database = (unsigned)unpack_at_most(&u, (uint64_t)config_integer(r->host->config, OPTION_DATABASES) - 1);
+    unsigned flags = (unsigned)unpack_number(&u);
+    struct bytes reply = unpack_text(&u), posts = unpack_text(&u), reads = unpack_text(&u);
+    struct customer *c = table_find(&r->customers, visitor_hash(visitor), has_number, &visitor);
+    publish(r, (struct unpacker){posts, false});
+    if (!c || !c->open || c->open->number != number) return;
+    track(c, (struct unpacker){reads, false});
+    c->open->bytes.len = 0;
+    buf_put_bytes(&c->open->bytes, reply);
+    c->open->database = database;
+    c->open->flags = flags;
+    c->open->lasts_ms = unpack_number(&u);
+    if (c->open->writes) c->wrote_on = r->line;
+    end_errand(r, c, u.bad ? ERRAND_UNKNOWN : ERRAND_REPLIED);
+    if (!c->open || c->open->blocks || flags & REPLY_CLOSES) worker_add_ready(c->worker, c->session);
+}
+
+static void take_welcome(struct route *r, struct unpacker *u) {
+    size_t at = 0;
+    r->lineage = lineage_unpack(u);
+    bool is_whole = unpack_number(u);
+    r->is_welcome = true;
+    r->has_tracked = r->open_count;
+    r->farewell = (struct gossip_token){0};
+    put_wants(r);
+    if (r->wants & WANT_TOLD) tracking_elsewhere_flushed(r->host->trackers);
+    for (struct customer *c; r->open_count && (c = table_next(&r->customers, &at));) {
+        if (!is_whole && may_have_run(c->open)) give_up(r, c);
+        put_errands(r, c->open);
+    }
+    send_out(r);
+}
+
+static void take_event(struct route *r, struct unpacker *u) {
+    enum event_class class = (enum event_class)unpack_at_most(u, EVENT_MISS);
+    struct bytes name = unpack_text(u);
+    unsigned database = (unsigned)unpack_number(u);
+    struct bytes key = unpack_text(u);
+    if (!u->bad) events_publish(r->host, class, name, database, key);
+}
+
+static void take_goodbye(struct route *r, struct unpacker *u) {
+    size_t at = 0;
+    r->farewell = token_unpack(u);
+    for (struct customer *c; r->open_count && (c = table_next(&r->customers, &at));)
+        for (struct errand *e = c->open; e; e = e->later) atomic_store_explicit(&e->state, ERRAND_WAITS, memory_order_relaxed);
+    lose_line(r);
+}
+
+static void take_item(struct route *r, struct unpacker *u) {
+    unsigned database;
+    switch ((enum serving_item)unpack_at_most(u, r->place ? ITEM_GOODBYE : ITEM_FLUSHED)) {
+    case ITEM_REPLY:
+        take_reply(r, (struct unpacker){unpack_text(u), false});
+        break;
+    case ITEM_WELCOME:
+        take_welcome(r, u);
+        break;
+    case ITEM_INDEX:
+        r->seen = unpack_number(u);
+        r->heard_us = now_us(r);
+        break;
+    case ITEM_EVENT:
+        take_event(r, u);
+        break;
+    case ITEM_CHANGED:
+        database = (unsigned)unpack_number(u);
+        tracking_changed_elsewhere(r->host->trackers, database, unpack_text(u));
+        break;
+    case ITEM_FLUSHED:
+        tracking_elsewhere_flushed(r->host->trackers);
+        break;
+    case ITEM_STALE:
+        copies_end(&r->host->grouped->staleness, (unsigned)unpack_at_most(u, SLOTS));
+        break;
+    case ITEM_GOODBYE:
+        take_goodbye(r, u);
+        break;
+    }
+}
+
+static void on_message(void *route, uint64_t line, uint64_t node, struct bytes message) {
+    struct route *r = route;
+    struct unpacker u = {message, false};
+    (void)node;
+    pthread_mutex_lock(&r->lock);
+    while (line == r->line && unpack_more(&u)) take_item(r, &u);
+    if (u.bad) lose_line(r);
+    pthread_mutex_unlock(&r->lock);
+}
+
+/* ---------------------------------------------------------------- life time */
+
+struct route *route_new(struct host *host, unsigned place) {
+    struct route *r = mem_zero(1, sizeof *r);
+    r->host = host;
+    r->place = place;
+    if (place) r->heard_us = now_us(r) + 1;
+    r->user = (struct line_user){on_message, on_closed, r};
+    pthread_mutex_init(&r->lock, NULL);
+    forget_codes(r);
+    return r;
+}
+
+void route_free(struct route *r) {
+    gossip_lines_leave(gossip_of(r), &r->user);
+    forget_codes(r);
+    table_fini(&r->customers, &r->account);
+    buf_fini(&r->out);
+    pthread_mutex_destroy(&r->lock);
+    mem_free(r);
+}
+
+void route_counts(struct route *r, struct route_counts *out) {
+    pthread_mutex_lock(&r->lock);
+    *out = r->counts;
+    out->available = r->is_welcome && !is_lost(r);
+    pthread_mutex_unlock(&r->lock);
+}

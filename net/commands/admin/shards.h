@@ -1,0 +1,33 @@
+/* The cluster as clients of Redis Cluster shall see it: a shard for each group, whose master is the node that SENTINEL would name. Its other
+ * nodes of the region are replicas: as masters they would make SCAN count keys twice. Without groups there is one shard.
+ *
+ * Many clients refuse to work while a slot has no node. So the slots of a group that is down, or has no port for such clients, are shown as
+ * those of the first shard, which passes their commands on. */
+#ifndef ANNEAL_NET_COMMANDS_ADMIN_SHARDS_H
+#define ANNEAL_NET_COMMANDS_ADMIN_SHARDS_H
+
+#include "net/commands/admin/survey.h"
+#include "net/groups/map.h"
+
+struct shown_shard {
+    struct group_name group;
+    const struct sentinel_node *nodes; /* the master first; `port` is that of the client's kind */
+    size_t count;
+};
+struct shown_range {
+    unsigned first, last;
+    const struct shown_shard *shard;
+};
+struct shown_cluster {
+    struct buf nodes;
+    struct shown_shard *shards;
+    struct shown_range *ranges;
+    size_t node_count, shard_count, range_count;
+    uint64_t epoch;
+};
+
+/* Returns false if the call is parked. */
+bool shards_look(struct call *call, struct shown_cluster *out) MUST_CHECK;
+void shards_fini(struct shown_cluster *c);
+
+#endif

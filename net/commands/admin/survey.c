@@ -1,0 +1,27 @@
+#include "net/commands/admin/survey.h"
+
+#include <stdio.h>
+
+#include "net/clients/session.h"
+
+#define REPORTS_US 1500000 /* the first question waits so long for the other nodes */
+#define AGAIN_US 20000
+
+static const struct wait_reason REPORTS = {.name = "sentinel"};
+
+bool survey(struct call *call, struct survey *s) {
+    struct session *client = call->session;
+    int64_t deadline_us = wait_state(client, &REPORTS) ? client->wait.deadline_us : call->mono_us + REPORTS_US;
+    *s = (struct survey){0};
+    if (!sentinel_look(client->host, &s->list) && !call->in_transaction && call->mono_us < deadline_us) {
+        buf_fini(&s->list);
+        call_park(call, &REPORTS, deadline_us);
+        client->wait.due_us = call->mono_us + AGAIN_US;
+        return false;
+    }
+    s->nodes = (struct sentinel_node *)(void *)s->list.data;
+    s->count = s->list.len / sizeof *s->nodes;
+    return true;
+}
+
+void survey_id(uint64_t node, char out[SURVEY_ID_BYTES]) { snprintf(out, SURVEY_ID_BYTES, "%040llx", (unsigned long long)node); }

@@ -1,0 +1,110 @@
+/* ANNEAL VOTERS and ANNEAL VOTER: list and change the voters of the decided keys. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "net/commands/engine/place.h"
+#include "net/voters/roll.h"
+
+#define LOOK_US 20000
+
+static void put_text(struct call *call, const char *name, const char *value) {
+    resp_bulk(call->out, bytes_str(name));
+    resp_bulk(call->out, bytes_str(value));
+}
+
+static void anneal_voters(struct call *call) {
+    struct roll *roll = mem_alloc(sizeof *roll);
+    roll_take(call->session->host->board, roll);
+    resp_array(call->out, roll->count);
+    for (const struct roll_line *line = roll->lines; line < roll->lines + roll->count; line++) {
+        char id[20];
+        snprintf(id, sizeof id, "%016llx", (unsigned long long)line->node);
+        resp_map(call->out, 4);
+        put_text(call, "node", id);
+        put_text(call, "role", line->role);
+        put_text(call, "state", line->is_up ? "up" : "down");
+        resp_bulk(call->out, bytes_str("lag"));
+        resp_integer(call->out, (int64_t)line->lag);
+    }
+    mem_free(roll);
+}
+
+/* ------------------------------------------------------------------ changes */
+
+static const struct wait_reason CHANGE = {.name = "voters", .state_bytes = sizeof(struct roll_call), .in_handler = true};
+
+/* Frees *why. */
+static void reply_news(struct call *call, enum change_news news, struct buf *why) {
+    buf_put_byte(why, 0);
+    if (news == CHANGE_GOES_ON) call_park(call, &CHANGE, call->mono_us + LOOK_US);
+    if (news == CHANGE_DONE) resp_status(call->out, "OK");
+    if (news == CHANGE_REFUSED) resp_error(call->out, (const char *)why->data);
+    buf_fini(why);
+}
+
+static void recover(struct call *call) {
+    struct voter *voter = atomic_load(&call->session->host->voter);
+    struct buf why = {0};
+    bool has_begun = wait_state(call->session, &CHANGE);
+    buf_put_str(&why, voter ? "ERR " : "ERR this node was started without voter yes; send the command to a voter that is left");
+    reply_news(call, voter ? voter_recover(voter, call->argc == 4, &has_begun, &why) : CHANGE_REFUSED, &why);
+}
+
+static bool read_node(struct call *call, struct bytes text, uint64_t *out) {
+    char digits[17] = {0};
+    if (text.len == 16) memcpy(digits, text.data, 16);
+    *out = strspn(digits, "0123456789abcdefABCDEF") == 16 ? strtoull(digits, NULL, 16) : 0;
+    if (!*out) resp_error(call->out, "ERR a node is named by its id of 16 hex digits, as ANNEAL NODES and ANNEAL VOTERS list them");
+    return *out;
+}
+
+/* The leader cannot tell a wrong id from one that a leader before it has just removed. */
+static bool has_seat(struct call *call, uint64_t node) {
+    struct bulletin b;
+    uint64_t leader;
+    board_leader(call->session->host->board, &leader, &b);
+    for (size_t i = 0; i < b.seats.count; i++)
+        if (b.seats.at[i].node == node) return true;
+    resp_error(call->out, "ERR that node is no voter; ANNEAL VOTERS lists them");
+    return false;
+}
+
+static void change(struct call *call, bool adds, bool removes) {
+    const struct host *h = call->session->host;
+    uint64_t added = 0, removed = 0;
+    struct buf why = {0};
+    if ((removes && !read_node(call, call->argv[3], &removed)) || (adds && !read_node(call, call->argv[call->argc - 1], &added))) return;
+    if (!h->front) {
+        if (!removes || has_seat(call, removed)) place_at_leader(call);
+        return;
+    }
+    buf_put_str(&why, "ERR ");
+    struct roll_call *kept = wait_state(call->session, &CHANGE), roll_call = kept ? *kept : (struct roll_call){0};
+    reply_news(call, voter_change(atomic_load(&h->front->voter), added, removed, &roll_call, &why), &why);
+    if ((kept = wait_state(call->session, &CHANGE))) *kept = roll_call;
+}
+
+static void anneal_voter(struct call *call) {
+    struct bytes what = call->argv[2];
+    if (bytes_is(what, "add") && call->argc == 4)
+        change(call, true, false);
+    else if (bytes_is(what, "remove") && call->argc == 4)
+        change(call, false, true);
+    else if (bytes_is(what, "replace") && call->argc == 5)
+        change(call, true, true);
+    else if (bytes_is(what, "recover") && (call->argc == 3 || (call->argc == 4 && bytes_is(call->argv[3], "force"))))
+        recover(call);
+    else
+        reply_syntax(call);
+}
+
+#define VOTERS (COMMAND_READ | COMMAND_ALONE | COMMAND_LOADING | COMMAND_CLIENT)
+
+static const struct command rows[] = {
+    {"anneal|voter", anneal_voter, -3, VOTERS | COMMAND_NO_MULTI, NO_KEYS, "-readonly @admin @dangerous",
+     "(RECOVER [FORCE] | ADD added | REMOVE removed | REPLACE old new)", "1.0.0", "O(N) for N decided keys",
+     "Change the voters of the decided keys, or go on after their majority is lost"},
+    {"anneal|voters", anneal_voters, 2, VOTERS, NO_KEYS, "", "", "1.0.0", "O(N) for N voters",
+     "List the voters of the decided keys, and the nodes that can become voters"},
+};
+COMMAND_TABLE(voter_commands, "cluster", rows);

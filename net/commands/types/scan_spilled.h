@@ -1,0 +1,31 @@
+/* Keys that SCAN, KEYS and RANDOMKEY meet on the SSD, where their names are. They are read back some at a time, and stay pinned until the command has
+ * seen them. */
+#ifndef ANNEAL_NET_COMMANDS_TYPES_SCAN_SPILLED_H
+#define ANNEAL_NET_COMMANDS_TYPES_SCAN_SPILLED_H
+
+#include "net/commands/engine/command.h"
+
+/* Starts as {0}. */
+struct met_keys {
+    struct buf keys;
+    size_t seen;
+    uint64_t bytes;
+    int64_t since_us; /* when the last one was seen */
+};
+typedef void met_visit(struct shard *shard, struct key *key, void *arg);
+
+static inline bool met_keys_wait(const struct met_keys *m) { return m->keys.len; }
+bool met_keys_are_enough(const struct met_keys *m, const struct node *node); /* to be read at one time */
+/* shard_key_scan, with the shard locked. Keys on the SSD are added to *m, and *seen counts them. */
+uint32_t met_keys_scan(struct met_keys *m, const struct call *call, uint32_t shard, uint32_t cursor, size_t want, met_visit *visit,
+                       void *arg, size_t *seen);
+/* Adds a random key of the locked shard. False: it has none on the SSD. */
+bool met_keys_draw(struct met_keys *m, const struct call *call, uint32_t shard, struct rng *rng);
+
+/* Visits the keys that have come. If the command cannot pause, it waits for the disk. LATE: it has appended an error. */
+enum met_news { MET_ALL, MET_WAITS, MET_LATE };
+enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses, met_visit *visit, void *arg);
+#define MET_LOOK_US 1000 /* a reader wakes a client sooner, but not a visitor from another group */
+void met_keys_fini(struct met_keys *m, struct node *node);
+
+#endif

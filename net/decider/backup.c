@@ -1,0 +1,211 @@
+#include "net/decider/backup.h"
+
+#include "core/log.h"
+#include "net/options.h"
+#include "net/voters/voter.h"
+#include "persist/decided/batch.h"
+
+#define MS INT64_C(1000)
+#define LOOK_MS 100
+#define OBJECT_BYTES (8U << 20)    /* an object behind the first of its row ends when it is larger */
+#define OBJECT_WEIGHT (128U << 10) /* each counts as at least so many bytes, since a restore reads them one by one */
+
+struct backup {
+    struct backup_config config;
+    struct vault vault;
+    enum { RESTS, RESTORES, STORES, LISTS, DELETES } job;
+    _Atomic uint64_t begun;   /* see backup_begin */
+    _Atomic uint64_t has_all; /* the index up to which this node owes the store nothing */
+    atomic_bool stops;
+
+    pthread_mutex_t lock; /* guards these: */
+    uint64_t asking_reign, answered_reign;
+    struct buf answer;
+
+    struct vault_reading reading;
+    uint64_t reading_reign;
+
+    uint64_t reign, epoch, index; /* of the row, and its last entry; reign 0: there is none */
+    struct vault_row row;
+    uint32_t number; /* of the next object */
+    uint64_t first_bytes, later_bytes;
+    struct buf batches, batch;
+    int64_t time_ms; /* of the last batch */
+    int64_t next_us, packed_us;
+};
+
+static int64_t option(const struct backup *b, enum option which) { return config_integer(b->config.host->config, (int)which); }
+
+/* ---------------------------------------------------------------- restoring */
+
+bool backup_restore(struct backup *b, uint64_t reign, struct buf *batches) {
+    pthread_mutex_lock(&b->lock);
+    bool is_answered = b->answered_reign == reign;
+    if (is_answered) {
+        *batches = b->answer;
+        b->answer = (struct buf){0};
+        b->answered_reign = 0;
+    }
+    b->asking_reign = is_answered ? 0 : reign;
+    pthread_mutex_unlock(&b->lock);
+    return is_answered;
+}
+
+static bool begin_restoring(struct backup *b) {
+    pthread_mutex_lock(&b->lock);
+    b->reading_reign = b->asking_reign == b->answered_reign ? 0 : b->asking_reign;
+    pthread_mutex_unlock(&b->lock);
+    b->reading = (struct vault_reading){.until_ms = INT64_MAX};
+    return b->reading_reign;
+}
+
+static void end_restoring(struct backup *b) {
+    if (b->reading.batches.len)
+        log_line(LOG_NOTICE, "voter: %zu bytes of decided keys were read from the object store", b->reading.batches.len);
+    b->vault.listed_count = 0;
+    pthread_mutex_lock(&b->lock);
+    buf_fini(&b->answer);
+    b->answer = b->reading.batches;
+    b->answered_reign = b->reading_reign;
+    pthread_mutex_unlock(&b->lock);
+    b->reading.batches = (struct buf){0};
+    waker_ring(&b->config.reader);
+}
+
+/* ------------------------------------------------------------------ storing */
+
+/* The replies in a batch are of no use after a restore. */
+static void pack_batch(struct backup *b, struct bytes batch) {
+    struct unpacker u;
+    struct buf kept = {0};
+    enum batch_part kind;
+    int64_t time_ms = batch_open(&u, batch);
+    pack_number(&kept, (uint64_t)time_ms);
+    size_t empty = kept.len;
+    for (struct bytes text; batch_next(&u, &kind, &text);)
+        if (kind != PART_OUTCOME) batch_put(&kept, kind, text);
+    if (kept.len > empty) {
+        pack_text(&b->batches, buf_bytes(&kept));
+        b->time_ms = time_ms;
+    }
+    buf_fini(&kept);
+}
+
+/* Returns false if the log has lost some of the entries meanwhile. */
+static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
+    while (b->index < upto && b->batches.len < most && voter_read(b->config.voter, b->epoch, &b->index, &b->batch))
+        pack_batch(b, buf_bytes(&b->batch));
+    buf_fini(&b->batch);
+    struct voter_view view = voter_look(b->config.voter);
+    return view.epoch == b->epoch && b->index >= view.before;
+}
+
+static void begin_row(struct backup *b, const struct voter_view *view, uint64_t reign) {
+    struct blob *snapshot = voter_snapshot(b->config.voter, &b->epoch, &b->index);
+    if (blob_bytes(snapshot).len) pack_batch(b, blob_bytes(snapshot));
+    blob_drop(snapshot);
+    b->reign = b->epoch == view->epoch && pack_log(b, view->commit, SIZE_MAX) ? reign : 0;
+    b->row = (struct vault_row){view->lineage, b->index, b->time_ms};
+    b->first_bytes = b->batches.len;
+    b->later_bytes = b->number = 0;
+}
+
+static bool is_row_long(const struct backup *b) {
+    uint64_t percent = (uint64_t)option(b, OPTION_REWRITE_PERCENTAGE);
+    return percent && b->later_bytes > (uint64_t)option(b, OPTION_REWRITE_MIN_SIZE) && b->later_bytes > b->first_bytes / 100 * percent;
+}
+
+/* A leader that stops goes on with its row after it has handed over, since the next one may be stopping, too. */
+static bool pack_object(struct backup *b, int64_t now_us) {
+    uint64_t begun = atomic_load(&b->begun);
+    struct voter_view view = voter_look(b->config.voter);
+    bool leads = begun && begun == view.reign, stops = atomic_load(&b->stops);
+    if (!leads && !stops) b->reign = 0;
+    if (now_us < b->next_us && !stops && (!leads || b->reign == begun)) return false;
+    b->next_us = now_us + option(b, OPTION_SEGMENT_INTERVAL_MS) * MS;
+    if (leads && (b->reign != begun || is_row_long(b)))
+        begin_row(b, &view, begun);
+    else if (b->reign && !pack_log(b, view.commit, OBJECT_BYTES))
+        b->reign = 0;
+    if (!b->reign) buf_fini(&b->batches);
+    if (b->batches.len >= OBJECT_BYTES) b->next_us = now_us;
+    if (!b->batches.len && (b->reign || !leads)) atomic_store(&b->has_all, view.commit);
+    b->packed_us = now_us;
+    return b->batches.len;
+}
+
+static void end_storing(struct backup *b) {
+    if (b->number++) b->later_bytes += b->batches.len > OBJECT_WEIGHT ? b->batches.len : OBJECT_WEIGHT;
+    buf_fini(&b->batches);
+    atomic_store(&b->has_all, b->index);
+}
+
+void backup_begin(struct backup *b, uint64_t reign) {
+    if (atomic_exchange(&b->begun, reign) != reign) waker_ring(&b->config.waker);
+}
+
+bool backup_flush(struct backup *b, uint64_t index) {
+    atomic_store(&b->stops, true);
+    waker_ring(&b->config.waker);
+    return atomic_load(&b->has_all) >= index;
+}
+
+/* ----------------------------------------------------------------- stepping */
+
+/* Garbage goes one object at a time, so that it does not delay new writes. Returns false if the job waits for the store, or there is none. */
+static bool go_on(struct backup *b, struct now now) {
+    struct vault *v = &b->vault;
+    switch (b->job) {
+    case RESTS:
+        b->job = begin_restoring(b) ? RESTORES : pack_object(b, now.mono_us) ? STORES : v->listed_count ? DELETES : RESTS;
+        return b->job != RESTS;
+    case RESTORES:
+        if (!vault_read(v, &b->reading)) return false;
+        end_restoring(b);
+        break;
+    case STORES:
+        if (!vault_put(v, &b->row, b->number, buf_bytes(&b->batches))) return false;
+        end_storing(b);
+        b->job = b->number == 1 ? LISTS : RESTS;
+        return true;
+    case LISTS:
+        if (!vault_list(v)) return false;
+        vault_keep(v, &b->row, (uint32_t)option(b, OPTION_OBJECT_STORE_CHECKPOINTS),
+                   now.wall_ms - option(b, OPTION_OBJECT_STORE_KEEP) * MS);
+        break;
+    case DELETES:
+        if (!vault_delete(v, &v->listed[v->listed_count - 1])) return false;
+        v->listed_count--;
+        break;
+    }
+    b->job = RESTS;
+    return true;
+}
+
+int64_t backup_step(struct backup *b) {
+    struct host *h = b->config.host;
+    struct now now = node_now(h->node);
+    while (go_on(b, now)) continue;
+    atomic_store(&h->backup_failures, b->vault.failures);
+    atomic_store(&h->backup_behind_ms, b->job == RESTS || b->job == RESTORES ? 0 : 1 + (now.mono_us - b->packed_us) / MS);
+    return b->job == RESTS && b->next_us < now.mono_us + LOOK_MS * MS ? b->next_us : now.mono_us + LOOK_MS * MS;
+}
+
+void backup_set_keys(struct backup *b, const struct keyring *keys) { keyring_take(&b->vault.keys, keys); }
+
+struct backup *backup_new(const struct backup_config *config) {
+    struct backup *b = mem_zero(1, sizeof *b);
+    b->config = *config;
+    b->vault = (struct vault){.store = config->store, .clock = config->host->node->clock, .keys = config->keys};
+    pthread_mutex_init(&b->lock, NULL);
+    return b;
+}
+
+void backup_free(struct backup *b) {
+    vault_fini(&b->vault);
+    buf_fini(&b->reading.batches);
+    buf_fini(&b->answer);
+    buf_fini(&b->batches);
+    pthread_mutex_destroy(&b->lock);
+    mem_free(b);
+}

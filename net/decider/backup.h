@@ -1,0 +1,31 @@
+/* Streams the committed batches to the object store while this voter leads (persist/decided/vault.h), and reads them back for the first leader
+ * of a lineage. No reply waits for the store.
+ *
+ * Sans-I/O. One thread calls backup_step and backup_set_keys, and any the rest. */
+#ifndef ANNEAL_NET_DECIDER_BACKUP_H
+#define ANNEAL_NET_DECIDER_BACKUP_H
+
+#include "net/clients/host.h"
+#include "persist/decided/vault.h"
+
+struct backup_config {
+    struct host *host;
+    struct voter *voter;
+    struct store store; /* must have no other user, and ring `waker` when it has an answer */
+    struct keyring keys;
+    struct waker waker, reader; /* for the threads of backup_step and backup_restore */
+};
+
+struct backup *backup_new(const struct backup_config *config);
+void backup_free(struct backup *b);    /* close the store first */
+int64_t backup_step(struct backup *b); /* returns when to call again, by the monotonic clock */
+void backup_set_keys(struct backup *b, const struct keyring *keys);
+
+/* Call it again and again, until it returns true. *batches, which was empty, then has those of the store, each as a text of core/pack.h. */
+bool backup_restore(struct backup *b, uint64_t reign, struct buf *batches);
+/* The committed log of this reign has all keys, also those of the store. Before that, a row would hide them. */
+void backup_begin(struct backup *b, uint64_t reign);
+/* For a node that stops: stores all that is committed without delay, and returns true when it owes nothing up to that entry. */
+bool backup_flush(struct backup *b, uint64_t index);
+
+#endif

@@ -1,0 +1,146 @@
+#include "net/decider/decider.h"
+
+#include "core/log.h"
+#include "net/decider/reign.h"
+
+#define MS INT64_C(1000)
+#define FOLLOW_MS 20
+#define TELL_MS 100
+
+struct decider {
+    struct decider_config config;
+    struct mailbox mail;
+    struct replica replica;
+    uint64_t epoch, applied; /* epoch 0: the replica must be built anew */
+    struct buf batch;
+    struct reign *reign;
+    uint64_t elected, first_index; /* the voter's reign for which a first batch was submitted, and its index */
+    struct errand_id stopped;
+    bool is_broken;
+    int64_t tell_us;
+    uint64_t told_rule;
+};
+
+static struct gossip *gossip_of(const struct decider *d) { return node_wide(d->config.host->node); }
+
+/* ---------------------------------------------------------------- following */
+
+static void apply(struct decider *d, struct bytes batch, const char *whose) {
+    if (d->is_broken || replica_apply(&d->replica, batch)) return;
+    log_line(LOG_WARNING, "voter: %s has an entry that this release cannot apply; this node votes no more until it starts again", whose);
+    d->is_broken = true;
+    voter_fail(d->config.voter);
+}
+
+static void follow(struct decider *d, const struct voter_view *view) {
+    if (d->epoch != view->epoch || d->applied < view->before) {
+        struct blob *snapshot = voter_snapshot(d->config.voter, &d->epoch, &d->applied);
+        replica_reset(&d->replica);
+        if (blob_bytes(snapshot).len) apply(d, blob_bytes(snapshot), "the snapshot");
+        blob_drop(snapshot);
+    }
+    while (!d->is_broken && voter_read(d->config.voter, d->epoch, &d->applied, &d->batch)) apply(d, buf_bytes(&d->batch), "the log");
+    buf_empty(&d->batch, 1U << 20);
+    replica_tidy(&d->replica);
+}
+
+/* Their nodes look for the leader again. */
+static void turn_away(struct decider *d) {
+    struct letter letter;
+    for (struct unpacker letters = mailbox_take(&d->mail); letter_next(&letters, &letter);) gossip_line_close(gossip_of(d), letter.line);
+}
+
+/* ------------------------------------------------------------------ leading */
+
+/* Returns false while the object store has not answered. */
+static bool restore(struct decider *d, bool *is_restored) {
+    struct backup *backup = d->config.backup;
+    struct buf batches = {0};
+    if (d->replica.rule_number) return true;
+    if (atomic_load(&d->config.host->loading) || (backup && !backup_restore(backup, d->elected, &batches))) return false;
+    for (struct unpacker u = {buf_bytes(&batches), false}; unpack_more(&u);) apply(d, unpack_text(&u), "the object store");
+    *is_restored = batches.len;
+    buf_fini(&batches);
+    return !d->is_broken;
+}
+
+/* A new leader knows what is committed only when an entry of its own is. */
+static void try_to_reign(struct decider *d, const struct voter_view *view) {
+    struct reign_config config = {d->config.host, d->config.voter, &d->replica, *view, d->applied, .stopped = &d->stopped};
+    if (d->elected != view->reign) {
+        d->batch.len = 0;
+        pack_number(&d->batch, (uint64_t)d->replica.time_ms);
+        d->first_index = voter_submit(d->config.voter, d->elected = view->reign, buf_bytes(&d->batch));
+    }
+    if (d->first_index && d->applied >= d->first_index && d->epoch == view->epoch && restore(d, &config.is_restored))
+        d->reign = reign_begin(&config);
+}
+
+static void end_reign(struct decider *d) {
+    reign_end(d->reign);
+    d->reign = NULL;
+    d->epoch = d->elected = 0;
+}
+
+/* ----------------------------------------------------------------- stepping */
+
+/* A leader's snapshot is the state after a batch, so all that has run is sealed before each slice. Returns true if it goes on. */
+static bool make_snapshot(struct decider *d, const struct voter_view *view) {
+    struct buf snapshot = {0};
+    if (!view->wants_snapshot && !replica_makes_snapshot(&d->replica)) return false;
+    uint64_t index = d->reign ? reign_seal(d->reign) : d->applied;
+    if (index <= view->snapshot || d->is_broken) return false;
+    if (!replica_snapshot(&d->replica, &snapshot)) return true;
+    voter_offer_snapshot(d->config.voter, d->epoch, d->reign ? d->elected : 0, index, &snapshot);
+    return false;
+}
+
+static void tell(struct decider *d, int64_t now_us) {
+    const struct node *node = d->replica.node;
+    if ((now_us < d->tell_us && d->told_rule == d->replica.rule_number) || (d->reign && reign_has_new_rule(d->reign))) return;
+    struct summary summary = {.bytes = node_mem_about(node)};
+    d->tell_us = now_us + TELL_MS * MS;
+    node_set_beside(d->config.host->node, summary.bytes);
+    for (unsigned i = 0; i < DATABASES_MAX; i++) summary.databases[i] = node_database_counts(node, databases_stored(&node->databases, i));
+    voter_tell(d->config.voter, &summary, d->told_rule = d->replica.rule_number, buf_bytes(&d->replica.rule));
+}
+
+int64_t decider_step(struct decider *d) {
+    struct voter_view view = voter_look(d->config.voter);
+    int64_t now_us = node_now(d->config.host->node).mono_us, next_us = now_us + FOLLOW_MS * MS;
+    if (!d->reign) follow(d, &view);
+    if (!d->reign && view.reign && !d->is_broken) try_to_reign(d, &view);
+    if (!d->reign && !view.reign) turn_away(d);
+    if (d->reign) next_us = reign_step(d->reign, &view, &d->mail);
+    if (!next_us) {
+        end_reign(d);
+        gossip_lines_flush(gossip_of(d));
+        return now_us;
+    }
+    if (d->config.backup && d->reign && d->replica.rule_number && !reign_has_new_rule(d->reign)) backup_begin(d->config.backup, d->elected);
+    if (make_snapshot(d, &view)) next_us = now_us;
+    tell(d, now_us);
+    gossip_lines_flush(gossip_of(d));
+    return next_us;
+}
+
+uint64_t decider_digest(struct decider *d) { return gossip_digest(d->replica.node->gossip, -1); }
+
+struct decider *decider_new(const struct decider_config *config) {
+    struct decider *d = mem_zero(1, sizeof *d);
+    d->config = *config;
+    d->replica.front = config->host->node;
+    replica_reset(&d->replica);
+    mailbox_init(&d->mail, gossip_of(d), config->waker);
+    gossip_listen(gossip_of(d), LINE_DECIDER, &d->mail.user);
+    return d;
+}
+
+void decider_free(struct decider *d) {
+    if (d->reign) end_reign(d);
+    mailbox_fini(&d->mail);
+    node_set_beside(d->config.host->node, 0);
+    replica_fini(&d->replica);
+    buf_fini(&d->batch);
+    mem_free(d);
+}

@@ -1,0 +1,338 @@
+#include "net/decider/reign.h"
+
+#include "core/log.h"
+#include "net/clients/events.h"
+#include "net/decider/moves.h"
+
+#define MS INT64_C(1000)
+#define CHORES_MS 50
+#define MARK_MS 250   /* an idle leader shows so often that it lives, */
+#define STUCK_MS 1000 /* unless a batch has waited for so long */
+#define SEAL_US 1000  /* while a batch is on its way, the next one collects errands for so long at most */
+#define SLEW_MS 8     /* a time that is ahead of the cluster's loses a millisecond in so many */
+#define KEPT_BYTES (256U << 10)
+#define UNSEALED UINT64_MAX
+
+/* The messages of a batch that is not committed yet. */
+struct held {
+    struct held *next;
+    uint64_t index;
+    int64_t since_us;
+    struct buf messages; /* (line is-greeting text)* */
+};
+
+struct reign {
+    struct doors doors; /* it comes first, so it leads to its reign */
+    struct reign_config config;
+    struct host host;
+    struct worker worker;
+    struct held_notices notices;
+    struct shard_tracker tracker;
+    bool tracks;
+    struct rule *rule;
+    struct held *first, **end;
+    uint64_t sealed, released; /* indexes of batches */
+    uint64_t rule_at;          /* the batch with a new rule, or UNSEALED; 0: the rule is committed */
+    bool owes_image;
+    bool noted_groups;    /* the log has said why the rule stays */
+    int64_t due_since_us; /* since when something waits to be sealed; 0: nothing does */
+    int64_t chores_us, mark_us;
+    int64_t offset_ms;             /* of its time from the monotonic clock */
+    int64_t slewed_us, stepped_us; /* when that last fell; no command has read the time after the latter */
+};
+
+static struct gossip *gossip_of(const struct reign *r) { return node_wide(r->config.front->node); }
+static struct replica *replica_of(const struct reign *r) { return r->config.replica; }
+static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
+
+/* ------------------------------------------------------------ time and room */
+
+/* A slower clock would bring an expired lock back. So the time never falls, also not below that of the leader before. While it is ahead of
+ * the cluster's, it runs a little slower. */
+static int64_t set_time(struct reign *r) {
+    struct now now = node_now(r->config.front->node);
+    int64_t mono_ms = now.mono_us / MS, ahead_ms = r->offset_ms - (now.wall_ms - mono_ms);
+    int64_t lost_ms = earlier(ahead_ms, earlier((now.mono_us - r->slewed_us) / MS / SLEW_MS, mono_ms - r->stepped_us / MS));
+    r->offset_ms -= lost_ms;
+    if (lost_ms || !ahead_ms) r->slewed_us = now.mono_us;
+    gossip_set_time(replica_of(r)->node->gossip, (struct now){mono_ms + r->offset_ms, now.mono_us});
+    return now.mono_us;
+}
+
+/* Decided keys count towards the leader's maxmemory, and are never evicted. They may push all merged keys out, if the policy allows it. */
+static void set_room(struct reign *r) {
+    struct node *front = r->config.front->node, *node = replica_of(r)->node;
+    uint64_t most = atomic_load(&front->room.most), own = node_mem_about(node);
+    node_set_beside(front, own);
+    bool has_room = room_make(front) || room_is_coming(front);
+    uint64_t merged = front->room.policy == ROOM_NOEVICTION ? node_mem_about(front) - own : 0;
+    atomic_store(&node->memory.is_rough, !most);
+    atomic_store(&node->room.most, !most ? 0 : has_room && merged < most ? most - merged : 1);
+}
+
+/* ------------------------------------------------------------------ notices */
+
+static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
+    struct reign *r = arg;
+    struct database_order order = databases_order(&r->host.node->databases);
+    bool is_one = key.hash && key.hash != r->host.node->databases.key.hash;
+    (void)shard;
+    if (is_one && database_is_hidden(database_of(key.name))) return;
+    pack_number(&r->notices.changes, is_one ? ITEM_CHANGED : ITEM_FLUSHED);
+    if (!is_one) return;
+    pack_number(&r->notices.changes, database_selected(&order, database_of(key.name)));
+    pack_text(&r->notices.changes, database_shown(key.name));
+}
+
+static void follow_wants(struct doors *doors) {
+    struct reign *r = (struct reign *)doors;
+    struct shard *shard = r->host.node->shards[0];
+    bool tracks = false;
+    r->notices.classes = 0;
+    for (const struct door *door = doors->first; door; door = door->next) {
+        r->notices.classes |= door->wanted_events;
+        tracks |= door->wants != 0;
+    }
+    events_choose(r->host.events);
+    shard_lock(shard);
+    if (tracks != r->tracks) shard_track(shard, tracks ? &r->tracker : NULL);
+    r->tracks = tracks;
+    shard_unlock(shard);
+}
+
+/* --------------------------------------------------------------------- rule */
+
+static bool voters_agree(struct reign *r) {
+    struct board *board = r->config.front->board;
+    struct bulletin own, other;
+    uint64_t leader;
+    if (!board_leader(board, &leader, &own)) return false;
+    for (const struct seat *seat = own.seats.at; seat < own.seats.at + own.seats.count; seat++)
+        if (seat->votes && (!board_heard(board, seat->node, &other) || other.options != board_options(board))) return false;
+    return true;
+}
+
+/* Keys are copied before the rule is committed, and deleted from the merged ones after it. So a crash in between loses none. */
+static void change_rule(struct reign *r, struct bytes text) {
+    struct replica *replica = replica_of(r);
+    struct node *front = r->config.front->node;
+    struct rule *rule = rule_new(text, text);
+    uint64_t left = moves_copy(replica->node, rule, SIDE_MERGED, front, r->rule);
+    moves_delete(replica->node, rule, SIDE_MERGED);
+    uint64_t taken = text.len ? moves_copy(front, rule, SIDE_DECIDED, replica->node, r->rule) : 0;
+    node_flush(front);
+    log_line(LOG_NOTICE,
+             "voter: the decided databases and keys are now \"%.*s\"; %llu merged keys became decided, and %llu decided ones merged",
+             (int)text.len, text.len ? (const char *)text.data : "", (unsigned long long)taken, (unsigned long long)left);
+    rule_free(r->rule);
+    atomic_store(&r->host.rule, r->rule = rule);
+    replica->rule.len = 0;
+    buf_put_bytes(&replica->rule, text);
+    replica->rule_number++;
+    r->rule_at = UNSEALED;
+}
+
+/* A change moves keys only between the voters and the leader's own group. The keys of other groups would be lost, or land in the wrong one. */
+static bool may_move_keys(struct reign *r) {
+    const struct node *mesh = r->config.front->node->mesh;
+    if (!mesh || !gossip_has_other_groups(mesh->gossip)) return true;
+    if (!r->noted_groups)
+        log_line(LOG_WARNING,
+                 "voter: the decided databases and keys stay as they are: they cannot be changed in a cluster of several groups");
+    r->noted_groups = true;
+    return false;
+}
+
+/* The first rule is the first leader's. Later ones need all voters, or the rule would change with each leader of a rolling restart. */
+static void follow_options(struct reign *r) {
+    const struct replica *replica = replica_of(r);
+    struct buf text = {0};
+    if (r->rule_at || atomic_load(&r->config.front->loading)) return;
+    rule_text_of(r->host.config, &text);
+    bool differs = !bytes_equal(buf_bytes(&text), buf_bytes(&replica->rule));
+    if (!differs) r->noted_groups = false;
+    if (!replica->rule_number || (differs && voters_agree(r) && may_move_keys(r))) change_rule(r, buf_bytes(&text));
+    buf_fini(&text);
+}
+
+bool reign_has_new_rule(const struct reign *r) { return r->rule_at; }
+
+/* ------------------------------------------------------------------ sealing */
+
+static bool has_news(const struct reign *r) {
+    for (const struct door *door = r->doors.first; door; door = door->next)
+        if (door->out.len || door->stage == DOOR_GREETED) return true;
+    return r->doors.outcomes.len || r->rule_at == UNSEALED || r->notices.events.len || replica_has_writes(replica_of(r));
+}
+
+/* Invalidations follow the replies of their batch, since a read in it may be outdated already. */
+static void hold(struct reign *r, struct held *held, struct door *door) {
+    if (door->wanted_events) buf_put_bytes(&door->out, buf_bytes(&r->notices.events));
+    if (door->wants) buf_put_bytes(&door->out, buf_bytes(&r->notices.changes));
+    if (!door->out.len && door->stage != DOOR_GREETED) return;
+    pack_number(&door->out, ITEM_INDEX);
+    pack_number(&door->out, held->index);
+    pack_number(&held->messages, door->line);
+    pack_number(&held->messages, door->stage == DOOR_GREETED);
+    pack_text(&held->messages, buf_bytes(&door->out));
+    buf_empty(&door->out, KEPT_BYTES);
+    if (door->stage == DOOR_GREETED) door->stage = DOOR_SEALED;
+}
+
+uint64_t reign_seal(struct reign *r) {
+    struct replica *replica = replica_of(r);
+    struct buf batch = {0};
+    r->due_since_us = 0;
+    if (r->doors.must_undo) return 0;
+    if (!has_news(r)) return r->sealed;
+    struct now now = node_now(replica->node);
+    if (now.wall_ms > replica->time_ms) replica->time_ms = now.wall_ms;
+    pack_number(&batch, (uint64_t)replica->time_ms);
+    if (r->rule_at == UNSEALED) replica_pack_rule(replica, &batch);
+    replica_pack_writes(replica, r->owes_image, &batch);
+    buf_put_bytes(&batch, buf_bytes(&r->doors.outcomes));
+    r->sealed = voter_submit(r->config.voter, r->config.view.reign, buf_bytes(&batch));
+    buf_fini(&batch);
+    if (!r->sealed) return 0;
+    buf_empty(&r->doors.outcomes, KEPT_BYTES);
+    if (r->rule_at == UNSEALED) r->rule_at = r->sealed;
+    struct held *held = *r->end = mem_alloc(sizeof *held);
+    *held = (struct held){.index = r->sealed, .since_us = now.mono_us};
+    r->end = &held->next;
+    for (struct door *door = r->doors.first; door; door = door->next) hold(r, held, door);
+    buf_fini(&r->notices.events);
+    buf_fini(&r->notices.changes);
+    r->owes_image = false;
+    return r->sealed;
+}
+
+/* ---------------------------------------------------------------- releasing */
+
+static void put_outcomes(struct bytes batch, uint64_t origin, struct buf *out) {
+    struct unpacker u;
+    enum batch_part kind;
+    batch_open(&u, batch);
+    for (struct bytes text; batch_next(&u, &kind, &text);) {
+        struct unpacker outcome = {text, false};
+        if (kind != PART_OUTCOME || unpack_number(&outcome) != origin) continue;
+        pack_number(out, ITEM_REPLY);
+        pack_text(out, outcome.rest);
+    }
+}
+
+/* The batch of its HELLO is committed. So each earlier errand of its node is in the log now, or will never be. */
+static void welcome(struct reign *r, struct door *door, uint64_t upto, struct buf *out) {
+    const struct voter_view *view = &r->config.view;
+    struct buf batch = {0};
+    uint64_t index = door->seen;
+    bool can_tell = door->seen && lineage_is_same(door->lineage, view->lineage);
+    while (can_tell && index < upto && voter_read(r->config.voter, view->epoch, &index, &batch))
+        put_outcomes(buf_bytes(&batch), door->origin, out);
+    buf_fini(&batch);
+    pack_number(out, ITEM_WELCOME);
+    lineage_pack(out, view->lineage);
+    pack_number(out, can_tell && index >= upto);
+    door->stage = DOOR_WELCOME;
+}
+
+static void send_held(struct reign *r, const struct held *held) {
+    for (struct unpacker u = {buf_bytes(&held->messages), false}; unpack_more(&u);) {
+        uint64_t line = unpack_number(&u);
+        struct door *greeted = unpack_number(&u) ? doors_find(&r->doors, line) : NULL;
+        struct buf whole = {0};
+        struct bytes message = unpack_text(&u);
+        if (!doors_find(&r->doors, line)) continue;
+        if (greeted) welcome(r, greeted, held->index, &whole);
+        if (greeted) buf_put_bytes(&whole, message);
+        gossip_line_send(gossip_of(r), line, greeted ? buf_bytes(&whole) : message);
+        buf_fini(&whole);
+    }
+}
+
+static void drop_held(struct reign *r) {
+    struct held *held = r->first;
+    if (!(r->first = held->next)) r->end = &r->first;
+    buf_fini(&held->messages);
+    mem_free(held);
+}
+
+static void release(struct reign *r, uint64_t commit) {
+    if (r->rule_at && r->rule_at <= commit) {
+        r->rule_at = 0;
+        if (replica_of(r)->rule.len) moves_delete(r->config.front->node, r->rule, SIDE_DECIDED);
+        node_flush(r->config.front->node);
+    }
+    for (; r->first && r->first->index <= commit; drop_held(r)) {
+        send_held(r, r->first);
+        r->released = r->first->index;
+    }
+    gossip_lines_flush(gossip_of(r));
+}
+
+static void mark(struct reign *r, int64_t now_us) {
+    struct buf item = {0};
+    r->mark_us = now_us + MARK_MS * MS;
+    if (r->first && now_us - r->first->since_us > STUCK_MS * MS) return;
+    pack_number(&item, ITEM_INDEX);
+    pack_number(&item, r->released);
+    for (const struct door *door = r->doors.first; door; door = door->next)
+        if (door->stage == DOOR_WELCOME) gossip_line_send(gossip_of(r), door->line, buf_bytes(&item));
+    buf_fini(&item);
+}
+
+/* ----------------------------------------------------------------- stepping */
+
+static void do_chores(struct reign *r, int64_t now_us) {
+    host_set_limits(&r->host);
+    atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
+    follow_options(r);
+    r->chores_us = now_us + (worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
+}
+
+int64_t reign_step(struct reign *r, const struct voter_view *view, struct mailbox *mail) {
+    if (view->reign != r->config.view.reign) return 0;
+    release(r, view->commit);
+    int64_t now_us = set_time(r);
+    set_room(r);
+    if (now_us >= r->chores_us) do_chores(r, now_us);
+    doors_take_mail(&r->doors, mail);
+    int64_t next_us = doors_go_on(&r->doors, now_us);
+    if (!r->due_since_us && has_news(r)) r->due_since_us = now_us;
+    bool seals = r->doors.must_undo || (r->due_since_us && (!r->first || now_us >= r->due_since_us + SEAL_US));
+    if (seals && !reign_seal(r)) return 0;
+    if (now_us >= r->mark_us) mark(r, now_us);
+    r->stepped_us = node_now(replica_of(r)->node).mono_us;
+    return earlier(earlier(next_us, r->due_since_us ? r->due_since_us + SEAL_US : INT64_MAX), earlier(r->chores_us, r->mark_us));
+}
+
+struct reign *reign_begin(const struct reign_config *config) {
+    struct reign *r = mem_zero(1, sizeof *r);
+    r->config = *config;
+    r->end = &r->first;
+    r->sealed = r->released = config->index;
+    r->owes_image = config->is_restored;
+    r->rule_at = config->is_restored ? UNSEALED : 0;
+    r->tracker = (struct shard_tracker){on_changed, r};
+    r->rule = rule_new(buf_bytes(&config->replica->rule), (struct bytes){0});
+    r->slewed_us = r->stepped_us = node_now(config->front->node).mono_us;
+    r->offset_ms = config->replica->time_ms - r->stepped_us / MS;
+    replica_lead(config->replica);
+    set_time(r);
+    host_init_behind(&r->host, config->replica->node, config->front, &r->notices);
+    atomic_store(&r->host.rule, r->rule);
+    worker_init(&r->worker, &r->host);
+    r->doors = (struct doors){.worker = &r->worker, .follow_wants = follow_wants, .stopped = *config->stopped};
+    return r;
+}
+
+void reign_end(struct reign *r) {
+    *r->config.stopped = r->doors.stopped;
+    doors_fini(&r->doors);
+    worker_fini(&r->worker);
+    host_fini(&r->host);
+    while (r->first) drop_held(r);
+    buf_fini(&r->notices.events);
+    buf_fini(&r->notices.changes);
+    rule_free(r->rule);
+    mem_free(r);
+}

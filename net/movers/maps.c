@@ -1,0 +1,157 @@
+/* Stores the map, publishes it, and exchanges it with other nodes.
+ *
+ * The map is stored with the data of its group, so the two come back together from a disk, a store or a past moment. It is a field of the
+ * hash node->code, named by 'g' and its own hash. A field never changes, and all of them are joined. So FLUSHALL, which writes the fields
+ * again, cannot bring an older map back.
+ *
+ * A placard has the hash of its node's map. A node that sees another hash sends its map on LINE_MAP, and gets the other one back. */
+#include "core/big_endian.h"
+#include "net/clients/waiters.h"
+#include "net/movers/state.h"
+
+#define LETTER 'g'
+#define NAME_BYTES 9U
+#define STORE_MS 2000 /* a node that starts over has to store it anew */
+#define EXCHANGE_MS 200
+#define ANSWER_MS 3000
+#define OPEN_MS 2000 /* a node that starts waits so long for the maps of others */
+
+static void copy(struct mover *m) {
+    if (atlas_learned(m->atlas) == m->copied) return;
+    m->copied = atlas_copy(m->atlas, &m->map);
+    m->packed.len = 0;
+    map_pack(&m->map, &m->packed);
+    m->hash = hash_content(buf_bytes(&m->packed), 0) | 1;
+}
+
+void maps_change(struct mover *m) {
+    atlas_learn(m->atlas, &m->map);
+    copy(m);
+}
+
+/* ------------------------------------------------------------------ storing */
+
+/* Learns the stored maps, and appends the names of their fields. */
+static void read_stored(struct mover *m, struct shard *shard, int64_t now_ms, struct buf *names) {
+    const struct key *key = shard_peek(shard, m->node->code.key, now_ms);
+    struct scratch scratch;
+    size_t at = 0;
+    for (const struct field *f; key && key_type(shard, key) == KEY_HASH && (f = key_field_next(key, KEY_HASH, &at));) {
+        struct bytes name = field_name(f);
+        if (name.len == NAME_BYTES && name.data[0] == LETTER && atlas_learn_packed(m->atlas, field_value(shard, KEY_HASH, f, &scratch)))
+            buf_put_bytes(names, name);
+    }
+}
+
+static void store(struct mover *m) {
+    struct shard *shard = m->node->shards[m->node->code.shard];
+    int64_t now_ms = node_now(m->node).wall_ms;
+    uint8_t own[NAME_BYTES] = {LETTER};
+    struct buf names = {0};
+    if (!node_enter(m->node, m->node->code.shard)) return;
+    read_stored(m, shard, now_ms, &names);
+    copy(m);
+    put_big_endian(own + 1, m->hash, 8);
+    if (m->map.founded && !bytes_equal(buf_bytes(&names), bytes_of(own, sizeof own))) {
+        for (size_t at = 0; at < names.len; at += NAME_BYTES)
+            shard_remove_field(shard, m->node->code.key, KEY_HASH, bytes_of(names.data + at, NAME_BYTES), now_ms);
+        shard_set_field(shard, m->node->code.key, bytes_of(own, sizeof own), buf_bytes(&m->packed), now_ms);
+    }
+    node_unlock(m->node, m->node->code.shard);
+    buf_fini(&names);
+    m->stored = m->copied;
+    m->stored_us = m->now_us;
+}
+
+/* --------------------------------------------------------------- publishing */
+
+static bool may_have_more(const struct mover *m, const struct fellow *f) {
+    return f->is_heard && !f->is_self && f->placard.map_hash && f->placard.map_hash != m->hash;
+}
+
+/* The slots may have moved while this node was away. */
+static bool has_heard_enough(const struct mover *m) {
+    if (m->now_us >= m->loaded_us + OPEN_MS * MS) return true;
+    FELLOWS_EACH (f, &m->fellows) {
+        if (f->is_up && !f->is_self && !f->is_heard) return false;
+        if (may_have_more(m, f) && !m->exchange.was_answered) return false;
+    }
+    return true;
+}
+
+static uint64_t hash_of_groups(const struct map *map) {
+    struct group_name names[GROUPS_MAX];
+    uint64_t hash = 0;
+    for (size_t i = map_groups(map, names); i--;) hash = hash_content(bytes_str(names[i].text), hash);
+    return hash;
+}
+
+bool maps_settle(struct mover *m) {
+    copy(m);
+    if (m->loaded_us && (!m->stored_us || m->stored != m->copied || m->now_us >= m->stored_us + STORE_MS * MS)) store(m);
+    m->is_open = m->is_open || (m->stored_us && m->map.founded && has_heard_enough(m));
+    if (!m->is_open || m->stored != m->copied) return false;
+    if (m->published == m->copied) return true;
+    if (!atlas_publish(m->atlas, &m->map)) return false;
+    m->published = m->copied;
+    m->holders = hash_of_groups(&m->map);
+    waiters_wake(m->host->waiters);
+    if (m->host->ports.wake) m->host->ports.wake(m->host->ports.arg);
+    return true;
+}
+
+/* --------------------------------------------------------------- exchanging */
+
+static void end_exchange(struct mover *m) {
+    gossip_line_close(m->mesh, m->exchange.line);
+    m->exchange.line = 0;
+    m->exchange.due_us = m->now_us + EXCHANGE_MS * MS;
+}
+
+static void read_letters(struct mover *m) {
+    struct letter letter;
+    for (struct unpacker letters = mailbox_take(&m->exchange.mail); letter_next(&letters, &letter);) {
+        bool is_map = !letter.is_end && atlas_learn_packed(m->atlas, letter.bytes);
+        copy(m);
+        if (letter.line == m->exchange.line) {
+            m->exchange.was_answered |= is_map;
+            end_exchange(m);
+        } else if (is_map) {
+            gossip_line_send(m->mesh, letter.line, buf_bytes(&m->packed));
+        }
+    }
+}
+
+/* Chance chooses, but a node with a heavier map comes first. */
+static void begin_exchange(struct mover *m) {
+    uint64_t weight = map_weight(&m->map), best = 0, node = 0;
+    FELLOWS_EACH (f, &m->fellows) {
+        if (!may_have_more(m, f)) continue;
+        uint64_t merit = (uint64_t)(f->placard.map_weight > weight) << 32 | rng_next(&m->rng) >> 32 | 1;
+        if (merit > best) node = f->node;
+        if (merit > best) best = merit;
+    }
+    if (!node) return;
+    m->exchange.line = gossip_line_open(m->mesh, LINE_MAP, node, &m->exchange.mail.user);
+    m->exchange.due_us = m->now_us + ANSWER_MS * MS;
+    gossip_line_send(m->mesh, m->exchange.line, buf_bytes(&m->packed));
+}
+
+int64_t maps_step(struct mover *m) {
+    read_letters(m);
+    bool is_settled = maps_settle(m);
+    if (m->exchange.line && m->now_us >= m->exchange.due_us) end_exchange(m);
+    if (!m->exchange.line && m->now_us >= m->exchange.due_us) begin_exchange(m);
+    return is_settled ? INT64_MAX : m->now_us + 10 * MS;
+}
+
+void maps_init(struct mover *m, struct waker waker) {
+    mailbox_init(&m->exchange.mail, m->mesh, waker);
+    gossip_listen(m->mesh, LINE_MAP, &m->exchange.mail.user);
+}
+
+void maps_fini(struct mover *m) {
+    mailbox_fini(&m->exchange.mail);
+    map_fini(&m->map);
+    buf_fini(&m->packed);
+}

@@ -1,0 +1,50 @@
+#include "net/voters/mailbox.h"
+
+#define KEPT_BYTES (1U << 20)
+
+static void put(struct mailbox *m, const struct letter *letter) {
+    pthread_mutex_lock(&m->lock);
+    bool is_first = !m->arrived.len;
+    pack_number(&m->arrived, letter->line);
+    pack_number(&m->arrived, letter->node);
+    pack_number(&m->arrived, letter->is_end);
+    pack_text(&m->arrived, letter->bytes);
+    pthread_mutex_unlock(&m->lock);
+    if (is_first) waker_ring(&m->waker);
+}
+
+static void on_message(void *arg, uint64_t line, uint64_t node, struct bytes message) {
+    put(arg, &(struct letter){line, node, false, message});
+}
+static void on_closed(void *arg, uint64_t line) { put(arg, &(struct letter){.line = line, .is_end = true}); }
+
+void mailbox_init(struct mailbox *m, struct gossip *gossip, struct waker waker) {
+    *m = (struct mailbox){.user = {on_message, on_closed, m}, .gossip = gossip, .waker = waker};
+    pthread_mutex_init(&m->lock, NULL);
+}
+
+void mailbox_fini(struct mailbox *m) {
+    gossip_lines_leave(m->gossip, &m->user);
+    buf_fini(&m->arrived);
+    buf_fini(&m->taken);
+    pthread_mutex_destroy(&m->lock);
+}
+
+struct unpacker mailbox_take(struct mailbox *m) {
+    struct buf empty = m->taken;
+    buf_empty(&empty, KEPT_BYTES);
+    pthread_mutex_lock(&m->lock);
+    m->taken = m->arrived;
+    m->arrived = empty;
+    pthread_mutex_unlock(&m->lock);
+    return (struct unpacker){buf_bytes(&m->taken), false};
+}
+
+bool letter_next(struct unpacker *letters, struct letter *out) {
+    if (!unpack_more(letters)) return false;
+    out->line = unpack_number(letters);
+    out->node = unpack_number(letters);
+    out->is_end = unpack_number(letters);
+    out->bytes = unpack_text(letters);
+    return true;
+}

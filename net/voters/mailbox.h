@@ -1,0 +1,39 @@
+/* Keeps the messages of lines (gossip/lines.h) for a thread that cannot work with the lock of gossip held. */
+#ifndef ANNEAL_NET_VOTERS_MAILBOX_H
+#define ANNEAL_NET_VOTERS_MAILBOX_H
+
+#include <pthread.h>
+
+#include "core/pack.h"
+#include "gossip/lines.h"
+
+/* Makes a thread call its step function soon. Any thread may ring, with any locks held. */
+struct waker {
+    void (*ring)(void *arg); /* may be NULL */
+    void *arg;
+};
+static inline void waker_ring(const struct waker *w) {
+    if (w->ring) w->ring(w->arg);
+}
+
+struct mailbox {
+    struct line_user user; /* for gossip_listen and gossip_line_open */
+    struct gossip *gossip;
+    struct waker waker;
+    pthread_mutex_t lock;
+    struct buf arrived, taken;
+};
+
+struct letter {
+    uint64_t line, node;
+    bool is_end; /* the line has closed, and `node` is 0 */
+    struct bytes bytes;
+};
+
+void mailbox_init(struct mailbox *m, struct gossip *gossip, struct waker waker);
+void mailbox_fini(struct mailbox *m); /* closes its lines */
+/* Takes all letters that have arrived. They stay until the next call. */
+struct unpacker mailbox_take(struct mailbox *m);
+bool letter_next(struct unpacker *letters, struct letter *out);
+
+#endif

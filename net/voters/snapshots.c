@@ -1,0 +1,155 @@
+/* Snapshots. The reader of the log makes them, and a leader sends its latest to a voter whose next entry is not in the log any more. That
+ * takes a line of its own, so that heartbeats pass it:
+ *
+ *   the length of the data, with Raft's message behind it; then the data, in any number of messages
+ *
+ * The receiver closes the line when the snapshot is on its disk. */
+#include "net/voters/state.h"
+
+#define BACKLOG_BYTES (4U << 20)
+#define SHIP_AGAIN_MS 5
+#define ENTRY_BYTES 256U /* each entry counts as at least so many, which bounds their number */
+
+/* ------------------------------------------------------------------- taking */
+
+static uint64_t weight(uint64_t bytes, uint64_t entries) { return bytes > entries * ENTRY_BYTES ? bytes : entries * ENTRY_BYTES; }
+
+bool snapshot_is_wanted(const struct voter *v) {
+    const struct ledger *l = &v->ledger;
+    uint64_t log = weight(l->bytes, ledger_last(l) - l->snapshot.index);
+    bool is_due = v->offer.is_wanted || (log > v->config.log_bytes && log > blob_bytes(l->snapshot.data).len);
+    return is_due && raft_is_ready(v) && !v->offer.is_there && !v->disk.is_long && v->commit > l->snapshot.index;
+}
+
+static void drop_offer(struct voter *v) {
+    blob_drop(v->offer.image.data);
+    v->offer.image.data = NULL;
+    v->offer.is_there = false;
+}
+
+void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t reign, uint64_t index, struct buf *data) {
+    pthread_mutex_lock(&v->lock);
+    drop_offer(v);
+    v->offer.is_there = epoch == v->epoch && (index <= v->commit ? !reign || reign == v->reign : reign && reign == v->reign);
+    if (v->offer.is_there) v->offer.image = (struct image_at){index, ledger_term_at(&v->ledger, index), .data = blob_take(data)};
+    pthread_mutex_unlock(&v->lock);
+    buf_fini(data);
+    waker_ring(&v->config.own);
+}
+
+void voter_want_snapshot(struct voter *v) {
+    pthread_mutex_lock(&v->lock);
+    v->offer.is_wanted = true;
+    pthread_mutex_unlock(&v->lock);
+}
+
+/* The entries in front of a snapshot serve voters that lag a little, and nodes that ask for the replies of a leader that is gone. */
+static uint64_t trailing_of(const struct voter *v, uint64_t index) {
+    uint64_t count = 0, bytes = 0;
+    while (index - count > v->ledger.before && weight(bytes, count) < v->config.log_bytes)
+        bytes += blob_bytes(ledger_at(&v->ledger, index - count++)->data).len;
+    return count;
+}
+
+static void take_offer(struct voter *v) {
+    struct image_at *image = &v->offer.image;
+    if (!v->offer.is_there || !raft_is_ready(v) || v->disk.is_long) return;
+    if (image->index <= v->ledger.snapshot.index || ledger_term_at(&v->ledger, image->index) != image->term) {
+        drop_offer(v);
+    } else if (image->index <= v->disk.saved && image->index <= raft_commit_index(&v->raft.raft)) {
+        image->seats_index = seats_after(&v->ledger, image->index, &image->seats);
+        consensus_compact(v, image, trailing_of(v, image->index));
+        image->data = NULL;
+        v->offer.is_there = v->offer.is_wanted = false;
+        v->disk.is_long = v->disk.begins_anew = true;
+    }
+}
+
+/* ----------------------------------------------------------------- shipping */
+
+void snapshots_ship(struct voter *v, uint64_t node, struct bytes head) {
+    struct contact *c = contact_of(v, node);
+    struct buf first = {0};
+    if (c->snapshot_line) return;
+    c->snapshot_line = gossip_line_open(v->config.gossip, LINE_SNAPSHOT, node, &v->snapshot_mail.user);
+    c->snapshot = blob_keep(v->ledger.snapshot.data);
+    c->shipped = 0;
+    pack_number(&first, blob_bytes(c->snapshot).len);
+    buf_put_bytes(&first, head);
+    gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&first));
+    buf_fini(&first);
+}
+
+void snapshots_end_shipping(struct voter *v, struct contact *c) {
+    if (c->snapshot_line) gossip_line_close(v->config.gossip, c->snapshot_line);
+    blob_drop(c->snapshot);
+    c->snapshot = NULL;
+    c->snapshot_line = 0;
+}
+
+/* Returns true if more is left. */
+static bool ship_more(struct voter *v, struct contact *c) {
+    struct bytes data = blob_bytes(c->snapshot);
+    while (c->shipped < data.len && gossip_line_backlog(v->config.gossip, c->snapshot_line) < BACKLOG_BYTES) {
+        size_t len = data.len - c->shipped < v->config.piece_bytes ? data.len - c->shipped : v->config.piece_bytes;
+        gossip_line_send(v->config.gossip, c->snapshot_line, bytes_of(data.data + c->shipped, len));
+        c->shipped += len;
+    }
+    return c->shipped < data.len;
+}
+
+/* ---------------------------------------------------------------- receiving */
+
+static void end_arriving(struct voter *v) {
+    if (v->arriving.line) gossip_line_close(v->config.gossip, v->arriving.line);
+    buf_fini(&v->arriving.head);
+    buf_fini(&v->arriving.data);
+    v->arriving.line = 0;
+}
+
+static void take_letter(struct voter *v, const struct letter *letter) {
+    struct unpacker u = {letter->bytes, false};
+    if (letter->is_end) {
+        for (struct contact *c = v->contacts.at; c < v->contacts.at + v->contacts.count; c++)
+            if (c->snapshot_line == letter->line) snapshots_end_shipping(v, c);
+        if (letter->line == v->arriving.line) end_arriving(v);
+    } else if (letter->line > v->arriving.newest) {
+        end_arriving(v);
+        v->arriving.newest = v->arriving.line = letter->line;
+        v->arriving.node = letter->node;
+        v->arriving.length = unpack_number(&u);
+        buf_put_bytes(&v->arriving.head, u.rest);
+    } else if (letter->line == v->arriving.line) {
+        buf_put_bytes(&v->arriving.data, letter->bytes);
+    } else {
+        gossip_line_close(v->config.gossip, letter->line);
+    }
+}
+
+static void install(struct voter *v) {
+    struct buf head = v->arriving.head;
+    if (head.len && v->arriving.data.len >= v->arriving.length && !v->disk.is_outdated) {
+        v->arriving.head = (struct buf){0};
+        message_take(v, v->arriving.node, buf_bytes(&head), &v->arriving.data);
+        buf_fini(&head);
+    }
+    if (!v->arriving.head.len && !v->raft.installs) end_arriving(v);
+}
+
+int64_t snapshots_tick(struct voter *v) {
+    struct letter letter;
+    bool ships = false;
+    for (struct unpacker letters = mailbox_take(&v->snapshot_mail); letter_next(&letters, &letter);) take_letter(v, &letter);
+    install(v);
+    take_offer(v);
+    for (struct contact *c = v->contacts.at; c < v->contacts.at + v->contacts.count; c++) {
+        if (!v->reign) snapshots_end_shipping(v, c);
+        ships = (c->snapshot_line && ship_more(v, c)) || ships;
+    }
+    return ships ? v->now_us + SHIP_AGAIN_MS * MS : INT64_MAX;
+}
+
+void snapshots_forget(struct voter *v) {
+    drop_offer(v);
+    end_arriving(v);
+}

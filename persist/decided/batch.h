@@ -1,0 +1,47 @@
+/* A text of the voters' log: all that a batch of commands has done. A snapshot is a batch, too, with the rule and an image.
+ *
+ *   batch := time (kind text)*           packed as core/pack.h says; time: the leader's, in milliseconds
+ *
+ *   DELTA     the writes since the batch before (lattice/replication/exchange.h)
+ *   IMAGE     all keys (persist/replay.h), which replace those that there were
+ *   RULE      number rule                which keys are decided from now on (net/voters/rule.h). The numbers count from 1
+ *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/clients/errand.h) */
+#ifndef ANNEAL_PERSIST_DECIDED_BATCH_H
+#define ANNEAL_PERSIST_DECIDED_BATCH_H
+
+#include "core/pack.h"
+#include "persist/replay.h"
+
+enum batch_part { PART_DELTA, PART_IMAGE, PART_RULE, PART_OUTCOME };
+
+static inline void batch_put(struct buf *batch, enum batch_part kind, struct bytes text) {
+    pack_number(batch, kind);
+    pack_text(batch, text);
+}
+
+/* Returns the batch's time. */
+static inline int64_t batch_open(struct unpacker *u, struct bytes batch) {
+    *u = (struct unpacker){batch, false};
+    return (int64_t)unpack_at_most(u, INT64_MAX);
+}
+
+/* False at the end, and if the batch is malformed or of a later release: then u->bad is set. */
+static inline bool batch_next(struct unpacker *u, enum batch_part *kind, struct bytes *text) {
+    if (!unpack_more(u)) return false;
+    *kind = (enum batch_part)unpack_at_most(u, PART_OUTCOME);
+    *text = unpack_text(u);
+    return !u->bad;
+}
+
+struct batch_reader {
+    const struct replay *to;      /* one shard */
+    struct replica_id self;       /* of that shard after an image. Not the writer of the batches, or it would refuse their deltas */
+    int64_t *time_ms;             /* rises to that of each batch */
+    struct replay_slices *slices; /* of a snapshot under way, which an image ends; may be NULL */
+    struct buf *rule;             /* NULL: rules are skipped */
+    uint64_t *rule_number;
+};
+/* False: the batch is invalid. Its first parts may have been applied. */
+bool batch_apply(const struct batch_reader *r, struct bytes batch);
+
+#endif

@@ -1,0 +1,181 @@
+#include "persist/decided/ledger_file.h"
+
+#define VERSION 1
+#define NEXT_FILE LEDGER_FILE ".new"
+#define PART_BYTES (2U << 20) /* take a disk some milliseconds, so the voter's heartbeats go on */
+
+enum { HEAD = 1, PART, BATCH };
+
+/* ------------------------------------------------------------------ reading */
+
+struct reading {
+    const struct ledger_file *file;
+    struct ledger *ledger;
+    uint16_t last; /* the kind of the record before */
+    uint64_t length;
+    struct buf data;
+    enum status status;
+    bool exists;
+};
+
+static void read_head(struct reading *r, struct unpacker *u) {
+    struct ledger *l = r->ledger;
+    struct image_at snapshot;
+    if (unpack_number(u) != VERSION)
+        r->status = STATUS_ERR_VERSION;
+    else if (unpack_number(u) != r->file->cluster)
+        r->status = STATUS_ERR_CLUSTER;
+    l->stage = (enum ledger_stage)unpack_at_most(u, LEDGER_SEATED);
+    l->id = unpack_number(u);
+    l->lineage = lineage_unpack(u);
+    image_at_unpack(u, &snapshot);
+    r->length = unpack_number(u);
+    ledger_restart(l, &snapshot);
+}
+
+static void read_batch(struct ledger *l, struct unpacker *u) {
+    l->term = unpack_number(u);
+    l->vote = unpack_number(u);
+    uint64_t index = unpack_at_most(u, ledger_last(l) + 1);
+    if (index <= l->snapshot.index) unpack_fail(u);
+    while (unpack_more(u)) {
+        struct entry entry = {.term = unpack_number(u)};
+        entry.type = (uint8_t)unpack_at_most(u, UINT8_MAX);
+        struct bytes data = unpack_text(u);
+        if (u->bad) return;
+        entry.data = blob_copy(data);
+        ledger_put(l, index++, entry);
+    }
+}
+
+static bool read_record(void *arg, uint16_t kind, struct bytes payload) {
+    struct reading *r = arg;
+    struct unpacker u = {payload, false};
+    bool begins_batches = kind == BATCH && r->last && r->last != BATCH && r->data.len == r->length;
+    if (r->status != STATUS_OK) return false;
+    if (begins_batches) r->ledger->snapshot.data = blob_take(&r->data);
+    if (kind == HEAD && !r->last)
+        read_head(r, &u);
+    else if (kind == PART && r->last && r->last != BATCH)
+        buf_put_bytes(&r->data, payload);
+    else if (kind == BATCH && (begins_batches || r->last == BATCH))
+        read_batch(r->ledger, &u);
+    else
+        u.bad = true;
+    if (u.bad && r->status == STATUS_OK) r->status = STATUS_ERR_MALFORMED;
+    if (!u.bad) r->last = kind;
+    return r->status == STATUS_OK;
+}
+
+static void note_damage(void *arg, uint64_t at, uint64_t len) {
+    (void)at, (void)len;
+    ((struct reading *)arg)->status = STATUS_ERR_MALFORMED;
+}
+
+static void note_file(void *arg, const char *name, uint64_t size) {
+    (void)size;
+    ((struct reading *)arg)->exists |= strcmp(name, LEDGER_FILE) == 0;
+}
+
+enum status ledger_file_read(struct ledger_file *f, struct ledger *out) {
+    struct reading r = {.file = f, .ledger = out};
+    struct journal_report report = {0};
+    enum status status = f->disk.list(f->disk.self, note_file, &r);
+    if (status != STATUS_OK || !r.exists) return status;
+    status = journal_read(&f->disk, LEDGER_FILE, read_record, note_damage, &r, &report);
+    buf_fini(&r.data);
+    if (r.last != BATCH) { /* the snapshot is not whole */
+        struct lineage lineage = out->lineage;
+        ledger_fini(out);
+        out->lineage = lineage;
+        if (r.status == STATUS_OK) r.status = STATUS_ERR_MALFORMED;
+    }
+    return status == STATUS_OK ? r.status : status;
+}
+
+/* ------------------------------------------------------------------ writing */
+
+uint64_t ledger_pack_batch(const struct ledger *l, uint64_t first, size_t most, struct buf *out) {
+    uint64_t index = first;
+    pack_number(out, l->term);
+    pack_number(out, l->vote);
+    pack_number(out, first);
+    for (; index <= ledger_last(l) && (index == first || out->len < most); index++) entry_pack(out, ledger_at(l, index));
+    return index - 1;
+}
+
+static enum status append(struct journal *j, uint16_t kind, struct bytes payload) {
+    journal_add(j, kind, payload);
+    return journal_sync(j);
+}
+
+enum status ledger_file_append(struct ledger_file *f, struct bytes batch) { return append(f->journal, BATCH, batch); }
+
+static void forget_next(struct ledger_file *f) {
+    if (f->next.journal) journal_free(f->next.journal);
+    buf_fini(&f->next.head);
+    blob_drop(f->next.data);
+    memset(&f->next, 0, sizeof f->next);
+}
+
+static enum status give_up(struct ledger_file *f, enum status status) {
+    forget_next(f);
+    (void)f->disk.remove(f->disk.self, NEXT_FILE); /* it takes room; the next try removes it in any case */
+    return status;
+}
+
+void ledger_file_begin(struct ledger_file *f, const struct ledger *l) {
+    forget_next(f);
+    struct buf *head = &f->next.head;
+    f->next.runs = true;
+    f->next.data = blob_keep(l->snapshot.data);
+    pack_number(head, VERSION);
+    pack_number(head, f->cluster);
+    pack_number(head, l->stage);
+    pack_number(head, l->id);
+    lineage_pack(head, l->lineage);
+    image_at_pack(head, &l->snapshot);
+    pack_number(head, blob_bytes(f->next.data).len);
+}
+
+bool ledger_file_has_parts(const struct ledger_file *f) { return !f->next.journal || f->next.written < blob_bytes(f->next.data).len; }
+
+static enum status open_next(struct ledger_file *f) {
+    enum status status = f->disk.remove(f->disk.self, NEXT_FILE);
+    f->next.journal = journal_new(&f->disk);
+    if (status == STATUS_OK) status = journal_start(f->next.journal, NEXT_FILE, false);
+    journal_add(f->next.journal, HEAD, buf_bytes(&f->next.head));
+    return status;
+}
+
+enum status ledger_file_write_part(struct ledger_file *f) {
+    struct bytes data = blob_bytes(f->next.data);
+    size_t len = data.len - f->next.written < PART_BYTES ? data.len - f->next.written : PART_BYTES;
+    enum status status = f->next.journal ? STATUS_OK : open_next(f);
+    if (status == STATUS_OK && len) status = append(f->next.journal, PART, bytes_of(data.data + f->next.written, len));
+    f->next.written += len;
+    return status == STATUS_OK ? status : give_up(f, status);
+}
+
+enum status ledger_file_end(struct ledger_file *f, struct bytes batch) {
+    enum status status = append(f->next.journal, BATCH, batch);
+    if (status == STATUS_OK) status = f->disk.rename(f->disk.self, NEXT_FILE, LEDGER_FILE);
+    if (status != STATUS_OK) return give_up(f, status);
+    if (f->journal) journal_free(f->journal);
+    f->journal = f->next.journal;
+    f->next.journal = NULL;
+    forget_next(f);
+    return STATUS_OK;
+}
+
+void ledger_file_close(struct ledger_file *f) {
+    forget_next(f);
+    if (f->journal) journal_free(f->journal);
+    f->journal = NULL;
+}
+
+enum status ledger_file_set_aside(struct ledger_file *f) {
+    ledger_file_close(f);
+    enum status status = f->disk.rename(f->disk.self, LEDGER_FILE, LEDGER_FILE_ASIDE);
+    return status == STATUS_ERR_NOT_FOUND ? STATUS_OK : status;
+}

@@ -1,0 +1,109 @@
+/* The files of a node's spilled values (lattice/cache/spill.h). Records are appended, and a file is removed as a whole. It knows nothing of keys:
+ * its owner (net/tier) says which records are dead, and which files to copy.
+ *
+ * A record has its place at once, and waits in memory until ssd_write. After a write or a sync has failed, nothing more is written. The owner reads
+ * back the records that are **unsafe**, and calls ssd_recover.
+ *
+ * Threads: any. ssd_put and ssd_release never wait for the disk, and may be called with a shard locked. */
+#ifndef ANNEAL_PERSIST_SSD_SSD_H
+#define ANNEAL_PERSIST_SSD_SSD_H
+
+#include "core/metric.h"
+#include "persist/disk/disk.h"
+#include "persist/ssd/record.h"
+
+#define SSD_HEADER_BYTES_MAX 96U
+#define SSD_FILES 128U /* of full size, within bytes_max */
+
+struct ssd_config {
+    struct disk_port disk;
+    struct keyring keys; /* the cluster's tag, and keys if records are to be encrypted */
+    uint64_t node;
+    uint64_t bytes_max;
+    uint64_t entropy[2];
+    void (*wake)(void *arg); /* ssd_write has work; may be NULL */
+    void *arg;
+};
+
+struct ssd *ssd_new(const struct ssd_config *config);
+void ssd_free(struct ssd *s);
+/* Opens the files of earlier processes. It fails for those of another cluster or a later release, and for those that no key opens. */
+enum status ssd_find_files(struct ssd *s, struct buf *error) MUST_CHECK;
+
+/* ------------------------------------------------------------------ records */
+
+/* Copies have files of their own, since they will probably last. They may use the room that is kept back from others. */
+enum ssd_stream { SSD_FRESH, SSD_COPIES, SSD_STREAMS };
+bool ssd_put(struct ssd *s, enum ssd_stream stream, const struct spill_record *record, uint64_t *place) MUST_CHECK;
+void ssd_release(struct ssd *s, uint64_t place);
+void ssd_retain(struct ssd *s, uint64_t place); /* a record of an earlier process is needed */
+
+struct ssd_buffers {
+    struct buf raw, plain;
+};
+void ssd_buffers_fini(struct ssd_buffers *b);
+/* *out points into the buffers. ERR_MALFORMED: the record is damaged, or its file is gone. ERR_IO: the disk has failed. */
+enum status ssd_read(struct ssd *s, uint64_t place, struct ssd_buffers *b, struct spill_record *out) MUST_CHECK;
+void ssd_expect(struct ssd *s, uint64_t place); /* it will be read soon */
+
+/* ------------------------------------------------------------------ writing */
+
+/* Writes what waits: everything, or only long pieces. Returns true if it has written something. */
+bool ssd_write(struct ssd *s, bool all);
+enum status ssd_sync(struct ssd *s) MUST_CHECK; /* writes and syncs all that was put before. One call at a time */
+bool ssd_is_unsafe(void *ssd, uint64_t place);
+/* Forgets the unsafe records. Nothing is put until ssd_probe has succeeded. */
+void ssd_recover(struct ssd *s);
+bool ssd_probe(struct ssd *s);
+void ssd_limit(struct ssd *s, uint64_t bytes); /* at most bytes_max */
+
+/* -------------------------------------------------------------------- files */
+
+/* FOUND: an earlier process has written it, and its records were not offered to the shards yet. */
+enum ssd_file_state { SSD_FILE_OPEN, SSD_FILE_CLOSED, SSD_FILE_FOUND };
+struct ssd_file {
+    uint32_t slot;
+    enum ssd_file_state state;
+    bool is_foreign; /* another node has written it */
+    uint64_t number, bytes, live_bytes;
+    uint64_t turn; /* its number at first. After ssd_end_turn it is greater than that of all others */
+};
+/* Replaces *out by a struct ssd_file for each file, the oldest first. Returns how many there are. */
+size_t ssd_list(struct ssd *s, struct buf *out);
+uint64_t ssd_live_bytes(struct ssd *s, uint32_t slot);
+void ssd_end_turn(struct ssd *s, uint32_t slot);
+void ssd_close_file(struct ssd *s, uint32_t slot); /* nothing more is appended to it, and it counts as offered */
+/* False: it has live records, is held, or the disk refuses. One thread removes files. */
+bool ssd_remove(struct ssd *s, uint32_t slot);
+void ssd_hold(struct ssd *s, bool holds); /* no file is removed meanwhile */
+
+/* Reads a file from its beginning, for the thread that removes files. Set `file` and the rest to zero. Damaged places are passed over. */
+struct ssd_scan {
+    struct ssd_file file;
+    uint64_t at, window_at;
+    struct ssd_buffers window;
+};
+bool ssd_scan_next(struct ssd *s, struct ssd_scan *scan, struct spill_record *record, uint64_t *place); /* false: the file has ended */
+void ssd_scan_back(struct ssd_scan *scan, uint64_t place);                                              /* that record comes again */
+
+/* ------------------------------------------------------------------- status */
+
+#define SSD_COUNTS(X)                                                                                                                      \
+    X(used_bytes, GAUGE, BYTES, "the size of the files")                                                                                   \
+    X(live_bytes, GAUGE, BYTES, "the part of it that is still needed")                                                                     \
+    X(limit_bytes, GAUGE, BYTES, "ssd-max-size, or less for a minute after the disk was full")                                             \
+    X(moved_bytes, COUNTER, BYTES, "keys and values that were moved from memory to the files, as they are stored there")                   \
+    X(written_bytes, COUNTER, BYTES, "bytes written to the files, with the copies that free the room of dead records")                     \
+    X(read_bytes, COUNTER, BYTES, "bytes read from the files")                                                                             \
+    X(write_errors, COUNTER, COUNT, "writes and syncs that failed; their values went back to memory")
+struct ssd_status {
+    SSD_COUNTS(METRIC_FIELD)
+    uint64_t file_bytes;              /* at which a file is closed */
+    uint64_t put_bytes, synced_bytes; /* all that was ever put; how much of that is safe */
+    enum status failure;              /* OK, or why there are unsafe records */
+    bool is_closed, has_waiting,
+        is_full; /* until a probe; for ssd_write; a fresh record was refused for the limit, and no file has gone since */
+};
+struct ssd_status ssd_status(struct ssd *s);
+
+#endif

@@ -1,0 +1,53 @@
+/* What the sources of this folder share. */
+#ifndef ANNEAL_PERSIST_SSD_STATE_H
+#define ANNEAL_PERSIST_SSD_STATE_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "persist/ssd/ssd.h"
+
+#define SSD_FILE_NAME "anneal-ssd"
+#define SSD_PROBE_NAME "anneal-ssd.probe"
+#define SSD_FORMAT "anneal ssd 1"
+#define SSD_HEADER_SHARD UINT16_MAX /* of the first record of a file */
+
+struct file {
+    struct ssd_file shown;
+    int handle; /* -1: it is not created yet */
+    uint64_t written, synced;
+    uint32_t users; /* threads that use the handle */
+    bool is_removed;
+};
+
+/* Records that wait for their write. */
+struct piece {
+    struct piece *next;
+    struct file *file;
+    uint64_t offset;
+    struct buf bytes;
+};
+
+struct ssd {
+    struct ssd_config config;
+    _Atomic uint64_t nonces, read_bytes;
+    pthread_mutex_t writing; /* is taken before `lock`, and held while the disk is written */
+    pthread_mutex_t lock;    /* guards what follows, and the files */
+    struct file *files[PLACE_SLOTS];
+    uint32_t slot_end, next_slot, holds;
+    uint64_t next_number;
+    struct {
+        struct file *file;   /* NULL: the next record begins a new one */
+        struct piece *piece; /* NULL: the next record begins a new one */
+    } streams[SSD_STREAMS];
+    struct piece *first, *last;
+    uint64_t waiting_bytes, waiting_bytes_max, piece_bytes;
+    struct ssd_status status;
+};
+
+/* Call these with `lock`. */
+struct file *file_add(struct ssd *s, uint64_t number, enum ssd_file_state state);   /* NULL: there are too many */
+void file_let_go(struct ssd *s, struct file *f);                                    /* ends a use */
+void ssd_encode(struct ssd *s, const struct spill_record *record, struct buf *out); /* needs no lock */
+
+#endif

@@ -1,0 +1,105 @@
+/* After the faults: waits until all is well, and asks nodes. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "net/clients/ready.h"
+#include "net/groups/overview.h"
+#include "sim/groups/trial.h"
+
+#define SETTLE_US (120 * SECOND_US)
+#define ANSWER_US (20 * SECOND_US)
+#define LOOK_US 100000
+
+bool calm_is_frozen(struct trial *t, uint32_t index) {
+    if (!server_up(t, index)) return false;
+    RANGES_EACH (range, &t->servers[index].host.grouped->atlas->map.claims)
+        if (range->claim.is_frozen) return true;
+    return false;
+}
+
+static uint64_t hash_of(const struct map *map) {
+    struct buf packed = {0};
+    map_pack(map, &packed);
+    uint64_t hash = hash_content(buf_bytes(&packed), 0);
+    buf_fini(&packed);
+    return hash;
+}
+
+static bool holds_foreign_keys(const struct trial *t, const struct server *s) {
+    const struct node *node = s->host.node;
+    bool holds = false;
+    for (uint32_t i = 0; i < node->shard_count && !holds; i++) {
+        struct keys_at at = {0};
+        shard_lock(node->shards[i]);
+        for (const struct key *key; !holds && (key = shard_key_next(node->shards[i], &at, world_time_ms(t->world)));)
+            holds = database_of(key_name(key)) < DATABASES_MAX && !atlas_shows(s->host.grouped->atlas, key_name(key));
+        shard_unlock(node->shards[i]);
+    }
+    return holds;
+}
+
+static bool hears_all(const struct trial *t, const struct server *s) {
+    struct fellows all = {0};
+    size_t ready = 0;
+    roster_look(s->host.grouped->roster, &all);
+    FELLOWS_EACH (f, &all) ready += fellow_has(f, PLACARD_READY);
+    bool hears = ready == t->nodes && all.count == t->nodes;
+    fellows_fini(&all);
+    return hears;
+}
+
+/* Returns NULL if all is well with the node. */
+static const char *lack_of(struct trial *t, uint32_t index) {
+    struct server *s = server_up(t, index);
+    if (!s || !server_up(t, 0)) return "or n0 is not up";
+    const struct map *map = &s->host.grouped->atlas->map;
+    if (ready_why_not(&s->host)) return ready_why_not(&s->host);
+    if (!hears_all(t, s)) return "does not find all nodes ready";
+    if (hash_of(map) != hash_of(&t->servers[0].host.grouped->atlas->map)) return "has another map than n0";
+    if (!plan_is_reached(map)) return "has a plan that is not reached";
+    if (t->is_calm && t->groups[swarm_group(t->swarm, index)].agreed_us != trial_now(t)) return "is in a group whose nodes differ";
+    for (const struct visit_of_client *v = s->visits; t->is_calm && v < s->visits + GUESTS; v++)
+        if (v->answered < v->count) return "has a client that waits";
+    if (t->has_lifted_limits && atomic_load(&s->host.node->memory.ghosts)) return "has no limit, and lacks values";
+    return !t->has_strays && holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
+}
+
+static void explain(struct trial *t, uint32_t index) {
+    struct overview o;
+    if (!server_up(t, index)) return;
+    overview_take(t->servers[index].host.grouped->atlas, t->servers[index].host.grouped->roster, &o);
+    for (const struct group_line *l = o.lines; l < o.lines + o.count; l++)
+        if (*l->obstacle)
+            printf("  %s is %s, with %zu of %zu nodes. %s\n", l->name.text, l->state, (size_t)l->nodes_up, (size_t)l->nodes, l->obstacle);
+    overview_fini(&o);
+}
+
+void calm_await(struct trial *t, const char *after) {
+    for (int64_t end_us = trial_now(t) + SETTLE_US; !t->has_failed;) {
+        uint32_t index = 0;
+        operators_forget_replaced(t);
+        trial_run(t, LOOK_US);
+        while (index < t->nodes && !lack_of(t, index)) index++;
+        if (index == t->nodes) return;
+        if (trial_now(t) < end_us) continue;
+        trial_fail(t, "long after %s, n%u %s", after, index, lack_of(t, index));
+        explain(t, index);
+    }
+}
+
+struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) {
+    char words[400];
+    struct bytes reply;
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(words, sizeof words, format, arguments);
+    va_end(arguments);
+    if (!t->has_failed) server_send(t, index, words);
+    for (int64_t start_us = trial_now(t); !t->has_failed;) {
+        t->running = index;
+        if (connection_reply(&t->servers[index].own, &reply)) return reply;
+        if (trial_now(t) > start_us + ANSWER_US) trial_fail(t, "n%u does not answer %s", index, words);
+        world_run(t->world, trial_now(t) + 300 + (trial_now(t) - start_us) / 4);
+    }
+    return bytes_str("");
+}

@@ -1,0 +1,86 @@
+/* Says which acknowledged writes a cluster without groups might have lost, too. It knows nothing of moves, so these excuse nothing.
+ *
+ * A node that ends, or starts over, takes the writes along that only it has. These were made since its group last agreed. If all nodes of
+ * a group have ended since then, only the writes in the object store are sure. Disks that sync each write lose none. */
+#include <stdio.h>
+
+#include "sim/groups/trial.h"
+
+static void doubt_since(struct trial *t, int64_t since_us) {
+    if (t->is_verbose) printf("%10lld writes since %lld may be lost\n", (long long)trial_now(t), (long long)since_us);
+    t->losses++;
+    for (struct family *f = t->families; f < t->families + t->family_count; f++) {
+        for (struct item *item = f->items; item < f->items + f->count; item++) {
+            if (item->add.state == WRITE_DONE && item->add.done_us >= since_us) item->add.state = WRITE_UNSURE;
+            if (item->removal.state == WRITE_DONE && item->removal.done_us >= since_us) item->removal.state = WRITE_UNSURE;
+        }
+    }
+}
+
+void losses_doubt_all(struct trial *t) { doubt_since(t, 0); }
+
+/* A node may have the ghosts of a peer's values on its SSD, and not the values yet. */
+static bool lacks_values(const struct trial *t, const struct node *node) { return t->swarm->ssds && atomic_load(&node->memory.ghosts); }
+
+static bool agree(struct trial *t, uint32_t a, uint32_t b) {
+    const struct node *x = world_node(t->world, a), *y = world_node(t->world, b);
+    return x && y && !lacks_values(t, x) && !lacks_values(t, y) && gossip_digest(x->gossip, -1) == gossip_digest(y->gossip, -1);
+}
+
+static void lose(struct trial *t, uint32_t index, bool has_twin) {
+    const struct swarm *s = t->swarm;
+    uint32_t group = swarm_group(s, index);
+    bool are_all_behind = true;
+    t->upsets++;
+    t->standings[index].is_behind = true;
+    if (s->disks && !s->rots && !s->disks_lost && (s->sync == 2 || !s->power) && !t->has_given_up) return;
+    t->has_lost_data = true;
+    for (uint32_t i = 0; i < t->nodes; i++) are_all_behind &= !trial_is_in(t, i, group) || t->standings[i].is_behind;
+    t->has_lost_group |= are_all_behind && !t->groups[group].stored_us;
+    if (are_all_behind || !has_twin) doubt_since(t, are_all_behind ? t->groups[group].stored_us : t->groups[group].agreed_us);
+}
+
+void losses_note_end(struct trial *t, uint32_t index, bool has_died) {
+    bool has_twin = false;
+    for (uint32_t i = 0; i < t->nodes && !has_died; i++)
+        has_twin |= i != index && trial_is_in(t, i, swarm_group(t->swarm, index)) && agree(t, i, index);
+    lose(t, index, has_twin);
+}
+
+void losses_note_start_over(struct trial *t, uint32_t index) {
+    t->has_given_up = true;
+    lose(t, index, false);
+}
+
+/* A list that lags may hide a part of the store from a node that starts. */
+static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
+    uint32_t group = swarm_group(t->swarm, first);
+    bool is_stored = t->swarm->stores && !t->swarm->list_lag_ms;
+    for (uint32_t i = first; i < end; i++) {
+        if (!server_up(t, i) || !grouped_has_map(t->servers[i].host.grouped) || !agree(t, first, i)) return;
+        is_stored = is_stored && world_has_stored(t->world, i);
+    }
+    t->groups[group].agreed_us = trial_now(t);
+    if (is_stored) t->groups[group].stored_us = trial_now(t);
+    for (uint32_t i = first; i < end; i++) t->standings[i].is_behind = false;
+}
+
+void losses_look(struct trial *t) {
+    for (uint32_t i = 0, first = 0; i < t->nodes; i++) {
+        uint64_t times = world_times_given_up(t->world, i);
+        if (times != t->standings[i].times_given_up) losses_note_start_over(t, i);
+        t->standings[i].times_given_up = times;
+        if (i + 1 < t->nodes && trial_is_in(t, i + 1, swarm_group(t->swarm, i))) continue;
+        look_at_group(t, first, i + 1);
+        first = i + 1;
+    }
+}
+
+int64_t losses_agreed_us(const struct trial *t) {
+    int64_t agreed_us = INT64_MAX;
+    for (uint32_t i = 0; i < t->nodes; i++) {
+        int64_t of_group_us = t->standings[i].is_behind ? 0 : t->groups[swarm_group(t->swarm, i)].agreed_us;
+        if (of_group_us < agreed_us) agreed_us = of_group_us;
+    }
+    return agreed_us;
+}

@@ -1,0 +1,223 @@
+/* The threads of a node in a group, as net/main.c starts them. Each is a part of the world. */
+#include <assert.h>
+#include <stdio.h>
+
+#include "net/clients/accounts.h"
+#include "net/clients/route.h"
+#include "net/groups/common.h"
+#include "net/movers/guests.h"
+#include "net/movers/mover.h"
+#include "net/options.h"
+#include "sim/groups/trial.h"
+
+#define TICK_US 100000
+#define JOIN_LOOK_US 20000
+#define PROBES 64U
+#define WORDS_MAX 40U
+
+enum part { PART_CLIENTS, PART_MOVER, PART_GUESTS, PART_COMMON };
+
+void words_put(struct connection *c, const char *words) {
+    char text[512];
+    const char *argv[WORDS_MAX] = {text};
+    size_t argc = 1;
+    snprintf(text, sizeof text, "%s", words);
+    for (char *space = text; (space = strchr(space, ' ')) && argc < WORDS_MAX; argv[argc++] = ++space) *space = 0;
+    connection_put(c, argv, argc);
+}
+
+static void configure(struct server *s, const char *text) {
+    struct buf why = {0};
+    enum status status = config_load_text(s->config, "sim", bytes_str(text), &why);
+    assert(status == STATUS_OK);
+}
+
+void server_limit(struct server *s, int64_t bytes) {
+    char text[80];
+    snprintf(text, sizeof text, "maxmemory %lld\nmaxmemory-policy allkeys-lru\n", (long long)bytes);
+    configure(s, text);
+    host_set_room(&s->host);
+}
+
+/* ------------------------------------------------------------- start and end */
+
+static void open_server(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    struct waker wakers[WORLD_PARTS];
+    char text[80];
+    for (unsigned part = 0; part < WORLD_PARTS; part++) wakers[part] = world_waker(t->world, index, part);
+    snprintf(text, sizeof text, "group g%u\ngroups %u\nshutdown-timeout 0\n", swarm_group(t->swarm, index),
+             1 + swarm_group(t->swarm, (uint32_t)(t->nodes - t->swarm->late - 1)));
+    s->config = config_new(option_table, OPTION_COUNT);
+    configure(s, text);
+    host_init(&s->host, world_node(t->world, index), s->config, &(struct host_ports){.wake = wakers->ring, .arg = wakers->arg});
+    atomic_store(&s->host.loading, true);
+    atomic_store(&s->host.joining, true);
+    worker_init(&s->worker, &s->host);
+    s->worker.outboxes.wake = wakers->ring;
+    s->worker.outboxes.arg = wakers->arg;
+    s->mover = mover_new(&s->host, wakers[PART_MOVER]);
+    s->guests = guests_new(&s->host, wakers[PART_GUESTS]);
+    waker_ring(&wakers[PART_MOVER]);
+    waker_ring(&wakers[PART_GUESTS]);
+}
+
+static void join(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    struct waker courier = world_waker(t->world, index, PART_COMMON);
+    if (!s->has_joined && gossip_has_joined(s->host.node->gossip)) {
+        s->has_joined = true;
+        common_wake_by(s->host.common, courier);
+        waker_ring(&courier);
+    }
+    if (!s->has_joined || !common_is_current(s->host.common)) return;
+    accounts_follow_cluster(&s->host, true);
+    atomic_store(&s->host.loading, false);
+    atomic_store(&s->host.joining, false);
+}
+
+void server_lost(struct trial *t, uint32_t index, bool has_died) {
+    struct server *s = &t->servers[index];
+    visits_end(t, s, has_died);
+    if (s->config && !has_died) {
+        struct grouped *g = s->host.grouped;
+        t->counts.moved += g->moved_keys_sent;
+        t->counts.interrupted += g->moves_interrupted;
+        t->counts.delayed += g->commands_delayed;
+        t->counts.copy_hits += g->staleness.hits;
+        connection_close(&s->own);
+        guests_free(s->guests);
+        mover_free(s->mover);
+        worker_fini(&s->worker);
+        host_fini(&s->host);
+        config_free(s->config);
+    }
+    memset(s, 0, sizeof *s);
+}
+
+struct server *server_up(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    return world_node(t->world, index) && s->config && !atomic_load(&s->host.loading) ? s : NULL;
+}
+
+/* ------------------------------------------------------------------ clients */
+
+/* The first node of a group has no limit. Others get theirs when they know that node, or they would delete for good what does not fit. */
+static void limit_soon(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    if (!t->swarm->rooms || t->has_lifted_limits || s->is_limited || !losses_agreed_us(t)) return;
+    if (!index || !trial_is_in(t, index - 1, swarm_group(t->swarm, index))) return;
+    s->is_limited = true;
+    server_limit(s, t->swarm->rooms);
+}
+
+static int64_t serve_clients(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    if (!s->config) open_server(t, index);
+    if (!server_up(t, index)) join(t, index);
+    if (!server_up(t, index)) return trial_now(t) + JOIN_LOOK_US;
+    if (trial_now(t) >= s->tick_us) {
+        s->tick_us = trial_now(t) + TICK_US;
+        limit_soon(t, index);
+        worker_expire(&s->worker);
+        worker_tick(&s->worker);
+    }
+    while (worker_next_ready(&s->worker)) continue;
+    connection_serve(&s->own);
+    int64_t next_us = visits_step(t, s);
+    worker_flush(&s->worker);
+    return next_us < s->tick_us ? next_us : s->tick_us;
+}
+
+struct sending {
+    struct server *server;
+    const char *words;
+};
+
+static void send_words(void *arg) {
+    const struct sending *sending = arg;
+    struct server *s = sending->server;
+    if (!sending->words || connection_is_lost(&s->own)) connection_close(&s->own);
+    if (!sending->words) return;
+    connection_open(&s->own, &s->worker, 0);
+    words_put(&s->own, sending->words);
+    connection_serve(&s->own);
+    worker_commit(&s->worker);
+    worker_flush(&s->worker);
+}
+
+void server_send(struct trial *t, uint32_t index, const char *words) {
+    if (!server_up(t, index) || world_stands_still(t->world, index)) return;
+    if (t->is_verbose && words) printf("%10lld n%u gets %s\n", (long long)trial_now(t), index, words);
+    t->running = index;
+    world_enter(t->world, index, send_words, &(struct sending){&t->servers[index], words});
+}
+
+/* -------------------------------------------------------------------- mover */
+
+/* A node that others have given up goes on with its old map, and its writes are lost with or without groups. */
+static void check_single_writer(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    s->takes = 0;
+    for (unsigned probe = 0; probe < PROBES; probe++) {
+        struct bytes key = bytes_of(&(uint8_t){(uint8_t)('0' + probe)}, 1);
+        struct spot spot = atlas_spot(s->host.grouped->atlas, slot_of(key), 0, key);
+        s->takes |= (uint64_t)(spot.group == GROUP_OWN && !spot.is_frozen) << probe;
+    }
+    for (uint32_t other = 0; other < t->nodes && !t->has_lost_group && !t->has_two_maps; other++) {
+        if (trial_is_in(t, other, swarm_group(t->swarm, index)) || !(t->servers[other].takes & s->takes)) continue;
+        if (world_times_given_up(t->world, index) || world_times_given_up(t->world, other)) continue;
+        trial_fail(t, "n%u and n%u are in two groups, and take writes for one key", index, other);
+    }
+}
+
+static void print_map(const struct trial *t, const struct map *map) {
+    printf("%10lld n%u has the map", (long long)trial_now(t), t->running);
+    RANGES_EACH (range, &map->claims) {
+        const struct claim *c = &range->claim;
+        printf(" %u:%s/%llu", range->first, c->owner.text, (unsigned long long)c->epoch);
+        if (claim_moves(c)) printf(">%s@%u%s", c->to.text, c->done, c->is_frozen ? "*" : "");
+    }
+    printf("\n");
+}
+
+static void follow_map(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    const struct atlas *atlas = s->host.grouped->atlas;
+    const struct claim *frozen = map_frozen_for(&atlas->map, &atlas->names[GROUP_OWN]);
+    if (t->is_verbose) print_map(t, &atlas->map);
+    t->has_two_maps |= t->founded && atlas->map.founded && t->founded != atlas->map.founded;
+    t->has_strays |= t->has_two_maps;
+    if (atlas->map.founded) t->founded = atlas->map.founded;
+    check_single_writer(t, index);
+    if (t->is_calm || !frozen || frozen->driver != world_node_id(t->world, index) || frozen->ballot == t->ballot) return;
+    t->ballot = frozen->ballot;
+    t->counts.freezes++;
+    int64_t trip_us = t->swarm->latency_us + t->swarm->wake_us + t->swarm->batch_us + (t->swarm->regions ? t->swarm->far_us : 0);
+    if (trial_draw(t, 100) < t->swarm->ambushes) world_ambush(t->world, trial_draw(t, 8 * trip_us));
+}
+
+static int64_t move(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    int64_t next_us = mover_step(s->mover);
+    const struct grouped *g = s->host.grouped;
+    uint64_t aims = 0;
+    for (unsigned group = GROUP_OWN; group < atomic_load(&g->atlas->named); group++) {
+        struct route_counts counts = {0};
+        if (g->routes[group]) route_counts(g->routes[group], &counts);
+        aims += counts.leader_changes;
+    }
+    t->upsets += aims != s->aims;
+    s->aims = aims;
+    if (s->changes != atomic_load(&g->atlas->changes)) follow_map(t, index);
+    s->changes = atomic_load(&g->atlas->changes);
+    return next_us;
+}
+
+int64_t server_step(void *trial, uint32_t index, unsigned part) {
+    struct trial *t = trial;
+    t->running = index;
+    if (part == PART_CLIENTS) return serve_clients(t, index);
+    if (part == PART_MOVER) return move(t, index);
+    return part == PART_GUESTS ? guests_step(t->servers[index].guests) : common_step(t->servers[index].host.common, true);
+}

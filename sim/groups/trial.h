@@ -1,0 +1,157 @@
+/* The state of a run with groups. Only the files of this folder include this header.
+ *
+ *   servers.c    runs the shipped threads of a node
+ *   families.c   the commands of clients, and what their replies may be
+ *   visits.c     clients that send these commands, to any node
+ *   losses.c     says which writes a cluster without groups might have lost, too
+ *   operators.c  plan moves, and stop and forget nodes
+ *   calm.c       waits until all is well, and asks nodes
+ *   finals.c     the checks after the faults
+ *   groups.c     the course of a run */
+#ifndef ANNEAL_SIM_GROUPS_TRIAL_H
+#define ANNEAL_SIM_GROUPS_TRIAL_H
+
+#include "net/clients/grouped.h"
+#include "net/clients/worker.h"
+#include "sim/connection/connection.h"
+#include "sim/groups/groups.h"
+#include "sim/world/world.h"
+
+#define SECOND_US INT64_C(1000000)
+#define DATABASES 3U
+#define ITEMS 16U
+#define FAMILIES_MAX 200U
+#define GUESTS 2U /* clients of each node */
+#define ORDERS_MAX 3U
+#define NAME_BYTES 24U
+
+/* A **family** has up to ITEMS items, each of which is added once, and removed once at most. They are the elements of one key, the digits
+ * of a counter, or keys of their own. So a read gives a set of bits. */
+enum shape { SHAPE_COUNTER, SHAPE_SET, SHAPE_HASH, SHAPE_ZSET, SHAPE_LIST, SHAPE_KEYS, SHAPES };
+struct change {
+    enum { WRITE_NONE, WRITE_OPEN, WRITE_DONE, WRITE_UNSURE } state;
+    int64_t done_us;
+    uint64_t by, upsets; /* its connection, and trial.upsets when it was sent */
+};
+struct family {
+    enum shape shape;
+    unsigned number, database, count;
+    unsigned blind_pops; /* whose reply has not come */
+    struct item {
+        struct change add, removal;
+        bool is_revoked;
+    } items[ITEMS];
+};
+
+struct order {
+    enum { ORDER_ADD, ORDER_REMOVE, ORDER_POP, ORDER_READ } kind;
+    struct family *family;
+    unsigned item, count;
+    unsigned skips; /* replies that come before its own */
+    bool is_transaction;
+    uint64_t by, upsets, losses;
+    int64_t sure_us; /* a read must show the changes that were done by then */
+};
+
+struct visit_of_client {
+    struct connection connection;
+    uint64_t number;
+    unsigned database, count, answered;
+    struct order orders[ORDERS_MAX];
+    int64_t next_us;
+};
+
+/* The process of a node. Its pointers lead into that node's memory. */
+struct server {
+    struct config *config; /* NULL: its threads have not begun */
+    struct host host;
+    struct worker worker;
+    struct mover *mover;
+    struct guests *guests;
+    struct visit_of_client visits[GUESTS];
+    struct connection own; /* of the operator, and of the last checks */
+    uint64_t lost_keys;
+    bool has_joined, is_limited, has_watched;
+    int64_t tick_us, stop_us;
+    unsigned changes;
+    uint64_t takes; /* a bit for each of some keys whose writes it would take */
+    uint64_t aims, incarnation;
+};
+
+struct trial {
+    uint64_t seed;
+    const struct swarm *swarm;
+    struct world *world;
+    struct rng rng;
+    const char *watch; /* a key, or NULL */
+    bool is_verbose, has_failed, is_calm;
+    uint32_t nodes, running;
+    struct server servers[WORLD_NODES_MAX];
+    struct family families[FAMILIES_MAX];
+    unsigned family_count;
+    uint64_t connections, ballot, founded;
+    int64_t plan_us, operator_us;
+    struct group_counts counts;
+    /* losses.c */
+    uint64_t losses; /* times that writes may have been lost */
+    uint64_t upsets; /* times that a node has ended, or has chosen another node of a group */
+    bool has_given_up, has_lost_group, has_two_maps, has_lifted_limits;
+    bool has_lost_data, has_checked_ssd;
+    bool has_strays; /* keys that were written by a map that has lost against another one stay where they are */
+    struct {
+        bool is_behind; /* it may have lost something since its group last agreed */
+        uint64_t times_given_up;
+    } standings[WORLD_NODES_MAX];
+    struct {
+        int64_t agreed_us, stored_us; /* when all its nodes last had the same writes; and the object store, too */
+    } groups[WORLD_GROUPS_MAX];
+};
+
+static inline int64_t trial_now(const struct trial *t) { return world_now_us(t->world); }
+static inline uint32_t trial_draw(struct trial *t, int64_t below) { return (uint32_t)rng_below(&t->rng, (uint64_t)below); }
+static inline bool trial_is_in(const struct trial *t, uint32_t index, uint32_t group) { return swarm_group(t->swarm, index) == group; }
+void trial_fail(struct trial *t, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void trial_run(struct trial *t, int64_t for_us);
+
+/* servers.c */
+int64_t server_step(void *trial, uint32_t index, unsigned part);
+void server_lost(struct trial *t, uint32_t index, bool has_died);
+struct server *server_up(struct trial *t, uint32_t index); /* NULL unless it serves clients */
+/* Sends a command, whose words have single spaces between them, on the node's own connection. NULL closes that. */
+void server_send(struct trial *t, uint32_t index, const char *words);
+void server_limit(struct server *s, int64_t bytes);
+void words_put(struct connection *c, const char *words);
+
+/* families.c */
+void family_key(const struct family *f, unsigned item, char out[NAME_BYTES]);
+struct order order_any_of_family(struct trial *t, struct visit_of_client *v);
+void order_put_read(const struct family *f, struct buf *words);
+void order_answered(struct trial *t, const struct order *o, struct bytes reply);      /* empty: the connection was lost */
+uint32_t family_check(struct trial *t, const struct order *read, struct bytes reply); /* returns the items that the reply shows */
+
+/* visits.c */
+int64_t visits_step(struct trial *t, struct server *s);
+void visits_end(struct trial *t, struct server *s, bool has_died);
+
+/* losses.c */
+void losses_doubt_all(struct trial *t);
+void losses_look(struct trial *t);
+void losses_note_end(struct trial *t, uint32_t index, bool has_died);
+void losses_note_start_over(struct trial *t, uint32_t index);
+int64_t losses_agreed_us(const struct trial *t); /* all nodes have all writes from before; 0 while one is behind */
+
+/* operators.c */
+void operators_act(struct trial *t);
+void operators_forget_replaced(struct trial *t);
+
+/* calm.c */
+void calm_await(struct trial *t, const char *after);
+bool calm_is_frozen(struct trial *t, uint32_t index);
+/* The reply lasts until the node's next one. Empty: the run has failed. */
+struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) __attribute__((format(printf, 3, 4)));
+
+void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
+bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */
+void finals_check(struct trial *t);
+
+#endif

@@ -1,0 +1,151 @@
+/* An operator who adds, removes and replaces voters while faults go on, and gives a voter that has lost its disk a new seat.
+ *
+ * The promise holds while a majority of the voters' disks live. So a disk is lost only while there are three voters or more, and all have
+ * their logs. To know that, the operator looks at each node's own bulletin, which no network can delay. */
+#include <stdio.h>
+
+#include "sim/judges/decided.h"
+
+#define LOOK_US 200000
+#define PATIENCE_US 8000000
+#define DOUBT_US ((LINE_SILENCE_MS + 1000) * INT64_C(1000)) /* a leader notices so late that a client is gone */
+#define MINUTE_US 60000000
+
+struct change {
+    const char *what; /* NULL: there is none */
+    uint64_t nodes[2];
+};
+
+uint32_t node_of_seat(const struct seat *seat) { return (uint32_t)seat->node - 1; }
+
+static bool own_bulletin(struct run *r, uint32_t index, struct bulletin *out) {
+    return world_node(r->world, index) && r->decided->nodes[index].voting &&
+           board_heard(r->clients[index].host.board, world_node_id(r->world, index), out);
+}
+
+/* Finds the seats of the leader of the latest entry, unless it is changing them. *knows_all: each node with `voter yes` knows its lineage. */
+static bool find_seats(struct run *r, struct seats *out, bool *knows_all) {
+    struct bulletin b, leader = {0};
+    uint64_t term = 0;
+    *knows_all = true;
+    for (uint32_t i = 0; may_vote(r, i); i++) {
+        bool is_heard = own_bulletin(r, i, &b);
+        *knows_all = *knows_all && is_heard && board_lineage(r->clients[i].host.board).id && b.standing != STANDING_FAILED &&
+                     b.standing != STANDING_PLEDGED;
+        if (is_heard && b.last_term > term) term = b.last_term;
+        if (is_heard && b.standing == STANDING_LEADER && b.term > leader.term) leader = b;
+    }
+    *out = leader.seats;
+    return leader.is_settled && leader.term == term;
+}
+
+static struct change repair_of(struct run *r, const struct seats *seats) {
+    struct bulletin b;
+    for (const struct seat *seat = seats->at; seat < seats->at + seats->count; seat++) {
+        uint64_t node = world_node_id(r->world, node_of_seat(seat));
+        if (node != seat->node) return (struct change){"REPLACE", {seat->node, node}};
+        if (!seat->votes || (own_bulletin(r, node_of_seat(seat), &b) && b.id != seat->id)) return (struct change){"ADD", {node}};
+    }
+    return (struct change){0};
+}
+
+static void hand_over(void *voter) { voter_hand_over(voter); }
+
+static struct change any_change(struct run *r, const struct seats *seats) {
+    struct rng *rng = &r->decided->rng;
+    const struct seat *seat = &seats->at[rng_below(rng, seats->count)];
+    uint64_t other = world_node_id(r->world, (uint32_t)rng_below(rng, (uint64_t)(r->swarm.voters + r->swarm.spares)));
+    struct voting *v = r->decided->nodes[node_of_seat(seat)].voting;
+    bool has_seat = false;
+    for (size_t i = 0; i < seats->count; i++) has_seat |= seats->at[i].node == other;
+    if (!has_seat) return rng_percent(rng, 50) ? (struct change){"ADD", {other}} : (struct change){"REPLACE", {seat->node, other}};
+    if (rng_percent(rng, 60)) return (struct change){"REMOVE", {seat->node}};
+    if (v && !world_stands_still(r->world, node_of_seat(seat))) world_enter(r->world, node_of_seat(seat), hand_over, v->voter);
+    return (struct change){0};
+}
+
+static void put_change(struct connection *c, void *arg) {
+    const struct change *change = arg;
+    char ids[2][20];
+    for (int i = 0; i < 2; i++) snprintf(ids[i], sizeof ids[i], "%016llx", (unsigned long long)change->nodes[i]);
+    connection_put(c, (const char *[]){"ANNEAL", "VOTER", change->what, ids[0], ids[1]}, change->nodes[1] ? 5 : 4);
+}
+
+static void send_change(struct run *r, struct change change) {
+    struct decided *d = r->decided;
+    uint32_t at = (uint32_t)rng_below(&d->rng, world_node_count(r->world));
+    d->admin.is_whole = false;
+    d->admin.least -= d->admin.least && !strcmp(change.what, "REMOVE");
+    if (!world_node(r->world, at) || world_stands_still(r->world, at)) return;
+    if (r->verbose)
+        printf("%10lld n%u operator %s %llx %llx\n", (long long)world_now_us(r->world), at, change.what,
+               (unsigned long long)change.nodes[0], (unsigned long long)change.nodes[1]);
+    d->admin.at = at;
+    d->admin.waits = true;
+    d->admin.give_up_us = world_now_us(r->world) + PATIENCE_US + 8000 * r->swarm.election_ms;
+    voters_send(r, at, put_change, &change);
+}
+
+static void take_reply(struct run *r) {
+    struct decided *d = r->decided;
+    struct connection *c = &d->nodes[d->admin.at].own;
+    struct bytes reply = bytes_str("no reply\r\n");
+    int64_t now_us = world_now_us(r->world);
+    bool is_there = world_node(r->world, d->admin.at), has_reply = is_there && connection_reply(c, &reply);
+    if (!has_reply && is_there && !connection_is_lost(c) && (now_us < d->admin.give_up_us || world_stands_still(r->world, d->admin.at)))
+        return;
+    if (r->verbose)
+        printf("%10lld n%u operator hears %.*s\n", (long long)now_us, d->admin.at, (int)reply.len - 2, (const char *)reply.data);
+    r->counts.reseated += reply.data[0] == '+';
+    d->admin.waits = false;
+    d->admin.doubt_us = now_us + (has_reply ? BULLETIN_EVERY_MS * 1000 : DOUBT_US);
+    if (!has_reply) voters_hang_up(r, d->admin.at);
+}
+
+void reseating_acts(struct run *r) {
+    struct decided *d = r->decided;
+    struct seats seats;
+    bool knows_all;
+    int64_t now_us = world_now_us(r->world);
+    if (d && d->admin.waits) take_reply(r);
+    if (!d || d->admin.waits || now_us < d->admin.look_us) return;
+    d->admin.look_us = now_us + LOOK_US;
+    if (!find_seats(r, &seats, &knows_all)) return;
+    struct change change = repair_of(r, &seats);
+    if (!change.what && !d->is_calm && r->swarm.reseats && now_us >= d->admin.change_us) {
+        d->admin.change_us = now_us + (int64_t)rng_below(&d->rng, (uint64_t)(2 * MINUTE_US / r->swarm.reseats));
+        change = any_change(r, &seats);
+    }
+    if (change.what) {
+        send_change(r, change);
+    } else if (knows_all && now_us >= d->admin.doubt_us) {
+        d->admin.is_whole = true;
+        d->admin.seats = seats;
+        d->admin.least = seats.count;
+    }
+}
+
+bool reseating_allows_loss(struct run *r, uint32_t index) {
+    struct decided *d = r->decided;
+    if (!may_vote(r, index)) return true;
+    if (!d->admin.is_whole || d->admin.seats.count < 3) return false;
+    d->admin.is_whole = false;
+    d->admin.least = 0;
+    r->counts.voters_lost++;
+    return true;
+}
+
+void reseating_explain(struct run *r) {
+    static const char *const standings[STANDING_COUNT] = {"witness", "spare", "pledged", "follower", "leader", "failed"};
+    struct bulletin b;
+    for (uint32_t i = 0; may_vote(r, i); i++) {
+        if (!own_bulletin(r, i, &b)) continue;
+        printf("  n%u %s, id %04x, lineage %04x, term %llu, last entry %llu of term %llu, committed %llu, seats%s:", i,
+               standings[b.standing], (uint16_t)b.id, (uint16_t)b.lineage.id, (unsigned long long)b.term, (unsigned long long)b.last_index,
+               (unsigned long long)b.last_term, (unsigned long long)voter_look(r->decided->nodes[i].voting->voter).commit,
+               b.is_settled ? " (settled)" : "");
+        for (const struct seat *seat = b.seats.at; seat < b.seats.at + b.seats.count; seat++)
+            printf(" n%u/%04x%s", node_of_seat(seat), (uint16_t)seat->id, seat->votes ? "" : " (no vote)");
+        printf("\n");
+    }
+}

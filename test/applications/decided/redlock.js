@@ -1,0 +1,22 @@
+// Redlock with one client, since all nodes together are one Redis.
+"use strict";
+const Redis = require("ioredis");
+const Redlock = require("redlock");
+const { REDIS_URL, insist, note, play, sleep } = require("./role");
+
+const node = new Redis(REDIS_URL).on("error", error => console.error(error.message));
+const redlock = new Redlock([node], { retryCount: -1, retryDelay: 2, retryJitter: 2 });
+
+async function enter() {
+    const lock = await redlock.lock("locks:door", 10000);
+    note("in");
+    await sleep(2);
+    note("out");
+    await lock.unlock();
+}
+
+play({
+    async hold() {
+        for (;; await sleep(2)) await insist(enter);
+    },
+});

@@ -1,0 +1,79 @@
+"""A history of a cluster with groups. Nothing here talks to a server.
+
+Users cannot tell which node has run a request. So a write is safe only if no process at all has lost data, and a read must show it only
+if all processes that ran had it. A node keeps to one node of each group while it can, and counts each change in INFO."""
+import bisect
+import re
+from typing import Any
+
+from history import FOR_EVER, History, is_grouped
+from limits import Outage
+
+STALL_S = 1.5  # half of the silence after which nodes give each other up
+
+
+class GroupedHistory(History):
+    waived = ('a purged page is gone',)  # no token stands for a purge in other groups, so banners.py judges these
+
+    def __init__(self, base: History, starts: list[Any], members: dict[str, set[str]], moves: list[list[float]]) -> None:
+        """`members` has the nodes of each group, and `moves` when slots began and ceased to move."""
+        super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.has_voters)
+        self.starts, self.members, self.moves = starts, members, moves
+        self.looks = {start: sorted(getattr(start, 'looks', ())) for start in starts}
+        self.running: dict[Any, list[Any]] = {}
+        self.spread: dict[Any, int | None] = {}
+        self.outages = self.limits.outages + [self.stall(op) for op in self.ops if self.has_stalled(op)]
+
+    def has_stalled(self, op: Any) -> bool:
+        """On a slow machine, nodes can lose each other at any time. A request then waits, although nothing is cut or frozen."""
+        end = op.done or op.broke
+        is_held = any(o.how in ('cut', 'freeze') and o.began <= end and op.sent <= o.ended for o in self.limits.outages)
+        return bool(STALL_S <= end - op.sent < FOR_EVER) and not is_held
+
+    @staticmethod
+    def stall(op: Any) -> Outage:
+        return Outage('cut', [op.start.node], op.sent, op.done or op.broke)
+
+    def running_during(self, op: Any) -> list[Any]:
+        if op not in self.running:
+            self.running[op] = [start for start in self.starts if start.began <= op.done and op.sent <= (start.ended or FOR_EVER)]
+        return self.running[op]
+
+    def spread_by(self, write: Any) -> int | None:
+        if not is_grouped(write.start):
+            return super().spread_by(write)
+        if write not in self.spread:
+            at = bisect.bisect_left(self.syncs_sent, write.done)
+            kept = at < len(self.syncs) and all(self.survives(write, start, at) for start in self.running_during(write))
+            self.spread[write] = at if kept else None
+        return self.spread[write]
+
+    def is_steady(self, first: Any, second: Any) -> bool:
+        if first.start is not second.start or not is_grouped(first.start):
+            return super().is_steady(first, second)
+        end, looks = second.done or FOR_EVER, self.looks[first.start]
+        before, after = bisect.bisect_left(looks, (first.sent,)) - 1, bisect.bisect_left(looks, (end,))
+        has_kept = before >= 0 and after < len(looks) and looks[before][1] == looks[after][1]
+        return has_kept and not any(began <= end and first.sent <= ended for began, ended in self.moves)
+
+    def has_reached(self, read: Any, sync: Any) -> bool:
+        if not is_grouped(read.start):
+            return super().has_reached(read, sync)
+        return read.done is not None and all(start in sync.starts for start in self.running_during(read))
+
+    def knows(self, read: Any, write: Any) -> bool:
+        return not (write.kind == 'purge' and is_grouped(read.start)) and super().knows(read, write)
+
+    def excuses(self, op: Any) -> bool:
+        outages = [outage for outage in self.outages if outage.overlaps(op.sent, op.done or op.broke)]
+        if not is_grouped(op.start) or not outages:
+            return False
+        if not op.refused:  # a node that stops tells which commands have not run
+            return any(outage.how != 'stop' for outage in outages)
+        everybody, hidden = set().union(*self.members.values()), set()
+        for outage in outages:
+            hidden |= everybody - outage.away if outage.how in ('cut', 'freeze') and op.start.node in outage.away else outage.away
+        if down := re.match(r"CLUSTERDOWN the group '(\w+)'", op.reply):
+            return self.members[down[1]] <= hidden
+        is_divided = len(hidden) > 1 or any(outage.how == 'cut' for outage in outages)
+        return op.reply.startswith('TRYAGAIN the key is moving') and is_divided

@@ -1,0 +1,102 @@
+/* The rule that says which keys are decided (net/voters/rule.h). */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "net/voters/rule.h"
+#include "test/unit/counted_memory.h"
+
+static struct rule *rule;
+
+static void given(const char *text, const char *other) {
+    rule_free(rule);
+    rule = rule_new(bytes_str(text), bytes_str(other));
+}
+
+#define assert_side(database, key, side) assert_int_equal(rule_side(rule, database, bytes_str(key)), side)
+#define assert_sides(database, pattern, sides) assert_int_equal(rule_sides(rule, database, bytes_str(pattern)), sides)
+
+static int set_up(void **state) {
+    (void)state;
+    count_memory();
+    return 0;
+}
+
+static int tear_down(void **state) {
+    (void)state;
+    rule_free(rule);
+    rule = NULL;
+    assert_no_leak();
+    return 0;
+}
+
+static void names_count_in_all_databases_and_databases_for_all_names(void **state) {
+    (void)state;
+    given("2 99|lock: except lock:local:* match *_LOCK", "");
+    assert_side(0, "lock:a", SIDE_DECIDED);
+    assert_side(7, "sess:1_LOCK", SIDE_DECIDED);
+    assert_side(0, "lock:local:a", SIDE_MERGED);
+    assert_side(0, "", SIDE_MERGED);
+    assert_side(3, "page", SIDE_MERGED);
+    assert_side(2, "lock:local:a", SIDE_DECIDED);
+    assert_side(99, "", SIDE_DECIDED);
+}
+
+static void only_the_first_bar_divides_the_text(void **state) {
+    (void)state;
+    given("|a|b 2", "");
+    assert_side(0, "a|b:1", SIDE_DECIDED);
+    assert_side(0, "2:1", SIDE_DECIDED);
+    assert_side(2, "a", SIDE_MERGED);
+}
+
+static void a_key_is_decided_if_either_text_says_so(void **state) {
+    (void)state;
+    given("1|lock: except lock:a*", "2|q: lock:ab");
+    assert_side(0, "q:1", SIDE_DECIDED);
+    assert_side(0, "lock:b", SIDE_DECIDED);
+    assert_side(0, "lock:ab", SIDE_DECIDED);
+    assert_side(0, "lock:ac", SIDE_MERGED);
+    assert_side(1, "page", SIDE_DECIDED);
+    assert_side(2, "page", SIDE_DECIDED);
+    assert_sides(0, "q:*", SIDE_DECIDED);
+    assert_sides(0, "lock:*", SIDE_BOTH);
+}
+
+static void an_empty_or_invalid_text_decides_nothing(void **state) {
+    static const char *const texts[] = {"", "|", "lock:", "|lock: match", "|except lock:*", "-1 100000|"};
+    (void)state;
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        given(texts[i], texts[i]);
+        assert_side(0, "lock:a", SIDE_MERGED);
+        assert_sides(0, "*", SIDE_MERGED);
+    }
+}
+
+static void a_pattern_needs_only_the_sides_that_its_keys_may_be_on(void **state) {
+    (void)state;
+    given("2|lock:", "2|lock:");
+    assert_sides(0, "*", SIDE_BOTH);
+    assert_sides(0, "lo*", SIDE_BOTH);
+    assert_sides(0, "lock:*", SIDE_DECIDED);
+    assert_sides(0, "page:*", SIDE_MERGED);
+    assert_sides(2, "page:*", SIDE_DECIDED);
+    given("2|", "");
+    assert_sides(0, "*", SIDE_MERGED);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        CASE(names_count_in_all_databases_and_databases_for_all_names),
+        CASE(only_the_first_bar_divides_the_text),
+        CASE(a_key_is_decided_if_either_text_says_so),
+        CASE(an_empty_or_invalid_text_decides_nothing),
+        CASE(a_pattern_needs_only_the_sides_that_its_keys_may_be_on),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
