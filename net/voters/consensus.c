@@ -142,11 +142,25 @@ static void follow_state(struct voter *v) {
     if (raft_commit_index(r) > v->commit && !v->raft.installs) v->commit = raft_commit_index(r);
 }
 
+static bool is_from_old_leader(const struct raft *r, const struct raft_event *event) {
+    const struct raft_message *m = event->type == RAFT_RECEIVE ? event->receive.message : NULL;
+    if (m && m->type == RAFT_APPEND_ENTRIES) return m->append_entries.term < raft_current_term(r);
+    return m && m->type == RAFT_INSTALL_SNAPSHOT && m->install_snapshot.term < raft_current_term(r);
+}
+
+/* The library answers an old leader with an index that it has not set. That node may lead this term by the time the answer arrives, and
+ * would count this voter as having entries that it lacks. So the answer only has the term. */
+static void clear_indexes(struct raft_update *u) {
+    for (struct raft_message *m = u->messages.batch; m < u->messages.batch + u->messages.n; m++)
+        if (m->type == RAFT_APPEND_ENTRIES_RESULT) m->append_entries_result.rejected = m->append_entries_result.last_log_index = 0;
+}
+
 /* Returns false if the library has refused the event. */
 static bool step(struct voter *v, struct raft_event event, struct blob *submitted, struct raft_update *u) {
     struct raft *r = &v->raft.raft;
     *u = (struct raft_update){0};
     event.time = (raft_time)(v->now_us / MS);
+    bool is_outdated = is_from_old_leader(r, &event);
     int failure = raft_step(r, &event, u);
     if (failure && event.type != RAFT_SUBMIT && event.type != RAFT_TRANSFER) {
         log_line(LOG_WARNING, "voter: Raft has failed (%s); this node votes no more until it starts again", raft_strerror(failure));
@@ -157,6 +171,7 @@ static bool step(struct voter *v, struct raft_event event, struct blob *submitte
     v->ledger.term = raft_current_term(r);
     v->ledger.vote = raft_voted_for(r);
     if (u->flags & RAFT_UPDATE_ENTRIES) take_entries(v, u, submitted);
+    if (u->flags & RAFT_UPDATE_MESSAGES && is_outdated) clear_indexes(u);
     if (u->flags & RAFT_UPDATE_MESSAGES) send_messages(v, u);
     follow_state(v);
     return true;

@@ -39,10 +39,8 @@ static void pack_entries(const struct ledger *l, const struct raft_append_entrie
     for (unsigned i = 1; i <= a->n_entries; i++) entry_pack(out, ledger_at(l, a->prev_log_index + i));
 }
 
-/* A result for an outdated term comes without its index, and so with whatever was on the stack. */
-static void pack_result(const struct ledger *l, const struct raft_append_entries_result *r, struct buf *out) {
-    bool is_sound = !r->rejected || (r->last_log_index < r->rejected && r->last_log_index <= ledger_last(l));
-    PACK(out, r->version, r->term, r->rejected, is_sound ? r->last_log_index : 0);
+static void pack_result(const struct raft_append_entries_result *r, struct buf *out) {
+    PACK(out, r->version, r->term, r->rejected, r->last_log_index);
 }
 
 /* The library answers a pre-vote with the candidate's term. A candidate with the longer log would never learn of a later term then, and
@@ -61,7 +59,7 @@ void message_pack(const struct voter *v, const struct raft_message *m, struct bu
         pack_entries(&v->ledger, &m->append_entries, out);
         break;
     case RAFT_APPEND_ENTRIES_RESULT:
-        pack_result(&v->ledger, &m->append_entries_result, out);
+        pack_result(&m->append_entries_result, out);
         break;
     case RAFT_REQUEST_VOTE:
         PACK(out, ask->version, ask->term, ask->last_log_index, ask->last_log_term, ask->disrupt_leader, ask->pre_vote);

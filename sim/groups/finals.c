@@ -137,7 +137,8 @@ static void check_move(struct trial *t) {
     uint32_t index = trial_draw(t, t->nodes);
     each_marked(t, index, mark);
     begin_move(t, index);
-    scan(t, trial_draw(t, t->nodes), trial_draw(t, DATABASES));
+    unsigned database = (unsigned)trial_draw(t, DATABASES); /* apart, since compilers evaluate arguments in different orders */
+    scan(t, trial_draw(t, t->nodes), database);
     calm_await(t, "a plan");
     each_marked(t, index, check_mark);
     read_all(t, "a plan");
