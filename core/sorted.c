@@ -5,7 +5,7 @@
 
 #include "core/table.h"
 
-#define PAGE_MOST 16u /* records in a page, on average, before there are more pages */
+#define PAGE_MOST 16u /* records in a page, on average, before there are more pages; about */
 #define BITS_MOST 28u
 
 static size_t page_count(const struct sorted *s) { return (size_t)1 << s->bits; }
@@ -44,7 +44,7 @@ static void page_resize(const struct sorted *s, struct sorted_page *page, uint32
 
 static void set_pages(struct sorted *s, uint32_t bits, struct mem_account *account) {
     struct sorted old = *s;
-    s->bits = bits;
+    s->bits = (uint8_t)bits;
     s->pages = mem_take(account, page_count(s) * sizeof *s->pages);
     memset(s->pages, 0, page_count(s) * sizeof *s->pages);
     for (size_t i = 0; old.pages && i < page_count(&old); i++) {
@@ -62,12 +62,16 @@ static void set_pages(struct sorted *s, uint32_t bits, struct mem_account *accou
     if (old.pages) mem_give(account, old.pages, page_count(&old) * sizeof *old.pages);
 }
 
+/* All shards grow alike. If their pages split at the same time, none could use the memory that the others have freed. */
+static uint8_t page_most_by(uint64_t key) { return (uint8_t)(PAGE_MOST * 3 / 4 + (key >> 24) % (PAGE_MOST * 3 / 4)); }
+
 void sorted_add(struct sorted *s, const void *record, struct mem_account *account) {
     uint64_t key;
     assert(s->width >= sizeof key);
     memcpy(&key, record, sizeof key);
+    if (!s->pages) s->page_most = page_most_by(key);
     if (!s->pages) set_pages(s, 0, account);
-    else if (s->count >= page_count(s) * PAGE_MOST && s->bits < BITS_MOST) set_pages(s, s->bits + 1, account);
+    else if (s->count >= page_count(s) * s->page_most && s->bits < BITS_MOST) set_pages(s, s->bits + 1u, account);
     struct sorted_page *page = &s->pages[page_of(s, key)];
     uint32_t at = key == UINT64_MAX ? page->count : place_in(s, page, key + 1);
     if (page->count == page->cap) page_resize(s, page, page->count + 1, account);
@@ -109,7 +113,7 @@ static void close_gap(struct sorted *s, struct sorted_page *page, uint32_t from,
     s->count -= to - from;
     if (!s->count) sorted_fini(s, account);
     else if (page->count <= page->cap / 2) page_resize(s, page, page->count, account);
-    while (s->bits && s->count < page_count(s) * PAGE_MOST / 8) set_pages(s, s->bits - 1, account);
+    while (s->bits && s->count < page_count(s) * PAGE_MOST / 8) set_pages(s, s->bits - 1u, account);
 }
 
 void sorted_remove(struct sorted *s, struct sorted_at at, struct mem_account *account) {

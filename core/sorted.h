@@ -4,7 +4,7 @@
  *   page 1    [ 4c.. | 71.. ]                     01
  *   ...
  *
- * Records are copied into pages, whose number doubles as they fill. A page has 8 to 16 records on average, so a search halves its way
+ * Records are copied into pages, whose number doubles as they fill. A page has 6 to 23 records on average, so a search halves its way
  * through one page, and an insertion moves the records behind it. There are no pointers and few free places: a record takes about a sixth
  * more than its size. Several records may have the same key.
  *
@@ -23,7 +23,9 @@ struct sorted {
         uint8_t *records;
         uint32_t count, cap;
     } *pages; /* 1 << bits of them; NULL: there are no records */
-    uint32_t bits, width;
+    uint8_t bits;
+    uint8_t page_most; /* the pages double when they have so many records on average */
+    uint32_t width;
     uint64_t count;
 };
 
