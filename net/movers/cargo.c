@@ -33,9 +33,9 @@ void walk_fini(struct walk *w) {
     *w = (struct walk){0};
 }
 
-void walk_begin(struct walk *w, struct node *node, uint32_t shard, const struct slot_set *slots, bool spares_evicted) {
+void walk_begin(struct walk *w, struct node *node, uint32_t shard, const struct slot_set *slots) {
     walk_fini(w);
-    *w = (struct walk){node, shard, *slots, spares_evicted, .is_listed = false};
+    *w = (struct walk){node, shard, *slots, .is_listed = false};
 }
 
 void walk_again(struct walk *w) {
@@ -52,7 +52,7 @@ static void list(struct walk *w, int64_t now_ms) {
         hash = shard_ref(shard, key_name(key)).hash;
         if (!shard_has_ghosts(shard, hash)) buf_put(&w->hashes, &hash, sizeof hash);
     }
-    for (uint64_t from = 0; !w->spares_evicted && shard_evicted_keys(shard, from, &hash, 1);) {
+    for (uint64_t from = 0; shard_evicted_keys(shard, from, &hash, 1);) {
         buf_put(&w->hashes, &hash, sizeof hash);
         if (!(from = hash + 1)) break;
     }

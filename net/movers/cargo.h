@@ -20,14 +20,14 @@ struct walk {
     struct node *node;
     uint32_t shard;
     struct slot_set slots;
-    bool spares_evicted, is_listed;
+    bool is_listed;
     struct buf hashes;
     size_t at, kept, pinned_from, pinned_to; /* the first `kept` hashes are of keys that were packed */
 };
 enum walk_news { WALK_DONE, WALK_GOES_ON, WALK_WAITS /* for values, or for a slow script */, WALK_FAILED };
 
 /* Ends the last walk. *w starts as {0}. */
-void walk_begin(struct walk *w, struct node *node, uint32_t shard, const struct slot_set *slots, bool spares_evicted);
+void walk_begin(struct walk *w, struct node *node, uint32_t shard, const struct slot_set *slots);
 void walk_fini(struct walk *w);
 /* Each call does a slice of the work. FAILED: a value has a type that this release does not know. */
 enum walk_news walk_pack(struct walk *w, struct buf *cargo, uint64_t *keys);

@@ -186,8 +186,8 @@ static bool await_writes(struct mover *m) {
     if (!parties_are_all(m)) return false;
     order_await(m, d->self);
     if (d->is_first_step) order_await(m, d->receiver);
-    party_order(m, d->receiver, ORDER_CLEAR, d->is_first_step, (struct bytes){0});
-    walk_begin(&d->walk, m->node, d->move.done, &d->slots, false);
+    party_order(m, d->receiver, ORDER_CLEAR, 0, (struct bytes){0});
+    walk_begin(&d->walk, m->node, d->move.done, &d->slots);
     d->has_packed = false;
     enter(m, AWAITING);
     return true;
@@ -266,7 +266,7 @@ static bool advance(struct mover *m) {
         break;
     case TELLING:
         if (!is_announced(m)) break;
-        if (d->move.done) walk_begin(&d->walk, m->node, d->move.done - 1, &d->slots, false);
+        if (d->move.done) walk_begin(&d->walk, m->node, d->move.done - 1, &d->slots);
         enter(m, DELETING);
         break;
     case RESTING:

@@ -16,7 +16,7 @@ enum order {
     ORDER_TELL,   /* text: a map, which it publishes */
     ORDER_FREEZE, /* the same; number: the ballot. Its token covers all its writes to the frozen keys */
     ORDER_AWAIT,  /* text: tokens, which it reaches */
-    ORDER_CLEAR,  /* it removes what earlier attempts have left. number: also of evicted keys */
+    ORDER_CLEAR,  /* it removes what earlier attempts, or a map that has lost, have left */
     ORDER_CARGO,  /* text: cargo.h. Its token covers the copies */
     ORDER_HOLD,   /* as AWAIT, and then all that it has is on its disk and in the object store */
     ORDER_COMMIT,

@@ -93,7 +93,7 @@ static bool clear(struct mover *m, struct task *t) {
     if (!is_taker(m)) return fail(t, "knows that the attempt has ended");
     if (!w->has_begun) {
         map_slots_of_move(&m->map, &w->attempt, &slots);
-        walk_begin(&w->walk, m->node, w->attempt.done, &slots, !t->number);
+        walk_begin(&w->walk, m->node, w->attempt.done, &slots);
     }
     enum walk_news news = walk_delete(&w->walk);
     if (news == WALK_GOES_ON) w->since_us = m->now_us;
