@@ -20,6 +20,7 @@ struct notices {
     } keys[NOTICES];
     struct reader {
         struct replica_id self; /* of the node */
+        uint64_t time_steps;    /* of the node, too */
         struct reading {
             uint64_t number; /* 0: the key in this slot was not read */
             uint32_t events, invalidations;
@@ -84,12 +85,16 @@ static void read_key(void *arg) {
     if (c->noticer_reply.data[0] == '$') *reading = (struct reading){.number = q->number};
 }
 
-/* A node that has started over has lost the keys that were read. One with a wrong time sees them end at other moments. */
+/* A node that has started over has lost the keys that were read. One with a wrong time sees them end at other moments, also if its time
+ * was only wrong between two visits. */
 static bool visit_reader(struct run *r, struct notices *n, uint32_t index, uint64_t number) {
     struct reader *reader = &n->readers[index];
     struct replica_id self = self_of(world_node(r->world, index));
     bool knows = knows_the_time(r, index);
-    if (!knows || !r->clients[index].noticer || replica_id_compare(self, reader->self) != 0) *reader = (struct reader){.self = self};
+    struct gossip_stats stats;
+    gossip_stats(world_node(r->world, index)->gossip, &stats);
+    bool is_same = replica_id_compare(self, reader->self) == 0 && stats.time_steps == reader->time_steps;
+    if (!knows || !r->clients[index].noticer || !is_same) *reader = (struct reader){.self = self, .time_steps = stats.time_steps};
     return knows && world_enter(r->world, index, read_key, &(struct reading_now){r, reader, index, number});
 }
 
