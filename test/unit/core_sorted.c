@@ -86,16 +86,37 @@ static void pages_stay_short_and_memory_follows_the_records(void **state) {
     while (count < 1000) {
         all[count] = (struct record){rng_next(&rng), count};
         sorted_add(&s, &all[count++], &account);
-        assert_true(count <= 16u << s.bits);
+        assert_true(count <= (size_t)s.page_most << s.bits);
     }
-    assert_int_equal(s.bits, 6);
+    unsigned bits = s.page_most < 16 ? 7 : 6;
+    assert_in_range(s.page_most, 12, 23);
+    assert_int_equal(s.bits, bits);
     while (count) {
         remove_any(&s, &rng, &account);
         assert_true(!s.bits || count >= 2u << s.bits);
-        assert_true(count < 128 || s.bits == 6);
+        assert_true(count < 2u << bits || s.bits == bits);
         for (size_t i = 0; count && i < 1u << s.bits; i++) assert_true(s.pages[i].cap <= 2 * s.pages[i].count);
     }
     assert_int_equal(account.bytes, 0);
+}
+
+static void tables_that_grow_alike_split_their_pages_at_different_sizes(void **state) {
+    (void)state;
+    struct sorted all_shards[64];
+    struct mem_account account = {0};
+    struct rng rng;
+    rng_seed(&rng, 6);
+    for (int i = 0; i < 64; i++) all_shards[i] = (struct sorted){.width = sizeof(struct record)};
+    for (int records = 0; records < 1000; records++) {
+        int splits = 0;
+        for (struct sorted *s = all_shards; s < all_shards + 64; s++) {
+            unsigned bits = s->bits;
+            sorted_add(s, &(struct record){rng_next(&rng), 0}, &account);
+            splits += s->bits != bits;
+        }
+        assert_true(splits <= 16);
+    }
+    for (int i = 0; i < 64; i++) sorted_fini(&all_shards[i], &account);
 }
 
 static bool is_odd(const void *record, void *calls) { return ++*(int *)calls, ((const struct record *)record)->value % 2; }
@@ -130,6 +151,7 @@ int main(void) {
         cmocka_unit_test(records_are_found_as_in_an_array),
         cmocka_unit_test(a_record_takes_little_more_than_its_size),
         cmocka_unit_test(pages_stay_short_and_memory_follows_the_records),
+        cmocka_unit_test(tables_that_grow_alike_split_their_pages_at_different_sizes),
         cmocka_unit_test(some_records_of_a_key_are_removed_and_the_others_keep_their_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
