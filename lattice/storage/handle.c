@@ -434,7 +434,8 @@ static void count_field(struct shard *shard, struct handle *handle, bool live, u
 void handle_end_change(struct shard *shard, struct handle *handle) {
     uint64_t hash = hash_or_put_off(shard, handle);
     *cell_of(shard, handle) += hash;
-    shard->touched = true;
+    handle->is_same = hash && hash == handle->was_hash;
+    shard->touched |= !handle->is_same;
     if (handle->field_hash == KIND_EXPIRY) count_expiry(shard, handle);
     bool live = element_live(handle->element);
     shard->elements += (uint64_t)live - (uint64_t)handle->was_live;

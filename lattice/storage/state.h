@@ -124,6 +124,7 @@ struct handle {
     uint64_t rank;           /* the one that a new element of a list gets, if it is known; else RANK_UNKNOWN */
     uint64_t was_hash;       /* what it was before the change, as the next ones */
     bool was_live, was_expiring, was_timed;
+    bool is_same;    /* after a change: the element is surely as before, as when a pull has brought it again */
     bool is_unseen;  /* after a change: it shows to no client, since the field has expired, or its end has stayed (terms.h) */
     bool field_ends; /* after the change of a term */
     int64_t was_due; /* for an expiry: its time; else EXPIRY_NEVER */

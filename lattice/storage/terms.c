@@ -141,10 +141,21 @@ static bool all_have_carried(const struct elements *e) {
     return true;
 }
 
+/* True if the writer of the value has since counted in the field without it. The value is removed then, and the news is on its way. */
+static bool is_outlived(const struct elements *e, const struct sibling *value) {
+    const struct element *term = e->terms[TERM_CARRIED];
+    for (uint32_t i = 0; i < term->sibling_count && e->value->increment_count; i++)
+        if (dot_replica(term->siblings[i].dot) == dot_replica(value->dot) && dot_counter(term->siblings[i].dot) > dot_counter(value->dot))
+            return true;
+    return false;
+}
+
 /* Increments may arrive before the value that they were added to. So they keep the root and the tie of their term. */
 static struct entry end_of_field(const struct elements *e) {
-    if (e->value->sibling_count) return end_of_value(e, element_newest(e->value, e->replicas));
-    struct entry end = latest_in(e->terms[TERM_GIVEN]);
+    const struct sibling *value = e->value->sibling_count ? element_newest(e->value, e->replicas) : NULL;
+    struct entry end = value ? end_of_value(e, value) : (struct entry){.at_ms = NO_END};
+    if (value && (end.at_ms != NO_END || !is_outlived(e, value))) return end;
+    end = latest_in(e->terms[TERM_GIVEN]);
     return end.at_ms == NO_END && all_have_carried(e) ? latest_in(e->terms[TERM_CARRIED]) : end;
 }
 
@@ -183,6 +194,9 @@ void term_text(const struct shard *shard, const struct key *key, struct bytes na
     put_entry(out, own);
     for (uint32_t i = 0; e.value->sibling_count > 1 && i < e.value->sibling_count; i++) {
         struct entry other = end_of_value(&e, &e.value->siblings[i]);
+        /* An own value that never ends is named, or it would look outlived. */
+        if (other.at_ms == NO_END && sort == TERM_CARRIED && dot_replica(e.value->siblings[i].dot) == self_of(shard))
+            other.at_ms = EXPIRY_NEVER;
         if (other.at_ms != NO_END && (sort == TERM_GIVEN ? other.root != own.root : other.tie != own.tie)) put_entry(out, other);
     }
 }
@@ -236,5 +250,5 @@ void terms_end_change(struct shard *shard, struct handle *handle) {
     if (!same_end && life_is_timed(&is)) timeline_add(&agenda->ends, (struct moment){is.end_ms, is.field_hash}, &shard->aside);
     handle->is_unseen = (!is_shown(agenda, was) && !is_shown(agenda, &is)) || (kind_of(handle->field_hash) == KIND_TERM && same_end);
     handle->field_ends = life_is_timed(&is);
-    shard->hooks->life_changed(shard, handle->key_hash, agenda, &is);
+    if (!handle->is_same) shard->hooks->life_changed(shard, handle->key_hash, agenda, &is);
 }

@@ -10,6 +10,7 @@
  * A **tie** identifies a value. The **root** of a value is the tie of the first value in a row of writes that kept the expiry (KEEPTTL).
  * The field ends at the latest given time with the winner's root, else at the latest carried time with the winner's tie, else never.
  * A field with nothing but increments takes any given time. It takes a carried one only if each replica that counts has carried one.
+ * So does a field whose value has no term, if the value's writer has carried a later one: that replica has seen the value's removal.
  *
  * A hash with terms has an **agenda**: its fields that end, by time. So HLEN and EXISTS need not look at the fields.
  *

@@ -171,6 +171,31 @@ static void a_counter_that_is_made_anew_does_not_end_with_the_old_one(void **sta
     all_show(c, "2", EXPIRY_NEVER, 2200);
 }
 
+static void a_counter_ends_on_a_node_that_has_not_heard_who_made_it_anew(void **state) {
+    struct cast *c = *state;
+    set(c, A, "f", "10", 2000, 1000);
+    meet(c, 1000);
+    count(c, B, 2100);
+    expire(c, B, 5000, 2100);
+    tell(c, B, A, 2200);
+    count(c, A, 2300);
+    tell(c, A, C, 2400);
+    shows(c, C, "11", 5000, 2400);
+    count(c, C, 2500);
+    drop(c, B, 2600);
+    all_show(c, "2", 5000, 2700);
+}
+
+static void a_loser_without_an_expiry_does_not_take_that_of_the_increments(void **state) {
+    struct cast *c = *state;
+    set(c, A, "f", "10", EXPIRY_NEVER, 1000);
+    set(c, B, "f", "20", 5000, 1100);
+    tell(c, B, A, 1200);
+    count(c, A, 1200);
+    drop(c, B, 1300);
+    all_show(c, "11", EXPIRY_NEVER, 1400);
+}
+
 static void a_loser_that_shows_again_has_its_expiry(void **state) {
     struct cast *c = *state;
     set(c, A, "f", "x", EXPIRY_NEVER, 1000);
@@ -254,6 +279,18 @@ static void another_node_removes_expired_fields_if_their_writer_does_not(void **
     assert_int_equal(shard_key_count(c->shard[B]), 0);
 }
 
+static void a_pull_that_brings_nothing_new_does_not_delay_the_removal(void **state) {
+    struct cast *c = *state;
+    set(c, A, "f", "v", 2000, 1000);
+    meet(c, 1000);
+    count(c, B, 1100);
+    meet(c, 1100);
+    confirm(c, C, 3000);
+    take_all(c, A, C);
+    sweep(c, C, 9000);
+    assert_int_equal(shard_key_count(c->shard[C]), 0);
+}
+
 static void held_fields_go_early_when_memory_is_short(void **state) {
     struct cast *c = *state;
     size_t unconfirmed;
@@ -290,12 +327,15 @@ int main(void) {
         TEST(an_increment_that_survives_a_removal_still_ends),
         TEST(an_increment_does_not_undo_a_concurrent_shortening),
         TEST(a_counter_that_is_made_anew_does_not_end_with_the_old_one),
+        TEST(a_counter_ends_on_a_node_that_has_not_heard_who_made_it_anew),
+        TEST(a_loser_without_an_expiry_does_not_take_that_of_the_increments),
         TEST(a_loser_that_shows_again_has_its_expiry),
         TEST(an_expiry_that_comes_before_its_value_waits_for_it),
         TEST(a_prolongation_of_increments_counts_for_the_value_that_arrives_later),
         TEST(reads_leave_expired_fields_out),
         TEST(expired_fields_are_removed_by_their_writer_once_that_is_confirmed),
         TEST(another_node_removes_expired_fields_if_their_writer_does_not),
+        TEST(a_pull_that_brings_nothing_new_does_not_delay_the_removal),
         TEST(held_fields_go_early_when_memory_is_short),
         TEST(a_watcher_notices_the_expiry_of_a_field_but_not_its_removal),
     };
