@@ -324,12 +324,20 @@ static void take_reply(struct route *r, struct unpacker u) {
     if (!c->open || c->open->blocks || flags & REPLY_CLOSES) worker_add_ready(c->worker, c->session);
 }
 
+static bool has_tracked_errand(const struct route *r) {
+    size_t at = 0;
+    for (const struct customer *c; r->open_count && (c = table_next(&r->customers, &at));)
+        for (const struct errand *e = c->open; e; e = e->later)
+            if (e->tracks) return true;
+    return false;
+}
+
 static void take_welcome(struct route *r, struct unpacker *u) {
     size_t at = 0;
     r->lineage = lineage_unpack(u);
     bool is_whole = unpack_number(u);
     r->is_welcome = true;
-    r->has_tracked = r->open_count;
+    r->has_tracked = has_tracked_errand(r);
     r->farewell = (struct gossip_token){0};
     put_wants(r);
     if (r->wants & WANT_TOLD) tracking_elsewhere_flushed(r->host->trackers);
