@@ -255,7 +255,7 @@ static bool spill(struct shard *shard, const struct eviction *how, struct key *k
     struct look l = {.sent_is_enough = true, .spills = true};
     if (!may_spill(shard, how, key, hash, now_ms)) return false;
     key_each(shard, key, look_at_element, &l);
-    bool fits = ghosts_in(&l) && !l.unfit && !(how->replays && l.has_patchable) && (how->all_sizes || gains(key, &l));
+    bool fits = ghosts_in(&l) && !l.unfit && (how->all_sizes || gains(key, &l));
     bool waits = fits && (l.unconfirmed || shard_want(shard, hash, false));
     how->news->waits = how->news->waits || waits;
     if ((!fits || waits) && l.elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l.elements / ELEMENTS_A_MS);

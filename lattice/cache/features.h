@@ -64,7 +64,7 @@ struct eviction {
     unsigned spares; /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
     bool own_only;   /* for EVICT_UNSHARED: only writes of this node count */
     bool heard;      /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
-    bool replays;    /* a log is being read, whose patches need their bases */
+    bool replays;    /* a log or the object store is being read, so nothing may be written */
     const struct vclock
         *stored;    /* if not NULL, these writes count as held elsewhere, and no others. No client waits, so large keys go at once */
     unsigned culls; /* spilled keys go before keys in memory that were used so often; 0: they stay */

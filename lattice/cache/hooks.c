@@ -102,6 +102,7 @@ const struct hooks cache_hooks = {
     .arrived_evicted = arrived_evicted,
     .flushes = flushes,
     .refills = refills,
+    .needs_base = spill_read_now,
     .ghosts_removed = spill_review,
     .folds = folds,
     .merge_ends = mend_merge_ends,

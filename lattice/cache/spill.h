@@ -7,7 +7,7 @@
  * A key that was read back is **resident**, and keeps its record while a write of it lives. It spills again for nothing if it has not changed. And the last
  * checkpoint may have its ghosts only.
  *
- * Threads: hold the shard's lock for every call. The port is called with that lock, so it must not wait for a disk. */
+ * Threads: hold the shard's lock for every call. The port is called with that lock, so only read_now may wait for a disk. */
 #ifndef ANNEAL_LATTICE_CACHE_SPILL_H
 #define ANNEAL_LATTICE_CACHE_SPILL_H
 
@@ -32,6 +32,7 @@ struct spill_port {
     void (*release)(void *self, uint64_t place);                                 /* the record is needed no more */
     /* Somebody shall read the record, and call shard_unspill. False: too many wait already, and no client needs this one. */
     bool (*want)(void *self, uint32_t shard, struct spilled_key key, bool is_for_client);
+    void (*read_now)(void *self, uint32_t shard, uint64_t key_hash); /* the same at once, for the reader of a log. It may wait */
     void *self;
     uint64_t key_bytes_max; /* larger keys stay in memory */
 };
@@ -53,7 +54,8 @@ bool shard_want(struct shard *shard, uint64_t key_hash, bool is_for_client);
 bool shard_wants(const struct shard *shard, uint64_t key_hash); /* the port has been asked, and has not answered yet */
 /* Gives the values back. `record` is NULL if it could not be read: the values are lacked from now on. MOVED: it was asked for again. */
 enum unspill { UNSPILL_DONE, UNSPILL_NEEDLESS, UNSPILL_MOVED, UNSPILL_LOST };
-enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record, int64_t now_ms);
+enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record);
+void shard_end_purged(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* deletes a key that has come back, if it is purged */
 /* The next spilled key of the database that exists, from this hash on. False: there is none. */
 bool shard_spilled_next(const struct shard *shard, unsigned database, uint64_t from, struct spilled_key *out);
 uint64_t shard_spilled_count(const struct shard *shard, unsigned database); /* of these, the ones of which nothing lives in memory */

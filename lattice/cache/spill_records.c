@@ -29,6 +29,10 @@ bool shard_want(struct shard *shard, uint64_t key_hash, bool is_for_client) {
     return true;
 }
 
+void spill_read_now(struct shard *shard, uint64_t key_hash) {
+    if (shard_is_spilled(shard, key_hash)) shard->spill->port->read_now(shard->spill->port->self, shard->index, key_hash);
+}
+
 bool shard_wants(const struct shard *shard, uint64_t key_hash) {
     const struct spill_entry *e = shard->spill ? spill_find(shard, key_hash) : NULL;
     return e && e->is_wanted;
@@ -57,7 +61,7 @@ static void put_on_probation(struct shard *shard, uint64_t key_hash) {
     while ((s->probation.len - s->probation_at) / sizeof key_hash > shard_key_total(shard) + 1) spill_take_from_probation(s);
 }
 
-enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record, int64_t now_ms) {
+enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const struct spill_record *record) {
     shard_assert_held(shard);
     struct spill_entry *e = spill_find(shard, key.key_hash);
     if (e) e->is_wanted = false;
@@ -68,9 +72,12 @@ enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const st
     if (!record || shard_is_spilled(shard, key.key_hash)) return lose(shard, key.key_hash), UNSPILL_LOST;
     if (spill_find(shard, key.key_hash)) spill_note_sum(shard, key.key_hash, record->sum);
     put_on_probation(shard, key.key_hash);
-    struct key *here = shard_key_by_hash(shard, key.key_hash);
-    if (here && key_live(here) && key_is_whole(shard, key.key_hash) && key_is_purged(shard, here)) key_clear(shard, here, now_ms);
     return UNSPILL_DONE;
+}
+
+void shard_end_purged(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    struct key *here = shard_key_by_hash(shard, key_hash);
+    if (here && key_live(here) && key_is_whole(shard, key_hash) && key_is_purged(shard, here)) key_clear(shard, here, now_ms);
 }
 
 bool spill_delays_expiry(struct shard *shard, const struct key *key, uint64_t key_hash) {

@@ -33,6 +33,7 @@ void spill_drop(struct shard *shard, uint64_t key_hash);
 void spill_note_sum(struct shard *shard, uint64_t key_hash, uint64_t sum);
 /* Call it when ghosts of a key have gone, and when it begins or ceases to live or to be held. */
 void spill_review(struct shard *shard, uint64_t key_hash);
+void spill_read_now(struct shard *shard, uint64_t key_hash);             /* the hook needs_base */
 void spill_refills(struct shard *shard, uint64_t key_hash, bool begins); /* see struct hooks */
 void spill_clear(struct shard *shard);
 void spill_free(struct shard *shard);

@@ -178,6 +178,7 @@ static const struct kept_base *keep_patched(struct patch_bases *bases, const str
 static bool find_base(struct shard *shard, struct parsed *p, struct unit *u, enum wire_source source, const struct kept_base *kept) {
     struct payload *value = &p->payloads[u->dots_at];
     bool is_new = !context_has(&shard->context, value->dot);
+    if (is_new && source == WIRE_STORED && !kept) shard->hooks->needs_base(shard, u->key_hash);
     if (is_new && take_from_shard(shard, p, u, source)) return true;
     if (!kept) return !is_new;
     if (!is_new && !dot_is_evicted(shard, u->key_hash, KIND_STRING, value->dot)) return true;

@@ -43,6 +43,7 @@ struct hooks {
     void (*flushes)(struct shard *shard, bool begins);
     /* Evicted values are about to come back, or have come back, at this key. No client has changed it. */
     void (*refills)(struct shard *shard, uint64_t key_hash, bool begins);
+    void (*needs_base)(struct shard *shard, uint64_t key_hash);     /* a patch from the log changes this string, which may have spilled */
     void (*ghosts_removed)(struct shard *shard, uint64_t key_hash); /* by a write, in a shard that spills */
     void (*folds)(struct shard *shard, bool begins); /* the next change of an element leaves its value as it is (replication/fold.c) */
     void (*merge_ends)(struct shard *shard);

@@ -42,6 +42,8 @@ static bool port_want(void *tier, uint32_t shard, struct spilled_key key, bool i
     return is_added;
 }
 
+static void port_read_now(void *tier, uint32_t shard, uint64_t key_hash) { tier_read_now(tier, shard, key_hash); }
+
 enum status tier_open(struct node *node, const struct tier_config *config, struct buf *error) {
     struct tier *t = mem_zero(1, sizeof *t);
     struct ssd_config files = {config->disk,      config->keys,        gossip_self(node->gossip).node,
@@ -51,8 +53,8 @@ enum status tier_open(struct node *node, const struct tier_config *config, struc
     t->node = node;
     t->config = *config;
     t->ssd = ssd_new(&files);
-    t->port = (struct spill_port){port_put, port_release, port_want, t,
-                                  config->bytes_max / 8 < KEY_BYTES_MAX ? config->bytes_max / 8 : KEY_BYTES_MAX};
+    t->port = (struct spill_port){
+        port_put, port_release, port_want, port_read_now, t, config->bytes_max / 8 < KEY_BYTES_MAX ? config->bytes_max / 8 : KEY_BYTES_MAX};
     t->searches = mem_zero(node->shard_count, sizeof *t->searches);
     pthread_mutex_init(&t->lock, NULL);
     pthread_mutex_init(&t->outside, NULL);
@@ -85,7 +87,10 @@ const struct spill_record *tier_read_record(struct tier *t, struct spilled_key k
 }
 
 void tier_give_back(struct tier *t, uint32_t shard, struct spilled_key key, const struct spill_record *record) {
-    if (shard_unspill(t->node->shards[shard], key, record, node_now(t->node).wall_ms) != UNSPILL_LOST) return;
+    enum unspill result = shard_unspill(t->node->shards[shard], key, record);
+    if (result == UNSPILL_DONE && !atomic_load(&t->node->room.replays))
+        shard_end_purged(t->node->shards[shard], key.key_hash, node_now(t->node).wall_ms);
+    if (result != UNSPILL_LOST) return;
     uint64_t damaged = atomic_fetch_add(&t->damaged, 1) + 1;
     tier_doubt(t, shard);
     if (!(damaged & (damaged - 1)))

@@ -281,6 +281,26 @@ def test_a_node_with_a_log_has_all_keys_after_a_restart(tmp_path, ending):
             until(lambda: is_within_memory(a))
 
 
+@pytest.mark.parametrize("source", ["log", "store"])
+def test_hot_and_cold_strings_that_were_appended_to_come_back_whole(tmp_path, source):
+    options = LOG if source == "log" else stores.on_directory(tmp_path / "store")
+    with nodes(ssd(tmp_path / "ssd"), options=options) as (cluster, a):
+        hot, values = write(a, pages(16, "hot")), {}
+        for n in range(30):
+            assert present(a, hot) == set(hot)
+            values |= write(a, pages(SOME // 30, f"page{n}"))
+        values = hot | values
+        for _ in range(2):
+            ask(a, (["APPEND", key, b"more"] for key in values for _ in range(2)))
+            values = {key: value + b"moremore" for key, value in values.items()}
+        if source == "log":
+            cluster.nodes[0].kill()
+            check(started(cluster, 0), values)
+        else:
+            stores.flushed(a)
+            check(restored(cluster, ssd(tmp_path / "new")), values)
+
+
 def test_a_node_without_a_log_has_all_keys_after_a_stop_and_none_after_a_crash(tmp_path):
     with nodes(ssd(tmp_path)) as (cluster, a):
         values = change(a, write(a, pages(SOME)))
