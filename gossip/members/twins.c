@@ -136,8 +136,9 @@ static void tell_member(struct gossip *g, struct member *m, bool yields, struct 
     struct notice notice = notice_of(yields, m->id.incarnation, other.incarnation, address);
     card_send(g, m->link, &notice);
     if (is_time_to_note(g, &m->twin.noted_us))
-        gossip_note(
-            g, "two processes have the node id %016llx, at %s and at %s. The one at %s started later, and is refused: give it an empty dir",
+        member_note(
+            g, m,
+            "two processes have the node id %016llx, at %s and at %s. The one at %s started later, and is refused: give it an empty dir",
             (unsigned long long)m->id.node, m->address, address, yields ? m->address : address);
 }
 

@@ -1,5 +1,6 @@
 """The members of groups: each group gossips by itself, and all nodes meet in the mesh. test/unit/gossip_groups.c has the slow cases."""
 import os
+import shutil
 import signal
 import subprocess
 
@@ -99,6 +100,18 @@ def test_a_cluster_becomes_one_group_and_keeps_its_data():
 
 def test_a_wrong_name_is_refused(tmp_path):
     assert 'group: "a/b" is not a name' in refusal("--dir", str(tmp_path), "--group", "a/b")
+
+
+def test_a_copy_that_joins_through_another_group_is_refused_and_both_sides_say_why():
+    with Cluster(3, own=groups(*"aba")) as c:
+        all_meet(c, "aba")
+        assert c.nodes[2].stop() == 0
+        until(lambda: client(c, 1).info()["uptime_in_seconds"] >= 2)  # of two processes that start together, either may stay
+        c.own[2] = ["--group", "b", "--dir", os.path.join(c.dir, "copy")]
+        shutil.copytree(c.nodes[1].dir, c.own[2][-1])
+        copy = c.start(2, "--join", f"127.0.0.1:{c.gossip[0]}", *PATIENT, loaded=False)
+        until(lambda: "node id" in copy.output() and f"two processes have the node id {node_id(c, 1)}" in c.nodes[0].output())
+        assert not copy.has_loaded() and client(c, 1).ping()
 
 
 def test_new_keys_and_leaving_reach_the_mesh(tmp_path):
