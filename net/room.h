@@ -69,6 +69,7 @@ struct shard;
 void room_init(struct room *room);
 void room_fini(struct room *room);
 void room_set(struct node *node, uint64_t most, enum room_policy policy);
+bool room_evicts(const struct node *node); /* it has a limit, and a policy that may drop keys */
 /* Evicts until the data take no more than maxmemory. False: they still do, so clients cannot write what needs memory. */
 bool room_make(struct node *node);
 /* Only spills. REFUSED: the files take nothing now. */

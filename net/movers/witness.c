@@ -52,11 +52,20 @@ static bool is_stored(struct mover *m, struct archive *archive) {
     return true;
 }
 
+static bool is_taker(const struct mover *m) {
+    return map_find_ballot(&m->map, &m->witness.attempt) && group_is(&m->witness.attempt.to, m->group);
+}
+
+/* The copies may have spilled before this node pulled them. It has only their ghosts then, until it has fetched the values. */
+static bool lacks_copies(const struct mover *m) {
+    return is_taker(m) && !room_evicts(m->node) && shard_lacks_values(m->node->shards[m->witness.attempt.done]);
+}
+
 /* The other group deletes its keys next. Old data must not be lost by a crash that may only cost the last second of writes. */
 static bool hold(struct mover *m, struct task *t) {
     struct keeper *keeper = m->node->keeper;
     struct archive *archive = m->node->archive;
-    if (!reach(m, t) || (archive && !is_stored(m, archive))) return false;
+    if (!reach(m, t) || lacks_copies(m) || (archive && !is_stored(m, archive))) return false;
     enum status status = keeper ? keeper_sync(keeper) : STATUS_OK;
     return status == STATUS_OK || status == STATUS_ERR_NOT_FOUND || fail(t, "cannot write its disk log");
 }
@@ -81,10 +90,6 @@ static bool freeze(struct mover *m, struct task *t) {
     bool is_quiet = !shard_has_reserved(m->node->shards[w->attempt.done], NULL);
     node_unlock(m->node, w->attempt.done);
     return is_quiet;
-}
-
-static bool is_taker(const struct mover *m) {
-    return map_find_ballot(&m->map, &m->witness.attempt) && group_is(&m->witness.attempt.to, m->group);
 }
 
 static bool clear(struct mover *m, struct task *t) {

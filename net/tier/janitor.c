@@ -112,13 +112,9 @@ static bool is_crowded(const struct tier *t, unsigned sixteenths) {
     return most && spill_index_bytes(&t->node->memory) > most / 16 * sixteenths;
 }
 
-static bool evicts(const struct tier *t) {
-    return atomic_load(&t->node->room.most) && atomic_load(&t->node->room.policy) != ROOM_NOEVICTION;
-}
-
 bool janitor_needs_room(struct tier *t) {
     struct ssd_status s = ssd_status(t->ssd);
-    return evicts(t) && (is_tight(&s, 0) || is_crowded(t, 13));
+    return room_evicts(t->node) && (is_tight(&s, 0) || is_crowded(t, 13));
 }
 
 /* Returns the bytes of the dead files that have to stay for now. */
@@ -161,7 +157,7 @@ static struct candidates find_candidates(const struct tier *t, bool tight) {
 
 /* The first look at a key that was read only takes note of that. So two rounds in vain mean that the policy finds nothing. */
 static bool begin_cull(struct tier *t, const struct ssd_file *file, int64_t now_us) {
-    if (!file || now_us < t->cull_us || !evicts(t)) return false;
+    if (!file || now_us < t->cull_us || !room_evicts(t->node)) return false;
     if (!t->vain_culls) t->vain_since_us = now_us;
     if (++t->vain_culls > 2 * count_files(t) + 1) {
         t->cull_us = now_us + CULL_PAUSE_MS * MS + 9 * (now_us - t->vain_since_us);
@@ -196,7 +192,8 @@ static bool make_room(struct tier *t, uint64_t going_bytes, int64_t now_us) {
 static void tell_node(struct tier *t, bool may_make_room) {
     struct ssd_status s = ssd_status(t->ssd);
     bool has_failed = s.is_closed || s.failure != STATUS_OK, is_stuck = has_failed || (s.is_full && !may_make_room);
-    bool is_filled = evicts(t) && (is_crowded(t, 12) || (uint64_t)s.live_bytes + s.file_bytes * FILL_FILES > (uint64_t)s.limit_bytes);
+    bool is_filled =
+        room_evicts(t->node) && (is_crowded(t, 12) || (uint64_t)s.live_bytes + s.file_bytes * FILL_FILES > (uint64_t)s.limit_bytes);
     if (atomic_exchange(&t->is_stuck, is_stuck) != is_stuck && is_stuck && !has_failed && tier_now_us(t) >= t->warn_us) {
         log_line(LOG_WARNING, "ssd: the files have reached ssd-max-size, and no room can be made in them: delete keys, or raise it");
         t->warn_us = tier_now_us(t) + LIMIT_MS * MS;
