@@ -340,7 +340,7 @@ static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     key = whole_key(shard, one->key_hash);
     if (!key) return;
     uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
-    bool lost = one->lost_ms != NO_TIME && end_ms == NO_TIME && !each_write(key, is_later, &survivor);
+    bool lost = one->lost_ms > end_ms && !each_write(key, is_later, &survivor); /* it was not the old life's */
     bool weak = lost && lifetime_lacks_expiry(shard, key);
     if (weak && may_write_weak(shard, key, one->lost_ms))
         key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, now_ms, false), now_ms);

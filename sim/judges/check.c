@@ -222,7 +222,7 @@ static void check_progress(struct run *r, uint32_t index) {
 }
 
 void check_state(struct run *r, uint32_t index) {
-    for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.rooms || r->swarm.budget); i++) /* full nodes also write without a client */
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) /* nodes also write without a client */
         if (world_node(r->world, i)) note_issued(r, world_node(r->world, i));
     const struct node *node = world_node(r->world, index);
     check_progress(r, index);
