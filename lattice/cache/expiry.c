@@ -69,7 +69,7 @@ static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     if (!key_is_whole(shard, hash)) origin = cache_of(shard)->held.has_members ? 0 : origin;
     else if (key_verdict(key) == VERDICT_NEVER) origin = self_of(shard);
     int64_t from_ms = turn_ms(p, origin, at_ms);
-    if (cache_of(shard)->held.has_members) from_ms = p->now_ms + (has_waited || origin == self_of(shard) ? 0 : CONFIRMED_GRACE_MS);
+    if (cache_of(shard)->held.has_members) from_ms = p->now_ms + (has_waited || held_goes_first(shard, origin) ? 0 : CONFIRMED_GRACE_MS);
     if (from_ms <= p->now_ms) {
         finish(p, key, hash);
     } else {

@@ -186,7 +186,7 @@ static int64_t turn_ms(const struct shard *shard, const struct held_field *one, 
     if (!key_is_whole(shard, one->key_hash) || (!is_own && !h->has_members && grace_ms == GRACE_FOREVER)) return now_ms + LOOK_AGAIN_MS;
     if (!h->has_members && end_ms + h->doubt_ms > now_ms) return end_ms + h->doubt_ms;
     if (end_ms > now_ms) return end_ms;
-    return is_own || one->from_ms ? now_ms : now_ms + CONFIRMED_GRACE_MS;
+    return held_goes_first(shard, life->origin) || one->from_ms ? now_ms : now_ms + CONFIRMED_GRACE_MS;
 }
 
 static struct held_field *next_held(const struct shard *shard, uint64_t id) {

@@ -30,6 +30,11 @@ static void describe(struct held_key *one, const struct key *key, int64_t now_ms
     one->timed = one->hidden && lifetime_end(key, VERDICT_LATEST) != EXPIRY_NEVER;
 }
 
+/* A retired writer removes nothing, and each step that retires others may give the key a new ticket. */
+bool held_goes_first(const struct shard *shard, uint32_t origin) {
+    return origin == self_of(shard) || (origin && replica_is_retired(shard->config.replicas, origin));
+}
+
 int64_t held_ticket(struct shard *shard) {
     __atomic_store_n(&cache_of(shard)->has_tickets, true, __ATOMIC_RELAXED);
     return ++cache_of(shard)->held.ticket;

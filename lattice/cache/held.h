@@ -48,7 +48,8 @@ struct held_keys {
 static inline bool held_may_hide(const struct held_keys *h, int64_t now_ms) {
     return now_ms < h->latest_ms && now_ms >= h->latest_ms - STEP_BACK_MS;
 }
-int64_t held_ticket(struct shard *shard); /* a new one */
+bool held_goes_first(const struct shard *shard, uint32_t origin); /* this node need not leave the removal to the writer of the expiry */
+int64_t held_ticket(struct shard *shard);                         /* a new one */
 /* `key` is NULL if all of it is evicted. Does nothing if the key is held already. */
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms);
 /* Call it after a key has changed, if any key is held. A key that is no longer due is released. */
