@@ -88,6 +88,8 @@ static bool has_values(const struct gossip *g, const struct member *m) {
 static bool is_relied_on(const struct gossip *g, const struct member *m) {
     bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
     if (has_larger && room_of(m) <= room_of_self(g)) return false;
+    /* A member may have got its first limit together with this node, and rely on this one. */
+    if (room_of(m) == NO_LIMIT && !m->replication->room.is_current && !member_is_away(g, m)) return false;
     return member_may_hold(m) && m->replication->room.known && has_values(g, m) &&
            (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
 }
@@ -200,6 +202,7 @@ void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t bytes = wire_read_u64(r), asks = wire_read_u64(r), too_small = read_if_there(r), pass = read_if_there(r);
     if (r->bad) return;
     set_room(g, from, bytes);
+    if (!from->replication->room.is_current && room_of_self(g) != NO_LIMIT) look_again(g), from->replication->room.is_current = true;
     from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
     while (!r->bad && r->at != r->end) {

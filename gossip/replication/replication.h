@@ -92,6 +92,7 @@ struct member_replication {
         uint64_t bytes;             /* of which this is the least that it ever was; UINT64_MAX: there is no limit */
         int64_t too_small_until_us; /* it has said lately that it is too small for the data */
         bool relied_on;             /* the shards were last told that they may drop what it has */
+        bool is_current;            /* it has told its maxmemory since this node has one */
         uint64_t pass;              /* its last pass that has asked this node */
         uint64_t asked_in;          /* this node's last pass that has asked it */
         bool being_asked;           /* it has been there since the present pass began */

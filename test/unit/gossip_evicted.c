@@ -337,6 +337,7 @@ static void a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all(vo
             assert_int_equal(elsewhere(1, 10 + k), 0);
         }
         gossip_evicts(g, 500);
+        if (rows[i].room[1] < 0) say(nodes[1], MESSAGE_ROOM, NO_LIMIT " 0");
         tick();
         assert_int_equal(gossip_company(g), rows[i].company);
         for (int k = 0; k < 2; k++) {
@@ -355,6 +356,9 @@ static void a_node_judges_itself_by_the_most_room_that_it_ever_had(void **state)
     say(2, MESSAGE_ROOM, NO_LIMIT " 0");
     gossip_evicts(g, 700);
     gossip_evicts(g, 500);
+    tick();
+    assert_int_equal(elsewhere(0, 2), 0); /* it may have got a limit, too */
+    say(2, MESSAGE_ROOM, NO_LIMIT " 0");
     tick();
     assert_int_equal(elsewhere(0, 1), 0);
     assert_int_equal(elsewhere(0, 2), DOT_COUNTER_MAX);
