@@ -48,12 +48,12 @@ bool cursor_leads_away(const struct call *call, enum side sides, unsigned *place
 }
 
 /* Returns false at the end of the last group. */
-static bool step_groups(const struct call *call, bool is_first, bool saw_moves, struct cursor *c) {
+static bool step_groups(const struct call *call, bool is_first, struct cursor *c) {
     struct atlas *atlas = call->session->host->grouped->atlas;
     struct holders h = atlas_holders(atlas);
     int64_t stamp = 1 + (int64_t)(h.epoch % (STAMPS - 2));
-    if (is_first) c->stamp = stamp;
-    if (saw_moves || atlas_is_unsettled(atlas, call->mono_us)) c->stamp = MET_MOVES;
+    if (is_first && !c->stamp) c->stamp = stamp;
+    if (atlas_is_unsettled(atlas, call->mono_us)) c->stamp = MET_MOVES;
     if (c->own || (size_t)++c->group < h.count) return true;
     bool again = !c->is_again && c->stamp != stamp;
     *c = (struct cursor){.is_again = again, .stamp = again ? stamp : 0};
@@ -69,9 +69,10 @@ void cursor_follow(const struct call *call, enum side sides, bool saw_moves, str
     reply_take_line(&rest);
     reply_take_line(&rest);
     c.own = reply_take_line(&rest) & UINT32_MAX;
+    if (saw_moves) c.stamp = MET_MOVES; /* so the scan goes on, even if one group has all slots by now */
     if (sides == SIDE_DECIDED || (c.is_decided && sides == SIDE_BOTH))
         c = (struct cursor){c.own, .is_decided = c.own};
-    else if (has_groups(call->session, c) ? !step_groups(call, !number, saw_moves, &c) : !c.own)
+    else if (has_groups(call->session, c) ? !step_groups(call, !number, &c) : !c.own)
         c = (struct cursor){.is_decided = sides == SIDE_BOTH};
     resp_array(&changed, 2);
     resp_bulk_integer(&changed, number_of(c));

@@ -44,9 +44,12 @@ bool span_has_groups(const struct session *s) {
 struct spanning {
     enum side sides;
     bool has_own_part, is_second_round;
+    uint64_t epoch; /* of the map by which the parts were sent to the groups; 0: they were not */
     size_t replies;
     struct buf sum;
 };
+
+static uint64_t epoch_of(const struct session *s) { return 1 + atlas_holders(s->host->grouped->atlas).epoch; }
 
 static void end_spanning(struct session *s, void *state) {
     (void)s;
@@ -186,7 +189,7 @@ static void finish(struct call *call, struct spanning *st) {
         if (forward_is_busy(s)) park(call, st);
         if (forward_is_busy(s)) return;
     }
-    if (span == SPAN_CURSORS) cursor_follow(call, st->sides, saw_moves, &st->sum);
+    if (span == SPAN_CURSORS) cursor_follow(call, st->sides, st->epoch && (saw_moves || st->epoch != epoch_of(s)), &st->sum);
     if (span == SPAN_LIST && st->is_second_round && !reply_is_error(buf_bytes(&st->sum))) reply_drop_repeats(&st->sum);
     if (span == SPAN_AWAIT && s->host->grouped) copies_end(&s->host->grouped->staleness, SLOTS);
     buf_put_bytes(call->out, buf_bytes(&st->sum));
@@ -213,7 +216,8 @@ static bool has_decided_part(const struct call *call) {
 }
 
 void span_begin(struct call *call, enum side sides) {
-    struct spanning st = {.sides = has_decided_part(call) ? sides : SIDE_MERGED};
+    struct spanning st = {.sides = has_decided_part(call) ? sides : SIDE_MERGED,
+                          .epoch = span_has_groups(call->session) ? epoch_of(call->session) : 0};
     const char *error = refusal(call, sides);
     if (error) {
         resp_error(call->out, error);
