@@ -254,6 +254,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     bell_init(&d->bell);
     follow_options(d);
     if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error)) {
+        room_end_replay(&host->node->room);
         marks_end_warm(&config.disk, d->keeper, config.logs || config_integer(host->config, OPTION_SAVE));
         if (thread_start(&d->thread, run, d)) return d;
         buf_put_str(error, "cannot start a thread");

@@ -392,7 +392,7 @@ uint64_t node_write_count(const struct node *node) {
 }
 
 static void remove_void(struct node *node, uint32_t shard) {
-    if (atomic_load(&node->room.replays)) return; /* values spill while a log is read, whose rest may change what is void */
+    if (atomic_load(&node->room.replays)) return; /* values spill while a log or the store is read, whose rest may change what is void */
     shard_remove_void(node->shards[shard], node_now(node).wall_ms, gossip_removes_expired(node->gossip));
 }
 

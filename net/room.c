@@ -76,6 +76,8 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     if (in_steps) atomic_store(&node->room.spare, spare_for(node, most));
 }
 
+void room_end_replay(struct room *room) { atomic_store(&room->replays, false); }
+
 bool room_evicts(const struct node *node) { return atomic_load(&node->room.most) && atomic_load(&node->room.policy) != ROOM_NOEVICTION; }
 
 /* The largest nodes then delete large keys like small ones. No node would be sure to have their values, and a checkpoint in the store needs these. */

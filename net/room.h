@@ -49,7 +49,7 @@ struct room {
         _Atomic int64_t coming_us;          /* until then, it is worth waiting for; 0: it is not */
         atomic_bool is_refused;             /* the files were the reason. Else it may be their index that takes the memory */
     } spill;
-    atomic_bool replays;      /* the disk log is being read */
+    atomic_bool replays;      /* the disk log or the object store is being read, at the start */
     atomic_bool watched;      /* shards have remembered how keys are used */
     atomic_bool stays_empty;  /* no value is fetched without a client, for tests */
     int64_t warned_us;        /* see room_warns */
@@ -69,6 +69,7 @@ struct shard;
 void room_init(struct room *room);
 void room_fini(struct room *room);
 void room_set(struct node *node, uint64_t most, enum room_policy policy);
+void room_end_replay(struct room *room);   /* the node has read its `dir` and the object store, and may mend what it has */
 bool room_evicts(const struct node *node); /* it has a limit, and a policy that may drop keys */
 /* Evicts until the data take no more than maxmemory. False: they still do, so clients cannot write what needs memory. */
 bool room_make(struct node *node);

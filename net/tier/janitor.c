@@ -60,7 +60,6 @@ static void keep_safe(struct tier *t, int64_t now_us) {
 /* ------------------------------------------------------------------- claims */
 
 void tier_loaded(struct tier *t, bool has_data) {
-    atomic_store(&t->node->room.replays, false);
     atomic_store(&t->claims, has_data ? CLAIMS_RUN : CLAIMS_AWAIT_PEERS);
     t->config.ring(t->config.arg, TIER_JANITOR);
 }

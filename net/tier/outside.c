@@ -57,7 +57,7 @@ bool outside_may_forget(struct tier *t) {
     struct keeper *keeper = t->node->keeper;
     if (keeper) keeper_status(keeper, &s);
     bool has_files = s.logs || s.log_bytes || s.checkpoint_bytes || s.saving;
-    bool has_loaded = !atomic_load(&t->node->room.replays);
+    bool has_loaded = atomic_load(&t->claims) != CLAIMS_AWAIT_LOAD;
     if (t->owes_checkpoint && has_loaded && (!has_files || has_new_checkpoint(t, keeper, &s))) {
         t->owes_checkpoint = false;
         t->awaited_save = 0;

@@ -161,6 +161,7 @@ static void start(void *arg) {
 
 void node_is_up(struct sim_node *n) {
     struct world *w = n->world;
+    room_end_replay(&n->node->room);
     n->is_up = true;
     schedule_tick(n, w->now_us);
     parts_begin(n);
