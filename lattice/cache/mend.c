@@ -180,11 +180,19 @@ static void shrink(struct doubts *d) {
     *d = (struct doubts){0};
 }
 
+static bool has_weak_expiry(const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    for (uint32_t i = 0; i < expiry->sibling_count; i++)
+        if (marks_of(expiry->siblings[i].clock) == MARK_WEAK) return true;
+    return false;
+}
+
 /* A weak expiry in place of the lost one shows that another node has heard of a DEL, which is still to come here. Until then, the lost
  * expiry also covers the younger writes that were here under it. */
 static void note_survivors(const struct shard *shard, const struct key *key, struct doubt *one) {
     struct known known = {&shard->context, one->covered};
-    if (one->lost_dot.v && key_has_expiry(key) && lifetime_verdict(shard, key) == VERDICT_NEVER &&
+    if (one->lost_dot.v && has_weak_expiry(key) && lifetime_verdict(shard, key) == VERDICT_NEVER &&
         each_write(key, is_timed_or_known, &known))
         one->covered = known.clock;
 }

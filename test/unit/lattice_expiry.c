@@ -645,6 +645,57 @@ static void nodes_agree_on_the_end_of_a_key_whatever_happens(void **state) {
     }
 }
 
+enum { DELTAS = 4 };
+
+static void write_in_turn(int at) {
+    int64_t at_ms = LATER_END + (int64_t)rng_below(&rng, 1000);
+    bool is_string = !exists(at, "k") || key_type(node[at], stored(at, "k")) == KEY_STRING;
+    uint64_t choice = rng_below(&rng, 9);
+    now++;
+    if (choice == 0) set_ex(at, "v", at_ms);
+    if (choice == 1 || choice == 2) shard_set(node[at], named("k"), bytes_str("v"), choice == 2, now);
+    if (choice == 3) del(at, "k");
+    if (choice == 4 && exists(at, "k")) expire(at, "k", rng_percent(&rng, 30) ? EXPIRY_NEVER : at_ms);
+    if (choice > 4 && is_string && (choice < 8 || exists(at, "k"))) append_to(at, 1);
+    if (choice == 8 && !(is_string && exists(at, "k"))) add_field(at, (int)rng_below(&rng, 3));
+    end_command(at);
+}
+
+/* The node writes after it has heard of all before. Its stream has a delta for every few writes. */
+static void write_stream(int at, struct buf stream[DELTAS]) {
+    uint64_t upto = 0;
+    for (int from = A; from < at; from++) carry(from, at);
+    for (int i = 0; i < DELTAS; i++) {
+        struct wire_writer w;
+        for (uint64_t writes = rng_below(&rng, 4); writes; writes--) write_in_turn(at);
+        if (shard_own(node[at]) == upto) continue;
+        wire_init(&w, cast.replicas[at]);
+        assert_int_equal(shard_write_delta(node[at], &w, upto, &upto), STATUS_OK);
+        stream[i] = finished(&w);
+    }
+}
+
+/* A, B and C are three starts of one node, and D reads their streams from the object store. */
+static void a_key_has_its_end_in_whatever_order_the_streams_are_read(void **state) {
+    (void)state;
+    form = forms;
+    by_pull = true;
+    for (uint64_t seed = 1; seed <= 4000; seed++) {
+        struct buf streams[D][DELTAS] = {0};
+        int read[D] = {0};
+        begin();
+        rng_seed(&rng, seed);
+        for (int at = A; at < D; at++) write_stream(at, streams[at]);
+        for (int left = D * DELTAS; left;) {
+            int from = (int)rng_below(&rng, D);
+            for (uint64_t some = 1 + rng_below(&rng, DELTAS); some && read[from] < DELTAS; some--, left--, read[from]++)
+                if (streams[from][read[from]].len) deliver(&cast, D, &streams[from][read[from]], now);
+        }
+        if (shard_has_void(node[D])) shard_remove_void(node[D], now, true);
+        check(end_seen_by(D) == end_seen_by(C), D, text_of("seed %d: the end is %lld", (int)seed, (long long)end_seen_by(D)));
+    }
+}
+
 #define STORY(story)                                                                                                                       \
     {                                                                                                                                      \
 #story, run, nodes_start, nodes_stop, &(void (*)(void)) { story }                                                                  \
@@ -680,6 +731,7 @@ int main(void) {
         STORY(an_evicted_key_is_held_too),
         STORY(a_node_that_has_evicted_the_winner_does_not_end_it),
         CASE(nodes_agree_on_the_end_of_a_key_whatever_happens),
+        CASE(a_key_has_its_end_in_whatever_order_the_streams_are_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
