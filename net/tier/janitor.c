@@ -213,7 +213,7 @@ static void help_readers(struct tier *t, int64_t now_us) {
     t->turn_us = now_us + LATENCIES_MS * MS;
 }
 
-int64_t tier_tend(struct tier *t) {
+static int64_t tend(struct tier *t) {
     int64_t now_us = tier_now_us(t);
     keep_safe(t, now_us);
     help_readers(t, now_us);
@@ -227,4 +227,11 @@ int64_t tier_tend(struct tier *t) {
     tell_node(t, has_work || going_bytes);
     if (has_work) return goes_on ? 0 : WAITS_MS * MS;
     return (going_bytes || node_has_slow(t->node) || atomic_load(&t->claims) != CLAIMS_OVER ? 2 * WAITS_MS : IDLE_MS) * MS;
+}
+
+int64_t tier_tend(struct tier *t) {
+    pthread_rwlock_rdlock(&t->outside);
+    int64_t again_us = tend(t);
+    pthread_rwlock_unlock(&t->outside);
+    return again_us;
 }

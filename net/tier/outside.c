@@ -6,8 +6,8 @@
 #define REPEATS 4U /* each makes the checkpoint longer */
 
 void tier_let_go(struct tier *t) {
-    pthread_mutex_lock(&t->outside);
-    pthread_mutex_unlock(&t->outside);
+    pthread_rwlock_wrlock(&t->outside);
+    pthread_rwlock_unlock(&t->outside);
 }
 
 void tier_make_room(void *tier) {
@@ -53,7 +53,6 @@ static bool has_new_checkpoint(struct tier *t, struct keeper *keeper, const stru
 /* The write that has made a record dead must be safe before the record goes. */
 bool outside_may_forget(struct tier *t) {
     struct keeper_status s = {0};
-    pthread_mutex_lock(&t->outside);
     struct keeper *keeper = t->node->keeper;
     if (keeper) keeper_status(keeper, &s);
     bool has_files = s.logs || s.log_bytes || s.checkpoint_bytes || s.saving;
@@ -62,9 +61,7 @@ bool outside_may_forget(struct tier *t) {
         t->owes_checkpoint = false;
         t->awaited_save = 0;
     }
-    bool may = has_loaded && !t->owes_checkpoint && (!s.logs || keeper_secure(keeper, false, false));
-    pthread_mutex_unlock(&t->outside);
-    return may;
+    return has_loaded && !t->owes_checkpoint && (!s.logs || keeper_secure(keeper, false, false));
 }
 
 /* ---------------------------------------------------------------- the store */
@@ -119,11 +116,9 @@ static void begin_search(struct tier *t, struct archive *archive) {
 }
 
 void outside_follow_store(struct tier *t) {
-    pthread_mutex_lock(&t->outside);
     struct archive *archive = t->node->archive;
     if (t->store_runs && (!archive || !archive_refills(archive))) end_search(t);
     if (!t->store_runs && archive) begin_search(t, archive);
-    pthread_mutex_unlock(&t->outside);
 }
 
 void outside_init(struct tier *t) {

@@ -46,7 +46,7 @@ struct tier {
     unsigned checkpoint_repeats;
     int64_t checkpoint_ends_us; /* when it gives up; 0: it has not set sync_to */
     int64_t written_us;         /* the writer's: when nothing waited last */
-    pthread_mutex_t outside;    /* held while the janitor uses the keeper or the archive */
+    pthread_rwlock_t outside;   /* read-locked by the janitor and the readers while they may use the keeper or the archive */
 
     pthread_mutex_t lock; /* is taken last, and guards these: */
     struct buf wishes, put_aside;

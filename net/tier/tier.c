@@ -57,7 +57,7 @@ enum status tier_open(struct node *node, const struct tier_config *config, struc
         port_put, port_release, port_want, port_read_now, t, config->bytes_max / 8 < KEY_BYTES_MAX ? config->bytes_max / 8 : KEY_BYTES_MAX};
     t->searches = mem_zero(node->shard_count, sizeof *t->searches);
     pthread_mutex_init(&t->lock, NULL);
-    pthread_mutex_init(&t->outside, NULL);
+    pthread_rwlock_init(&t->outside, NULL);
     outside_init(t);
     node->tier = t;
     atomic_store(&node->room.replays, true);
@@ -74,7 +74,7 @@ void tier_free(struct tier *t) {
     buf_fini(&t->put_aside);
     mem_free((void *)t->searches);
     pthread_mutex_destroy(&t->lock);
-    pthread_mutex_destroy(&t->outside);
+    pthread_rwlock_destroy(&t->outside);
     mem_free(t);
 }
 
@@ -164,7 +164,10 @@ static bool grant(struct tier *t, const struct wish *wish, struct ssd_buffers *b
 bool tier_read(struct tier *t, struct ssd_buffers *buffers) {
     struct wish wish;
     if (!take_wish(t, &wish)) return false;
-    if (grant(t, &wish, buffers)) return true;
+    pthread_rwlock_rdlock(&t->outside);
+    bool is_granted = grant(t, &wish, buffers);
+    pthread_rwlock_unlock(&t->outside);
+    if (is_granted) return true;
     pthread_mutex_lock(&t->lock);
     buf_put(&t->put_aside, &wish, sizeof wish);
     pthread_mutex_unlock(&t->lock);
