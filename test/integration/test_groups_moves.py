@@ -296,10 +296,11 @@ def test_a_moment_within_a_move_is_restored_from_the_store(tmp_path):
     moment = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f".{us // 1000:03}Z"
     restoring = ["--restore-from", f"file://{tmp_path}/old", "--restore-to", moment]
     with grouped("ab", *in_store("new"), *restoring, shards=16) as (cluster, clients):
-        assert clients[1].mget(keys) == ["v" * 100] * 2000
+        assert clients[0].mget(keys) == ["v" * 100] * 2000  # the taker would wait if a shard was frozen at that moment
         for c in clients:
             forget_the_lost(c)
         settle(clients, 10)
+        assert clients[1].mget(keys) == ["v" * 100] * 2000
         assert own_keys(cluster, 1) == sum(group_of(key, 2) for key in keys) == 2000 - own_keys(cluster, 0)
         for i in range(2):
             assert cluster.nodes[i].stop() == 0
