@@ -65,10 +65,10 @@ static enum model_kind pick_kind(struct run *r, uint32_t key) {
 }
 
 /* A write that was done must have taken a dot. Without one, a concurrent removal would delete what it wrote. A write that was refused
- * must not have taken any. But a purged key is removed when it is read back from an SSD, which takes a dot as well. */
+ * must not have taken any. But in runs with tags, a purged key is removed when it is read back from an SSD, which takes a dot as well. */
 static void judge_dot(struct run *r, uint32_t index, const struct model_op *op, struct bytes reply, bool took) {
     bool wrote = model_takes_away(op->kind) ? reply.data[1] != '0' : true;
-    bool may_clear = world_node(r->world, index) && world_node(r->world, index)->tier;
+    bool may_clear = r->swarm.tags && world_node(r->world, index) && world_node(r->world, index)->tier;
     if (reply.data[0] == '-' && took && !may_clear && !was_in_doubt(reply) && !was_lost(reply)) run_fail(r, index, "%s was refused and took a dot", MODEL_COMMANDS[op->kind]);
     if (reply.data[0] != '-' && wrote && !took) run_fail(r, index, "%s was done and took no dot", MODEL_COMMANDS[op->kind]);
 }
