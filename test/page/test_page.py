@@ -244,7 +244,7 @@ def test_phone(answers):
 
 def test_keyboard_and_names(answers):
     with Browser() as browser:
-        browser.open(answers(nodes=3, regions=1, decided=made_up.decided(), groups=made_up.groups(1)))
+        browser.open(answers(nodes=3, regions=1, decided=made_up.decided(), groups=made_up.groups(1), ssd=made_up.ssd()))
         is_shown(browser)
         browser.press(TAB, TAB, TAB, TAB)  # past the link that skips to the nodes, and those to the pages of the two others
         focus = "return document.activeElement.getAttribute('aria-label') || ''"
