@@ -92,6 +92,7 @@ void order_put_read(const struct family *f, struct buf *words) {
 struct order order_any_of_family(struct trial *t, struct visit_of_client *v) {
     struct family *last = v->orders[v->count ? v->count - 1 : 0].family, *f = last && trial_draw(t, 2) ? last : family_to_use(t);
     struct order o = {ORDER_READ, f, trial_draw(t, f->count + !f->count), .by = v->number, .upsets = t->upsets, .losses = t->losses};
+    o.sent_us = trial_now(t);
     struct buf words = {0};
     unsigned choice = trial_draw(t, 10);
     if (v->database != f->database) {
@@ -172,8 +173,10 @@ static bool begins_with_any(struct bytes reply, const char *const *texts) {
     return *texts;
 }
 
+/* A write whose key has just moved is answered after a second, even if a node of the new group lacks it. */
 static void end_change(struct trial *t, const struct order *o, struct change *c, bool is_sure) {
-    *c = (struct change){is_sure && o->losses == t->losses ? WRITE_DONE : WRITE_UNSURE, trial_now(t), o->by, o->upsets};
+    uint64_t by = t->swarm->plans && trial_now(t) - o->sent_us >= SECOND_US ? UINT64_MAX : o->by;
+    *c = (struct change){is_sure && o->losses == t->losses ? WRITE_DONE : WRITE_UNSURE, trial_now(t), by, o->upsets};
     t->counts.writes += is_sure;
 }
 

@@ -51,6 +51,7 @@ struct order {
     bool is_transaction;
     uint64_t by, upsets, losses;
     int64_t sure_us; /* a read must show the changes that were done by then */
+    int64_t sent_us;
 };
 
 struct visit_of_client {
