@@ -181,12 +181,21 @@ static void print_map(const struct trial *t, const struct map *map) {
     printf("\n");
 }
 
+/* A store that lists late may hide the last moves from a group that has lost all its nodes. */
+static bool is_from_late_list(struct trial *t, const struct server *s) {
+    uint64_t epoch = 0;
+    RANGES_EACH (range, &s->host.grouped->atlas->map.claims) epoch = range->claim.epoch > epoch ? range->claim.epoch : epoch;
+    if (epoch > t->epoch) t->epoch = epoch;
+    return t->swarm->stores && t->swarm->list_lag_ms && t->has_lost_group && !t->is_calm && epoch && epoch < t->epoch;
+}
+
 static void follow_map(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     const struct atlas *atlas = s->host.grouped->atlas;
     const struct claim *frozen = map_frozen_for(&atlas->map, &atlas->names[GROUP_OWN]);
     if (t->is_verbose) print_map(t, &atlas->map);
     t->has_two_maps |= t->founded && atlas->map.founded && t->founded != atlas->map.founded;
+    t->has_two_maps |= is_from_late_list(t, s);
     t->has_strays |= t->has_two_maps;
     if (atlas->map.founded) t->founded = atlas->map.founded;
     check_single_writer(t, index);

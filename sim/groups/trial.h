@@ -96,6 +96,7 @@ struct trial {
     /* losses.c */
     uint64_t losses; /* times that writes may have been lost */
     uint64_t upsets; /* times that a node has ended, or has chosen another node of a group */
+    uint64_t epoch;  /* the highest that any map has had */
     bool has_given_up, has_lost_group, has_two_maps, has_lifted_limits;
     bool has_lost_data, has_checked_ssd;
     bool has_strays; /* keys that were written by a map that has lost against another one stay where they are */
