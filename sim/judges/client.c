@@ -68,7 +68,8 @@ static void limit_soon(struct run *r, uint32_t index) {
     if (r->checking || c->limited || !c->session || r->swarm.caps) return;
     size_t count = world_members(r->world, index, info, 16), large = 1;
     while (large < count && large < 16 && info[large].id.node != 1) large++;
-    if (large >= count || large == 16 || !info[1].connected || info[1].status != MEMBER_UP) return;
+    if (large >= count || large == 16 || !*info[large].address) return; /* one that is known only from the store counts as away */
+    if (!info[1].connected || info[1].status != MEMBER_UP) return;
     client_limit(r, index, r->swarm.rooms);
     c->limited = true;
 }
