@@ -266,6 +266,7 @@ void gossip_evicts(struct gossip *g, uint64_t room_bytes);
 /* This node has files for values, and so much memory. Peers then send it ghosts in place of most of a long answer. Any thread. */
 void gossip_spills(struct gossip *g, uint64_t memory_bytes);
 uint64_t gossip_spill_memory(const struct gossip *g); /* 0: it has no such files */
+bool gossip_has_met_spiller(const struct gossip *g);  /* some member has such files, and evicts nothing. Any thread */
 /* Says whether this node refuses writes because nothing more can be evicted. A node that evicts tells the others. Any thread. */
 void gossip_too_small(struct gossip *g, bool too_small);
 /* Whether others can have what this node evicts. HEARD: a member with more room is heard. CUT_OFF: there are such members, and none is heard.

@@ -38,6 +38,8 @@ uint64_t gossip_spill_memory(const struct gossip *g) {
     return atomic_load_explicit(&g->replication->elsewhere.spill_memory, memory_order_relaxed);
 }
 
+bool gossip_has_met_spiller(const struct gossip *g) { return atomic_load(&g->replication->elsewhere.has_met_spiller); }
+
 void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->replication->elsewhere.too_small, too_small); }
 
 enum company gossip_company(const struct gossip *g) {
@@ -210,6 +212,7 @@ void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         struct member *m = member_of_node(g, node);
         bytes = wire_read_u64(r);
         if (!r->bad && !node) from->replication->room.spill_memory = bytes;
+        if (!r->bad && !node && room_of(from) == NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_spiller, true);
         if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_room(g, m, bytes);
     }
     if (asks == ASKS_ANY || (asks && room_of_self(g) == NO_LIMIT)) room_send(g, from, false);

@@ -165,6 +165,7 @@ struct replication {
         _Atomic enum company company;
         _Atomic unsigned traits;
         uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
+        atomic_bool has_met_spiller; /* see gossip_has_met_spiller */
         atomic_bool too_small;       /* see gossip_too_small */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;

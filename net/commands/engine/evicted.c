@@ -7,7 +7,8 @@
  * store or return something wrong then. So it waits for evicted-writes-ms, and is refused after that. Strict are writes, all commands of transactions and scripts,
  * reads that combine keys, and reads between WATCH and EXEC.
  *
- * A value on the SSD is waited for in the same way, and is never taken to be absent. Nor is any value on a node with an SSD and `noeviction`.
+ * A value on the SSD is waited for in the same way, and is never taken to be absent. Nor is any value on a node that evicts nothing, if it or a
+ * member has an SSD and `noeviction`.
  *
  * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values. Otherwise the key may be lost, and so
  * absent, which only a fetch finds out.
@@ -47,7 +48,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
 
 static bool is_strict(const struct call *call, unsigned use_flags) {
     const struct transaction *t = call->session ? call->session->transaction : NULL;
-    if (call->node->tier && atomic_load_explicit(&call->node->room.policy, memory_order_relaxed) == ROOM_NOEVICTION) return true;
+    if (!room_evicts(call->node) && (call->node->tier || gossip_has_met_spiller(call->node->gossip))) return true;
     return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || (t && t->watches);
 }
 
