@@ -95,7 +95,8 @@ bool gate_disk_failed(struct call *call) {
 
 static inline enum verdict admit_disk(struct call *call, unsigned flags) {
     size_t before = call->out->len;
-    if (!(flags & COMMAND_WRITE) || !gate_disk_failed(call)) return GATE_RUN;
+    if (!(flags & COMMAND_WRITE) || wait_must_end(&call->session->wait)) return GATE_RUN; /* slices must not stop halfway */
+    if (!gate_disk_failed(call)) return GATE_RUN;
     if (!place_is_other_group(call)) return GATE_REFUSE;
     call->out->len = before;
     return GATE_RUN;
