@@ -546,6 +546,20 @@ static void an_evicted_value_with_tags_may_be_purged(void **state) {
     assert_true(is_purged(C, "k"));
 }
 
+/* D hears of C's DEL, and not of the removal that B had made before. */
+static void older_members_go_with_their_tags(void **state) {
+    (void)state;
+    sadd(A, "s", "a");
+    tag(A, "s", "t");
+    sadd(A, "s", "b");
+    for (int to = B; to <= D; to++) push(A, to);
+    shard_remove_field(node[B], named("s"), KEY_SET, bytes_str("a"), now);
+    push(B, C);
+    del(C, "s");
+    push(C, D);
+    assert_false(exists(D, "s"));
+}
+
 static void a_write_to_a_removed_collection_brings_its_tags_along(void **state) {
     (void)state;
     set_tagged(A, "k", "t");
@@ -887,6 +901,7 @@ int main(void) {
         CASE(the_oldest_purges_become_one_of_all_tags),
         CASE(purges_that_are_malformed_or_known_do_not_count),
         CASE(an_evicted_value_with_tags_may_be_purged),
+        CASE(older_members_go_with_their_tags),
         CASE(a_write_to_a_removed_collection_brings_its_tags_along),
         CASE(of_too_many_concurrent_tags_the_least_count),
         CASE(a_note_is_read_as_far_as_its_fields_are_whole),
