@@ -24,6 +24,11 @@ static void append(struct site *s, size_t len) {
     assert_true(flushes(&world, s, 10 * SECOND));
 }
 
+static void delete_at(struct site *s) {
+    assert_true(shard_delete(s->shards[0], the_key(s), now_of(&world).wall_ms));
+    archive_dirty(s->archive, 0);
+}
+
 static uint64_t segment_bytes(void) {
     uint64_t bytes;
     count_of(&world, "segment/", &bytes);
@@ -36,6 +41,7 @@ static void make_checkpoints(struct site *by) {
         archive_save(by->archive);
         run(&world, 15 * SECOND);
     }
+    assert_true(count_of(&world, "manifest/", &(uint64_t){0}) > 0);
 }
 
 static struct site *start_anew(void) {
@@ -50,6 +56,8 @@ static int begin(void **state) {
     world.options.settings.rewrite_percent = 0;
     world.options.series_us = 200 * SECOND;
     start_two(&world, &a, &b);
+    archive_alive(a->archive, &b->id, 1); /* or each would read the other's stream */
+    archive_alive(b->archive, &a->id, 1);
     for (int i = 0; i < SHARDS; i++) shard_set_level(a->shards[i], LEVEL_HIGHEST);
     append(a, LONG);
     return 0;
@@ -73,7 +81,7 @@ static void segments_have_the_changed_bytes_only(void **state) {
 static void delete_unheard(void) {
     append(a, 10);
     merge(b, a);
-    assert_true(shard_delete(b->shards[0], the_key(b), now_of(&world).wall_ms));
+    delete_at(b);
     make_checkpoints(b);
     append(a, 10);
     make_checkpoints(b);
@@ -106,7 +114,7 @@ static void a_series_that_has_ended_is_deleted(void **state) {
     merge(b, a);
     make_checkpoints(b);
     assert_true(segment_bytes() < LONG / 10);
-    assert_true(shard_delete(b->shards[0], the_key(b), now_of(&world).wall_ms));
+    delete_at(b);
     make_checkpoints(b);
     append(a, 10);
     assert_int_equal(length(start_anew()), LONG + 20);
