@@ -43,33 +43,33 @@ THREADS = "BUILD=build/thread SAN=thread"
 QUICK = [
     ("build", 35, f"{MAKE} all"),
     ("unit tests", 45, f"{MAKE} unit"),
-    ("kept seeds", 9, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
+    ("kept seeds", 20, f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
     ("simulator", 35, f"{SEEDS} 1 {FEW} 1000 {FEW}"),
     ("differential", 10, f"{PYTHON} test/integration/differential.py {20000 if SAN else 100000} 1"),  # make differential draws a new seed
     ("differential, users", 2, f"{PYTHON} test/integration/differential_users.py {50 if SAN else 200} 1"),
     ("differential, evicted", 5, f"{PYTHON} test/integration/differential_evicted.py {1000 if SAN else 4000} 1"),
-    ("integration", 80, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3 and not seaweedfs and not long' "  # most wait
+    ("integration", 120, f"{PYTEST} -n {(2 if SAN else 4) * CORES} -m 'not s3 and not seaweedfs and not long' "  # most wait
                         "test/integration test/stress test/lives test/package/test_option_page.py"),
 ]
 REST = [
-    ("lint", 200, f"{MAKE} lint"),
+    ("lint", 550, f"{MAKE} lint"),
     ("differential, decided", 10, f"{PYTHON} test/integration/differential_decided.py {5000 if SAN else 20000} 1"),
-    ("differential, SSD", 10, f"{PYTHON} test/integration/differential_ssd.py {1000 if SAN else 4000} 1"),
+    ("differential, SSD", 15, f"{PYTHON} test/integration/differential_ssd.py {1000 if SAN else 4000} 1"),
     ("differential, groups", 15, f"{PYTHON} test/integration/differential_groups.py {5000 if SAN else 20000} 1"),
     ("differential, newer", 20, f"{PYTHON} test/integration/differential_newer.py {10000 if SAN else 50000} 1"),  # installs servers for the next part, too
-    ("integration, long", 50, f"{PYTEST} -n {CORES} --dist loadfile -m 'long and not seaweedfs' test/integration"),
-    ("costs", 20, f"{MAKE} test-costs SAN= BUILD=build"),  # sanitizers would add nothing but time
+    ("integration, long", 190, f"{PYTEST} -n {CORES} --dist loadfile -m 'long and not seaweedfs' test/integration"),
+    ("costs", 35, f"{MAKE} test-costs SAN= BUILD=build"),  # sanitizers would add nothing but time
     ("manual", 40, f"{MAKE} test-manual"),
     ("SeaweedFS", 60, f"{MAKE} test-stores"),
     ("earlier releases", 110, f"{MAKE} releases"),
     ("lives", 150, f"{PYTHON} test/lives/run.py --seeds 6 --first {NEW_FROM >> 2} --jobs {3 if SAN or CORES < 4 else 6}"),  # their relays need processors
-    ("S3", 90, f"{MAKE} test-deps && {PYTEST} -n 3 --dist loadfile -m s3 test/integration"),
+    ("S3", 130, f"{MAKE} test-deps && {PYTEST} -n 3 --dist loadfile -m s3 test/integration"),
     ("stress", 35, f"{PYTHON} test/stress/run.py --seconds 20"),
     ("stress, three regions", 45, f"{PYTHON} test/stress/run.py --seconds 20 --regions 3 --clients 9"),
     ("applications", 40, f"{MAKE} applications"),
     ("simulator, more seeds", 240, f"{SEEDS} 1 {MANY} 1000 {MANY}"),
     ("page", 60, f"{MAKE} test-page"),
-    ("maelstrom", 45, f"{PYTHON} test/maelstrom/run.py --binary {BUILD}/anneal-maelstrom" + " --no-proof" * bool(SAN)),
+    ("maelstrom", 60, f"{PYTHON} test/maelstrom/run.py --binary {BUILD}/anneal-maelstrom" + " --no-proof" * bool(SAN)),
 ]
 SHAKEN = [  # test_costs.py would count the pauses as wake-ups
     ("unit tests, shaken", 90, f"{SHAKE} {MAKE} unit"),
@@ -81,14 +81,15 @@ if not SAN:  # these bring builds or libraries of their own
         ("bare systems", 500, f"{MAKE} test-package"),
         ("image", 40, f"{MAKE} image"),
         ("Kubernetes", 120, f"{MAKE} test-kubernetes"),
-        ("fuzz", 150, f"{MAKE} fuzz TIME=brief"),
-        ("thread sanitizer, build", 20, f"{MAKE} SAN=thread build/thread/anneal-server"),
-        ("contention", 5, f"{MAKE} contention"),
-        ("thread sanitizer, integration", 80,
+        ("fuzz", 260, f"{MAKE} fuzz TIME=brief"),
+        # The three parts after this one need its build. Their numbers are no lower, so they are left out with it.
+        ("thread sanitizer, build", 90, f"{MAKE} SAN=thread build/thread/anneal-server"),
+        ("contention", 90, f"{MAKE} contention"),
+        ("thread sanitizer, integration", 200,
          f"{THREADS} {PYTEST} -n {CORES} " + " ".join(f"test/integration/test_{name}.py" for name in ("server", "cluster", "archive"))),
-        ("thread sanitizer, stress", 30, f"{THREADS} {PYTHON} test/stress/run.py --seconds 15"),
-        ("same trace", 40, f"{MAKE} sim-same"),
-        ("planted faults", 400, f"{PYTHON} test/faults/run.py --seconds $LEFT"),  # as many as there is time for; all take 900
+        ("thread sanitizer, stress", 90, f"{THREADS} {PYTHON} test/stress/run.py --seconds 15"),
+        ("same trace", 60, f"{MAKE} sim-same"),
+        ("planted faults", 500, f"{PYTHON} test/faults/run.py --seconds $LEFT"),  # as many as there is time for; all take 1,200
     ]
 # The named ones install hundreds of megabytes, some from npm or conda-forge. The shaken ones would take minutes from the planted faults.
 ONLY_IN_ALL = ("applications", "page", "bare systems", "image", "Kubernetes", *(name for name, _, _ in SHAKEN))
