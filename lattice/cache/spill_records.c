@@ -1,4 +1,4 @@
-/* What becomes of a shard's records: they are read back, moved, given up, and found again after a restart. */
+/* A shard's records on the SSD are read back, moved, given up, and found again after a restart. */
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"

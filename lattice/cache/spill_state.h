@@ -1,4 +1,4 @@
-/* What the cache floor knows of spill.h. Hold the shard's lock for every call. */
+/* The part of spill.h that only the cache floor uses. Hold the shard's lock for every call. */
 #ifndef ANNEAL_LATTICE_CACHE_SPILL_STATE_H
 #define ANNEAL_LATTICE_CACHE_SPILL_STATE_H
 

@@ -6,33 +6,7 @@
 #include "core/mem.h"
 #include "net/clients/host.h"
 
-/* ------------------------------------------------------------- histograms */
-
-#define EXACT 16u /* buckets for 0, 1, 2 ... microseconds */
-#define PARTS 8u  /* buckets for each power of two from there on */
-_Static_assert((LATENCY_BUCKETS - EXACT) % PARTS == 0, "the last power of two has all its buckets");
-
-static unsigned bucket_of(uint64_t us) {
-    if (us < EXACT) return (unsigned)us;
-    unsigned power = 63 - (unsigned)__builtin_clzll(us), bucket = EXACT + (power - 4) * PARTS + ((us >> (power - 3)) & (PARTS - 1));
-    return bucket < LATENCY_BUCKETS ? bucket : LATENCY_BUCKETS - 1;
-}
-
-/* The clock shows whole microseconds, so a call for which it shows 0 took at most 1. */
-uint64_t latency_bucket_us(unsigned bucket) {
-    if (bucket < EXACT) return bucket + 1;
-    unsigned power = (bucket - EXACT) / PARTS + 4, part = (bucket - EXACT) % PARTS;
-    return (UINT64_C(1) << power) + ((part + UINT64_C(1)) << (power - 3));
-}
-
-uint64_t command_percentile_us(const struct command_totals *totals, double part) {
-    uint64_t below = 0, wanted = (uint64_t)((double)totals->timed * part + 0.5);
-    for (unsigned i = 0; totals->timed && i < LATENCY_BUCKETS; i++) {
-        below += totals->took[i];
-        if (below && below >= wanted) return latency_bucket_us(i);
-    }
-    return 0;
-}
+uint64_t command_percentile_us(const struct command_totals *totals, double part) { return latency_percentile_us(totals->took, part); }
 
 /* --------------------------------------------------------------- counting */
 
@@ -61,7 +35,7 @@ void count_time(struct counts *counts, struct command_count *c, uint64_t us, boo
     if (calls > c->timed_next) c->timed_next = calls + (calls < TIMED_FIRST ? 0 : next_random(counts) % INTERVAL_MAX);
     c->timed += stands_for;
     count_up(&c->us, us * stands_for);
-    count_up(&buckets_of(c)[bucket_of(us)], stands_for);
+    count_up(&buckets_of(c)[latency_bucket_of(us)], stands_for);
 }
 
 struct counts *counts_new(struct host *h) {

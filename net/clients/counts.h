@@ -18,13 +18,9 @@
 #include <stdint.h>
 
 #include "core/bytes.h"
+#include "core/latency.h"
 
 #define COUNTED_COMMANDS 512u /* more than there are */
-
-/* Bucket i has the calls that took at most latency_bucket_us(i) microseconds, and longer than the bucket before. Each power of two is
- * divided into 8 buckets, from 16 on. The last bucket has all that took longer. */
-#define LATENCY_BUCKETS 224u
-uint64_t latency_bucket_us(unsigned bucket);
 
 /* The sums of all threads, for one command. */
 struct command_totals {

@@ -1,11 +1,11 @@
-/* What the sources of this folder share. */
+/* The state that the sources of this folder share. */
 #ifndef ANNEAL_NET_TIER_STATE_H
 #define ANNEAL_NET_TIER_STATE_H
 
+#include "core/latency.h"
 #include "net/tier/tier.h"
 
 #define MS INT64_C(1000)
-#define LATENCY_BUCKETS 128U /* four for each power of two */
 
 struct wish {
     struct spilled_key key;
@@ -13,7 +13,7 @@ struct wish {
     int64_t since_us;
 };
 
-/* What is known of the values that a shard lacks. DOUBTED: the object store may have them. WANTED: it shall be asked. */
+/* The search for the values that a shard lacks. DOUBTED: the object store may have them. WANTED: it shall be asked. */
 enum search { SEARCH_NONE, SEARCH_DOUBTED, SEARCH_WANTED, SEARCH_RUNS };
 enum claims { CLAIMS_AWAIT_LOAD, CLAIMS_AWAIT_PEERS, CLAIMS_RUN, CLAIMS_OVER };
 

@@ -99,19 +99,12 @@ void tier_give_back(struct tier *t, uint32_t shard, struct spilled_key key, cons
                  (unsigned long long)damaged);
 }
 
-static unsigned bucket_of(uint64_t us) {
-    unsigned power = us < 4 ? 2 : 63 - (unsigned)__builtin_clzll(us), bucket = 4 * (power - 2) + (unsigned)(us >> (power - 2));
-    return bucket < LATENCY_BUCKETS ? bucket : LATENCY_BUCKETS - 1;
-}
-
-static int64_t end_of_bucket(unsigned bucket) { return bucket < 4 ? bucket + 1 : (int64_t)(bucket % 4 + 5) << (bucket / 4 - 1); }
-
 static void count_read(struct tier *t, int64_t since_us) {
     uint64_t us = (uint64_t)(tier_now_us(t) - since_us);
     pthread_mutex_lock(&t->lock);
     t->reads++;
     t->read_us += us;
-    t->latencies[0][bucket_of(us)]++;
+    t->latencies[0][latency_bucket_of(us)]++;
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -232,11 +225,9 @@ const struct metric_table tier_file_metrics = METRIC_TABLE("ssd_", SSD_COUNTS(X)
 #undef X
 
 static int64_t p99_us(const struct tier *t) {
-    uint64_t all = 0, so_far = 0;
-    for (unsigned i = 0; i < LATENCY_BUCKETS; i++) all += t->latencies[0][i] + t->latencies[1][i];
-    for (unsigned i = 0; all && i < LATENCY_BUCKETS; i++)
-        if ((so_far += t->latencies[0][i] + t->latencies[1][i]) * 100 >= all * 99) return end_of_bucket(i);
-    return 0;
+    uint64_t both[LATENCY_BUCKETS];
+    for (unsigned i = 0; i < LATENCY_BUCKETS; i++) both[i] = t->latencies[0][i] + t->latencies[1][i];
+    return (int64_t)latency_percentile_us(both, 0.99);
 }
 
 void tier_status(struct tier *t, struct tier_status *out) {

@@ -1,4 +1,4 @@
-/* What the sources of this folder share. */
+/* The state that the sources of this folder share. */
 #ifndef ANNEAL_PERSIST_SSD_STATE_H
 #define ANNEAL_PERSIST_SSD_STATE_H
 

@@ -1,4 +1,4 @@
-/* What is promised of decided keys after the faults:
+/* Checks the promises of decided keys after the faults:
  *
  * - A majority serves, wherever the faults have stopped an election or a change of the voters.
  * - Each client gets its reply, and each node serves again.
