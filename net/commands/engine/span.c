@@ -160,10 +160,16 @@ static void take_in(struct call *call, struct spanning *st, size_t at) {
     call->out->len = at;
 }
 
-static bool needs_second_round(const struct call *call, const struct spanning *st, bool saw_moves) {
+/* A move may have ended since the parts were sent, and one group may have all slots by now. */
+static bool has_met_move(const struct session *s, const struct spanning *st) {
+    return st->epoch && ((s->forwarding && s->forwarding->saw_moves) || st->epoch != epoch_of(s));
+}
+
+static bool needs_second_round(const struct call *call, const struct spanning *st) {
+    const struct session *s = call->session;
     enum span span = call->command->span;
     if ((span != SPAN_LIST && span != SPAN_DATABASE && span != SPAN_DATABASES) || st->is_second_round || !st->has_own_part) return false;
-    return span_has_groups(call->session) && (saw_moves || atlas_is_unsettled(call->session->host->grouped->atlas, call->mono_us));
+    return has_met_move(s, st) || (span_has_groups(s) && atlas_is_unsettled(s->host->grouped->atlas, call->mono_us));
 }
 
 static void park(struct call *call, struct spanning *st) {
@@ -176,20 +182,20 @@ static void finish(struct call *call, struct spanning *st) {
     struct session *s = call->session;
     enum span span = call->command->span;
     size_t before = call->out->len;
-    bool has_failed = reply_is_error(buf_bytes(&st->sum)), saw_moves = s->forwarding && s->forwarding->saw_moves;
+    bool has_failed = reply_is_error(buf_bytes(&st->sum));
     if (st->has_own_part && !has_failed) gate_run(call);
     if (s->wait.parked) park(call, st);
     if (s->wait.parked) return;
     if (span == SPAN_EXPORT && !has_failed) st->sum.len = 0; /* its handler has put the others into the file */
     if (st->sum.len || span == SPAN_CURSORS) take_in(call, st, before);
-    if (!reply_is_error(buf_bytes(&st->sum)) && needs_second_round(call, st, saw_moves)) {
+    if (!reply_is_error(buf_bytes(&st->sum)) && needs_second_round(call, st)) {
         st->is_second_round = true;
         wait_restart(s, &SPANNING);
         send_parts(call, st);
         if (forward_is_busy(s)) park(call, st);
         if (forward_is_busy(s)) return;
     }
-    if (span == SPAN_CURSORS) cursor_follow(call, st->sides, st->epoch && (saw_moves || st->epoch != epoch_of(s)), &st->sum);
+    if (span == SPAN_CURSORS) cursor_follow(call, st->sides, has_met_move(s, st), &st->sum);
     if (span == SPAN_LIST && st->is_second_round && !reply_is_error(buf_bytes(&st->sum))) reply_drop_repeats(&st->sum);
     if (span == SPAN_AWAIT && s->host->grouped) copies_end(&s->host->grouped->staleness, SLOTS);
     buf_put_bytes(call->out, buf_bytes(&st->sum));
