@@ -84,10 +84,16 @@ static void wait_for_peers(struct stop *s) {
     }
 }
 
-/* The last digest confirms the writes of peers, which may be stopped next. */
+/* The last digest confirms the writes of peers, which may be stopped next. A peer that leaves meanwhile makes this node answer for its writes too. */
+static void wait_and_confirm(struct stop *s) {
+    do {
+        wait_for_peers(s);
+        gossip_request_acks(s->app->node->gossip);
+        run_for(s, 0);
+    } while (waits_for_writes(s) && now_us(s) < s->end_us);
+}
+
 static void say_goodbye(struct stop *s, bool leaves) {
-    gossip_request_acks(s->app->node->gossip);
-    run_for(s, 0);
     if (leaves) node_leave(s->app->node);
     struct parting_news before = s->news;
     int64_t end_us = now_us(s) + SECOND_US;
@@ -135,7 +141,7 @@ enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     s.end_us = now_us(&s) + (timeout_us ? timeout_us : GRACE_US);
     s.log_us = now_us(&s) + SECOND_US;
     durable_hurry(a->durable);
-    wait_for_peers(&s);
+    wait_and_confirm(&s);
     say_goodbye(&s, leaves);
     struct durable_end end = durable_close(a->durable, s.news.unconfirmed && !had_left);
     bool lost_values = log_values(&s), lost_writes = log_writes(&s, had_left, end);
