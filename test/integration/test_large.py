@@ -128,6 +128,20 @@ def test_a_command_in_slices_ends_though_its_client_has_left():
         assert (c.exists("old"), other.hlen("old"), other.ttl("old")) == (0, MANY, -1)
 
 
+def test_a_command_in_slices_ends_though_its_user_loses_the_right():
+    with Cluster(1, "--threads", "1") as cluster:
+        c, = connect(cluster)
+        fill(c, "list", "old", count=20 * MANY)
+        c.execute_command("ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all")
+        with socket.create_connection(("127.0.0.1", cluster.ports[0])) as s, s.makefile("rb") as replies:
+            s.sendall(b"AUTH app x\r\n")
+            assert replies.readline() == b"+OK\r\n"
+            s.sendall(b"PING\r\nLTRIM old 0 0\r\n")
+            assert replies.readline() == b"+PONG\r\n"  # it comes after the first slice
+            c.execute_command("ACL", "SETUSER", "app", "-ltrim")
+            assert (replies.readline(), c.llen("old")) == (b"+OK\r\n", 1)
+
+
 @pytest.mark.long
 def test_flushes_and_expiries_remove_large_counters(pair):
     a, b = pair

@@ -27,7 +27,7 @@ static enum verdict refuse(struct call *call, const char *error) {
 }
 
 static inline enum verdict admit_user(struct call *call, unsigned flags) {
-    return login_is_free(&call->session->login) ? GATE_RUN : permit_admit(call, flags);
+    return login_is_free(&call->session->login) || wait_must_end(&call->session->wait) ? GATE_RUN : permit_admit(call, flags);
 }
 
 /* Some commands cannot run while shards are locked. */
