@@ -197,6 +197,7 @@ struct replication {
         bool taking;                  /* all have agreed, */
         uint32_t shard;               /* and this shard gets the step next */
         struct dot securing, secured; /* plans of any node, for which config.retire.secure was called, and has returned true */
+        uint64_t missed;              /* a step that some shard lacked when a later one was planned */
         int64_t waiting_us, next_us;
     } retire;
 };

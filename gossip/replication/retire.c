@@ -100,12 +100,22 @@ static bool writes_know_plan(struct gossip *g) {
     return true;
 }
 
+/* True if the last leader has not got through all shards, or has left before this node had them. */
+static bool lacks_last_step(const struct gossip *g) {
+    struct dot last = past_last(g->config.replicas);
+    for (uint32_t s = 0; s < g->config.shard_count && last.v; s++)
+        if (vclock_get(&g->replication->shards[s].applied, dot_replica(last)) < dot_counter(last)) return true;
+    return false;
+}
+
 /* True once all resets know of the plan, now and after a restart. */
 static bool follow(struct gossip *g, struct dot step) {
     struct retire *t = &g->replication->retire;
     past_set_plan(g->config.replicas, step);
     if (past_plan(g->config.replicas).v != step.v) return false;
     if (t->secured.v == step.v) return true;
+    uint64_t last = dot_counter(past_last(g->config.replicas));
+    if (last < dot_counter(step) && lacks_last_step(g)) t->missed = last;
     history_sum(g);
     members_save(g);
     bool anew = t->securing.v != step.v;
@@ -153,14 +163,6 @@ static void drop_plan(struct retire *t) {
     t->step = (struct dot){0};
     t->sum = 0;
     t->taking = false;
-}
-
-/* True if the last leader has not got through all shards. */
-static bool lacks_last_step(const struct gossip *g) {
-    struct dot last = past_last(g->config.replicas);
-    for (uint32_t s = 0; s < g->config.shard_count && last.v; s++)
-        if (vclock_get(&g->replication->shards[s].applied, dot_replica(last)) < dot_counter(last)) return true;
-    return false;
 }
 
 /* A node that has just started may not know all members, unless it has a log. */

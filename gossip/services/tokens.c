@@ -54,6 +54,8 @@ static bool has_reached(const struct gossip *g, const struct gossip_token *token
     if (!replica || vclock_get(&g->replication->points.reached, replica) > token->point) return replica;
     uint64_t point, writes;
     bool inherited = past_recalls(g->config.replicas, replica, &point, &writes) && point > token->point; /* see retire.c */
+    /* A later step covers the writes of a missed one, although they may be lost. */
+    inherited = inherited && dot_counter(replicas_heir(g->config.replicas, replica)) > g->replication->retire.missed;
     for (uint32_t s = 0; s < g->config.shard_count && inherited; s++)
         inherited = vclock_get(&g->replication->shards[s].applied, replica) == DOT_COUNTER_MAX;
     return inherited;
