@@ -65,11 +65,15 @@ static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
     for (uint32_t i = first; i < end; i++) t->standings[i].is_behind = false;
 }
 
+void losses_note_given_up(struct trial *t, uint32_t index) {
+    uint64_t times = world_times_given_up(t->world, index);
+    if (times != t->standings[index].times_given_up) losses_note_start_over(t, index);
+    t->standings[index].times_given_up = times;
+}
+
 void losses_look(struct trial *t) {
     for (uint32_t i = 0, first = 0; i < t->nodes; i++) {
-        uint64_t times = world_times_given_up(t->world, i);
-        if (times != t->standings[i].times_given_up) losses_note_start_over(t, i);
-        t->standings[i].times_given_up = times;
+        losses_note_given_up(t, i);
         if (i + 1 < t->nodes && trial_is_in(t, i + 1, swarm_group(t->swarm, i))) continue;
         look_at_group(t, first, i + 1);
         first = i + 1;

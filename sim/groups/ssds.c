@@ -9,6 +9,7 @@ void ssds_look(struct trial *t, uint32_t index) {
     uint64_t lost = atomic_load(&world_node(t->world, index)->room.lost);
     if (!t->swarm->ssds || lost == s->lost_keys) return;
     s->lost_keys = lost;
+    for (uint32_t i = 0; i < t->nodes; i++) losses_note_given_up(t, i);
     if (t->has_checked_ssd || (!world_ssd_rots(t->world) && !t->has_lost_data))
         trial_fail(t, "n%u finds that no node has a value, though %s", index,
                    t->has_checked_ssd ? "a peer or the store had it" : "no disk was damaged");
