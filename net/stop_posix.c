@@ -27,7 +27,7 @@ struct stop {
     struct parting *parting;
     int signals;
     int64_t end_us;
-    int64_t ask_us, hand_over_us, log_us; /* when these are due next */
+    int64_t ask_us, log_us; /* when these are due next */
     struct parting_news news;
     bool hands_over;               /* step 2 is not over */
     struct gossip_handover values; /* the result of its last round */
@@ -52,9 +52,8 @@ static bool waits_for_writes(const struct stop *s) {
 }
 
 static void hand_over(struct stop *s) {
-    if (now_us(s) < s->hand_over_us || !gossip_hand_over(s->app->node->gossip, &s->values)) return;
-    s->hands_over = s->values.keys && s->values.fills;
-    s->hand_over_us = now_us(s) + ASK_US;
+    s->hands_over = parting_hand_over(s->parting);
+    s->values = *parting_values(s->parting);
 }
 
 static void log_waiting(struct stop *s) {

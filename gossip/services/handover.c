@@ -133,8 +133,8 @@ bool gossip_hand_over(struct gossip *g, struct gossip_handover *out) {
     pthread_mutex_lock(&g->lock);
     g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
     if (!h->runs && !h->has_news) {
-        handover_free(g);
-        *h = (struct handover){.number = h->number, .runs = true};
+        handover_drop_round(g);
+        h->runs = true;
         ask_next(g);
     } else if (h->runs && g->now.mono_us - h->asked_us >= PATIENCE_MS * MS) {
         ask_next(g);
@@ -144,6 +144,12 @@ bool gossip_hand_over(struct gossip *g, struct gossip_handover *out) {
     *out = h->found;
     pthread_mutex_unlock(&g->lock);
     return has_news;
+}
+
+void handover_drop_round(struct gossip *g) {
+    struct handover *h = &g->services->handover;
+    handover_free(g);
+    *h = (struct handover){.number = h->number};
 }
 
 void handover_free(struct gossip *g) {

@@ -8,11 +8,15 @@
 #include "gossip/services/services.h"
 
 #define SILENT_BEATS 2
+#define ROUND_MS 200 /* between two rounds of handing over */
 
 struct parting {
     struct gossip *g;
     struct vclock *held; /* for each shard: what members had that have fallen silent */
     uint64_t *marks;     /* for each shard: the last write of this node that counts; NULL: all do */
+    struct gossip_handover values;
+    int64_t round_us; /* when the next round is due; 0: none has begun */
+    bool has_handed_over;
 };
 
 struct parting *parting_new(struct gossip *g) {
@@ -152,3 +156,18 @@ struct parting_news parting_look(struct parting *p) {
     pthread_mutex_unlock(&g->lock);
     return news;
 }
+
+bool parting_hand_over(struct parting *p) {
+    struct gossip *g = enter(p);
+    int64_t now_us = g->now.mono_us;
+    if (!p->round_us) handover_drop_round(g); /* its client may have hung up long ago */
+    if (!p->round_us) p->round_us = now_us;
+    pthread_mutex_unlock(&g->lock);
+    if (!p->has_handed_over && now_us >= p->round_us && gossip_hand_over(g, &p->values)) {
+        p->has_handed_over = !(p->values.keys && p->values.fills);
+        p->round_us = now_us + ROUND_MS * MS;
+    }
+    return !p->has_handed_over;
+}
+
+const struct gossip_handover *parting_values(const struct parting *p) { return &p->values; }

@@ -1,4 +1,4 @@
-/* For a node that stops or leaves: finds out which writes only it has (parting.c). Any thread, but one at a time for each struct parting. */
+/* For a node that stops or leaves: finds out which writes and values only it has (parting.c). Any thread, but one at a time for each struct parting. */
 #ifndef ANNEAL_GOSSIP_SERVICES_PARTING_H
 #define ANNEAL_GOSSIP_SERVICES_PARTING_H
 
@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 struct gossip;
+struct gossip_handover;
 struct parting;
 struct parting *parting_new(struct gossip *g);
 void parting_free(struct parting *p);
@@ -26,5 +27,9 @@ struct parting_news {
 };
 /* Also sends the writes that wait for their turn. gossip_request_acks makes members say sooner what they have. */
 struct parting_news parting_look(struct parting *p);
+
+/* Lets members with room fetch the values that only this node has. Call it again and again, until it returns false. */
+bool parting_hand_over(struct parting *p);
+const struct gossip_handover *parting_values(const struct parting *p); /* the result of the last round */
 
 #endif

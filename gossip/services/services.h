@@ -151,8 +151,9 @@ void fill_soon(struct gossip *g); /* a pass begins without the pause after the l
 bool fill_has_room(const struct gossip *g);
 void fill_free(struct gossip *g);
 
-/* handover.c: values that only this node has, when it stops. */
+/* handover.c: values that only this node has, when it stops or leaves. */
 message_reader lacking_read, lacked_read;
+void handover_drop_round(struct gossip *g);
 void handover_free(struct gossip *g);
 
 /* asks.c: keys that this node does not have. */

@@ -570,6 +570,18 @@ def test_a_node_that_stops_hands_over_the_values_that_only_it_has(room):
         assert LOST not in cache.nodes[0].output()
 
 
+@pytest.mark.parametrize("room", [LARGE, 100 * MB])
+def test_a_node_leaves_only_when_a_peer_with_room_has_its_values(room):
+    with Cache(LARGE, MB, options=["--shutdown-timeout", "600"]) as cache:
+        large, small = cache.clients
+        store_pages(large, PAGES)
+        agree(cache.clients)
+        small.config_set("maxmemory", room)
+        assert large.execute_command("ANNEAL", "LEAVE")
+        cache.nodes[0].kill()
+        assert small.dbsize() == len(PAGES) and not lost_pages(small, PAGES)
+
+
 def test_a_node_that_stops_logs_how_many_values_no_peer_has_room_for():
     with Cache(LARGE, MB) as cache:
         large, small = cache.clients

@@ -43,6 +43,13 @@ def started(cluster, i):
     return stores.connect(cluster, i)
 
 
+def add_node(cluster, options):
+    cluster.own[len(cluster.nodes)] = options
+    cluster.ports.append(free_port())
+    cluster.gossip.append(free_port())
+    cluster.nodes.append(None)
+
+
 def refused(cluster, *options):
     """Starts with the first node's dir, and returns the reason for not running."""
     done = stores.Refused(cluster.nodes[0].dir, "--shards", SHARDS, *options)
@@ -333,15 +340,23 @@ def test_a_crashed_node_fetches_only_the_values_that_its_files_lack(tmp_path):
 def test_a_new_node_fills_from_a_node_with_an_ssd(tmp_path, has_ssd):
     with nodes(ssd(tmp_path / "a")) as (cluster, a):
         values = write(a, pages(MANY))
-        cluster.ports.append(free_port())
-        cluster.gossip.append(free_port())
-        cluster.nodes.append(None)
-        cluster.own[1] = ssd(tmp_path / "b") if has_ssd else []
+        add_node(cluster, ssd(tmp_path / "b") if has_ssd else [])
         b = started(cluster, 1)
         until(lambda: b.dbsize() == MANY)
         cluster.nodes[0].kill()
         check(b, values)
         until(lambda: not has_ssd or is_within_memory(b))
+
+
+def test_a_node_may_be_told_to_leave_while_its_successor_still_fills(tmp_path):
+    with nodes(ssd(tmp_path / "a"), options=["--shutdown-timeout", "600"]) as (cluster, a):
+        values = write(a, pages(MANY))
+        add_node(cluster, ssd(tmp_path / "b"))
+        cluster.start(1, *groups.PATIENT, loaded=False)
+        until(lambda: "is up" in cluster.nodes[0].output())
+        assert a.execute_command("ANNEAL", "LEAVE")
+        cluster.nodes[0].kill()
+        check(stores.connect(cluster, 1), values)
 
 
 def test_two_nodes_cannot_share_an_ssd_dir(tmp_path):

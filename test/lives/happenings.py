@@ -142,7 +142,7 @@ def new_machine(life, rng):
     node = rng.choice(life.nodes)
     if rng.random() < 0.5:
         asked = time.monotonic()
-        life.order(node, 'ANNEAL', 'LEAVE')
+        life.order(node, 'ANNEAL', 'LEAVE', again_on='send ANNEAL LEAVE again')
         node.stop(left_at=asked)
     else:
         node_id, other = info(node)['node_id'], rng.choice(life.others([node]))

@@ -133,8 +133,12 @@ class Life:
         """The nodes that hold the same keys as this one, and itself."""
         return [other for other in self.nodes if other.group == node.group or not self.members()]
 
-    def order(self, node, *words):
+    def order(self, node, *words, again_on=None):
+        """`again_on`: the words of an error that tells the operator to repeat the command."""
+        end = time.monotonic() + self.patience_s
         reply = node.ask(*words, timeout_s=self.patience_s)
+        while again_on and again_on in str(reply) and time.monotonic() < end:
+            reply = node.ask(*words, timeout_s=self.patience_s)
         if reply != 'OK':
             raise RuntimeError(f'{node.name} answers {" ".join(words)} with {reply}')
 

@@ -222,6 +222,25 @@ TEST(a_node_that_stops_hands_over_the_values_that_only_it_has) {
     }
 }
 
+TEST(a_node_does_not_leave_while_a_peer_still_fetches_its_values) {
+    open_all(LIMITED, "shutdown-timeout 1\n", NULL);
+    for (int i = 0; i < 100; i++) ask(b, "SET k%d %0100d", i, i);
+    evict_all(a);
+    a->node->room.stays_empty = false;
+    room_follow(a->node);
+    assert_string_equal(ask(b, "ANNEAL LEAVE"), "");
+    talk_ms(0);
+    for (int i = 0; i < 2; i++, clock_us += 2000000) {
+        b->out.len = 0;
+        request_retry(b->session, &b->out);
+    }
+    buf_put_byte(&b->out, 0);
+    assert_like((char *)b->out.data, "-ERR this node has not left, since other nodes are still fetching ~");
+    assert_string_equal(await(b, "ANNEAL LEAVE"), "+OK\r\n");
+    assert_int_equal(a->node->memory.ghosts, 0);
+    close_all();
+}
+
 TEST(a_node_that_is_a_little_too_full_deletes_few_counters) {
     open_home(1, LIMITED);
     live_ms(3000);
@@ -245,6 +264,7 @@ int main(void) {
         cmocka_unit_test(large_nodes_that_start_again_in_turn_lose_no_value),
         cmocka_unit_test(a_small_node_that_joins_never_holds_much_more_than_its_limit),
         cmocka_unit_test(a_node_that_stops_hands_over_the_values_that_only_it_has),
+        cmocka_unit_test(a_node_does_not_leave_while_a_peer_still_fetches_its_values),
         cmocka_unit_test(a_node_that_is_a_little_too_full_deletes_few_counters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

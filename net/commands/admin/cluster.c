@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/log.h"
 #include "gossip/services/parting.h"
 #include "net/clients/grouped.h"
 #include "net/clients/session.h"
@@ -266,8 +267,25 @@ static void drop_parting(struct session *s, void *state) {
 
 static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct parting *), .in_handler = true, .cancel = drop_parting};
 
-/* Peers pull nothing from a node that has left. So it first waits until they have the writes that it has made so far. Returns false if the
- * call is parked, or has an error. */
+/* False: the call has an error. */
+static bool has_handed_on(struct call *call, uint64_t unconfirmed, const struct gossip_handover *values) {
+    if (unconfirmed) {
+        resp_error(call->out, "ERR this node has not left, since no other node has confirmed its last writes; with shutdown-timeout 0 it leaves anyway");
+        return false;
+    }
+    if (values->keys && values->fills) {
+        resp_error(call->out, "ERR this node has not left, since other nodes are still fetching values that only it has; send ANNEAL LEAVE "
+                              "again, or raise shutdown-timeout");
+        return false;
+    }
+    if (values->keys && values->sure)
+        log_line(LOG_WARNING, "%llu values that only this node has leave with it: the other nodes have no room for them",
+                 (unsigned long long)values->keys);
+    return true;
+}
+
+/* Peers pull nothing from a node that has left. So it first waits until they have the writes that it has made so far, and the values
+ * that they have room for. Returns false if the call is parked, or has an error. */
 static bool may_leave(struct call *call) {
     struct session *s = call->session;
     struct gossip *g = call->node->gossip;
@@ -276,18 +294,16 @@ static bool may_leave(struct call *call) {
     int64_t deadline_us = kept ? s->wait.deadline_us : now_us + timeout_s * 1000000;
     if (!kept) parting_mark(parting);
     struct parting_news news = parting_look(parting);
-    if ((news.lagging || (news.unconfirmed && news.may_come)) && now_us < deadline_us && !call->in_transaction) {
+    bool may_wait = now_us < deadline_us && !call->in_transaction;
+    if (may_wait && (news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting))) {
         gossip_request_acks(g);
         *(struct parting **)call_park(call, &LEAVE, deadline_us) = parting;
         if (s->wait.due_us > now_us + LEAVE_LOOK_US) s->wait.due_us = now_us + LEAVE_LOOK_US;
         return false;
     }
+    struct gossip_handover values = *parting_values(parting);
     if (!kept) parting_free(parting);
-    if (news.unconfirmed && timeout_s && !gossip_has_left(g)) {
-        resp_error(call->out, "ERR this node has not left, since no other node has confirmed its last writes; with shutdown-timeout 0 it leaves anyway");
-        return false;
-    }
-    return true;
+    return !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed, &values);
 }
 
 static void anneal_leave(struct call *call) {
