@@ -43,19 +43,6 @@ static bool agree(const struct home *x, const struct home *y) {
     return gossip_digest(x->node->gossip, -1) == gossip_digest(y->node->gossip, -1);
 }
 
-/* Runs one command that may wait for other nodes. */
-static const char *await(struct home *h, const char *command) {
-    ask(h, "%s", command);
-    for (int i = 0; h->session->wait.parked; i++) {
-        assert_true(i < 100);
-        talk_ms(i ? 100 : 0);
-        h->out.len = 0;
-        request_retry(h->session, &h->out);
-        buf_put_byte(&h->out, 0);
-    }
-    return (char *)h->out.data;
-}
-
 /* --------------------------------------------------------------- the budget */
 
 TEST(the_log_for_a_member_that_is_away_stays_within_the_budget_and_evicts_nothing) {

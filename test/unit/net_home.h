@@ -158,6 +158,19 @@ static inline void talk_ms(int ms) {
     }
 }
 
+/* Runs one command that may wait for other nodes. */
+static inline const char *await(struct home *h, const char *command) {
+    ask(h, "%s", command);
+    for (int i = 0; h->session->wait.parked; i++) {
+        assert_true(i < 100);
+        talk_ms(i ? 100 : 0);
+        h->out.len = 0;
+        request_retry(h->session, &h->out);
+        buf_put_byte(&h->out, 0);
+    }
+    return (char *)h->out.data;
+}
+
 /* In the pattern, # is a number, ~ is any text, and ' stands for ". */
 static inline bool is_like(const char *text, const char *pattern) {
     for (; *pattern; pattern++) {

@@ -165,7 +165,7 @@ TEST(peers_are_shown_until_they_have_left) {
         assert_like(page("/metrics"), "~# TYPE anneal_peer_up gauge\n" PEER("up", 2) "1\n" PEER("up", 3) "0\n# HELP ~"
                                       PEER("clock_offset_seconds", 3) "0.000\n# HELP anneal_db_keys ~");
     }
-    ask(b, "ANNEAL LEAVE");
+    assert_string_equal(await(b, "ANNEAL LEAVE"), "+OK\r\n");
     talk_ms(100);
     assert_like(page("/metrics"), "~ gauge\n" PEER("up", 3) "0\n# HELP ~");
     assert_null(strstr(page("/state.json"), "\"n2\""));
