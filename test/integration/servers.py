@@ -22,6 +22,7 @@ for _name in [name for name in os.environ if name.startswith("AWS_")]:
 os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
 CLOCK = os.path.join(os.path.dirname(SERVER), "test", "integration", "clock.so")
 LOST_WRITES = 2  # the exit code of a node whose writes no peer has confirmed
+LEVEL_UNSEEN = {"--new-cluster-ms", "--join", "--logfile"}  # with these options, a node may not print its format level soon
 LIFETIME_S = "600"  # whatever happens to the test
 
 
@@ -194,9 +195,10 @@ class Server:
 class Cluster:
     """Nodes of anneal that know each other; `with` ends them and removes their directories."""
 
-    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None):
+    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None, awaits_level=True):
         """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port.
-        own: options that only some nodes get, by node. redis: True, or the program that runs in place of redis-server."""
+        own: options that only some nodes get, by node. redis: True, or the program that runs in place of redis-server.
+        awaits_level: False if the nodes or their data are of an earlier release."""
         self.dir = tempfile.mkdtemp(prefix="anneal-test-")
         self.clocks = set()
         for i, seconds in (clocks or {}).items():
@@ -208,6 +210,8 @@ class Cluster:
         self.nodes = [None] * nodes
         for i in range(nodes):
             self.start(i)
+        if awaits_level:
+            self.await_level()
         self.redis = None
         if redis:
             port = free_port()
@@ -216,6 +220,15 @@ class Cluster:
             program = "redis-server" if redis is True else redis
             self.redis = Server([program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
                                  "--dir", directory], port, directory)
+
+    def await_level(self):
+        """A cluster stays at format level 1 if a node is stopped or cut off too soon. Tests of nodes that do not meet just go on."""
+        options = self.options + [word for own in self.own.values() for word in own]
+        if not knows_levels(SERVER) or LEVEL_UNSEEN.intersection(options):
+            return
+        end = time.monotonic() + 10
+        while time.monotonic() < end and not all("the format level is 2" in node.output() for node in self.nodes):
+            time.sleep(0.01)
 
     def set_clock(self, i, seconds):
         """Of a node that runs, if it was started with a clock that may be wrong; else from its next start on."""

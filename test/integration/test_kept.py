@@ -34,7 +34,7 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
         seen = json.load(f)
     copy = shutil.copytree(os.path.join(KEPT, version, place), tmp_path / place)
     options = on_directory(copy) if place == "store" else ["--appendonly", "yes", "--dir", str(copy)]
-    with Cluster(1, "--shards", "4", *options) as cluster:
+    with Cluster(1, "--shards", "4", *options, awaits_level=False) as cluster:
         client = connect(cluster, 0)
         assert as_json(client) == seen
         client.zadd("new", {"member": 1.5})
@@ -58,7 +58,7 @@ def test_every_feature_of_b70f733_is_read_before_and_after_the_upgrade(place, lo
     copy = shutil.copytree(os.path.join(kept, place), tmp_path / place)
     options = on_directory(copy) if place == "store" else ["--dir", str(copy)]
     then = {0: calendar.timegm((2027, 1, 1, 0, 0, 0)) - time.time()}  # a revocation in the data ends in 2036
-    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, memcached=True, clocks=then) as cluster:
+    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, memcached=True, clocks=then, awaits_level=False) as cluster:
         def restarted(level):
             assert cluster.nodes[0].stop() == 0
             cluster.start(0, loaded=False)

@@ -34,7 +34,7 @@ class Nodes(Cluster):
         """join: for each node, the nodes that it names; by default, all."""
         self.binary, self.join = binary, join
         self.pages = [free_port() for _ in range(count)]
-        super().__init__(count, "--shards", "8", *options)
+        super().__init__(count, "--shards", "8", *options, awaits_level=False)
 
     def start(self, i, *options, loaded=True, binary=None):
         binary = binary or self.binary
