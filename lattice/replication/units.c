@@ -5,8 +5,6 @@
 
 #include "core/hlc.h"
 
-#define CLOCK_AHEAD_MS_MAX (5 * 60 * 1000)
-
 bool dot_is_our_future(const struct shard *shard, struct dot dot) {
     uint32_t self = shard->config.self;
     return dot_replica(dot) == self && dot_counter(dot) > vclock_get(&shard->context.applied, self);

@@ -33,12 +33,26 @@ static const struct sibling *set_winner(const struct shard *shard, const struct 
     return value && value->clock & MARK_FIRST ? value : NULL;
 }
 
+static bool take_clock(struct write w, void *clock) {
+    *(uint64_t *)clock = clock_of(w.clock);
+    return false;
+}
+
+/* An expiry that is older than all writes of its key counts as left over from another one. The shard's clock can be behind those writes, if
+ * they came while this node's time was wrong. */
+static uint64_t clock_after_writes(const struct shard *shard, const struct key *key) {
+    uint64_t seen = 0;
+    each_write(key, take_clock, &seen);
+    int64_t ahead_ms = clock_ms(seen) - clock_ms(shard->clock);
+    return ahead_ms > 0 && ahead_ms <= CLOCK_AHEAD_MS_MAX ? seen : shard->clock;
+}
+
 uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key) {
     struct view view;
     const struct sibling *value = set_winner(shard, key, &view);
-    if (!value) return shard->clock;
+    if (!value) return clock_after_writes(shard, key);
     if (clock_of(value->clock) == shard->clock && dot_replica(value->dot) == self_of(shard)) return shard->clock | MARK_OWN;
-    return (shard->clock & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
+    return (clock_after_writes(shard, key) & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
 }
 
 uint64_t lifetime_weak_clock(const struct shard *shard, const struct key *key, int64_t written_ms, bool covers) {

@@ -23,6 +23,8 @@
 /* A third bit, of strings only: the value is hashed block by block (patchable.h). It says nothing of lifetimes, so marks_of leaves it out. */
 #define MARK_PATCHABLE (UINT64_C(1) << (MARKS_SHIFT - 1))
 
+#define CLOCK_AHEAD_MS_MAX (5 * 60 * 1000) /* a node follows the clock of a write that is at most so far ahead of its time */
+
 static inline uint64_t marks_of(uint64_t marked) { return marked & MARKS_MASK; }
 static inline uint64_t clock_of(uint64_t marked) { return marked & ~(MARKS_MASK | MARK_PATCHABLE); }
 static inline int64_t clock_ms(uint64_t marked) { return (int64_t)(clock_of(marked) >> 16); }

@@ -42,6 +42,22 @@ static void the_writer_of_the_latest_expiry_removes_the_key_first(void **state) 
     }
 }
 
+/* B gets the key while its time is an hour behind, so its clock does not follow that write. A's clock is a little ahead. */
+static void an_expiry_counts_if_its_node_is_behind_the_writes_of_the_key(void **state) {
+    (void)state;
+    const int64_t hour = 3600000;
+    for (int is_set = 0; is_set < 2; is_set++, start_again()) {
+        now = hour + 200;
+        is_set ? sadd(A, "k", "m") : set(A, "k", "v");
+        tell(&cast, A, B, 0);
+        now = hour;
+        expire(B, "k", 2 * hour);
+        tell(&cast, B, A, now);
+        shard_remove_void(node[A], hour + 300, true);
+        assert_int_equal(key_expiry(stored(A, "k")), 2 * hour);
+    }
+}
+
 static void no_more_keys_are_removed_at_once_than_was_asked(void **state) {
     (void)state;
     for (int i = 0; i < 5; i++) set_until(A, nth(i), 2000 + i);
@@ -872,6 +888,7 @@ static void a_watch_is_broken_by_what_clients_can_see(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(the_writer_of_the_latest_expiry_removes_the_key_first),
+        CASE(an_expiry_counts_if_its_node_is_behind_the_writes_of_the_key),
         CASE(no_more_keys_are_removed_at_once_than_was_asked),
         CASE(many_keys_expire_on_time_with_few_hints),
         CASE(keys_of_a_large_shard_expire_on_time_and_in_slices),
