@@ -10,6 +10,7 @@
 #define STUCK_MS 1000 /* unless a batch has waited for so long */
 #define SEAL_US 1000  /* while a batch is on its way, the next one collects errands for so long at most */
 #define SLEW_MS 8     /* a time that is ahead of the cluster's loses a millisecond in so many */
+#define DELAY_MS 3000 /* a slow message can make a peer's clock look behind by so much */
 #define KEPT_BYTES (256U << 10)
 #define UNSEALED UINT64_MAX
 
@@ -47,10 +48,18 @@ static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
 
 /* ------------------------------------------------------------ time and room */
 
+/* Where the cluster has two times, the earlier one may only be a message's delay. It would jump when that ends, and cut locks short. */
+static struct now cluster_now(const struct node *node) {
+    struct now now = node_now(node);
+    int64_t later_ms = gossip_later_ms(node->gossip, now.mono_us);
+    if (later_ms - now.wall_ms <= DELAY_MS) now.wall_ms = later_ms;
+    return now;
+}
+
 /* A slower clock would bring an expired lock back. So the time never falls, also not below that of the leader before. While it is ahead of
  * the cluster's, it runs a little slower. */
 static int64_t set_time(struct reign *r) {
-    struct now now = node_now(r->config.front->node);
+    struct now now = cluster_now(r->config.front->node);
     int64_t mono_ms = now.mono_us / MS, ahead_ms = r->offset_ms - (now.wall_ms - mono_ms);
     int64_t lost_ms = earlier(ahead_ms, earlier((now.mono_us - r->slewed_us) / MS / SLEW_MS, mono_ms - r->stepped_us / MS));
     r->offset_ms -= lost_ms;
