@@ -36,6 +36,7 @@ int64_t visits_step(struct trial *t, struct server *s) {
         if (begins) begin(t, s, v);
         connection_serve(&v->connection);
         worker_commit(&s->worker);
+        ssds_look(t, (uint32_t)(s - t->servers)); /* a command may have found a value lost */
         take_replies(t, v);
         if (connection_is_lost(&v->connection) || (begins && !trial_draw(t, 100))) hang_up(t, v, false);
         if (may_begin && v->answered == v->count && v->next_us < next_us) next_us = v->next_us;

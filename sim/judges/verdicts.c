@@ -122,6 +122,22 @@ static struct bytes ask(struct run *r, uint32_t index, const char **words, int64
     return reply;
 }
 
+static bool all_follow(struct run *r, uint32_t index) {
+    struct bulletin bulletin;
+    uint64_t leader;
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        if (!world_node(r->world, i) || !board_leader(r->clients[i].host.board, &leader, &bulletin) ||
+            leader != world_node_id(r->world, index))
+            return false;
+    return true;
+}
+
+/* The old majority decides on until it hears of the recovery, as the command's warning says. */
+static void check_all_follow(struct run *r, uint32_t index) {
+    for (int64_t end_us = deadline_us(r); !r->failed && !all_follow(r, index);)
+        if (!waits(r, end_us)) run_fail(r, index, "does not lead all nodes after ANNEAL VOTER RECOVER");
+}
+
 static void check_recovery(struct run *r) {
     const struct seats *seats = &r->decided->admin.seats;
     uint32_t left = node_of_seat(&seats->at[rng_below(&r->decided->rng, seats->count)]);
@@ -136,6 +152,7 @@ static void check_recovery(struct run *r) {
     }
     if (!r->failed) check_serves(r, left, "after ANNEAL VOTER RECOVER");
     world_heal(r->world);
+    check_all_follow(r, left);
     check_all_serve(r, "when the other voters are back after ANNEAL VOTER RECOVER");
     r->counts.recoveries++;
 }
