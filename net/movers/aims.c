@@ -29,10 +29,12 @@ static const struct fellow *best_of(const struct mover *m, const struct group_na
     return best;
 }
 
-/* A node that has just started has not heard all placards yet. */
-static bool may_yet_be_heard(const struct mover *m, const struct group_name *group) {
-    FELLOWS_EACH (f, &m->fellows)
-        if (group_is(&f->group, group) && f->is_up && !f->placard.flags) return true;
+/* A node that has just started has not heard all placards yet. And one that only lacks the map gets it in a moment. */
+static bool may_serve_soon(const struct mover *m, const struct group_name *group) {
+    FELLOWS_EACH (f, &m->fellows) {
+        bool lacks_map = f->placard.flags & PLACARD_LOADED && !f->placard.holders;
+        if (group_is(&f->group, group) && f->is_up && (!f->placard.flags || lacks_map)) return true;
+    }
     return false;
 }
 
@@ -47,7 +49,7 @@ static int64_t aim(struct mover *m, struct route *route, const struct group_name
     }
     if (m->now_us < view.aimed_us + AGAIN_MS * MS) return view.aimed_us + AGAIN_MS * MS;
     const struct fellow *best = best_of(m, group, view.node);
-    if (best || !may_yet_be_heard(m, group)) route_aim(route, best ? best->node : 0);
+    if (best || !may_serve_soon(m, group)) route_aim(route, best ? best->node : 0);
     return INT64_MAX;
 }
 
