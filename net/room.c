@@ -239,22 +239,27 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
 #define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
 #define USES_US 800000      /* after the larger nodes have gone away, peers have so long to tell which of their keys are used */
 #define COMING_US 4000000   /* for so long a peer may only not have said yet what it has */
+#define STOOD_US 1000000    /* a node that made no round for so long has stood still, and its peers have had no chance to answer */
 
 /* A search through all shards takes a millisecond, so it is not repeated for each write. */
 static void end_round(struct room *room, bool made, uint32_t vain, int64_t now_us) {
     int64_t short_us = atomic_load_explicit(&room->short_us, memory_order_relaxed);
-    if (made == (short_us != 0)) atomic_store_explicit(&room->short_us, short_us = made ? 0 : now_us, memory_order_relaxed);
+    bool has_stood = now_us - atomic_exchange_explicit(&room->tried_us, now_us, memory_order_relaxed) > STOOD_US;
+    if (made == (short_us != 0) || has_stood) atomic_store_explicit(&room->short_us, short_us = made ? 0 : now_us, memory_order_relaxed);
     int64_t pause_us = AGAIN_US + (made ? 0 : (now_us - short_us) / 16);
     if (!made || vain >= VAIN_MOST) atomic_store_explicit(&room->again_us, now_us + (pause_us < AGAIN_US_MOST ? pause_us : AGAIN_US_MOST), memory_order_relaxed);
 }
 
 static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64_t now_us) {
     enum company company = gossip_company(node->gossip);
+    if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
+    int64_t heard_us = atomic_load_explicit(&node->room.heard_us, memory_order_relaxed);
+    /* A larger node that leaves is as sudden as one that is cut off. */
+    if (company == COMPANY_LARGEST && heard_us && now_us - heard_us < USES_US) company = COMPANY_CUT_OFF;
     struct eviction how = eviction_of(node, policy, company);
     struct rng rng;
-    if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
     how.culls = !node->tier ? 0 : atomic_load(&node->room.spill.is_refused) ? HOT_USES : WARM_USES;
-    how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
+    how.own_only = now_us - heard_us < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     uint32_t vain = evict_until(node, most, how, &rng);

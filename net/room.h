@@ -42,6 +42,7 @@ struct room {
     _Atomic int64_t again_us; /* little or nothing could go, so it is not worth trying before this time, */
     atomic_uint company;      /* unless the node is in another company than then */
     _Atomic int64_t short_us; /* since when too little could go; 0: the last round has made room */
+    _Atomic int64_t tried_us; /* when the last round was */
     _Atomic int64_t heard_us; /* when a larger member was last heard */
     struct {
         _Atomic int64_t again_us;           /* as above */
