@@ -376,7 +376,8 @@ class Life:
         self.work_until_all_is_tried()
         ends = self.come_to_rest()
         verdict = judges.judge(self.history(), ends)
-        for node in self.nodes:  # sanitizers speak at the end
+        # Sanitizers speak at the end. The order is the manual's: removing what has expired is a write, which the last node must keep.
+        for node in sorted(self.nodes, key=lambda node: bool(node.policy or node.has_ssd)):
             node.stop()
             self.cluster.complaints += node.taints()
         verdict.faults += [('log', line) for line in self.cluster.complaints]
