@@ -14,14 +14,16 @@ struct parting {
     struct gossip *g;
     struct vclock *held; /* for each shard: what members had that have fallen silent */
     uint64_t *marks;     /* for each shard: the last write of this node that counts; NULL: all do */
+    struct vclock *due;  /* for each shard: the writes that were here when handing over began */
     struct gossip_handover values;
     int64_t round_us; /* when the next round is due; 0: none has begun */
-    bool has_handed_over;
+    bool round_runs, round_is_early, has_handed_over;
 };
 
 struct parting *parting_new(struct gossip *g) {
     struct parting *p = mem_alloc(sizeof *p);
-    *p = (struct parting){.g = g, .held = mem_zero(g->config.shard_count, sizeof *p->held)};
+    uint32_t shards = g->config.shard_count;
+    *p = (struct parting){.g = g, .held = mem_zero(shards, sizeof *p->held), .due = mem_zero(shards, sizeof *p->due)};
     return p;
 }
 
@@ -31,6 +33,8 @@ static void forget_held(struct parting *p) {
 
 void parting_free(struct parting *p) {
     forget_held(p);
+    for (uint32_t s = 0; s < p->g->config.shard_count; s++) vclock_fini(&p->due[s]);
+    mem_free(p->due);
     mem_free(p->held);
     mem_free(p->marks);
     mem_free(p);
@@ -157,14 +161,48 @@ struct parting_news parting_look(struct parting *p) {
     return news;
 }
 
+/* Replicas that were retired meanwhile are in no digest any more, and not in `applied`. */
+static bool is_behind(const struct parting *p, const struct member *m, uint32_t s, const struct vclock *applied) {
+    VCLOCK_EACH(e, &p->due[s]) {
+        bool counts = e->replica != m->replica && vclock_get(applied, e->replica);
+        if (counts && member_confirmed(p->g, m, s, e->replica) < e->counter) return true;
+    }
+    return false;
+}
+
+/* A member cannot tell that it lacks the value of a write that it has not heard of. It may yet get only a ghost of it, from a full node. */
+static bool any_is_behind(const struct parting *p) {
+    struct gossip *g = p->g;
+    struct vclock applied = {0};
+    bool any = false;
+    for (uint32_t s = 0; s < g->config.shard_count && !any && gossip_level(g) > LEVEL_FIRST; s++) {
+        copy_applied(g, s, &applied);
+        for (uint32_t i = 0; i < g->member_count && !any; i++)
+            any = member_answers(g, g->members[i]) && is_behind(p, g->members[i], s, &applied);
+    }
+    vclock_fini(&applied);
+    return any;
+}
+
+static void begin_to_hand_over(struct parting *p) {
+    struct gossip *g = p->g;
+    handover_drop_round(g); /* its client may have hung up long ago */
+    for (uint32_t s = 0; s < g->config.shard_count; s++) copy_applied(g, s, &p->due[s]);
+    p->round_us = g->now.mono_us;
+}
+
 bool parting_hand_over(struct parting *p) {
     struct gossip *g = enter(p);
     int64_t now_us = g->now.mono_us;
-    if (!p->round_us) handover_drop_round(g); /* its client may have hung up long ago */
-    if (!p->round_us) p->round_us = now_us;
+    if (!p->round_us) begin_to_hand_over(p);
+    if (!p->has_handed_over && !p->round_runs && now_us >= p->round_us) {
+        p->round_runs = true;
+        p->round_is_early = any_is_behind(p);
+    }
     pthread_mutex_unlock(&g->lock);
-    if (!p->has_handed_over && now_us >= p->round_us && gossip_hand_over(g, &p->values)) {
-        p->has_handed_over = !(p->values.keys && p->values.fills);
+    if (p->round_runs && gossip_hand_over(g, &p->values)) {
+        p->round_runs = false;
+        p->has_handed_over = !p->round_is_early && !(p->values.keys && p->values.fills);
         p->round_us = now_us + ROUND_MS * MS;
     }
     return !p->has_handed_over;

@@ -1,6 +1,7 @@
 /* Whole nodes that are full: what they keep for a member that is away, and what clients see of evicted and lost keys
  * (net/budget.h, net/room.h). */
 #define _GNU_SOURCE
+#include "gossip/services/parting.h"
 #include "test/unit/net_home.h"
 
 #define MOST 400000
@@ -209,6 +210,24 @@ TEST(a_node_that_stops_hands_over_the_values_that_only_it_has) {
     }
 }
 
+TEST(handing_over_is_not_over_before_a_peer_that_was_behind_is_asked_again) {
+    for (int is_behind = 0; is_behind < 2; is_behind++) {
+        open_all("", "", NULL);
+        ask(b, "SET k v");
+        if (!is_behind) live_ms(3000);
+        struct parting *parting = parting_new(b->node->gossip);
+        assert_true(parting_hand_over(parting));
+        talk_ms(0);
+        assert_int_equal(parting_hand_over(parting), is_behind);
+        live_ms(3000);
+        parting_hand_over(parting);
+        talk_ms(0);
+        assert_false(parting_hand_over(parting));
+        parting_free(parting);
+        close_all();
+    }
+}
+
 TEST(a_node_does_not_leave_while_a_peer_still_fetches_its_values) {
     open_all(LIMITED, "shutdown-timeout 1\n", NULL);
     for (int i = 0; i < 100; i++) ask(b, "SET k%d %0100d", i, i);
@@ -251,6 +270,7 @@ int main(void) {
         cmocka_unit_test(large_nodes_that_start_again_in_turn_lose_no_value),
         cmocka_unit_test(a_small_node_that_joins_never_holds_much_more_than_its_limit),
         cmocka_unit_test(a_node_that_stops_hands_over_the_values_that_only_it_has),
+        cmocka_unit_test(handing_over_is_not_over_before_a_peer_that_was_behind_is_asked_again),
         cmocka_unit_test(a_node_does_not_leave_while_a_peer_still_fetches_its_values),
         cmocka_unit_test(a_node_that_is_a_little_too_full_deletes_few_counters),
     };
