@@ -252,14 +252,11 @@ static void end_round(struct room *room, bool made, uint32_t vain, int64_t now_u
 
 static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64_t now_us) {
     enum company company = gossip_company(node->gossip);
-    if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
-    int64_t heard_us = atomic_load_explicit(&node->room.heard_us, memory_order_relaxed);
-    /* A larger node that leaves is as sudden as one that is cut off. */
-    if (company == COMPANY_LARGEST && heard_us && now_us - heard_us < USES_US) company = COMPANY_CUT_OFF;
     struct eviction how = eviction_of(node, policy, company);
     struct rng rng;
+    if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
     how.culls = !node->tier ? 0 : atomic_load(&node->room.spill.is_refused) ? HOT_USES : WARM_USES;
-    how.own_only = now_us - heard_us < USES_US;
+    how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     uint32_t vain = evict_until(node, most, how, &rng);

@@ -3,7 +3,6 @@
 #include <glob.h>
 #include <sys/stat.h>
 
-#include "net/mesh.h"
 #include "net/archiver_posix.h"
 #include "net/durable_posix.h"
 #include "net/http/site.h"
@@ -651,28 +650,6 @@ TEST(a_full_node_that_was_frozen_still_waits_for_what_others_have) {
     close_home(a), close_home(b);
 }
 
-TEST(when_the_large_node_leaves_the_others_get_time_to_tell_which_keys_they_use) {
-    struct home *large = open_home(3, "");
-    two_with_keys(200);
-    room_set(b->node, 100, ROOM_ALLKEYS_RANDOM);
-    limit(a, 1 << 20, ROOM_ALLKEYS_RANDOM);
-    talk_ms(2000);
-    room_follow(a->node);
-    node_leave(large->node);
-    talk_ms(300);
-    assert_int_equal(gossip_company(a->node->gossip), COMPANY_LARGEST);
-    room_set(a->node, 10000, ROOM_ALLKEYS_RANDOM);
-    room_make(a->node);
-    talk_ms(200);
-    assert_int_equal(existing(b, "p", 1, 200), 200);
-    talk_ms(1000);
-    room_set(a->node, 100, ROOM_ALLKEYS_RANDOM);
-    room_make(a->node);
-    talk_ms(200);
-    assert_true(existing(b, "p", 1, 200) < 200);
-    close_home(a), close_home(b), close_home(large);
-}
-
 TEST(evicted_values_come_back_when_there_is_room) {
     two_with_keys(800);
     limit(a, 50000, ROOM_ALLKEYS_RANDOM);
@@ -716,7 +693,6 @@ int main(void) {
         cmocka_unit_test(a_node_that_is_cut_off_deletes_only_its_own_keys),
         cmocka_unit_test(a_full_node_asks_whether_others_have_its_newest_values),
         cmocka_unit_test(a_full_node_that_was_frozen_still_waits_for_what_others_have),
-        cmocka_unit_test(when_the_large_node_leaves_the_others_get_time_to_tell_which_keys_they_use),
         cmocka_unit_test(evicted_values_come_back_when_there_is_room),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
