@@ -186,11 +186,12 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
     bool any = false;
     struct sifted sifted = {.rest = message.data};
     struct bytes front = bytes_of(message.data, (size_t)(r->at - message.data));
+    bool is_late = replica_is_retired(g->config.replicas, from->replica); /* the sender starts over when it hears the history */
     uint32_t index;
     for (const uint8_t *begun = r->at; message_next_shard(g, r, &index); begun = r->at) {
         struct shard *shard = g->config.shards[index];
         g->stats.deltas_received++;
-        if (!shard_view_enter(g, index)) {
+        if (is_late || !shard_view_enter(g, index)) {
             r->bad = shard_skip_delta(shard, r) != STATUS_OK;
             leave_out(&sifted, begun, r->at);
             continue; /* the next digest of the peer tells that these writes are missing, and they are pulled */
