@@ -131,13 +131,22 @@ class Nemesis:
         return lambda: self.rules({})
 
 
-def settle(cluster):
-    """The digest that all have; or after a while, what each has: the judge says what that means."""
-    try:
-        until(HEAL_S, lambda: len(set(digests(cluster).values())) == 1, lambda: '')
-    except RuntimeError:
-        pass
-    return digests(cluster)
+def settle(cluster, ops):
+    """(digests, values) by node, once all agree; or after a while, what each has: the judge says what that means.
+
+    TCP may deliver a dead node's writes seconds after a cut has healed. So the digests must be the same after the values were read."""
+    def read():
+        return digests(cluster), {node.name: read_finals(node, ops) for node in cluster.nodes}
+
+    end = time.monotonic() + HEAL_S
+    while True:
+        try:
+            until(end - time.monotonic(), lambda: len(set(digests(cluster).values())) == 1, lambda: '')
+        except RuntimeError:
+            return read()
+        before, values = read()
+        if (len(set(before.values())) == 1 and digests(cluster) == before) or time.monotonic() > end:
+            return before, values
 
 
 def rss_max(ops):
@@ -184,11 +193,11 @@ def harm_and_heal(cluster, args, rng, clients):
 def gather(cluster, clients):
     ops = [op for client in clients for op in client.ops]
     until(HEAL_S, lambda: all(node.ask('PING') == 'PONG' for node in cluster.nodes), lambda: 'nodes do not come back')
-    digest = settle(cluster)
+    digest, values = settle(cluster, ops)
     nodes = {}
     for node in cluster.nodes:
         said = info(node)
-        nodes[node.name] = judge.Node(digest[node.name], read_finals(node, ops), int(said['gossip_audit_mismatches']),
+        nodes[node.name] = judge.Node(digest[node.name], values[node.name], int(said['gossip_audit_mismatches']),
                                       int(said['used_memory_rss']), rss_max(ops))
     starts = [life for life in cluster.starts()]
     ended = [(life, life.ended, life.how) for life in starts]
