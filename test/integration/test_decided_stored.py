@@ -36,7 +36,7 @@ def dumped(store, *options):
 
 
 def stored(c, store, value, *options):
-    """Returns when the store has all earlier writes of both kinds."""
+    """Returns when the store has all decided writes, and the merged ones of the client's process."""
     c.set("q:mark", value)
     c.set("mark", value)
     until(lambda: [dumped(store, *options).get(key) for key in ("q:mark", "mark")] == [value] * 2)
@@ -60,6 +60,8 @@ def test_decided_keys_outlive_all_machines_twice(tmp_path):
     store, key = tmp_path / "store", tmp_path / "key"
     key.write_text("ab" * 32)
     with voting(3, 3, *in_store(store), "--object-store-key-file", str(key)) as (cluster, nodes):
+        nodes[0].sadd("plain", "member")  # a killed node's last merged writes reach the store only 10 to 20 s later
+        stored(nodes[0], store, "plain", "--key-file", str(key))
         fill(cluster)
         leader = leader_of(nodes)
         cluster.nodes[leader].kill()
