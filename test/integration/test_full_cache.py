@@ -485,8 +485,9 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
         store_pages(cache.clients[0], range(300), "old")
         store_pages(cache.clients[0], range(4000))
         agree(cache.clients)
-        held = {key for client in cache.clients for key in client.keys("old:*")}
-        gone = (key for key in (f"old:{i}" for i in range(300)) if key not in held)
+        held = {key for client in cache.clients for key in client.keys()}
+        written = [f"old:{i}" for i in range(300)] + [f"page:{i}" for i in range(4000)]  # nearly all old ones may have stayed
+        gone = (key for key in written if key not in held)
         for client in cache.clients:
             for (name, *args), reply in ON_AN_ABSENT_KEY:
                 assert client.execute_command(name, next(gone), *args) == reply, name
