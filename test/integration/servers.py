@@ -1,4 +1,5 @@
 """Servers under test: started on loopback on free ports, ended by their process id."""
+import collections
 import contextlib
 import functools
 import os
@@ -45,7 +46,7 @@ def with_room_above(ports):
 
 
 PORTS = share_of_worker(with_room_above(ports_of_servers()))
-given = set()
+given = collections.deque(maxlen=len(PORTS) * 3 // 4)  # the oldest are used again, or a long run would search for ever
 
 
 def is_free(port):
@@ -58,9 +59,9 @@ def is_free(port):
 
 
 def free_port():
-    """One that was not given before."""
+    """One that was not given lately."""
     port = next(port for port in iter(lambda: random.choice(PORTS), None) if is_free(port) and is_free(port + 1000))
-    given.add(port)
+    given.append(port)
     return port
 
 
