@@ -205,6 +205,14 @@ static bool fill_segment(struct archive *a, struct segment_head *head, struct bu
     return body->len || members->len || a->stream.force_next;
 }
 
+/* No segment is under way any more. Gossip forgets no resets, and retires no replica, while these are set. */
+static void end_sending(struct archive *a) {
+    pthread_mutex_lock(&a->lock);
+    a->sending_members = false;
+    pthread_mutex_unlock(&a->lock);
+    atomic_store(&a->stream.sending_owed, false);
+}
+
 static void send_segment(struct archive *a) {
     struct stream *s = &a->stream;
     struct segment_head head = {.writer = a->config.self, .number = s->number, .made_ms = a->now.wall_ms, .shard_count = a->config.shard_count,
@@ -222,8 +230,9 @@ static void send_segment(struct archive *a) {
         s->images_before = segment_images_before(&head);
         s->force_next = false;
         s->shows_series = head.series != 0;
-    } else if (!atomic_load(&s->any_owed)) {
-        atomic_store(&a->out_us, 0);
+    } else {
+        end_sending(a); /* the last segment may have taken along what was owed while it was made */
+        if (!atomic_load(&s->any_owed)) atomic_store(&a->out_us, 0);
     }
     archive_count(a, segment_images, head.image_count);
     head.members = (struct bytes){0};
@@ -304,10 +313,7 @@ static bool has_arrived(struct archive *a) {
         s->bytes = s->creation.object.len;
     }
     s->in_flight = s->stale = false;
-    pthread_mutex_lock(&a->lock);
-    a->sending_members = false;
-    pthread_mutex_unlock(&a->lock);
-    atomic_store(&s->sending_owed, false);
+    end_sending(a);
     atomic_store(&a->out_us, 0);
     return true;
 }

@@ -859,6 +859,27 @@ STORY(data_from_the_disk_is_stored_after_ten_seconds) {
            "HEAD manifest/1; segments+2; segment_images+2");
 }
 
+static void owe_last_shard_once(void *self, bool holds) {
+    bool *is_done = self;
+    if (holds && !*is_done) archive_owe(me->archive, SHARDS - 1);
+    *is_done = true;
+}
+
+static bool read_no_value(void *self, struct spilled_key key, struct buf *message) { return (void)self, (void)key, (void)message, false; }
+
+/* Gossip owes all shards in turn when it retires replicas, and a segment may be made meanwhile. */
+STORY(nothing_stays_owed_if_a_segment_takes_along_what_is_owed_while_it_is_made) {
+    static bool is_done;
+    static const struct replay_values values = {.hold = owe_last_shard_once, .read = read_no_value, .self = &is_done};
+    world.options.values = &values;
+    boot_quietly();
+    archive_owe(me->archive, 0);
+    pass(3 * SECOND);
+    assert_int_equal(status_now().segment_images, 2);
+    assert_false(archive_owes(me->archive));
+    assert_true(archive_is_secure(me->archive));
+}
+
 STORY(a_node_that_starts_over_drops_all_that_waited) {
     world.options.waiting_bytes = 100;
     boot_quietly();
@@ -1601,6 +1622,7 @@ int main(void) {
         cmocka_unit_test(an_image_that_is_too_large_is_left_out),
         cmocka_unit_test(the_logs_of_shards_keep_writes_until_they_are_captured),
         cmocka_unit_test(data_from_the_disk_is_stored_after_ten_seconds),
+        cmocka_unit_test(nothing_stays_owed_if_a_segment_takes_along_what_is_owed_while_it_is_made),
         cmocka_unit_test(a_node_that_starts_over_drops_all_that_waited),
         cmocka_unit_test(a_node_that_starts_over_stores_writes_that_marked_no_shard),
         cmocka_unit_test(a_closed_stream_gets_no_more_segments),
