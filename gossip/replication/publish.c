@@ -194,7 +194,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         if (is_late || !shard_view_enter(g, index)) {
             r->bad = shard_skip_delta(shard, r) != STATUS_OK;
             leave_out(&sifted, begun, r->at);
-            continue; /* the next digest of the peer tells that these writes are missing, and they are pulled */
+            continue; /* unless they are late, the next digest of the peer tells that these writes are missing, and they are pulled */
         }
         uint64_t patches = shard_paths(shard)->patches_read;
         enum status status = shard_offer_delta(shard, r, g->now.wall_ms);

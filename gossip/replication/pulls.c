@@ -365,7 +365,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
     if (form >= ANSWER_FORMS) r->bad = true;
     if (form == ANSWER_NEEDS_FINER && !shard_read_refinement(r, &finer)) return false;
     if (r->bad) return false;
-    if (!asked) {
+    if (!asked || replica_is_retired(g->config.replicas, from->replica)) {
         g->stats.answers_late++;
         return form != ANSWER_FOLLOWS && form != ANSWER_PIECE;
     }

@@ -1,6 +1,7 @@
 /* Retiring replicas (gossip/replication/retire.c, history.c), with real nodes that are cut off at bad times. */
 #define SIDES 8
 #define STEP_MS 100
+#include "lattice/values/past.h"
 #include "test/unit/gossip_sides.h"
 
 #define GONE_MS 20000
@@ -145,6 +146,43 @@ static void a_node_with_late_writes_of_a_retired_replica_starts_over(void **stat
     assert_true(has(&sides[0], "k"));
 }
 
+/* The first node hears of a step that retires the second, but has not taken it in its shard yet. Then it reads what has come. */
+static void retire_sender_and_read(void) {
+    struct replicas *replicas = sides[0].replicas;
+    struct retired retired = {0};
+    uint32_t past, sender;
+    assert_int_equal(replicas_intern(replicas, (struct replica_id){PAST_NODE, 1}, &past), STATUS_OK);
+    assert_int_equal(replicas_intern(replicas, gossip_self(sides[1].gossip), &sender), STATUS_OK);
+    vclock_raise(&retired.points, sender, 1);
+    past_take_step(replicas, dot_make(past, (uint64_t)now(NULL).wall_ms), &retired, 64);
+    retired_fini(&retired);
+    step(&sides[0]);
+}
+
+static void a_late_delta_of_a_retired_replica_is_not_applied(void **state) {
+    (void)state;
+    start_cluster(2);
+    write_to(&sides[1], "late");
+    for (; !stats_of(1).deltas_sent; now_ms += STEP_MS) step(&sides[1]);
+    retire_sender_and_read();
+    assert_int_equal(stats_of(0).deltas_received, 1);
+    assert_false(has(&sides[0], "late"));
+}
+
+static void a_late_answer_of_a_retired_replica_is_not_applied(void **state) {
+    (void)state;
+    start_cluster(2);
+    sides[0].deaf = true;
+    write_to(&sides[1], "late");
+    run(500);
+    sides[0].deaf = false;
+    for (uint64_t before = stats_of(1).pulls_answered; stats_of(1).pulls_answered == before; now_ms += STEP_MS)
+        step(&sides[0]), step(&sides[1]);
+    retire_sender_and_read();
+    assert_false(has(&sides[0], "late"));
+    assert_int_equal(stats_of(0).answers_late, 1);
+}
+
 static void of_two_parts_that_have_each_retired_the_other_one_starts_over(void **state) {
     (void)state;
     start_cluster(3);
@@ -170,6 +208,8 @@ int main(void) {
         cmocka_unit_test_teardown(a_write_that_only_a_member_that_is_cut_off_has_is_not_retired_away, end),
         cmocka_unit_test_teardown(a_token_of_a_retired_process_is_reached_unless_its_write_was_lost, end),
         cmocka_unit_test_teardown(a_node_with_late_writes_of_a_retired_replica_starts_over, end),
+        cmocka_unit_test_teardown(a_late_delta_of_a_retired_replica_is_not_applied, end),
+        cmocka_unit_test_teardown(a_late_answer_of_a_retired_replica_is_not_applied, end),
         cmocka_unit_test_teardown(of_two_parts_that_have_each_retired_the_other_one_starts_over, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
