@@ -1,5 +1,6 @@
 #include "net/room.h"
 
+#include "lattice/cache/heat.h"
 #include "net/node.h"
 #include "net/reclaim.h"
 #include "net/tier/tier.h"
@@ -12,7 +13,7 @@
 #define LOADING_SPARE (64u << 20) /* the default of auto-aof-rewrite-min-size */
 #define SPARE_ALL (UINT64_MAX / 4)
 #define WARM_USES 4u
-#define HOT_USES 15u /* the hottest keys have so many just after the counts were halved */
+#define HOT_USES (HEAT_COUNT_MAX / 2) /* the hottest keys have so many just after the counts were halved */
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row where nothing can go, before all are tried in turn */
 
