@@ -73,6 +73,11 @@ static void release(struct shard *shard, const struct held_key *one, const struc
     due_fini(&h->ripe);
 }
 
+/* Such a key is read back before it is held again (expiry.c), or a value that lasts could be removed with it. */
+static bool needs_spilled(const struct shard *shard, const struct key *key, uint64_t key_hash) {
+    return shard_is_spilled(shard, key_hash) && evicted_expiry_is_unsure(shard, key_hash, key);
+}
+
 void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct held_key *one = held_find(shard, key_hash);
     bool touched = shard->touched;
@@ -82,7 +87,7 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     if (key && key_lacks_verdict(shard, key)) return; /* mend_merge_ends will change it again */
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
     int64_t now_ms = cache_of(shard)->expired_ms > one->since_ms ? cache_of(shard)->expired_ms : one->since_ms;
-    if (due_ms > now_ms || one->hidden != is_hidden(key, now_ms)) {
+    if (due_ms > now_ms || one->hidden != is_hidden(key, now_ms) || needs_spilled(shard, key, key_hash)) {
         release(shard, one, key);
         expiry_hint(shard, due_ms, key_hash);
         return;

@@ -384,6 +384,15 @@ static bool has_loose_expiry(const struct shard *shard, uint64_t key_hash, const
     return false;
 }
 
+/* The other way round: the string is here, and its expiry is not. A message may bring a value back without it. */
+static bool has_loose_string(const struct shard *shard, uint64_t key_hash, const struct key *key) {
+    struct view view;
+    uint32_t origin;
+    if (!key || ghosts_expiry(shard, key_hash, &origin) == INT64_MIN) return false;
+    const struct element *string = key_string_element(key, &view);
+    return string->sibling_count > 1 || (string->sibling_count && !element_is_timed(string));
+}
+
 /* For a key with an evicted value and no expiry: true if it is an orphan (lifetime.h). */
 static bool is_all_timed(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     struct ghost ghost;
@@ -417,7 +426,7 @@ static bool has_terms(const struct shard *shard, uint64_t key_hash, const struct
 
 bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     uint32_t origin;
-    if (!ghosts_have_value(shard, key_hash)) return false;
+    if (!ghosts_have_value(shard, key_hash)) return has_loose_string(shard, key_hash, key);
     if (has_terms(shard, key_hash, key)) return true;
     bool expires = (key && key_has_expiry(key)) || ghosts_expiry(shard, key_hash, &origin) != INT64_MIN;
     return expires ? has_rivals(shard, key_hash, key) || has_loose_expiry(shard, key_hash, key) : is_all_timed(shard, key_hash, key);

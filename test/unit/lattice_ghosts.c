@@ -391,6 +391,24 @@ static void a_key_with_increments_keeps_them_and_its_expiry(void **state) {
 }
 
 /* The key has nothing but its expiry once the reset is forgotten. */
+/* An answer has whole elements, so it brings the evicted value along with its rival. The expiry is an element of its own. */
+static void an_evicted_expiry_is_unsure_when_concurrent_values_are_back(void **state) {
+    (void)state;
+    begin();
+    shard_set_until(node[A], named("k"), bytes_str(zeros(100)), END, now);
+    push(A, B);
+    evict_everything(A);
+    assert_false(shard_expiry_is_unsure(node[A], named("k")));
+    now++;
+    set(C, "k", "lasting");
+    push(C, B);
+    pull_all(B, A);
+    assert_int_equal(shard_evicted_count(node[A]), 1);
+    assert_true(shard_expiry_is_unsure(node[A], named("k")));
+    seek_all(B, A);
+    assert_non_null(shard_find(node[A], named("k"), END + 1));
+}
+
 static void an_evicted_key_with_a_deleted_counter_lives_until_its_end(void **state) {
     (void)state;
     for (int persists = 0; persists < 2; persists++) {
@@ -496,6 +514,7 @@ int main(void) {
         CASE(flushdb_deletes_the_ghosts_of_its_database_only),
         CASE(flushdb_is_one_write_if_all_ghosts_are_of_its_database),
         CASE(a_key_with_increments_keeps_them_and_its_expiry),
+        CASE(an_evicted_expiry_is_unsure_when_concurrent_values_are_back),
         CASE(an_evicted_key_with_a_deleted_counter_lives_until_its_end),
         CASE(large_collections_are_evicted_and_come_back_in_their_order),
         CASE(a_large_collection_that_must_stay_is_not_looked_at_again_at_once),
