@@ -1,16 +1,11 @@
 """A lasting value wins over an earlier one with an expiry, also if that has expired on an SSD when the two meet."""
 import pytest
 
-from servers import until
+from servers import agree, until
 from test_ssd import EDGE, cool, nodes, number, ssd
 
 KEYS = [f"setting:{n}" for n in range(20)]
 DEFAULT, CHOSEN = b"default" * 200, b"chosen" * 200
-
-
-def exchange(*clients):
-    tokens = [client.execute_command("ANNEAL", "TOKEN") for client in clients]
-    assert all(client.execute_command("ANNEAL", "AWAIT", token, 60000) for client in clients for token in tokens)
 
 
 def held(client):
@@ -30,7 +25,7 @@ def test_a_lasting_value_is_not_removed_with_its_cold_rival(tmp_path, peer):
         winner.mset(dict.fromkeys(KEYS, CHOSEN))
         winner.execute_command("DEBUG", "EVICT")  # like a node that is full, it then fetches no values by itself
         winner.execute_command("DEBUG", "GOSSIP", "RESUME")
-        exchange(loser, winner)
+        agree([loser, winner])
         until(lambda: not held(loser) and not held(winner))
         for client in loser, winner:
             assert client.mget(KEYS) == [CHOSEN] * len(KEYS) and {client.ttl(key) for key in KEYS} == {-1}

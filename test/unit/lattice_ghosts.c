@@ -390,7 +390,6 @@ static void a_key_with_increments_keeps_them_and_its_expiry(void **state) {
         bytes_is(field_value(node[A], KEY_HASH, key_field(node[A], stored(A, "h"), KEY_HASH, bytes_str("n")), &(struct scratch){0}), "2"));
 }
 
-/* The key has nothing but its expiry once the reset is forgotten. */
 /* An answer has whole elements, so it brings the evicted value along with its rival. The expiry is an element of its own. */
 static void an_evicted_expiry_is_unsure_when_concurrent_values_are_back(void **state) {
     (void)state;
@@ -409,6 +408,7 @@ static void an_evicted_expiry_is_unsure_when_concurrent_values_are_back(void **s
     assert_non_null(shard_find(node[A], named("k"), END + 1));
 }
 
+/* The key has nothing but its expiry once the reset is forgotten. */
 static void an_evicted_key_with_a_deleted_counter_lives_until_its_end(void **state) {
     (void)state;
     for (int persists = 0; persists < 2; persists++) {
