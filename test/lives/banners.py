@@ -20,7 +20,7 @@ class Banners:
 
     def insist(self, *words: str) -> None:
         """A node may need a moment to reach a group that it hears again."""
-        until(self.life.patience_s, lambda: self.life.nodes[0].ask(*words) in ('OK', *range(BANNERS + 1)), lambda: f'{words} fails')
+        self.life.repeat(lambda: self.life.nodes[0].ask(*words) in ('OK', *range(BANNERS + 1)), lambda: f'{words} fails')
 
     def purge(self, node: Any) -> None:
         if self.keys and not self.is_purged:

@@ -87,7 +87,7 @@ def moving(life: Any, rng: random.Random, again: bool = True) -> Iterator[None]:
                 send_plan(life, rng, at_once=False)
 
     life.moves.append([time.monotonic(), math.inf])
-    until(life.patience_s, lambda: send_plan(life, rng, at_once=True), lambda: f'no plan is taken: {life.notes[-1]}')
+    life.repeat(lambda: send_plan(life, rng, at_once=True), lambda: f'no plan is taken: {life.notes[-1]}')
     stopping, operator = threading.Event(), threading.Thread(target=operate, daemon=True)
     operator.start()
     try:

@@ -147,7 +147,7 @@ def new_machine(life, rng):
     else:
         node_id, other = info(node)['node_id'], rng.choice(life.others([node]))
         node.kill()
-        until(life.patience_s, lambda: other.ask('ANNEAL', 'FORGET', node_id) == 'OK', lambda: f'{other.name} does not forget {node.name}')
+        life.repeat(lambda: other.ask('ANNEAL', 'FORGET', node_id) == 'OK', lambda: f'{other.name} does not forget {node.name}')
     node.wipe()
     life.go_on(rng.uniform(0, 1))
     node.start()
@@ -219,7 +219,7 @@ def upgrade(life, rng):
     replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program, for_good=True)
     life.expect_level('1')
     node = rng.choice(life.nodes)
-    until(life.patience_s, lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
+    life.repeat(lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
     life.expect_level(info(node)['format_level_highest'])
     life.expiry_since = time.monotonic()
     life.set_limits()

@@ -8,11 +8,13 @@ import collections
 import itertools
 import math
 
+import excuses
 from limits import Limits
-from shared import Error, sees
+from shared import Error, Tally, sees
 
 FOR_EVER = math.inf
 SLACK_S = 1.0  # clocks that differ by less than a second agree (net/docs/cluster.md)
+ROUNDING_S = 0.01  # nodes count in milliseconds
 
 # A key that was found: its value, and the seconds that it has left. None: the reply does not tell.
 Seen = collections.namedtuple('Seen', 'value left_s')
@@ -61,17 +63,30 @@ class History:
 
     def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), has_voters=False):
         self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
-        self.has_voters = has_voters
+        self.has_voters, self.tally = has_voters, Tally(excuses.NAMES)
         self.syncs_sent = [sync.sent for sync in syncs]
         bulk = sorted((op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value)
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
+
+    def allows(self, excuse):
+        """Judges name each excuse here, so that it can be counted. None stands for no excuse."""
+        return excuse is not None and self.tally.allows(excuse)
+
+    @property
+    def slack_s(self):
+        return SLACK_S if self.allows('clock-slack') else ROUNDING_S
 
     def spread_by(self, write):
         """The index of the Sync that brought a write to all nodes. None: it may be lost, with a process that had no log or with a disk.
 
         A process that was stopped has promised that its peers have the writes which it acknowledged until `handed_over_until`."""
         at = bisect.bisect_left(self.syncs_sent, write.done)
-        return at if at < len(self.syncs) and self.survives(write, write.start, at) else None
+        return at if at < len(self.syncs) and not self.allows(self.loss_excuse(write, at)) else None
+
+    def loss_excuse(self, write, at):
+        if self.survives(write, write.start, at):
+            return None
+        return 'write-lost-after-leave' if hasattr(write.start, 'handed_over_until') else 'write-lost-with-its-node'
 
     def survives(self, write, start, at):
         """Whether a write that the process `start` has run was there for the Sync with the index `at`."""
@@ -84,9 +99,9 @@ class History:
     def has_reached(self, read, sync):
         return read.start in sync.starts
 
-    def excuses(self, op):
-        """Whether the state of the cluster allows that a request gets an error, or no reply."""
-        return self.limits.may_refuse(op)
+    def excuse_for(self, op):
+        """The excuse that the state of the cluster gives a request for an error, or for no reply. None if there is none."""
+        return 'tryagain-when-full' if self.limits.may_refuse(op) else None
 
     def knows(self, read, write):
         """Whether the process of a read had a write for certain, or should have had it."""
@@ -95,7 +110,12 @@ class History:
         if self.is_steady(write, read):
             return True
         at = self.spread_by(write)
-        return at is not None and any(sync.done <= read.sent and self.has_reached(read, sync) for sync in self.syncs[at:])
+        if at is None:
+            return False
+        if any(sync.done <= read.sent and self.has_reached(read, sync) for sync in self.syncs[at:]):
+            return True
+        was_there = self.syncs[at].done <= read.sent or (sees(read.start, write.start) and not is_grouped(read.start))
+        return was_there and not self.allows('stale-read-after-restart')
 
     def keeps(self, read, writes):
         """Whether a key must have outlasted eviction until a read, however cold it is. `writes` are all that went to the key."""
@@ -107,8 +127,10 @@ class History:
         if not limits.hold_for(read):
             return True
         outages = [outage for outage in limits.outages if outage.began <= read.done]
-        return bool(limits.large) and not any(limits.endangers(outage, op, spread(op))
-                                              for outage in outages for op in writes if op.sent <= read.done)
+        dangers = (limits.danger(outage, op, spread(op)) for outage in outages for op in writes if op.sent <= read.done)
+        excuse = next(filter(None, dangers), None) if limits.large else 'evicted-without-large-node'
+        is_found = getattr(read.reply, 'parts', read.reply)
+        return not self.allows('part-of-key-left' if excuse and is_found else excuse)
 
     def bulk_bytes(self, since, until):
         """How much ballast and uploads were sent to all nodes between two moments."""
@@ -116,31 +138,31 @@ class History:
 
     def promises_expiry(self, ops):
         """`ops` are all requests for one key."""
-        return min(op.sent for op in ops) >= self.expiry_since
+        return min(op.sent for op in ops) >= self.expiry_since or not self.allows('expiry-before-upgrade')
 
 
-def lives_until(write, writes, sets=()):
+def lives_until(history, write, writes, sets=()):
     """The moment until which a write keeps its key for certain.
 
     `writes` may have given the key an expiry, and each replaces that of an earlier one. `sets` are those of them that store the whole
     value. Clocks order these, so one of them may also win if it ran a little earlier."""
-    ends = []
+    ends, slack_s = [], history.slack_s
     for other in writes:
-        since = write.sent - (SLACK_S + write.lag_s) * (other in sets and other is not write)
+        since = write.sent - (slack_s + write.lag_s) * (other in sets and other is not write)
         if other.ran_by >= since:
             ends.append(max(other.sent, since) - other.lag_s + other.ttl_s)
-    return min(ends) - SLACK_S
+    return min(ends) - slack_s
 
 
-def outlives(read, writes):
+def outlives(history, read, writes):
     """Whether a key was found after all that was asked for it had run out. One clock counts for the write, another for the read."""
-    now = read.sent - read.lag_s - 2 * SLACK_S
+    now = read.sent - read.lag_s - 2 * history.slack_s
     return all(op.ran_by + op.ttl_s < now for op in writes if op is not read and op.sent <= read.done)
 
 
-def ends_within(read, ttl_s):
+def ends_within(history, read, ttl_s):
     """Whether a key that a read has found has at most so long to live."""
-    return read.reply.left_s <= ttl_s + read.lag_s + 2 * SLACK_S
+    return read.reply.left_s <= ttl_s + read.lag_s + 2 * history.slack_s
 
 
 class Verdict:

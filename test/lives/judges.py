@@ -12,17 +12,37 @@ End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evict
 KEY_BYTES = 1500  # for each key that was ever used: it may be there, or revoked, and tables do not shrink at once
 SPARE_BYTES = 500_000
 PROCESS_BYTES = 64 << 20  # a process without data, its buffers and its log of deltas
+APPLICATIONS = {app.prefix: app for app in apps.ALL}
+
+
+def judge_key(history, key, ops, verdict):
+    APPLICATIONS[key.split(':')[0]].judge_all(history, sorted(ops, key=lambda op: op.sent), verdict)
+    return verdict
+
+
+def excuse_for(history, op):
+    if op.done is None and op.start.ended is not None:
+        return 'request-unanswered'
+    return APPLICATIONS[op.key.split(':')[0]].excuse_for(history, op)
 
 
 def judge_requests(history):
     verdict = Verdict()
-    applications = {app.prefix: app for app in apps.ALL}
     for key, ops in by(lambda op: op.key, history.ops):
-        applications[key.split(':')[0]].judge_all(history, sorted(ops, key=lambda op: op.sent), verdict)
+        judge_key(history, key, ops, verdict)
     for op in history.ops:  # the balancer sends nothing to a node that is loading, so LOADING is a fault too
-        taken = op.answered or (op.done is None and op.start.ended is not None)
-        verdict.check('a request is taken', taken or applications[op.key.split(':')[0]].excuses(history, op), 'request not taken', op)
+        verdict.check('a request is taken', op.answered or history.allows(excuse_for(history, op)), 'request not taken', op)
     return verdict
+
+
+def count_excuses(history):
+    """How often judge_requests needs each excuse. This judges each key several times."""
+    for key, ops in by(lambda op: op.key, history.ops):
+        history.tally.count_needed(lambda: judge_key(history, key, ops, Verdict()).faults)
+    for op in history.ops:
+        if not op.answered and (excuse := excuse_for(history, op)):
+            history.tally.count(excuse)
+    return +history.tally.counts
 
 
 def uploaded_bytes(history):

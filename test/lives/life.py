@@ -49,10 +49,14 @@ class Machine(Node):
         words += ['--gossip-replaced-ms', '1000', *self.plan.voter_options(self.i)]
         words += ['--group', self.group, '--groups', str(len(set(self.plan.founders)) or 1)] * bool(self.group)
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
-        if not (self.plan.by_name and self.cluster.network.apart and servers.hosts_are_private()):
+        if not self.joins_by_name:
             return words
         words[words.index('--join') + 1] = SERVICE
         return servers.with_hosts(self.cluster.dir) + words
+
+    @property
+    def joins_by_name(self):
+        return self.plan.by_name and self.cluster.network.apart and servers.hosts_are_private()
 
     @property
     def has_ssd(self):
@@ -96,12 +100,15 @@ class Machine(Node):
 class Life:
     patience_s = 180 if os.environ.get('SAN') else 60  # for what takes a second or two
 
-    def __init__(self, plan, directory, program, first_program, loopback=False):
-        """Nodes begin with `first_program`. An upgrade gives them `program`."""
-        self.plan, self.program = plan, program
+    def __init__(self, plan, directory, program, first_program, tally, loopback=False, counts_checks=False):
+        """Nodes begin with `first_program`. An upgrade gives them `program`. `counts_checks`: `tally` gets the judges' excuses too."""
+        self.plan, self.program, self.tally, self.counts_checks = plan, program, tally, counts_checks
+        for name, applies in plan.excuses().items():
+            tally.count(name, applies)
+        tally.count('rss-under-sanitizer', bool(os.environ.get('SAN')))
         machines = plan.nodes + grouping.ADDED * plan.has_groups
         network = Loopback(machines, plan.seed) if loopback else make_network(machines, plan.seed)[0]
-        self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions)
+        self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions, tally)
         self.nodes, self.outages, self.limits_since = self.cluster.nodes, [], math.inf
         self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages, plan)
                        for i, log in enumerate(plan.logs)]
@@ -138,9 +145,19 @@ class Life:
         end = time.monotonic() + self.patience_s
         reply = node.ask(*words, timeout_s=self.patience_s)
         while again_on and again_on in str(reply) and time.monotonic() < end:
+            self.tally.count('command-repeated')
             reply = node.ask(*words, timeout_s=self.patience_s)
         if reply != 'OK':
             raise RuntimeError(f'{node.name} answers {" ".join(words)} with {reply}')
+
+    def repeat(self, command, why):
+        """An operator calls `command` until it succeeds."""
+        def succeeds():
+            is_done = command()
+            self.tally.count('command-repeated', not is_done)
+            return is_done
+
+        until(self.patience_s, succeeds, why)
 
     def send_users_to(self, nodes):
         for node in self.nodes:
@@ -342,7 +359,7 @@ class Life:
     def count_keys(self, node):
         """DBSIZE asks the leader, if there are decided keys."""
         replies = []
-        until(self.patience_s, lambda: replies.append(node.ask('DBSIZE')) or isinstance(replies[-1], int), lambda: str(replies[-1:]))
+        self.repeat(lambda: replies.append(node.ask('DBSIZE')) or isinstance(replies[-1], int), lambda: str(replies[-1:]))
         return replies[-1]
 
     def ends(self):
@@ -364,6 +381,14 @@ class Life:
             time.sleep(0.5)
         return ends
 
+    def count_excuses(self, verdict):
+        """Call it while the nodes run: the end of a process excuses its requests."""
+        history = self.history()
+        self.tally.counts += judges.count_excuses(history)
+        promises = {promise for app in self.applications.values() for promise in app.promised(history.limits)}
+        waived = promises - set(judges.untried(history, verdict))
+        self.tally.count('promise-untried', sum(not verdict.tried[promise] for promise in waived))
+
     def live(self):
         self.begin()
         for number, happening in enumerate(self.plan.happenings):
@@ -376,6 +401,9 @@ class Life:
         self.work_until_all_is_tried()
         ends = self.come_to_rest()
         verdict = judges.judge(self.history(), ends)
+        if self.counts_checks:
+            self.count_excuses(verdict)
+        self.tally.count('diskless-nodes-stop-first', len({bool(node.policy or node.has_ssd) for node in self.nodes}) > 1)
         # Sanitizers speak at the end. The order is the manual's: removing what has expired is a write, which the last node must keep.
         for node in sorted(self.nodes, key=lambda node: bool(node.policy or node.has_ssd)):
             node.stop()

@@ -39,10 +39,14 @@ class Limits:
         """TRYAGAIN is the only error that a full cache may give."""
         return op.refused and 'TRYAGAIN' in op.reply and self.hold_for(op)
 
-    def may_miss(self, read):
-        """Whether a plain read may find nothing although a large node has the value: that node was away, or too slow."""
+    def miss_excuse(self, read):
+        """Why a plain read may find nothing although a large node has the value: that node was away, or too slow. Else None."""
+        if not self.hold_for(read):
+            return None
         hiding = [outage for outage in self.outages if outage.how in ('cut', 'freeze') or outage.away & self.large]
-        return self.hold_for(read) and (read.done - read.sent >= READS_WAIT_S or any(o.overlaps(read.sent, read.done) for o in hiding))
+        if any(outage.overlaps(read.sent, read.done) for outage in hiding):
+            return 'miss-during-outage'
+        return 'miss-after-wait' if read.done - read.sent >= READS_WAIT_S else None
 
     def joins_sides(self, op, syncs):
         """Whether two full sides may be merging. The counters that are deleted meanwhile take memory until a node has caught up."""
@@ -57,12 +61,14 @@ class Limits:
         sides = [set(self.maxmemory) - outage.away] + [outage.away] * (outage.how in ('cut', 'freeze'))
         return any(side and not side & self.large for side in sides)
 
-    def endangers(self, outage, write, spread):
-        """Whether an outage may cost the key of a write. `spread` is the moment by which all nodes had the write."""
+    def danger(self, outage, write, spread):
+        """The excuse by which an outage may cost the key of a write, or None. `spread` is the moment by which all nodes had the write."""
         if write.sent > outage.ended:
-            return False
+            return None
         if outage.away == self.large and outage.how in ('stop', 'kill', 'wipe') and not (outage.how == 'stop' and outage.logged):
-            return True  # the only large node has lost its data
+            return 'lost-with-large-node'
         if spread <= outage.began:
-            return False
-        return self.strands_small_nodes(outage) or (outage.how in ('kill', 'wipe') and write.sent <= outage.began)
+            return None
+        if self.strands_small_nodes(outage):
+            return 'evicted-while-stranded'
+        return 'evicted-before-replicated' if outage.how in ('kill', 'wipe') and write.sent <= outage.began else None

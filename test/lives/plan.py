@@ -84,6 +84,35 @@ class Plan:
         """Each option has random numbers of its own, so a new option leaves the others of a seed as they are."""
         return random.Random(f'{self.seed} {name}').choice(choices)
 
+    @property
+    def has_small_nodes(self):
+        return any(self.limits) or any(self.ssds)
+
+    @property
+    def has_endless_ballast(self):
+        return len(set(self.limits)) == 1 and not self.store and not any(self.ssds)
+
+    @property
+    def has_slow_packets(self):
+        return bool(self.regions or self.nodes > 3)
+
+    def features(self):
+        """Whether the life has each feature that users know."""
+        names = {name for happening in self.happenings for name in happening.__name__.split('+')}
+        return {'log': any(self.logs), 'store': self.store, 'ssd': any(self.ssds),
+                'ssd-faults': bool(names & {'files_damaged', 'files_removed'}), 'eviction': any(self.limits),
+                'unequal-limits': len(set(self.limits)) > 1, 'groups': self.has_groups, 'moves': bool(names & {'moves', 'group_joins'}),
+                'voters': bool(self.voters), 'upgrade': self.upgrade, 'regions': bool(self.regions), 'shared-users': self.shares_users,
+                'final-deletes': self.final_deletes, 'join-by-name': self.by_name, 'early-retirement': bool(self.retire_after_ms),
+                'key-rotation': 'cluster_key_changes' in names}
+
+    def excuses(self):
+        """Whether the life has each of the excuses that skip a check, or make the load gentler."""
+        return {'memory-return-unchecked': self.has_small_nodes, 'no-large-renames': self.has_small_nodes,
+                'ballast-names-repeat': any(self.limits) and not self.has_endless_ballast, 'gentler-with-groups': self.has_groups,
+                'long-ssd-waits': self.ssds_have_room, 'ssd-damage-last': ssds.files_damaged in self.happenings,
+                'slow-elections': bool(self.voters) and self.has_slow_packets, 'features-after-upgrade': self.upgrade}
+
     def server_options(self, directory):
         """Beside those that every node of test/stress has."""
         words = ['--object-store', 'file://' + os.path.join(directory, 'store')] * self.store
@@ -95,7 +124,7 @@ class Plan:
     def voter_options(self, i):
         """For a program that knows them. The first nodes vote. Elections get more time where packets are slow."""
         words = ['--decided-keys', ' '.join(app.prefix + ':' for app in WITH_VOTERS), '--voters', str(self.voters)]
-        words += ['--voter', 'yes'] * (i < self.voters) + ['--decided-election-ms', '1200'] * bool(self.regions or self.nodes > 3)
+        words += ['--voter', 'yes'] * (i < self.voters) + ['--decided-election-ms', '1200'] * self.has_slow_packets
         return words if self.voters else []
 
     def ssd_options(self, i, directory, data):

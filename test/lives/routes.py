@@ -21,7 +21,7 @@ class GroupedHistory(History):
         self.starts, self.members, self.moves = starts, members, moves
         self.looks = {start: sorted(getattr(start, 'looks', ())) for start in starts}
         self.running: dict[Any, list[Any]] = {}
-        self.spread: dict[Any, int | None] = {}
+        self.is_kept: dict[Any, bool] = {}
         self.outages = self.limits.outages + [self.stall(op) for op in self.ops if self.has_stalled(op)]
 
     def has_stalled(self, op: Any) -> bool:
@@ -39,14 +39,12 @@ class GroupedHistory(History):
             self.running[op] = [start for start in self.starts if start.began <= op.done and op.sent <= (start.ended or FOR_EVER)]
         return self.running[op]
 
-    def spread_by(self, write: Any) -> int | None:
+    def loss_excuse(self, write: Any, at: int) -> str | None:
         if not is_grouped(write.start):
-            return super().spread_by(write)
-        if write not in self.spread:
-            at = bisect.bisect_left(self.syncs_sent, write.done)
-            kept = at < len(self.syncs) and all(self.survives(write, start, at) for start in self.running_during(write))
-            self.spread[write] = at if kept else None
-        return self.spread[write]
+            return super().loss_excuse(write, at)
+        if write not in self.is_kept:
+            self.is_kept[write] = all(self.survives(write, start, at) for start in self.running_during(write))
+        return None if self.is_kept[write] else 'write-lost-with-any-node'
 
     def is_steady(self, first: Any, second: Any) -> bool:
         if first.start is not second.start or not is_grouped(first.start):
@@ -54,7 +52,9 @@ class GroupedHistory(History):
         end, looks = second.done or FOR_EVER, self.looks[first.start]
         before, after = bisect.bisect_left(looks, (first.sent,)) - 1, bisect.bisect_left(looks, (end,))
         has_kept = before >= 0 and after < len(looks) and looks[before][1] == looks[after][1]
-        return has_kept and not any(began <= end and first.sent <= ended for began, ended in self.moves)
+        if any(began <= end and first.sent <= ended for began, ended in self.moves):
+            return not self.allows('stale-read-after-move')
+        return has_kept or not self.allows('stale-read-after-rerouting')
 
     def has_reached(self, read: Any, sync: Any) -> bool:
         if not is_grouped(read.start):
@@ -62,10 +62,19 @@ class GroupedHistory(History):
         return read.done is not None and all(start in sync.starts for start in self.running_during(read))
 
     def knows(self, read: Any, write: Any) -> bool:
-        return not (write.kind == 'purge' and is_grouped(read.start)) and super().knows(read, write)
+        return not (write.kind == 'purge' and is_grouped(read.start) and self.allows('purge-late-in-groups')) and super().knows(read, write)
 
-    def excuses(self, op: Any) -> bool:
-        outages = [outage for outage in self.outages if outage.overlaps(op.sent, op.done or op.broke)]
+    def excuse_for(self, op: Any) -> str | None:
+        if not self.explain(self.outages, op):
+            return None
+        if not self.explain(self.limits.outages, op):
+            return 'error-after-stall'
+        if not op.refused:
+            return 'forwarded-request-unanswered'
+        return 'clusterdown' if op.reply.startswith('CLUSTERDOWN') else 'tryagain-while-moving'
+
+    def explain(self, outages: list[Outage], op: Any) -> bool:
+        outages = [outage for outage in outages if outage.overlaps(op.sent, op.done or op.broke)]
         if not is_grouped(op.start) or not outages:
             return False
         if not op.refused:  # a node that stops tells which commands have not run

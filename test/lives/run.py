@@ -10,11 +10,16 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 
-from shared import ROOT, by
+import excuses
+from shared import ROOT, Tally, by
 from life import Life
 from nodes import servers
 from plan import OLD_RELEASE, Plan
+
+CHOICES = {'yes': True, 'no': False}
+FAILURE_REPORTED = 3  # the exit code of a life that has printed its faults
 
 
 def parse():
@@ -29,6 +34,8 @@ def parse():
     p.add_argument('--ssd', choices=('yes', 'no'), help='all lives have nodes with an SSD, or none; one in three if not given')
     p.add_argument('--loopback', action='store_true', help='all nodes in one network, even where they could have their own')
     p.add_argument('--keep', action='store_true', help='keep the folders of lives that pass, and tell what they have tried')
+    p.add_argument('--tally', action='store_true', help='print the features of each life, and how often it has used each excuse')
+    p.add_argument('--draws', action='store_true', help='print the names of all excuses and the features of each seed, and run nothing')
     args = p.parse_args()
     if args.seeds < 1 or args.jobs < 1:
         p.error('--seeds and --jobs must be at least 1')
@@ -52,16 +59,42 @@ def again(seed, args):
     return ' '.join(filter(None, words))
 
 
+def drawn(features):
+    return 'drawn: ' + ' '.join(('+' if has else '-') + name for name, has in features.items())
+
+
+def print_draws(args):
+    print('\n'.join(Tally(excuses.NAMES).lines(with_unused=True)))
+    for seed in range(args.first, args.first + args.seeds):
+        print(drawn(Plan(seed, groups=CHOICES.get(args.groups), ssd=CHOICES.get(args.ssd)).features()))
+
+
 def one_life(plan, args, program, old, slot):
     """Runs in a process of its own, and ends it with 0 if the life has passed."""
     servers.PORTS = servers.PORTS[slot::args.jobs]
-    began, directory = time.monotonic(), tempfile.mkdtemp(prefix=f'anneal-life-{plan.seed}-')
-    life = Life(plan, directory, program, old if plan.upgrade else program, args.loopback)
+    directory, tally, features = tempfile.mkdtemp(prefix=f'anneal-life-{plan.seed}-'), Tally(excuses.NAMES), plan.features()
     try:
-        verdict = life.run()
+        life = Life(plan, directory, program, old if plan.upgrade else program, tally, args.loopback, args.tally)
+        features['join-by-name'] = life.nodes[0].joins_by_name
+        has_failed, lines = run_and_report(life, directory, args)
     except SystemExit:  # by a signal
         shutil.rmtree(directory)
         raise
+    except Exception as e:
+        traceback.print_exc()
+        has_failed, lines = True, [f'seed {plan.seed} FAILED: {plan}', f'  FAULT exception: {e!r}']
+    if has_failed or args.keep:
+        lines.append(f'  history, logs and data: {directory}; again: {again(plan.seed, args)}')
+    else:
+        shutil.rmtree(directory)
+    print('\n'.join(lines + [drawn(features), *tally.lines()] * args.tally), flush=True)
+    sys.exit(FAILURE_REPORTED if has_failed else 0)
+
+
+def run_and_report(life, directory, args):
+    """Whether the life has failed, and the lines to print."""
+    plan, began = life.plan, time.monotonic()
+    verdict = life.run()
     lines = [f'seed {plan.seed} {"FAILED" if verdict.faults else "passed"}: {plan}; {len(life.ops)} requests, ' +
              f'{time.monotonic() - began:.0f} s' + ('' if life.cluster.network.apart else '; on loopback')]
     for kind, faults in by(lambda fault: fault[0], verdict.faults):
@@ -72,11 +105,7 @@ def one_life(plan, args, program, old, slot):
         life.write_history(os.path.join(directory, 'history'))
         with open(os.path.join(directory, 'faults'), 'w') as f:
             f.writelines(f'{kind}: {why}\n' for kind, why in verdict.faults)
-        lines.append(f'  history, logs and data: {directory}; again: {again(plan.seed, args)}')
-    else:
-        shutil.rmtree(directory)
-    print('\n'.join(lines), flush=True)
-    sys.exit(bool(verdict.faults))
+    return bool(verdict.faults), lines
 
 
 def end_once(*_):
@@ -88,12 +117,14 @@ def end_once(*_):
 
 def main():
     args = parse()
+    if args.draws:
+        return print_draws(args)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, end_once)
     other = release(args.release) if args.release else args.binary and os.path.abspath(args.binary)
     options = subprocess.run([other or servers.SERVER, '--help'], capture_output=True, timeout=60).stdout
-    groups = {'yes': True, 'no': False}.get(args.groups) if b'hot-copies-bytes' in options else False
-    ssd = {'yes': True, 'no': False}.get(args.ssd) if b'ssd-dir' in options else False
+    groups = CHOICES.get(args.groups) if b'hot-copies-bytes' in options else False
+    ssd = CHOICES.get(args.ssd) if b'ssd-dir' in options else False
     plans = [Plan(seed, may_upgrade=not other, may_limit=args.release != OLD_RELEASE, is_old=args.release == OLD_RELEASE,
                   may_decide=b'decided-keys' in options, groups=groups, ssd=ssd)
              for seed in range(args.first, args.first + args.seeds)]
@@ -112,6 +143,8 @@ def main():
                 if process.exitcode is not None:
                     del running[slot]
                     failed += [process.name] * bool(process.exitcode)
+                    if process.exitcode not in (0, FAILURE_REPORTED):
+                        print(f'seed {process.name} FAILED: exit code {process.exitcode}; again: {again(process.name, args)}', flush=True)
     finally:
         for process in running.values():
             process.terminate()

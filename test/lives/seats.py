@@ -38,6 +38,7 @@ class Seats:
 
         self.life.note(f'{node.name} replaces the voter {old} by {new}')
         until(self.life.patience_s, is_replaced, lambda: f'ANNEAL VOTER REPLACE {old} {new}: {replies[-3:]}')
+        self.life.tally.count('command-repeated', len(replies[1:]))
 
     def fill(self):
         """All nodes hear each other."""

@@ -7,5 +7,6 @@ ROOT = os.path.dirname(TEST)
 sys.path.append(os.path.join(TEST, 'stress'))
 
 from judge import Error, Start, by, sees  # noqa: E402
+from tally import Tally  # noqa: E402
 
-__all__ = ['ROOT', 'Error', 'Start', 'by', 'sees']
+__all__ = ['ROOT', 'Error', 'Start', 'Tally', 'by', 'sees']

@@ -33,6 +33,7 @@ def warm_restart(life: Any, rng: random.Random) -> None:
     life.note(f'{node.name} has found {found} keys in its files, and fetched {fetched}')
     if fetched > max(FETCHED_AT_MOST, found // 10):
         raise RuntimeError(f'the restart is cold: {life.notes[-1][1]}')
+    life.tally.count('warm-restart-fetches', fetched)
 
 
 def files_damaged(life: Any, rng: random.Random) -> None:

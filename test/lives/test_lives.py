@@ -5,6 +5,7 @@ import sys
 import pytest
 
 sys.dont_write_bytecode = True
+import excuses  # noqa: E402
 import judges  # noqa: E402
 from apps.ballast import Memory  # noqa: E402
 from apps.photos import content, number  # noqa: E402
@@ -51,6 +52,10 @@ class Tale:
 
     def faults(self):
         return {kind for kind, _ in judges.judge_requests(self.history()).faults}
+
+    def excused(self):
+        assert not self.faults()
+        return judges.count_excuses(self.history())
 
 
 @pytest.fixture
@@ -569,3 +574,66 @@ def test_each_life_with_groups_has_a_move_under_a_fault():
     plans = [plan for plan in map(Plan, range(100)) if plan.has_groups]
     assert any(plan.upgrade for plan in plans) and any(plan.founders for plan in plans) and all('+moves' in str(plan) for plan in plans)
     assert not any('group' in str(Plan(seed, groups=False)) for seed in range(50))
+
+
+# ----------------------------------------------------------------- excuses
+
+@pytest.mark.parametrize('maxmemory, outages, kind, reply, name', [
+    (ALL_SMALL, [], 'script', ABSENT, 'evicted-without-large-node'),
+    (ALL_SMALL, [Outage('cut', 'a', 8, 10)], 'plain', ABSENT, 'evicted-without-large-node'),
+    (ONE_LARGE, [Outage('cut', 'a', 8, 10)], 'plain', ABSENT, 'miss-during-outage'),
+    (ONE_LARGE, [Outage('wipe', 'a', 5, 8)], 'script', ABSENT, 'lost-with-large-node'),
+    (TWO_LARGE, [Outage('cut', 'b', 0, 3)], 'script', ABSENT, 'evicted-while-stranded'),
+    (TWO_LARGE, [Outage('kill', 'a', 2, 3)], 'script', ABSENT, 'evicted-before-replicated'),
+    (ONE_LARGE, [], 'script', Error('TRYAGAIN'), 'tryagain-when-full')])
+def test_an_excuse_counts_only_if_a_check_needs_it(tale, maxmemory, outages, kind, reply, name):
+    tale.limit(maxmemory, *outages)
+    store_record(tale)
+    read = tale.ask(9, 'b', kind, RECORD, Found(1, [0, 1]), ())
+    assert tale.excused() == {}
+    read.reply = reply
+    assert tale.excused() == {name: 1}
+
+
+@pytest.mark.parametrize('at, reply, counts', [
+    (2, WHOLE, {}), (5, None, {}), (3.5, None, {'clock-slack': 1}), (5, WHOLE, {'clock-slack': 1})])
+def test_a_session_that_ends_a_little_early_or_late_is_counted(tale, at, reply, counts):
+    tale.login()
+    tale.ask(at, 'b', 'read', SESSION, reply)
+    assert tale.excused() == counts
+
+
+@pytest.mark.parametrize('kind, name', [(Tale, 'write-lost-with-its-node'), (GroupedTale, 'write-lost-with-any-node')])
+def test_a_lost_write_is_counted_and_one_on_its_way_is_not(kind, name):
+    tale = kind()
+    tale.ask(1, 'b', 'count', 'ledger:count:0', 1)
+    tale.ask(2, 'a', 'read', 'ledger:count:0', None)
+    tale.kill(3, 'b')
+    tale.sync(4)
+    assert tale.excused() == {}
+    tale.ask(5, 'a', 'read', 'ledger:count:0', None)
+    assert tale.excused() == {name: 1}
+
+
+@pytest.mark.parametrize('turns, moves, name', [(2, [], 'stale-read-after-rerouting'), (1, [[0, 1.5]], 'stale-read-after-move')])
+def test_a_read_that_lacks_its_own_write_is_counted(turns, moves, name):
+    tale = GroupedTale()
+    tale.running['c'].looks[1], tale.moves = (9, turns), moves
+    tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
+    tale.ask(2, 'c', 'read', 'ledger:count:0', None)
+    assert tale.excused() == {name: 1}
+
+
+def test_memory_over_the_limit_is_counted_unless_it_is_a_fault(tale):
+    tale.limit(ALL_SMALL)
+    for at, part in enumerate((1, 1.1, 1.2, 1.5, 1.5, 1, 3)):
+        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(part * MB, 0))
+    assert judges.count_excuses(tale.history()) == {'memory-slightly-over': 2, 'memory-spike': 1}
+
+
+def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():
+    plans = [Plan(seed) for seed in range(100)]
+    assert set(plans[0].excuses()) <= set(excuses.NAMES)
+    for flags in Plan.features, Plan.excuses:
+        for name in flags(plans[0]):
+            assert {flags(plan)[name] for plan in plans} == {False, True}, name

@@ -148,6 +148,7 @@ class Worker(threading.Thread):
         try:
             while not self.stopping.wait(self.rng.random() * PAUSE_S) and client.start is self.node.start_:
                 if client.connection.ask('PING') != 'PONG':  # the balancer's health check
+                    self.node.cluster.tally.count('health-check-fails')
                     continue
                 self.keep_habits(client)
                 while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take()):

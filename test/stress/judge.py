@@ -240,10 +240,10 @@ def nodes_agree(history):
     return faults
 
 
-def judge(history):
+def judge(history, sure=None):
     faults = nodes_agree(history) + [('log', line) for line in history.complaints]
     faults += [('error', str(op)) for op in history.ops if refused(op) and not op.reply.startswith('LOADING')]
-    sure = survivors(history)
+    sure = survivors(history) if sure is None else sure
     for name, ops in by(lambda op: op.name, [op for op in history.ops if op.kind != 'wait']):
         kinds = by(lambda op: op.kind, ops)
         of = defaultdict(list, kinds)

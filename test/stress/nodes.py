@@ -130,6 +130,8 @@ class Node:
         life.ended, life.how = time.monotonic(), 'stop'
         if code and not (may_lose_writes and code == servers.LOST_WRITES):
             self.cluster.complaints.append(f'{life} stopped with exit code {code}')
+        elif code:
+            self.cluster.tally.count('stop-reports-lost-writes')
 
     def wipe(self):
         """While it is down: what it had is gone."""
@@ -183,10 +185,12 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, directory, network, policies, log_bytes, shards, lifetime_s, regions=0):
+    def __init__(self, directory, network, policies, log_bytes, shards, lifetime_s, regions, tally):
         servers.LIFETIME_S = str(int(lifetime_s))
         self.dir, self.network, self.complaints, self.nodes = directory, network, [], []
         self.log_bytes, self.shards, self.regions = log_bytes, shards, regions
+        self.tally = tally
+        tally.count('no-network-faults', not network.apart)
         self.key = os.path.join(directory, 'key')
         with open(self.key, 'w') as f:
             f.write(os.urandom(32).hex() + '\n')

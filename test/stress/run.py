@@ -12,14 +12,18 @@ import signal
 import sys
 import tempfile
 import time
+import traceback
 
+import excused
 import judge
 from clients import Client
 from network import Loopback, Rule, make_network
 from nodes import Broken, Cluster, digests, info, until
+from tally import Tally
 
 SLOW = bool(os.environ.get('SAN'))
 HEAL_S = 180 if SLOW else 60
+CLIENTS = 10
 POLICIES = ('always', None, 'everysec', None, 'no')
 
 
@@ -147,6 +151,7 @@ def settle(cluster, ops):
         before, values = read()
         if (len(set(before.values())) == 1 and digests(cluster) == before) or time.monotonic() > end:
             return before, values
+        cluster.tally.count('final-state-read-again')
 
 
 def rss_max(ops):
@@ -215,10 +220,20 @@ def parse():
     p.add_argument('--seed', type=int, default=random.SystemRandom().randrange(1 << 32), help='printed if not given')
     p.add_argument('--nodes', type=int, help='3 to 5, or 9 with regions; by the seed if not given')
     p.add_argument('--regions', type=int, default=0, choices=(0, 2, 3), help='regions that the nodes are in, 10 to 150 ms apart; 0: none')
-    p.add_argument('--clients', type=int, default=10, help='about so many (%(default)s)')
+    p.add_argument('--clients', type=int, default=CLIENTS, help='about so many (%(default)s)')
     p.add_argument('--loopback', action='store_true', help='all nodes in one network, even where they could have their own')
     p.add_argument('--keep', action='store_true', help='keep the directory of logs and data')
+    p.add_argument('--tally', action='store_true', help='print how often each excuse was used')
+    p.add_argument('--draws', action='store_true', help='print the names of all excuses, and run nothing')
     return p.parse_args()
+
+
+def again(args):
+    more = [f'--{name} {getattr(args, name)}' for name in ('nodes', 'regions') if getattr(args, name)]
+    more += [f'--clients {args.clients}'] * (args.clients != CLIENTS) + ['--loopback'] * args.loopback
+    words = [f'make stress TIME={args.seconds:.0f} SEED={args.seed}', SLOW and f'SAN={os.environ["SAN"]}',
+             more and f'STRESS_ARGS="{" ".join(more)}"']
+    return ' '.join(filter(None, words))
 
 
 def report(history, nemesis, args):
@@ -233,7 +248,11 @@ def report(history, nemesis, args):
 
 
 def main():
-    args = parse()
+    args, tally = parse(), Tally(excused.NAMES)
+    if args.draws:
+        print('\n'.join(tally.lines(with_unused=True)))
+        return 0
+    tally.count('rss-under-sanitizer', SLOW)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     rng = random.Random(args.seed)
     count = args.nodes or (3 * args.regions if args.regions else rng.randint(3, 5))
@@ -244,7 +263,7 @@ def main():
           (f'; no harm to the network: {why}' if why else ''), flush=True)
     directory, clients, passed, keep = tempfile.mkdtemp(prefix='anneal-stress-'), [], False, args.keep
     try:
-        cluster = Cluster(directory, network, policies, rng.choice(('1mb', '4mb')), rng.choice((4, 32, 256)), args.seconds + 3 * HEAL_S + 120, args.regions)
+        cluster = Cluster(directory, network, policies, rng.choice(('1mb', '4mb')), rng.choice((4, 32, 256)), args.seconds + 3 * HEAL_S + 120, args.regions, tally)
         try:
             nemesis = harm_and_heal(cluster, args, rng, clients)
             history = gather(cluster, clients)
@@ -254,20 +273,26 @@ def main():
             cluster.end()
             network.close()
         faults = judge.judge(history)
+        if args.tally:
+            excused.count(history, tally)
         report(history, nemesis, args)
         for kind, text in faults[:20]:
             print(f'  FAULT {kind}: {text[:1500]}')
         passed = not faults
         keep = keep or not passed
         print(f'stress: {int(passed)} passed, {int(not passed)} failed' + (f' with {len(faults)} faults' if faults else ''))
-    except (RuntimeError, Broken, OSError) as e:
+    except Exception as e:
+        if not isinstance(e, (RuntimeError, Broken, OSError)):
+            traceback.print_exc()
         keep = True
         print(f'  FAULT {type(e).__name__}: {e}\nstress: 0 passed, 1 failed')
     finally:
         if not keep:
             shutil.rmtree(directory)
         else:
-            print(f'  logs and data: {directory}; again: make stress TIME={args.seconds:.0f} SEED={args.seed}')
+            print(f'  logs and data: {directory}; again: {again(args)}')
+    for line in tally.lines() * args.tally:
+        print(line)
     return not passed
 
 

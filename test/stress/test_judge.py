@@ -5,7 +5,9 @@ import sys
 import pytest
 
 sys.dont_write_bytecode = True
+import excused  # noqa: E402
 from judge import Error, History, Node, Op, Start, judge
+from tally import Tally  # noqa: E402
 
 
 class Tale:
@@ -354,3 +356,54 @@ def test_audits_logs_and_memory(tale):
     assert faults(History([], tale.starts, {'a': node(mismatches=1)})) == ['audit']
     assert faults(History([], tale.starts, {'a': node(rss=11, rss_max=10)})) == ['memory']
     assert faults(History([], tale.starts, {'a': node()}, ['a: audit: shard 3 differs'])) == ['log']
+
+
+# -------------------------------------------------------------------- excuses
+
+def excuses(tale, **finals):
+    assert not tale.judge(**finals)
+    tally = Tally(excused.NAMES)
+    excused.count(History(tale.ops, tale.starts, {n: Node('d', finals) for n in 'abc'}), tally)
+    return +tally.counts
+
+
+@pytest.mark.parametrize('node, how, wiped, name', [
+    ('b', 'kill', False, 'write-lost-by-kill'), ('b', 'stop', False, 'write-lost-by-stop'), ('a', 'stop', True, 'write-lost-with-disk')])
+def test_a_write_that_may_be_lost_counts_only_if_it_is_lost(tale, node, how, wiped, name):
+    tale.ask(node, 'add', 'n', 5, reply=5)
+    tale.ask(node, 'put', 's', 'm')
+    tale.restart(node, how, wiped)
+    assert excuses(tale, n=5, s={'m'}) == {}
+    assert excuses(tale) == {name: 2}
+
+
+def test_an_earlier_set_that_wins_is_counted(tale):
+    tale.ask('a', 'set', 'r', 'a1', reply='OK')
+    tale.ask('b', 'set', 'r', 'b1', reply='OK')
+    assert excuses(tale, r='b1') == {}
+    assert excuses(tale, r='a1') == {'earlier-set-wins': 1}
+
+
+def test_replies_that_are_not_judged_are_counted(tale):
+    count(tale)
+    tale.ask('a', 'sum', 'n', reply=99)
+    tale.ask('a', 'add', 'up', 5, reply=5)
+    tale.ask('a', 'sum', 'up', answered=False)
+    tale.restart('a')
+    tale.ask('a', 'sum', 'up', reply=Error('LOADING'))
+    tale.ask('a', 'sum', 'up', reply=0)
+    assert excuses(tale, n=10, up=5) == {
+        'counter-read-unchecked': 1, 'request-unanswered': 1, 'loading': 1, 'counter-falls-after-restart': 1}
+
+
+def test_a_fault_that_two_excuses_hide_counts_once():
+    tally = Tally(['first', 'second'])
+    tally.count_needed(lambda: [] if tally.allows('first') or tally.allows('second') else ['fault'])
+    assert tally.lines() == ['excused: second 1']
+    assert tally.allows('first') and tally.allows('second')
+
+
+@pytest.mark.parametrize('use', [Tally.count, Tally.allows])
+def test_an_unknown_excuse_is_an_error(use):
+    with pytest.raises(ValueError):
+        use(Tally(excused.NAMES), 'bad-luck')

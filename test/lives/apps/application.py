@@ -28,9 +28,9 @@ class Application:
         return []
 
     @staticmethod
-    def excuses(history, op):
-        """Whether a request may end with an error, or without a reply from a process that goes on."""
-        return history.excuses(op)
+    def excuse_for(history, op):
+        """The excuse for a request that ends with an error, or without a reply from a process that goes on. None if there is none."""
+        return history.excuse_for(op)
 
     @classmethod
     def judge_all(cls, history, ops, verdict):
@@ -51,5 +51,7 @@ class Decided(Application):
     A slow machine can cost the leader at any time, so the judges allow both. But each node must serve again after each happening."""
 
     @staticmethod
-    def excuses(history, op):
-        return op.reply.startswith('TRYAGAIN') if op.refused else op.kind != 'read'
+    def excuse_for(history, op):
+        if op.refused:
+            return 'tryagain-for-decided-key' if op.reply.startswith('TRYAGAIN') else None
+        return 'decided-write-unanswered' if op.kind != 'read' else None

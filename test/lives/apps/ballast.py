@@ -23,6 +23,16 @@ def memory(info):
     return Memory(*(int(re.search(rf'^{name}:(\d+)', info, re.M)[1]) for name in ('used_memory', 'gossip_resets')))
 
 
+def excess_excuse(history, op, limit, was_over):
+    if op.reply.used <= MOST * limit:
+        return 'memory-slightly-over'
+    if op.reply.used > MOST_FOR_A_MOMENT * limit:
+        return None
+    if not was_over:
+        return 'memory-spike'
+    return 'memory-over-after-partition' if history.limits.joins_sides(op, history.syncs) else None
+
+
 class Ballast(Application):
     prefix = 'ballast'
     promises = ('a full node stays full',)
@@ -33,7 +43,7 @@ class Ballast(Application):
         self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
 
     def load(self, client, n):
-        endless = len(set(self.plan.limits)) == 1 and not self.plan.store and not any(self.plan.ssds)
+        endless = self.plan.has_endless_ballast
         counters, pages = (300, 4) if endless else (20, 10)
         turn, db = divmod(n, len(DATABASES))
 
@@ -57,10 +67,10 @@ class Ballast(Application):
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 limit = history.limits.maxmemory[op.start.node]
-                most = MOST if was_over and not history.limits.joins_sides(op, history.syncs) else MOST_FOR_A_MOMENT
-                verdict.check('a node keeps its limit', op.reply.used <= most * limit, 'limit exceeded', op, 'of', limit)
+                kept = op.reply.used <= limit or history.allows(excess_excuse(history, op, limit, was_over))
+                verdict.check('a node keeps its limit', kept, 'limit exceeded', op, 'of', limit)
                 was_over = op.reply.used > MOST * limit
-                if full_at_start == op.reply.starts_over:
+                if full_at_start == op.reply.starts_over or (full_at_start is not None and not history.allows('cache-empty-after-resync')):
                     verdict.check('a full node stays full', op.reply.used >= LEAST * limit, 'cache wiped', op, 'of', limit)
                 if op.reply.used >= FULL * limit:
                     full_at_start = op.reply.starts_over

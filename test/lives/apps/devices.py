@@ -55,8 +55,9 @@ class Devices(Application):
             of_field = sorted(of_field, key=lambda op: op.sent)
             writes = [op for op in of_field if op.ttl_s is not None and (op.reply or not op.answered)]
             for read in (op for op in of_field if op.answered and op.kind != 'login'):
-                judge_end(read, writes, verdict, 'field')
-                keeper = max((op for op in writes if history.knows(read, op)), key=lambda op: lives_until(op, writes), default=None)
-                if keeper and lives_until(keeper, writes) > read.done and history.keeps(read, of_key):
+                judge_end(history, read, writes, verdict, 'field')
+                known = [op for op in writes if history.knows(read, op)]
+                keeper = max(known, key=lambda op: lives_until(history, op, writes), default=None)
+                if keeper and lives_until(history, keeper, writes) > read.done and history.keeps(read, of_key):
                     promise = 'a new field is there' if keeper.kind == 'login' else 'a prolonged field is there'
                     verdict.check(promise, read.reply and read.reply.value == 'token', 'field ends early', read, 'after', keeper)

@@ -11,7 +11,7 @@ class Editions(Application):
 
     def begin(self):
         """Small nodes have no room for them."""
-        if not any(self.plan.limits) and not any(self.plan.ssds):
+        if not self.plan.has_small_nodes:
             self.agenda.every(EDITION_EVERY_S, self.publish)
 
     def read(self, client, key):
@@ -26,12 +26,13 @@ class Editions(Application):
         client.ask('rename', key, [['RENAME', draft, key]])
 
     @staticmethod
-    def excuses(history, op):
+    def excuse_for(history, op):
         """With groups, RENAME may come to a node that does not have the draft yet."""
         if op.refused and op.kind == 'rename' and 'no such key' in op.reply:
             draft = op.key.replace(':', ':draft:')
-            return not any(build.kind == 'build' and build.key == draft and history.knows(op, build) for build in history.ops)
-        return history.excuses(op)
+            is_known = any(build.kind == 'build' and build.key == draft and history.knows(op, build) for build in history.ops)
+            return None if is_known else 'rename-misses-key'
+        return history.excuse_for(op)
 
     @staticmethod
     def judge(history, ops, verdict):

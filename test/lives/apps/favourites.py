@@ -44,7 +44,7 @@ class Favourites(Application):
     @classmethod
     def judge_all(cls, history, ops, verdict):
         """TRYAGAIN counts as a miss: the node has evicted the key."""
-        if not cls.promised(history.limits):
+        if not cls.promised(history.limits) and history.allows('hot-key-evicted-at-random'):
             return
         for _, uses in by(lambda op: op.start, [op for op in ops if op.kind == 'use' and op.done is not None]):
             hot_since = None
@@ -54,7 +54,8 @@ class Favourites(Application):
                     continue
                 hot_since = before.sent if hot_since is None else hot_since
                 # A node may have deleted the key while it was cold. Only a Sync shows that no such delete is on its way.
-                if any(hot_since <= sync.sent and sync.done <= before.sent for sync in history.syncs):
+                is_settled = any(hot_since <= sync.sent and sync.done <= before.sent for sync in history.syncs)
+                if is_settled or not may_evict(history, 'hot-key-evicted-early'):
                     kept = use.answered and use.reply >= before.reply
                     verdict.check('a favourite stays', kept, 'favourite evicted', use, 'after', before)
                     hot_since = hot_since if kept else None
@@ -64,6 +65,12 @@ def stays_hot(history, before, use):
     """Nodes that fill up on the other side of a cut cannot know which keys the clients on this side use."""
     limits = history.limits
     unseen = not use.key.endswith(':shared') and any(o.divides_users and o.overlaps(before.sent, use.done) for o in limits.outages)
-    if unseen and not limits.large:
+    if unseen and not limits.large and may_evict(history, 'hot-key-evicted-in-partition'):
         return False
-    return history.bulk_bytes(before.sent, use.done) <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
+    is_calm = history.bulk_bytes(before.sent, use.done) <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
+    return is_calm or not may_evict(history, 'hot-key-evicted-in-burst')
+
+
+def may_evict(history, excuse):
+    """Under allkeys-random each eviction counts for the policy, and for no other excuse."""
+    return bool(Favourites.promised(history.limits)) and history.allows(excuse)

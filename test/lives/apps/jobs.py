@@ -47,13 +47,15 @@ class Jobs(Decided):
                 back = [takers[job] for job in shown if job in takers and takers[job].done < look.sent]
                 verdict.check('a taken job is gone', not back, 'job is back', back[:3], 'by', look)
             if not invented:
-                judge_passed(look, set(shown), pushes, takers, sum(op.sent <= look.done for op in unanswered), verdict)
+                judge_passed(history, look, set(shown), pushes, takers, sum(op.sent <= look.done for op in unanswered), verdict)
 
 
-def judge_passed(look, shown, pushes, takers, unanswered, verdict):
+def judge_passed(history, look, shown, pushes, takers, unanswered, verdict):
     """A job that a request should have met first must have gone to another worker. Each take without a reply may have cost one job."""
     before = pushes[look.reply].sent if look.kind == 'take' and look.reply else look.sent
     passed = [push for job, push in pushes.items() if push.answered and push.done < before and job not in shown]
     lost = [push for push in passed if (takers[push.value].sent if push.value in takers else FOR_EVER) > look.done]
     if passed:
-        verdict.check('no job is lost', len(lost) <= unanswered, 'job lost or overtaken', lost[:unanswered + 3], 'by', look)
+        # Each later request lacks the job too, so only the last reads count the excuse.
+        kept = not lost or (len(lost) <= unanswered and (not look.last or history.allows('job-lost-with-its-take')))
+        verdict.check('no job is lost', kept, 'job lost or overtaken', lost[:unanswered + 3], 'by', look)

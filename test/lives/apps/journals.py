@@ -44,6 +44,6 @@ class Journals(Application):
             is_sound = lines == in_order if is_chain else sorted(lines) == sorted(in_order)
             verdict.check('no line is invented', is_sound, 'write invented', [line[:8] for line in lines], 'by', read)
             known = [op for op in asked if history.knows(read, op)]
-            if known and is_chain and history.keeps(read, asked):
+            if known and (is_chain or not history.allows('append-lost')) and history.keeps(read, asked):
                 lost = [op for op in known if line_of(op.value) not in lines]
                 verdict.check('a journal has its lines', not lost, 'write lost', lost[:3], 'by', read)

@@ -24,13 +24,15 @@ class Limiters(Application):
 
     @staticmethod
     def judge(history, ops, verdict):
-        if not history.promises_expiry(ops) or any(left_open(history, op, ops) for op in ops if op.kind == 'incr'):
+        if not history.promises_expiry(ops):
+            return
+        if any(left_open(history, op, ops) for op in ops if op.kind == 'incr') and history.allows('limiter-without-expiry'):
             return
         firsts = [op for op in ops if op.kind in ('count', 'incr') and op.reply == 1]
         verdict.tried['a limiter begins anew'] += len(firsts) > 1
         for read in ops:
             if read.last:
-                ends = not read.reply or ends_within(read, WINDOW_S)
+                ends = not read.reply or ends_within(history, read, WINDOW_S)
                 verdict.check('a limiter ends', ends, 'limiter never ends', read, 'after', [op for op in ops if not op.last][-4:])
 
 

@@ -3,7 +3,7 @@ import itertools
 import time
 
 from apps.application import Decided
-from history import FOR_EVER, SLACK_S
+from history import FOR_EVER
 
 KEY, TURN_S, TTL_S, HOLDS_S = 'lock:door', 0.1, 4, (0, 0, 0.3, 1)
 RELEASE = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('DEL', KEYS[1])"
@@ -32,7 +32,7 @@ class Locks(Decided):
 
     @staticmethod
     def judge(history, ops, verdict):
-        slack_s = SLACK_S + 2 * max(op.lag_s for op in ops)  # the clock of any node may count, as any may lead
+        slack_s = history.slack_s + 2 * max(op.lag_s for op in ops)  # the clock of any node may count, as any may lead
         releases = {op.value: op for op in ops if op.kind == 'release'}
         tries = [op for op in ops if op.kind == 'acquire']
         grants = [op for op in tries if op.reply == 'OK']
@@ -43,9 +43,11 @@ class Locks(Decided):
 
         def free_from(op):
             """For certain. A request without a reply may run at any later time."""
+            if not op.answered:
+                return FOR_EVER if history.allows('lock-without-holder') else op.broke + op.ttl_s + 2 * slack_s
             release = releases.get(op.value)
             released = release.done if release and release.answered else FOR_EVER
-            return min(op.done + op.ttl_s + 2 * slack_s, released) if op.answered else FOR_EVER
+            return min(op.done + op.ttl_s + 2 * slack_s, released)
 
         for grant in grants:
             others = [other for other in grants if other is not grant and other.done <= grant.done < held_until(other)

@@ -3,7 +3,6 @@ import random
 from typing import Any
 
 from apps.application import Application
-from history import SLACK_S
 
 PHOTO_EVERY_S, PHOTO_BYTES, NAMES, WATCHED = 0.1, 20_000, 250, 20
 
@@ -51,5 +50,5 @@ class Photos(Application):
             verdict.check('a photo was stored', source or read.reply is None, 'photo invented', read)
             known = [op for op in sets if history.knows(read, op)]
             if known:
-                is_new = source and all(source.ran_by >= op.sent - SLACK_S - op.lag_s for op in known)  # clocks order the writes
+                is_new = source and all(source.ran_by >= op.sent - history.slack_s - op.lag_s for op in known)  # clocks order the writes
                 verdict.check('a cold photo is there', is_new, 'write lost', read, 'after', known[-1])

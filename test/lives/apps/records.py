@@ -120,7 +120,7 @@ class Records(Application):
             agree = read.reply.exists in (None, bool(parts))
             verdict.check('commands agree on a record', agree, 'record there and absent', read)
             known = [op for op in earlier if history.knows(read, op)]
-            if known and (parts or read.kind != 'plain' or not history.limits.may_miss(read)):
+            if known and (parts or read.kind != 'plain' or not history.allows(history.limits.miss_excuse(read))):
                 (judge_string if ':string:' in read.key else judge_parts)(history, read, known, earlier, verdict)
 
 

@@ -99,7 +99,7 @@ class Sessions(Application):
         visits = [op for op in ops if op not in logouts]
         writes = [op for op in visits if op.ttl_s is not None and (op.reply or not op.answered)]
         sets = [op for op in writes if op.kind == 'store']
-        ends = {op: lives_until(op, writes, sets) for op in writes}
+        ends = {op: lives_until(history, op, writes, sets) for op in writes}
         for read in visits:
             if not read.answered or (read.kind == 'persist' and not read.reply):  # PERSIST also says 0 of a key without an expiry
                 continue
@@ -107,7 +107,7 @@ class Sessions(Application):
             if logout:
                 verdict.check('a logout stays', not read.reply, 'logout undone', read, 'after', logout)
             if expiry and read.kind != 'login':
-                judge_end(read, writes, verdict)
+                judge_end(history, read, writes, verdict)
             if expiry and not any(op.sent <= read.done for op in logouts):
                 known = [op for op in writes if history.knows(read, op)]
                 if history.keeps(read, writes):
@@ -116,13 +116,13 @@ class Sessions(Application):
                     judge_rest(read, known, verdict)
 
 
-def judge_end(read, writes, verdict, what='session'):
+def judge_end(history, read, writes, verdict, what='session'):
     before = [op for op in writes if op.sent < read.sent][-1:]
-    if outlives(read, writes):
+    if outlives(history, read, writes):
         verdict.check(f'a {what} ends', not read.reply, f'{what} outlives its time', read, 'after', before)
     elif read.last and read.reply:
         asked_s = max(op.ttl_s for op in writes)
-        verdict.check(f'a {what} will end', ends_within(read, asked_s), f'{what} outlives its time', read, 'after', before)
+        verdict.check(f'a {what} will end', ends_within(history, read, asked_s), f'{what} outlives its time', read, 'after', before)
 
 
 def judge_rest(read, known, verdict):

@@ -1,6 +1,6 @@
 """Settings are set without an expiry. Another node may store a default with an expiry under the same key, before or afterwards."""
 from apps.application import Application
-from history import FOR_EVER, SLACK_S, outlives
+from history import FOR_EVER, outlives
 
 DEFAULT_S = 3
 KEY_EVERY_S, GAPS_S = 0.4, (0, 0.05, 1.5, 1.5)
@@ -32,7 +32,7 @@ class Settings(Application):
         chosen, defaults = ([op for op in ops if op.value == value] for value in ('chosen', 'default'))
         if not history.promises_expiry(ops):
             return
-        winners = [op for op in chosen if all(default.ran_by + SLACK_S < op.sent - op.lag_s for default in defaults)]
+        winners = [op for op in chosen if all(default.ran_by + history.slack_s < op.sent - op.lag_s for default in defaults)]
         for read in ops:
             if read.kind != 'read' or not read.answered:
                 continue
@@ -41,5 +41,5 @@ class Settings(Application):
                 verdict.check('a setting stays', value == 'chosen', 'setting ends', read, 'after', defaults + chosen)
             if value == 'chosen':
                 verdict.check('a setting has no expiry', read.reply.left_s == FOR_EVER, 'setting ends', read, 'after', defaults + chosen)
-            elif outlives(read, defaults):
+            elif outlives(history, read, defaults):
                 verdict.check('a default ends', not value, 'default outlives its time', read, 'after', defaults + chosen)

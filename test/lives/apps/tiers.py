@@ -45,6 +45,7 @@ class Tiers(Application):
             if op.kind == 'measure' and op.answered:
                 said = op.reply
                 verdict.check('the files keep their limit', said.ssd_used_bytes <= said.ssd_limit_bytes, 'limit exceeded', op)
-                verdict.check('a node keeps its limit', said.used_memory <= MOST_FOR_A_MOMENT * said.maxmemory, 'limit exceeded', op)
+                most = MOST_FOR_A_MOMENT if history.allows('memory-over-with-ssd') else 1
+                verdict.check('a node keeps its limit', said.used_memory <= most * said.maxmemory, 'limit exceeded', op)
                 verdict.tried['values come back from the SSD'] += said.ssd_reads > 0
                 verdict.tried['damaged records are met'] += said.ssd_damaged > 0

@@ -22,5 +22,5 @@ class Uploads(Application):
     def judge(history, ops, verdict):
         sets = [op for op in ops if op.kind == 'set']
         for read in ops:
-            if read.last and outlives(read, sets):
+            if read.last and outlives(history, read, sets):
                 verdict.check('an upload ends', not read.reply, 'upload outlives its time', read, 'after', sets)
