@@ -52,9 +52,9 @@ void apps_close(struct run *r) {
 
 /* ----------------------------------------------------------------- excuses */
 
-static void excuse(struct run *r, struct story *s) {
+static void excuse_story(struct run *r, struct story *s, enum excuse why) {
     r->app_counts.excused += !s->excused;
-    s->excused = true;
+    if (!s->excused) s->excused = why;
 }
 
 static bool holds(struct run *r, const struct story *s, const struct deed *d, uint32_t index) {
@@ -69,7 +69,8 @@ static void review(struct run *r, struct story *s, uint32_t index) {
         uint32_t holders = 0;
         if ((d->node != index && !d->orphan) || holds(r, s, d, index)) continue;
         for (uint32_t other = 0; other < nodes; other++) holders += holds(r, s, d, other);
-        if (!holders || (!d->orphan && holders < nodes - 1)) excuse(r, s);
+        if (!holders || (!d->orphan && holders < nodes - 1))
+            excuse_story(r, s, r->apps->members[index].outcast ? EXCUSE_APP_WRITER_GONE : EXCUSE_APP_WRITE_LOST);
         d->orphan = true;
     }
 }
@@ -107,7 +108,7 @@ static void follow_clock(struct run *r, uint32_t index) {
     if (!node || gossip_time_from(node->gossip) != TIME_OWN || node_now(node).wall_ms <= world_time_ms(r->world) + CLOCKS_AGREE_MS) return;
     for (uint32_t i = 0; i < r->apps->count; i++) {
         struct story *s = r->apps->stories[i];
-        if (!s->excused && visit_of(r, index, s).here) excuse(r, s);
+        if (!s->excused && visit_of(r, index, s).here) excuse_story(r, s, EXCUSE_TTL_OWN_CLOCK);
     }
 }
 
@@ -186,7 +187,7 @@ void apps_act(struct run *r, uint32_t index) {
     APP_TABLE[app].acts(&v);
     if (v.story->count == before) return;
     if (a->members[index].outcast || (r->swarm.stores && world_node(r->world, index) && !is_known_to_holders(r, v.story, index)))
-        excuse(r, v.story);
+        excuse_story(r, v.story, EXCUSE_APP_WRITER_GONE);
 }
 
 void apps_flush_begins(struct run *r, uint32_t index) {
@@ -218,9 +219,10 @@ static int64_t sweep_ms(const struct run *r) {
 }
 
 /* A node that lacks evicted values of a hash leaves its fields to the others. */
-static int64_t field_end_ms(const struct run *r, const struct shard *shard, const struct key *key) {
+static bool field_is_overdue(const struct run *r, const struct shard *shard, const struct key *key, int64_t before_ms) {
     const struct field *field = key_has_field_expiries(key) ? key_field(shard, key, KEY_HASH, bytes_str(STORY_FIELD)) : NULL;
-    return field && clocks_are_right(r) && !r->swarm.rooms && !r->swarm.caps ? field_expiry(shard, key, field) : NEVER;
+    return field && field_expiry(shard, key, field) < before_ms &&
+           !excuse(EXCUSE_FIELD_NOT_FREED, !clocks_are_right(r) || r->swarm.rooms || r->swarm.caps);
 }
 
 /* Reads the shard as of long ago, which also shows the keys that have expired since. */
@@ -230,7 +232,7 @@ static void check_swept(struct run *r, uint32_t index, uint32_t s) {
     struct keys_at at = {0};
     shard_lock(shard);
     for (const struct key *key; (key = shard_key_next(shard, &at, -1));)
-        if (key_expiry(key) < before_ms || field_end_ms(r, shard, key) < before_ms)
+        if (key_expiry(key) < before_ms || field_is_overdue(r, shard, key, before_ms))
             run_fail(r, index, "%.*s has expired, and still takes memory after all members were heard for %d s", (int)key_name(key).len,
                      key_name(key).data, (int)(sweep_ms(r) / 1000));
     shard_unlock(shard);
@@ -281,13 +283,14 @@ static bool sweep_waits(struct run *r, struct sweep_wait *sweep, uint32_t s, int
     struct shard_wait *shard = &sweep->shards[s];
     if (shard->judged) return false;
     uint64_t dead_writes = dead_writes_in(r, sweep, s);
-    if (dead_writes > shard->dead_writes) {
+    if (excuse(EXCUSE_SWEEP_LATE_STORE, dead_writes > shard->dead_writes)) {
         shard->dead_writes = dead_writes;
         shard->due_us = waited_us + sweep_ms(r) * 1000;
     }
     if (waited_us < shard->due_us) return true;
     for (uint32_t i = 0; i < world_node_count(r->world) && heard && !r->failed; i++)
         if (world_node(r->world, i)) check_swept(r, i, s);
+    excuse(EXCUSE_SWEEP_MEMBER_AWAY, !heard);
     shard->judged = true;
     return false;
 }

@@ -102,21 +102,39 @@ static struct bytes read_whole(struct run *r, uint32_t index, const char *type, 
     return argc ? client_ask(r, index, argc, argv) : (struct bytes){0};
 }
 
-/* Reads the key on this node. Does the model allow the result for the writes that the node has applied? */
-static bool key_is_allowed(struct run *r, uint32_t index, const struct model_cut *cut, uint32_t key, const char *name) {
-    char type[64], text[64];
+static bool reply_is_allowed(const struct run *r, const struct model_cut *cut, uint32_t key, const char *type, struct bytes reply) {
+    char text[64];
     uint32_t fields;
     int64_t values[MODEL_FIELDS];
-    struct bytes reply = client_ask(r, index, 2, (const char *[]){"TYPE", name});
-    if (was_missing(reply)) return true;
-    r->checking = true; /* the read counts as one client command; the next ones are the check's */
-    if (!next_text(&reply, type, sizeof type)) return false;
     if (!strcmp(type, "none")) return model_allows_absent(r->model, cut, key);
-    reply = read_whole(r, index, type, name);
     if (!strcmp(type, "string")) return next_text(&reply, text, sizeof text) && model_allows_string(r->model, cut, key, atoll(text));
     if (!strcmp(type, "set")) return read_set(reply, &fields) && model_allows_set(r->model, cut, key, fields);
     enum model_type of = !strcmp(type, "hash") ? MODEL_HASH : MODEL_ZSET;
     return read_pairs(reply, &fields, values) && model_allows_values(r->model, cut, key, of, fields, values);
+}
+
+static void count_model_excuse(const struct run *r, struct model_cut cut, uint32_t key, const char *type, struct bytes reply) {
+    static const enum excuse refused_at[] = {
+        [MODEL_NO_ANY_VALUE] = EXCUSE_COUNTER_ANY_VALUE,     [MODEL_NO_BEHIND] = EXCUSE_RESET_AFTER_DATA_LOSS,
+        [MODEL_NO_FORGETFUL] = EXCUSE_RESET_FORGOTTEN,       [MODEL_NO_LOST_RESET] = EXCUSE_RESET_LOST,
+        [MODEL_NO_OVERWRITTEN] = EXCUSE_OVERWRITTEN_MISSING, [MODEL_NO_EARLIER_SET] = EXCUSE_ANY_SET_WINS};
+    enum excuse needed = EXCUSE_NONE;
+    for (cut.rigour = MODEL_NO_EARLIER_SET; cut.rigour != MODEL_LENIENT && !reply_is_allowed(r, &cut, key, type, reply); cut.rigour--)
+        needed = refused_at[cut.rigour];
+    excuse(needed, needed != EXCUSE_NONE);
+}
+
+/* Reads the key on this node. Does the model allow the result for the writes that the node has applied? */
+static bool key_is_allowed(struct run *r, uint32_t index, const struct model_cut *cut, uint32_t key, const char *name) {
+    char type[64];
+    struct bytes reply = client_ask(r, index, 2, (const char *[]){"TYPE", name});
+    if (was_missing(reply)) return true;
+    r->checking = true; /* the read counts as one client command; the next ones are the check's */
+    if (!next_text(&reply, type, sizeof type)) return false;
+    reply = read_whole(r, index, type, name);
+    if (!reply_is_allowed(r, cut, key, type, reply)) return false;
+    count_model_excuse(r, *cut, key, type, reply);
+    return true;
 }
 
 void check_key(struct run *r, uint32_t index, uint32_t key) {
@@ -199,7 +217,7 @@ static void check_context(struct run *r, uint32_t index, uint32_t shard) {
     VCLOCK_EACH(e, &c->applied) right = right && was_issued(r, node, shard, dot_make(e->replica, e->counter));
     VCLOCK_EACH(e, &c->prefix) right = right && was_issued(r, node, shard, dot_make(e->replica, e->counter));
     for (uint32_t i = 0; i < c->extra_count; i++) right = right && was_issued(r, node, shard, c->extra[i]);
-    if (!right && !r->swarm.caps) /* such a node may evict keys and start over between two looks */
+    if (!right && !excuse(EXCUSE_FULL_UNKNOWN_DOTS, r->swarm.caps)) /* such a node may evict keys and start over between two looks */
         run_fail(r, index, "shard %u claims to have seen writes that were never made", shard);
     if (!r->failed && (c->extra_count || c->prefix.count)) check_ahead(r, index, shard, c);
     shard_summary_fini(&now);
@@ -425,6 +443,7 @@ static bool shows_as_node_0(struct run *r, uint32_t index) {
     for (int times = 0; times < 100; times++) {
         uint64_t first = dump_node(r, 0);
         if (dump_node(r, index) == first) return true;
+        excuse(EXCUSE_NODES_DIFFER_BRIEFLY, times == 0);
         world_run(r->world, world_now_us(r->world) + 2 * same_time_ms(r) * 1000);
     }
     return false;
@@ -501,7 +520,7 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
     if (now > before) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
-    if (now == before && !r->swarm.expiries && gossip_digest(node->gossip, shard) != was->digest)
+    if (now == before && gossip_digest(node->gossip, shard) != was->digest && !excuse(EXCUSE_RESTORE_DIFFERS, r->swarm.expiries))
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);
 }
 

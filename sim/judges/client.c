@@ -68,8 +68,8 @@ static void limit_soon(struct run *r, uint32_t index) {
     if (r->checking || c->limited || !c->session || r->swarm.caps) return;
     size_t count = world_members(r->world, index, info, 16), large = 1;
     while (large < count && large < 16 && info[large].id.node != 1) large++;
-    if (large >= count || large == 16 || !*info[large].address) return; /* one that is known only from the store counts as away */
-    if (!info[1].connected || info[1].status != MEMBER_UP) return;
+    if (excuse(EXCUSE_LIMIT_PUT_OFF, large >= count || large == 16 || !*info[large].address)) return; /* one that is known only from the store counts as away */
+    if (excuse(EXCUSE_LIMIT_PUT_OFF, !info[1].connected || info[1].status != MEMBER_UP)) return;
     client_limit(r, index, r->swarm.rooms);
     c->limited = true;
 }
@@ -207,6 +207,7 @@ static void await_ssd(struct node *node, struct session *s, struct buf *reply) {
     if (s->wait.parked && (!s->wait.begun || strcmp(s->wait.reason->name, "keys") == 0)) {
         wait_end(s);
         if (s->transaction && s->last && s->last->flags & COMMAND_EXECUTES) transaction_discard(s);
+        excuse(EXCUSE_EVICTED_NOT_AWAITED, true);
         resp_error(reply, "TRYAGAIN evicted");
     }
 }
@@ -299,6 +300,7 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
 struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv) {
     if (swarm_limit(&r->swarm, index) && world_node(r->world, index)) limit_soon(r, index);
     if ((r->swarm.rooms || r->swarm.caps) && misses(r, index, argc, argv)) {
+        excuse(EXCUSE_EVICTED_NOT_AWAITED, true);
         r->counts.missed++;
         return bytes_str("-TRYAGAIN evicted\r\n");
     }
@@ -352,15 +354,18 @@ static bool has_marked(const struct client *c, const struct node *node) {
  * may be counted twice for a while: as itself, and as the member that it was. */
 static void judge_wait(struct run *r, uint32_t index, uint32_t claimed) {
     struct client *c = &r->clients[index];
-    uint32_t could = 0;
+    uint32_t could = 0, have = 0, former = 0;
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct node *node = world_node(r->world, i);
         bool same = node && gossip_self(node->gossip).incarnation == c->wait_others[i];
         if (i != index) could += !same || has_marked(c, node);
-        could += world_others_before(r->world, i);
+        if (i != index) have += node && has_marked(c, node);
+        former += world_others_before(r->world, i);
     }
     r->counts.waits++;
-    if (claimed > could) run_fail(r, index, "WAIT counts %u peers, but only %u can have applied the write", claimed, could);
+    excuse(EXCUSE_WAIT_RESTARTED_PEER, claimed > have && claimed <= could);
+    if (claimed > could && !excuse(EXCUSE_WAIT_COUNTS_TWICE, claimed <= could + former))
+        run_fail(r, index, "WAIT counts %u peers, but only %u can have applied the write", claimed, could + former);
 }
 
 static void answered(struct run *r, uint32_t index) {

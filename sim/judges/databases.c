@@ -56,7 +56,7 @@ static void use_kept(struct run *r, uint32_t index) {
     if (replica_id_compare(kept->self, self) != 0) *kept = (struct kept){.self = self};
     bool shown = reply.data[1] == '1', had = kept->keys >> number & 1;
     r->counts.kept_keys += shown && had;
-    if (!shown && had && !r->swarm.flushes) run_fail(r, index, "%s of database 3 is gone, though nobody has removed it", key);
+    if (!shown && had && !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes)) run_fail(r, index, "%s of database 3 is gone, though nobody has removed it", key);
     if (shown) kept->keys |= 1u << number;
 }
 

@@ -191,12 +191,17 @@ bool order_hears(struct run *r, struct order *order, struct connection *c) {
     return true;
 }
 
+static bool is_allowed(const struct run *r, const struct history *h) {
+    bool has_wrong_clocks = r->swarm.skew_ms || r->swarm.drift;
+    return history_is_linearizable(h, 0) || excuse(EXCUSE_CLOCK_TOLERANCE, history_is_linearizable(h, SLACK_US)) ||
+           excuse(EXCUSE_LOCK_WRONG_CLOCK, has_wrong_clocks && history_is_linearizable(h, INT64_MAX));
+}
+
 void entities_check(struct run *r) {
     const struct decided *d = r->decided;
-    int64_t slack_us = r->swarm.skew_ms || r->swarm.drift ? INT64_MAX : SLACK_US;
     for (unsigned i = 0; i < d->entity_count && !r->failed; i++) {
         r->counts.histories++;
-        if (history_is_linearizable(&d->entities[i].history, slack_us)) continue;
+        if (is_allowed(r, &d->entities[i].history)) continue;
         run_fail(r, 0, "the history of the decided key K%u is not linearizable", i);
         history_print(&d->entities[i].history);
     }

@@ -23,17 +23,18 @@ static void judge_session(const struct visit *v) {
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM), deletes = deeds_of(s, DEED_DELETE), writes = deeds_of(s, DEED_MAKE | DEED_CHANGE);
     bool shown = v->until_ms != ABSENT;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
-    if (shown && !(writes & ~seen_by(s, deletes)) && v->healed) visit_fails(v, "is back after it was deleted");
-    if (deletes) return;
+    if (shown && !(writes & ~seen_by(s, deletes)) && !excuse(EXCUSE_FIELD_BACK, !v->healed)) visit_fails(v, "is back after it was deleted");
+    if (excuse(EXCUSE_APP_AFTER_DEL, deletes)) return;
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     if (shown && v->until_ms != asked_ms) visit_fails(v, "has another expiry than was asked for last");
-    if (asked_ms <= v->now_ms + margin_ms(v->r)) return;
+    if (visit_is_after(v, asked_ms)) return;
     if (!shown || writes & ~deeds_shown(v)) visit_fails(v, shown ? "is not whole" : "has ended early");
     v->r->app_counts.fields_prolonged += s->deeds[0].until_ms < v->now_ms;
 }
 
 void field_judge(const struct visit *v) {
     const struct story *s = v->story;
+    excuse(EXCUSE_FIELD_OUTLIVES, !v->informed && is_limiter(s) && v->until_ms > latest_of(s, deeds_of(s, DEED_MAKE)));
     if (!v->informed || !s->count) return;
     if (!is_limiter(s)) {
         judge_session(v);

@@ -64,7 +64,7 @@ static void check_replacing(struct run *r) {
     uint64_t killed = world_node_id(r->world, index);
     int64_t calm_us = 30 * r->swarm.heartbeat_ms * 1000;
     wait_us(r, calm_us);
-    if (!has_only_the_living(r)) return;
+    if (excuse(EXCUSE_REPLACEMENT_UNJUDGED, !has_only_the_living(r))) return;
     world_replace(r->world, index, 1000000);
     wait_us(r, 5000000 + calm_us + r->swarm.replaced_ms * 1000);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
@@ -75,12 +75,13 @@ void fitting_check(struct run *r) {
     static const enum unfit faults[] = {UNFIT_NAME, UNFIT_SHARDS, UNFIT_KEY};
     const struct swarm *s = &r->swarm;
     bool starts_late = s->late || (s->stores && (s->store_fails || s->store_outs)); /* such a node arrives like a new one */
-    bool keeps_all = !s->pods && !starts_late && !s->leaves && !s->terms && !s->forgets && !s->budget && !s->caps && !s->rooms &&
-                     s->gone_ms > world_now_us(r->world) / 1000;
+    bool keeps_all = !s->pods && !s->leaves && !s->terms && !s->forgets && s->gone_ms > world_now_us(r->world) / 1000;
     /* Nodes without disks that have all restarted may have forgotten a member, and take it for a new one. */
     bool remembers = s->disks || world_has_first_process(r->world);
-    for (uint32_t i = 0; i < world_node_count(r->world) && s->replaced_ms && keeps_all && remembers; i++)
-        if (world_times_given_up(r->world, i)) run_fail(r, i, "was declared gone, and no new node had taken its place");
+    for (uint32_t i = 0; i < world_node_count(r->world) && s->replaced_ms && keeps_all; i++)
+        if (world_times_given_up(r->world, i) && !excuse(EXCUSE_GONE_FOR_MEMORY, s->budget || s->caps || s->rooms) &&
+            !excuse(EXCUSE_GONE_FOR_NEWCOMER, starts_late || !remembers))
+            run_fail(r, i, "was declared gone, and no new node had taken its place");
     if (s->misfits && !r->failed) check_guest(r, faults[rng_below(world_rng(r->world), 3)]);
     if (s->copies && !r->failed) check_guest(r, UNFIT_NODE_ID);
     if (s->replaced_ms && s->pods && s->nodes > 1 && !s->voters && !r->failed) check_replacing(r);

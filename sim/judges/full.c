@@ -44,6 +44,7 @@ static void read_one(struct run *r, uint32_t index, const struct cached *c) {
     char text[PAGE_BYTES + 2];
     struct bytes reply = c->shape == CART ? client_ask(r, index, 3, (const char *[]){"HGET", c->key, "text"})
                                           : client_ask(r, index, 2, (const char *[]){"GET", c->key});
+    excuse(EXCUSE_FULL_PARTIAL_KEY, reply.data[0] == '$' && c->shape != PAGE);
     if (reply.data[0] != '$' || !next_text(&reply, text, sizeof text)) return;
     r->counts.cached++;
     bool is_right = c->shape == HITS ? text[0] >= '1' && text[0] <= '9' : strcmp(text, c->text) == 0;
@@ -61,29 +62,29 @@ static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
     const struct node *node = world_node(r->world, index);
     int64_t now_us = world_now_us(r->world);
     bool keeps_resets = r->swarm.store_fails || r->swarm.store_outs; /* they wait for the store, and may fill the node */
-    if (!node || !r->swarm.caps || keeps_resets || reply.data[0] != '-' || reply.data[1] != 'O') {
+    if (!node || reply.data[0] != '-' || reply.data[1] != 'O' || excuse(EXCUSE_OOM_BESIDE_LARGE_NODE, !r->swarm.caps) ||
+        excuse(EXCUSE_OOM_WITH_STORE_FAULTS, keeps_resets)) {
         if (reply.data[0] != '-') *f = (struct refusals){0};
         return;
     }
     if (f->incarnation != self_of(node).incarnation || !gossip_has_joined(node->gossip)) /* until then, the server answers LOADING */
         *f = (struct refusals){.incarnation = self_of(node).incarnation, .since_us = now_us};
-    if (++f->times > REFUSED_TIMES_MAX && now_us - f->since_us > REFUSED_US_MAX)
+    if (!excuse(EXCUSE_OOM_BRIEF, ++f->times <= REFUSED_TIMES_MAX || now_us - f->since_us <= REFUSED_US_MAX))
         run_fail(r, index, "has answered OOM to %u writes in a row, for %lld s", f->times, (long long)(now_us - f->since_us) / 1000000);
 }
 
-/* An overwritten page may be missing for a moment (sim/README.md), so only keys with counters are judged. */
+/* An overwritten page may be missing for a moment (test/hunt/excuses.md), so only keys with counters are judged. */
 static void judge_kept(struct run *r, uint32_t index, const struct cached *c) {
     bool *shown = &r->full.shown[index][c->database != 0][c->shape][c->number];
-    int is_there = r->swarm.rooms && !r->swarm.flushes && c->shape != PAGE ? exists(r, index, c) : -1;
+    bool is_judged = r->swarm.rooms && !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes) && !excuse(EXCUSE_PAGE_UNJUDGED, c->shape == PAGE);
+    int is_there = is_judged ? exists(r, index, c) : -1;
     if (*shown && !is_there) run_fail(r, index, "%s of database %u is gone, and a node without a limit is there", c->key, c->database);
     *shown = *shown || is_there > 0;
 }
 
-/* An SSD has so few keys here that the policy may come round twice between two uses of one. */
 static bool is_calm(const struct swarm *s) {
     return !(s->cuts || s->crashes || s->crashes_all || s->stops || s->slows || s->leaves || s->forgets || s->ooms || s->loss ||
-             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->stores || s->big ||
-             s->ssds) &&
+             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big) &&
            s->latency_us < s->pause_us;
 }
 
@@ -107,7 +108,10 @@ static void use_hot(struct run *r) {
 void full_acts(struct run *r, uint32_t index) {
     static const char *const prefixes[SHAPES] = {"page", "cart", "hits"};
     struct rng *rng = world_rng(r->world);
-    if (r->swarm.caps && client_goes_by_use(r) && is_calm(&r->swarm)) use_hot(r);
+    /* An SSD has so few keys here that the policy may come round twice between two uses of one. */
+    if (r->swarm.caps && client_goes_by_use(r) && !excuse(EXCUSE_HOT_KEYS_WITH_FAULTS, !is_calm(&r->swarm)) &&
+        !excuse(EXCUSE_HOT_KEYS_SSD_OR_STORE, r->swarm.ssds || r->swarm.stores))
+        use_hot(r);
     struct cached c = {.shape = (enum shape)rng_below(rng, SHAPES + 1), .database = rng_percent(rng, 30) ? OTHER_DATABASE : 0};
     if (c.shape == SHAPES) c.shape = HITS;
     c.number = (unsigned)rng_below(rng, r->swarm.caps ? FULL_KEYS : FULL_KEYS / 50);

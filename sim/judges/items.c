@@ -103,15 +103,15 @@ static int64_t lives_at_least_until(const struct story *s, uint32_t number) {
 void items_judge(const struct visit *v) {
     const struct story *s = v->story;
     uint64_t deletes = deeds_of(s, DEED_DELETE), makes = deeds_of(s, DEED_MAKE);
-    if (!v->informed || (deletes && !v->healed)) return;
+    if (!v->informed || excuse(EXCUSE_APP_AFTER_DEL, deletes && !v->healed)) return;
     uint64_t wanted = deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~seen_by(s, deletes | makes);
     if (SHAPES[s->shape].shows == LAST && deletes) wanted &= ~seen_by(s, deeds_of(s, DEED_CHANGE)); /* a later value has replaced it */
     bool plain = !deletes && makes == 1;
-    if (plain && latest_of(s, deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, deeds_of(s, DEED_TERM))) <= v->now_ms + margin_ms(v->r))
-        return;
+    if (plain && visit_is_after(v, latest_of(s, deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, deeds_of(s, DEED_TERM))))) return;
     uint64_t standing = wanted & ~seen_by(s, UINT64_MAX);
     for (uint32_t i = 0; i < s->count && !plain; i++) {
-        if (!(wanted & deed_bit(i)) || lives_at_least_until(s, i) > v->now_ms + margin_ms(v->r)) continue;
+        if (!(wanted & deed_bit(i)) || !visit_is_after(v, lives_at_least_until(s, i))) continue;
+        excuse(EXCUSE_APP_EARLIEST_EXPIRY, s->deeds[i].until_ms > v->now_ms + margin_ms(v->r));
         /* Of concurrent SETs, the winner's expiry counts. */
         if (SHAPES[s->shape].shows == LAST && standing & deed_bit(i) && v->until_ms == ABSENT) return;
         wanted &= ~deed_bit(i);

@@ -104,7 +104,7 @@ static void acknowledge_lost(struct run *r, const char *key) {
         for (int i = 0; i < 3; i++) next_text(&reply, rest, sizeof rest); /* the consumer, and two numbers */
         struct bytes entry = client_ask(r, 0, 4, (const char *[]){"XRANGE", key, id, id});
         bool exists = next_text(&entry, found, sizeof found);
-        if (!exists) client_ask(r, 0, 4, (const char *[]){"XACK", key, "workers", id});
+        if (excuse(EXCUSE_JOB_LOST, !exists)) client_ask(r, 0, 4, (const char *[]){"XACK", key, "workers", id});
     }
     buf_fini(&copy);
 }
@@ -120,7 +120,7 @@ static void check_delivered(struct run *r, const char *key) {
 
 bool jobs_drain(struct run *r) {
     char key[16];
-    if (!r->jobs.count || r->counts.flushes || r->swarm.rots) return false;
+    if (!r->jobs.count || excuse(EXCUSE_RUN_WITH_FLUSH, r->counts.flushes) || excuse(EXCUSE_BIT_FLIP, r->swarm.rots)) return false;
     for (uint32_t i = 0; i < QUEUES && !r->failed; i++) {
         name_key(key, sizeof key, 'j', i);
         drain(r, key);

@@ -37,6 +37,7 @@ void levels_act(struct run *r, int64_t op) {
 void levels_restarted(struct run *r, uint32_t index) {
     const struct swarm *s = &r->swarm;
     bool keeps = s->disks && !s->disk_fails && !s->fulls && !s->leaves && !s->disks_lost && !world_has_rotted(r->world, index);
+    excuse(EXCUSE_LEVEL_FALLS, !keeps && s->disks && level_of(r, index) < r->levels.seen[index]);
     if (!keeps) r->levels.seen[index] = 0;
 }
 

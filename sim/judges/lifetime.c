@@ -40,7 +40,7 @@ static void begin(struct run *r, uint32_t index) {
     int64_t life_ms = 1 + (int64_t)rng_below(world_rng(r->world), rng_percent(world_rng(r->world), 50) ? 2000 : 20000);
     char key[24];
     *l = (struct lifetime){0};
-    if (from == TIME_OWN) return;
+    if (excuse(EXCUSE_TTL_OWN_CLOCK, from == TIME_OWN)) return;
     name_key(key, sizeof key, 't', r->lifetime_next);
     struct bytes reply = write_key(r, index, key, life_ms);
     if (reply.data[0] == '-') return;
@@ -56,13 +56,15 @@ static void judge(struct run *r, uint32_t index, const struct lifetime *l) {
     enum time_from from = time_of(r, index);
     int64_t left_us = l->end_us - world_now_us(r->world), tolerance_us = TOLERANCE_US + 2 * (r->swarm.latency_us + (r->swarm.slows ? SLOW_US : 0));
     char key[24];
-    if (!l->number || from == TIME_OWN || applied_of(node, l->shard, l->by) < l->counter) return;
+    if (!l->number || excuse(EXCUSE_TTL_OWN_CLOCK, from == TIME_OWN) || applied_of(node, l->shard, l->by) < l->counter) return;
     name_key(key, sizeof key, 't', l->number);
     struct bytes reply = client_ask(r, index, 2, (const char *[]){"GET", key});
     if (reply.data[0] != '$') return;
     bool shown = reply.data[1] != '-', exact = l->exact && from == TIME_MAJORITY;
     if (!shown && left_us > tolerance_us) run_fail(r, index, "%s is gone %lld ms before its end", key, (long long)left_us / 1000);
-    if (shown && exact && -left_us > tolerance_us + l->lead_us) run_fail(r, index, "%s is shown %lld ms after its end", key, (long long)-left_us / 1000);
+    if (shown && -left_us > tolerance_us + l->lead_us && !excuse(EXCUSE_TTL_NO_MAJORITY, !exact))
+        run_fail(r, index, "%s is shown %lld ms after its end", key, (long long)-left_us / 1000);
+    excuse(EXCUSE_CLOCK_TOLERANCE, shown ? -left_us > 1000 && -left_us <= tolerance_us + l->lead_us : left_us > 1000 && left_us <= tolerance_us);
     r->counts.lived += shown && left_us > 0;
     r->counts.ended += !shown && left_us < 0;
 }
@@ -80,5 +82,6 @@ void lifetimes_left_to(struct run *r, uint32_t index) {
     size_t count = world_members(r->world, index, m, WORLD_NODES_MAX + 1);
     for (size_t i = 1; i < count; i++)
         if (m[i].address[0] && m[i].status != MEMBER_LEFT && m[i].status != MEMBER_GONE) return;
+    for (size_t i = 0; i < LIFETIMES; i++) excuse(EXCUSE_TTL_OWN_CLOCK, r->lifetimes[i].number);
     lifetimes_end(r);
 }

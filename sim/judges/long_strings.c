@@ -51,14 +51,15 @@ static void judge(struct run *r, uint32_t index, const struct long_key *key, con
     while (at && key->writes[at - 1].hash != hash) at--;
     if (!at && shown->len) run_fail(r, index, "%s has %zu bytes that no write has left", key->name, shown->len);
     r->counts.long_read += shown->len > 0;
-    if (!key->count || !clocks_are_right(r)) return;
+    if (!key->count) return;
     const struct long_write *last = &key->writes[key->count - 1];
-    bool may_be_gone = r->counts.flushes > 0;
-    if (!last->saw_all || !is_at(world_node(r->world, index), key, last) || (!shown->len && may_be_gone)) return;
+    bool may_be_gone = !shown->len && r->counts.flushes > 0;
+    if (!last->saw_all || !is_at(world_node(r->world, index), key, last)) return;
     for (uint32_t i = 0; i < key->count; i++)
         if (!is_at(world_node(r->world, index), key, &key->writes[i])) return;
-    if (hash != last->hash) run_fail(r, index, "%s is not what its last write has left", key->name);
-    r->counts.long_last++;
+    if (hash != last->hash && !excuse(EXCUSE_RUN_WITH_FLUSH, may_be_gone) && !excuse(EXCUSE_STRING_WRONG_CLOCK, !clocks_are_right(r)))
+        run_fail(r, index, "%s is not what its last write has left", key->name);
+    r->counts.long_last += clocks_are_right(r) && !may_be_gone;
 }
 
 /* False: the node does not say. */

@@ -182,8 +182,9 @@ static bool lacks_reset(const struct model *m, const struct model_cut *cut, cons
  * that earlier reset. */
 static bool is_gone_by(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
     if (!in_cut(b, cut) || !took(b, number)) return false;
-    if (cut->behind && is_brought_back(&m->ops[number], cut)) return false;
-    return !took_dead(b, number) || !(cut->behind || cut->forgetful || lacks_reset(m, cut, b, number));
+    bool behind = cut->behind && cut->rigour < MODEL_NO_BEHIND, forgetful = cut->forgetful && cut->rigour < MODEL_NO_FORGETFUL;
+    if (behind && is_brought_back(&m->ops[number], cut)) return false;
+    return !took_dead(b, number) || !(behind || forgetful || (cut->rigour < MODEL_NO_LOST_RESET && lacks_reset(m, cut, b, number)));
 }
 
 static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {
@@ -201,6 +202,7 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
             if (!took_dead(b, number)) m->gone_by[number] = later->at[k].number;
             return GONE;
         }
+        if (cut->rigour >= MODEL_NO_OVERWRITTEN && !KINDS[b->kind].takes_away && !in_cut(b, cut)) continue;
         /* A delta has its elements as they are when it is sent. What b had removed by then is missing before b is in the cut. */
         if (took(b, number)) life = OPEN;
         if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;
@@ -312,6 +314,7 @@ static struct known known_of(const struct model *m, const struct model_cut *cut,
         k.must = k.must || l == LIVES;
         if (a->kind == set) {
             base_must = base_must || l == LIVES;
+            if (l == LIVES && cut->rigour >= MODEL_NO_EARLIER_SET) k.base_count = 0;
             if (k.base_count < 64) k.bases[k.base_count++] = a->value;
         } else if (l == LIVES) {
             k.sum += a->value;
@@ -323,8 +326,8 @@ static struct known known_of(const struct model *m, const struct model_cut *cut,
     return k;
 }
 
-static bool is_value(const struct known *k, int64_t value) {
-    if (k->open_count > OPEN_MAX) return true;
+static bool is_value(const struct known *k, const struct model_cut *cut, int64_t value) {
+    if (k->open_count > OPEN_MAX) return cut->rigour < MODEL_NO_ANY_VALUE;
     for (uint32_t subset = 0; subset < 1u << k->open_count; subset++) {
         int64_t sum = k->sum;
         for (uint32_t i = 0; i < k->open_count; i++)
@@ -358,7 +361,7 @@ bool model_allows_absent(const struct model *m, const struct model_cut *cut, uin
 
 bool model_allows_string(const struct model *m, const struct model_cut *cut, uint32_t key, int64_t value) {
     struct known k = known_of(m, cut, key, MODEL_SET, MODEL_INCR, 0);
-    return k.has && is_value(&k, value);
+    return k.has && is_value(&k, cut, value);
 }
 
 bool model_allows_set(const struct model *m, const struct model_cut *cut, uint32_t key, uint32_t members) {
@@ -375,7 +378,7 @@ bool model_allows_values(const struct model *m, const struct model_cut *cut, uin
     for (uint32_t f = 0; f < MODEL_FIELDS; f++) {
         struct known k = known_of(m, cut, key, hash ? MODEL_HSET : MODEL_ZADD, hash ? MODEL_HINCR : MODEL_ZINCR, f);
         bool shown = fields >> f & 1;
-        if (shown ? !k.has || !is_value(&k, values[f]) : k.must) return false;
+        if (shown ? !k.has || !is_value(&k, cut, values[f]) : k.must) return false;
     }
     return fields != 0;
 }

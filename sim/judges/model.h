@@ -80,6 +80,18 @@ void model_add(struct model *m, struct model_op op);
  * the increments are open in every cut that does not have the lost write. */
 void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_t count);
 
+/* Each level also refuses the results of one more excuse (test/hunt/excuses.md). Reads are judged at MODEL_LENIENT. The other levels
+ * only tell which excuse a read has needed. */
+enum model_rigour {
+    MODEL_LENIENT,
+    MODEL_NO_ANY_VALUE,
+    MODEL_NO_BEHIND,
+    MODEL_NO_FORGETFUL,
+    MODEL_NO_LOST_RESET,
+    MODEL_NO_OVERWRITTEN,
+    MODEL_NO_EARLIER_SET
+};
+
 /* The writes to one shard that a node has applied. */
 struct model_cut {
     uint32_t shard, count;
@@ -89,6 +101,7 @@ struct model_cut {
      * that earlier reset is in the cut. */
     bool behind;
     bool forgetful; /* the same holds since nodes forget resets early */
+    enum model_rigour rigour;
 };
 struct model_cut model_cut(struct model *m, uint32_t shard, const struct model_seen *seen, uint32_t count);
 void model_cut_fini(struct model_cut *cut);

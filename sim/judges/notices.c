@@ -93,7 +93,7 @@ static bool visit_reader(struct run *r, struct notices *n, uint32_t index, uint6
     bool knows = knows_the_time(r, index);
     struct gossip_stats stats;
     gossip_stats(world_node(r->world, index)->gossip, &stats);
-    bool is_same = replica_id_compare(self, reader->self) == 0 && stats.time_steps == reader->time_steps;
+    bool is_same = replica_id_compare(self, reader->self) == 0 && !excuse(EXCUSE_EVENTS_TIME_STEP, stats.time_steps != reader->time_steps);
     if (!knows || !r->clients[index].noticer || !is_same) *reader = (struct reader){.self = self, .time_steps = stats.time_steps};
     return knows && world_enter(r->world, index, read_key, &(struct reading_now){r, reader, index, number});
 }
@@ -110,8 +110,9 @@ static void write_key(struct run *r, struct notices *n, uint32_t index, int64_t 
 void notices_act(struct run *r, struct notices *n, uint32_t index, int64_t life_ms) {
     struct rng *rng = world_rng(r->world);
     /* Events are collected in a variable of the thread, which all nodes share here. A node must not end while it has some there. */
-    if (r->swarm.ooms || r->swarm.blackouts) return;
-    if (!knows_the_time(r, index) || swarm_limit(&r->swarm, index)) return; /* a read of an evicted value would wait */
+    if (excuse(EXCUSE_EVENTS_UNJUDGED, r->swarm.ooms || r->swarm.blackouts)) return;
+    if (excuse(EXCUSE_TTL_OWN_CLOCK, !knows_the_time(r, index))) return;
+    if (excuse(EXCUSE_EVENTS_UNJUDGED, swarm_limit(&r->swarm, index))) return; /* a read of an evicted value would wait */
     if (n->last < 3 || rng_percent(rng, 25)) {
         write_key(r, n, index, life_ms);
     } else {
@@ -128,7 +129,7 @@ void notices_judge(struct run *r, struct notices *n, uint32_t index) {
         int64_t late_ms = now_ms - n->keys[i].until_ms;
         if (!number || number != n->keys[i].number) continue;
         if (reading->events > 1) run_fail(r, index, "a subscriber has heard twice that note:%llu has expired", number);
-        if (reading->events && late_ms < -2 * CLOCKS_AGREE_MS)
+        if (reading->events && late_ms < 0 && !excuse(EXCUSE_CLOCK_TOLERANCE, late_ms >= -2 * CLOCKS_AGREE_MS))
             run_fail(r, index, "a subscriber has heard early that note:%llu has expired", number);
         if (reading->judged || late_ms < PATIENCE_MS) continue;
         if (!reading->events || !reading->invalidations)

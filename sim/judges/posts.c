@@ -82,6 +82,7 @@ void posts_arrive(struct run *r) {
     uint64_t first = r->posted + 1;
     int64_t end = world_now_us(r->world) + WAIT_US;
     while (!all_have(r, first) && !r->failed && world_now_us(r->world) < end) {
+        excuse(EXCUSE_MESSAGE_LOST, r->posted >= first);
         publish(r, 0); /* again and again, since a lost message does not come again */
         world_run(r->world, world_now_us(r->world) + 500000);
     }

@@ -153,22 +153,39 @@ void promises_lost(struct run *r, uint32_t index, enum world_change change) {
 
 void wholes_checked(struct run *r, uint32_t index) { note_lost(r, index); }
 
+static bool is_broken(const struct promise *one, const struct node *node) {
+    for (uint32_t s = 0; s < node->shard_count; s++)
+        if (applied_of(node, s, one->id) < one->process[s]) return true;
+    return false;
+}
+
+static void waive(struct promises *p, const struct node *node, enum excuse why) {
+    uint32_t shard;
+    bool lacks = whole_lacks(&p->sure, node, &shard);
+    for (uint32_t i = 0; i < p->count; i++) lacks = lacks || is_broken(&p->list[i], node);
+    excuse(why, lacks);
+    forget(p);
+}
+
 void promises_checked(struct run *r, uint32_t index) {
     struct promises *p = &r->promises[index];
     const struct node *node = world_node(r->world, index);
     note_lost(r, index);
     if (world_has_rotted(r->world, index)) {
         r->standings[index].behind = true;
-        forget(p);
+        waive(p, node, EXCUSE_BIT_FLIP);
     }
-    if (world_is_void(r->world, index)) forget(p);
+    if (world_is_void(r->world, index)) waive(p, node, EXCUSE_LOG_DISCARDED);
     if (world_lost_doubted(r->world, index)) machine_lost(r, p);
     whole_check(r, index);
     for (uint32_t i = 0; i < p->count; i++) {
         const struct promise *one = &p->list[i];
         uint32_t replica = replicas_find(node->replicas, one->id);
         /* The others have declared the node gone while it read the store, and have retired that start without its last writes. */
-        if (replica && replica_is_retired(node->replicas, replica) && world_times_given_up(r->world, index)) continue;
+        if (replica && replica_is_retired(node->replicas, replica) && world_times_given_up(r->world, index)) {
+            excuse(EXCUSE_LOG_DISCARDED, is_broken(one, node));
+            continue;
+        }
         for (uint32_t s = 0; s < node->shard_count; s++) {
             uint64_t has = applied_of(node, s, one->id);
             r->counts.promises += one->process[s] != 0;
@@ -216,7 +233,7 @@ void stored_due(struct run *r, uint32_t index) {
     stored_fini(&r->due[index]);
     for (uint32_t i = 0; i < r->stored.count; i++) {
         const struct promise *p = &r->stored.list[i];
-        if (world_now_us(r->world) - p->since_us < r->swarm.list_lag_ms * 1000) continue; /* a late list may not show this stream yet */
+        if (excuse(EXCUSE_STORE_LISTS_LATE, world_now_us(r->world) - p->since_us < r->swarm.list_lag_ms * 1000)) continue; /* a late list may not show this stream yet */
         memcpy(stored_of(&r->due[index], p->id, shards)->process, p->process, shards * sizeof(uint64_t));
     }
 }

@@ -29,11 +29,15 @@ static bool is_exact(struct run *r, const struct node *node, uint32_t shard) {
 /* A later revocation replaces an earlier one, and a node may lack the later one. So the node must have applied all later ones, too. */
 static const struct revoked_key *known_end(const struct run *r, const struct node *node, unsigned key) {
     const struct revoked_key *longest = NULL;
+    bool lacks_later = false;
     for (uint64_t i = r->revoked_next; i > 0 && i + REVOKED_KEYS > r->revoked_next; i--) {
         const struct revoked_key *one = &r->revoked[(i - 1) % REVOKED_KEYS];
         if (one->key != key) continue;
-        if (applied_of(node, one->shard, one->by) < one->counter) break;
-        if (one->exact && (!longest || one->end_us > longest->end_us)) longest = one;
+        bool lacks = applied_of(node, one->shard, one->by) < one->counter;
+        lacks_later = lacks_later || lacks;
+        if (lacks || (longest && one->end_us <= longest->end_us)) continue;
+        if (excuse(EXCUSE_REVOKE_REPLACED, lacks_later)) break;
+        if (!excuse(EXCUSE_REVOKE_WRONG_CLOCK, !one->exact)) longest = one;
     }
     return longest;
 }
@@ -69,6 +73,11 @@ static void revoke(struct run *r, uint32_t index, unsigned key, const char *name
     r->counts.revoked++;
 }
 
+static bool is_void(const struct run *r, const struct revoked_key *known, int64_t written_us, bool exact) {
+    int64_t left_us = known->end_us - written_us;
+    return left_us > 0 && !excuse(EXCUSE_CLOCK_TOLERANCE, left_us <= tolerance_us(r)) && !excuse(EXCUSE_REVOKE_WRONG_CLOCK, !exact);
+}
+
 static void write_key(struct run *r, uint32_t index, unsigned key, const char *name) {
     const struct node *node = world_node(r->world, index);
     const struct revoked_key *known = known_end(r, node, key);
@@ -84,15 +93,15 @@ static void write_key(struct run *r, uint32_t index, unsigned key, const char *n
     if (reply.data[0] == '-') return;
     bool refused = reply.data[1] == '-' || reply.data[1] == '0';
     r->counts.void_writes += refused;
-    if (!refused && known && exact && known->end_us - now_us > tolerance_us(r)) run_fail(r, index, "%s was written while it was revoked", name);
+    if (!refused && known && is_void(r, known, now_us, exact)) run_fail(r, index, "%s was written while it was revoked", name);
 }
 
-/* The time at which a value was written; 0 if it was not exact. Sets and lists have only values, hashes also names, which are the same. */
+/* A value is the time of its write, with "e" if that was exact. Sets and lists have only values, hashes also names, which are the same. */
 static void judge(struct run *r, uint32_t index, const char *name, struct bytes reply, const struct revoked_key *known) {
     char text[32];
     while (!r->failed && next_text(&reply, text, sizeof text)) {
-        int64_t written_us = strchr(text, 'e') ? atoll(text) : 0;
-        if (written_us && known->end_us - written_us > tolerance_us(r))
+        int64_t written_us = atoll(text);
+        if (written_us && is_void(r, known, written_us, strchr(text, 'e')))
             run_fail(r, index, "%s shows what was written at %lld us, %lld ms before the end of its revocation", name, (long long)written_us,
                      (long long)(known->end_us - written_us) / 1000);
     }

@@ -33,12 +33,12 @@ void session_judge(const struct visit *v) {
     items_judge(v);
     if (!v->informed || !terms) return;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
-    if (deeds_of(s, DEED_DELETE)) return;
+    if (excuse(EXCUSE_APP_AFTER_DEL, deeds_of(s, DEED_DELETE))) return;
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     /* A string that is written after a PERSIST is a value without an expiry, which need not end by a concurrent EXPIRE. */
     bool may_stay = items_are_string(s) && latest_of(s, deeds_of(s, DEED_CHANGE)) == NEVER;
     bool is_kept = v->until_ms > asked_ms && is_kept_by_write(s, terms, v->until_ms);
-    if (shown && v->until_ms != asked_ms && !(may_stay && v->until_ms == NEVER) && !is_kept)
+    if (shown && v->until_ms != asked_ms && !excuse(EXCUSE_SESSION_OUTLIVES, (may_stay && v->until_ms == NEVER) || is_kept))
         visit_fails(v, "has another expiry than was asked for last");
     v->r->app_counts.prolonged += shown && s->deeds[0].until_ms < v->now_ms;
     v->r->app_counts.outlived += shown && s->was_overdue;

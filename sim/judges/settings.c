@@ -42,7 +42,10 @@ static void judge_shown(const struct visit *v) {
     bool contested = false;
     for (uint32_t i = 0; i < s->count; i++) contested = contested || (rivals & deed_bit(i) && s->deeds[i].until_ms != asked_ms);
     /* An APPEND asks for no expiry of its own. If a concurrent write has replaced the one that it saw, it may get that write's. */
-    if (value.last != value.set && asked_ms != NEVER && contested) return;
+    if (value.last != value.set && asked_ms != NEVER && contested) {
+        excuse(EXCUSE_APPEND_OTHER_EXPIRY, v->until_ms != asked_ms);
+        return;
+    }
     if (v->until_ms != asked_ms)
         visit_fails(v, asked_ms == NEVER ? "was set without an expiry, and has one" : "has another expiry than its SET");
     v->r->app_counts.hits++;
@@ -62,15 +65,18 @@ static void judge_absent(const struct visit *v) {
     const struct story *s = v->story;
     const struct swarm *swarm = &v->r->swarm;
     uint64_t standing = deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~seen_by(s, UINT64_MAX);
+    bool has_lost = false, has_rival = false;
     int64_t last_ms = 0, much_ms = CLOCKS_AGREE_MS + 2 * (swarm->latency_us / 1000 + (swarm->slows ? SLOW_MS : 0));
     for (uint32_t i = 0; i < s->count; i++)
         if (standing & deed_bit(i)) last_ms = s->deeds[i].at_ms;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct deed *d = &s->deeds[i];
         if (!(standing & deed_bit(i)) || (clocks_are_right(v->r) && d->at_ms + much_ms < last_ms)) continue;
-        if (d->until_ms <= v->now_ms + margin_ms(v->r) || has_lost_to_deleted(s, i)) return;
-        if (d->kind == DEED_CHANGE && d->until_ms != NEVER && concurrent_with(s, i)) return; /* limiters.c judges these */
+        if (visit_is_after(v, d->until_ms)) return;
+        has_lost |= has_lost_to_deleted(s, i);
+        has_rival |= d->kind == DEED_CHANGE && d->until_ms != NEVER && concurrent_with(s, i); /* limiters.c judges these */
     }
+    if (excuse(EXCUSE_SET_LOST_TO_DELETED, has_lost) || excuse(EXCUSE_APPEND_OTHER_EXPIRY, has_rival)) return;
     if (standing) visit_fails(v, "has ended, though its last writer has not asked for that");
 }
 

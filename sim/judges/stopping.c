@@ -41,7 +41,7 @@ static void check_handed_on(struct run *r, uint32_t index) {
     for (uint32_t s = 0; s < node->shard_count; s++) {
         uint64_t most = 0;
         for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-            if (!world_node(r->world, i)) return; /* its disk may have them */
+            if (excuse(EXCUSE_STOP_UNJUDGED, !world_node(r->world, i))) return; /* its disk may have them */
             uint64_t has = i == index ? 0 : applied_of(world_node(r->world, i), s, self_of(node));
             if (has > most) most = has;
         }
@@ -69,7 +69,7 @@ void stopping_acts(struct run *r) {
     if (!r->swarm.terms || (int64_t)rng_below(rng, 1000) >= r->swarm.terms) return;
     uint32_t index = (uint32_t)rng_below(rng, world_node_count(r->world));
     if (!world_node(r->world, index) || !wait_for_peers(r, index, &l)) return;
-    if (!l.news.unconfirmed && l.has_peer && !loses_data(&r->swarm)) check_handed_on(r, index);
+    if (!l.news.unconfirmed && l.has_peer && !excuse(EXCUSE_STOP_UNJUDGED, loses_data(&r->swarm))) check_handed_on(r, index);
     if (!r->swarm.disks) {
         world_gives_up(r->world, index);
         if (!world_enter(r->world, index, leave, l.node)) return;

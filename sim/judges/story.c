@@ -54,21 +54,27 @@ struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
 
 bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *out) {
     char text[24];
-    if (!knows_the_time(r, index)) return false;
+    if (!world_node(r->world, index) || excuse(EXCUSE_TTL_OWN_CLOCK, !knows_the_time(r, index))) return false;
     bool of_field = s->app == APP_FIELD;
     const char *words[] = {of_field ? "HPEXPIRETIME" : "PEXPIRETIME", s->key, "FIELDS", "1", STORY_FIELD};
     struct bytes reply = client_ask(r, index, of_field ? 5 : 2, words);
     if (reply.data[0] != (of_field ? '*' : ':') || !next_text(&reply, text, sizeof text)) return false;
     int64_t until_ms = strtoll(text, NULL, 10);
     *out = visit_of(r, index, s);
+    excuse(s->excused, s->excused && out->here == deed_bit(s->count) - 1);
     out->until_ms = until_ms == -2 ? ABSENT : until_ms == -1 ? NEVER : until_ms;
     return true;
+}
+
+bool visit_is_after(const struct visit *v, int64_t until_ms) {
+    return until_ms <= v->now_ms || excuse(EXCUSE_CLOCK_TOLERANCE, until_ms <= v->now_ms + margin_ms(v->r));
 }
 
 /* A node takes writes whatever happens to the others. Only its own disk or memory, or a value that it lacks, is a reason not to. */
 static bool may_refuse(const struct visit *v, struct bytes reply) {
     const struct swarm *s = &v->r->swarm;
-    return was_lost(reply) || (s->disks && (s->fulls || s->disk_fails)) || swarm_limit(s, v->index) || (s->rooms && was_missing(reply));
+    return was_lost(reply) || excuse(EXCUSE_APP_REFUSED_DISK, s->disks && (s->fulls || s->disk_fails)) ||
+           excuse(EXCUSE_APP_REFUSED_MEMORY, swarm_limit(s, v->index) || (s->rooms && was_missing(reply)));
 }
 
 bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms) {
@@ -78,7 +84,7 @@ bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms) {
     uint64_t own = shard_own(node->shards[s->shard]);
     if (own == v->own) return false;
     if (s->count == DEEDS_MAX) { /* only a flush comes so late */
-        s->excused = true;
+        s->excused = EXCUSE_APP_HISTORY_UNKNOWN;
         return true;
     }
     s->deeds[s->count++] = (struct deed){.kind = kind,
@@ -95,7 +101,7 @@ void visit_did(const struct visit *v, enum deed_kind kind, int64_t until_ms, str
     bool refused = reply.data[0] == '-', wrote = visit_wrote(v, kind, until_ms);
     if (refused && !may_refuse(v, reply))
         run_fail(v->r, v->index, "a write to %s was refused: %.*s", v->story->key, (int)reply.len, reply.data);
-    if (refused && wrote) v->story->excused = true; /* it may have been done in part */
+    if (refused && wrote) v->story->excused = EXCUSE_APP_HISTORY_UNKNOWN; /* it may have been done in part */
     v->r->app_counts.taken += wrote && !refused;
 }
 

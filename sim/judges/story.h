@@ -42,7 +42,7 @@ struct story {
     bool has_base;  /* a counter that was made by SET */
     int64_t life_ms;
     /* The manual allows that something of the key is lost. It must still end, but need not be there before. */
-    bool excused;
+    enum excuse excused;
     bool closed;      /* its clients have gone */
     bool was_overdue; /* a node showed it while another one only knew of an expiry that had passed */
     uint32_t count;
@@ -77,6 +77,8 @@ int64_t latest_of(const struct story *s, uint64_t deeds); /* the latest until_ms
 /* Notes the state of the node. visit_begin also asks it for the key's expiry. False: it does not say, or does not know the time. */
 struct visit visit_of(struct run *r, uint32_t index, struct story *s);
 bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *out);
+/* True if this expiry has passed, or is within margin_ms. */
+bool visit_is_after(const struct visit *v, int64_t until_ms);
 /* Adds a deed to the story if the node has written since the visit began, and says so. */
 bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms);
 /* visit_wrote for a command with this reply. A refusal without a reason fails the run. */

@@ -29,7 +29,10 @@ static struct bytes read_whole(struct run *r, uint32_t index, unsigned key) {
 /* A later purge replaces an earlier one, and a node may lack the later one. So the node must have applied all later ones, too. */
 static bool knows(const struct run *r, const struct node *node, uint32_t purge) {
     for (const struct purge_made *p = &r->tags.purges[purge]; p <= &r->tags.purges[r->tags.purge_count]; p++)
-        if (applied_of(node, node->purges.shard, p->by) < p->counter) return false;
+        if (applied_of(node, node->purges.shard, p->by) < p->counter) {
+            excuse(EXCUSE_PURGE_REPLACED, p != &r->tags.purges[purge]);
+            return false;
+        }
     return true;
 }
 
@@ -60,7 +63,9 @@ static void purge(struct run *r, uint32_t index, unsigned tag) {
     uint32_t number = note_purge(r, node);
     for (uint32_t i = 1; done && i <= r->tags.value_count; i++) {
         struct tagged_value *v = &r->tags.values[i];
-        if (v->tag != tag || v->doomed_by || !(shown[i] || (exact && v->written_us + TOLERANCE_US < world_now_us(r->world)))) continue;
+        if (v->tag != tag || v->doomed_by) continue;
+        bool is_recent = v->written_us + TOLERANCE_US >= world_now_us(r->world);
+        if (!shown[i] && (excuse(EXCUSE_PURGE_WRONG_CLOCK, !exact) || excuse(EXCUSE_CLOCK_TOLERANCE, is_recent))) continue;
         v->doomed_by = number;
         r->counts.purged_unseen += !shown[i];
     }
@@ -87,7 +92,7 @@ static void write_value(struct run *r, uint32_t index, unsigned key, const char 
     snprintf(value, sizeof value, "%u", r->tags.value_count);
     struct bytes reply = shape_of(key) == STRING ? client_ask(r, index, 5, (const char *[]){"SET", name, value, "TAG", TAGS[tag_of(key)]})
                                                  : add(r, index, shape_of(key), name, value);
-    if (reply.data[0] == '-' || r->swarm.rooms || !(reply = read_whole(r, index, key)).len) return;
+    if (reply.data[0] == '-' || excuse(EXCUSE_TAGGED_WRITE_UNREAD, r->swarm.rooms) || !(reply = read_whole(r, index, key)).len) return;
     while (next_text(&reply, text, sizeof text))
         if (!strcmp(text, value)) return;
     run_fail(r, index, "%s does not show %s, which was written just now", name, value);

@@ -17,7 +17,10 @@
 static void begin_anew(struct traveller *t) { *t = (struct traveller){.key = t->key + 1}; }
 
 /* Nothing is known of what was deleted or damaged. */
-static bool is_strict(const struct run *r) { return !r->swarm.flushes && !r->swarm.rooms && !r->swarm.rots; }
+static bool is_strict(const struct run *r) {
+    return !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes) && !excuse(EXCUSE_TOKEN_WITH_EVICTION, r->swarm.rooms) &&
+           !excuse(EXCUSE_BIT_FLIP, r->swarm.rots);
+}
 
 /* Reads in a transaction, which does not ask other nodes. */
 static bool read_number(struct run *r, uint32_t index, const char *key, int64_t *out) {

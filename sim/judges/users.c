@@ -235,7 +235,7 @@ static void judge_connections(struct run *r, uint32_t at, const char *name, void
 
 void users_judge(struct run *r, void (*settle)(struct run *r)) {
     uint32_t nodes = world_node_count(r->world), at = (uint32_t)rng_below(world_rng(r->world), nodes);
-    if (nothing_is_lost(r)) judge_losses(r);
+    if (!excuse(EXCUSE_USER_CHANGE_LOST, !nothing_is_lost(r))) judge_losses(r);
     for (unsigned user = 0; user < SIM_USERS; user++) { /* these changes are concurrent with none */
         give_all(r, at, names[user]);
     }

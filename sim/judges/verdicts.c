@@ -134,6 +134,7 @@ static bool all_follow(struct run *r, uint32_t index) {
 
 /* The old majority decides on until it hears of the recovery, as the command's warning says. */
 static void check_all_follow(struct run *r, uint32_t index) {
+    excuse(EXCUSE_RECOVERY_TWO_LEADERS, !r->failed && !all_follow(r, index));
     for (int64_t end_us = deadline_us(r); !r->failed && !all_follow(r, index);)
         if (!waits(r, end_us)) run_fail(r, index, "does not lead all nodes after ANNEAL VOTER RECOVER");
 }

@@ -69,7 +69,9 @@ static enum model_kind pick_kind(struct run *r, uint32_t key) {
 static void judge_dot(struct run *r, uint32_t index, const struct model_op *op, struct bytes reply, bool took) {
     bool wrote = model_takes_away(op->kind) ? reply.data[1] != '0' : true;
     bool may_clear = r->swarm.tags && world_node(r->world, index) && world_node(r->world, index)->tier;
-    if (reply.data[0] == '-' && took && !may_clear && !was_in_doubt(reply) && !was_lost(reply)) run_fail(r, index, "%s was refused and took a dot", MODEL_COMMANDS[op->kind]);
+    if (reply.data[0] == '-' && took && !was_lost(reply) && !excuse(EXCUSE_MISCONF_WROTE, was_in_doubt(reply)) &&
+        !excuse(EXCUSE_REFUSED_TOOK_DOT, may_clear))
+        run_fail(r, index, "%s was refused and took a dot", MODEL_COMMANDS[op->kind]);
     if (reply.data[0] != '-' && wrote && !took) run_fail(r, index, "%s was done and took no dot", MODEL_COMMANDS[op->kind]);
 }
 
@@ -312,8 +314,9 @@ static void other_write(struct run *r, uint32_t index, const struct other *form)
     bool refused = reply.data[0] == '-' || (form->flags & IF && nothing);
     r->counts.unmodelled++;
     r->counts.refused += refused;
-    if (r->swarm.caps) return; /* the node may have deleted any key to make room */
-    if (refused && !was_in_doubt(reply) && !was_lost(reply) && own_mutations(node) != before) run_fail(r, index, "%s %s was refused and wrote", argv[0], argv[1]);
+    if ((refused || copies) && excuse(EXCUSE_FULL_UNJUDGED, r->swarm.caps)) return; /* the node may have deleted any key to make room */
+    if (refused && !was_lost(reply) && own_mutations(node) != before && !excuse(EXCUSE_MISCONF_WROTE, was_in_doubt(reply)))
+        run_fail(r, index, "%s %s was refused and wrote", argv[0], argv[1]);
     if (refused || !copies) return;
     r->counts.copies++;
     if (dump_key(r, index, argv[2]) != from && world_node(r->world, index)) run_fail(r, index, "%s %s %s did not copy", argv[0], argv[1], argv[2]);

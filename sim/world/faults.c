@@ -112,6 +112,7 @@ static void black_out(struct world *w) {
 static void rot_votes(struct world *w, struct sim_node *n) {
     if (!n->disk || !n->node || !disk_may_be_lost(n)) return;
     world_crash(w, n->index, world_between(w, 1000, 3000000));
+    excuse(EXCUSE_VOTER_LOG_FLIP, true);
     disk_sim_rot_at(n->disk, LEDGER_FILE, rng_below(&w->rng, HEAD_BYTES));
 }
 

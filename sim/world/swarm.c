@@ -1,6 +1,7 @@
 #include "sim/world/swarm.h"
 
 #include "core/rng.h"
+#include "sim/world/excuses.h"
 
 const struct swarm_field swarm_table[] = {
 #define X(name, least, most, help) {#name, least, most, help},
@@ -538,8 +539,9 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->voters) expect_voters(out);
     if (out->caps) expect_deletes(out);
     if (out->caps) out->patches = 0; /* a key may be deleted between a read and the change of what was read */
+    excuse(EXCUSE_USER_CHANGE_TORN, out->users && !out->rooms && (out->ooms || ((out->disks || out->voters) && (out->blackouts || out->rots))));
     if (out->users) out->ooms = out->blackouts = out->rots = 0; /* they may leave a part of a change, of which nothing is promised */
-    if (out->apps || out->rooms) out->budget = 0; /* expired keys would be removed early, and members be given up */
+    if (out->budget && excuse(EXCUSE_BUDGET_NOT_DRAWN, out->apps || out->rooms)) out->budget = 0; /* expired keys would be removed early, and members be given up */
     if (!out->apps) out->fields = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
@@ -554,7 +556,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->disks || out->stores) out->pods = 0;
     if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;
     /* A known limit (troubleshooting.md): a peer that restarts while it waits for its store looks like one with another key. */
-    if (out->stores && (out->store_fails || out->store_outs) && out->crashes) out->misfits = 0;
+    if (out->stores && (out->store_fails || out->store_outs) && out->crashes && excuse(EXCUSE_MISFIT_WITH_STORE_FAULTS, out->misfits)) out->misfits = 0;
     if (out->copies || out->misfits) out->rekeys = 0; /* the operator does not know of guests, so their keys would grow old */
     if (out->stores || out->rooms || out->caps) out->copies = 0;
     if (out->copies) expect_copies(out);

@@ -14,6 +14,7 @@
 #include "net/voters/mailbox.h"
 #include "sim/devices/disk.h"
 #include "sim/devices/store.h"
+#include "sim/world/excuses.h"
 #include "sim/world/swarm.h"
 
 #define WORLD_STATS(X)                                                                                 \

@@ -1,0 +1,105 @@
+/* Counts the cases that a judge lets pass although a user would call them wrong. Each has a row in test/hunt/excuses.md, where
+ * JOB_LOST is job-lost. */
+#ifndef ANNEAL_SIM_EXCUSES_H
+#define ANNEAL_SIM_EXCUSES_H
+
+#include <stdbool.h>
+
+#define EXCUSES(X)                                                                                                                         \
+    X(ANY_SET_WINS)                                                                                                                        \
+    X(OVERWRITTEN_MISSING)                                                                                                                 \
+    X(RESET_LOST)                                                                                                                          \
+    X(RESET_FORGOTTEN)                                                                                                                     \
+    X(RESET_AFTER_DATA_LOSS)                                                                                                               \
+    X(COUNTER_ANY_VALUE)                                                                                                                   \
+    X(NODES_DIFFER_BRIEFLY)                                                                                                                \
+    X(MISCONF_WROTE)                                                                                                                       \
+    X(REFUSED_TOOK_DOT)                                                                                                                    \
+    X(RUN_WITH_FLUSH)                                                                                                                      \
+    X(RENAME_WITH_FLUSH)                                                                                                                   \
+    X(STRING_WRONG_CLOCK)                                                                                                                  \
+    X(WAIT_RESTARTED_PEER)                                                                                                                 \
+    X(WAIT_COUNTS_TWICE)                                                                                                                   \
+    X(TOKEN_WITH_EVICTION)                                                                                                                 \
+    X(MESSAGE_LOST)                                                                                                                        \
+    X(JOB_LOST)                                                                                                                            \
+    X(BIT_FLIP)                                                                                                                            \
+    X(DECLARED_GONE)                                                                                                                       \
+    X(LOG_DISCARDED)                                                                                                                       \
+    X(STORE_LISTS_LATE)                                                                                                                    \
+    X(RESTORE_DIFFERS)                                                                                                                     \
+    X(STOP_UNJUDGED)                                                                                                                       \
+    X(LEVEL_FALLS)                                                                                                                         \
+    X(GONE_FOR_NEWCOMER)                                                                                                                   \
+    X(GONE_FOR_MEMORY)                                                                                                                     \
+    X(REPLACEMENT_UNJUDGED)                                                                                                                \
+    X(MISFIT_WITH_STORE_FAULTS)                                                                                                            \
+    X(USER_CHANGE_LOST)                                                                                                                    \
+    X(USER_CHANGE_TORN)                                                                                                                    \
+    X(EVICTED_NOT_AWAITED)                                                                                                                 \
+    X(LIMIT_PUT_OFF)                                                                                                                       \
+    X(BUDGET_NOT_DRAWN)                                                                                                                    \
+    X(FULL_UNJUDGED)                                                                                                                       \
+    X(FULL_UNKNOWN_DOTS)                                                                                                                   \
+    X(FULL_PARTIAL_KEY)                                                                                                                    \
+    X(PAGE_UNJUDGED)                                                                                                                       \
+    X(OOM_BRIEF)                                                                                                                           \
+    X(OOM_WITH_STORE_FAULTS)                                                                                                               \
+    X(OOM_BESIDE_LARGE_NODE)                                                                                                               \
+    X(HOT_KEYS_SSD_OR_STORE)                                                                                                               \
+    X(HOT_KEYS_WITH_FAULTS)                                                                                                                \
+    X(CLOCK_TOLERANCE)                                                                                                                     \
+    X(TTL_OWN_CLOCK)                                                                                                                       \
+    X(TTL_NO_MAJORITY)                                                                                                                     \
+    X(APP_WRITE_LOST)                                                                                                                      \
+    X(APP_WRITER_GONE)                                                                                                                     \
+    X(APP_HISTORY_UNKNOWN)                                                                                                                 \
+    X(APP_REFUSED_DISK)                                                                                                                    \
+    X(APP_REFUSED_MEMORY)                                                                                                                  \
+    X(APP_AFTER_DEL)                                                                                                                       \
+    X(APP_EARLIEST_EXPIRY)                                                                                                                 \
+    X(SESSION_OUTLIVES)                                                                                                                    \
+    X(APPEND_OTHER_EXPIRY)                                                                                                                 \
+    X(SET_LOST_TO_DELETED)                                                                                                                 \
+    X(FIELD_BACK)                                                                                                                          \
+    X(FIELD_OUTLIVES)                                                                                                                      \
+    X(FIELD_NOT_FREED)                                                                                                                     \
+    X(SWEEP_MEMBER_AWAY)                                                                                                                   \
+    X(SWEEP_LATE_STORE)                                                                                                                    \
+    X(EVENTS_UNJUDGED)                                                                                                                     \
+    X(EVENTS_TIME_STEP)                                                                                                                    \
+    X(REVOKE_WRONG_CLOCK)                                                                                                                  \
+    X(REVOKE_REPLACED)                                                                                                                     \
+    X(PURGE_WRONG_CLOCK)                                                                                                                   \
+    X(PURGE_REPLACED)                                                                                                                      \
+    X(TAGGED_WRITE_UNREAD)                                                                                                                 \
+    X(LOCK_WRONG_CLOCK)                                                                                                                    \
+    X(VOTER_LOG_FLIP)                                                                                                                      \
+    X(RECOVERY_TWO_LEADERS)                                                                                                                \
+    X(GROUP_WRITE_LOST)                                                                                                                    \
+    X(GROUP_SSD_VALUE_LOST)                                                                                                                \
+    X(GROUP_SSD_UNBROKEN)                                                                                                                  \
+    X(GROUP_TWO_MAPS)                                                                                                                      \
+    X(GROUP_OLD_MAP)                                                                                                                       \
+    X(GROUP_STRAY_KEYS)                                                                                                                    \
+    X(GROUP_TWO_WRITERS)                                                                                                                   \
+    X(GROUP_SLOW_WRITE)                                                                                                                    \
+    X(GROUP_STALE_AFTER_FAULT)                                                                                                             \
+    X(GROUP_STALE_WITH_EVICTION)                                                                                                           \
+    X(GROUP_REFUSAL)                                                                                                                       \
+    X(GROUP_REFUSED_WROTE)                                                                                                                 \
+    X(GROUP_LINK_WAIT)                                                                                                                     \
+    X(GROUP_STAYS_FROZEN)
+
+#define X(name) EXCUSE_##name,
+enum excuse { EXCUSE_NONE, EXCUSES(X) EXCUSE_COUNT };
+#undef X
+
+/* Returns `applies`, and counts a use if it is true. Call it last in a condition, so that it counts only checks that would fail. */
+bool excuse(enum excuse which, bool applies);
+
+void excuses_reset(void);
+/* Prints a line "excused: NAME COUNT" for each excuse that was used since the reset, or for all. */
+void excuses_print(bool with_unused);
+
+#endif
