@@ -67,13 +67,13 @@ static const char *lack_of(struct trial *t, uint32_t index) {
     if (ready_why_not(&s->host)) return ready_why_not(&s->host);
     if (!hears_all(t, s)) return "does not find all nodes ready";
     if (hash_of(map) != hash_of(&t->servers[0].host.grouped->atlas->map)) return "has another map than n0";
-    if (!reaches_all_groups(s)) return "has no line to some group";
+    if (excuse(EXCUSE_GROUP_LINK_WAIT, !reaches_all_groups(s))) return "has no line to some group";
     if (!plan_is_reached(map)) return "has a plan that is not reached";
     if (t->is_calm && t->groups[swarm_group(t->swarm, index)].agreed_us != trial_now(t)) return "is in a group whose nodes differ";
     for (const struct visit_of_client *v = s->visits; t->is_calm && v < s->visits + GUESTS; v++)
         if (v->answered < v->count) return "has a client that waits";
     if (t->has_lifted_limits && atomic_load(&s->host.node->memory.ghosts)) return "has no limit, and lacks values";
-    return !t->has_strays && holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
+    return !excuse(EXCUSE_GROUP_STRAY_KEYS, t->has_strays) && holds_foreign_keys(t, s) ? "holds keys of another group" : NULL;
 }
 
 static void explain(struct trial *t, uint32_t index) {

@@ -143,9 +143,19 @@ static bool must_show(struct trial *t, const struct order *read, const struct ch
     if (c->state != WRITE_DONE || t->has_two_maps) return false;
     if (read->sure_us == INT64_MAX) return true;
     if (read->sure_us <= 0 || read->upsets != t->upsets || t->swarm->rooms || t->has_given_up) return false;
-    bool is_own = c->by == read->by && c->upsets == t->upsets;
+    bool is_own = c->by == read->by && !c->was_slow && c->upsets == t->upsets;
     t->counts.own_reads += is_own;
     return is_own || c->done_us < read->sure_us;
+}
+
+/* The reason why a read may miss a change. EXCUSE_NONE: the change was not acknowledged, or may still be on its way. */
+static enum excuse excuse_for_miss(const struct trial *t, const struct order *read, const struct change *c) {
+    if (c->by != read->by && c->done_us >= read->sure_us) return EXCUSE_NONE;
+    if (c->state != WRITE_DONE) return c->loss;
+    if (t->has_two_maps) return t->why_two_maps;
+    if (t->swarm->rooms) return EXCUSE_GROUP_STALE_WITH_EVICTION;
+    bool is_undisturbed = read->sure_us > 0 && c->upsets == t->upsets && !t->has_given_up;
+    return c->was_slow && is_undisturbed ? EXCUSE_GROUP_SLOW_WRITE : EXCUSE_GROUP_STALE_AFTER_FAULT;
 }
 
 uint32_t family_check(struct trial *t, const struct order *read, struct bytes reply) {
@@ -161,6 +171,9 @@ uint32_t family_check(struct trial *t, const struct order *read, struct bytes re
             wrong = !item->add.state ? "was refused, and is there" : must_show(t, read, c) ? "was removed, and is there" : NULL;
         else if (must_have && ++popped > f->blind_pops)
             wrong = "was acknowledged, and is missing";
+        bool is_missed = c->state && (items >> i & 1 || (!item->removal.state && !f->blind_pops));
+        excuse(excuse_for_miss(t, read, c), is_missed && !wrong);
+        excuse(EXCUSE_GROUP_REFUSED_WROTE, items >> i & 1 && item->add.got_error && !wrong);
         if (wrong)
             trial_fail(t, "item %u of f%u %s on n%u (written at %lld%s)", i, f->number, wrong, t->running, (long long)c->done_us,
                        c->by == read->by ? " by this client" : "");
@@ -175,8 +188,9 @@ static bool begins_with_any(struct bytes reply, const char *const *texts) {
 
 /* A write whose key has just moved is answered after a second, even if a node of the new group lacks it. */
 static void end_change(struct trial *t, const struct order *o, struct change *c, bool is_sure) {
-    uint64_t by = t->swarm->plans && trial_now(t) - o->sent_us >= SECOND_US ? UINT64_MAX : o->by;
-    *c = (struct change){is_sure && o->losses == t->losses ? WRITE_DONE : WRITE_UNSURE, trial_now(t), by, o->upsets};
+    *c = (struct change){is_sure && o->losses == t->losses ? WRITE_DONE : WRITE_UNSURE, trial_now(t), o->by, .upsets = o->upsets};
+    c->was_slow = t->swarm->plans && trial_now(t) - o->sent_us >= SECOND_US;
+    if (is_sure && c->state == WRITE_UNSURE) c->loss = EXCUSE_GROUP_WRITE_LOST;
     t->counts.writes += is_sure;
 }
 
@@ -193,12 +207,15 @@ void order_answered(struct trial *t, const struct order *o, struct bytes reply) 
                (const char *[]){"add", "removal", "pop", "read"}[o->kind], f->number, o->item,
                reply.len ? (int)strcspn((const char *)reply.data, "\r") : 0, reply.data);
     world_trace_add(t->world, reply);
-    if (reply.len && !is_well && !is_refused && !begins_with_any(reply, doubts))
+    if (reply.len && !is_well && !excuse(EXCUSE_GROUP_REFUSAL, is_refused || begins_with_any(reply, doubts)))
         trial_fail(t, "n%u answers for f%u: %.*s", t->running, f->number, (int)reply.len - 2, reply.data);
     bool is_nil = reply_begins(reply, "$-1"); /* a key is revoked */
     if (reply_begins(reply, "+QUEUED")) trial_fail(t, "n%u answers QUEUED for EXEC", t->running);
     if (o->kind == ORDER_READ && is_well) family_check(t, o, reply);
-    for (unsigned i = 0; o->kind == ORDER_ADD && i < o->count; i++) end_change(t, o, &item[i].add, is_well && !is_nil);
+    for (unsigned i = 0; o->kind == ORDER_ADD && i < o->count; i++) {
+        end_change(t, o, &item[i].add, is_well && !is_nil);
+        item[i].add.got_error = reply.len && !is_well;
+    }
     if (o->kind == ORDER_ADD && o->count == 1 && is_refused) item->add.state = WRITE_NONE;
     if (o->kind == ORDER_REMOVE) end_change(t, o, &item->removal, is_well);
     if (o->kind == ORDER_REMOVE && (is_refused || (!item->is_revoked && reply_begins(reply, ":0")))) item->removal.state = WRITE_NONE;

@@ -142,7 +142,8 @@ static void check_move(struct trial *t) {
     calm_await(t, "a plan");
     each_marked(t, index, check_mark);
     read_all(t, "a plan");
-    if (!t->swarm->skew_ms && !t->swarm->drift) purge(t, index); /* a tag that has a clock from the future outlasts a purge */
+    /* A tag that has a clock from the future outlasts a purge. */
+    if (!excuse(EXCUSE_PURGE_WRONG_CLOCK, t->swarm->skew_ms || t->swarm->drift)) purge(t, index);
 }
 
 static void check_flush(struct trial *t) {
@@ -169,7 +170,8 @@ static void check_loss_of_node(struct trial *t) {
         trial_run(t, SECOND_US / 2);
         for (frozen = 0; frozen < t->nodes && (frozen == lost || !calm_is_frozen(t, frozen));) frozen++;
     }
-    if (frozen < t->nodes && members > 1) trial_fail(t, "long after the loss of n%u, n%u has a frozen shard", lost, frozen);
+    if (frozen < t->nodes && !excuse(EXCUSE_GROUP_STAYS_FROZEN, members == 1))
+        trial_fail(t, "long after the loss of n%u, n%u has a frozen shard", lost, frozen);
     world_heal(t->world);
     read_all(t, "the loss of a node");
 }

@@ -6,18 +6,24 @@
 
 #include "sim/groups/trial.h"
 
-static void doubt_since(struct trial *t, int64_t since_us) {
+static void doubt(struct change *c, int64_t since_us, enum excuse why) {
+    if (c->state != WRITE_DONE || c->done_us < since_us) return;
+    c->state = WRITE_UNSURE;
+    c->loss = why;
+}
+
+static void doubt_since(struct trial *t, int64_t since_us, enum excuse why) {
     if (t->is_verbose) printf("%10lld writes since %lld may be lost\n", (long long)trial_now(t), (long long)since_us);
     t->losses++;
     for (struct family *f = t->families; f < t->families + t->family_count; f++) {
         for (struct item *item = f->items; item < f->items + f->count; item++) {
-            if (item->add.state == WRITE_DONE && item->add.done_us >= since_us) item->add.state = WRITE_UNSURE;
-            if (item->removal.state == WRITE_DONE && item->removal.done_us >= since_us) item->removal.state = WRITE_UNSURE;
+            doubt(&item->add, since_us, why);
+            doubt(&item->removal, since_us, why);
         }
     }
 }
 
-void losses_doubt_all(struct trial *t) { doubt_since(t, 0); }
+void losses_doubt_all(struct trial *t) { doubt_since(t, 0, EXCUSE_GROUP_SSD_VALUE_LOST); }
 
 /* A node may have the ghosts of a peer's values on its SSD, and not the values yet. */
 static bool lacks_values(const struct trial *t, const struct node *node) { return t->swarm->ssds && atomic_load(&node->memory.ghosts); }
@@ -37,7 +43,8 @@ static void lose(struct trial *t, uint32_t index, bool has_twin) {
     t->has_lost_data = true;
     for (uint32_t i = 0; i < t->nodes; i++) are_all_behind &= !trial_is_in(t, i, group) || t->standings[i].is_behind;
     t->has_lost_group |= are_all_behind && !t->groups[group].stored_us;
-    if (are_all_behind || !has_twin) doubt_since(t, are_all_behind ? t->groups[group].stored_us : t->groups[group].agreed_us);
+    if (are_all_behind || !has_twin)
+        doubt_since(t, are_all_behind ? t->groups[group].stored_us : t->groups[group].agreed_us, EXCUSE_GROUP_WRITE_LOST);
 }
 
 void losses_note_end(struct trial *t, uint32_t index, bool has_died) {

@@ -105,8 +105,9 @@ struct server *server_up(struct trial *t, uint32_t index) {
 /* The first node of a group has no limit. Others get theirs when they know that node, or they would delete for good what does not fit. */
 static void limit_soon(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
-    if (!t->swarm->rooms || t->has_lifted_limits || s->is_limited || !losses_agreed_us(t)) return;
+    if (!t->swarm->rooms || t->has_lifted_limits || s->is_limited) return;
     if (!index || !trial_is_in(t, index - 1, swarm_group(t->swarm, index))) return;
+    if (excuse(EXCUSE_LIMIT_PUT_OFF, !losses_agreed_us(t))) return;
     s->is_limited = true;
     server_limit(s, t->swarm->rooms);
 }
@@ -164,9 +165,10 @@ static void check_single_writer(struct trial *t, uint32_t index) {
         struct spot spot = atlas_spot(s->host.grouped->atlas, slot_of(key), 0, key);
         s->takes |= (uint64_t)(spot.group == GROUP_OWN && !spot.is_frozen) << probe;
     }
-    for (uint32_t other = 0; other < t->nodes && !t->has_lost_group && !t->has_two_maps; other++) {
+    for (uint32_t other = 0; other < t->nodes; other++) {
         if (trial_is_in(t, other, swarm_group(t->swarm, index)) || !(t->servers[other].takes & s->takes)) continue;
-        if (world_times_given_up(t->world, index) || world_times_given_up(t->world, other)) continue;
+        bool was_given_up = world_times_given_up(t->world, index) || world_times_given_up(t->world, other);
+        if (excuse(t->why_two_maps, t->has_two_maps) || excuse(EXCUSE_GROUP_TWO_WRITERS, t->has_lost_group || was_given_up)) continue;
         trial_fail(t, "n%u and n%u are in two groups, and take writes for one key", index, other);
     }
 }
@@ -194,8 +196,10 @@ static void follow_map(struct trial *t, uint32_t index) {
     const struct atlas *atlas = s->host.grouped->atlas;
     const struct claim *frozen = map_frozen_for(&atlas->map, &atlas->names[GROUP_OWN]);
     if (t->is_verbose) print_map(t, &atlas->map);
-    t->has_two_maps |= t->founded && atlas->map.founded && t->founded != atlas->map.founded;
-    t->has_two_maps |= is_from_late_list(t, s);
+    bool is_second = t->founded && atlas->map.founded && t->founded != atlas->map.founded;
+    bool is_old = is_from_late_list(t, s);
+    if (!t->has_two_maps) t->why_two_maps = is_second ? EXCUSE_GROUP_TWO_MAPS : EXCUSE_GROUP_OLD_MAP;
+    t->has_two_maps |= is_second || is_old;
     t->has_strays |= t->has_two_maps;
     if (atlas->map.founded) t->founded = atlas->map.founded;
     check_single_writer(t, index);

@@ -21,7 +21,7 @@ static bool has_other_copy(struct trial *t, uint32_t index) {
     for (uint32_t i = 0; i < t->nodes; i++) members += trial_is_in(t, i, group);
     for (int i = 0; i < 100 && members == 1 && t->swarm->stores && t->groups[group].stored_us != trial_now(t); i++)
         trial_run(t, SECOND_US / 10);
-    return members > 1 ? !world_ssd_rots(t->world) : t->groups[group].stored_us == trial_now(t);
+    return members > 1 ? !excuse(EXCUSE_GROUP_SSD_UNBROKEN, world_ssd_rots(t->world)) : t->groups[group].stored_us == trial_now(t);
 }
 
 bool ssds_break_one(struct trial *t) {

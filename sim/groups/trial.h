@@ -32,6 +32,8 @@ struct change {
     enum { WRITE_NONE, WRITE_OPEN, WRITE_DONE, WRITE_UNSURE } state;
     int64_t done_us;
     uint64_t by, upsets; /* its connection, and trial.upsets when it was sent */
+    enum excuse loss;    /* why it is unsure, although it was acknowledged */
+    bool was_slow, got_error;
 };
 struct family {
     enum shape shape;
@@ -98,6 +100,7 @@ struct trial {
     uint64_t upsets; /* times that a node has ended, or has chosen another node of a group */
     uint64_t epoch;  /* the highest that any map has had */
     bool has_given_up, has_lost_group, has_two_maps, has_lifted_limits;
+    enum excuse why_two_maps;
     bool has_lost_data, has_checked_ssd;
     bool has_strays; /* keys that were written by a map that has lost against another one stay where they are */
     struct {
