@@ -20,6 +20,8 @@ int command_line_usage(int code) {
            "  --speed      measure client operations a second: 20 seeds with three nodes, with faults and without disks\n"
            "  --watch KEY  print what each node shows for a key whenever it changes\n"
            "  --show       print what each seed picked\n"
+           "  --tally      print the features of each run, and how often its judges used each excuse\n"
+           "  --draws      print the names of all excuses and the features of each run, and run nothing\n"
            "  --progress   print a dot to standard error after each seed\n"
            "  --verbose    print what happens to nodes and network, and what clients do\n\n"
            "Settings that the seed picks, unless they are given:\n");
@@ -48,7 +50,7 @@ static bool read_number(const char *text, int64_t least, int64_t most, int64_t *
     return *text && !*end && *out >= least && *out <= most;
 }
 
-enum { OPT_SEED = 1000, OPT_SEEDS, OPT_SHRINK, OPT_STOP, OPT_SPEED, OPT_WATCH, OPT_SHOW, OPT_PROGRESS, OPT_VERBOSE, OPT_HELP };
+enum { OPT_SEED = 1000, OPT_SEEDS, OPT_SHRINK, OPT_STOP, OPT_SPEED, OPT_WATCH, OPT_SHOW, OPT_TALLY, OPT_DRAWS, OPT_PROGRESS, OPT_VERBOSE, OPT_HELP };
 
 static bool take_option(struct command_line *line, int c, const char *text) {
     int64_t number = 0;
@@ -60,6 +62,8 @@ static bool take_option(struct command_line *line, int c, const char *text) {
     case OPT_SPEED: set_speed(line); return line->speed = true;
     case OPT_WATCH: line->watch = text; return true;
     case OPT_SHOW: return line->show = true;
+    case OPT_TALLY: return line->tally = true;
+    case OPT_DRAWS: return line->draws = true;
     case OPT_PROGRESS: return line->progress = true;
     case OPT_VERBOSE: return line->verbose = true;
     default:
@@ -78,7 +82,7 @@ bool command_line_read(int argc, char **argv, struct command_line *line, bool *h
     static const struct option fixed[] = {
         {"seed", 1, 0, OPT_SEED}, {"seeds", 1, 0, OPT_SEEDS}, {"shrink", 0, 0, OPT_SHRINK}, {"stop", 0, 0, OPT_STOP},
         {"speed", 0, 0, OPT_SPEED}, {"watch", 1, 0, OPT_WATCH}, {"show", 0, 0, OPT_SHOW}, {"progress", 0, 0, OPT_PROGRESS},
-        {"verbose", 0, 0, OPT_VERBOSE}, {"help", 0, 0, OPT_HELP}};
+        {"tally", 0, 0, OPT_TALLY}, {"draws", 0, 0, OPT_DRAWS}, {"verbose", 0, 0, OPT_VERBOSE}, {"help", 0, 0, OPT_HELP}};
     enum { FIXED = sizeof fixed / sizeof *fixed };
     struct option options[OPTIONS_MAX] = {{0}};
     assert(FIXED + swarm_count < (int)(sizeof options / sizeof *options)); /* an empty one is the end */

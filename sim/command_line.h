@@ -7,7 +7,7 @@
 struct command_line {
     uint64_t seed, seeds;
     struct swarm given;
-    bool verbose, shrink, speed, stop, progress, show;
+    bool verbose, shrink, speed, stop, progress, show, tally, draws;
     const char *watch;
 };
 

@@ -48,6 +48,7 @@ static void collect(struct run *r, uint32_t index) {
     uint32_t known = 0;
     gossip_stats(node->gossip, &stats);
     add_all(&r->gossip, &stats, sizeof stats);
+    for (uint64_t i = 0; i < stats.resets; i++) excuse(EXCUSE_DECLARED_GONE, true);
     note_issued(r, node); /* a full node also writes without a client */
     for (uint32_t s = 0; s < node->shard_count; s++) add_all(&r->paths, shard_paths(node->shards[s]), sizeof r->paths);
     if (replicas_intern(node->replicas, none, &known) == STATUS_OK && known > 256) r->counts.chunks++;
@@ -129,7 +130,25 @@ static void run_free(struct run *r) {
 static struct {
     uint64_t seed;
     const struct swarm *given;
+    const struct swarm *tallied; /* NULL without --tally, and between runs */
 } now_running;
+
+static void begin_run(const struct command_line *line, uint64_t seed, struct swarm *swarm) {
+    excuses_reset();
+    swarm_pick(seed, &line->given, swarm);
+    now_running.seed = seed;
+    now_running.given = &line->given;
+    now_running.tallied = line->tally ? swarm : NULL;
+}
+
+static void print_tally(void) {
+    const struct swarm *swarm = now_running.tallied;
+    if (!swarm) return;
+    now_running.tallied = NULL;
+    swarm_print_features(swarm);
+    excuses_print(false);
+    fflush(stdout);
+}
 
 /* The simulator has crashed, for example by a failed assertion in a node: prints the command that replays the seed. The crash may have
  * come inside printf, whose lock then never becomes free. So an alarm ends the process after some seconds. */
@@ -139,6 +158,7 @@ static void on_crash(int number) {
     alarm(5);
     if (number == SIGPROF) printf("seed %llu: stopped, since it has used up its processor time\n", (unsigned long long)now_running.seed);
     else printf("seed %llu: signal %d\n", (unsigned long long)now_running.seed, number);
+    print_tally();
     command_line_replay(now_running.seed, now_running.given);
     raise(number);
 }
@@ -161,11 +181,10 @@ static bool run_without_groups(const struct command_line *line, uint64_t seed, s
     run->seed = seed;
     run->verbose = line->verbose;
     run->watch = line->watch;
-    swarm_pick(seed, &line->given, &run->swarm);
-    now_running.seed = seed;
-    now_running.given = &line->given;
+    begin_run(line, seed, &run->swarm);
     limit_time(run->swarm.ops);
     run_seed(run);
+    print_tally();
     bool failed = run->failed;
     world_stats(run->world, &stats);
     total->failed += failed;
@@ -183,11 +202,10 @@ static bool run_without_groups(const struct command_line *line, uint64_t seed, s
 
 static bool run_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
     struct swarm swarm;
-    swarm_pick(seed, &line->given, &swarm);
-    now_running.seed = seed;
-    now_running.given = &line->given;
+    begin_run(line, seed, &swarm);
     limit_time(swarm.ops + swarm.nodes * swarm.nodes / 4);
     struct group_result result = groups_run(seed, &swarm, line->verbose, line->watch);
+    print_tally();
     total->failed += result.has_failed;
     total->trace ^= result.trace;
     add_all(&total->groups, &result.counts, sizeof result.counts);
@@ -199,12 +217,18 @@ static bool run_one(const struct command_line *line, uint64_t seed, struct total
     return line->given.groups > 0 ? run_with_groups(line, seed, total) : run_without_groups(line, seed, total);
 }
 
-static bool run_again_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
+/* Changes the given settings into those of the seed's second run. False: it has none. */
+static bool give_groups(uint64_t seed, struct swarm *given) {
     bool has_ssds = seed % GROUPS_EVERY == GROUPS_EVERY / 2;
-    if ((seed % GROUPS_EVERY && !has_ssds) || line->given.groups != SWARM_UNSET || line->given.nodes != SWARM_UNSET) return true;
+    if ((seed % GROUPS_EVERY && !has_ssds) || given->groups != SWARM_UNSET || given->nodes != SWARM_UNSET) return false;
+    given->groups = has_ssds ? 1 + (int64_t)(seed / GROUPS_EVERY % 2) : 2 + (int64_t)(seed / GROUPS_EVERY % 3);
+    if (has_ssds) given->ssds = SSD_BYTES;
+    return true;
+}
+
+static bool run_again_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
     struct command_line again = *line;
-    again.given.groups = has_ssds ? 1 + (int64_t)(seed / GROUPS_EVERY % 2) : 2 + (int64_t)(seed / GROUPS_EVERY % 3);
-    if (has_ssds) again.given.ssds = SSD_BYTES;
+    if (!give_groups(seed, &again.given)) return true;
     bool right = run_with_groups(&again, seed, total);
     if (!right) command_line_replay(seed, &again.given);
     now_running.given = &line->given;
@@ -277,10 +301,23 @@ static void show(const struct command_line *line, uint64_t seed) {
     printf("\n");
 }
 
+static int print_draws(const struct command_line *line) {
+    excuses_print(true);
+    for (uint64_t i = 0; i < line->seeds; i++) {
+        struct swarm given = line->given, s;
+        do {
+            swarm_pick(line->seed + i, &given, &s);
+            swarm_print_features(&s);
+        } while (give_groups(line->seed + i, &given));
+    }
+    return 0;
+}
+
 int main(int argc, char **argv) {
     struct command_line line;
     bool help;
     if (!command_line_read(argc, argv, &line, &help)) return command_line_usage(!help);
+    if (line.draws) return print_draws(&line);
     if (line.shrink) return shrink(&line, seed_fails, NULL);
     catch_crashes();
     struct total total = {0};

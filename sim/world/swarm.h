@@ -160,5 +160,7 @@ extern const int swarm_count;
 int64_t *swarm_at(struct swarm *s, int field);
 /* Prints the settings that are set, as options: " --nodes 3 --ops 1000". */
 void swarm_print(const struct swarm *given);
+/* features.c: prints the line "drawn: +log -store ...", with + for each feature that the run uses. */
+void swarm_print_features(const struct swarm *s);
 
 #endif

@@ -1,0 +1,38 @@
+/* The features that a run uses, as a user would name them. A setting alone does not tell: runs with groups have their own clients, which
+ * ignore most settings, and send TAG and FLUSHALL only if there is a second group to move keys to. */
+#include "sim/world/swarm.h"
+
+void swarm_print_features(const struct swarm *s) {
+    bool plain = !s->groups, moves = s->groups > 1 && !s->measures;
+    bool evicts = s->rooms && s->nodes > (plain ? s->larges : s->groups);
+    const struct {
+        const char *name;
+        bool is_used;
+    } features[] = {
+        {"log", s->disks},
+        {"store", s->stores},
+        {"ssd", s->ssds && (!plain || evicts || s->caps)},
+        {"eviction", evicts},
+        {"full-cache", s->caps},
+        {"groups", s->groups > 1},
+        {"voters", s->voters},
+        {"upgrade", plain && s->upgrade},
+        {"regions", s->regions > 1 && s->nodes > 1},
+        {"users", plain && s->users},
+        {"tags", plain ? s->tags : moves},
+        {"revocations", !plain || s->revokes},
+        {"expiry-apps", plain && s->apps},
+        {"transactions", !plain || s->transactions || s->voters || s->apps},
+        {"jobs", plain && s->jobs},
+        {"tokens", plain && s->travels},
+        {"pubsub", plain && s->posts},
+        {"tracking", plain && s->caches},
+        {"flushall", plain ? s->flushes : moves},
+        {"crashes", s->crashes || s->crashes_all || s->ooms || s->blackouts},
+        {"lost-disks", s->disks_lost},
+        {"wrong-clocks", s->skew_ms || s->drift},
+    };
+    printf("drawn:");
+    for (size_t i = 0; i < sizeof features / sizeof *features; i++) printf(" %c%s", features[i].is_used ? '+' : '-', features[i].name);
+    printf("\n");
+}
