@@ -23,7 +23,8 @@ if ! pkg-config --exists msgpack; then
     export PKG_CONFIG_PATH="$source${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
 fi
 # The settings of a make that calls this script (SAN, BUILD) are not meant for the release. Warnings of a newer compiler must not stop it.
-if ! env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s -C "$source" -j"${JOBS:-$(nproc)}" BUILD=build SAN= LTO= OPT=-O1 WARN= \
+# Optimising would take longer than it saves in the tests.
+if ! env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s -C "$source" -j"${JOBS:-$(nproc)}" BUILD=build SAN= LTO= OPT=-O0 WARN= \
     build/anneal-server build/anneal-inspect >"$source/log" 2>&1; then
     tail -n 30 "$source/log" >&2
     echo "release.sh: release $commit could not be built" >&2
