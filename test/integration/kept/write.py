@@ -47,13 +47,13 @@ def change(client, name):
 
 def main(target):
     with Cluster(2, "--shards", "4", "--appendonly", "yes", memcached=True) as cluster:
+        for node in cluster.nodes:
+            node.stop()
         for i, name in enumerate("ab"):
-            cluster.nodes[i].stop()
             cluster.start(i, *ALONE)
             write(connect(cluster, i), name)
             features.write(connect(cluster, i), name, features.memcached_of(cluster, i))
-        for node in cluster.nodes:
-            node.stop()
+            cluster.nodes[i].stop()  # or the next one would dial it
         for i in range(2):
             cluster.start(i, *on_directory(os.path.join(cluster.dir, "store")), loaded=False)
         a, b = connect(cluster, 0), connect(cluster, 1)
