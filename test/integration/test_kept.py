@@ -27,6 +27,12 @@ def as_json(client):
     return {text(key): text(value) for key, value in contents(client).items()}
 
 
+def apart(tmp_path):
+    """A node dials the members that its data name. Other tests may have these ports now, so a key keeps it out of their clusters."""
+    (tmp_path / "key").write_text("cd" * 32)
+    return "--cluster-key-file", str(tmp_path / "key")
+
+
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("place", ["disk", "store"])
 def test_data_of_earlier_versions_are_read(version, place, tmp_path):
@@ -34,7 +40,7 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
         seen = json.load(f)
     copy = shutil.copytree(os.path.join(KEPT, version, place), tmp_path / place)
     options = on_directory(copy) if place == "store" else ["--appendonly", "yes", "--dir", str(copy)]
-    with Cluster(1, "--shards", "4", *options, awaits_level=False) as cluster:
+    with Cluster(1, "--shards", "4", *options, *apart(tmp_path), awaits_level=False) as cluster:
         client = connect(cluster, 0)
         assert as_json(client) == seen
         client.zadd("new", {"member": 1.5})
@@ -51,14 +57,16 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
 
 
 @pytest.mark.parametrize("place, logs", [("disk", "yes"), ("disk", "no"), ("store", "no")])
-def test_every_feature_of_b70f733_is_read_before_and_after_the_upgrade(place, logs, tmp_path):
-    kept = os.path.join(KEPT, "b70f733")
+@pytest.mark.parametrize("version, level", [("b70f733", 1), ("f74675ce", 2)])
+def test_every_feature_is_read_before_and_after_the_upgrade(version, level, place, logs, tmp_path):
+    kept = os.path.join(KEPT, version)
     with open(os.path.join(kept, "contents.json")) as f, open(os.path.join(kept, "features.json")) as g:
         seen, replies = json.load(f), json.load(g)
     copy = shutil.copytree(os.path.join(kept, place), tmp_path / place)
     options = on_directory(copy) if place == "store" else ["--dir", str(copy)]
+    options += ["--shutdown-timeout", "0"]  # the other member never comes
     then = {0: calendar.timegm((2027, 1, 1, 0, 0, 0)) - time.time()}  # a revocation in the data ends in 2036
-    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, memcached=True, clocks=then, awaits_level=False) as cluster:
+    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, *apart(tmp_path), memcached=True, clocks=then, awaits_level=False) as cluster:
         def restarted(level):
             assert cluster.nodes[0].stop() == 0
             cluster.start(0, loaded=False)
@@ -68,16 +76,17 @@ def test_every_feature_of_b70f733_is_read_before_and_after_the_upgrade(place, lo
             assert features.read(cluster.ports[0], features.memcached_of(cluster, 0)) == replies
             return client
 
-        connect(cluster, 0)
-        client = restarted(1)
-        with pytest.raises(redis.ResponseError, match="every member must be up"):  # the node that wrote beside this one
-            client.execute_command("ANNEAL", "UPGRADE")
-        for member in client.execute_command("ANNEAL", "NODES")[1:]:
-            until("the member is forgotten", lambda: is_forgotten(client, member[1]))
+        highest = connect(cluster, 0).info("replication")["format_level_highest"]
+        client = restarted(level)
+        if level < highest:
+            with pytest.raises(redis.ResponseError, match="every member must be up"):  # the node that wrote beside this one
+                client.execute_command("ANNEAL", "UPGRADE")
+            for member in client.execute_command("ANNEAL", "NODES")[1:]:
+                until("the member is forgotten", lambda: is_forgotten(client, member[1]))
         assert client.execute_command("ANNEAL", "UPGRADE") == b"OK"
-        client = restarted(2)
+        client = restarted(highest)
         checkpointed(client) if place == "store" else client.save()
-        client = restarted(2)
+        client = restarted(highest)
         client.execute_command("PURGE", "stays")
         assert client.exists("page:a", "page:b", "tagged:a", "tagged:b", "soft:a") == 1
 
