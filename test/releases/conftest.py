@@ -1,4 +1,7 @@
 import os
 import sys
 
+import pytest
+
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration"))
+pytest.register_assert_rewrite("loads", "nodes")

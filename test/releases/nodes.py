@@ -1,0 +1,85 @@
+"""Nodes of earlier releases, which test/deps/release.sh builds from the history."""
+import os
+import subprocess
+import urllib.error
+import urllib.request
+
+import redis
+from servers import ROOT, SERVER, Cluster, Server, free_port
+from stores import connect
+
+PATIENT = ("--join-patience-ms", "60000")
+DEFAULT_WAIT = ("--new-cluster-ms", "6000")
+
+
+def release(commit):
+    subprocess.run(["sh", "test/deps/release.sh", commit], cwd=ROOT, check=True)
+    return os.path.join(ROOT, "build", "releases", commit, "anneal-server")
+
+
+def inspector_of(server):
+    return os.path.join(os.path.dirname(server), "anneal-inspect")
+
+
+class Nodes(Cluster):
+    """A cluster whose nodes begin with any release, and run with the options that a user would have."""
+
+    def __init__(self, binary, count, *options, join=None, own=None):
+        """join: for each node, the nodes that it names; by default, all."""
+        self.binary, self.join = binary, join
+        self.pages = [free_port() for _ in range(count)]
+        self.is_founded = False
+        super().__init__(count, "--shards", "8", *options, own=own, awaits_level=False)
+        self.is_founded = True
+
+    def start(self, i, *options, loaded=True, binary=None):
+        binary = binary or self.binary
+        loaded = loaded and self.is_founded  # the first nodes may wait for each other
+        if self.join:
+            options += ("--join", ",".join(f"127.0.0.1:{self.gossip[k]}" for k in self.join[i]))
+        if "c0ae976" in binary:
+            return self.start_first_release(i, binary, options)
+        options = PATIENT + ("--http-port", str(self.pages[i])) + (DEFAULT_WAIT if binary == SERVER else ()) + options
+        return super().start(i, *options, loaded=loaded, binary=binary)
+
+    def start_first_release(self, i, binary, options):
+        directory = os.path.join(self.dir, f"n{i}")
+        os.makedirs(directory, exist_ok=True)
+        command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory, *self.options, *options]
+        self.nodes[i] = Server(command, self.ports[i], directory)
+
+    def replace(self, i, binary, *options, loaded=True):
+        assert self.nodes[i].stop() == 0
+        self.start(i, *options, binary=binary, loaded=loaded)
+
+    def clients(self):
+        return [connect(self, i) for i in range(len(self.nodes))]
+
+    def page(self, i, path):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.pages[i]}{path}", timeout=60) as f:
+            return f.read().decode()
+
+    def readiness(self, i):
+        try:
+            self.page(i, "/readyz")
+            return "ok"
+        except urllib.error.HTTPError as error:
+            return error.read().decode()
+        except OSError:
+            return "no answer"
+
+
+def level(client):
+    return client.info("replication")["format_level"]
+
+
+def is_upgraded(client):
+    return level(client) == client.info("replication")["format_level_highest"]
+
+
+def upgrade(client):
+    """The error, or None."""
+    try:
+        assert client.execute_command("ANNEAL", "UPGRADE") == b"OK"
+    except redis.ResponseError as error:
+        return str(error)
