@@ -46,6 +46,7 @@ def with_room_above(ports):
 
 
 PORTS = share_of_worker(with_room_above(ports_of_servers()))
+PORT_DICE = random.SystemRandom()  # ports are no input of a test, and two runs at once need different ones
 given = collections.deque(maxlen=len(PORTS) * 3 // 4)  # the oldest are used again, or a long run would search for ever
 
 
@@ -60,7 +61,7 @@ def is_free(port):
 
 def free_port():
     """One that was not given lately."""
-    port = next(port for port in iter(lambda: random.choice(PORTS), None) if is_free(port) and is_free(port + 1000))
+    port = next(port for port in iter(lambda: PORT_DICE.choice(PORTS), None) if is_free(port) and is_free(port + 1000))
     given.append(port)
     return port
 

@@ -3,6 +3,7 @@
 On a directory here; test_archive_s3.py goes through HTTP."""
 import bisect
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -440,8 +441,8 @@ def holds(path, needle):
 
 def test_sealed_objects_show_nothing(store, tmp_path):
     key = tmp_path / "keys"
-    one, two, three = (os.urandom(32).hex() + "\n" for _ in range(3))
-    value, name = os.urandom(300), os.urandom(40).hex()
+    one, two, three = (random.randbytes(32).hex() + "\n" for _ in range(3))
+    value, name = random.randbytes(300), random.randbytes(40).hex()
     with Cluster(1) as cluster:
         cluster.nodes[0].stop()
         for keys, sealed in ((None, False), (one, True)):
@@ -597,7 +598,7 @@ def test_a_full_store_is_waited_for(tmp_path):
                     while True:
                         f.write(b"x" * 4096)
                 for n in range(100):
-                    a.set(f"k{n}", os.urandom(10000))
+                    a.set(f"k{n}", random.randbytes(10000))
                 until("it says so", lambda: store_info(a)["failures"] > 1)
                 info = store_info(a)
                 assert "No space left" in info["last_error"] and info["behind_ms"] > 0 and info["state"] == "streaming", info
@@ -621,7 +622,7 @@ def test_overwriting_leaves_little_behind(store):
         for n in range(0, OVERWRITES, 1000):
             pipe = a.pipeline(transaction=False)
             for k in range(1000):
-                pipe.set(f"k{k}", os.urandom(64))
+                pipe.set(f"k{k}", random.randbytes(64))
             pipe.execute()
             if n % 10000 == 0:
                 checkpointed(a)

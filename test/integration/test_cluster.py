@@ -12,7 +12,7 @@ import time
 import pytest
 import redis
 
-from servers import Cluster, agree, connected, free_port, freeze, is_free, until
+from servers import PORT_DICE, Cluster, agree, connected, free_port, freeze, is_free, until
 
 
 def clients(cluster):
@@ -101,7 +101,7 @@ def test_an_item_wakes_one_client_though_many_nodes_wait(three):
             got.append(item[1])
 
     def few_are_taken_twice():
-        items = [os.urandom(8) for _ in range(100)]
+        items = [random.randbytes(8) for _ in range(100)]
         for item in items:
             cs[0].rpush("jobs", item)
             until(lambda: item in got)
@@ -142,7 +142,7 @@ def test_a_stopped_peer_holds_nobody_up(three):
         for _ in range(20):
             with cs[0].pipeline(transaction=False) as p:
                 for i in range(2000):
-                    p.set(f"big{i % 500}", os.urandom(1000))
+                    p.set(f"big{i % 500}", random.randbytes(1000))
                 p.execute()
         until(lambda: cs[2].get("big499") == cs[0].get("big499"))
         bound = (150 << 20) * (1 if os.environ.get("BUILD", "build") == "build" else 4)  # sanitizers keep what was freed
@@ -155,7 +155,7 @@ def test_a_stopped_peer_holds_nobody_up(three):
 def test_values_of_many_sizes(three):
     cs = clients(three)
     for size in (0, 1, 65535, 65536, 262144, 1 << 20, 20 << 20):
-        value = os.urandom(size)
+        value = random.randbytes(size)
         cs[0].set("sized", value)
         until(lambda: cs[2].get("sized") == value, 30)
     agree(cs)
@@ -180,7 +180,7 @@ def test_hostile_bytes_on_the_gossip_port(three):
                 s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00")
     cs = clients(three)
     with socket.create_connection(("127.0.0.1", three.gossip[0]), 5) as s:  # a push socket, as a peer has one
-        s.sendall(b"\x00SP\x00\x00\x50\x00\x00" + (100).to_bytes(8, "big") + os.urandom(100))
+        s.sendall(b"\x00SP\x00\x00\x50\x00\x00" + (100).to_bytes(8, "big") + random.randbytes(100))
         until(lambda: cs[0].info("gossip")["gossip_frames_malformed"] > 0)
     cs[0].set("after", "hostile")
     until(lambda: cs[1].get("after") == b"hostile")
@@ -254,7 +254,7 @@ def test_leaving_is_known_at_once():
 
 
 def test_strangers_and_other_keys_are_refused(tmp_path):
-    keys = [os.urandom(32).hex() for _ in range(2)]
+    keys = [random.randbytes(32).hex() for _ in range(2)]
     for name, lines in {"a": keys[:1], "b": keys[1:], "ab": keys}.items():
         (tmp_path / name).write_text("\n".join(lines) + "\n")
     with Cluster(2, "--cluster-key-file", str(tmp_path / "a")) as cluster:
@@ -318,7 +318,7 @@ plain_build = pytest.mark.skipif(os.environ.get("BUILD", "build") != "build", re
 @pytest.fixture
 def ports(monkeypatch):
     """For `make run` and `make demo`: there may be a cluster on the usual ones. Gossip ports are 10000 and 11000 higher, and still below servers.PORTS."""
-    first = next(p for p in iter(lambda: random.randrange(2000, 8990), None) if all(is_free(p + n + up) for n in range(3) for up in (0, 10000, 11000)))
+    first = next(p for p in iter(lambda: PORT_DICE.randrange(2000, 8990), None) if all(is_free(p + n + up) for n in range(3) for up in (0, 10000, 11000)))
     monkeypatch.setenv("FIRST_PORT", str(first))
     return first, first + 1, first + 2
 

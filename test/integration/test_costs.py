@@ -2,8 +2,8 @@
 
 Other work on the machine can only lower these counts. Their limits are far above what is usual, and far below what a loop without a pause causes."""
 import glob
-import os
 import pathlib
+import random
 import re
 import socket
 import time
@@ -55,7 +55,7 @@ def is_at_rest(cluster):
 def test_nodes_with_many_keys_and_waiting_clients_come_to_rest(cluster):
     a = cluster.clients[0]
     for_each_key(a, "SET session:# x EX 10000", "INCR count:#")
-    a.set("large", os.urandom(1 << 20))
+    a.set("large", random.randbytes(1 << 20))
     requests = [b"BLPOP jobs 0", b"XREAD BLOCK 0 STREAMS s $", b"SUBSCRIBE news", b"GET large\r\n" * 20, b"*2\r\n$3\r\nGET"]
     clients = [socket.create_connection(("127.0.0.1", cluster.ports[0])) for _ in requests]
     for s, request in zip(clients, requests):

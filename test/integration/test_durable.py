@@ -296,7 +296,7 @@ def test_a_rewrite_that_ends_while_the_node_leaves():
         for _ in range(20):
             pipe = a.pipeline(transaction=False)
             for n in range(2000):
-                pipe.set(f"k{n}", os.urandom(1000))
+                pipe.set(f"k{n}", random.randbytes(1000))
             pipe.execute()
         agree([a, b])
         freeze(cluster.nodes[1].pid())

@@ -47,9 +47,10 @@ class Load:
                         for i, node in enumerate(nodes)]
 
     def work(self, c, i):
+        dice = random.Random(i)
         try:
             while not self.stops.is_set():
-                self.act(c, self.expected[i], [f"load:{i}:{random.randrange(200)}" for _ in range(4)])
+                self.act(c, self.expected[i], [f"load:{i}:{dice.randrange(200)}" for _ in range(4)])
                 self.rounds[i] += 1
         except (AssertionError, redis.RedisError) as error:
             self.errors.append(error)

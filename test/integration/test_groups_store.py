@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import pathlib
+import random
 import shutil
 import subprocess
 import tempfile
@@ -228,7 +229,7 @@ def test_groups_and_decided_keys_in_s3_and_a_start_while_it_is_away():
         fill(["a"], *options)
         with node("b", *options, *votes, "--appendonly", "yes", "--object-store-patience-ms", "100") as (cluster, client):
             write(client, "of b")
-            jobs = [b"one", os.urandom(3 << 20)]  # more than the first GET asks for
+            jobs = [b"one", random.randbytes(3 << 20)]  # more than the first GET asks for
             client.rpush("q:jobs", *jobs)
             assert cluster.nodes[0].stop() == 0
             wipe(cluster, 0)

@@ -1,6 +1,7 @@
 """The server as a process: its command line, its directory, its sockets, and what INFO says of them."""
 import ctypes
 import os
+import random
 import socket
 import struct
 import subprocess
@@ -46,7 +47,7 @@ def test_a_missing_directory_is_made(tmp_path):
 def test_info_counts_what_goes_in_and_out(cluster):
     a = cluster.clients[0]
     before = a.info()
-    a.set("k", os.urandom(100000))
+    a.set("k", random.randbytes(100000))
     a.get("k")
     a.wait(1, 0)
     after = a.info()

@@ -1,5 +1,5 @@
 """One node, as its clients and its operator meet it."""
-import os
+import random
 import socket
 import subprocess
 import time
@@ -100,7 +100,7 @@ def test_any_fragmentation(node):
 
 def test_random_bytes_do_no_harm(node):
     for seed in range(50):
-        junk = os.urandom(2000)
+        junk = random.randbytes(2000)
         try:
             with socket.create_connection(("127.0.0.1", node.ports[0]), 5) as s:
                 s.sendall(junk)

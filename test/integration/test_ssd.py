@@ -369,7 +369,7 @@ def test_two_nodes_cannot_share_an_ssd_dir(tmp_path):
 
 
 def test_encrypted_files_show_nothing_and_need_their_key(tmp_path):
-    folder, keys, old, new = tmp_path / "ssd", tmp_path / "keys", os.urandom(32).hex() + "\n", os.urandom(32).hex() + "\n"
+    folder, keys, old, new = tmp_path / "ssd", tmp_path / "keys", random.randbytes(32).hex() + "\n", random.randbytes(32).hex() + "\n"
     keys.write_text(old)
     with nodes(ssd(folder) + ["--ssd-key-file", str(keys)]) as (cluster, a):
         values = write(a, pages(50, "a telling name"))

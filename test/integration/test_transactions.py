@@ -90,8 +90,8 @@ def test_nobody_sees_a_part_of_a_transaction(nodes, a, b):
     """Money moves between accounts, and each reader always counts the same sum: on this node over all shards, on the other in each shard."""
     over = threading.Event()
 
-    def move():
-        r = random.Random()
+    def move(seed):
+        r = random.Random(seed)
         for _ in range(1000):
             amount = r.randint(1, 100)
             with a.pipeline() as p:
@@ -102,7 +102,7 @@ def test_nobody_sees_a_part_of_a_transaction(nodes, a, b):
 
     def movers():
         try:
-            in_threads(move, move)
+            in_threads(lambda: move(1), lambda: move(2))
         finally:
             over.set()
 
