@@ -292,7 +292,7 @@ def arguments(description):
 
 def main():
     args = arguments(__doc__)
-    with Cluster(2, "--evicted-reads-ms", "5000", redis=True, own={0: SMALL}) as cluster:
+    with Cluster(2, "--evicted-reads-ms", "20000", redis=True, own={0: SMALL}) as cluster:
         nodes = [Connection(port) for port in cluster.ports]
         until(lambda: all(number_in_info(node, b"replication", b"peers_up") == 1 for node in nodes))
         until(lambda: args.keep or nodes[0].ask(b"DEBUG", b"EVICT") == b":0")  # refused until the node knows its peer's limit

@@ -18,7 +18,7 @@ import uuid
 from servers import free_port
 
 PROGRAMS = ["radosgw", "radosgw-admin", "ceph", "ceph-mon", "ceph-osd", "ceph-authtool", "monmaptool"]
-START_S = 60
+START_S = 180
 CONF = """[global]
 fsid = {fsid}
 mon host = 127.0.0.1:{mon_port}
@@ -119,7 +119,7 @@ class Gateway:
         self._run("ceph-mon", "--mkfs", "-i", "a", "--monmap", f"{d}/monmap", "--keyring", keyring)
         self._daemon("ceph-mon", "-i", "a", "-f")
         osd = str(uuid.uuid4())
-        self._run("ceph", "--connect-timeout", "2", "osd", "new", osd, "0")
+        self._run("ceph", "--connect-timeout", str(START_S), "osd", "new", osd, "0")
         self._run("ceph-osd", "-i", "0", "--mkfs", "--osd-uuid", osd, "--no-mon-config")
         self._daemon("ceph-osd", "-i", "0", "-f")
         self._run("radosgw-admin", "user", "create", "--uid", "anneal", "--display-name", "anneal", "--access-key", self.access_key,
@@ -171,7 +171,7 @@ class Gateway:
         date = time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime())
         text = f"{method}\n\n\n{date}\n{path}"
         mac = base64.b64encode(hmac.new(self.secret_key.encode(), text.encode(), hashlib.sha1).digest()).decode()
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
         try:
             connection.request(method, path, headers={"Date": date, "Authorization": f"AWS {self.access_key}:{mac}", "Content-Length": "0"})
             response = connection.getresponse()

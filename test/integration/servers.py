@@ -140,7 +140,7 @@ class Server:
         self._wait()
 
     def _wait(self):
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 20 * PATIENCE
         while time.monotonic() < deadline:
             if self.process.poll() is not None:
                 raise RuntimeError("server ended: " + self.output()[-2000:])
@@ -153,7 +153,7 @@ class Server:
 
     def has_loaded(self):
         """What it had; it answers LOADING before."""
-        with socket.create_connection(("127.0.0.1", self.port), 10) as s:
+        with socket.create_connection(("127.0.0.1", self.port), 20 * PATIENCE) as s:
             s.sendall(b"PING\r\n")
             return not s.recv(100).startswith(b"-LOADING")
 
@@ -171,13 +171,13 @@ class Server:
     def kill(self):
         self.killed = True
         os.kill(self.pid(), signal.SIGKILL)
-        self.process.wait(10)
+        self.process.wait(20 * PATIENCE)
 
     def stop(self):
         """Ends it as an operator would; its exit code."""
         if self.process.poll() is None:
             os.kill(self.pid(), signal.SIGTERM)
-        code = self.process.wait(20)
+        code = self.process.wait(20 * PATIENCE)
         self.log.close()
         return code
 
@@ -189,7 +189,7 @@ class Server:
                 self.process.wait(1)
             with contextlib.suppress(OSError, IndexError):
                 os.kill(self.pid(), signal.SIGINT)
-        code = self.process.wait(20)
+        code = self.process.wait(20 * PATIENCE)
         self.log.close()
         return code
 

@@ -247,7 +247,7 @@ def test_all_make_checkpoints_at_once(store):
 
 KILLS = int(os.environ.get("KILLS", "28"))  # of all modes together; 200 take a minute and a half
 MODES = [(policy, with_store) for policy in ("always", "everysec", "no", None) for with_store in (True, False)][:-1]
-PUT_S = 5  # no PUT into a directory takes longer
+PUT_S = SLOW_S  # no PUT into a directory takes longer
 
 
 class Writer(threading.Thread):

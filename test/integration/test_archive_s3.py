@@ -105,7 +105,7 @@ def test_who_is_told_to_stop_while_it_loads_stops(s3, proxy, prefix):
         ended = threading.Event()
 
         def knock():
-            client = redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=5, retry=None)
+            client = redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=60, retry=None)
             while not ended.is_set():
                 try:
                     client.info("persistence")

@@ -79,7 +79,7 @@ def test_clients_that_wait_get_items_of_other_nodes(three):
     for n in range(30):
         waiter, pusher = cs[n % 3], cs[(n + 1) % 3]
         got = []
-        thread = threading.Thread(target=lambda: got.append(waiter.blpop(["jobs", "more"], timeout=10)))
+        thread = threading.Thread(target=lambda: got.append(waiter.blpop(["jobs", "more"], timeout=60)))
         thread.start()
         until(lambda: waiter.info("clients")["blocked_clients"] == 1)
         pusher.rpush("jobs", n)
@@ -97,7 +97,7 @@ def test_an_item_wakes_one_client_though_many_nodes_wait(three):
 
     def work(node):
         client = redis.Redis("127.0.0.1", port=three.ports[node])
-        while (item := client.blpop("jobs", timeout=10)) and item[1] != b"end":
+        while (item := client.blpop("jobs", timeout=60)) and item[1] != b"end":
             got.append(item[1])
 
     def few_are_taken_twice():
@@ -175,11 +175,11 @@ def test_expiry_is_replicated_as_a_moment(three):
 def test_hostile_bytes_on_the_gossip_port(three):
     for data in (b"", b"\x00" * 8, b"\xff" * 64, b"GET / HTTP/1.1\r\n\r\n", b"\x00SP\x00\x00\x51\x00\x00" + b"\xff" * 8, b"\x00SP\x00\x00\x50\x00\x00" + b"\xff" * 8):
         for port in three.gossip:
-            with socket.create_connection(("127.0.0.1", port), 5) as s:
+            with socket.create_connection(("127.0.0.1", port), 60) as s:
                 s.sendall(data)
                 s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00")
     cs = clients(three)
-    with socket.create_connection(("127.0.0.1", three.gossip[0]), 5) as s:  # a push socket, as a peer has one
+    with socket.create_connection(("127.0.0.1", three.gossip[0]), 60) as s:  # a push socket, as a peer has one
         s.sendall(b"\x00SP\x00\x00\x50\x00\x00" + (100).to_bytes(8, "big") + random.randbytes(100))
         until(lambda: cs[0].info("gossip")["gossip_frames_malformed"] > 0)
     cs[0].set("after", "hostile")
@@ -282,10 +282,10 @@ def test_silent_strangers_on_the_gossip_port_keep_nobody_out(says):
         subprocess.run(["prlimit", "--pid", str(cluster.nodes[0].pid()), "--nofile=400:400"], check=True)
         strangers = []
         for _ in range(600):
-            strangers.append(socket.create_connection(("127.0.0.1", cluster.gossip[0]), 5))
+            strangers.append(socket.create_connection(("127.0.0.1", cluster.gossip[0]), 60))
             with contextlib.suppress(OSError):  # it may have been ended already
                 strangers[-1].sendall(says)
-        until(lambda: redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=5).ping())
+        until(lambda: redis.Redis("127.0.0.1", cluster.ports[0], socket_timeout=60).ping())
         assert a.info("gossip")["gossip_strangers"] <= 64
         a.set("k", "v")
         cluster.start(1)

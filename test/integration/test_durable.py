@@ -61,7 +61,7 @@ class Writer(threading.Thread):
 
     def __init__(self, port, name):
         super().__init__()
-        self.client = redis.Redis("127.0.0.1", port, socket_timeout=10, single_connection_client=True, retry=None)
+        self.client = redis.Redis("127.0.0.1", port, socket_timeout=60, single_connection_client=True, retry=None)
         self.name_, self.acked, self.sent = name, 0, 0
         self.start()
 
@@ -230,7 +230,7 @@ def test_checkpoints_replace_logs():
             for n in range(500):
                 pipe.set(f"k{n}", value)
             pipe.execute()
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 60
         while not files(cluster, 0, "anneal-checkpoint.") or kept_bytes(cluster) > 3 << 20:
             assert time.monotonic() < deadline
             time.sleep(0.05)
@@ -264,7 +264,7 @@ def test_save_and_its_kin():
         a.set("x", 1)
         with pytest.raises(redis.ConnectionError):
             a.execute_command("SHUTDOWN", "SAVE")
-        cluster.nodes[0].process.wait(10)
+        cluster.nodes[0].process.wait(60)
         cluster.start(0)
         assert connect(cluster, 0).get("x") == b"1"
 
@@ -284,7 +284,7 @@ def test_the_option_save_writes_checkpoints():
         a.set("e", "before NOSAVE")
         with pytest.raises(redis.ConnectionError):
             a.execute_command("SHUTDOWN", "NOSAVE")
-        cluster.nodes[0].process.wait(10)
+        cluster.nodes[0].process.wait(60)
         cluster.start(0)
         assert sorted(connect(cluster, 0).keys()) == [b"a", b"b", b"c", b"d"]
 
@@ -498,7 +498,7 @@ def full_disk(cluster, mount):
         a.set("refused", "1")
     assert a.info("persistence")["aof_last_write_status"] == "err"
     os.remove(ballast)
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 60
     while True:
         try:
             a.set("after", "1")

@@ -84,7 +84,7 @@ def test_changes_of_other_nodes_are_told():
         connected(nodes)
         with nodes[1].pubsub() as p:
             p.psubscribe("__keyevent*")
-            p.get_message(timeout=10)
+            p.get_message(timeout=60)
 
             def hears(*events):
                 got = [p.get_message(timeout=30) for _ in events]

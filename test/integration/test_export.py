@@ -16,7 +16,7 @@ INSPECT = os.path.join(os.path.dirname(SERVER), "anneal-inspect")
 LIBRARY = "#!lua name=greetings\nredis.register_function('hello', function() return 'hello' end)"
 FAR_MS = 4_000_000_000_000
 DATABASES = 16
-EVICTS = ["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"]
+EVICTS = ["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru", "--evicted-writes-ms", "60000"]
 CURRENT = [pytest.param(name, marks=pytest.mark.long) for name in NEWER]
 
 

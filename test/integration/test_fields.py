@@ -26,7 +26,8 @@ def heard(listener):
 
 @pytest.fixture(scope="module")
 def pair():
-    with Cluster(2, "--notify-keyspace-events", "KA", "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru") as cluster:
+    with Cluster(2, "--notify-keyspace-events", "KA", "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru",
+                 "--evicted-reads-ms", "30000") as cluster:
         cluster.says, cluster.clients = clients_of(cluster)
         yield cluster
 

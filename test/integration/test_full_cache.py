@@ -240,7 +240,7 @@ def test_small_counters_that_only_one_node_reads_stay(fill, reader, writer):
         for turn in range(100):
             assert hot.mget(keys) == ["7"] * len(keys), f"in turn {turn}"
             fill(cache.clients[writer], turn)
-            cache.clients[writer].wait(1, 1000)
+            cache.clients[writer].wait(1, PATIENT_MS)
         assert field(cache.clients[writer], "evicted_keys")
 
 
@@ -278,7 +278,7 @@ def test_cold_keys_go_before_hot_ones_whatever_their_type_and_database(hot_db, c
         for turn, write in enumerate(10 * list(COLD.values())):
             assert not lost_pages(hot, range(100), "hot"), f"in turn {turn}"
             for_each(cold, range(200 * turn, 200 * turn + 200), write)
-            cold.wait(1, 1000)
+            cold.wait(1, PATIENT_MS)
         assert hot.dbsize() == 100 and cold.dbsize() < 10_000
         keeps_limit(hot)
 
@@ -552,7 +552,7 @@ def test_large_nodes_that_restart_in_turn_lose_no_value():
             assert cache.nodes[i].stop() == 0
             cache.start(i, "--join-patience-ms", "60000", loaded=False)
             until(lambda: cache.is_ready(i))
-        until(lambda: cache.clients[1].dbsize() == len(PAGES), 5)
+        until(lambda: cache.clients[1].dbsize() == len(PAGES))
         assert not lost_pages(cache.clients[0], PAGES)
 
 

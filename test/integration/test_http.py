@@ -88,7 +88,7 @@ def test_password():
         assert get(port, "/")[0] == 200
 
 
-def answer_to(port, data, timeout=10):
+def answer_to(port, data, timeout=60):
     with socket.create_connection(("127.0.0.1", port), timeout) as s:
         try:
             s.sendall(data)
@@ -111,7 +111,7 @@ def test_many_connections_keep_nobody_out(node):
     """Each sends a part of a request, and then nothing."""
     port, slow = node.http[0], []
     for _ in range(400):
-        s = socket.create_connection(("127.0.0.1", port), 10)
+        s = socket.create_connection(("127.0.0.1", port), 60)
         s.sendall(b"GET / HTTP/1.1\r\n")
         slow.append(s)
         if len(slow) % 50 == 0:
@@ -124,7 +124,7 @@ def test_many_connections_keep_nobody_out(node):
 
 def test_a_slow_client_is_disconnected(node):
     """It sends a byte now and then, so it is never idle."""
-    with socket.create_connection(("127.0.0.1", node.http[0]), 10) as s:
+    with socket.create_connection(("127.0.0.1", node.http[0]), 60) as s:
         s.sendall(b"GET / HTTP/1.1\r\nX: ")
         s.settimeout(0.5)
         deadline = time.monotonic() + 60 * PATIENCE

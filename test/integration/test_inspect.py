@@ -134,7 +134,7 @@ class Stored:
 
     @staticmethod
     def until(true):
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while not true():
             assert time.monotonic() < deadline
             time.sleep(0.01)

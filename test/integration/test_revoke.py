@@ -13,7 +13,7 @@ def cluster():
 
 @pytest.fixture
 def clients(cluster):
-    clients = [redis.Redis("127.0.0.1", port=port, socket_timeout=10, decode_responses=True) for port in cluster.ports]
+    clients = [redis.Redis("127.0.0.1", port=port, socket_timeout=60, decode_responses=True) for port in cluster.ports]
     connected(clients)
     return clients
 
@@ -79,7 +79,7 @@ def test_no_way_to_end_a_session_is_undone_by_a_node_that_was_cut_off():
         "sess:7_LOCK": ("DEL",),
     }
     with Cluster(2, "--final-deletes", "sess: 3600 except *_LOCK") as two:
-        a, b = both = [redis.Redis("127.0.0.1", port=port, socket_timeout=10, decode_responses=True) for port in two.ports]
+        a, b = both = [redis.Redis("127.0.0.1", port=port, socket_timeout=60, decode_responses=True) for port in two.ports]
         connected(both)
         for key in endings:
             a.hset(key, "user", 7)

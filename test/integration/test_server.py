@@ -18,12 +18,12 @@ def node():
 
 @pytest.fixture
 def client(node):
-    c = redis.Redis("127.0.0.1", port=node.ports[0], socket_timeout=10)
+    c = redis.Redis("127.0.0.1", port=node.ports[0], socket_timeout=60)
     c.flushall()
     return c
 
 
-def raw(port, data, timeout=5):
+def raw(port, data, timeout=60):
     """What comes back for bytes, until the server closes or says nothing more for a while."""
     with socket.create_connection(("127.0.0.1", port), timeout) as s:
         s.sendall(data)
@@ -55,7 +55,7 @@ def test_redis_py_works(client):
 
 
 def test_redis_cli_works(node):
-    run = lambda *args: subprocess.run(["redis-cli", "-p", str(node.ports[0]), *args], capture_output=True, text=True, timeout=10).stdout.strip()
+    run = lambda *args: subprocess.run(["redis-cli", "-p", str(node.ports[0]), *args], capture_output=True, text=True, timeout=60).stdout.strip()
     assert run("set", "cli", "1") == "OK" and run("incr", "cli") == "2"
     assert "unknown command" in run("nosuch")
     assert "summary" in run("command", "docs", "get")
@@ -64,7 +64,7 @@ def test_redis_cli_works(node):
 def test_redis_cli_has_help(node):
     """Version 7 reads the documentation of all commands from the server."""
     done = subprocess.run(["redis-cli", "-p", str(node.ports[0])], input="help @string\nhelp set\nhelp client kill\nhelp @cluster\n",
-                          capture_output=True, text=True, timeout=10)
+                          capture_output=True, text=True, timeout=60)
     assert done.returncode == 0
     for words in ("GETRANGE", "key value [NX|XX|IFEQ ", "CLIENT KILL", "ANNEAL NODES"):
         assert words in done.stdout
@@ -91,7 +91,7 @@ def test_bytes_on_the_wire(node, sent, reply):
 
 def test_any_fragmentation(node):
     command = b"*3\r\n$3\r\nSET\r\n$4\r\nfrag\r\n$5\r\nhello\r\n"
-    with socket.create_connection(("127.0.0.1", node.ports[0]), 5) as s:
+    with socket.create_connection(("127.0.0.1", node.ports[0]), 60) as s:
         s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for i in range(len(command)):
             s.sendall(command[i:i + 1])
@@ -102,7 +102,7 @@ def test_random_bytes_do_no_harm(node):
     for seed in range(50):
         junk = random.randbytes(2000)
         try:
-            with socket.create_connection(("127.0.0.1", node.ports[0]), 5) as s:
+            with socket.create_connection(("127.0.0.1", node.ports[0]), 60) as s:
                 s.sendall(junk)
         except OSError:
             pass
@@ -111,7 +111,7 @@ def test_random_bytes_do_no_harm(node):
 
 
 def test_a_thousand_connections(node):
-    clients = [socket.create_connection(("127.0.0.1", node.ports[0]), 5) for _ in range(1000)]
+    clients = [socket.create_connection(("127.0.0.1", node.ports[0]), 60) for _ in range(1000)]
     for c in clients:
         c.sendall(b"PING\r\n")
     assert all(c.recv(100) == b"+PONG\r\n" for c in clients)
@@ -121,9 +121,9 @@ def test_a_thousand_connections(node):
 
 def test_all_of_a_crowd_are_killed():
     with Cluster(1, "--threads", "1") as cluster:
-        c = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=10)
+        c = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=60)
         c.ping()
-        crowd = [socket.create_connection(("127.0.0.1", cluster.ports[0]), 5) for _ in range(1500)]
+        crowd = [socket.create_connection(("127.0.0.1", cluster.ports[0]), 60) for _ in range(1500)]
         until(lambda: c.info("clients")["connected_clients"] == 1501)
         assert c.execute_command("CLIENT KILL", "TYPE", "normal") == 1500
         until(lambda: c.info("clients")["connected_clients"] == 1)
@@ -208,7 +208,7 @@ def test_password():
 
 def test_clients_are_not_told_the_key_of_the_object_store():
     with Cluster(1, "--object-store-access-key-id", "who", "--object-store-secret-access-key", "hush") as cluster:
-        c = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=10)
+        c = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=60)
         said = c.config_get("object-store-*")
         assert said["object-store-access-key-id"] == "who" and said["object-store-secret-access-key"] == "(secret)"
         assert "hush" not in str(c.config_get("*"))
@@ -217,7 +217,7 @@ def test_clients_are_not_told_the_key_of_the_object_store():
 def test_replies_to_strangers_do_not_pile_up():
     with Cluster(1, "--requirepass", "secret") as cluster:
         port = cluster.ports[0]
-        with socket.create_connection(("127.0.0.1", port), 5) as s:
+        with socket.create_connection(("127.0.0.1", port), 60) as s:
             s.settimeout(1)
             sent = 0
             try:
@@ -226,9 +226,9 @@ def test_replies_to_strangers_do_not_pile_up():
             except OSError:
                 pass
             assert sent < 60e6
-        c = redis.Redis("127.0.0.1", port=port, password="secret", socket_timeout=10)
+        c = redis.Redis("127.0.0.1", port=port, password="secret", socket_timeout=60)
         c.set("a", "v" * 1000000)
-        with socket.create_connection(("127.0.0.1", port), 5) as s:  # one who then says who he is has no such limit
+        with socket.create_connection(("127.0.0.1", port), 60) as s:  # one who then says who he is has no such limit
             s.sendall(b"PING\r\nAUTH secret\r\n" + b"GET a\r\n" * 10 + b"RESET\r\n" + b"PING\r\n" * 10000 + b"QUIT\r\n")
             with s.makefile("rb") as f:
                 assert [f.readline() for _ in range(2)] == [b"-NOAUTH Authentication required.\r\n", b"+OK\r\n"]
@@ -262,7 +262,7 @@ def test_config_file_and_rewrite(tmp_path):
     p = subprocess.Popen([SERVER, str(file)])
     try:
         c = redis.Redis("127.0.0.1", port=port)
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 60
         while True:
             try:
                 c.ping()
@@ -276,7 +276,7 @@ def test_config_file_and_rewrite(tmp_path):
         with pytest.raises(redis.ConnectionError):
             c.connection_pool.disconnect()
             redis.Redis("127.0.0.1", port=port).execute_command("SHUTDOWN")
-        assert p.wait(10) == 0
+        assert p.wait(60) == 0
     finally:
         p.kill()
 

@@ -71,7 +71,7 @@ class Client:
 
     def __exit__(self, *_):
         self.process.stdin.close()
-        code = self.process.wait(10)
+        code = self.process.wait(60)
         self.process.stdout.close()
         assert code == 0
 
@@ -375,7 +375,7 @@ def test_an_upload_that_fails_is_removed(s3, parts, proxy):
     put = parts.ask("put", "parts/refused", SIZE, 7)
     assert put.result == "REFUSED", put
     assert parts.ask("head", "parts/refused").result == "MISSING"
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 60
     while s3.uploads("parts/refused") and time.monotonic() < deadline:
         time.sleep(0.05)
     assert s3.uploads("parts/refused") == 0

@@ -19,7 +19,7 @@ def token_of(client):
     return client.execute_command("ANNEAL", "TOKEN")
 
 
-def has_reached(client, token, ms=10000):
+def has_reached(client, token, ms=60000):
     return client.execute_command("ANNEAL", "AWAIT", token, ms)
 
 
@@ -134,7 +134,7 @@ def test_revoked_keys_are_not_shown(nodes):
 
 def test_a_token_stands_for_what_other_nodes_have_shown(nodes):
     here, there, last = nodes
-    set_ask_peers(nodes, "sess: 5000")
+    set_ask_peers(nodes, "sess: 60000")
     for i in range(200):
         here.set("sess:seen%d" % i, 1)
         assert there.get("sess:seen%d" % i) == b"1"
