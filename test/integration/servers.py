@@ -200,9 +200,9 @@ class Cluster:
     def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None, awaits_level=True):
         """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port.
         own: options that only some nodes get, by node. redis: True, or the program that runs in place of redis-server.
-        awaits_level: False if the nodes or their data are of an earlier release."""
+        awaits_level: False if the nodes or their data are of an earlier release, or if the nodes do not meet."""
         self.dir = tempfile.mkdtemp(prefix="anneal-test-")
-        self.clocks = set()
+        self.clocks, self.passed_s = set(), 0
         for i, seconds in (clocks or {}).items():
             self.set_clock(i, seconds)
         self.ports = [free_port() for _ in range(nodes)]
@@ -224,13 +224,11 @@ class Cluster:
                                  "--dir", directory], port, directory)
 
     def await_level(self):
-        """A cluster stays at format level 1 if a node is stopped or cut off too soon. Tests of nodes that do not meet just go on."""
+        """A cluster stays at format level 1 if a node is stopped or cut off too soon."""
         options = self.options + [word for own in self.own.values() for word in own]
         if not knows_levels(SERVER) or LEVEL_UNSEEN.intersection(options):
             return
-        end = time.monotonic() + 10
-        while time.monotonic() < end and not all("the format level is 2" in node.output() for node in self.nodes):
-            time.sleep(0.01)
+        until(lambda: all("the format level is 2" in node.output() for node in self.nodes))
 
     def set_clock(self, i, seconds):
         """Of a node that runs, if it was started with a clock that may be wrong; else from its next start on."""
@@ -238,6 +236,14 @@ class Cluster:
         fd = os.open(self.clock_of(i), os.O_WRONLY | os.O_CREAT, 0o600)
         os.write(fd, struct.pack("q", int(seconds * 1000)))
         os.close(fd)
+
+    def pass_time(self, clients, seconds):
+        """Puts all clocks forward, and waits until the nodes of these clients go by them. All nodes must be in `clocks`, with 0."""
+        self.passed_s += seconds
+        then = int(time.time()) + self.passed_s
+        for i in range(len(self.nodes)):
+            self.set_clock(i, self.passed_s)
+        until(lambda: all(c.time()[0] >= then for c in clients))
 
     def clock_of(self, i):
         return os.path.join(self.dir, f"clock{i}")

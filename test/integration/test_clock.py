@@ -46,8 +46,8 @@ def test_one_wrong_clock_among_three(ahead):
                     assert lives_for(c, key, 50)
                     assert 50 - NEAR < c.ttl(key) <= 50
             assert abs(c.time()[0] - time.time()) < NEAR
-            assert sorted(round(ms / 1000) for ms in offsets_ms(c)) == sorted([0, 0, ahead])
-        assert abs(cs[1].info("replication")["clock_offset_ms"] / 1000 - ahead) < 1
+            until(lambda: sorted(round(ms / 1000) for ms in offsets_ms(c)) == sorted([0, 0, ahead]))
+        until(lambda: abs(cs[1].info("replication")["clock_offset_ms"] / 1000 - ahead) < 1)
         until(lambda: "the clock of this node is" in cluster.nodes[1].output())
 
 

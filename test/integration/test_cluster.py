@@ -89,6 +89,7 @@ def test_clients_that_wait_get_items_of_other_nodes(three):
     assert [c.llen("jobs") for c in cs] == [0] * 3
 
 
+@pytest.mark.hunt
 def test_an_item_wakes_one_client_though_many_nodes_wait(three):
     """Two nodes may take the same item, but seldom do. They do it more often while the machine is busy, so the test tries several rounds."""
     cs, got = clients(three), []
@@ -120,17 +121,17 @@ def test_wait_counts_peers_that_really_have_it(three):
     cs = clients(three)
     c = redis.Redis("127.0.0.1", port=three.ports[0], single_connection_client=True)
     c.set("w", 1)
-    assert c.wait(2, 5000) == 2
+    assert c.wait(2, 60000) == 2
     freeze(three.nodes[2].pid())
     try:
         c.set("w", 2)
+        assert c.wait(1, 60000) == 1
         started = time.monotonic()
         assert c.wait(2, 400) == 1
         assert time.monotonic() - started > 0.35
-        assert c.wait(1, 5000) == 1
     finally:
         os.kill(three.nodes[2].pid(), signal.SIGCONT)
-    assert c.wait(2, 10000) == 2
+    assert c.wait(2, 60000) == 2
     assert cs[2].get("w") == b"2"
 
 
@@ -164,10 +165,11 @@ def test_values_of_many_sizes(three):
 
 def test_expiry_is_replicated_as_a_moment(three):
     cs = clients(three)
-    cs[0].set("e", 1, px=1500)
+    cs[0].set("e", 1, px=1500_000)
     until(lambda: cs[1].get("e") == b"1")
     assert abs(cs[0].pexpiretime("e") - cs[1].pexpiretime("e")) == 0 if hasattr(cs[0], "pexpiretime") else True
     assert cs[0].execute_command("PEXPIRETIME", "e") == cs[1].execute_command("PEXPIRETIME", "e")
+    cs[0].pexpire("e", 200)
     until(lambda: [c.get("e") for c in cs] == [None] * 3)
     agree(cs)
 

@@ -32,19 +32,30 @@ def for_each_key(client, *commands):
 
 
 def threads(cluster):
-    return [pathlib.Path(path).read_text() for node in cluster.nodes for path in glob.glob(f"/proc/{node.pid()}/task/*/status")]
+    return {path: pathlib.Path(path).read_text() for node in cluster.nodes for path in glob.glob(f"/proc/{node.pid()}/task/*/status")}
+
+
+def each_thread_sleeps(cluster):
+    """A thread that loops without a pause never sleeps. On a busy machine some thread always waits for a core, so each counts by itself."""
+    awake = set(threads(cluster))
+
+    def all_have_slept():
+        awake.intersection_update(path for path, text in threads(cluster).items() if "(sleeping)" not in text)
+        return not awake
+
+    until(all_have_slept)
 
 
 def spent(cluster):
     """By all nodes so far: wake-ups, bytes to peers, bytes of logs, and segments in the store."""
     infos = [c.info("everything") for c in cluster.clients]
     total = lambda name: sum(info[name] for info in infos)
-    return [sum(int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", text, re.M)[1]) for text in threads(cluster)),
+    return [sum(int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", text, re.M)[1]) for text in threads(cluster).values()),
             total("gossip_bytes_sent"), total("aof_current_size"), total("object_store_segments")]
 
 
 def is_at_rest(cluster):
-    until(lambda: all("(sleeping)" in text for text in threads(cluster)))  # a thread that loops without a pause never sleeps
+    each_thread_sleeps(cluster)
     began, before = time.monotonic(), spent(cluster)
     time.sleep(1.2)
     wakes, gossip, log, segments = ((b - a) / (time.monotonic() - began) for a, b in zip(before, spent(cluster)))

@@ -13,6 +13,7 @@ import time
 import pytest
 import redis
 from servers import SERVER, Cluster, Server, agree, connected, digest, free_port, freeze, until
+from test_inspect import inspect
 
 LOG = ["--appendonly", "yes"]
 
@@ -23,6 +24,12 @@ def connect(cluster, i):
 
 def files(cluster, i, start):
     return sorted(f for f in os.listdir(cluster.nodes[i].dir) if f.startswith(start))
+
+
+def disks_agree(cluster):
+    """A node has its own writes on disk when it acknowledges them, and those of its peers a little later."""
+    dumps = [sorted(inspect(node.dir, "dump").stdout.splitlines()) for node in cluster.nodes]
+    return all(dump and dump == dumps[0] for dump in dumps)
 
 
 def fill(client, keys=500):
@@ -109,6 +116,7 @@ def test_all_nodes_die_and_come_back():
             client.incrby("shared", 7)
         agree(clients)
         time.sleep(0.3)  # what came from peers is written within 0.1 s
+        until(lambda: disks_agree(cluster))
         before = digest(clients[0])
         for node in cluster.nodes:
             node.kill()
@@ -203,6 +211,7 @@ def test_what_came_from_peers_is_kept_too():
         b = connect(cluster, 1)
         agree([a, b])
         time.sleep(1.5)  # what was pulled is imaged within a second
+        until(lambda: disks_agree(cluster))
         before = digest(b)
         for node in cluster.nodes:
             node.kill()

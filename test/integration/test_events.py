@@ -79,7 +79,7 @@ def test_events_are_those_of_redis():
 
 
 def test_changes_of_other_nodes_are_told():
-    with Cluster(2, "--notify-keyspace-events", "EA") as cluster:
+    with Cluster(2, "--notify-keyspace-events", "EA", clocks={0: 0, 1: 0}) as cluster:
         nodes = [redis.Redis("127.0.0.1", port=port) for port in cluster.ports]
         connected(nodes)
         with nodes[1].pubsub() as p:
@@ -90,8 +90,10 @@ def test_changes_of_other_nodes_are_told():
                 got = [p.get_message(timeout=30) for _ in events]
                 assert [(m["channel"].rpartition(b":")[2].decode(), m["data"].decode()) for m in got] == list(events)
 
-            nodes[0].set("a", 1, px=300)
-            hears(("set", "a"), ("expire", "a"), ("expired", "a"))
+            nodes[0].set("a", 1, ex=300)
+            hears(("set", "a"), ("expire", "a"))
+            cluster.pass_time(nodes, 400)
+            hears(("expired", "a"))
             nodes[0].rpush("l", 1)
             hears(("rpush", "l"))
             nodes[0].delete("l")

@@ -1,6 +1,5 @@
 """Nodes with maxmemory: what they evict, what other nodes keep, and how it comes back."""
 import subprocess
-import time
 
 import pytest
 import redis
@@ -145,8 +144,8 @@ def test_without_the_other_node_evicted_values_are_missed_and_not_lost(pair):
     assert small.set(f"key:{missing[1]}", "new")  # needs no old value
     large.execute_command("DEBUG", "GOSSIP", "RESUME")
     small.config_set("evicted-reads-ms", "10000")
-    time.sleep(1.1)  # a fetch in vain is remembered for a second
     agree([large, small])
+    until(lambda: small.get(f"key:{missing[0]}"))  # a fetch in vain is remembered for a second
     assert small.get(f"key:{missing[0]}") == f"{missing[0]}:{VALUE}".encode() and large.get(f"key:{missing[1]}") == b"new"
 
 

@@ -497,13 +497,18 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
 def test_a_write_that_meets_the_eviction_of_its_key_acts_as_if_it_came_just_after_it(expires):
     with Cache(MB, MB) as cache:
         full, other = cache.clients
-        other.hset("session", "user", "ann")
-        if expires:
-            other.expire("session", 2)
-        agree(cache.clients)
-        other.execute_command("DEBUG", "GOSSIP", "PAUSE")
-        if not other.pipeline().expire("session", 3600).hset("session", "cart", "book").execute()[0]:
-            pytest.skip("the machine is too slow to prolong the session")
+        for seconds in 2, 8, 32:  # a node that is cut off ignores a clock that is moved, so a slow machine needs a later attempt
+            other.hset("session", "user", "ann")
+            if expires:
+                other.expire("session", seconds)
+            agree(cache.clients)
+            other.execute_command("DEBUG", "GOSSIP", "PAUSE")
+            if other.expire("session", 3600):
+                break
+            other.execute_command("DEBUG", "GOSSIP", "RESUME")
+        else:
+            pytest.fail("the session expired before the test had extended it")
+        other.hset("session", "cart", "book")
         until(lambda: not field(full, "peers_up") and not (expires and full.exists("session")))
         for turn in range(40):
             count_views(full, turn)

@@ -15,7 +15,7 @@ A, B, C = (key_in(i, 3) for i in range(3))
 
 @pytest.fixture(scope="module")
 def three():
-    with grouped("aabbc", "--notify-keyspace-events", "KEA", memcached=True) as found:
+    with grouped("aabbc", "--notify-keyspace-events", "KEA", memcached=True, clocks=dict.fromkeys(range(5), 0)) as found:
         yield found
 
 
@@ -61,11 +61,12 @@ def test_each_group_holds_its_own_keys_and_any_node_serves_all(cluster, c):
     assert {group_of(c.randomkey(), 3) for _ in range(100)} == {0, 1, 2}
 
 
-def test_commands_with_keys_in_several_groups(c):
+def test_commands_with_keys_in_several_groups(three, cluster, c):
     assert c.mset({A: 1, B: 2, C: 3}) and c.mget(C, "none", A, B, C) == ["3", None, "1", "2", "3"]
     assert (c.exists(A, B, C, B, "none"), c.touch(A, C), c.delete(A, B, "none"), c.unlink(B, C)) == (4, 2, 2, 1)
     assert "wrong number" in error_of(c.execute_command, "MSET", A, 1, B)
-    assert c.mset({A: 1, B: 2}) and c.execute_command("REVOKE", A, B, "PX", 300) == 2 and not c.set(B, 1)
+    assert c.mset({A: 1, B: 2}) and c.execute_command("REVOKE", A, B, "PX", 300_000) == 2 and not c.set(B, 1)
+    cluster.pass_time(three[1], 400)
     until(lambda: c.set(A, 1) and c.set(B, 1))
     assert f"the keys '{A}' and '{B}' are in different groups; give keys that are used together one {{tag}}" in error_of(c.rename, A, B)
     assert "different groups" in error_of(c.pipeline().incr(A).incr(B).execute) and c.mget(A, B) == ["1", "1"]
@@ -177,13 +178,15 @@ def test_without_a_budget_every_read_goes_to_its_group(cluster, c):
     c.config_set("hot-copies-bytes", "32mb")
 
 
-def test_events_and_invalidations_of_other_groups_arrive_once(cluster, c):
+def test_events_and_invalidations_of_other_groups_arrive_once(three, cluster, c):
     events, listener = c.pubsub(ignore_subscribe_messages=True), client(cluster, 0, single_connection_client=True)
     events.subscribe("__keyevent@0__:set", "__keyevent@0__:expired")
     assert events.get_message(timeout=60) is None and events.get_message(timeout=60) is None
     for key in A, B, C:
-        c.set(key, 1, px=20)
-    heard = [events.get_message(timeout=60) for _ in range(6)]
+        c.set(key, 1, ex=300)
+    heard = [events.get_message(timeout=60) for _ in range(3)]
+    cluster.pass_time(three[1], 400)
+    heard += [events.get_message(timeout=60) for _ in range(3)]
     assert sorted((m["channel"][15:], m["data"]) for m in heard) == sorted((what, key) for what in ("set", "expired") for key in (A, B, C))
     c.set(C, "last")
     assert events.get_message(timeout=60)["data"] == C

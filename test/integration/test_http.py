@@ -161,7 +161,8 @@ def test_the_page_learns_of_a_cut_and_of_what_was_merged():
         clients[2].execute_command("DEBUG", "GOSSIP", "PAUSE")
         assert state(cluster.http[2])["paused"]
         clients[0].set("greeting", "hello")
-        time.sleep(0.01)  # so that this one is later
+        written = clients[0].time()
+        until(lambda: clients[2].time() > written)  # so that this one is later
         clients[2].set("greeting", "hallo")
         until(lambda: sorted(n["heard"] for n in state(cluster.http[0])["nodes"]) == [False, True, True])
         until(lambda: [len(v["unheard"]) for v in state(cluster.http[0])["views"] if v["port"] == cluster.ports[1]] == [1])

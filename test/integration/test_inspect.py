@@ -13,6 +13,7 @@ import formats
 import pytest
 import redis
 from servers import ROOT, SERVER, Cluster, Server, free_port
+from stores import flushed, store_info
 from test_store import s3  # a fixture
 
 INSPECT = os.path.join(ROOT, os.environ.get("BUILD", "build"), "anneal-inspect")
@@ -123,12 +124,14 @@ class Stored:
         fill(client, batch)
         self.until(lambda: len(self.keys("segment")) > before + 1)
         time.sleep(0.4)
+        flushed(client)
         assert b"soon" not in client.keys("*")
 
     def checkpoint(self, client):
         before = self.keys("manifest")
         client.save()
         self.until(lambda: self.keys("manifest") != before)
+        self.until(lambda: not before or store_info(client)["deleted"])
         time.sleep(0.3)  # what it covers goes
         self.states[len(self.states) + 1] = state_in(client)
 
@@ -521,7 +524,7 @@ def test_two_writers(tmp_path):
         for name, client in zip("ab", clients):
             client.mset({f"{name}{n}": n for n in range(50)})
         Stored.until(lambda: all(c.dbsize() == 100 for c in clients))
-        time.sleep(1.5)  # segments of both
+        flushed(*clients)
     own = [o for o in lines(url, "list", "--json") if o["what"] == "segment" and "first_mutation" in o]
     writers = sorted({o["writer"] for o in own})
     assert len(writers) == 2

@@ -79,11 +79,11 @@ def test_a_large_message_arrives_and_one_that_is_too_large_is_refused(nodes):
 def test_a_connection_can_be_used_again_after_unsubscribing(nodes):
     p = listen(nodes[1], "a")
     p.unsubscribe()
-    until(lambda: not p.subscribed or p.get_message(timeout=0.1) is None)
+    p.handle_message(p.parse_response())
     assert nodes[1].pubsub_channels() == []
     assert nodes[0].publish("a", "1") == 0
     p.subscribe("b")
-    until(lambda: p.get_message(timeout=0.1) is None)
+    p.handle_message(p.parse_response())
     nodes[0].publish("b", "2")
     assert messages(p, 1) == [(None, b"b", b"2")]
     p.close()
@@ -92,7 +92,7 @@ def test_a_connection_can_be_used_again_after_unsubscribing(nodes):
 def test_subscribers_are_counted_on_all_nodes(nodes):
     listeners = [listen(node, "c") for node in nodes] + [listen(nodes[1], "d")]
     for node in nodes:
-        assert node.pubsub_numsub("c", "d", "e") == [(b"c", len(nodes)), (b"d", 1), (b"e", 0)]
+        until(lambda: node.pubsub_numsub("c", "d", "e") == [(b"c", len(nodes)), (b"d", 1), (b"e", 0)])  # a late answer is left out
         assert node.execute_command("PUBSUB", "SHARDNUMSUB", "c") == [b"c", 0]
     pipeline = nodes[0].pipeline().pubsub_numsub("c")  # a transaction does not wait for other nodes
     assert pipeline.execute() == [[(b"c", 1)]]
@@ -129,7 +129,9 @@ def test_messages_reach_all_nodes_of_other_regions_once():
         connected(nodes)
         ears = [listen(node, "c", "ready") for node in nodes]
         until(lambda: nodes[1].publish("ready", "") and all([messages(p, 1, 0.5) for p in ears]))  # regions have found their relays
-        until(lambda: not any([messages(p, 1, 0.5) for p in ears]))
+        nodes[1].publish("ready", "last")
+        for p in ears:
+            until(lambda: messages(p, 1) == [(None, b"ready", b"last")])
         for i in range(100):
             nodes[1].publish("c", i)
         for p in ears:

@@ -107,6 +107,7 @@ def test_clients_that_watch_a_counter_notice_no_step():
         for listener, transaction in zip(listeners, transactions):
             listener.psubscribe("__keyevent*")
             transaction.watch("visits", "stock")
+        until(lambda: all(client.pubsub_numpat() for client in clients))
         until(lambda: all(map(is_small, clients)))
         for client, listener, transaction in zip(clients, listeners, transactions):
             transaction.multi()

@@ -14,7 +14,7 @@ from servers import Cluster, agree, connected, until
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(2, "--busy-reply-threshold", "200", redis=True) as cluster:
+    with Cluster(2, "--busy-reply-threshold", "60000", redis=True) as cluster:
         connected([redis.Redis("127.0.0.1", port=port, socket_timeout=30) for port in cluster.ports])
         yield cluster
 
@@ -132,15 +132,15 @@ def test_a_lock_is_released_by_its_owner_only(a):
 
 def test_a_limiter_counts_all(a):
     limit = a.register_script(LIMIT)
-    found = []
+    found, began = [], time.monotonic()
 
     def use():
-        found.extend(limit(["limit"], [1, 60000])[0] for _ in range(200))
+        found.extend(limit(["limit"], [1, 600000])[0] for _ in range(200))
 
     threads = [threading.Thread(target=use) for _ in range(4)]
     [t.start() for t in threads]
     [t.join() for t in threads]
-    assert sorted(found) == list(range(1, 801)) and 50000 < a.pttl("limit") <= 60000
+    assert sorted(found) == list(range(1, 801)) and 600000 >= a.pttl("limit") > 590000 - 1000 * (time.monotonic() - began)
 
 
 def packed(name, delay=None):
@@ -226,7 +226,17 @@ def in_background(client, *script):
     return thread, replies
 
 
-def test_an_endless_script_is_killed(a):
+@pytest.fixture
+def impatient():
+    """Two nodes that soon take a script for slow, and whose clocks can be moved."""
+    with Cluster(2, "--busy-reply-threshold", "200", clocks={0: 0, 1: 0}) as cluster:
+        cluster.clients = [redis.Redis("127.0.0.1", port=port, socket_timeout=60) for port in cluster.ports]
+        connected(cluster.clients)
+        yield cluster
+
+
+def test_an_endless_script_is_killed(impatient):
+    a = impatient.clients[0]
     with pytest.raises(redis.ResponseError, match="No scripts in execution right now"):
         a.script_kill()
     thread, replies = in_background(a, "while true do end", 0)
@@ -244,21 +254,18 @@ def kills(client):
         return False
 
 
-def test_a_slow_script_holds_up_nobody_else(nodes):
-    a, b = nodes
+def test_a_slow_script_holds_up_nobody_else(impatient):
+    a, b = nodes = impatient.clients
     clients = [redis.Redis("127.0.0.1", port=a.connection_pool.connection_kwargs["port"], socket_timeout=30) for _ in range(6)]  # on all threads
     [c.set(f"own{i}", 1) for i, c in enumerate(clients)]
     a.set("{held}1", "before")
     agree(nodes)
-    thread, replies = in_background(a, "redis.call('SET', KEYS[1], 'half') local t = redis.call('TIME') "
-                                       "repeat local n = redis.call('TIME') until (n[1] - t[1]) * 1e6 + n[2] - t[2] > 1500000 "
-                                       "redis.call('SET', KEYS[1], 'whole') return 'done'", 1, "{held}1")
-    time.sleep(0.1)
-    slowest = 0
+    thread, replies = in_background(a, "redis.call('SET', KEYS[1], 'half') repeat until tonumber(redis.call('TIME')[1]) > tonumber(ARGV[1]) "
+                                       "redis.call('SET', KEYS[1], 'whole') return 'done'", 1, "{held}1", a.time()[0] + 1000)
+    probe = Connection(impatient.ports[0])
+    until(lambda: probe.ask(b"GET", b"{held}1") != b"before")
     for i in range(100):
-        began = time.monotonic()
         assert clients[i % 6].incr(f"own{i % 6}") and b.get("{held}1") == b"before"
-        slowest = max(slowest, time.monotonic() - began)
     b.set("from-b", 1)
     until(lambda: clients[0].get("from-b"))
     with pytest.raises(redis.ResponseError, match="BUSY Redis is busy running a script"):
@@ -266,11 +273,11 @@ def test_a_slow_script_holds_up_nobody_else(nodes):
     with pytest.raises(redis.ResponseError, match="UNKILLABLE"):
         clients[2].script_kill()
     assert not replies
+    impatient.pass_time(nodes, 2000)
     thread.join()
     assert replies == [b"done"] and clients[3].get("{held}1") == b"whole"
     until(lambda: b.get("{held}1") == b"whole")
     agree(nodes)
-    print(f"the slowest command of others took {slowest * 1000:.0f} ms")
 
 
 def test_commands_on_its_keys_wait_a_moment_for_a_script(a):

@@ -1,4 +1,5 @@
 """One node, as its clients and its operator meet it."""
+import contextlib
 import random
 import socket
 import subprocess
@@ -23,18 +24,18 @@ def client(node):
     return c
 
 
-def raw(port, data, timeout=60):
-    """What comes back for bytes, until the server closes or says nothing more for a while."""
-    with socket.create_connection(("127.0.0.1", port), timeout) as s:
+def raw(port, data):
+    """What comes back for bytes, until the server closes or answers the RESET that follows them."""
+    with socket.create_connection(("127.0.0.1", port), 60) as s:
         s.sendall(data)
-        s.settimeout(1)
-        out = b""
-        try:
+        out = s.recv(65536)
+        with contextlib.suppress(ConnectionError):
+            s.sendall(b"RESET\r\n")
             while chunk := s.recv(65536):
                 out += chunk
-            return out + b"<closed>"
-        except socket.timeout:
-            return out
+                if out.endswith(b"+RESET\r\n"):
+                    return out.removesuffix(b"+RESET\r\n")
+        return out + b"<closed>"
 
 
 def test_redis_py_works(client):
@@ -47,7 +48,8 @@ def test_redis_py_works(client):
             p.set(f"p{i}", i)
         assert all(p.execute())
     assert set(client.scan_iter("p*", count=7)) == {b"p%d" % i for i in range(1000)}
-    assert client.expire("k", 100) and 98 <= client.ttl("k") <= 100
+    began = time.monotonic()
+    assert client.expire("k", 100) and 100 >= client.ttl("k") >= 99 - (time.monotonic() - began)
     assert client.info()["server_name"] == "anneal"
     assert client.client_list()[0]["cmd"] == "client|list"
     assert client.client_info()["multi"] == -1  # redis-py counts on the fields of Redis
@@ -107,7 +109,7 @@ def test_random_bytes_do_no_harm(node):
         except OSError:
             pass
     assert redis.Redis("127.0.0.1", port=node.ports[0]).ping()
-    assert redis.Redis("127.0.0.1", port=node.ports[0]).info("stats")["protocol_errors"] > 0
+    until(lambda: redis.Redis("127.0.0.1", port=node.ports[0]).info("stats")["protocol_errors"] > 0)
 
 
 def test_a_thousand_connections(node):
@@ -146,14 +148,16 @@ def test_scan_under_change(client):
     assert stays <= seen
 
 
-def test_expiry_hides_and_removes(client):
-    client.set("e", 1, px=150)
-    client.hset("eh", "f", 1)
-    client.pexpire("eh", 150)
-    assert client.get("e") == b"1" and client.dbsize() == 2
-    time.sleep(0.2)
-    assert client.get("e") is None and client.exists("eh") == 0 and client.ttl("e") == -2
-    until(lambda: client.dbsize() == 0)
+def test_expiry_hides_and_removes():
+    with Cluster(1, clocks={0: 0}) as cluster:
+        client = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=60)
+        client.set("e", 1, px=150_000)
+        client.hset("eh", "f", 1)
+        client.pexpire("eh", 150_000)
+        assert client.get("e") == b"1" and client.dbsize() == 2
+        cluster.pass_time([client], 200)
+        assert client.get("e") is None and client.exists("eh") == 0 and client.ttl("e") == -2
+        until(lambda: client.dbsize() == 0)
 
 
 def test_client_commands(node, client):
@@ -161,8 +165,7 @@ def test_client_commands(node, client):
     other.ping()
     victim = next(c for c in client.client_list() if c["name"] == "victim")
     assert client.client_kill_filter(_id=victim["id"]) == 1
-    time.sleep(0.3)
-    assert not [c for c in client.client_list() if c["name"] == "victim"]
+    until(lambda: not [c for c in client.client_list() if c["name"] == "victim"])
     with pytest.raises(redis.ResponseError, match="unknown subcommand"):
         client.execute_command("CLIENT", "NOSUCH")
     assert raw(node.ports[0], b"CLIENT REPLY OFF\r\nPING\r\nCLIENT REPLY ON\r\nPING\r\n") == b"+OK\r\n+PONG\r\n"
@@ -170,13 +173,14 @@ def test_client_commands(node, client):
 
 
 def test_client_pause_holds_writes(client, node):
-    other = redis.Redis("127.0.0.1", port=node.ports[0])
+    other = redis.Redis("127.0.0.1", port=node.ports[0], socket_timeout=60)
+    client.execute_command("CLIENT", "PAUSE", 3600_000, "WRITE")
+    assert other.get("x") is None
+    client.execute_command("CLIENT", "UNPAUSE")
     started = time.monotonic()
-    client.execute_command("CLIENT", "PAUSE", 3000, "WRITE")
-    other.get("x")
-    read = time.monotonic() - started
+    client.execute_command("CLIENT", "PAUSE", 1000, "WRITE")
     other.set("x", 1)
-    assert read < 3 <= time.monotonic() - started
+    assert time.monotonic() - started >= 1
 
 
 def test_config_set_is_all_or_nothing(client):
@@ -340,9 +344,11 @@ def test_help():
 
 def test_slowlog(client):
     client.config_set("slowlog-log-slower-than", 0)
+    began = time.monotonic()
     client.set("slow", "x" * 200)
-    client.config_set("slowlog-log-slower-than", 10000)
+    client.config_set("slowlog-log-slower-than", -1)
+    took_us = (time.monotonic() - began) * 1e6
     entry = next(entry for entry in client.slowlog_get(-1) if entry["command"].startswith(b"SET slow"))
-    assert entry["command"] == b"SET slow " + b"x" * 128 + b"... (72 more bytes)" and 0 <= entry["duration"] < 1000000
+    assert entry["command"] == b"SET slow " + b"x" * 128 + b"... (72 more bytes)" and 0 <= entry["duration"] <= took_us
     assert abs(entry["start_time"] - time.time()) < 60
     assert client.slowlog_len() > 0 and client.slowlog_reset() and client.slowlog_len() == 0

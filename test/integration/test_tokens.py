@@ -4,6 +4,7 @@ import time
 import pytest
 import redis
 
+from differential import Connection
 from servers import Cluster, agree, connected, until
 
 
@@ -89,11 +90,16 @@ def test_reads_ask_other_nodes(nodes):
     until(lambda: there.info("replication")["peers_up"] == 1)
     here.execute_command("DEBUG", "GOSSIP", "RESUME")
     connected(nodes)  # a node is not asked while it is suspected
+    set_ask_peers(nodes, "sess: 60000 cart: 60000")
     for i in range(200):
         for command, (want, _) in READS.items():
+            began = time.monotonic()
             here.set("sess:%s%d" % (command, i), 1, ex=100)
             reply = there.execute_command(command, "sess:%s%d" % (command, i))
-            assert reply == want or command == "dump" and reply, command
+            if command == "ttl":  # it is rounded
+                assert abs(reply - want) <= 0.5 + time.monotonic() - began
+            else:
+                assert reply == want or command == "dump" and reply, command
         here.hset("cart:%d" % i, mapping={"apple": 1, "pear": i})
         assert last.hgetall("cart:%d" % i) == {b"apple": b"1", b"pear": b"%d" % i}
         here.rpush("cart:l%d" % i, "a", "b", "c")
@@ -102,7 +108,6 @@ def test_reads_ask_other_nodes(nodes):
         assert last.zrange("cart:z%d" % i, 0, -1) == [b"b", b"a"]
         here.incrby("cart:n%d" % i, 7)
         assert last.get("cart:n%d" % i) == b"7"
-    set_ask_peers(nodes, "sess: 60000")
     with redis.Redis(port=there.get_connection_kwargs()["port"], socket_timeout=30) as impatient:
         for command, (_, want) in READS.items():
             assert impatient.execute_command(command, "sess:none") == want  # both say that they have nothing, so it does not wait for the minute
@@ -172,13 +177,19 @@ def test_a_node_does_not_wait_for_ever():
         connected(clients)
         clients[0].set("key", 1)
         clients[0].execute_command("DEBUG", "GOSSIP", "PAUSE")
-        cluster.nodes[1].kill()
-        cluster.start(1, "--join-patience-ms", "1500", loaded=False)
-        until(lambda: clients[1].info("persistence")["joining"] == 1)  # it reads its disk first
-        with pytest.raises(redis.BusyLoadingError, match="getting data from the others"):
-            clients[1].get("key")
-        info = clients[1].info("persistence")
-        assert info["loading"] == 1 and info["joining"] == 1
+
+        def is_seen_joining():
+            """False if the node's patience ended before the test had looked."""
+            cluster.nodes[1].kill()
+            cluster.start(1, "--join-patience-ms", "1500", loaded=False)
+            until(lambda: clients[1].info("persistence")["joining"] or cluster.nodes[1].has_loaded())  # it reads its disk first
+            reply = Connection(cluster.ports[1]).ask(b"GET", b"key")
+            info = clients[1].info("persistence")
+            if info["joining"]:
+                assert info["loading"] == 1 and reply.startswith(b"LOADING") and b"getting data from the others" in reply
+            return info["joining"] == 1
+
+        until(is_seen_joining)
         until(cluster.nodes[1].has_loaded)
         assert clients[1].get("key") is None
         clients[0].execute_command("DEBUG", "GOSSIP", "RESUME")
