@@ -195,7 +195,7 @@ def test_the_store_dies_under_load(s3, prefix):
 
 def test_a_store_that_is_away_at_the_start(s3, proxy, prefix):
     """Who has data serves them, and streams them once it can; who has none says that it is loading, and stops when told to."""
-    away = on_s3(s3, prefix, proxy.endpoint) + ["--object-store-patience-ms", "100", "--object-store-timeout-ms", "300"]
+    away = on_s3(s3, prefix, proxy.endpoint) + ["--object-store-patience-ms", "100", "--object-store-timeout-ms", "3000"]
     with Cluster(1, "--appendonly", "yes") as cluster:
         a = connect(cluster, 0)
         fill(a, "disk")
@@ -203,8 +203,9 @@ def test_a_store_that_is_away_at_the_start(s3, proxy, prefix):
         proxy.fault("", "reset", times=1 << 30)
         cluster.start(0, *away)
         a = connect(cluster, 0)
+        until("it has tried", lambda: store_info(a)["failures"] > 0)
         info = store_info(a)
-        assert info["state"] == "probing the store" and info["failures"] > 0 and info["last_error"]
+        assert info["state"] == "probing the store" and info["last_error"]
         a.incr("shared")
         fill(a, "more")
         cluster.nodes[0].kill()  # and again: what the disk has is still not in the store
@@ -219,7 +220,7 @@ def test_a_store_that_is_away_at_the_start(s3, proxy, prefix):
         cluster.nodes[0].kill()
         wipe(cluster, 0)
         proxy.fault("", "reset", times=1 << 30)
-        cluster.start(0, *away, "--appendonly", "no", loaded=False)
+        cluster.start(0, *away, "--appendonly", "no", "--object-store-timeout-ms", "300", loaded=False)
         a = client_of(cluster.ports[0])
         until("it has tried", lambda: store_info(a).get("failures", 0) > 2)
         with pytest.raises(redis.BusyLoadingError):
