@@ -161,8 +161,29 @@ def floats(ours, theirs):
     return abs(float(ours) - float(theirs)) <= 1e-6 * max(1, abs(float(theirs)))
 
 
+class Lag:
+    """Two servers run a command at different moments: at most as far apart as the longest batch took."""
+
+    def __init__(self):
+        self.began, self.longest_s = None, 0
+
+    def seconds(self):
+        return max(self.longest_s, time.monotonic() - self.began) if self.began else 0
+
+    def begin_batch(self):
+        self.longest_s, self.began = self.seconds(), time.monotonic()
+
+    def widen(self, name, margin):
+        """The margin for a reply of this command. The lag counts twice: when an expiry is set, and when it is read."""
+        return max(margin, (1 + 2 * self.seconds()) * (1000 if name.startswith((b"P", b"HP")) else 1))
+
+
+lag = Lag()
+
+
 def times_are_near(c, a, b):
-    return c[0] in TIMES and none_is_error(a, b) and int(a[1:]) > 0 < int(b[1:]) and abs(int(a[1:]) - int(b[1:])) <= TIMES[c[0]]
+    return (c[0] in TIMES and none_is_error(a, b) and int(a[1:]) > 0 < int(b[1:])
+            and abs(int(a[1:]) - int(b[1:])) <= lag.widen(c[0], TIMES[c[0]]))
 
 
 def without_sign(reply):
@@ -426,6 +447,7 @@ def compare(batch, protocol, ours, theirs, tally, allowed):
     """How many replies were compared."""
     transaction = Transaction()
     must(len(ours.ask(b"HELLO", protocol)) == len(theirs.ask(b"HELLO", protocol)), b"HELLO", protocol)
+    lag.begin_batch()
     ours.send(batch)
     theirs.send(batch)
     for i, command in enumerate(batch):

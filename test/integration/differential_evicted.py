@@ -12,7 +12,7 @@ import shlex
 import sys
 import time
 
-from differential import CHECKS, Connection, Difference, Transaction, explain, is_error, judge, must
+from differential import CHECKS, Connection, Difference, Transaction, explain, is_error, judge, lag, must
 from evicted_grammar import DATABASES, OF_HELD_KEYS, SEVERAL, Rounds, Step, several_of, values, words
 from grammar import SCRIPTS
 from servers import PATIENCE, Cluster, until
@@ -122,6 +122,7 @@ class Sides:
     def play(self, protocol, steps):
         """Returns the steps that were compared, and whether the states are still equal: some accepted differences end a round."""
         self.begin(protocol)
+        lag.begin_batch()
         stock, rest = [step for step in steps if step.is_stock], [step for step in steps if not step.is_stock]
         if stock and self.stock(stock[0].who, [step.command for step in stock]):
             return [], False

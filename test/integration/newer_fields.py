@@ -1,5 +1,5 @@
 """Expiries of fields, for differential_newer.py. Times lie far ahead or have passed, so that no reply depends on the moment."""
-from differential import Error, none_is_error
+from differential import Error, lag, none_is_error
 
 POOLS = {
     "fsec": [b"100000", b"5000000", b"0", b"-1", b"x", b"99999999999999"],
@@ -34,7 +34,7 @@ def times_are_near(command, ours, theirs):
     if command[0].upper() not in TIMES or not none_is_error(ours, theirs) or len(ours) != len(theirs):
         return False
     pairs = [(int(a[1:]), int(b[1:])) for a, b in zip(ours, theirs)]
-    return all(a == b or min(a, b) > 0 and abs(a - b) <= TIMES[command[0].upper()] for a, b in pairs)
+    return all(a == b or min(a, b) > 0 and abs(a - b) <= lag.widen(command[0].upper(), TIMES[command[0].upper()]) for a, b in pairs)
 
 
 def has_other_words(command, ours, theirs):

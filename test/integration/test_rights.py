@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from differential import Connection, Error, normal, times_are_near
+from differential import Connection, Error, lag, normal, times_are_near
 from grammar import ALL_KEYS, Generator, hangs_on_chance, hangs_on_time, parse, without_script
 from servers import Cluster, until
 
@@ -164,6 +164,7 @@ def test_a_user_learns_nothing_of_other_keys_and_changes_none(cluster):
     with Cluster(1) as bare:
         ports = cluster.ports[0], bare.ports[0]
         admins = [Connection(port) for port in ports]
+        lag.begin_batch()
         for admin in admins:
             fill(admin)
         admins[1].ask(b"DEL", *FOREIGN)
