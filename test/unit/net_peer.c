@@ -22,6 +22,9 @@
 #include "core/clock_posix.h"
 #include "net/peers/peer.h"
 
+#define PATIENCE_MS 60000 /* only guards against a hang */
+#define UNTIL(condition) for (int naps = 0; !(condition); nap_ms(1)) assert_true(naps++ < PATIENCE_MS)
+
 static int64_t now_ms(void) { return os_mono_us() / 1000; }
 
 static void nap_ms(long ms) { nanosleep(&(struct timespec){ms / 1000, ms % 1000 * 1000000}, NULL); }
@@ -29,6 +32,13 @@ static void nap_ms(long ms) { nanosleep(&(struct timespec){ms / 1000, ms % 1000 
 static struct peers_config small(void) {
     struct peers_config c = PEERS_CONFIG_DEFAULT;
     c.host = "127.0.0.1";
+    c.stranger_ms = c.detour_ms = 2 * PATIENCE_MS;
+    return c;
+}
+
+/* For tests that wait for the watchdog. */
+static struct peers_config hasty(void) {
+    struct peers_config c = small();
     c.watchdog_ms = c.detour_ms = 1000;
     return c;
 }
@@ -47,7 +57,7 @@ static struct peers *reopen(struct peers_config c, uint16_t port) {
     enum status status;
     struct peers *p = NULL;
     c.ports.direct = port;
-    for (int i = 0; i < 100 && !(p = peers_open(&c, &status)); i++) nap_ms(20);
+    for (int i = 0; i < PATIENCE_MS / 20 && !(p = peers_open(&c, &status)); i++) nap_ms(20);
     assert_non_null(p);
     return p;
 }
@@ -62,15 +72,16 @@ static void dial(struct peers *from, int link, const struct peers *to) {
 static bool next_within(struct peers *p, struct peer_event *e, int ms) {
     for (int64_t end = now_ms() + ms; !peers_next(p, e);) {
         struct pollfd fd = {.fd = peers_fd(p), .events = POLLIN};
-        if (now_ms() >= end) return false;
-        poll(&fd, 1, (int)(end - now_ms()));
+        int64_t left_ms = end - now_ms();
+        if (left_ms <= 0) return false;
+        poll(&fd, 1, (int)left_ms);
     }
     return true;
 }
 
-/* Waits for an event of this kind, and drops all others. Returns false after 10 s. */
+/* Waits for an event of this kind, and drops all others. Returns false after PATIENCE_MS. */
 static bool await(struct peers *p, enum peer_event_kind kind, struct peer_event *e) {
-    for (int64_t end = now_ms() + 10000; now_ms() < end;) {
+    for (int64_t end = now_ms() + PATIENCE_MS; now_ms() < end;) {
         if (!next_within(p, e, 100)) continue;
         if (e->kind == kind) return true;
         peers_release(e);
@@ -105,7 +116,7 @@ static struct peers_stats stats_of(struct peers *p) {
 /* Waits until there are so many connections. Drops frames meanwhile, since a connection cannot end while its last frame waits. */
 static void await_inbound(struct peers *p, uint64_t count) {
     struct peer_event e;
-    for (int64_t end = now_ms() + 10000; stats_of(p).inbound != count && now_ms() < end;)
+    for (int64_t end = now_ms() + PATIENCE_MS; stats_of(p).inbound != count && now_ms() < end;)
         if (next_within(p, &e, 20)) peers_release(&e);
     assert_int_equal(stats_of(p).inbound, count);
 }
@@ -123,7 +134,7 @@ static void carry(struct peers *a, int link, struct peers *b, uint32_t count) {
     static uint8_t frame[70000];
     uint32_t sent = 0, came = 0, told = 0;
     struct peer_event e;
-    for (int64_t end = now_ms() + 30000; (came < count || told < count) && now_ms() < end;) {
+    for (int64_t end = now_ms() + PATIENCE_MS; (came < count || told < count) && now_ms() < end;) {
         if (sent < count && peers_send(a, link, bytes_of(frame, fill(frame, sent))) == STATUS_OK) sent++;
         while (peers_next(a, &e)) {
             if (e.kind == PEER_SENT && e.link == link) told += e.count;
@@ -241,10 +252,10 @@ static void a_stopped_reader_costs_only_its_own_link(void **state) {
     enum status status = STATUS_OK;
     uint64_t accepted = 0;
     struct peer_event e;
-    for (int64_t quiet = now_ms(); now_ms() - quiet < 300;) {
+    for (int refused = 0; refused < 300;) {
         status = peers_send(a, 0, bytes_of(frame, sizeof frame));
-        if (status == STATUS_OK) accepted++, quiet = now_ms();
-        else nap_ms(1);
+        if (status == STATUS_OK) accepted++, refused = 0;
+        else refused++, nap_ms(1);
         while (peers_next(a, &e)) peers_release(&e);
     }
     assert_int_equal(status, STATUS_ERR_BUSY);
@@ -286,7 +297,7 @@ static void connections_above_the_limit_are_refused(void **state) {
         a[i] = open_with(small());
         dial(a[i], 0, b);
     }
-    for (int i = 0; i < 300 && stats_of(b).inbound_refused < 10; i++) {
+    for (int i = 0; i < PATIENCE_MS / 20 && stats_of(b).inbound_refused < 10; i++) {
         nap_ms(20);
         assert_true(stats_of(b).inbound <= 5); /* refused ones count until they are gone */
     }
@@ -378,7 +389,7 @@ static int raw_dial(const struct peers *p) {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(peers_ports(p).direct)};
     at.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    struct timeval limit = {.tv_sec = 15};
+    struct timeval limit = {.tv_sec = PATIENCE_MS / 1000};
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
     return fd;
@@ -425,7 +436,9 @@ static void absurd_lengths_end_only_their_connection(void **state) {
 
 static void strangers_do_not_stop_the_listener(void **state) {
     (void)state;
-    struct peers *b = open_with(small());
+    struct peers_config c = small();
+    c.stranger_ms = 5000; /* the silent ones must end */
+    struct peers *b = open_with(c);
     int silent[200];
     for (int i = 0; i < 200; i++) {
         reset(raw_dial(b));
@@ -486,9 +499,8 @@ static void strangers_take_few_files_and_keep_no_peer_out(void **state) {
             struct peer_event e;
             while (peers_next(b, &e)) peers_release(&e);
         }
-        for (int i = 0; i < 1000 && stats_of(b).strangers_ended < STRANGERS - STRANGERS_FILES_MAX; i++) nap_ms(10);
-        assert_true(stats_of(b).strangers_ended >= STRANGERS - STRANGERS_FILES_MAX);
-        assert_true(count_files() - before - STRANGERS <= STRANGERS_FILES_MAX);
+        UNTIL(stats_of(b).strangers_ended >= STRANGERS - STRANGERS_FILES_MAX);
+        UNTIL(count_files() - before - STRANGERS <= STRANGERS_FILES_MAX);
         dial(fresh, 0, b);
         send_text(fresh, 0, "known");
         for (struct peer_event e; await(b, PEER_FRAME, &e);) {
@@ -512,13 +524,17 @@ static void a_strangers_time_ends(void **state) {
     c.stranger_ms = 100;
     struct peers *b = open_with(c);
     char byte[16];
-    int silent = raw_dial(b), greets = raw_dial(b);
-    assert_int_equal(send(greets, greeting, sizeof greeting, MSG_NOSIGNAL), sizeof greeting);
+    int silent = raw_dial(b), greets, strangers = 1;
+    for (;; close(greets)) { /* after a stall, the time is over before the greeting */
+        greets = raw_dial(b);
+        assert_true(++strangers < 100);
+        (void)!send(greets, greeting, sizeof greeting, MSG_NOSIGNAL);
+        if (recv(greets, byte, 8, MSG_WAITALL) == 8) break;
+    }
     assert_true(recv(silent, byte, 1, 0) <= 0);
-    assert_int_equal(recv(greets, byte, 8, MSG_WAITALL), 8);
     assert_true(recv(greets, byte, 1, 0) <= 0);
     await_inbound(b, 0);
-    assert_int_equal(stats_of(b).strangers_ended, 2);
+    assert_int_equal(stats_of(b).strangers_ended, strangers);
     close(silent), close(greets);
     peers_close(b);
 }
@@ -528,7 +544,7 @@ static void a_dialler_that_was_reset_is_made_anew(void **state) {
     (void)state;
     uint16_t port;
     int listener = raw_listener(&port);
-    struct peers *a = open_with(small());
+    struct peers *a = open_with(hasty());
     assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
     for (int i = 0; i < 3; i++) {
         struct pollfd ready = {.fd = listener, .events = POLLIN};
@@ -599,9 +615,11 @@ static void threads_that_send_at_once_lose_nothing(void **state) {
     atomic_bool end;
     struct sender s[3];
     senders_start(s, a, &end);
-    uint64_t came = drain(b, 500), accepted = senders_stop(s, &end);
-    came += drain(b, 500);
-    assert_true(accepted > 100);
+    uint64_t came = drain(b, 500);
+    UNTIL((came += drain(b, 2)) > 100);
+    uint64_t accepted = senders_stop(s, &end);
+    UNTIL((came += drain(b, 2)) >= accepted);
+    came += drain(b, 100); /* none comes twice */
     assert_int_equal(came, accepted);
     peers_close(a), peers_close(b);
 }
@@ -718,7 +736,7 @@ static bool on_take(void *arg, struct bytes frame) {
 }
 
 static void await_received(struct peers *p, uint64_t count) {
-    for (int i = 0; i < 1000 && stats_of(p).frames_received < count; i++) nap_ms(10);
+    UNTIL(stats_of(p).frames_received >= count);
     assert_int_equal(stats_of(p).frames_received, count);
 }
 
@@ -816,7 +834,7 @@ static void a_refused_sender_hears_of_room(void **state) {
         assert_true(await(b, PEER_FRAME, &e));
         peers_release(&e);
     }
-    assert_int_equal(poll(&fd, 1, 10000), 1);
+    assert_int_equal(poll(&fd, 1, PATIENCE_MS), 1);
     await_event(a, PEER_SENT, 0);
     peers_close(a), peers_close(b);
 }
@@ -855,7 +873,7 @@ static void broadcasts_go_to_a_port_of_their_own(void **state) {
 
 static void a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other(void **state) {
     (void)state;
-    struct peers *a = open_with(small()), *b = open_with(small());
+    struct peers *a = open_with(hasty()), *b = open_with(small());
     assert_int_equal(peers_dial(a, 0, "127.0.0.1", (struct peer_ports){peers_ports(b).direct, 1}), STATUS_OK);
     await_event(a, PEER_UP, 0);
     assert_int_equal(peers_broadcast(a, bytes_str("to all")), STATUS_OK);

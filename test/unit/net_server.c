@@ -1,7 +1,6 @@
 /* The front end over loopback, with a protocol of one word per line:
  *
  *   PING -> "+PONG\r\n"    BIG n -> n bytes    QUIT -> "+OK\r\n" and the end    BYE n -> n bytes and the end
- *   BUSY n -> "+PONG\r\n" once the thread was busy for n milliseconds
  *   PAUSE -> paused until `gate` opens, then "+RESUMED\r\n"
  *   HOLD -> "+PONG\r\n" once `gate` opens; until then its thread serves nobody
  *   KILL n -> how many of n kills of nobody there is room for, all at once */
@@ -17,6 +16,7 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -28,6 +28,17 @@
 #include "test/unit/net_listen.h"
 
 #define WAITING 4096
+#define PATIENCE_MS 60000 /* only guards against a hang */
+#define UNTIL(condition) for (int naps = 0; !(condition); nap_ms(1)) assert_true(naps++ < PATIENCE_MS)
+
+static _Atomic int64_t stopped_us; /* the time of the monotonic clock; 0: it runs */
+
+int clock_gettime(clockid_t which, struct timespec *out) {
+    int64_t us = stopped_us;
+    if (which != CLOCK_MONOTONIC || !us) return (int)syscall(SYS_clock_gettime, which, out);
+    *out = (struct timespec){us / 1000000, us % 1000000 * 1000};
+    return 0;
+}
 
 struct app {
     atomic_bool gate;
@@ -90,7 +101,6 @@ static bool obey(struct session *s, const char *line, struct buf *out) {
         s->app->waiting[s->app->waiting_count++] = s->connection;
         connection_pause(s->connection);
     } else {
-        if (!strncmp(line, "BUSY ", 5)) nap_ms(strtol(line + 5, NULL, 10));
         if (!strcmp(line, "HOLD"))
             for (atomic_store(&s->app->held, 1); !atomic_load(&s->app->gate);) nap_ms(1);
         atomic_store(&s->app->bigs_before_ping, atomic_load(&s->app->bigs));
@@ -148,8 +158,10 @@ static void start(struct server_options options) {
     static const struct server_ops ops = {
         .open = on_open, .data = on_data, .close = on_close, .tick = on_tick, .woken = on_woken};
     memset(&app, 0, sizeof app);
+    stopped_us = 0;
     static const struct listener loopback = TCP_AT("127.0.0.1", .port = 0);
     if (!options.listeners) options.listeners = &loopback, options.listener_count = 1;
+    if (!options.linger_ms) options.linger_ms = PATIENCE_MS;
     if (!options.threads) options.threads = 1;
     if (!options.clients_max) options.clients_max = 10000;
     if (!options.query_bytes_max) options.query_bytes_max = 1 << 20;
@@ -163,14 +175,30 @@ static void stop(void) {
     assert_int_equal(app.sessions, 0);
 }
 
-static int64_t now_ms(void) { return os_mono_us() / 1000; }
+/* For a server with one thread. From now on, only the test moves the clock. */
+static void stop_clock(void) { stopped_us = os_mono_us(); }
+
+/* Returns after a whole round of the thread's loop. The round of the first wake may have begun before, and that of the last has not ended. */
+static void await_round(void) {
+    for (int i = 0; i < 3; i++) {
+        int before = app.woken;
+        server_wake(server, 0);
+        UNTIL(app.woken > before);
+    }
+}
+
+static void pass_ms(int64_t ms) {
+    await_round();
+    stopped_us += ms * 1000;
+    await_round();
+}
 
 static int dial_at(uint32_t address, int receive_bytes) {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(server_port(server, 0))};
     at.sin_addr.s_addr = htonl(address);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_true(fd >= 0);
-    struct timeval limit = {.tv_sec = 10};
+    struct timeval limit = {.tv_sec = PATIENCE_MS / 1000};
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     if (receive_bytes) setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive_bytes, sizeof receive_bytes);
     assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
@@ -195,7 +223,7 @@ static void expect(int fd, const char *text) {
     assert_string_equal(got, text);
 }
 
-/* Returns how many bytes arrive before the connection ends, or -1 if it does not end within 10 s. */
+/* Returns how many bytes arrive before the connection ends, or -1 if it does not end within PATIENCE_MS. */
 static long until_end(int fd) {
     static char sink[1 << 16];
     long total = 0;
@@ -216,7 +244,7 @@ static bool ended_within(int fd, int64_t ms) {
 static size_t stuff(int fd, const char *text, size_t times) {
     struct buf all = {0};
     for (size_t i = 0; i < times; i++) buf_put_str(&all, text);
-    struct timeval limit = {.tv_sec = 5};
+    struct timeval limit = {.tv_sec = PATIENCE_MS / 1000};
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
     size_t sent = 0;
     for (ssize_t n; sent < all.len; sent += (size_t)n)
@@ -271,7 +299,8 @@ static void a_paused_client_may_have_sent_more_than_one_request_may_be(void **st
     for (int i = 0; i < 400; i++) buf_put_str(&all, "PING\n");
     buf_put_byte(&all, 0);
     say(fd, (const char *)all.data);
-    nap_ms(50);
+    UNTIL(app.query_high);
+    await_round();
     assert_int_equal(server_clients(server), 1);
     atomic_store(&app.gate, true);
     expect(fd, "+RESUMED\r\n");
@@ -286,11 +315,10 @@ static void a_paused_client_that_resets_is_forgotten(void **state) {
     start((struct server_options){0});
     int fd = dial();
     say(fd, "PAUSE\n");
-    nap_ms(50);
+    UNTIL(app.query_high);
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
     close(fd);
-    for (int i = 0; i < 100 && server_clients(server); i++) nap_ms(10);
-    assert_int_equal(server_clients(server), 0);
+    UNTIL(server_clients(server) == 0);
     stop();
 }
 
@@ -333,15 +361,15 @@ static void kills_wait_in_bounds(void **state) {
 static void idle_clients_are_closed_and_busy_ones_not(void **state) {
     (void)state;
     start((struct server_options){.idle_ms = 400});
+    stop_clock();
     int idle = dial(), busy = dial(), paused = dial();
     say(paused, "PAUSE\n");
-    int64_t begin = now_ms();
-    while (now_ms() - begin < 900) {
+    for (int ms = 0; ms < 900; ms += 50) {
         say(busy, "PING\n");
         expect(busy, "+PONG\r\n");
-        nap_ms(50);
+        pass_ms(50);
     }
-    assert_true(ended_within(idle, 0));
+    assert_true(ended_within(idle, PATIENCE_MS));
     assert_false(ended_within(busy, 0));
     assert_false(ended_within(paused, 0));
     close(idle), close(busy), close(paused);
@@ -351,18 +379,22 @@ static void idle_clients_are_closed_and_busy_ones_not(void **state) {
 static void a_busy_thread_makes_no_client_idle(void **state) {
     (void)state;
     start((struct server_options){.idle_ms = 1500});
+    stop_clock();
     int a = dial(), b = dial(), idle = dial();
     say(b, "PING\n");
     expect(b, "+PONG\r\n");
-    say(a, "BUSY 2000\n");
-    nap_ms(200);
+    await_round();
+    say(a, "HOLD\n");
+    UNTIL(app.held);
     say(b, "PING\n");
+    stopped_us += 2000000;
+    atomic_store(&app.gate, true);
     expect(a, "+PONG\r\n");
     expect(b, "+PONG\r\n");
-    nap_ms(300); /* three ticks */
+    pass_ms(300);
     assert_false(ended_within(a, 0));
     assert_false(ended_within(b, 0));
-    assert_true(ended_within(idle, 5000));
+    assert_true(ended_within(idle, PATIENCE_MS));
     close(a), close(b), close(idle);
     stop();
 }
@@ -371,22 +403,18 @@ static void a_busy_thread_makes_no_client_idle(void **state) {
 static void a_client_that_reads_slowly_is_not_idle(void **state) {
     (void)state;
     start((struct server_options){.idle_ms = 900, .out_bytes_max = 64 << 20});
+    stop_clock();
     int fd = dial_with(1 << 18);
     say(fd, "BIG 60000000\nPING\n");
     static char sink[200000];
-    size_t total = 0;
-    for (int64_t begin = now_ms(); now_ms() - begin < 2000;) {
-        ssize_t n = recv(fd, sink, sizeof sink, MSG_DONTWAIT);
-        if (n > 0) total += (size_t)n;
-        assert_true(n != 0);
-        nap_ms(20);
+    for (int ms = 0; ms < 2000; ms += 20) {
+        assert_int_equal(recv(fd, sink, sizeof sink, MSG_WAITALL), sizeof sink);
+        pass_ms(20);
     }
-    assert_true(total > 0);
-    assert_true(total < 60000000);
     assert_int_equal(server_clients(server), 1);
     int stuck = dial_with(4096);
     say(stuck, "BIG 12000000\n");
-    for (int i = 0; i < 200 && server_clients(server) > 0; i++) nap_ms(10);
+    for (int i = 0; i < 20; i++) pass_ms(100);
     assert_int_equal(server_clients(server), 0); /* neither reads now */
     close(fd), close(stuck);
     stop();
@@ -403,7 +431,7 @@ static void one_client_too_many_is_told_so(void **state) {
     assert_int_equal(until_end(c), 0);
     close(c);
     close(a);
-    for (int i = 0; i < 100 && server_clients(server) > 1; i++) nap_ms(10);
+    UNTIL(server_clients(server) == 1);
     c = dial();
     say(c, "PING\n"), expect(c, "+PONG\r\n");
     assert_int_equal(server_rejected(server), 1);
@@ -431,13 +459,13 @@ static void a_client_that_never_reads_is_disconnected_near_the_limit(void **stat
     start((struct server_options){.out_bytes_max = 1 << 20, .linger_ms = 300});
     int fd = dial_with(4096);
     stuff(fd, "BIG 100000\n", 500000); /* 50 GB of replies */
-    assert_true(ended_within(fd, 5000));
+    assert_true(ended_within(fd, PATIENCE_MS));
     /* the front of the buffer, up to the same length again, was sent and not removed yet */
     assert_true(atomic_load(&app.out_high) <= 2 * ((1 << 20) + 100000));
     close(fd);
     fd = dial_with(4096);
     say(fd, "BIG 9000000\n");
-    assert_true(ended_within(fd, 5000));
+    assert_true(ended_within(fd, PATIENCE_MS));
     close(fd);
     stop();
     assert_int_equal(app.unread, 2);
@@ -448,6 +476,7 @@ static void a_client_that_never_reads_is_disconnected_near_the_limit(void **stat
 static void replies_that_nobody_reads_are_not_made(void **state) {
     (void)state;
     start((struct server_options){.out_bytes_max = 1 << 30, .linger_ms = 200});
+    stop_clock();
     int greedy[10], other = dial();
     for (int i = 0; i < 10; i++) {
         greedy[i] = i ? dial_with(4096) : dial();
@@ -456,7 +485,7 @@ static void replies_that_nobody_reads_are_not_made(void **state) {
     for (int i = 0; i < 50; i++) say(other, "PING\n"), expect(other, "+PONG\r\n");
     assert_true(atomic_load(&app.out_high) <= 2 * (SERVER_TURN_BYTES + 55000 + 100000));
     assert_true(server_buffer_bytes(server) <= 10 * 4 * (SERVER_TURN_BYTES + 55000 + 100000)); /* buffers grow by doubling */
-    nap_ms(600);
+    pass_ms(300), pass_ms(300);
     assert_int_equal(server_clients(server), 11); /* and nobody is punished */
     for (int i = 0; i < 10; i++) {
         say(greedy[i], "QUIT\n");
@@ -506,7 +535,8 @@ static void the_largest_is_closed_when_all_hold_too_much(void **state) {
     say(large, "BIG 30000000\n");
     while (atomic_load(&app.bigs) < 2) nap_ms(1);
     say(last, "BIG 25000000\n");
-    assert_true(ended_within(large, 10000));
+    assert_true(ended_within(large, PATIENCE_MS));
+    await_round();
     assert_int_equal(app.evicted, 1);
     shutdown(small, SHUT_WR), shutdown(last, SHUT_WR);
     assert_int_equal(until_end(small), 12000000);
@@ -553,13 +583,14 @@ static void a_client_that_does_not_read_is_not_read_either(void **state) {
 static void last_replies_that_nobody_reads_have_a_deadline(void **state) {
     (void)state;
     start((struct server_options){.out_bytes_max = 64 << 20, .linger_ms = 1000});
+    stop_clock();
     int quits = dial_with(4096), ends = dial_with(4096), reads = dial();
     say(quits, "BYE 20000000\n");
     say(ends, "BIG 20000000\n");
     shutdown(ends, SHUT_WR);
     say(reads, "BIG 20000000\nQUIT\n");
     assert_int_equal(until_end(reads), 20000000 + 5);
-    for (int i = 0; i < 500 && server_clients(server); i++) nap_ms(10);
+    for (int i = 0; i < 50; i++) pass_ms(100);
     assert_int_equal(server_clients(server), 0);
     close(quits), close(ends), close(reads);
     stop();
@@ -569,12 +600,13 @@ static void last_replies_that_nobody_reads_have_a_deadline(void **state) {
 static void last_replies_that_are_read_slowly_arrive(void **state) {
     (void)state;
     start((struct server_options){.out_bytes_max = 64 << 20, .linger_ms = 1000});
+    stop_clock();
     int fd = dial_with(1 << 18);
     static char sink[10000];
     long total = 0;
     say(fd, "BIG 20000000\n");
     shutdown(fd, SHUT_WR);
-    for (int64_t begin = now_ms(); now_ms() - begin < 4000; nap_ms(20)) {
+    for (int ms = 0; ms < 4000; ms += 20, pass_ms(20)) {
         ssize_t n = recv(fd, sink, sizeof sink, 0);
         assert_true(n > 0);
         total += n;
@@ -632,8 +664,7 @@ static void a_thousand_clients_are_served(void **state) {
     }
     assert_int_equal(server_clients(server), 1000);
     for (int i = 0; i < 1000; i++) close(fds[i]);
-    for (int i = 0; i < 500 && server_clients(server); i++) nap_ms(10);
-    assert_int_equal(server_clients(server), 0);
+    UNTIL(server_clients(server) == 0);
     stop();
 }
 
@@ -646,7 +677,7 @@ static void stop_ends_while_clients_are_stuck(void **state) {
         say(stuck[i], "BIG 20000000\n");
     }
     say(idle, "PING\n"), expect(idle, "+PONG\r\n");
-    nap_ms(100);
+    UNTIL(app.bigs == 4);
     stop(); /* these clients never read, so a server that waits for them hangs here */
     for (int i = 0; i < 4; i++) close(stuck[i]);
     close(paused), close(idle);
@@ -662,7 +693,7 @@ static void stop_writes_the_replies_it_has(void **state) {
     start((struct server_options){.out_bytes_max = 64 << 20});
     int fd = dial_with(65536);
     say(fd, "BIG 20000000\n");
-    nap_ms(100);
+    UNTIL(app.bigs == 1);
     pthread_t reader;
     assert_int_equal(pthread_create(&reader, NULL, read_all, &fd), 0);
     stop();
@@ -676,7 +707,7 @@ static void wake_reaches_every_thread(void **state) {
     (void)state;
     start((struct server_options){.threads = 3});
     for (int i = 0; i < 3; i++) server_wake(server, i);
-    for (int i = 0; i < 200 && atomic_load(&app.woken) < 3; i++) nap_ms(5);
+    UNTIL(app.woken >= 3);
     assert_int_equal(atomic_load(&app.woken), 3);
     stop();
 }
