@@ -68,7 +68,8 @@ class SsdSides(Sides):
 def main():
     args = arguments(__doc__)
     with tempfile.TemporaryDirectory(prefix="anneal-test-") as folder:
-        with Cluster(1, "--shards", "16", "--maxmemory", "1gb", "--ssd-dir", folder, "--ssd-max-size", "16mb", redis=True) as cluster:
+        with Cluster(1, "--shards", "16", "--maxmemory", "1gb", "--ssd-dir", folder, "--ssd-max-size", "16mb",
+                     "--evicted-writes-ms", "20000", redis=True) as cluster:
             return compare(cluster, args.commands, args.seed, not args.keep, SsdSides)
 
 

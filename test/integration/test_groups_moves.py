@@ -290,7 +290,7 @@ def test_a_moment_within_a_move_is_restored_from_the_store(tmp_path):
         keys = fill(clients[0], 2000, "v" * 100)
         grow(cluster, clients, "b")
         plan(clients[0], "REBALANCE", "LIMIT", "80kb")
-        until(lambda: has_begun(clients[0]))
+        until(lambda: has_begun(clients[0]) or slots(clients[0])["b"] == SLOTS // 2)  # a test that stalls misses the move
         seconds, us = clients[0].time()
         settle(clients)
         assert clients[0].flushall()
