@@ -1,6 +1,9 @@
 # shellcheck shell=sh
 # Functions for the scripts that get Debian packages. NAMES is one name, or several of one package with commas: libssl3t64,libssl3.
 
+# Container images turn apt's cache off. Each call then parses all lists again, which takes seconds.
+apt_cache=Dir::Cache::pkgcache=$([ ! -d build ] || echo "$PWD/build/apt-cache.bin")
+
 # need_apt WHAT
 need_apt() {
     command -v apt-get >/dev/null && return
@@ -26,7 +29,7 @@ is_installed() {
 }
 
 # offered_version NAME: prints nothing if apt cannot install it.
-offered_version() { LC_ALL=C apt-cache policy "$1" | sed -n 's/^ *Candidate: \([0-9].*\)/\1/p' | head -n 1; }
+offered_version() { LC_ALL=C apt-cache -o "$apt_cache" policy "$1" | sed -n 's/^ *Candidate: \([0-9].*\)/\1/p' | head -n 1; }
 
 # first_offered NAMES: the last one if none before it is offered.
 first_offered() {
@@ -39,14 +42,14 @@ first_offered() {
 # The Debian mirror that this machine uses already, never one of our own choosing. Prints nothing if apt has no lists.
 debian_mirror() {
     # shellcheck disable=SC2016 # apt replaces $(SITE)
-    apt-get indextargets --format '$(SITE)' 'Origin: Debian' 'Created-By: Packages' | grep -v security | sort -u | head -n 1
+    apt-get -o "$apt_cache" indextargets --format '$(SITE)' 'Origin: Debian' 'Created-By: Packages' | grep -v security | sort -u | head -n 1
 }
 
 # download FOLDER NAME...: the lists of apt are renewed if they are missing or name files that are gone.
 download() (
     cd "$1" || exit
     shift
-    fetch() { apt-get -qq -o APT::Sandbox::User=root download "$@" >/dev/null; }
+    fetch() { apt-get -qq -o "$apt_cache" -o APT::Sandbox::User=root download "$@" >/dev/null; }
     fetch "$@" 2>/dev/null || { as_root apt-get update -qq && fetch "$@"; }
 )
 

@@ -23,7 +23,8 @@ apt=$(cd "$prefix/apt" && pwd)
 trap 'rm -rf "$apt"' EXIT
 private() {
     apt-get -qq -o Dir::Etc::SourceList="$apt/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Acquire::Languages=none \
-        -o Dir::State::Lists="$apt/lists" -o Dir::Cache="$apt/cache" -o APT::Sandbox::User=root "$@"
+        -o Dir::State::Lists="$apt/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$apt/cache" \
+        -o Dir::Cache::pkgcache=pkgcache.bin -o APT::Sandbox::User=root "$@"
 }
 if new_enough "$(offered_version libnng-dev)"; then
     echo "unpacking nng and raft into $prefix"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # reference.sh PREFIX: tests compare replies with those of Redis 7.0, and need a client that does not repeat commands by itself. Debian 12
-# has both. On a newer Debian they are unpacked into PREFIX/bin and PREFIX/python, where the Makefile and test/run.py look first.
+# has both. On a newer Debian they are unpacked into PREFIX/bin and PREFIX/python, where the Makefile looks first.
 set -eu
 here=$(dirname "$0")
 # shellcheck source=/dev/null
