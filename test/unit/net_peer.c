@@ -39,7 +39,8 @@ static struct peers_config small(void) {
 /* For tests that wait for the watchdog. */
 static struct peers_config hasty(void) {
     struct peers_config c = small();
-    c.watchdog_ms = c.detour_ms = 1000;
+    c.watchdog_ms = 1000;
+    c.detour_ms = 200; /* one look of the watchdog, since a stall begins this time anew */
     return c;
 }
 
@@ -389,8 +390,6 @@ static int raw_dial(const struct peers *p) {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(peers_ports(p).direct)};
     at.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    struct timeval limit = {.tv_sec = PATIENCE_MS / 1000};
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
     return fd;
 }

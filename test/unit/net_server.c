@@ -198,8 +198,6 @@ static int dial_at(uint32_t address, int receive_bytes) {
     at.sin_addr.s_addr = htonl(address);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_true(fd >= 0);
-    struct timeval limit = {.tv_sec = PATIENCE_MS / 1000};
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
     if (receive_bytes) setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive_bytes, sizeof receive_bytes);
     assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
     return fd;
@@ -223,7 +221,7 @@ static void expect(int fd, const char *text) {
     assert_string_equal(got, text);
 }
 
-/* Returns how many bytes arrive before the connection ends, or -1 if it does not end within PATIENCE_MS. */
+/* Returns how many bytes arrive before the connection ends, or -1 after an error. */
 static long until_end(int fd) {
     static char sink[1 << 16];
     long total = 0;
@@ -244,8 +242,6 @@ static bool ended_within(int fd, int64_t ms) {
 static size_t stuff(int fd, const char *text, size_t times) {
     struct buf all = {0};
     for (size_t i = 0; i < times; i++) buf_put_str(&all, text);
-    struct timeval limit = {.tv_sec = PATIENCE_MS / 1000};
-    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
     size_t sent = 0;
     for (ssize_t n; sent < all.len; sent += (size_t)n)
         if ((n = send(fd, all.data + sent, all.len - sent, MSG_NOSIGNAL)) <= 0) break;
@@ -767,6 +763,7 @@ static void a_list_of_addresses_is_checked(void **state) {
 }
 
 int main(void) {
+    alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(clients_connect_to_each_address),
         cmocka_unit_test(a_missing_address_must_be_marked),
