@@ -583,11 +583,11 @@ def test_restoring_is_refused_where_it_would_mix_or_lose(store, tmp_path):
 # ------------------------------------------------------------------------------------------ no room
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small file system")
+@pytest.mark.skipif(os.geteuid() != 0, reason="this machine allows no mount without root")
 def test_a_full_store_is_waited_for(tmp_path):
     with tempfile.TemporaryDirectory() as mount:
         if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", mount]).returncode:
-            pytest.skip("mount is not allowed here")
+            pytest.skip("this machine allows no mount")
         try:
             with Cluster(1, *on_directory(f"{mount}/store")) as cluster:
                 a = connect(cluster, 0)
@@ -614,6 +614,7 @@ def test_a_full_store_is_waited_for(tmp_path):
 OVERWRITES = int(os.environ.get("OVERWRITES", "100000"))
 
 
+@pytest.mark.long
 def test_overwriting_leaves_little_behind(store):
     """In bytes against a checkpoint of what is live; in objects against what there is of them."""
     with Cluster(1, *on_directory(store, interval_ms=20), "--auto-aof-rewrite-min-size", "1mb") as cluster:

@@ -218,6 +218,7 @@ def test_killed_nodes_come_back_and_new_ones_join():
         until(lambda: cs[2].get("again") == b"1")
 
 
+@pytest.mark.long
 def test_a_node_that_was_away_ends_with_the_same_state():
     # A log too short for what it misses, and shards so full that cells are cut finer.
     with Cluster(3, "--gossip-log-bytes", "1mb", "--shards", "8") as cluster:
@@ -326,6 +327,7 @@ def ports(monkeypatch):
 
 
 @plain_build
+@pytest.mark.long
 def test_demo(ports):
     done = subprocess.run(["/usr/bin/python3", CLUSTER, "demo"], capture_output=True, text=True, timeout=90)
     assert done.returncode == 0 and "All three agree, and nothing is lost." in done.stdout, done.stdout + done.stderr

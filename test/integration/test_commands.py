@@ -61,7 +61,7 @@ def test_command_info_is_that_of_redis(servers):
             assert ours[name][field] == theirs[name][field] or (name, field) in DIFFERS, (name, field)
 
 
-@pytest.mark.long
+@pytest.mark.conda
 @pytest.mark.skipif(not all(map(os.path.exists, NEWER.values())), reason="make differential installs a current Redis and Valkey")
 def test_command_info_of_later_commands_is_that_of_a_current_redis_or_valkey(servers):
     ours, theirs = described(tidy(Connection(servers.ports[0]).ask(b"COMMAND"))), {}

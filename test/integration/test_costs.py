@@ -80,6 +80,7 @@ def test_nodes_with_many_keys_and_waiting_clients_come_to_rest(cluster):
 
 
 @pytest.mark.parametrize("removal", [("DEL count:# set:# session:#",), ("PEXPIRE count:# 1", "PEXPIRE set:# 1", "PEXPIRE session:# 1")], ids=["deleted", "expired"])
+@pytest.mark.long
 def test_keys_that_are_gone_take_no_memory_on_any_node(cluster, removal):
     a, b = cluster.clients
     used = lambda: [c.info("memory")["used_memory_dataset"] + c.info("memory")["mem_replication_backlog"] for c in cluster.clients]

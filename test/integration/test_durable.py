@@ -298,6 +298,7 @@ def test_the_option_save_writes_checkpoints():
         assert sorted(connect(cluster, 0).keys()) == [b"a", b"b", b"c", b"d"]
 
 
+@pytest.mark.long
 def test_a_rewrite_that_ends_while_the_node_leaves():
     """Clients are gone by then, and must not be told. A peer that does not answer makes leaving last."""
     with Cluster(2, *LOG) as cluster:
@@ -322,6 +323,7 @@ def test_a_rewrite_that_ends_while_the_node_leaves():
         agree([connect(cluster, 0), b])
 
 
+@pytest.mark.long
 def test_clients_that_ask_while_a_node_loads():
     with Cluster(1, *LOG, "--threads", "2") as cluster:
         fill(connect(cluster, 0), 20000)
@@ -425,12 +427,12 @@ def test_files_of_another_cluster_end_the_start():
         assert "256 shards" in done.stderr and done.stderr.count("\n") == 1
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small file system")
+@pytest.mark.skipif(os.geteuid() != 0, reason="this machine allows no mount without root")
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 def test_a_full_disk_refuses_writes_until_there_is_room(policy):
     with tempfile.TemporaryDirectory() as mount:
         if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", mount]).returncode:
-            pytest.skip("mount is not allowed here")
+            pytest.skip("this machine allows no mount")
         try:
             with Cluster(1, *LOG, "--appendfsync", policy) as cluster:
                 cluster.nodes[0].stop()

@@ -133,6 +133,7 @@ def test_a_transaction_waits_for_evicted_values(pair):
             assert p.execute() == [len(f"{i}:{VALUE}"), len(f"{i + 1}:{VALUE}!")]
 
 
+@pytest.mark.long
 def test_without_the_other_node_evicted_values_are_missed_and_not_lost(pair):
     large, small = pair
     small.config_set("evicted-reads-ms", "50")

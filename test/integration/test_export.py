@@ -17,7 +17,7 @@ LIBRARY = "#!lua name=greetings\nredis.register_function('hello', function() ret
 FAR_MS = 4_000_000_000_000
 DATABASES = 16
 EVICTS = ["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru", "--evicted-writes-ms", "60000"]
-CURRENT = [pytest.param(name, marks=pytest.mark.long) for name in NEWER]
+CURRENT = [pytest.param(name, marks=pytest.mark.conda) for name in NEWER]
 
 
 def program(name):
@@ -375,7 +375,7 @@ def test_fields_keep_their_expiries(lone, name):
                 assert fields_in(server.port, keys) == want
 
 
-@pytest.mark.long
+@pytest.mark.conda
 def test_a_field_that_begins_to_expire_during_the_export_keeps_its_expiry(lone):
     c, keys = client(lone.ports[0]), [f"hash:{i}" for i in range(100)]
     fill_beyond_buffers(c)

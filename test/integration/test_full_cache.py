@@ -126,6 +126,7 @@ def let_pages_expire(client):
 
 @pytest.mark.parametrize("work", [overwrite_small_keys, delete_counters, let_counters_expire, let_pages_expire])
 @pytest.mark.parametrize("member", ["down", "replaced"])
+@pytest.mark.long
 def test_what_is_kept_for_an_absent_member_takes_no_key_and_refuses_no_write(member, work):
     with Cache(2 * MB, 2 * MB, 2 * MB) as cache:
         a, b, _ = cache.clients
@@ -608,6 +609,7 @@ def peak_bytes(node):
 
 @pytest.mark.skipif(bool(os.environ.get("SAN")), reason="sanitizers keep memory of their own")
 @pytest.mark.parametrize("joins, limit", [(True, 16 * MB), (False, 64 * MB)], ids=["joins", "is written to"])
+@pytest.mark.long
 def test_the_process_of_a_small_node_keeps_its_limit(joins, limit):
     """maxmemory does not count the frames that wait for a peer which lags (net/docs/limits.md), so the writer lets the peer keep up."""
     with Cache(LARGE, limit, options=["--shards", "256"]) as cache:

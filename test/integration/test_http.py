@@ -122,6 +122,7 @@ def test_many_connections_keep_nobody_out(node):
     until(lambda: files() < 60)
 
 
+@pytest.mark.long
 def test_a_slow_client_is_disconnected(node):
     """It sends a byte now and then, so it is never idle."""
     with socket.create_connection(("127.0.0.1", node.http[0]), 60) as s:

@@ -126,7 +126,7 @@ def give_file(cluster, data):
 
 
 @pytest.mark.parametrize("name", NEWER)
-@pytest.mark.long
+@pytest.mark.conda
 def test_restore_reads_the_payloads_of_newer_servers(tmp_path, name):
     with source(tmp_path, name) as port, Cluster(1) as cluster:
         fill(port)
@@ -137,7 +137,7 @@ def test_restore_reads_the_payloads_of_newer_servers(tmp_path, name):
             assert value_of(node, key) == value_of(origin, key)
 
 
-@pytest.mark.long
+@pytest.mark.conda
 def test_a_restored_hash_whose_fields_have_all_expired_is_absent(tmp_path):
     with source(tmp_path, "redis") as port, Cluster(1) as cluster:
         origin, node = plain(port), plain(cluster.ports[0])
@@ -158,7 +158,7 @@ def test_a_file_is_loaded_once(saved):
         assert run(plain(cluster.ports[0]), "dbsize") == 0
 
 
-@pytest.mark.long
+@pytest.mark.hunt
 def test_nodes_that_find_the_same_file_load_it_once_and_bring_no_key_back(saved):
     with Cluster(3) as cluster:
         give_file(cluster, saved[0])
@@ -275,7 +275,7 @@ def test_a_full_node_ends_the_import_with_an_error(tmp_path):
         assert "OOM" in status(node)["last_error"]
 
 
-@pytest.mark.long
+@pytest.mark.conda
 def test_what_anneal_lacks_is_counted_and_named(tmp_path):
     with source(tmp_path, "redis", "--databases", "100") as port, Cluster(1) as cluster:
         origin, node = plain(port), plain(cluster.ports[0])
@@ -338,7 +338,8 @@ def write_at_random(client, chance, is_newer):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name, diskless", [("7.0", "no"), ("7.0", "yes"), ("redis", "yes"), ("valkey", "no"), ("valkey", "yes")])
+@pytest.mark.parametrize("name, diskless", [("7.0", "no"), ("7.0", "yes"), *(
+    pytest.param(*case, marks=pytest.mark.conda) for case in [("redis", "yes"), ("valkey", "no"), ("valkey", "yes")])])
 def test_an_import_under_load_and_with_cuts_ends_with_the_same_data(tmp_path, name, diskless):
     chance = random.Random(name + diskless)
     with source(tmp_path, name, "--repl-diskless-sync", diskless) as port, Cluster(2, "--appendonly", "yes") as cluster:

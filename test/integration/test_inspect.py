@@ -313,6 +313,7 @@ def test_one_object_says_what_it_is(store):
     assert inspect(store.url, "dump", "segment/none").returncode == 2
 
 
+@pytest.mark.long
 def test_no_flipped_bit_is_overlooked(made, tmp_path):
     for n, key in enumerate(k for kind in ("segment", "checkpoint", "manifest", "claim", "verdict") for k in made.keys(kind)):
         for again in range(3):
@@ -732,6 +733,7 @@ def test_a_name_of_a_cluster_that_is_no_text(kept, tmp_path):
     port = free_port()
     other = Server([SERVER, "--port", str(port), "--gossip-port", str(free_port()), "--dir", str(tmp_path / "other"), "--appendonly", "yes",
                     "--cluster-name", b"a\xffb", "--shards", str(SHARDS)], port, str(tmp_path / "other"))
+    Stored.until(other.has_loaded)
     other.stop()
     log = tmp_path / "other" / "anneal-log.00000000000000000001"
     header = {"base64": base64.b64encode(b"anneal 1, cluster a\xffb, %d shards" % SHARDS).decode()}

@@ -10,7 +10,7 @@ import redis
 
 from servers import SERVER, Cluster, Server, connected, free_port, hosts_are_private, until, with_hosts
 
-needs_hosts = pytest.mark.skipif(not hosts_are_private(), reason="unshare -rm is not allowed here")
+needs_hosts = pytest.mark.skipif(not hosts_are_private(), reason="this machine allows no unshare -rm")
 NAME = "anneal.test"
 
 
@@ -57,8 +57,11 @@ def readiness(port):
         return error.code
 
 
+needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine allows no IPv6")
+
+
 @needs_hosts
-@pytest.mark.parametrize("host", ["127.0.0.9", pytest.param("::1", marks=pytest.mark.skipif(not has_ipv6(), reason="no IPv6"))])
+@pytest.mark.parametrize("host", ["127.0.0.9", pytest.param("::1", marks=needs_ipv6)])
 def test_all_addresses_of_a_name_are_tried(service, host):
     serves(service.start(host, "--new-cluster-ms", 0, join="")).set("key", "value")
     service.lists("127.0.0.2", "127.0.0.3", "::1", "127.0.0.9")
@@ -66,7 +69,7 @@ def test_all_addresses_of_a_name_are_tried(service, host):
 
 
 @needs_hosts
-@pytest.mark.skipif(not has_ipv6(), reason="no IPv6")
+@needs_ipv6
 def test_an_address_of_ipv6_needs_neither_port_nor_brackets(service):
     connected([serves(service.start("::1", "--new-cluster-ms", 0, join="")), serves(service.start("127.0.0.2", join="::1"))])
 

@@ -71,7 +71,7 @@ def test_a_client_whose_machine_is_gone_is_probed_as_by_redis(cluster):
     copy = ctypes.CDLL(None).syscall(438, process, int(cluster.clients[0].client_info()["fd"]), 0)  # pidfd_getfd
     os.close(process)
     if copy < 0:
-        pytest.skip("sockets of other processes cannot be looked at here")
+        pytest.skip("this machine allows no look at the sockets of other processes")
     with socket.socket(fileno=copy) as s:
         assert s.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         assert [s.getsockopt(socket.IPPROTO_TCP, name) for name in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)] == [90, 30, 3]

@@ -44,7 +44,7 @@ def end(pidfile):
     until(lambda: not is_running(pid))
 
 
-@pytest.mark.skipif(not os.access(DEBIAN, os.R_OK), reason=f"{DEBIAN} cannot be read")
+@pytest.mark.skipif(not os.access(DEBIAN, os.R_OK), reason=f"this machine allows no reading of {DEBIAN}")
 def test_debians_redis_conf_starts_the_server(tmp_path):
     with open(DEBIAN) as f:
         text = f.read()

@@ -131,7 +131,7 @@ def strangers_kept(client, port, count):
 def test_clients_and_strangers_get_a_share_of_the_files(tmp_path, files, clients, left):
     gossip, strangers = free_port(), min(files // 16, 64)
     if files > resource.getrlimit(resource.RLIMIT_NOFILE)[1]:
-        pytest.skip("too few files may be open here")
+        pytest.skip("this machine allows no more open files")
     with running(tmp_path, "--threads", 2, "--gossip-port", gossip, "--maxclients", clients,
                  preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))) as p:
         assert p.c.info()["maxclients"] == left

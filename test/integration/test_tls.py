@@ -217,7 +217,7 @@ def test_a_stranger_holds_little_and_may_send_much_behind_its_password(ca):
         assert admin.info()["mem_clients_normal"] < 20 * 6000
 
 
-@pytest.mark.long
+@pytest.mark.hunt
 def test_floods_on_every_port_keep_nobody_out(ca):
     with Node(ca) as node, contextlib.ExitStack() as held:
         old, first = node.client(), hello(ca)
