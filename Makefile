@@ -1,19 +1,23 @@
 # anneal: make help lists what there is.
 CC      ?= gcc
 BUILD   ?= build
-OPT     ?= -O2 -g
+# -g1 gives backtraces and profiles their lines. OPT="-O2 -g" adds variables, for a debugger.
+OPT     ?= -O2 -g1
 SAN     ?=
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror
 # Debian packages to build and run the server; test/deps/headers.sh adds to them. Of "a,b" the first that Debian has is taken.
 SERVER_PACKAGES := gcc make pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
             libssl3t64,libssl3 libcurl4t64,libcurl4 libmicrohttpd12t64,libmicrohttpd12 libjemalloc2
-# And for the tests, some of which build copies of the tree.
-PACKAGES := $(SERVER_PACKAGES) libmsgpack-c-dev,libmsgpack-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev \
-            libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
+# And for make test.
+TEST_PACKAGES := git libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
             memcached libmemcached-tools python3-pymemcache
+# And for the other tests, some of which build copies of the tree.
+PACKAGES := $(TEST_PACKAGES) libmsgpack-c-dev,libmsgpack-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
 # test/deps/reference.sh says what lies here.
 REFERENCE := $(CURDIR)/build/reference
 PYTHON  = $(if $(shell ls build/reference/done 2>/dev/null),env PATH="$(REFERENCE)/bin:$$PATH" PYTHONPATH="$(REFERENCE)/python") /usr/bin/python3
+# A seed must give the same run each time, also if the test walks through a set.
+export PYTHONHASHSEED := 0
 PYTEST  = BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B -m pytest -q -rs -p no:cacheprovider
 VERSION := $(shell sed -n 's/^.define ANNEAL_VERSION "\(.*\)"/\1/p' core/version.h)
 PREFIX  ?= /usr/local
@@ -56,7 +60,7 @@ HTTP_LIBS = $(call libs,libmicrohttpd)
 TLS_LIBS = $(call libs,libssl)
 
 PKG_CFLAGS = $(call once,PKG_CFLAGS,$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(PKGS) libcurl libmicrohttpd $(LUA) 2>/dev/null)) $(if $(RAFT_ROOT),-isystem $(RAFT_ROOT)/include))
-CFLAGS  = -std=gnu17 $(OPT) $(WARN) $(SANFLAGS) -I. -MMD -MP -pthread -fPIE $(CPPFLAGS)
+CFLAGS  = -std=gnu17 $(OPT) $(WARN) $(SANFLAGS) -pipe -I. -MMD -MP -pthread -fPIE $(CPPFLAGS)
 # LINK is for the user's flags to the linker.
 LINK    ?=
 LDFLAGS = $(SANFLAGS) -pthread -fno-lto $(LINK)
@@ -94,6 +98,8 @@ NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main.c net/package/%,$(c
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(findstring clang,$(CC)),,-flto=auto)
 $(call obj,$(filter core/% lattice/% net/clients/% net/commands/% net/memcached/% net/resp/% net/script/% net/server/%,$(NODE))): CFLAGS += $(if $(LTO),$(LTO) -ffat-lto-objects)
+# That link takes half a minute, so make run and make test go without it (QUICK_LINK=1). They leave a mark, and other targets link again.
+QUICKLY_LINKED := $(BUILD)/quickly-linked
 # A unit test links its own layer and what is below, so a broken layer fails to link.
 CORE_TESTS    := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/core_*.c))
 LATTICE_TESTS := $(patsubst %.c,$(BUILD)/%,$(wildcard test/unit/lattice_*.c))
@@ -135,7 +141,7 @@ APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis pytho
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
 .DEFAULT_GOAL := programs
-.PHONY: programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
+.PHONY: lint-workflow release-builds quick-deps hunt test-gate link-again unit-quick unit-long programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
 .PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-groups sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-decided bench-deps bench-durable bench-footprint bench-gossip bench-groups bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-ssd bench-starts bench-timed bench-tls lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 20
@@ -144,18 +150,23 @@ programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## plain make: server a
 
 all: $(TESTS) $(STORE_CLIENT) $(WRONG_CLOCK) $(SHAKE) $(BUILD)/describe $(BUILD)/anneal-server $(BUILD)/anneal-inspect $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## build everything
 
+# $(call provide,PACKAGES) installs these and all that the server needs.
+provide = mkdir -p build && sh test/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh test/deps/headers.sh $(HEADERS) && sh test/deps/nng.sh $(NNG) && \
+    rm -f build/apt-cache.bin
+
 deps: ## install what building and testing need (Debian packages); no service is enabled or started
-	@sh test/deps/packages.sh $(PACKAGES)
+	@$(call provide,$(PACKAGES))
 	@sh test/deps/reference.sh build/reference
-	@sh test/deps/headers.sh $(HEADERS)
-	@sh test/deps/nng.sh $(NNG)
+
+quick-deps: # only what make test needs
+	@$(call provide,$(TEST_PACKAGES))
+	@sh test/deps/reference.sh build/reference
 
 program-deps: # only what the server and the inspector need, and MORE_PACKAGES
-	@sh test/deps/packages.sh $(SERVER_PACKAGES) $(MORE_PACKAGES)
-	@sh test/deps/headers.sh $(HEADERS)
-	@sh test/deps/nng.sh $(NNG)
+	@$(call provide,$(MORE_PACKAGES))
 
 run demo: MORE_PACKAGES := redis-tools
+run demo test: export QUICK_LINK := 1
 run: program-deps ## a cluster of three nodes on this machine, until Ctrl-C; what it holds is kept in build/run
 	@$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server
 	@SERVER=$(BUILD)/anneal-server sh test/demo/run.sh
@@ -168,8 +179,14 @@ demo: program-deps ## concurrent writes on three nodes that cannot hear each oth
 test-deps: deps # an S3 server, for the tests of the object store
 	@sh test/deps/radosgw.sh
 
-test: deps ## build, and run the tests that matter most: some minutes; SAN=address|undefined|thread THREADS=128
+test: quick-deps ## build, and run the tests that matter most: five minutes; SAN=address|undefined|thread THREADS=128
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py
+
+test-gate: deps ## the fixed list that .ci/run runs after make test: lint, seeds, long tests, earlier releases, S3, sanitizers
+	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --gate
+
+hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races or ONLY=known
+	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/hunt/hunt.py --time '$(or $(TIME),20m)' $(if $(ONLY),--only '$(ONLY)') --jobs $(JOBS) --fuzzers $(FUZZ_TARGETS)
 
 test-page: deps ## the page of http-port in Chromium, which is installed for that (300 MB); pictures in build/page
 	@sh test/deps/packages.sh chromium chromium-driver fonts-dejavu-core
@@ -207,10 +224,16 @@ test-package: deps deb ## the package and make run in bare Debian 12 and 13, as 
 test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
-# These take longest, so they begin first. Otherwise they would run alone at the end.
-FIRST_TESTS := $(patsubst %,$(BUILD)/test/unit/%,net_server net_peer gossip_members lattice_shard)
-unit: $(TESTS) ## unit tests
-	@sh test/unit/run.sh $(FIRST_TESTS) $(filter-out $(FIRST_TESTS),$(TESTS))
+# These take most of the CPU time of all unit tests, so make test leaves them to the gate.
+LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years)
+# These wait longest, so they begin first. Otherwise they would run alone at the end.
+FIRST_UNITS := $(patsubst %,$(BUILD)/test/unit/%,net_server net_peer)
+QUICK_UNITS := $(FIRST_UNITS) $(filter-out $(FIRST_UNITS) $(LONG_UNITS),$(TESTS))
+unit: $(LONG_UNITS) $(QUICK_UNITS) ## unit tests
+unit-quick: $(QUICK_UNITS)
+unit-long: $(LONG_UNITS)
+unit unit-quick unit-long:
+	@sh test/unit/run.sh $^
 
 shake: deps ## unit and integration tests while threads pause at random, so that rare races happen: some minutes
 	@BUILD=$(BUILD) $(PYTHON) -B test/run.py --shaken
@@ -250,10 +273,12 @@ stress: deps ## real nodes killed, stopped and cut off under load, and a judge; 
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/stress/run.py --seconds $(or $(TIME),60) $(if $(SEED),--seed $(SEED)) $(STRESS_ARGS)
 
 releases: deps ## earlier releases, built from the git history, beside today's program: upgrades, and the way back
-	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
-	@sh test/deps/packages.sh git
-	@sh test/deps/release.sh b70f733 && sh test/deps/release.sh c0ae976
-	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B -m pytest -q -rs -p no:cacheprovider -n 4 test/releases
+	@$(MAKE) --no-print-directory -j$(JOBS) programs release-builds
+	@$(PYTEST) -n 6 test/releases
+
+release-builds: $(patsubst %,build/releases/%/anneal-server,c0ae976 b70f733 f74675ce)
+build/releases/%/anneal-server:
+	@sh test/deps/release.sh $*
 
 lives: deps ## applications on real clusters that are restarted, cut and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=6, RELEASE=commit
 	@$(MAKE) --no-print-directory -j$(shell nproc) $(BUILD)/anneal-server
@@ -329,10 +354,14 @@ options: $(BUILD)/describe ## write the list of options, net/docs/options.md
 
 docs: commands metrics options ## write all three lists
 
-lint: deps ## directions between rooms, texts of planted faults, and linters on new files; QUICK=1 leaves clang-tidy out
+lint: deps ## directions between rooms, texts of planted faults, and linters on new files; QUICK=1 leaves clang-tidy out, DEEP=1 follows more paths
 	@sh test/layers.sh
 	@$(PYTHON) -B test/faults/plant.py
-	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) -- -std=gnu17 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
+	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) $(if $(DEEP),--deep) -- -std=gnu17 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
+
+lint-workflow: ## the GitHub workflow, by actionlint, which micromamba installs from conda-forge
+	@sh test/deps/conda.sh build/conda/actionlint actionlint || { [ $$? = 77 ] && echo "1 skipped: actionlint needs micromamba"; exit; }; \
+	    build/conda/actionlint/bin/actionlint
 
 format: ## lay the C files out by .clang-format, except those of test/lint/older.txt
 	@$(PYTHON) -B test/lint/run.py --format
@@ -471,8 +500,10 @@ $(addprefix $(BUILD)/test/bench/,cold seen users writers): $(BUILD)/%: $(BUILD)/
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(BUILD)/anneal-server: $(call obj,$(NODE) net/main.c)
-	$(call run,link $@)$(CC) $(OPT) $(LTO) $(filter-out -fno-lto,$(LDFLAGS)) $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
+$(BUILD)/anneal-server: $(call obj,$(NODE) net/main.c) $(if $(QUICK_LINK),,$(if $(wildcard $(QUICKLY_LINKED)),link-again))
+	$(call run,link $@)$(CC) $(OPT) $(if $(QUICK_LINK),$(LDFLAGS),$(LTO) $(filter-out -fno-lto,$(LDFLAGS))) $(NNG_LDFLAGS) $(filter %.o,$^) -o $@ \
+	    $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
+	@$(if $(and $(QUICK_LINK),$(LTO)),touch,rm -f) $(QUICKLY_LINKED)
 	@$(if $(NNG_SHARED),echo "warning: nng is a shared library here. A race in it can crash a node that hangs up on a peer. Use libnng.a in production." >&2)
 
 $(BUILD)/anneal-inspect: $(call obj,$(PERSIST) $(INSPECT))

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs seeds of the simulator on all cores, and sums up what they took: run-seeds.sh BINARY FIRST SEEDS OPS [NEW]
-# NEW more seeds begin at $NEW_FROM, or at random, so that each run also sees what no run saw before. A seed that fails
+# NEW more seeds begin at random, so that each run also sees what no run saw before. A seed that fails
 # prints the command that repeats it.
 # From 200 seeds on, a rare path that was never taken is a failure: it is claimed to be tested.
 binary=$1 first=$2 seeds=$3 ops=$4 new=${5:-0}
@@ -20,7 +20,7 @@ parts() { # first, count: a line for every few seeds
 
 parts "$first" "$seeds" >"$out/parts"
 if [ "$new" != 0 ]; then
-    drawn=$((1000000 + ${NEW_FROM:-$(od -An -N4 -tu4 /dev/urandom)}))
+    drawn=$((1000000 + $(od -An -N4 -tu4 /dev/urandom)))
     echo "seeds $first to $((first + seeds - 1)), and $new new ones from $drawn on"
     parts "$drawn" "$new" >>"$out/parts"
 fi

@@ -1,7 +1,9 @@
 """Runs the linters on each source that older.txt does not list, and installs those that are missing.
 
     run.py -- FLAGS           all of them; FLAGS are the compiler's      make lint
-    run.py --quick            all but clang-tidy                         make test
+    run.py --quick            all but clang-tidy                         make lint QUICK=1
+    run.py --deep             the analyzer follows more paths            make lint DEEP=1
+    run.py --install          only installs them
     run.py --format           lays the C files out                       make format
 
 A check that has passed leaves a stamp in build/lint. It is run again when the file, a header of it, or the linter's settings change."""
@@ -19,6 +21,8 @@ import sys
 OLDER = pathlib.Path("test/lint/older.txt")
 STAMPS = pathlib.Path("build/lint")
 SETTINGS = {"clang-format": ".clang-format", "clang-tidy": ".clang-tidy", "flake8": ".flake8"}
+# Steps of the static analyzer in one function. Its own limit of 225,000 takes seven times as long.
+FEWER_PATHS = ["-Xclang", "-analyzer-config", "-Xclang", "max-nodes=10000"]
 
 
 def language(path):
@@ -89,6 +93,8 @@ def install(tools):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true")
+    parser.add_argument("--deep", action="store_true")
+    parser.add_argument("--install", action="store_true")
     parser.add_argument("--format", action="store_true")
     parser.add_argument("flags", nargs="*")
     args = parser.parse_args()
@@ -100,8 +106,11 @@ def main():
     if args.format:
         install(["clang-format"])
         return subprocess.run(["clang-format", "-i", *(path for path in new if language(path) == "c")]).returncode
-    checks = [(path, command) for path in new for command in commands(path, args.flags) if not (args.quick and command[0] == "clang-tidy")]
+    flags = args.flags + ([] if args.deep else FEWER_PATHS)
+    checks = [(path, command) for path in new for command in commands(path, flags) if not (args.quick and command[0] == "clang-tidy")]
     install({command[0] for _, command in checks})
+    if args.install:
+        return 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         passed = list(pool.map(check, *zip(*checks)))
     print(f"lint: {passed.count(True)} passed, {passed.count(False)} failed")
