@@ -8,8 +8,8 @@ WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wcon
 # Debian packages to build and run the server; test/deps/headers.sh adds to them. Of "a,b" the first that Debian has is taken.
 SERVER_PACKAGES := gcc make pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
             libssl3t64,libssl3 libcurl4t64,libcurl4 libmicrohttpd12t64,libmicrohttpd12 libjemalloc2
-# And for make test.
-TEST_PACKAGES := git libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
+# And for make test. netbase gives a minimal system the name localhost.
+TEST_PACKAGES := git netbase libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
             memcached libmemcached-tools python3-pymemcache
 # And for the other tests, some of which build copies of the tree.
 PACKAGES := $(TEST_PACKAGES) libmsgpack-c-dev,libmsgpack-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
@@ -141,7 +141,7 @@ APPLICATION_PACKAGES := python3-celery python3-django python3-django-redis pytho
 BENCH_PACKAGES := python3 redis-server redis-tools memcached gnuplot-nox util-linux
 
 .DEFAULT_GOAL := programs
-.PHONY: lint-workflow release-builds quick-deps hunt test-gate link-again unit-quick unit-long programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
+.PHONY: lint-workflow release-builds quick-deps hunt test-gate link-again unit-pure unit-other unit-long programs libraries nng-library raft-library program-deps deb options docs test-costs test-deb test-package
 .PHONY: help all releases deps test-deps run demo test test-page test-manual test-stores test-kubernetes image test-all unit shake contention sim sim-groups sim-same mutants faults sieve commands metrics maelstrom stress lives differential applications fuzz fuzz-save fuzz-deps fuzz-build bench bench-across bench-full bench-watched bench-instructions bench-decided bench-deps bench-durable bench-footprint bench-gossip bench-groups bench-hits bench-maelstrom bench-memory bench-moving bench-pauses bench-peers bench-ping bench-ranked bench-repair bench-ssd bench-starts bench-timed bench-tls lint format install clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 20
@@ -226,13 +226,16 @@ test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
 LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years)
+# These have no real timers, so make test runs them at a low priority beside the integration tests.
+PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
 # These wait longest, so they begin first. Otherwise they would run alone at the end.
 FIRST_UNITS := $(patsubst %,$(BUILD)/test/unit/%,net_server net_peer)
-QUICK_UNITS := $(FIRST_UNITS) $(filter-out $(FIRST_UNITS) $(LONG_UNITS),$(TESTS))
-unit: $(LONG_UNITS) $(QUICK_UNITS) ## unit tests
-unit-quick: $(QUICK_UNITS)
+OTHER_UNITS := $(FIRST_UNITS) $(filter-out $(FIRST_UNITS) $(LONG_UNITS) $(PURE_UNITS),$(TESTS))
+unit: $(LONG_UNITS) $(OTHER_UNITS) $(PURE_UNITS) ## unit tests
 unit-long: $(LONG_UNITS)
-unit unit-quick unit-long:
+unit-pure: $(PURE_UNITS)
+unit-other: $(OTHER_UNITS)
+unit unit-long unit-pure unit-other:
 	@sh test/unit/run.sh $^
 
 shake: deps ## unit and integration tests while threads pause at random, so that rare races happen: some minutes

@@ -12,7 +12,7 @@ Stage = collections.namedtuple("Stage", "parts background is_needed", defaults=(
 
 BUILD, SAN = os.environ.get("BUILD", "build"), os.environ.get("SAN", "")
 CORES = len(os.sched_getaffinity(0))
-WORKERS = min(16, (2 if SAN else 4) * CORES)  # most tests wait, and each worker needs a share of the ports
+WORKERS = min(16, (2 if SAN else 5) * CORES)  # most tests wait, and each worker needs a share of the ports
 MAKE = f"make -s --no-print-directory -j{CORES}"
 PYTHON = f"{sys.executable} -B"
 PYTEST = f"{sys.executable} -m pytest -q -rfEs -p no:cacheprovider"  # with cached bytecode, or each worker would compile all tests
@@ -53,12 +53,12 @@ def sanitizer_run(sanitizer):
 BUILD_ALL = Stage([("build", f"{MAKE} all")], [("bytecode", f"{PYTEST} --collect-only {QUICK_FOLDERS} | tail -n 1")], is_needed=True)
 QUICK = [BUILD_ALL, Stage(
     [
-        ("unit tests", f"{MAKE} unit-quick"),
+        ("unit tests", f"{MAKE} unit-other"),
         differential("", 30000),
         differential("users", 200),
         ("integration", f"{PYTEST} -n {WORKERS} -m 'not long and not s3 and {IN_GATE}' {QUICK_FOLDERS}"),
     ],
-    background=[("simulator", seeds(40))],
+    background=[("unit tests, pure", f"{MAKE} unit-pure"), ("simulator", seeds(40))],
 )]
 
 GATE = [

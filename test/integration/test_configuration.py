@@ -124,6 +124,7 @@ def test_keys_of_cluster_and_store_change_without_a_restart(tmp_path):
         assert ('under the new key' in subprocess.run(inspect, capture_output=True, text=True, timeout=60).stdout) == is_whole
 
 
+@pytest.mark.skipif(not os.path.exists("/dev/pts/ptmx"), reason="this machine allows no pseudo-terminal")
 def test_a_closed_terminal_ends_the_node_in_good_order(tmp_path):
     ours, theirs = pty.openpty()
     command = [SERVER, '--port', '0', '--shards', '1', '--dir', tmp_path, '--logfile', tmp_path / 'log']
