@@ -25,7 +25,7 @@ struct session {
     void *owner;           /* for the code that owns the connection */
     uint64_t id;
     char peer[64], at[64]; /* addresses of the client, and of the server as the client sees it */
-    int fd;     /* of its connection; 0: unknown */
+    atomic_int fd; /* of its connection; 0: unknown. It is set when CLIENT LIST can already see the session */
     bool local; /* the client is on this machine */
     uint8_t cluster_port; /* an enum cluster_port */
     atomic_bool no_evict; /* CLIENT NO-EVICT ON: its connection is not closed to save memory */

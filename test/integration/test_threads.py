@@ -1,6 +1,8 @@
 """How many threads serve clients, and what they read of a key that all of them ask for."""
 import concurrent.futures
+import contextlib
 import os
+import socket
 
 import pytest
 import redis
@@ -66,3 +68,12 @@ def test_a_hot_key_ends_when_it_expires_or_is_purged():
         clients[0].set("timed", "v", px=100)
         until(lambda: not any([c.get("timed") for c in clients]))
         assert clients[0].info("stats")["keyspace_hits"] >= 12
+
+
+def test_client_list_shows_the_silent_connections_of_other_threads():
+    """No command of theirs orders the two threads, so the thread sanitizer sees each field that is set too late."""
+    with Cluster(1, "--threads", "4") as cluster, contextlib.ExitStack() as held:
+        client, = clients_of(cluster, 1)
+        for _ in range(8):
+            address = "%s:%d" % held.enter_context(socket.create_connection(("127.0.0.1", cluster.ports[0]))).getsockname()
+            until(lambda: any(line["addr"] == address and int(line["fd"]) > 0 for line in client.client_list()))
