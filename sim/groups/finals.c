@@ -125,7 +125,9 @@ static void remove_items(struct family *f) {
 
 /* The client has hot copies of the keys, and must not get them after its PURGE. */
 static void purge(struct trial *t, uint32_t index) {
-    for (unsigned i = 0; i < 16 && i / 4 * 2 < t->family_count; i++) read_family(t, index, &t->families[i / 4 * 2]);
+    enum { READS = 48 }; /* a node samples one read in eight, and copies a key after three samples */
+    for (unsigned family = 0; family < 8 && family < t->family_count; family += 2)
+        for (unsigned i = 0; i < READS; i++) read_family(t, index, &t->families[family]);
     expect(t, calm_ask(t, index, "PURGE marked"), "+OK", "for PURGE");
     FAMILIES_EACH(f, t) {
         if (f->number % 2 == 0) remove_items(f);
