@@ -28,6 +28,8 @@ class Plan:
         self.store = self.draw('store', False, False, True)
         self.final_deletes = self.draw('final deletes', False, True)
         self.maxmemory_policy = self.draw('maxmemory', None, 'noeviction', 'allkeys-lru', 'volatile-ttl')
+        if self.upgrade and self.store and self.maxmemory_policy:  # OLD_RELEASE starts with no other policy beside a store
+            self.maxmemory_policy = 'noeviction'
         self.shards = self.draw('shards', 4, 32, 256)
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
         self.happenings = happenings.draw(random.Random(f'{seed} happenings'), self.upgrade)

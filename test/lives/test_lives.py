@@ -637,3 +637,8 @@ def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():
     for flags in Plan.features, Plan.excuses:
         for name in flags(plans[0]):
             assert {flags(plan)[name] for plan in plans} == {False, True}, name
+
+
+def test_the_old_release_gets_no_policy_that_it_refuses_beside_a_store():
+    options = [plan.server_options('dir') for plan in map(Plan, range(500)) if plan.upgrade and plan.store]
+    assert {words[words.index('--maxmemory-policy') + 1] for words in options if '--maxmemory-policy' in words} == {'noeviction'}
