@@ -6,7 +6,8 @@
 enum {
     LEVEL_FIRST = 1,
     LEVEL_LIFETIMES = 2, /* writes say under which expiry they were made */
-    LEVEL_HIGHEST = LEVEL_LIFETIMES,
+    LEVEL_FAR_LINKS = 3, /* between regions, messages go in lanes, and deltas may have ghosts */
+    LEVEL_HIGHEST = LEVEL_FAR_LINKS,
 };
 
 struct shard;

@@ -47,7 +47,7 @@ def serve(clients, names):
         return counted == {name: names.count(name) for name in names} and sum(row["slots"] for row in rows.values()) == SLOTS
 
     until(lambda: all(map(hears_all, clients)))
-    until(lambda: all(c.info()["format_level"] == 2 and answers(c) for c in clients))
+    until(lambda: all(c.info()["format_level"] >= 2 and answers(c) for c in clients))
 
 
 def answers(c):

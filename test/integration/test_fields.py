@@ -14,7 +14,7 @@ FAR = 9999999999999
 def clients_of(cluster):
     clients = [redis.Redis("127.0.0.1", port=port, socket_timeout=60) for port in cluster.ports]
     connected(clients)
-    until(lambda: all(c.info("everything")["format_level"] == 2 for c in clients))
+    until(lambda: all(c.info("everything")["format_level"] == 3 for c in clients))
     return [c.execute_command for c in clients], clients
 
 

@@ -13,7 +13,7 @@ def test_nodes_that_name_each_other_reach_the_highest_level_by_themselves(tmp_pa
     with Cluster(3, "--new-cluster-ms", "86400000", "--appendonly", "yes", *on_directory(tmp_path)) as cluster:
         clients = [connect(cluster, i) for i in range(3)]
         until(lambda: [level(c) for c in clients] == [2, 2, 2])
-        assert clients[0].info("replication")["format_level_highest"] == 2
+        assert clients[0].info("replication")["format_level_highest"] == 3
         assert clients[0].execute_command("ANNEAL", "UPGRADE") == b"OK"
 
 
@@ -45,5 +45,5 @@ def test_a_new_node_that_is_started_again_while_it_waits_still_takes_the_highest
         cluster.nodes[0].stop()
         cluster.start(0, "--new-cluster-ms", "0")
         second = connect(cluster, 0)
-        until(lambda: second.info("replication")["format_level"] == 2)
+        until(lambda: second.info("replication")["format_level"] == 3)
         assert second.get("k") == b"v"

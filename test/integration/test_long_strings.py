@@ -11,7 +11,7 @@ DENSE = [f"m{i}" for i in range(3000)]
 
 
 def reach_level_2(clients):
-    until(lambda: all(c.info("replication")["format_level"] == 2 for c in clients))
+    until(lambda: all(c.info("replication")["format_level"] == 3 for c in clients))
 
 
 def random_change(rng):

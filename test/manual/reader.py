@@ -83,7 +83,7 @@ class Reader:
             (self.folder / f"run/{port}").mkdir(parents=True)
             self.start(f"anneal-server --port {port} --http-port {port + 1000} --dir '{self.folder}/run/{port}' --join {join} "
                        f"--enable-debug-command local --appendonly yes --object-store 'file://{self.folder}/run/store' &")
-        ready = {"peers_up:2", "loading:0", "format_level:2"}
+        ready = {"peers_up:2", "loading:0", "format_level:3"}
         if not self.until(lambda: all(ready <= set(ask(port, "INFO").split()) for port in self.cluster)):
             sys.exit("the nodes of `make run` did not start")
 

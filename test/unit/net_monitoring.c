@@ -154,7 +154,7 @@ TEST(peers_are_shown_until_they_have_left) {
     a->ahead_ms = 7000;
     talk_ms(5000);
     assert_like(fields(a, "replication"), "role:master connected_slaves:0 master_repl_offset:0 peers:2 peers_up:2 conflicts:0 refused:0 "
-                                          "format_level:2 format_level_highest:2 stranded:0 unfit:no peers_differing:0 time_from:majority clock_offset_ms:7000 "
+                                          "format_level:3 format_level_highest:3 stranded:0 unfit:no peers_differing:0 time_from:majority clock_offset_ms:7000 "
                 "removes_expired:1 import_state:none ~ peer0:node=0000000000000002,address=n2,state=up,link=up,ack_us=#,unacked=0,missing=0,region=eu,clock_offset_ms=0 "
                 "peer1:node=0000000000000003,~,clock_offset_ms=0 ");
     assert_true(info(a, "gossip_frames_sent") > 0);
