@@ -165,9 +165,13 @@ static void put_events(int64_t events, struct buf *out) {
         if (events >> i & 1 && !(all && EVENTS_OF_A >> i & 1)) buf_put_byte(out, (uint8_t)CONFIG_EVENT_LETTERS[i]);
 }
 
+static struct matcher *new_matcher(const struct config_option *o, struct bytes text, struct buf *error) {
+    return (o->flags & CONFIG_AUTO ? matcher_new_auto : matcher_new)(text, o->least, o->most, error);
+}
+
 /* Counts the rules. */
 static bool read_keys(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
-    struct matcher *matcher = matcher_new(text, o->least, o->most, error);
+    struct matcher *matcher = new_matcher(o, text, error);
     if (!matcher) return false;
     *out = (int64_t)matcher_rule_count(matcher);
     matcher_drop(matcher);
@@ -194,6 +198,8 @@ static bool read_schedule(struct bytes text, int64_t *out) {
     return true;
 }
 
+static bool is_auto(const struct config_option *o, struct bytes text) { return config_may_be_auto(o) && bytes_is(text, "auto"); }
+
 /* The errors are worded as Redis words them. */
 bool config_parse(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
     *out = 0;
@@ -207,7 +213,7 @@ bool config_parse(const struct config_option *o, struct bytes text, int64_t *out
         say_choices(o->choices, error);
         return false;
     case CONFIG_INTEGER:
-        if (bytes_to_i64(text, out)) return is_within(o, *out, error);
+        if (bytes_to_i64(is_auto(o, text) ? bytes_str(o->initial) : text, out)) return is_within(o, *out, error);
         buf_put_str(error, "argument couldn't be parsed into an integer");
         return false;
     case CONFIG_BYTES:
@@ -254,7 +260,7 @@ static unsigned assign_limits(struct config *c, size_t option, struct bytes text
 
 static void assign_matcher(struct config *c, size_t option, struct bytes text) {
     struct buf error = {0};
-    struct matcher *matcher = matcher_new(text, c->table[option].least, c->table[option].most, &error);
+    struct matcher *matcher = new_matcher(&c->table[option], text, &error);
     assert(matcher); /* config_parse has read it before */
     pthread_mutex_lock(&c->lock);
     matcher = atomic_exchange(&c->values[option].matcher, matcher);
@@ -270,6 +276,7 @@ void config_assign(struct config *c, size_t option, struct bytes text, int64_t n
     struct config_value *v = &c->values[option];
     unsigned changed = 1;
     atomic_store(&v->number, number);
+    atomic_store(&v->is_set, origin != CONFIG_FROM_TABLE && !is_auto(&c->table[option], text));
     if (c->table[option].kind == CONFIG_BUFFER_LIMIT) changed = assign_limits(c, option, text);
     if (c->table[option].kind == CONFIG_KEYS) assign_matcher(c, option, text);
     if (has_text(&c->table[option])) {
@@ -389,6 +396,11 @@ bool config_bool(const struct config *c, int option) { return config_integer(c, 
 int64_t config_integer(const struct config *c, int option) {
     assert(option >= 0 && (size_t)option < c->count);
     return atomic_load_explicit(&c->values[option].number, memory_order_relaxed);
+}
+
+bool config_is_set(const struct config *c, int option) {
+    assert(option >= 0 && (size_t)option < c->count);
+    return atomic_load_explicit(&c->values[option].is_set, memory_order_relaxed);
 }
 
 struct config_limit config_buffer_limit(const struct config *c, int option, enum config_class class) {

@@ -47,6 +47,9 @@ enum config_flag {
     CONFIG_LIST = 8,   /* its lines in files add up, and an empty one drops those before it */
     CONFIG_PASSWORD = 16, /* like CONFIG_SECRET, but CONFIG GET shows it, as in Redis */
     CONFIG_LINES = 32,    /* a secret list whose text has a line for each setting, with words as config_line_take_word reads them */
+    /* The program chooses the number unless the user does. A CONFIG_INTEGER may be "auto": it then has its default, and is not set
+     * (config_is_set). A rule of CONFIG_KEYS may lack its number (matcher_new_auto). */
+    CONFIG_AUTO = 64,
 };
 
 /* The classes of clients that have limits of their own. */
@@ -64,6 +67,10 @@ struct config_option {
     const char *choices;
     const char *help;
 };
+
+static inline bool config_may_be_auto(const struct config_option *o) { return o->kind == CONFIG_INTEGER && o->flags & CONFIG_AUTO; }
+/* The default as users write it. */
+static inline const char *config_default(const struct config_option *o) { return config_may_be_auto(o) ? "auto" : o->initial; }
 
 /* An option that another program has, and that is not in the table. */
 struct config_foreign {
@@ -125,6 +132,8 @@ bool config_read_size(struct bytes text, int64_t *out);
 /* `option` is the index in the table. */
 bool config_bool(const struct config *config, int option);
 int64_t config_integer(const struct config *config, int option); /* also for BYTES and CHOICE */
+/* Whether a file, the environment, an argument or a client gave the option a value, even one equal to its default. */
+bool config_is_set(const struct config *config, int option);
 struct config_limit config_buffer_limit(const struct config *config, int option, enum config_class class);
 void config_string(const struct config *config, int option, struct buf *out); /* appends */
 /* The rules of a CONFIG_KEYS. *held is the caller's own reference, NULL at first, which it drops in the end. It is renewed if the option has

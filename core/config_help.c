@@ -31,7 +31,7 @@ void config_help(const struct config *c, size_t first, size_t end, struct buf *o
         buf_put_str(&text, o->help);
         if (config_is_secret(o)) buf_printf(&text, "; %s" CONFIG_FILE_SUFFIX " names a file that holds it", o->name);
         if (*o->choices) buf_printf(&text, " (%s)", o->choices);
-        buf_printf(&text, " [%s]", *o->initial ? o->initial : "empty");
+        buf_printf(&text, " [%s]", *o->initial ? config_default(o) : "empty");
         buf_printf(out, "  --%-*s", HELP_COLUMN - 4, o->name);
         put_wrapped(out, buf_bytes(&text));
         buf_fini(&text);

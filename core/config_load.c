@@ -65,7 +65,9 @@ static void take_rules_from_comment(const struct config_option *o, struct config
     size_t len = s->value.len;
     buf_put_byte(&s->value, ' ');
     buf_put_bytes(&s->value, text_trim(s->comment));
-    if (is_valid(o, buf_bytes(&s->value)))
+    struct config_option with_numbers = *o; /* without numbers, any comment would read as rules */
+    with_numbers.flags &= ~(unsigned)CONFIG_AUTO;
+    if (is_valid(&with_numbers, buf_bytes(&s->value)))
         s->comment.len = 0;
     else
         s->value.len = len;

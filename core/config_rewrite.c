@@ -46,6 +46,14 @@ static void put_lines(struct rewriting *r, size_t option, struct bytes comment) 
     buf_fini(&text);
 }
 
+/* CONFIG GET shows the default number for "auto". In a file, that number would count as set. */
+static void put_text(const struct config *c, size_t option, struct buf *out) {
+    if (config_may_be_auto(&c->table[option]) && !config_is_set(c, (int)option))
+        buf_put_str(out, "auto");
+    else
+        config_text(c, (int)option, out);
+}
+
 static void put_option(struct rewriting *r, size_t option, unsigned parts, struct bytes comment) {
     const struct config_option *o = &r->config->table[option];
     struct bytes file = buf_bytes(&r->config->values[option].file);
@@ -54,7 +62,7 @@ static void put_option(struct rewriting *r, size_t option, unsigned parts, struc
     if (o->kind == CONFIG_BUFFER_LIMIT) put_limits(r, option, parts, comment);
     if (o->flags & CONFIG_LINES) put_lines(r, option, comment);
     if (o->kind == CONFIG_BUFFER_LIMIT || o->flags & CONFIG_LINES) return;
-    config_text(r->config, (int)option, &text);
+    put_text(r->config, option, &text);
     r->has_secret |= config_is_secret(o) && text.len && !file.len;
     buf_printf(r->out, "%s%s ", o->name, file.len ? CONFIG_FILE_SUFFIX : "");
     config_line_put_value(r->out, file.len ? file : buf_bytes(&text), o->flags & CONFIG_WORDS);
@@ -64,8 +72,8 @@ static void put_option(struct rewriting *r, size_t option, unsigned parts, struc
 
 static bool has_same_text(const struct config *a, const struct config *b, size_t option) {
     struct buf x = {0}, y = {0};
-    config_text(a, (int)option, &x);
-    config_text(b, (int)option, &y);
+    put_text(a, option, &x);
+    put_text(b, option, &y);
     bool same = bytes_equal(buf_bytes(&x), buf_bytes(&y));
     buf_fini(&x);
     buf_fini(&y);

@@ -16,6 +16,7 @@ struct config_value {
     struct buf text;                           /* guarded by `lock` */
     struct matcher *_Atomic matcher;           /* for CONFIG_KEYS; replaced under `lock` */
     _Atomic int64_t limits[CONFIG_CLASSES][3]; /* for CONFIG_BUFFER_LIMIT */
+    _Atomic bool is_set;                       /* see config_is_set */
     /* The rest is guarded by `setting`. */
     unsigned changed;          /* since the start, so config_rewrite writes it; of CONFIG_BUFFER_LIMIT, a bit for each class */
     enum config_origin origin; /* of the last change */

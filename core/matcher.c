@@ -10,6 +10,7 @@ struct term {
     enum term_kind { PREFIX, PATTERN, EXCEPTION } kind;
     struct bytes text;
     int64_t number;
+    bool is_auto;
 };
 
 struct matcher {
@@ -67,24 +68,44 @@ static bool read_term(struct bytes first, struct bytes *rest, struct term *out, 
 
 /* Reads a term of rules without numbers. */
 static bool read_name(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
-    *out = (struct term){PREFIX, first, 1};
+    *out = (struct term){.kind = PREFIX, .text = first, .number = 1};
     if (!bytes_is(first, "match") && !bytes_is(first, "except")) return true;
-    *out = (struct term){bytes_is(first, "match") ? PATTERN : EXCEPTION, bytes_take_word(rest), 1};
+    *out = (struct term){.kind = bytes_is(first, "match") ? PATTERN : EXCEPTION, .text = bytes_take_word(rest), .number = 1};
     if (!out->text.len) buf_printf(error, "a pattern is missing behind '%.*s'", SHOWN(first));
     return out->text.len && check_pattern(out->text, error);
 }
 
-static bool read_terms(struct matcher *m, int64_t least, int64_t most, struct buf *error) {
+static bool starts_like_number(struct bytes word) { return word.len && word.data[0] >= '0' && word.data[0] <= '9'; }
+
+/* Reads a term whose number may be missing or "auto". A prefix that starts with a digit needs one of the two: "sess: 20ms" is a mistake,
+ * and not two prefixes. */
+static bool read_auto_term(struct bytes first, struct bytes *rest, struct term *out, struct buf *error) {
+    struct bytes ahead = *rest;
+    size_t error_len = error->len;
+    if (read_term(first, rest, out, error)) return true;
+    error->len = error_len;
+    *rest = ahead;
+    if (!read_name(first, rest, out, error)) return false;
+    out->is_auto = true;
+    ahead = *rest;
+    if (!bytes_is(bytes_take_word(&ahead), "auto")) return !starts_like_number(first) || say_syntax(first, error);
+    *rest = ahead;
+    return true;
+}
+
+typedef bool term_reader(struct bytes first, struct bytes *rest, struct term *out, struct buf *error);
+
+static bool read_terms(struct matcher *m, term_reader *read, int64_t least, int64_t most, struct buf *error) {
     struct bytes rest = buf_bytes(&m->text);
     for (struct bytes word; (word = bytes_take_word(&rest)).len; m->term_count++) {
         struct term *term = &m->terms[m->term_count];
-        if (!(most ? read_term : read_name)(word, &rest, term, error)) return false;
+        if (!read(word, &rest, term, error)) return false;
         if (term->kind == EXCEPTION && !m->rule_count) {
             buf_put_str(error, "'except' must follow the rule that it takes keys out of, as in ");
             buf_put_str(error, most ? "sess: 86400 except *_LOCK" : "lock: except lock:local:*");
             return false;
         }
-        if (most && term->kind != EXCEPTION && (term->number < least || term->number > most)) {
+        if (most && term->kind != EXCEPTION && !term->is_auto && (term->number < least || term->number > most)) {
             buf_printf(error, "argument must be between %lld and %lld inclusive", (long long)least, (long long)most);
             return false;
         }
@@ -99,14 +120,22 @@ static size_t count_words(struct bytes text) {
     return count;
 }
 
-struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error) {
+static struct matcher *build(struct bytes text, term_reader *read, int64_t least, int64_t most, struct buf *error) {
     struct matcher *m = mem_zero(1, sizeof *m);
     atomic_init(&m->references, 1);
     buf_put_bytes(&m->text, text);
     m->terms = mem_zero(count_words(text) + 1, sizeof *m->terms);
-    if (read_terms(m, least, most, error)) return m;
+    if (read_terms(m, read, least, most, error)) return m;
     matcher_drop(m);
     return NULL;
+}
+
+struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error) {
+    return build(text, most ? read_term : read_name, least, most, error);
+}
+
+struct matcher *matcher_new_auto(struct bytes text, int64_t least, int64_t most, struct buf *error) {
+    return build(text, read_auto_term, least, most, error);
 }
 
 struct matcher *matcher_keep(struct matcher *m) {
@@ -143,7 +172,7 @@ int64_t matcher_number(const struct matcher *m, struct bytes key) {
         const struct term *term = &m->terms[i];
         if (term->kind == EXCEPTION || term->text.len <= longest || !fits(term, key) || is_excepted(m, i, key)) continue;
         longest = term->text.len;
-        number = term->number;
+        number = term->is_auto ? MATCHER_AUTO : term->number;
     }
     return number;
 }

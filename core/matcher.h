@@ -21,12 +21,15 @@
 #include "core/bytes.h"
 
 #define MATCHER_PATTERN_BYTES_MAX 128
+#define MATCHER_AUTO (-1)
 
 struct matcher;
 
 /* Returns a matcher with one reference. Numbers must be within [least, most], and `least` above 0. If `most` is 0, the rules have no
  * numbers. NULL: the text is wrong, and *error says why. */
 struct matcher *matcher_new(struct bytes text, int64_t least, int64_t most, struct buf *error);
+/* Like matcher_new, but a rule may lack its number, and has MATCHER_AUTO then: "sess: cart: 50". */
+struct matcher *matcher_new_auto(struct bytes text, int64_t least, int64_t most, struct buf *error);
 struct matcher *matcher_keep(struct matcher *matcher); /* adds a reference */
 void matcher_drop(struct matcher *matcher);            /* takes one away; NULL is allowed */
 

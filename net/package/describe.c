@@ -72,7 +72,7 @@ static void markdown_heading(const char *heading) {
 }
 
 static void markdown_option(const struct config_option *option) {
-    printf(*option->initial ? "| `%s` | `%s` | " : "| `%s` | %s| ", option->name, option->initial);
+    printf(*option->initial ? "| `%s` | `%s` | " : "| `%s` | %s| ", option->name, config_default(option));
     put_values(option);
     printf(" | %s | ", is_live(option) ? "yes" : "");
     put_escaped(option->help, "\\|*_<[$");
@@ -100,7 +100,7 @@ static void conf_option(const struct config_option *option) {
         putchar('\n');
     }
     if (is_live(option)) puts("# CONFIG SET can change it.");
-    printf("#%s %s\n", option->name, *option->initial ? option->initial : "\"\"");
+    printf("#%s %s\n", option->name, *option->initial ? config_default(option) : "\"\"");
 }
 
 static void roff_heading(const char *heading) { printf(".SS %s\n", heading); }
@@ -109,7 +109,7 @@ static void roff_option(const struct config_option *option) {
     fputs(".TP\n\\fB", stdout);
     put_escaped(option->name, "-");
     fputs("\\fR ", stdout);
-    put_escaped(*option->initial ? option->initial : "\"\"", "\\-");
+    put_escaped(*option->initial ? config_default(option) : "\"\"", "\\-");
     fputs("\n\\&", stdout);
     put_escaped(option->help, "\\-");
     if (*values(option).chars) {

@@ -50,6 +50,54 @@ static void the_lines_of_a_schedule_add_up(void **state) {
     config_free(c);
 }
 
+enum { WAIT, ASK };
+static const struct config_option automatic[] = {
+    {"wait", CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "20", 0, 100, "", "a time"},
+    {"ask", CONFIG_KEYS, CONFIG_WORDS | CONFIG_AUTO, "", 1, 100, "", "times by prefix"},
+};
+
+static void a_number_equal_to_the_default_is_set_and_auto_is_not(void **state) {
+    (void)state;
+    static const struct {
+        const char *value, *old_file, *new_file;
+        bool is_set;
+    } steps[] = {{"20", "", "wait 20\n", true}, {"auto", "wait 20\n", "wait auto\n", false}, {"20", "wait auto\n", "wait 20\n", true}};
+    struct config *c = config_new(automatic, 2);
+    assert_false(config_is_set(c, WAIT));
+    for (size_t i = 0, failed; i < sizeof steps / sizeof *steps; i++) {
+        struct buf out = {0};
+        assert_int_equal(config_set(c, &(struct config_pair){bytes_str("wait"), bytes_str(steps[i].value)}, 1, &failed, &out), STATUS_OK);
+        assert_int_equal(config_is_set(c, WAIT), steps[i].is_set);
+        expect_text(c, WAIT, "20");
+        config_rewrite(c, "f", bytes_str(steps[i].old_file), &out);
+        assert_true(bytes_is(buf_bytes(&out), steps[i].new_file));
+        buf_fini(&out);
+    }
+    config_free(c);
+}
+
+static void a_rule_may_leave_its_number_to_the_program(void **state) {
+    (void)state;
+    static const struct {
+        const char *key;
+        int64_t number;
+    } keys[] = {{"a", MATCHER_AUTO}, {"ax", 0}, {"b", 5}, {"zc", MATCHER_AUTO}, {"1:", MATCHER_AUTO}, {"match", 7}, {"d", MATCHER_AUTO}};
+    static const char *const bad[] = {"ask s 20ms", "ask s -1", "ask s 0", "ask 20", "ask s 5 6", "ask match", "ask match [", "ask except a"};
+    struct config *c = config_new(automatic, 2);
+    struct buf error = {0};
+    struct matcher *held = NULL;
+    assert_int_equal(config_load_text(c, "f", bytes_str("ask a except *x b 5 match *c 1: auto match 7 d #why"), &error), STATUS_OK);
+    assert_int_equal(config_integer(c, ASK), 6);
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
+        assert_int_equal(matcher_number(config_matcher(c, ASK, &held), bytes_str(keys[i].key)), keys[i].number);
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) assert_int_equal(config_load_text(c, "f", bytes_str(bad[i]), &error), STATUS_ERR_INVALID);
+    assert_int_equal(config_load_text(c, "f", bytes_str("ask a 5, b 6, #c 7"), &error), STATUS_OK);
+    expect_text(c, ASK, "a 5 b 6");
+    matcher_drop(held);
+    buf_fini(&error);
+    config_free(c);
+}
+
 static void the_longest_prefix_counts(void **state) {
     (void)state;
     struct config *c = config_new(table, COUNT);
@@ -395,6 +443,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(values_are_read),
         cmocka_unit_test(the_longest_prefix_counts),
+        cmocka_unit_test(a_number_equal_to_the_default_is_set_and_auto_is_not),
+        cmocka_unit_test(a_rule_may_leave_its_number_to_the_program),
         cmocka_unit_test(the_lines_of_a_schedule_add_up), cmocka_unit_test(an_error_names_the_line_of_a_bad_option),
         cmocka_unit_test(a_file_that_is_no_config_file_has_few_errors), cmocka_unit_test(foreign_options_are_ignored_or_refused),
         cmocka_unit_test(a_rewrite_keeps_foreign_lines), cmocka_unit_test(a_rewrite_keeps_each_class_on_its_line), cmocka_unit_test(arguments_are_read), cmocka_unit_test(only_live_options_change_while_running),
