@@ -1,6 +1,7 @@
 /* Passes the changes that storage and merges tell (storage/hooks.h) on to the features. */
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
+#include "lattice/storage/ghosts.h"
 
 /* Clients wait for entries and items. Parts of consumer groups, notes and terms wake none of them. */
 static void tell_listener(const struct shard *shard, const struct handle *handle) {
@@ -64,10 +65,11 @@ static void arrived(struct shard *shard, const struct arrival *a) {
     if (revoked_concerns(&cache_of(shard)->revoked, a->key.name)) revoked_arrives(shard, a->key.name, a->key.hash);
 }
 
-static void arrived_evicted(struct shard *shard, uint64_t hash, const int64_t *at_ms, bool is_new) {
+static void arrived_evicted(struct shard *shard, const struct ghost *ghost, bool is_new) {
     static const enum key_type awaited[] = {KEY_LIST, KEY_ZSET, KEY_STREAM}; /* it may be an item for which a client waits */
     const struct shard_listener *listener = cache_of(shard)->listener;
-    if (is_new && at_ms) expiry_hint(shard, *at_ms, hash);
+    uint64_t hash = ghost->key_hash;
+    if (is_new && ghost->field_hash == KIND_EXPIRY) expiry_hint(shard, ghost->at_ms, hash);
     if (is_new && cache_of(shard)->watched) watched_unnamed(shard, hash);
     for (size_t i = 0; is_new && listener && i < sizeof awaited / sizeof *awaited; i++)
         listener->added(listener->arg, hash, awaited[i], self_of(shard));

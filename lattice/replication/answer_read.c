@@ -32,13 +32,14 @@ static bool are_flags_of(uint64_t flags, uint64_t kind, bool in_pieces) {
 }
 
 static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, uint64_t flags) {
-    struct unit u = {.field_hash = kind};
+    struct unit u = {.field_hash = kind, .flags = flags};
     if (kind == KIND_KEY || !unit_read_name(shard, r, &u)) return false;
     struct ghost *ghost = MORE(p, ghost);
-    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r), .timed = flags & FLAG_UNTIL};
+    *ghost = (struct ghost){.key_hash = u.key_hash, .field_hash = u.field_hash, .dot = wire_read_dot(r), .timed = flags & FLAG_UNTIL, .key = u.key};
     ghost->hash = wire_read_u64(r);
     if (kind == KIND_EXPIRY) ghost->at_ms = (int64_t)wire_read_u64(r);
     uint64_t database = flags & FLAG_DATABASE ? wire_read_u64(r) : 0;
+    if (flags & FLAG_KEYED && database != database_of(u.key)) return false;
     ghost->database = (uint8_t)database;
     return !r->bad && database < DATABASES_MAX && dot_counter(ghost->dot) && ghost_takes_time(ghost->at_ms) && ghost_takes_dot(ghost->dot) && !dot_is_our_future(shard, ghost->dot);
 }
@@ -46,7 +47,7 @@ static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct 
 static bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces) {
     if (kind < KIND_KEY || !kind_exists(kind) || unit_only_adds(&(struct unit){.field_hash = kind})) return false;
     uint64_t flags = wire_read_u64(r);
-    if ((flags & ~(uint64_t)(FLAG_UNTIL | FLAG_DATABASE)) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags);
+    if ((flags & ~(uint64_t)(FLAG_UNTIL | FLAG_DATABASE | FLAG_KEYED)) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags);
     struct unit *u = MORE(p, unit);
     *u = (struct unit){.field_hash = kind, .flags = flags};
     if (!are_flags_of(u->flags, kind, in_pieces) || !unit_read_name(shard, r, u)) return false;
@@ -340,7 +341,7 @@ static void add_ghosts(struct shard *shard, const struct answer *a) {
         }
         bool is_new = !has_value(a, ghost->dot);
         if (is_new) ghosts_learn(shard, ghost);
-        shard->hooks->arrived_evicted(shard, ghost->key_hash, ghost->field_hash == KIND_EXPIRY ? &ghost->at_ms : NULL, is_new);
+        shard->hooks->arrived_evicted(shard, ghost, is_new);
     }
 }
 

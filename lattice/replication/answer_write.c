@@ -5,6 +5,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "core/order.h"
+#include "lattice/replication/lean.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
 
@@ -43,6 +45,12 @@ static bool has_floors(const struct element *e) {
     return false;
 }
 
+/* Which values an answer leaves out in all of its pieces; as in the summary. */
+struct lean {
+    uint64_t large_bytes;
+    bool wants_bases;
+};
+
 struct answer_writer {
     struct wire_writer *wire;
     const struct mask *mask; /* SCOPE_CELLS: the cells that differ */
@@ -54,6 +62,8 @@ struct answer_writer {
     bool full;
     size_t lean_from;        /* large values that would end beyond this length are left out; 0: none is */
     bool left_out;
+    struct lean lean;
+    bool lists_all;           /* any value may have been a ghost when its piece was written */
     struct unit_marks *marks; /* NULL: none are wanted */
     size_t marks_end;         /* a piece is full when their list is so long */
 };
@@ -70,6 +80,13 @@ static bool may_leave_out(const struct shard *shard, const struct handle *handle
     const struct element *e = handle->element;
     return e->sibling_count == 1 && !e->increment_count && e->siblings->len >= LARGE_BYTES && !kind_is_remark(kind_of(handle->field_hash)) &&
            ghost_takes_dot(e->siblings->dot) && ghost_takes_database(shard, database_of(key_name(handle->key)));
+}
+
+static bool is_large(const struct lean *lean, const struct handle *handle, const struct sibling *s) {
+    enum kind kind = kind_of(handle->field_hash);
+    if (!lean->large_bytes || (lean->wants_bases && sibling_is_patchable(s))) return false;
+    size_t name = handle->field && !lean_needs_name(kind, handle->element->increment_count) ? field_name(handle->field).len : 0;
+    return s->len + name >= lean->large_bytes && lean_may_omit(key_name(handle->key), kind, s->dot);
 }
 
 /* False if the element must go into the next piece. Each piece has at least one element. */
@@ -94,9 +111,8 @@ static int compare_to_last(const struct answer_writer *a, const struct handle *h
     return neighbour && a->name && kind_has_runs(kind) ? bytes_compare(field_name(handle->field), buf_bytes(a->name)) : element_name_compare(&name, &a->at);
 }
 
-static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
-    struct answer_writer *a = arg;
-    const struct element *e = handle->element;
+/* `e` is the handle's element, or a part of it. */
+static bool write_element(struct shard *shard, struct answer_writer *a, const struct handle *handle, const struct element *e) {
     struct element_name name = {handle->key_hash, handle->field_hash};
     int order = compare_to_last(a, handle);
     if (order < 0 || (order == 0 && !a->siblings)) return true;
@@ -139,6 +155,22 @@ static bool write_gone(struct answer_writer *a, const struct element_name *name)
     return true;
 }
 
+static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
+    struct answer_writer *a = arg;
+    const struct element *e = handle->element;
+    uint32_t large = 0;
+    for (uint32_t i = 0; a->lean.large_bytes && i < e->sibling_count; i++) large += is_large(&a->lean, handle, &e->siblings[i]);
+    if (!large) return write_element(shard, a, handle, e);
+    if (large == e->sibling_count && !e->increment_count)
+        return !a->again || write_gone(a, &(struct element_name){handle->key_hash, handle->field_hash});
+    struct element rest = {mem_alloc(e->sibling_count * sizeof *e->siblings), 0, e->increment_count, e->increments};
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (!is_large(&a->lean, handle, &e->siblings[i])) rest.siblings[rest.sibling_count++] = e->siblings[i];
+    bool goes_on = write_element(shard, a, handle, &rest);
+    mem_free(rest.siblings);
+    return goes_on;
+}
+
 static bool write_recorded(struct shard *shard, struct answer_writer *a, const struct record *r) {
     struct key *key = shard_key_of(shard, r->key_hash, r->dot);
     struct element_name name = name_of(r);
@@ -166,8 +198,10 @@ void answer_write_value(struct wire_writer *w, const struct unit *of, const stru
 
 void answer_write_ghost(struct wire_writer *w, const struct ghost *ghost) {
     wire_u64(w, kind_of(ghost->field_hash));
-    wire_u64(w, FLAG_EVICTED | (ghost->timed ? FLAG_UNTIL : 0u) | (ghost->database ? FLAG_DATABASE : 0u));
-    wire_element_hashes(w, ghost->key_hash, ghost->field_hash);
+    wire_u64(w, FLAG_EVICTED | (ghost->timed ? FLAG_UNTIL : 0u) | (ghost->database ? FLAG_DATABASE : 0u) | (ghost->key.data ? FLAG_KEYED : 0u));
+    if (ghost->key.data) wire_bytes(w, ghost->key);
+    else wire_u64(w, ghost->key_hash);
+    if (kind_has_field(kind_of(ghost->field_hash))) wire_u64(w, ghost->field_hash);
     wire_dot(w, ghost->dot);
     wire_u64(w, ghost->hash);
     if (ghost->field_hash == KIND_EXPIRY) wire_u64(w, (uint64_t)ghost->at_ms);
@@ -176,9 +210,16 @@ void answer_write_ghost(struct wire_writer *w, const struct ghost *ghost) {
 
 static void write_if_large(struct shard *shard, struct handle *handle, void *arg) {
     const struct answer_writer *a = arg;
-    if (!may_leave_out(shard, handle) || (a->mask && !mask_has(a->mask, handle->key_hash, handle->field_hash))) return;
-    struct ghost ghost = ghost_of_sibling(shard, handle, handle->element->siblings);
-    answer_write_ghost(a->wire, &ghost);
+    if (a->mask && !mask_has(a->mask, handle->key_hash, handle->field_hash)) return;
+    bool any = a->lists_all ? ghost_takes_database(shard, database_of(key_name(handle->key))) : a->left_out && may_leave_out(shard, handle);
+    for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
+        const struct sibling *s = &handle->element->siblings[i];
+        bool large = is_large(&a->lean, handle, s);
+        if (!large && !any) continue;
+        struct ghost ghost = ghost_of_sibling(shard, handle, s);
+        if (large) ghost.key = key_name(handle->key);
+        if (ghost_takes_dot(s->dot) && ghost_takes_time(ghost.at_ms)) answer_write_ghost(a->wire, &ghost);
+    }
 }
 
 /* Writes ghosts of all values that may have been left out. The asker passes over those whose values it has. */
@@ -186,7 +227,12 @@ static void write_left_out(struct shard *shard, struct answer_writer *a, enum sc
     struct key *key;
     struct handle handle;
     for (struct keys_at at = {0}; scope != SCOPE_NAMED && (key = keys_next(shard, &at));) key_each(shard, key, write_if_large, a);
-    for (const struct record *r = records; scope == SCOPE_NAMED && r < records + count; r++) {
+    a->mask = NULL;
+    for (size_t i = 0, whole = SIZE_MAX; (scope == SCOPE_NAMED || (scope == SCOPE_CELLS && a->lean.large_bytes)) && i < count; i++) {
+        const struct record *r = &records[i];
+        if (whole < i && records[whole].key_hash == r->key_hash) continue;
+        if (i && r[-1].key_hash == r->key_hash && r[-1].field_hash == r->field_hash) continue;
+        if (kind_of(r->field_hash) == KIND_KEY) whole = i;
         if (!(key = shard_key_by_hash(shard, r->key_hash))) continue;
         if (kind_of(r->field_hash) == KIND_KEY) key_each(shard, key, write_if_large, a);
         else if (handle_find(shard, key, r->key_hash, r->field_hash, r->name, &handle)) write_if_large(shard, &handle, a);
@@ -246,6 +292,7 @@ struct rest {
     uint64_t filled; /* refills.count when the first piece was written */
     uint64_t value_bytes; /* as in the summary, but only 1 after the first piece */
     bool left_out;
+    struct lean lean;
     struct shard_refinement refinement;
     struct mask mask;
     struct unit_marks *marks; /* not sent; see answer_write_slice */
@@ -266,6 +313,7 @@ static enum status rest_begin(struct shard *shard, const struct shard_summary *a
     r->refinement = asker->refinement;
     r->filled = replication_of(shard)->refills.count;
     r->value_bytes = asker->value_bytes;
+    r->lean = (struct lean){asker->large_bytes, asker->wants_bases};
     if (r->scope == SCOPE_CELLS) r->mask = mask_new(shard, asker);
     vclock_copy(&r->first, r->scope == SCOPE_NAMED ? &asker->context.applied : &shard->context.applied);
     vclock_copy(&r->since, &r->first);
@@ -289,6 +337,7 @@ static void write_rest(const struct shard *shard, const struct rest *r, struct b
     wire_bytes(&w, bytes_of(r->refinement.cells, sizeof r->refinement.cells));
     wire_bytes(&w, bytes_of(r->mask.bits, r->mask.bits ? mask_bytes(&r->refinement) : 0));
     wire_bytes(&w, buf_bytes(&r->name));
+    if (r->lean.large_bytes) wire_u64(&w, r->lean.large_bytes), wire_u64(&w, r->lean.wants_bases);
     wire_finish(&w, out);
     wire_fini(&w);
 }
@@ -321,13 +370,15 @@ static bool read_rest(const struct shard *shard, struct bytes bytes, struct rest
     r->left_out = lean > 1;
     bool good = read_rest_mask(&w, r);
     buf_put_bytes(&r->name, wire_read_bytes(&w));
+    if (w.at < w.end) r->lean.large_bytes = wire_read_u64(&w), r->lean.wants_bases = wire_read_u64(&w);
     good = good && !w.bad && r->scope <= SCOPE_ALL && element_of(r->at.field_hash) == r->at.field_hash;
     wire_close(&w);
     return good;
 }
 
 /* STATUS_ERR_GAP if the log no longer has all writes since the first piece. Then no vector says which ones are missing,
- * because the asker may be ahead of this node in some replicas. The same if very many evicted values came back meanwhile. */
+ * because the asker may be ahead of this node in some replicas. The same if very many evicted values came back meanwhile,
+ * unless the answer is lean. */
 static enum status rest_continue(const struct shard *shard, struct bytes bytes, struct rest *r) {
     if (!read_rest(shard, bytes, r)) return STATUS_ERR_MALFORMED;
     const struct vclock *forgotten = &replication_of(shard)->forgotten;
@@ -335,7 +386,7 @@ static enum status rest_continue(const struct shard *shard, struct bytes bytes, 
     if (!vclock_covers(&shard->context.applied, &r->until)) return STATUS_ERR_GAP; /* the shard was reset */
     const uint64_t *hashes;
     size_t count;
-    if (!refills_since(shard, r->filled, &hashes, &count)) return STATUS_ERR_GAP;
+    if (!r->lean.large_bytes && !refills_since(shard, r->filled, &hashes, &count)) return STATUS_ERR_GAP;
     return named && !shard_flushed_since(shard, &r->until) ? STATUS_OK : STATUS_ERR_GAP;
 }
 
@@ -379,19 +430,34 @@ static size_t piece_end(size_t from, uint64_t pass, size_t bytes_max) {
     return from + (bytes_max < PIECE_BYTES_MOST ? bytes_max : PIECE_BYTES_MOST);
 }
 
+/* Writes the small values of these keys, each key once. */
+static void write_refilled_lean(struct shard *shard, struct wire_writer *w, struct lean lean, const uint64_t *hashes, size_t count) {
+    uint64_t *sorted = memcpy(mem_alloc(count * sizeof *hashes), hashes, count * sizeof *hashes);
+    qsort(sorted, count, sizeof *sorted, order_u64);
+    for (size_t i = 0; i < count; i++) {
+        struct key *key = i && sorted[i] == sorted[i - 1] ? NULL : shard_key_by_hash(shard, sorted[i]);
+        struct answer_writer a = {.wire = w, .end = SIZE_MAX, .lean = lean};
+        if (key) key_each_from(shard, key, sorted[i], &(struct element_name){0}, NULL, write_whole, &a);
+    }
+    mem_free(sorted);
+}
+
 /* The end of the last piece: ghosts, and the keys whose values have come back, since they may have been ghosts when their piece was written. */
 static void write_evicted(struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
     struct record *all = r->pass && !r->marks ? records_beyond(shard, &r->first, &count) : NULL;
     const uint64_t *hashes;
     size_t refilled = 0;
-    if (refills_since(shard, r->filled, &hashes, &refilled))
+    bool noted = refills_since(shard, r->filled, &hashes, &refilled), omits = r->left_out || r->lean.large_bytes;
+    if (refilled && r->lean.large_bytes)
+        write_refilled_lean(shard, w, r->lean, hashes, refilled);
+    else
         for (size_t i = 0; i < refilled; i++) write_elements(shard, w, hashes[i], r->marks);
     mark(&(struct answer_writer){.wire = w, .marks = r->marks}, (struct unit_mark){.what = MARKS_END});
     if (r->omits_spilled) write_lacked_ghosts(shard, w);
     else write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, r->marks ? 0 : count);
-    struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL};
-    void *names = r->left_out && all ? records_find_names(shard, all, count) : NULL;
-    if (r->left_out) write_left_out(shard, &a, (enum scope)r->scope, all ? all : records, count);
+    struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL, .left_out = r->left_out, .lean = r->lean, .lists_all = !noted};
+    void *names = omits && all ? records_find_names(shard, all, count) : NULL;
+    if (omits) write_left_out(shard, &a, (enum scope)r->scope, all ? all : records, count);
     mem_free(names);
     mem_free(all);
 }
@@ -413,7 +479,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
     size_t units = w->body.len;
     struct answer_writer a = {.wire = w, .mask = r->mask.bits && !r->pass ? &r->mask : NULL, .end = piece_end(units, r->pass, bytes_max),
                               .at = r->at, .name = by_names ? NULL : &r->name, .siblings = r->siblings, .again = r->pass > 0,
-                              .lean_from = r->value_bytes && !r->pass ? units + r->value_bytes : 0, .marks = r->marks};
+                              .lean_from = r->value_bytes && !r->pass ? units + r->value_bytes : 0, .lean = r->lean, .marks = r->marks};
     if (r->marks) a.marks_end = piece_end(r->marks->list.len, r->pass, r->marks->most * sizeof(struct unit_mark));
     if (by_names)
         write_named(shard, &a, records, count);
@@ -460,12 +526,38 @@ void shard_write_key(struct shard *shard, struct wire_writer *w, uint64_t key_ha
     wire_u64(w, 0);
 }
 
-void shard_write_held(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
-    shard_assert_held(shard);
-    write_elements(shard, w, key_hash, NULL);
+static void end_held(const struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
     write_ghosts(shard, w, SCOPE_NAMED, NULL, &(struct record){.key_hash = key_hash, .field_hash = KIND_KEY}, 1);
     wire_u64(w, 0);
     wire_vclock(w, &shard->context.applied);
+}
+
+void shard_write_held(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
+    shard_assert_held(shard);
+    write_elements(shard, w, key_hash, NULL);
+    end_held(shard, w, key_hash);
+}
+
+struct wanted {
+    struct wire_writer *wire;
+    const struct dot *dots;
+    size_t count;
+};
+
+static void write_if_wanted(struct shard *shard, struct handle *handle, void *arg) {
+    const struct wanted *wanted = arg;
+    const struct element *e = handle->element;
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (bsearch(&e->siblings[i].dot, wanted->dots, wanted->count, sizeof *wanted->dots, dot_compare))
+            write_element(shard, &(struct answer_writer){.wire = wanted->wire, .end = SIZE_MAX}, handle,
+                          &(struct element){.siblings = &e->siblings[i], .sibling_count = 1});
+}
+
+void shard_write_held_of(struct shard *shard, struct wire_writer *w, uint64_t key_hash, const struct dot *dots, size_t count) {
+    shard_assert_held(shard);
+    struct key *key = count ? shard_key_by_hash(shard, key_hash) : NULL;
+    if (key) key_each(shard, key, write_if_wanted, &(struct wanted){w, dots, count});
+    end_held(shard, w, key_hash);
 }
 
 enum status shard_write_answer(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker) {

@@ -1,15 +1,19 @@
 /* Deltas: own writes of a shard, as they are sent to peers.
  *
  *   delta := origin:hi lo clock units*           of the origin's writes (lo, hi]
- *   unit  := n-lo kind flags name [clock value | clock patch] [removed dots] [increments] [until]
+ *   unit  := n-lo kind flags name [clock value | clock patch | clock hash] [removed dots] [increments] [until]
+ *
+ * A unit with a hash in place of the value is a ghost (lean.h).
  *
  * A delta is parsed and checked completely before it changes anything. So a malformed one leaves no trace. README.md ("The
  * log, and deltas") says why each rule is needed. */
 #include <stdlib.h>
 
 #include "core/order.h"
+#include "lattice/replication/delta.h"
 #include "lattice/replication/patches.h"
 #include "lattice/replication/reserved.h"
+#include "lattice/storage/ghosts.h"
 
 static bool has_newer_own(const struct element *e, uint32_t self, uint64_t n) {
     for (uint32_t i = 0; i < e->sibling_count; i++) {
@@ -172,28 +176,41 @@ enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_
     return STATUS_OK;
 }
 
-struct delta {
-    uint32_t origin;
-    uint64_t lo, hi, clock;
-    struct parsed parsed;
-};
+static bool read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
+    enum kind kind = kind_of(u->field_hash);
+    struct ghost ghost = {.key_hash = u->key_hash, .field_hash = u->field_hash, .dot = dot_make(d->origin, u->n),
+                          .database = (uint8_t)database_of(u->key), .key = u->key};
+    if (u->flags & FLAG_LIVE || !(u->flags & FLAG_NAMED) == !(u->flags & FLAG_KEYED) || kind == KIND_KEY || kind_adds(kind)) return false;
+    if (!lean_may_omit(u->key, kind, ghost.dot) || u->n <= d->last_value) return false;
+    ghost.timed = wire_read_u64(r) & MARK_TIMED;
+    ghost.hash = wire_read_u64(r);
+    d->last_value = d->last_ghost = u->n;
+    u->ghost_at = (uint32_t)d->parsed.ghost_count;
+    *MORE(&d->parsed, ghost) = ghost;
+    return true;
+}
 
-static bool read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past) {
+bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past) {
     struct unit *u = MORE(&d->parsed, unit);
     *u = (struct unit){.n = d->lo + past};
     uint64_t kind = wire_read_u64(r);
     u->flags = wire_read_u64(r);
-    if (r->bad || !kind_exists(kind) || u->flags & ~(uint64_t)(FLAG_ALL | FLAG_UNTIL | FLAG_PATCH) || u->n > d->hi) return false;
+    uint64_t known = FLAG_ALL | FLAG_UNTIL | (u->flags & FLAG_EVICTED && kind != KIND_FLUSH ? FLAG_EVICTED | FLAG_KEYED : FLAG_PATCH);
+    if (r->bad || !kind_exists(kind) || u->flags & ~known || u->n > d->hi) return false;
     u->field_hash = kind;
     if (u->flags & FLAG_PATCH && (kind != KIND_STRING || !(u->flags & FLAG_LIVE))) return false;
     if (kind == KIND_FLUSH) {
         u->flush = mem_zero(1, sizeof *u->flush);
-        return wire_read_context(r, &u->flush->seen) && !context_claims_our_future(shard, &u->flush->seen);
+        return wire_read_context(r, &u->flush->seen) && (d->parsed.is_only_copied || !context_claims_our_future(shard, &u->flush->seen));
     }
     if (!unit_read_name(shard, r, u)) return false;
     if (u->flags & (FLAG_LIVE | FLAG_INCREMENTS) && (!(u->flags & FLAG_NAMED) || kind == KIND_KEY)) return false;
     if (u->flags & FLAG_LIVE && unit_only_adds(u)) return false;
-    if (u->flags & FLAG_PATCH) {
+    if (u->flags & FLAG_LIVE && u->n <= d->last_ghost) return false; /* no write is both a value and a ghost */
+    if (u->flags & FLAG_LIVE && u->n > d->last_value) d->last_value = u->n;
+    if (u->flags & FLAG_EVICTED) {
+        if (!read_ghost(r, d, u)) return false;
+    } else if (u->flags & FLAG_PATCH) {
         if (!patch_read(r, &d->parsed, u, dot_make(d->origin, u->n))) return false;
     } else if (u->flags & FLAG_LIVE) {
         u->dots_at = (uint32_t)d->parsed.payload_count;
@@ -205,7 +222,7 @@ static bool read_unit(const struct shard *shard, struct wire_reader *r, struct d
         u->removed_at = (uint32_t)d->parsed.removed_dot_count;
         for (uint64_t i = 0; i < count && !r->bad; i++) {
             struct dot dot = wire_read_dot(r);
-            if (dot_is_our_future(shard, dot)) return false;
+            if (!d->parsed.is_only_copied && dot_is_our_future(shard, dot)) return false;
             *MORE(&d->parsed, removed_dot) = dot;
         }
         u->removed_count = (uint32_t)(d->parsed.removed_dot_count - u->removed_at);
@@ -216,18 +233,22 @@ static bool read_unit(const struct shard *shard, struct wire_reader *r, struct d
     return !r->bad;
 }
 
-static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct delta *d) {
+bool delta_read_head(struct wire_reader *r, struct delta *d) {
     struct dot end = wire_read_dot(r);
     d->origin = dot_replica(end);
     d->hi = dot_counter(end);
     d->lo = wire_read_u64(r);
     d->clock = wire_read_u64(r);
-    if (r->bad || d->origin == 0 || d->lo >= d->hi) return false;
+    return !r->bad && d->origin != 0 && d->lo < d->hi;
+}
+
+static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct delta *d) {
+    if (!delta_read_head(r, d)) return false;
     for (;;) {
         uint64_t past = wire_read_u64(r);
         if (r->bad) return false;
         if (past == 0) return true;
-        if (!read_unit(shard, r, d, past)) return false;
+        if (!delta_read_unit(shard, r, d, past)) return false;
     }
 }
 
@@ -270,7 +291,11 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
     }
     struct superseded s = {d->origin, u->n, u->removed_count ? d->parsed.removed_dots + u->removed_at : NULL, u->removed_count};
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
+    const struct ghost *ghost = u->flags & FLAG_EVICTED ? &d->parsed.ghosts[u->ghost_at] : NULL;
+    bool learns = ghost && !context_has(&shard->context, ghost->dot);
+    if (learns) ghosts_learn(shard, ghost); /* first, so that the key never looks deleted */
     if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
+    if (learns) shard->hooks->arrived_evicted(shard, ghost, true);
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);
 }

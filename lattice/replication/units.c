@@ -77,7 +77,7 @@ bool unit_read_increments(const struct shard *shard, struct wire_reader *r, stru
         inc->total = wire_read_fixed(r);
         inc->floor_n = wire_read_u64(r);
         inc->floor = wire_read_fixed(r);
-        if (inc->gen > inc->n || inc->replica == 0 || dot_is_our_future(shard, dot)) return false;
+        if (inc->gen > inc->n || inc->replica == 0 || (!p->is_only_copied && dot_is_our_future(shard, dot))) return false;
     }
     if (u->increments_count > 1 && !r->bad)
         qsort(p->increments + u->increments_at, u->increments_count, sizeof *p->increments, by_replica);
@@ -92,7 +92,8 @@ bool unit_read_name(const struct shard *shard, struct wire_reader *r, struct uni
         if (kind_has_field(kind)) u->field = wire_read_bytes(r);
         u->field_hash = shard_field_hash(shard, kind, u->field);
     } else {
-        u->key_hash = wire_read_u64(r);
+        if (u->flags & FLAG_KEYED) u->key = wire_read_bytes(r);
+        u->key_hash = u->flags & FLAG_KEYED ? hash_key(&shard->config.seed, u->key) : wire_read_u64(r);
         if (kind_has_field(kind)) u->field_hash = wire_read_u64(r);
         if (kind_of(u->field_hash) != kind) return false;
     }

@@ -18,6 +18,7 @@ enum unit_flag {
     FLAG_UNTIL = 64,   /* a timed write. A delta then tells when its key expires on the sender, in case a DEL has removed that here */
     FLAG_DATABASE = 128, /* a ghost outside database 0, whose number follows; from format level 2 on */
     FLAG_PATCH = 256,    /* with FLAG_LIVE: the changed bytes stand for the value (patches.h); from format level 2 on */
+    FLAG_KEYED = 512,    /* with FLAG_EVICTED: it has the key's name and the field's hash (lean.h); from format level 3 on */
 };
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
@@ -29,6 +30,7 @@ struct unit {
     uint32_t dots_at, dots_count;             /* siblings, in `payloads`; a delta has at most one */
     uint32_t removed_at, removed_count;
     uint32_t increments_at, increments_count;
+    uint32_t ghost_at;   /* with FLAG_EVICTED: in `ghosts` */
     uint32_t patch_at;   /* with FLAG_PATCH: in `splices` */
     int64_t until_ms;    /* with FLAG_UNTIL */
     struct flush *flush; /* KIND_FLUSH: owned, until it is moved to the log */
@@ -55,6 +57,7 @@ struct parsed {
     struct parsed_range *ranges;
     size_t splice_count, splice_cap, range_count, range_cap;
     bool has_patchables;
+    bool is_only_copied; /* the parser does not look at the shard's state, so it needs no lock */
     size_t unit_count, unit_cap, payload_count, payload_cap, removed_dot_count, removed_dot_cap,
         increment_count, increment_cap;
 };
@@ -96,6 +99,11 @@ struct unit_marks {
 /* shard_write_piece, which also adds marks. It splits no element, and writes no records. */
 enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const struct shard_summary *asker, struct buf *rest, size_t bytes_max,
                                struct unit_marks *marks) MUST_CHECK;
+
+/* lean.c: true if a lean message may have a ghost for this value. */
+bool lean_may_omit(struct bytes key, enum kind kind, struct dot dot);
+/* Lists and streams find elements by name, and increments need an element to stay in. Other names count as a part of the value. */
+static inline bool lean_needs_name(enum kind kind, bool has_increments) { return has_increments || kind_has_runs(kind); }
 
 /* Units of an answer: one value of an element that another message has, and a ghost. */
 void answer_write_value(struct wire_writer *w, const struct unit *of, const struct payload *value);

@@ -74,10 +74,14 @@ struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *ha
     return g;
 }
 
-bool ghost_is_of(const struct shard *shard, const struct ghost *ghost, const struct payload *value) {
+uint64_t ghost_hash(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct payload *value) {
     struct sibling one = {value->dot, value->clock, (uint8_t *)value->value.data, (uint32_t)value->value.len};
     struct element alone = {.siblings = &one, .sibling_count = 1};
-    return element_hash(&alone, shard->config.replicas, ghost->key_hash, ghost->field_hash) == ghost->hash;
+    return element_hash(&alone, shard->config.replicas, key_hash, field_hash);
+}
+
+bool ghost_is_of(const struct shard *shard, const struct ghost *ghost, const struct payload *value) {
+    return ghost_hash(shard, ghost->key_hash, ghost->field_hash, value) == ghost->hash;
 }
 
 /* ------------------------------------------------------------------ walking */

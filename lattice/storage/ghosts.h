@@ -30,6 +30,7 @@ struct ghost {
     bool timed;    /* a value with MARK_TIMED */
     bool learned;  /* a peer sent it: the value was never here. In a shard that spills: the value is in no record */
     uint8_t database;
+    struct bytes key; /* only in a lean message (replication/lean.h): the key's name. Else its `data` is NULL */
 };
 
 /* An expiry fits into a ghost unless its time is absurd, and a dot unless its counter is. */
@@ -70,6 +71,7 @@ struct ghosts_summary {
 struct ghosts_summary ghosts_summarise(const struct shard *shard, uint64_t key_hash);
 void ghosts_set_learned(struct shard *shard, uint64_t key_hash, bool learned);
 bool ghosts_next_learned(const struct shard *shard, uint64_t from, uint64_t *key_hash); /* as ghosts_next_key */
+uint64_t ghost_hash(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct payload *value); /* needs no lock */
 bool ghost_is_of(const struct shard *shard, const struct ghost *ghost, const struct payload *value);
 
 /* Goes through the ghosts of a key, or through all. The ghosts must not change meanwhile. */

@@ -8,6 +8,7 @@
 
 struct agenda;
 struct field_life;
+struct ghost;
 struct handle;
 
 struct payload {
@@ -38,8 +39,8 @@ struct hooks {
     void (*removed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool by_delete);
     void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms); /* the sender's expiry, or NULL */
     void (*arrived)(struct shard *shard, const struct arrival *arrival);
-    /* A dot has come without its value. at_ms: the time, if it is an expiry; else NULL. */
-    void (*arrived_evicted)(struct shard *shard, uint64_t key_hash, const int64_t *at_ms, bool is_new);
+    /* A dot has come without its value. Not `is_new`: the same message has the value, too. */
+    void (*arrived_evicted)(struct shard *shard, const struct ghost *ghost, bool is_new);
     void (*flushes)(struct shard *shard, bool begins);
     /* Evicted values are about to come back, or have come back, at this key. No client has changed it. */
     void (*refills)(struct shard *shard, uint64_t key_hash, bool begins);

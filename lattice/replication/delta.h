@@ -1,0 +1,18 @@
+/* The parser of deltas (delta.c), for lean.c. */
+#ifndef ANNEAL_LATTICE_REPLICATION_DELTA_H
+#define ANNEAL_LATTICE_REPLICATION_DELTA_H
+
+#include "lattice/replication/units.h"
+
+struct delta {
+    uint32_t origin;
+    uint64_t lo, hi, clock;
+    uint64_t last_value, last_ghost; /* the greatest counters among the units so far */
+    struct parsed parsed;
+};
+
+/* False: the delta is malformed. `past` is the number with which the unit begins. */
+bool delta_read_head(struct wire_reader *r, struct delta *d);
+bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past);
+
+#endif
