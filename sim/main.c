@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "sim/command_line.h"
+#include "sim/far/far.h"
 #include "sim/groups/groups.h"
 #include "sim/judges/decided.h"
 #include "sim/judges/fitting.h"
@@ -19,7 +20,7 @@
 /* A seed may take SEED_SECONDS of processor time, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240
 #define SEED_OPS 2000
-#define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, and one with groups and SSDs */
+#define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, one with groups and SSDs, and one with pages */
 #define SSD_BYTES 200000
 
 struct total {
@@ -28,6 +29,7 @@ struct total {
     struct run_counts counts;
     struct app_counts apps;
     struct group_counts groups;
+    struct far_counts far;
     struct shard_facts facts;
     struct shard_paths paths;
     struct gossip_stats gossip;
@@ -212,24 +214,43 @@ static bool run_with_groups(const struct command_line *line, uint64_t seed, stru
     return !result.has_failed;
 }
 
+static bool run_with_pages(const struct command_line *line, uint64_t seed, struct total *total) {
+    struct swarm swarm;
+    begin_run(line, seed, &swarm);
+    limit_time(0);
+    struct far_result result = far_run(seed, &swarm, line->verbose);
+    print_tally();
+    total->failed += result.has_failed;
+    total->trace ^= result.trace;
+    add_all(&total->far, &result.counts, sizeof result.counts);
+    return !result.has_failed;
+}
+
 static bool run_one(const struct command_line *line, uint64_t seed, struct total *total) {
-    total->seeds++;
+    if (line->given.load > 0) return run_with_pages(line, seed, total);
     return line->given.groups > 0 ? run_with_groups(line, seed, total) : run_without_groups(line, seed, total);
 }
 
 /* Changes the given settings into those of the seed's second run. False: it has none. */
-static bool give_groups(uint64_t seed, struct swarm *given) {
+static bool give_second_run(uint64_t seed, struct swarm *given) {
+    static const int64_t loads[] = {50, 200, 50, 120, 65};
     bool has_ssds = seed % GROUPS_EVERY == GROUPS_EVERY / 2;
-    if ((seed % GROUPS_EVERY && !has_ssds) || given->groups != SWARM_UNSET || given->nodes != SWARM_UNSET) return false;
+    if (given->groups != SWARM_UNSET || given->nodes != SWARM_UNSET || given->load != SWARM_UNSET) return false;
+    if (seed % GROUPS_EVERY == GROUPS_EVERY / 4) {
+        swarm_unset(given); /* the judge of pages expects no other faults than its own */
+        given->load = loads[seed / GROUPS_EVERY % (sizeof loads / sizeof *loads)];
+        return true;
+    }
+    if (seed % GROUPS_EVERY && !has_ssds) return false;
     given->groups = has_ssds ? 1 + (int64_t)(seed / GROUPS_EVERY % 2) : 2 + (int64_t)(seed / GROUPS_EVERY % 3);
     if (has_ssds) given->ssds = SSD_BYTES;
     return true;
 }
 
-static bool run_again_with_groups(const struct command_line *line, uint64_t seed, struct total *total) {
+static bool run_again(const struct command_line *line, uint64_t seed, struct total *total) {
     struct command_line again = *line;
-    if (!give_groups(seed, &again.given)) return true;
-    bool right = run_with_groups(&again, seed, total);
+    if (!give_second_run(seed, &again.given)) return true;
+    bool right = run_one(&again, seed, total);
     if (!right) command_line_replay(seed, &again.given);
     now_running.given = &line->given;
     return right;
@@ -252,6 +273,9 @@ static void print_total(const struct total *t) {
 #undef X
 #define X(name, help) print_taken(t->groups.name, help);
     GROUP_COUNTS(X)
+#undef X
+#define X(name, help) print_taken(t->far.name, help);
+    FAR_COUNTS(X)
 #undef X
 #define X(name, help) print_taken(t->world.name, help);
     WORLD_STATS(X)
@@ -278,7 +302,6 @@ static void print_total(const struct total *t) {
 }
 
 static void print_summary(const struct total *t, double seconds) {
-    print_total(t);
     uint64_t ops = t->counts.commands + 2 * t->counts.waits;
     uint64_t all = ops + t->counts.questions;
     double per = seconds > 0 ? 1 / seconds : 0;
@@ -308,7 +331,7 @@ static int print_draws(const struct command_line *line) {
         do {
             swarm_pick(line->seed + i, &given, &s);
             swarm_print_features(&s);
-        } while (give_groups(line->seed + i, &given));
+        } while (give_second_run(line->seed + i, &given));
     }
     return 0;
 }
@@ -324,12 +347,14 @@ int main(int argc, char **argv) {
     clock_t start = clock();
     for (uint64_t i = 0; i < line.seeds; i++) {
         if (line.show) show(&line, line.seed + i);
+        total.seeds++;
         bool right = run_one(&line, line.seed + i, &total);
         if (!right) command_line_replay(line.seed + i, &line.given);
-        right = right && run_again_with_groups(&line, line.seed + i, &total);
+        right = right && run_again(&line, line.seed + i, &total);
         if (line.progress) fputc('.', stderr);
         if (!right && line.stop) break;
     }
+    if (line.given.load <= 0) print_total(&total);
     print_summary(&total, (double)(clock() - start) / CLOCKS_PER_SEC);
     return total.failed != 0;
 }

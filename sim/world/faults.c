@@ -149,7 +149,7 @@ void fault_happens(struct world *w, bool is_extra) {
     } table[] = {{s->cuts, change_partition}, {s->crashes, crash}, {s->ooms, run_out}, {s->stops, stop}, {s->slows, slow}, {s->jumps, jump},
                  {s->crashes_all, crash_all}, {s->fulls, fill}, {s->rots, rot}, {s->store_outs, store_out},
                  {s->disks_lost, lose_disk}, {s->blackouts, black_out}, {s->misfits, misfit_comes_or_goes}, {s->copies, copy_comes_or_goes},
-                 {s->rekeys, next_key_file_changes}};
+                 {s->rekeys, next_key_file_changes}, {s->floods, flood_begins}};
     int64_t all = 0;
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) all += table[i].rate;
     if (!w->hostile || !all) return;
@@ -186,6 +186,7 @@ void world_faults_begin(struct world *w) {
 void world_heal(struct world *w) {
     memset(w->cut, 0, sizeof w->cut);
     w->hostile = false;
+    floods_end(w);
     world_guest_goes(w);
     store_faults(w);
     world_clear_up(w);

@@ -58,18 +58,11 @@ static void plan_arrival(struct sim_node *n, struct link *l, struct bytes bytes,
                                  .life = l->target_life, .frame = frame});
 }
 
-/* Regions lie on a line: the first and the last are the farthest apart. */
-static int64_t far_us(const struct world *w, uint32_t a, uint32_t b) {
-    if (w->swarm->regions < 2) return 0;
-    int64_t apart = (int64_t)a % w->swarm->regions - (int64_t)b % w->swarm->regions;
-    return (apart < 0 ? -apart : apart) * w->swarm->far_us / (w->swarm->regions - 1);
-}
-
 static int64_t arrival_us(struct sim_node *n, struct link *l, int64_t *last_us, size_t len) {
     struct world *w = n->world;
     const struct sim_node *target = &w->nodes[l->target];
     int64_t at = w->now_us + world_between(w, 30, w->hostile ? 30 + w->swarm->latency_us : QUIET_LATENCY_US) + (int64_t)(len / 1000);
-    at += far_us(w, n->index, target->index);
+    at += swarm_far_us(w->swarm, n->index, target->index) + bandwidth_take(w, n->index, target->index, len);
     if (target->slow_us) at += world_between(w, 0, target->slow_us);
     if (at < target->stopped_until_us) at = target->stopped_until_us; /* the frame waits in the queue */
     bool overtakes = happens(w, w->swarm->reorders);
@@ -92,8 +85,11 @@ static enum status send(void *self, int link, struct bytes bytes) {
     l->frames++;
     l->bytes += bytes.len;
     w->stats.frames++;
-    event_push(w, (struct event){.at_us = at, .kind = EVENT_SENT, .node = n->index, .life = n->life, .link = link,
+    bool is_limited = bandwidth_limits(w, n->index, (uint32_t)l->target);
+    int64_t sent_us = is_limited ? at - 1000 * w->swarm->link_queue_ms : at;
+    event_push(w, (struct event){.at_us = sent_us > w->now_us ? sent_us : w->now_us, .kind = EVENT_SENT, .node = n->index, .life = n->life, .link = link,
                                  .generation = l->generation, .from = (uint32_t)bytes.len});
+    if (is_limited && w->cut[n->index][l->target]) return STATUS_OK; /* it has used no bandwidth */
     if (happens(w, w->swarm->loss)) {
         w->stats.lost++;
         return STATUS_OK;

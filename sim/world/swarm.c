@@ -23,6 +23,13 @@ void swarm_print(const struct swarm *given) {
     }
 }
 
+/* Regions lie on a line: the first and the last are the farthest apart. */
+int64_t swarm_far_us(const struct swarm *s, uint32_t a, uint32_t b) {
+    if (s->regions < 2) return 0;
+    int64_t apart = (int64_t)a % s->regions - (int64_t)b % s->regions;
+    return (apart < 0 ? -apart : apart) * s->far_us / (s->regions - 1);
+}
+
 static int64_t upto(struct rng *rng, int64_t most) { return (int64_t)rng_below(rng, (uint64_t)most + 1); }
 
 /* 1 to `most` in `percent` of the seeds, 0 in the others. */
@@ -476,8 +483,64 @@ static void shape_measured(struct swarm *s) {
     s->wake_us = 100;
 }
 
+static void take_given(const struct swarm *given, struct swarm *out) {
+    for (int i = 0; i < swarm_count; i++) {
+        int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
+        if (value != SWARM_UNSET) *swarm_at(out, i) = value;
+    }
+}
+
+/* Slow links and short pages keep these runs cheap. */
+static void vary_load(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x10ad);
+    s->regions = 2 + rng_percent(&rng, 30);
+    s->nodes = s->regions + maybe(&rng, 65, 2 * s->regions);
+    s->shards = INT64_C(1) << upto(&rng, 4);
+    s->writers = rng_percent(&rng, 50);
+    s->far_us = 10000 + upto(&rng, 190000);
+    s->link_kbit = 1000 + upto(&rng, 1500);
+    s->link_queue_ms = 2000 + upto(&rng, 10000);
+    s->load_ms = 8000 + upto(&rng, 12000);
+    s->page_bytes = 8000 + upto(&rng, 22000);
+    s->page_noise = rng_percent(&rng, 50) ? 100 : 25 + upto(&rng, 25);
+    s->page_keys = maybe(&rng, 50, 200);
+    s->page_shape = maybe(&rng, 40, 2);
+    s->page_regions = 1 + maybe(&rng, 30, 2);
+    s->page_visits = rng_percent(&rng, 60);
+    s->small_bytes = rng_percent(&rng, 25) ? 400000 + upto(&rng, 400000) : 0;
+    s->late = rng_percent(&rng, 20);
+    s->cut_ms = maybe(&rng, 45, 12000);
+    s->cut_breaks = rng_percent(&rng, 50);
+    s->floods = rng_percent(&rng, 35);
+    if (rng_percent(&rng, 25)) s->log_bytes = 1000;
+}
+
+/* A run of pages has the server's settings, since its judge knows how long things may take with those. */
+static void pick_load(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    *s = (struct swarm){.regions = 2, .shards = 16, .log_bytes = 1 << 22, .piece_bytes = 4 << 20, .heartbeat_ms = 1000, .gone_ms = 86400000,
+                        .batch_us = 2000, .writers = 1, .far_us = 150000, .link_kbit = 5000, .link_queue_ms = 10000, .load_ms = 20000,
+                        .page_bytes = 100000, .page_noise = 20, .cut_breaks = 1};
+    if (given->measures <= 0) vary_load(seed, s);
+    take_given(given, s);
+    if (s->regions < 2) s->regions = 2;
+    if (s->nodes < s->regions) s->nodes = s->regions;
+    if (s->late >= s->nodes) s->late = s->nodes - 1;
+    if (s->page_regions > s->regions) s->page_regions = s->regions;
+    if (s->page_regions < 1) s->page_regions = 1;
+    if (s->page_bytes < 100) s->page_bytes = 100;
+    if (s->link_kbit < 100) s->link_kbit = 100;
+    if (s->cut_ms) s->floods = 0;
+    s->groups = s->voters = s->stores = s->ooms = s->blackouts = 0;
+}
+
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     struct rng rng;
+    if (given->load > 0) {
+        pick_load(seed, given, out);
+        return;
+    }
+    *out = (struct swarm){0};
     rng_seed(&rng, seed ^ 0x5eed);
     pick_cluster(&rng, out);
     pick_workload(&rng, out);
@@ -529,10 +592,9 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (given->groups > 0) pick_groups(seed, given->groups, out);
     pick_ssds(seed, given, out);
     if (given->groups > 0 && given->measures > 0) shape_measured(out);
-    for (int i = 0; i < swarm_count; i++) {
-        int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
-        if (value != SWARM_UNSET) *swarm_at(out, i) = value;
-    }
+    take_given(given, out);
+    if (out->regions < 2) out->link_kbit = 0;
+    if (!out->link_kbit) out->floods = 0;
     if (out->groups > out->nodes) out->groups = out->nodes;
     if (out->groups) out->voters = out->caps = out->misfits = out->copies = 0;
     if (out->groups && out->ssds) out->rooms = 0;

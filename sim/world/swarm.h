@@ -14,6 +14,7 @@
 
 #define WORLD_NODES_MAX 200
 #define WORLD_GROUPS_MAX 20
+#define WORLD_REGIONS_MAX 10
 #define SWARM_UNSET (-1)
 
 /* name, least, most, help */
@@ -91,7 +92,7 @@
     X(store_expires, 0, 1000000, "of a million requests to the store, those whose token has expired")                               \
     X(store_locked, 0, 1, "the store refuses to delete")                                                                            \
     X(piece_bytes, 1, 1 << 30, "an answer to a pull is sent in pieces of about this size")                                          \
-    X(regions, 0, 10, "regions that the nodes are in; 0: none")                                                                     \
+    X(regions, 0, WORLD_REGIONS_MAX, "regions that the nodes are in; 0: none")                                                      \
     X(far_us, 0, 10000000, "time that a frame takes between the two regions that are the farthest apart")                           \
     X(dead, 0, 1000, "dead members that the first node knows when it starts")                                                       \
     X(pods, 0, 100, "percent of restarts with a new id and address, without disk and store")                                        \
@@ -133,7 +134,22 @@
     X(ssd_us, 1, 1000000, "most time that an SSD takes")                                                                            \
     X(ssd_fails, 0, 1000000, "writes and syncs of SSDs that fail, in a million; SSDs then also run full")                           \
     X(ssd_rots, 0, 600, "bits that flip on each SSD in a minute")                                                                   \
-    X(measures, 0, 1, "1: groups have no faults and the server's settings, and the run prints their traffic")
+    X(link_kbit, 0, 10000000, "kbit/s from one region to another, for all connections together; 0: no limit")                       \
+    X(link_queue_ms, 0, 600000, "such a link queues so much before its senders notice")                                             \
+    X(floods, 0, 1000, "times a minute that foreign traffic fills such a queue; with --load and no partition, once")                \
+    X(level, 0, 255, "the format level at which nodes start; 0: the highest, or the first with --upgrade")                          \
+    X(load, 0, 1000, "compressed pages, in percent of link_kbit; such a run has its own clients and judges. 0: none")               \
+    X(load_ms, 0, 3600000, "pages are written for this time")                                                                       \
+    X(page_bytes, 0, 1 << 24, "size of these pages")                                                                                \
+    X(page_noise, 0, 100, "percent of a page that cannot be compressed")                                                            \
+    X(page_keys, 0, 100000, "pages that a region writes again and again; 0: each is new")                                           \
+    X(page_shape, 0, 2, "pages are written by 0 SET, 1 HSET, 2 SET and APPEND")                                                     \
+    X(page_regions, 0, WORLD_REGIONS_MAX, "the first so many regions write pages")                                                  \
+    X(page_visits, 0, 1, "1: some readers of pages wait for the value")                                                             \
+    X(small_bytes, 0, 1 << 30, "with --load, maxmemory of the last node; 0: no limit")                                              \
+    X(cut_ms, 0, 3600000, "with --load, the last region is cut off once for this time")                                             \
+    X(cut_breaks, 0, 1, "1: its connections break; 0: they lose all frames")                                                        \
+    X(measures, 0, 1, "1: a run with groups or --load has the server's settings and only the given faults, and prints figures")
 
 struct swarm {
 #define X(name, least, most, help) int64_t name;
@@ -144,6 +160,9 @@ struct swarm {
 /* Picks all settings from the seed, except those that are set in `given`. */
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out);
 static inline uint32_t swarm_group(const struct swarm *s, uint32_t index) { return (uint32_t)(index * s->groups / s->nodes); }
+static inline uint32_t swarm_region(const struct swarm *s, uint32_t index) { return s->regions ? (uint32_t)(index % s->regions) : 0; }
+/* The one-way delay between the regions of two nodes. */
+int64_t swarm_far_us(const struct swarm *s, uint32_t a, uint32_t b);
 /* The maxmemory of a node; 0: it has none. */
 static inline int64_t swarm_limit(const struct swarm *s, uint32_t index) { return s->caps ? s->caps : index >= s->larges ? s->rooms : 0; }
 /* Makes all settings SWARM_UNSET. */

@@ -30,6 +30,8 @@
     X(reordered, "frames that overtook others")                                                        \
     X(corrupted, "frames damaged")                                                                     \
     X(refused_busy, "frames refused by a full queue")                                                  \
+    X(queued_long, "frames that waited for over a second in a link between regions")                   \
+    X(floods, "times that foreign traffic filled such a link")                                         \
     X(cuts, "partitions into two sides")                                                               \
     X(cuts_one_way, "partitions of one direction")                                                     \
     X(cuts_bridged, "partitions with one node between both sides")                                     \

@@ -97,6 +97,11 @@ struct world {
     uint32_t node_count, dead_count;
     uint32_t wrong_clock; /* if lifetimes of keys are checked: the only node whose clock is wrong */
     bool cut[WORLD_NODES_MAX][WORLD_NODES_MAX]; /* [from][to] */
+    struct far_link {
+        int64_t queue_us, updated_us; /* how long its queue was, and when */
+        int64_t flood_until_us;
+        uint64_t bytes;
+    } far_links[WORLD_REGIONS_MAX][WORLD_REGIONS_MAX]; /* [from][to] */
     struct world_stats stats;
     uint64_t trace;
     bool verbose;
@@ -169,6 +174,12 @@ void link_connect(struct sim_node *n, int link);
 void link_disconnect(struct sim_node *n, int link);
 void link_sent(struct sim_node *n, const struct event *e);
 void link_arrive(struct world *w, const struct event *e);
+
+/* bandwidth.c. `from` and `to` are nodes. */
+bool bandwidth_limits(const struct world *w, uint32_t from, uint32_t to);
+int64_t bandwidth_take(struct world *w, uint32_t from, uint32_t to, size_t len); /* queues a frame; returns how long it takes to get out */
+void flood_begins(struct world *w);
+void floods_end(struct world *w);
 
 /* names.c */
 const char *name_to_join(const struct sim_node *n);
