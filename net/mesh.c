@@ -1,5 +1,7 @@
 #include "net/mesh.h"
 
+#include "gossip/members/upgrade.h"
+
 struct node *node_of_frame(struct node *node, struct bytes frame) {
     return node->mesh && gossip_is_for_mesh(node->gossip, frame) ? node->mesh : node;
 }
@@ -27,6 +29,10 @@ enum status node_forget(struct node *node, uint64_t id) {
     if (!node->mesh || in_group == STATUS_ERR_BUSY) return in_group;
     enum status in_mesh = gossip_forget(node->mesh->gossip, id);
     return in_group == STATUS_OK ? STATUS_OK : in_mesh;
+}
+
+enum status node_upgrade(struct node *node, struct buf *why) {
+    return node->mesh ? gossip_upgrade_groups(node->gossip, node->mesh->gossip, why) : gossip_upgrade(node->gossip, why);
 }
 
 /* Only the counters of frames are added up. The others tell of this node's data. */

@@ -280,7 +280,7 @@ static struct node *make_mesh(const struct node_config *of_group) {
     config.gossip.is_mesh = true;
     config.gossip.transport = of_group->mesh_transport;
     config.gossip.keys.tag = gossip_mesh_tag(config.cluster_name, of_group->shards);
-    config.gossip.level = LEVEL_HIGHEST;
+    if (config.gossip.level < LEVEL_LIFETIMES) config.gossip.level = LEVEL_LIFETIMES; /* no release has a mesh at the first level */
     config.gossip.founds = false;
     config.gossip.gone_ms = INT64_MAX;
     config.gossip.replaced_ms = config.gossip.retire.after_ms = 0;

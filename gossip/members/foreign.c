@@ -39,7 +39,7 @@ static void describe(const struct gossip *g, const struct foreigner *f, struct b
 static bool has_senior_member(const struct gossip *g, const struct foreigner *f) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool older_release = m->levels.highest && m->levels.highest < LEVEL_HIGHEST;
+        bool older_release = m->levels.highest == LEVEL_FIRST; /* later ones may have founded a cluster with this node */
         if (member_counts(m) && member_is_heard(g, m) && (older_release || m->epoch < f->epoch)) return true;
     }
     return false;
@@ -175,7 +175,9 @@ static void hear(struct gossip *g, struct replica_id id, unsigned version, const
     if (f->noted_us && g->now.mono_us - f->noted_us < NOTE_MS * MS) return;
     f->noted_us = g->now.mono_us;
     describe(g, f, &text);
-    gossip_note(g, "%.*s", (int)text.len, (const char *)text.data);
+    buf_put_byte(&text, 0);
+    bool is_of_other_group = card && *card->label.name && strcmp(card->label.name, g->config.group) != 0; /* only the mesh hears it */
+    if (g->config.note && (!g->config.is_mesh || is_of_other_group)) g->config.note(g->config.arg, (const char *)text.data);
     buf_fini(&text);
 }
 

@@ -7,12 +7,18 @@
  * An empty node cannot know whether it is part of an older cluster. So it writes the first level, which all releases read, until it is sure that
  * the cluster is new. For that it tells the others its origin:
  *
- *   UNKNOWN   it has met an older release, or has writes of a process that is no member
+ *   UNKNOWN   it has met b70f733, or has writes of a process that is no member
  *   WAITING   an address of `join` has not answered; or it has none, and members of an older cluster may dial it within new_cluster_ms
  *   NEW       nothing that it knows is older than its members
  *
- * A node that is NEW, and has heard that of all members, founds the cluster at the highest level. */
-#include "gossip/members/state.h"
+ * A node that is NEW, and has heard that of all members, founds the cluster at the highest level that they all know. Only an
+ * operator raises a cluster that has left the first level.
+ *
+ * The mesh of groups begins at level 2, and stores nothing. It takes the level of its node's group, and carries it to the other groups. So a
+ * group goes beyond level 2 only if the whole mesh can. For that, the origin in the mesh tells whether a node's group is of an older cluster. */
+#include "gossip/members/levels.h"
+
+#include "gossip/members/upgrade.h"
 
 #define ORIGIN_SHIFT 2u /* in the field `asks` */
 #define HIGHEST_SHIFT 8u
@@ -35,6 +41,10 @@ unsigned gossip_level(const struct gossip *g) { return atomic_load(&g->levels.no
 
 bool gossip_level_may_rise(const struct gossip *g) { return atomic_load(&g->levels.may_rise); }
 
+static bool is_unfounded(const struct gossip *g) { return gossip_level(g) == LEVEL_FIRST; }
+
+static bool has_mesh(const struct gossip *g) { return *g->config.group && !g->config.is_mesh; }
+
 static void tell_all(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (g->members[i]->up) members_send(g, g->members[i], false);
@@ -47,6 +57,7 @@ static void set_level(struct gossip *g, unsigned level) {
 
 void levels_start(struct gossip *g) {
     g->levels.started_ms = g->own.epoch;
+    if (g->config.is_mesh) g->levels.origin = ORIGIN_WAITING;
     atomic_store(&g->levels.may_rise, g->config.founds);
     set_level(g, g->config.level ? g->config.level : LEVEL_FIRST);
 }
@@ -57,6 +68,7 @@ static void raise_level(struct gossip *g, unsigned level, const char *why) {
     if (g->config.applied.level) g->config.applied.level(g->config.applied.self, level);
     set_level(g, level);
     gossip_note(g, "the format level is %u: %s", level, why);
+    atomic_store(&g->groups.has_news, true);
     tell_all(g);
 }
 
@@ -72,7 +84,7 @@ void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
     unsigned origin = asks >> ORIGIN_SHIFT & 3;
     from->levels.highest = levels_highest_of(asks);
     from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
-    if (from->levels.highest < LEVEL_HIGHEST) g->levels.met_older = true;
+    if (from->levels.highest == LEVEL_FIRST) g->levels.met_older = true;
     joins_heard(g, from);
     g->levels.next_us = 0;
 }
@@ -84,6 +96,15 @@ static const struct member *heard_below(const struct gossip *g, unsigned level) 
         if (member_counts(m) && m->levels.highest && m->levels.highest < level && member_is_heard(g, m)) return m;
     }
     return NULL;
+}
+
+/* Returns the highest level, up to `most`, that no member is known to lack. */
+static unsigned common_level(const struct gossip *g, unsigned most) {
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        if (member_counts(m) && m->levels.highest && m->levels.highest < most) most = m->levels.highest;
+    }
+    return most;
 }
 
 /* A process that was never heard at this cluster's level may have founded a cluster of its own while it was cut off. Following it would shut out
@@ -100,7 +121,7 @@ bool levels_follow(struct gossip *g, const struct member *from, unsigned level) 
         }
         return false;
     }
-    g->levels.founded = g->levels.origin == ORIGIN_NEW && from && from->levels.origin == ORIGIN_NEW;
+    g->levels.founded = is_unfounded(g) && g->levels.origin == ORIGIN_NEW && from && from->levels.origin == ORIGIN_NEW;
     raise_level(g, level, "another node has that level");
     return true;
 }
@@ -120,7 +141,7 @@ static bool may_found(const struct gossip *g) {
 
 /* A node that is started again while it waits goes on waiting. Else it would keep the first level until an operator notices. */
 void levels_save(const struct gossip *g, struct wire_writer *w) {
-    if (gossip_level(g) > LEVEL_FIRST || g->levels.origin != ORIGIN_WAITING || g->known_count) return;
+    if (!is_unfounded(g) || g->levels.origin != ORIGIN_WAITING || g->known_count) return;
     wire_u64(w, SECTION_UNFOUNDED);
     wire_u64(w, g->levels.starts + 1);
 }
@@ -130,13 +151,12 @@ void levels_recover(struct gossip *g, struct wire_reader *r) {
     if (g->levels.is_newborn) g->levels.starts = wire_read_u64(r);
 }
 
-bool levels_ask_data(const struct gossip *g) {
-    return g->now.mono_us >= g->levels.next_us && gossip_level(g) < LEVEL_HIGHEST && may_found(g);
-}
+bool levels_ask_data(const struct gossip *g) { return g->now.mono_us >= g->levels.next_us && is_unfounded(g) && may_found(g); }
 
 static enum origin own_origin(struct gossip *g, bool has_old_data) {
     if (!may_found(g) || has_old_data) return ORIGIN_UNKNOWN;
-    return joins_silent(g) || groups_await_mesh(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
+    if (groups_await_mesh(g) || (has_mesh(g) && g->levels.mesh_origin == ORIGIN_WAITING)) return ORIGIN_WAITING;
+    return joins_silent(g) || g->now.mono_us - g->own.since_us < wait_us(g) ? ORIGIN_WAITING : ORIGIN_NEW;
 }
 
 static enum origin cluster_origin(const struct gossip *g) {
@@ -150,8 +170,10 @@ static void look_whether_new(struct gossip *g, bool has_old_data) {
     enum origin before = g->levels.origin;
     g->levels.origin = own_origin(g, has_old_data);
     if (cluster_origin(g) == ORIGIN_NEW) {
+        bool joins_older = has_mesh(g) && g->levels.mesh_origin == ORIGIN_UNKNOWN;
         g->levels.founded = true;
-        raise_level(g, LEVEL_HIGHEST, "this is a new cluster");
+        raise_level(g, common_level(g, joins_older ? LEVEL_LIFETIMES : LEVEL_HIGHEST),
+                    joins_older ? "this is a new group in a cluster that was not upgraded" : "this is a new cluster");
     } else if (g->levels.origin != before) {
         g->own.members_changed = g->own.members_changed || !g->known_count; /* see levels_save */
         tell_all(g);
@@ -159,16 +181,16 @@ static void look_whether_new(struct gossip *g, bool has_old_data) {
 }
 
 bool levels_are_awaited(const struct gossip *g) {
-    return gossip_level(g) < LEVEL_HIGHEST && g->levels.origin == ORIGIN_NEW && cluster_origin(g) == ORIGIN_WAITING &&
+    return is_unfounded(g) && g->levels.origin == ORIGIN_NEW && cluster_origin(g) == ORIGIN_WAITING &&
            g->now.mono_us - g->own.since_us < (g->config.new_cluster_ms + g->config.heartbeat_ms) * MS;
 }
 
 /* ---------------------------------------------------------------- upgrading */
 
 /* Returns why the member stands in the way of an upgrade; NULL: it does not. A member that is down may be going back to an older release. */
-static const char *hindrance(const struct gossip *g, const struct member *m) {
+static const char *hindrance(const struct gossip *g, const struct member *m, unsigned level) {
     if (!member_counts(m)) return NULL;
-    if (m->levels.highest && m->levels.highest < LEVEL_HIGHEST) return "runs an older release";
+    if (m->levels.highest && m->levels.highest < level) return "runs an older release";
     if (member_status_of(g, m) != MEMBER_UP) return "is down";
     return m->levels.highest ? NULL : "has not told its release yet";
 }
@@ -176,37 +198,59 @@ static const char *hindrance(const struct gossip *g, const struct member *m) {
 #define NAMED_MAX 20u
 
 /* Appends to *why, unless it is NULL. */
-static bool may_upgrade(const struct gossip *g, struct buf *why) {
+static bool may_upgrade(const struct gossip *g, unsigned level, struct buf *why) {
     const char *silent = g->known_count ? NULL : joins_silent(g);
     uint32_t count = 0;
     if (silent && why) buf_printf(why, "%s, an address of join, has not answered, so the members are not known", silent);
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        const char *reason = hindrance(g, m);
+        const char *reason = hindrance(g, m, level);
         if (!reason || ++count > NAMED_MAX || !why) continue;
         buf_printf(why, "%s%016llx%s%s %s", count > 1 ? ", " : "", (unsigned long long)m->id.node, *m->address ? " at " : "", m->address,
                    reason);
     }
     if (count > NAMED_MAX && why) buf_printf(why, ", and %u more", count - NAMED_MAX);
-    return !silent && !count;
+    return !silent && !count && !foreign_strands(g, why);
 }
 
-enum status gossip_upgrade(struct gossip *g, struct buf *why) {
+static bool may_be_highest(const struct gossip *g, struct buf *why) {
+    return gossip_level(g) == LEVEL_HIGHEST || may_upgrade(g, LEVEL_HIGHEST, why);
+}
+
+static void enter(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
     g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
-    bool may = gossip_level(g) == LEVEL_HIGHEST || (may_upgrade(g, why) && !foreign_strands(g, why));
+}
+
+/* Goes as far as all members can, up to `most`. It is an error if they cannot take even the next level. */
+static enum status upgrade(struct gossip *g, unsigned most, struct buf *why) {
+    enter(g);
+    bool may = gossip_level(g) >= most || may_upgrade(g, gossip_level(g) + 1, why);
     if (may) {
         g->levels.founded = false;
-        raise_level(g, LEVEL_HIGHEST, "ANNEAL UPGRADE was sent to this node");
+        raise_level(g, common_level(g, most), "ANNEAL UPGRADE was sent to this node");
     }
     pthread_mutex_unlock(&g->lock);
     return may ? STATUS_OK : STATUS_ERR_BUSY;
 }
 
+enum status gossip_upgrade(struct gossip *g, struct buf *why) { return upgrade(g, LEVEL_HIGHEST, why); }
+
+/* Level 2 concerns only the group, so the mesh cannot stand in its way. */
+enum status gossip_upgrade_groups(struct gossip *group, struct gossip *mesh, struct buf *why) {
+    bool is_first = is_unfounded(group);
+    enter(mesh);
+    bool may = may_be_highest(mesh, is_first ? NULL : why);
+    pthread_mutex_unlock(&mesh->lock);
+    if (!may && !is_first) return STATUS_ERR_BUSY;
+    return upgrade(group, may ? LEVEL_HIGHEST : LEVEL_LIFETIMES, why);
+}
+
 static void hint(struct gossip *g) {
     struct levels *l = &g->levels;
-    const char *silent = joins_silent(g);
-    bool may = may_upgrade(g, NULL) && cluster_origin(g) == ORIGIN_UNKNOWN && !foreign_strands(g, NULL);
+    const char *silent = is_unfounded(g) ? joins_silent(g) : NULL;
+    unsigned level = common_level(g, !has_mesh(g) || l->mesh_may_upgrade ? LEVEL_HIGHEST : LEVEL_LIFETIMES);
+    bool may = level > gossip_level(g) && may_upgrade(g, level, NULL) && (!is_unfounded(g) || cluster_origin(g) == ORIGIN_UNKNOWN);
     if (!may)
         l->upgradable_us = l->hinted = 0;
     else if (!l->upgradable_us)
@@ -215,9 +259,9 @@ static void hint(struct gossip *g) {
         l->hinted = true;
         gossip_note(
             g,
-            "all members know format level %d, and the cluster is at level %u. Send ANNEAL UPGRADE to one node when none needs to go "
+            "all members know format level %u, and the cluster is at level %u. Send ANNEAL UPGRADE to one node when none needs to go "
             "back to an older release",
-            LEVEL_HIGHEST, gossip_level(g));
+            level, gossip_level(g));
     }
     if (silent && !l->noted_silent && !l->met_older && !g->own.recovered && g->now.mono_us - g->own.since_us >= HINT_MS * MS) {
         l->noted_silent = true;
@@ -228,12 +272,62 @@ static void hint(struct gossip *g) {
     }
 }
 
+/* ------------------------------------------------------------------- groups */
+
+static enum origin origin_of_group(const struct gossip *g) {
+    if (!is_unfounded(g)) return gossip_level(g) == LEVEL_HIGHEST ? ORIGIN_NEW : ORIGIN_UNKNOWN;
+    if (g->levels.origin != ORIGIN_UNKNOWN) return ORIGIN_NEW;
+    return may_found(g) && !g->own.joined ? ORIGIN_WAITING : ORIGIN_UNKNOWN;
+}
+
+/* In the mesh, f74675ce always says UNKNOWN. A member that went down before it said anything may run that release. */
+static enum origin origin_of_mesh(const struct gossip *g) {
+    enum origin least = ORIGIN_NEW;
+    for (uint32_t i = 0; i < g->known_count && gossip_level(g) < LEVEL_HIGHEST; i++) {
+        const struct member *m = g->known[i];
+        if (!member_counts(m)) continue;
+        enum origin origin = m->levels.highest ? m->levels.origin : ORIGIN_WAITING;
+        if (origin == ORIGIN_WAITING && member_status_of(g, m) == MEMBER_DOWN) origin = ORIGIN_UNKNOWN;
+        if (origin < least) least = origin;
+    }
+    return least;
+}
+
+struct level_outlook levels_look(const struct gossip *g) {
+    return (struct level_outlook){.level = gossip_level(g),
+                                  .founded = g->levels.founded,
+                                  .may_upgrade = g->config.is_mesh && may_be_highest(g, NULL),
+                                  .origin = g->config.is_mesh ? origin_of_mesh(g) : origin_of_group(g)};
+}
+
+/* Members without a group are not in the mesh, so a group looks at its own members before it follows. */
+void levels_teach_group(struct gossip *g, const struct level_outlook *mesh) {
+    g->levels.mesh_origin = mesh->origin;
+    g->levels.mesh_may_upgrade = mesh->may_upgrade;
+    g->levels.next_us = 0;
+    if (is_unfounded(g) || mesh->level <= gossip_level(g) || !may_upgrade(g, mesh->level, NULL)) return;
+    g->levels.founded = false;
+    raise_level(g, mesh->level, "other groups have that level");
+}
+
+void levels_teach_mesh(struct gossip *g, const struct level_outlook *group) {
+    bool is_news = g->levels.origin != group->origin;
+    g->levels.origin = group->origin;
+    g->levels.founded = group->founded && group->level > LEVEL_LIFETIMES;
+    if (!heard_below(g, group->level)) raise_level(g, group->level, "its group has that level");
+    if (is_news && gossip_level(g) < LEVEL_HIGHEST) tell_all(g);
+}
+
+/* --------------------------------------------------------------------- time */
+
 /* Tables may be lost, so a member is asked until it has told what this node waits for. */
 static void ask_members(struct gossip *g) {
-    bool founding = gossip_level(g) < LEVEL_HIGHEST && g->levels.origin == ORIGIN_NEW;
+    bool founding = is_unfounded(g) && g->levels.origin == ORIGIN_NEW;
+    bool is_low_mesh = g->config.is_mesh && gossip_level(g) < LEVEL_HIGHEST;
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (m->up && member_counts(m) && (!m->levels.highest || (founding && m->levels.origin != ORIGIN_NEW))) members_send(g, m, true);
+        bool is_awaited = founding ? m->levels.origin != ORIGIN_NEW : is_low_mesh && m->levels.origin == ORIGIN_WAITING;
+        if (m->up && member_counts(m) && (!m->levels.highest || is_awaited)) members_send(g, m, true);
     }
 }
 
@@ -244,10 +338,10 @@ int64_t levels_tick(struct gossip *g, bool has_old_data) {
         l->ask_us = g->now.mono_us + g->config.heartbeat_ms * MS;
         ask_members(g);
     }
-    if (gossip_level(g) < LEVEL_HIGHEST) look_whether_new(g, has_old_data);
+    if (is_unfounded(g)) look_whether_new(g, has_old_data);
     if (gossip_level(g) < LEVEL_HIGHEST) hint(g);
     bool is_young = g->now.mono_us - g->own.since_us < (g->config.new_cluster_ms + 2 * g->config.heartbeat_ms) * MS;
-    atomic_store(&l->may_rise, gossip_level(g) < LEVEL_HIGHEST && l->origin != ORIGIN_UNKNOWN && is_young);
+    atomic_store(&l->may_rise, is_unfounded(g) && l->origin != ORIGIN_UNKNOWN && is_young);
     l->next_us = l->ask_us;
     return l->next_us;
 }

@@ -5,10 +5,11 @@
  *
  *   both    the addresses of members of this group that only the other one has or hears; they are dialled as those of `join` are
  *   both    that a member of this group is gone. The mesh declares nobody gone by itself: only a group knows what that costs
+ *   both    the format level, and what keeps it from rising (levels.c)
  *   group   the addresses of `join` that the mesh has settled, and those of members that now belong to another group
  *   group   whether the mesh has joined, and whether it keeps this node out
  *   mesh    that the group has refused this node. It then leaves the mesh, where it would count as a group */
-#include "gossip/members/state.h"
+#include "gossip/members/levels.h"
 
 #define SAME_START_MS 1000 /* the two epochs of one process differ by less */
 
@@ -26,6 +27,7 @@ struct outlook {
     struct buf settled; /* see joins_write_settled */
     bool joined, accepted, answered, several, refused;
     enum unfit unfit;
+    struct level_outlook levels;
 };
 
 static void enter(struct gossip *g) {
@@ -55,6 +57,7 @@ static struct outlook look(struct gossip *g) {
                           .accepted = g->misfits.accepted,
                           .answered = has_answer(g),
                           .refused = g->groups.refused,
+                          .levels = levels_look(g),
                           .unfit = g->own.refused ? UNFIT_FULL : g->foreign.unfit};
     for (uint32_t i = 0; i < g->known_count; i++) look_at_member(g, g->known[i], &out);
     if (g->config.is_mesh) joins_write_settled(g, &out.settled);
@@ -115,7 +118,7 @@ static void teach_group(struct gossip *g, const struct outlook *mesh) {
     bool awaited = follow_members(g, mesh);
     g->groups.mesh = (struct mesh_news){mesh->joined, awaited, mesh->several, mesh->unfit};
     g->misfits.accepted = g->misfits.accepted || mesh->accepted;
-    g->levels.next_us = 0;
+    levels_teach_group(g, &mesh->levels);
     joins_read_settled(g, buf_bytes(&mesh->settled));
     give_up_addresses(g, mesh);
     foreign_look(g);
@@ -125,6 +128,7 @@ static void teach_group(struct gossip *g, const struct outlook *mesh) {
 static void teach_mesh(struct gossip *g, const struct outlook *group) {
     enter(g);
     follow_members(g, group);
+    levels_teach_mesh(g, &group->levels);
     bool leaves = group->refused && !g->own.leaving;
     struct now now = g->now;
     pthread_mutex_unlock(&g->lock);

@@ -179,10 +179,12 @@ struct levels {
     _Atomic unsigned now;
     _Atomic bool may_rise; /* see gossip_level_may_rise */
     enum origin origin;
+    enum origin mesh_origin; /* these two are of the mesh's last outlook (levels.h) */
+    bool mesh_may_upgrade;
     uint64_t started_ms; /* by this node's wall clock, as epochs are */
     bool is_newborn;     /* all that it has was written by this release, before it had met any node */
     uint64_t starts;     /* earlier ones, of such a node */
-    bool met_older;      /* it has heard an older release */
+    bool met_older;      /* it has heard a release that knows only the first level, or none */
     bool founded;        /* it has the level because the cluster seemed new, and no operator has confirmed that */
     bool hinted, noted_silent;
     int64_t upgradable_us; /* since when all members know a higher level; 0: they do not */

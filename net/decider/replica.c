@@ -23,6 +23,8 @@ void replica_fini(struct replica *r) {
 }
 
 void replica_reset(struct replica *r) {
+    struct gossip_config gossip = {GOSSIP_CONFIG_DEFAULT};
+    gossip.level = LEVEL_LIFETIMES; /* of the Raft log, its snapshots and its backups, whatever level the cluster has */
     replica_fini(r);
     r->node = node_new(&(struct node_config){.clock = r->front->clock,
                                              .shards = 1,
@@ -30,7 +32,7 @@ void replica_reset(struct replica *r) {
                                              .node_id = READER.node,
                                              .large = r->front->large,
                                              .log_bytes_max = UINT64_C(1) << 40,
-                                             .gossip = {GOSSIP_CONFIG_DEFAULT}});
+                                             .gossip = gossip});
 }
 
 /* ---------------------------------------------------------------- following */

@@ -607,7 +607,7 @@ def test_a_healthy_directory(kept):
     checkpoint, log, total = lines(kept.dir, "list", "--json")
     assert checkpoint["records"]["image"] == SHARDS and checkpoint["records"]["end"] == 1
     assert log["records"]["deltas"] > 1
-    assert log["header"] == total["header"] == f"anneal 2, cluster anneal, {SHARDS} shards"
+    assert log["header"] == total["header"] == f"anneal 3, cluster anneal, {SHARDS} shards"
     assert total["bytes"] == sum(os.path.getsize(kept.path(f)) for f in ("checkpoint", "log"))
     assert "2 files" in inspect(kept.dir).stdout
     summary = verdict(kept, code=0)[1]

@@ -405,7 +405,7 @@ def an_older_manifest_stands_in_for_a_damaged_one():
 def objects_with_right_checksums_and_wrong_contents():
     store([0], [1])
     put(part(2, 0), object_record(3, b"x") + b"cut")
-    put(claim(1), b"", version=3)
+    put(claim(1), b"", version=4)
     put(claim(2), b"", cluster=b"other")
     write(claim(3), b"ANRO")
     shutil.copy(manifest(1), claim(4))

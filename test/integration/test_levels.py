@@ -12,7 +12,7 @@ def level(client):
 def test_nodes_that_name_each_other_reach_the_highest_level_by_themselves(tmp_path):
     with Cluster(3, "--new-cluster-ms", "86400000", "--appendonly", "yes", *on_directory(tmp_path)) as cluster:
         clients = [connect(cluster, i) for i in range(3)]
-        until(lambda: [level(c) for c in clients] == [2, 2, 2])
+        until(lambda: [level(c) for c in clients] == [3, 3, 3])
         assert clients[0].info("replication")["format_level_highest"] == 3
         assert clients[0].execute_command("ANNEAL", "UPGRADE") == b"OK"
 
@@ -31,9 +31,9 @@ def test_a_node_that_has_not_reached_its_cluster_writes_the_first_level():
 
 def test_files_of_a_later_release_end_the_start(tmp_path):
     log = tmp_path / f"anneal-log.{1:020}"
-    log.write_bytes(formats.record(formats.HEADER, b"anneal 3, cluster anneal, 256 shards\n"))
+    log.write_bytes(formats.record(formats.HEADER, b"anneal 4, cluster anneal, 256 shards\n"))
     refused = Refused(tmp_path, "--appendonly", "yes")
-    assert refused.code == 1 and "has format level 3, and this release reads levels 1 to 2" in refused.text
+    assert refused.code == 1 and "has format level 4, and this release reads levels 1 to 3" in refused.text
     assert list(tmp_path.glob("anneal-*")) == [log]
 
 

@@ -166,9 +166,9 @@ def test_a_member_that_is_down_is_not_waited_for_and_counts_with_what_it_had():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("level", [1, 2])
+@pytest.mark.parametrize("level", [1, 3])
 def test_a_rolling_restart_without_disks_logs_no_warning(level):
-    with Cluster(2, "--new-cluster-ms", "0", "--join-patience-ms", "60000") if level == 2 else first_level() as cluster:
+    with Cluster(2, "--new-cluster-ms", "0", "--join-patience-ms", "60000") if level == 3 else first_level() as cluster:
         clients = clients_of(cluster)
         until(lambda: [client.info()["format_level"] for client in clients] == [level] * 2)
         for i in 0, 1:

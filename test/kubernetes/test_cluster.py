@@ -94,7 +94,7 @@ def test_a_cluster_forms_and_keeps_its_data_through_restarts_and_scaling(kubelet
     release = Release(kubelet, persistence={"enabled": disks})
     release.apply()
     secret, clients = release.secret(), release.clients()
-    assert [client.info("replication")["format_level"] for client in clients] == [2] * 3
+    assert [client.info("replication")["format_level"] for client in clients] == [3] * 3
     for client in clients:
         client.incr("count")
     first = settled(release, 3)

@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import random
 import threading
 
 import redis
@@ -72,6 +73,26 @@ class Load:
         assert {item for i in range(len(self.locks)) for item in client.lrange(f"list:{i}", 0, -1)} >= set(names)
         assert int(client.get("count")) == client.scard("set")
         assert client.ttl(names[0]) > 0 and client.ttl(names[-1]) > 0
+
+
+class PageLoad(Load):
+    """Also replaces and deletes values that are large enough to cross regions in chunks, or as ghosts."""
+
+    @staticmethod
+    def page_of(name):
+        return random.Random(name).randbytes(10000).hex().encode()
+
+    def write(self, client, i, name):
+        page = self.page_of(name)
+        client.set(b"page:" + name, page[::-1])
+        client.set(b"deleted:" + name, page)
+        client.pipeline().set(b"page:" + name, page).delete(b"deleted:" + name).execute()
+        super().write(client, i, name)
+
+    def check(self, client):
+        super().check(client)
+        assert [name for name in self.written if client.get(b"page:" + name) != self.page_of(name)] == []
+        assert client.exists(*(b"deleted:" + name for name in self.written)) == 0
 
 
 class Level2Load(Load):

@@ -1,4 +1,4 @@
-"""Today's program beside the releases before format level 2: b70f733 and c0ae976."""
+"""Today's program beside the releases before format level 2: b70f733 and c0ae976. The refusals also cover f74675ce."""
 import contextlib
 import os
 import signal
@@ -72,16 +72,19 @@ def test_a_cluster_goes_forth_and_back_and_forth_under_load_and_is_upgraded(old,
 
 
 @pytest.mark.parametrize("place", ["log", "checkpoint", "segments", "manifest"])
-def test_b70f733_refuses_what_was_upgraded_and_leaves_it_whole(old, place, tmp_path):
+@pytest.mark.parametrize("commit, known", [("b70f733", 1), ("f74675ce", 2)])
+def test_a_release_refuses_what_was_upgraded_and_leaves_it_whole(commit, known, place, tmp_path):
+    old = release(commit)
     in_store = place in ("segments", "manifest")
     options = on_directory(tmp_path / "store") if in_store else ["--appendonly", "yes"] * (place == "log")
     with Nodes(old, 1, *options) as cluster:
         client = connect(cluster, 0)
+        until(lambda: client.info().get("format_level", 1) == known)
         client.set("before", 1)
         client.save() if place == "checkpoint" else None
         cluster.replace(0, SERVER)
         client = connect(cluster, 0)
-        assert level(client) == 1
+        assert level(client) == known
         until(lambda: upgrade(client) is None)
         highest = level(client)
         checkpointed(client) if place == "manifest" else None
@@ -89,7 +92,8 @@ def test_b70f733_refuses_what_was_upgraded_and_leaves_it_whole(old, place, tmp_p
         kept = tmp_path / "store" if in_store else cluster.nodes[0].dir
         before = {name: data for name, data in files(kept).items() if "/claim/" not in name and "/verdict/" not in name}
         said = refusal(old, cluster.nodes[0].dir, *options)  # BGSAVE also writes a checkpoint to the disk
-        assert ("newer version" if place == "segments" else f'are of "anneal {highest}') in said
+        of_files = f'are of "anneal {highest}' if known == 1 else f"has format level {highest}"
+        assert ("newer version" if place == "segments" else of_files) in said
         assert not in_store or "newer version" in refusal(old, tmp_path / "empty", *options)
         assert before.items() <= files(kept).items()
         cluster.start(0, binary=SERVER)
@@ -97,16 +101,18 @@ def test_b70f733_refuses_what_was_upgraded_and_leaves_it_whole(old, place, tmp_p
         assert (client.get("before"), level(client)) == (b"1", highest)
 
 
-def test_b70f733_is_not_ready_in_an_upgraded_cluster_and_harms_no_member(old):
+@pytest.mark.parametrize("commit, known, unready", [("b70f733", 1, "refused"), ("f74675ce", 2, "version")])
+def test_a_release_is_not_ready_in_an_upgraded_cluster_and_harms_no_member(commit, known, unready):
+    old = release(commit)
     with Nodes(SERVER, 2) as cluster:
         clients = cluster.clients()
         until(lambda: all(map(is_upgraded, clients)))
         clients[0].set("key", "value")
         agree(clients)
         cluster.replace(1, old, loaded=False)
-        until(lambda: cluster.readiness(1).startswith("refused"))
+        until(lambda: cluster.readiness(1).startswith(unready))
         assert not cluster.nodes[1].has_loaded()
-        reason = f"knows only format level 1 (version 2 of the protocol), and this node is at format level {level(clients[0])}"
+        reason = f"knows only format level {known} (version {known + 1} of the protocol), and this node is at format level 3"
         until(lambda: reason in cluster.nodes[0].output())
         assert (cluster.readiness(0), clients[0].get("key")) == ("ok", b"value")
         cluster.replace(1, SERVER)

@@ -77,6 +77,7 @@ class Rolling(Nodes):
                 until(lambda: self.clients()[i].info("ssd")["ssd_found_keys"])
             if moves and i == 1:  # the two groups run different programs now
                 self.move_slots()
+                until(lambda: "runs an older release" in upgrade(self.clients()[0]))
         load.goes_on()
         assert {level(client) for client in self.clients()} == {2}
 
@@ -101,7 +102,7 @@ def test_no_write_is_lost_on_the_way_forth_and_back_and_in_the_upgrade(features,
             cluster.roll(old, load)
             cluster.roll(SERVER, load)
             clients = cluster.clients()
-            until(lambda: all(upgrade(client) is None for client in clients))
+            until(lambda: upgrade(clients[0]) is None)  # other groups follow
             until(lambda: all(map(is_upgraded, clients)))
             load.goes_on()
         cluster.check(load)

@@ -2,6 +2,7 @@
 #define NODES 6
 #define SIDES (2 * NODES)
 #define STEP_MS 20
+#include "gossip/members/upgrade.h"
 #include "test/unit/gossip_sides.h"
 
 static struct {
@@ -29,7 +30,7 @@ static void give_options(struct gossip_config *config) {
     config->applied.members = keep_table;
     config->is_mesh = at >= NODES;
     config->founds = !config->is_mesh && next.level != LEVEL_FIRST;
-    config->level = config->is_mesh ? LEVEL_HIGHEST : next.level;
+    config->level = config->is_mesh ? LEVEL_LIFETIMES : next.level;
     if (!config->is_mesh && next.gone_ms) config->gone_ms = next.gone_ms;
     if (config->is_mesh) config->keys.tag = gossip_mesh_tag("c", 1);
 }
@@ -132,6 +133,7 @@ static void nodes_find_their_group_through_another_and_keep_their_keys_there(voi
     live(1000);
     for (int i = 0; i < 4; i++) {
         assert_true(serves(i) && gossip_level(sides[i].gossip) == LEVEL_HIGHEST && gossip_has_other_groups(mesh_of(i)->gossip));
+        assert_int_equal(gossip_level(mesh_of(i)->gossip), LEVEL_HIGHEST);
         assert_true(has(&sides[i], "of a") == (i < 2) && has(&sides[i], "of b") == (i >= 2));
         assert_true(size_of(&sides[i]) == 2 && count_links(&sides[i]) == 1 && count_links(mesh_of(i)) == 3);
         for (int k = 0; k < 4; k++) assert_string_equal(line_of(mesh_of(i), k).group, k < 2 ? "a" : "b");
@@ -165,6 +167,43 @@ static void the_mesh_tells_the_group_of_a_member_that_is_down(void **state) {
     struct member_line line = line_of(mesh_of(4), 3);
     assert_true(line.status == MEMBER_DOWN && strcmp(line.group, "b") == 0 && !line.connected);
     assert_true(serves(4) && gossip_level(sides[4].gossip) == LEVEL_FIRST); /* the group is not new */
+}
+
+static void assert_levels(int nodes, unsigned level) {
+    for (int i = 0; i < nodes; i++) {
+        assert_int_equal(gossip_level(sides[i].gossip), level);
+        assert_int_equal(gossip_level(mesh_of(i)->gossip), level);
+    }
+}
+
+static enum status upgrade_at(int at) { return gossip_upgrade_groups(sides[at].gossip, mesh_of(at)->gossip, NULL); }
+
+static void a_new_group_keeps_the_level_of_its_cluster_until_one_upgrade_raises_all(void **state) {
+    (void)state;
+    next.level = LEVEL_LIFETIMES;
+    start_two_groups();
+    next.level = 0;
+    start_node(4, "c", "0");
+    live(8000);
+    assert_levels(5, LEVEL_LIFETIMES);
+    assert_int_equal(upgrade_at(2), STATUS_OK);
+    live(1000);
+    assert_levels(5, LEVEL_HIGHEST);
+    start_node(5, "d", "0");
+    live(1000);
+    assert_levels(6, LEVEL_HIGHEST);
+}
+
+static void a_node_of_another_group_that_is_down_holds_a_group_at_level_2(void **state) {
+    (void)state;
+    next.level = LEVEL_FIRST;
+    start_two_groups();
+    kill_node(3);
+    live(15000);
+    assert_int_equal(upgrade_at(0), STATUS_OK);
+    assert_int_equal(upgrade_at(0), STATUS_ERR_BUSY);
+    live(1000);
+    assert_levels(2, LEVEL_LIFETIMES);
 }
 
 static void an_address_that_another_group_takes_brings_no_member_and_no_level(void **state) {
@@ -341,6 +380,8 @@ int main(void) {
         TEST(nodes_find_their_group_through_another_and_keep_their_keys_there),
         TEST(a_newcomer_serves_only_with_the_data_of_its_group),
         TEST(the_mesh_tells_the_group_of_a_member_that_is_down),
+        TEST(a_new_group_keeps_the_level_of_its_cluster_until_one_upgrade_raises_all),
+        TEST(a_node_of_another_group_that_is_down_holds_a_group_at_level_2),
         TEST(an_address_that_another_group_takes_brings_no_member_and_no_level),
         TEST(a_cluster_becomes_a_group_one_node_after_the_other),
         TEST(the_mesh_finds_the_nodes_that_only_the_stored_table_names),

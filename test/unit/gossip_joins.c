@@ -1,7 +1,7 @@
 /* Names in the option `join` (gossip/members/joins.c), and when a node that has one is ready (gossip/replication/joining.c). */
 #include "test/unit/gossip_played.h"
 
-enum { NEW = 2 << 8 | 8 }; /* the field `asks` of a node of today that takes its cluster for a new one */
+enum { NEW = LEVEL_HIGHEST << 8 | 8 }; /* the field `asks` of a node of today that takes its cluster for a new one */
 
 /* The entry "x" is a name. Its addresses are letters. */
 static void starts(void) {

@@ -1,16 +1,16 @@
 /* Format levels (gossip/members/levels.c), and nodes that cannot speak with each other (foreign.c). */
 #include "test/unit/gossip_played.h"
 
-enum { C0AE976 = 1, FIRST = 2, SECOND = 3, FUTURE = 4 };                /* versions of frames */
-enum { OLD = 0, TODAY = 2 << 8, WAITING = TODAY | 4, NEW = TODAY | 8 }; /* bits of the field `asks` */
-enum { EARLIER = START_MS - 5000, LATER = START_MS + 5000 };            /* epochs */
+enum { C0AE976 = 1, FIRST = 2, SECOND = 3, THIRD = 4, FUTURE = 5 };                        /* versions of frames */
+enum { OLD = 0, F74675CE = 2 << 8, TODAY = 3 << 8, WAITING = TODAY | 4, NEW = TODAY | 8 }; /* bits of the field `asks` */
+enum { EARLIER = START_MS - 5000, LATER = START_MS + 5000 };                               /* epochs */
 
 static unsigned stored_level;
 static bool refused;
 
 static void on_level(void *self, unsigned level) {
     (void)self;
-    assert_int_equal(shard_level(shard_of('m', 0)), LEVEL_FIRST);
+    assert_int_equal(shard_level(shard_of('m', 0)), stored_level ? stored_level : LEVEL_FIRST);
     stored_level = level;
 }
 
@@ -89,7 +89,7 @@ STORY(nodes_that_name_each_other_found_a_cluster_when_all_have_answered) {
     assert_level(LEVEL_FIRST);
     table_of('b', NEW, 0, EARLIER);
     assert_level(LEVEL_HIGHEST);
-    assert_int_equal(t.sent_version, SECOND);
+    assert_int_equal(t.sent_version, THIRD);
 }
 
 STORY(a_node_with_data_founds_no_cluster) {
@@ -139,7 +139,7 @@ STORY(an_upgrade_names_the_members_that_may_not_know_the_level) {
     skip_all();
     assert_upgrade("");
     expect("a: table; b: table");
-    assert_int_equal(t.sent_version, SECOND);
+    assert_int_equal(t.sent_version, THIRD);
     assert_int_equal(stored_level, LEVEL_HIGHEST);
     assert_upgrade("");
 }
@@ -163,7 +163,7 @@ STORY(a_member_is_asked_until_it_has_told_its_highest_level) {
 STORY(the_level_rises_before_writes_of_that_level_are_applied) {
     starts_empty("");
     joins('a', TODAY, 0);
-    t.version = SECOND;
+    t.version = THIRD;
     t.urgent = true;
     struct bytes write = a_write_of('a', 0);
     sends('a', write);
@@ -180,14 +180,60 @@ STORY(the_level_rises_before_writes_of_that_level_are_applied) {
 STORY(a_cluster_that_was_founded_apart_does_not_shut_out_older_members) {
     starts_empty("");
     joins('a', OLD, 0);
-    t.version = SECOND;
+    t.version = THIRD;
     table_of('x', NEW, 0, LATER);
     assert_level(LEVEL_FIRST);
     assert_null(member('x'));
-    assert_noted("a node at format level 2 is kept out, since member 0000000000000061 at a knows only level 1");
+    assert_noted("a node at format level 3 is kept out, since member 0000000000000061 at a knows only level 1");
     pass(10000);
     table_of('x', NEW, 0, LATER);
     assert_level(LEVEL_HIGHEST);
+}
+
+/* ---------------------------------------------------------- beside f74675ce */
+
+STORY(a_new_cluster_takes_the_highest_level_that_all_members_know) {
+    starts_empty("m,a,b");
+    joins('a', NEW, 2);
+    joins('b', F74675CE | 8, 3);
+    assert_level(LEVEL_LIFETIMES);
+    assert_int_equal(t.sent_version, SECOND);
+    assert_false(gossip_level_may_rise(g));
+}
+
+STORY(an_empty_cluster_at_level_2_waits_for_the_operator) {
+    starts_empty("a");
+    t.version = SECOND;
+    joins('a', NEW, 1);
+    assert_false(gossip_level_may_rise(g));
+    for (int i = 0; i < 12; i++, pass(1000)) speaks('a');
+    assert_level(LEVEL_LIFETIMES);
+    assert_noted("all members know format level 3, and the cluster is at level 2");
+}
+
+STORY(an_upgrade_goes_as_far_as_all_members_can) {
+    starts_empty("");
+    joins('a', F74675CE, 0);
+    assert_upgrade("");
+    assert_level(LEVEL_LIFETIMES);
+    assert_upgrade("0000000000000061 at a runs an older release");
+    table_of('a', TODAY, 0, EARLIER);
+    assert_upgrade("");
+    assert_level(LEVEL_FAR_LINKS);
+}
+
+STORY(a_founder_that_has_followed_an_upgrade_refuses_f74675ce) {
+    starts_empty("a");
+    joins('a', F74675CE | 8, 1);
+    table_of('a', NEW, 0, EARLIER);
+    t.version = THIRD;
+    speaks('a');
+    t.version = SECOND;
+    table_of('b', F74675CE, 0, EARLIER - 1);
+    assert_noted("knows only format level 2 (version 3 of the protocol), and this node is at format level 3");
+    happens(GOSSIP_UP, 'b');
+    assert_int_equal(t.sent_version, SECOND);
+    assert_false(refused);
 }
 
 /* ------------------------------------------------------------ foreign nodes */
@@ -196,7 +242,7 @@ STORY(an_older_release_that_knocks_after_the_upgrade_is_refused) {
     starts_empty("");
     assert_upgrade("");
     table_of('a', OLD, 0, EARLIER);
-    assert_noted("node 0000000000000061 at a knows only format level 1 (version 2 of the protocol), and this node is at format level 2");
+    assert_noted("node 0000000000000061 at a knows only format level 1 (version 2 of the protocol), and this node is at format level 3");
     happens(GOSSIP_UP, 'a');
     expect("a: table");
     assert_int_equal(t.sent_version, FIRST);
@@ -241,7 +287,7 @@ STORY(later_nodes_and_forged_frames_strand_no_node) {
     starts_empty("");
     t.version = C0AE976;
     table_of('a', OLD, 0, LATER);
-    assert_noted("speaks version 1 of the protocol (release c0ae976), and this node speaks versions 2 to 3");
+    assert_noted("speaks version 1 of the protocol (release c0ae976), and this node speaks versions 2 to 4");
     table_of('b', TODAY, 0, EARLIER); /* it looks for c0ae976 */
     t.frame.data[4] = FUTURE;
     frame_arrives();
@@ -262,14 +308,14 @@ STORY(frames_of_a_future_release_strand_a_newcomer) {
     t.version = FUTURE;
     sends('a', bytes_str("unknown"));
     assert_true(refused);
-    assert_upgrade("node 0000000000000061 speaks version 4 of the protocol (format level 3), and this node speaks versions 2 to 3 "
-                   "(up to format level 2). This node needs a newer release");
+    assert_upgrade("node 0000000000000061 speaks version 5 of the protocol (format level 4), and this node speaks versions 2 to 4 "
+                   "(up to format level 3). This node needs a newer release");
 }
 
 STORY(a_node_that_a_future_release_refuses_is_stranded) {
     starts_empty("a");
-    t.version = SECOND;
-    says('a', MEMBERS, "%d 0 1 0", 3 << 8 | ASKS_REFUSES);
+    t.version = THIRD;
+    says('a', MEMBERS, "%d 0 1 0", 4 << 8 | ASKS_REFUSES);
     assert_true(gossip_is_stranded(g, NULL));
 }
 
@@ -286,6 +332,10 @@ int main(void) {
         cmocka_unit_test(a_member_is_asked_until_it_has_told_its_highest_level),
         cmocka_unit_test(the_level_rises_before_writes_of_that_level_are_applied),
         cmocka_unit_test(a_cluster_that_was_founded_apart_does_not_shut_out_older_members),
+        cmocka_unit_test(a_new_cluster_takes_the_highest_level_that_all_members_know),
+        cmocka_unit_test(an_empty_cluster_at_level_2_waits_for_the_operator),
+        cmocka_unit_test(an_upgrade_goes_as_far_as_all_members_can),
+        cmocka_unit_test(a_founder_that_has_followed_an_upgrade_refuses_f74675ce),
         cmocka_unit_test(an_older_release_that_knocks_after_the_upgrade_is_refused),
         cmocka_unit_test(a_founder_that_meets_an_older_cluster_is_stranded_until_an_operator_confirms_it),
         cmocka_unit_test(a_newcomer_among_nodes_of_c0ae976_is_stranded_while_it_hears_them),

@@ -495,7 +495,7 @@ STORY(foreign_objects_stop_a_start_with_one_line) {
     uint32_t crc = htole32(crc32c(0, bytes_of(fixed, OBJECT_FIXED_BYTES - 4)));
     memcpy(fixed + OBJECT_FIXED_BYTES - 4, &crc, 4);
     boot_and_pass(0);
-    EXPECT("log 'claim/1/1 was written by a newer version of anneal: it has format level 3, and this release reads levels 1 to 2'; [stopped]");
+    EXPECT("log 'claim/1/1 was written by a newer version of anneal: it has format level 4, and this release reads levels 1 to 3'; [stopped]");
 }
 
 STORY(reading_begins_again_while_newer_manifests_replace_what_vanished) {

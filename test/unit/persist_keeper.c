@@ -568,12 +568,14 @@ static void a_higher_level_is_in_the_log_before_its_data_and_survives_the_machin
     struct world w;
     open_world(&w, 1, SYNC_NO);
     commit_a_change(&w);
+    keeper_raise(w.keeper, LEVEL_LIFETIMES);
+    commit_a_change(&w);
     keeper_raise(w.keeper, LEVEL_HIGHEST);
     commit_a_change(&w);
-    assert_records(&w, KEEPER_LOG, 1, "1d2d");
+    assert_records(&w, KEEPER_LOG, 1, "1d2d3d");
     restart_machine(&w);
     assert_int_equal(keeper_level(w.keeper), LEVEL_HIGHEST);
-    assert_records(&w, KEEPER_LOG, 2, "2");
+    assert_records(&w, KEEPER_LOG, 2, "3");
     close_world(&w);
 }
 
@@ -586,7 +588,7 @@ static void a_checkpoint_in_the_making_follows_the_level(void **state) {
     steps(&w, 2);
     keeper_raise(w.keeper, LEVEL_HIGHEST);
     steps(&w, 6);
-    assert_records(&w, KEEPER_CHECKPOINT, 2, "1d2d");
+    assert_records(&w, KEEPER_CHECKPOINT, 2, "1d3d");
     close_world(&w);
 }
 
@@ -620,7 +622,7 @@ static void files_of_an_unknown_level_are_refused(void **state) {
     struct keeper *other = keeper_new(&config);
     assert_int_equal(keeper_recover(other, 0, &w.recovery, &error), STATUS_ERR_VERSION);
     buf_put_byte(&error, 0);
-    assert_non_null(strstr((char *)error.data, "has format level 3, and this release reads levels 1 to 2"));
+    assert_non_null(strstr((char *)error.data, "has format level 4, and this release reads levels 1 to 3"));
     keeper_free(other);
     replicas_free(config.replicas);
     buf_fini(&error);

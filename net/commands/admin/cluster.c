@@ -327,8 +327,9 @@ static void anneal_forget(struct call *call) {
 
 static void anneal_upgrade(struct call *call) {
     struct buf error = {0};
-    buf_printf(&error, "ERR every member must be up and know format level %d (ANNEAL FORGET removes one that is lost): ", LEVEL_HIGHEST);
-    bool loading = atomic_load(&call->session->host->loading), raised = !loading && gossip_upgrade(call->node->gossip, &error) == STATUS_OK;
+    int next = gossip_level(call->node->gossip) == LEVEL_FIRST ? LEVEL_LIFETIMES : LEVEL_HIGHEST;
+    buf_printf(&error, "ERR every member must be up and know format level %d (ANNEAL FORGET removes one that is lost): ", next);
+    bool loading = atomic_load(&call->session->host->loading), raised = !loading && node_upgrade(call->node, &error) == STATUS_OK;
     buf_put_byte(&error, 0);
     if (loading)
         resp_error(call->out, "LOADING this node has just started, and does not know the members yet");
@@ -363,7 +364,7 @@ static const struct command rows[] = {
     {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "", "1.0.0", "O(1)",
      "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node", .span = SPAN_TOKEN},
     {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(N) for N nodes",
-     "Raise the cluster to the highest format level; after that no node can go back to an older release"},
+     "Raise the cluster to the highest format level that all members know; after that no node can go back to a release that lacks it"},
     COMMAND_HELP("anneal", ""),
 };
 COMMAND_TABLE(cluster_commands, "cluster", rows);

@@ -1,0 +1,19 @@
+/* The format level in a cluster of groups: what the two gossips of a node tell each other (mesh.c). */
+#ifndef ANNEAL_GOSSIP_MEMBERS_LEVELS_H
+#define ANNEAL_GOSSIP_MEMBERS_LEVELS_H
+
+#include "gossip/members/state.h"
+
+struct level_outlook {
+    unsigned level;
+    bool founded;       /* of a group: see struct levels */
+    bool may_upgrade;   /* of the mesh: all its members are up, and know the highest level */
+    enum origin origin; /* UNKNOWN: this group, or any in the mesh, may have to go back to an older release. WAITING: not known yet */
+};
+
+/* Hold the gossip's lock. */
+struct level_outlook levels_look(const struct gossip *g);
+void levels_teach_group(struct gossip *g, const struct level_outlook *mesh);
+void levels_teach_mesh(struct gossip *g, const struct level_outlook *group);
+
+#endif

@@ -1,0 +1,78 @@
+"""Format level 3 beside f74675ce, which knows levels 1 and 2."""
+import pytest
+from loads import PageLoad
+from nodes import Nodes, is_upgraded, level, release, upgrade
+from servers import SERVER, agree, connected, until
+from stores import connect, on_directory
+
+TWO_GROUPS = {0: ["--group", "a"], 1: ["--group", "b"]}
+
+
+@pytest.fixture(scope="module")
+def old():
+    return release("f74675ce")
+
+
+class Mixed(Nodes):
+    """Node 0 runs today's program from the start."""
+
+    def start(self, i, *options, loaded=True, binary=None):
+        return super().start(i, *options, loaded=loaded, binary=binary or (self.binary if i else SERVER))
+
+
+def levels(cluster):
+    return {level(client) for client in cluster.clients()}
+
+
+@pytest.mark.parametrize("own", [None, TWO_GROUPS], ids=["no groups", "groups"])
+def test_a_new_cluster_of_both_releases_takes_level_2(old, own):
+    with Mixed(old, 2, own=own) as cluster:
+        until(lambda: levels(cluster) == {2})
+        until(lambda: "runs an older release" in upgrade(connect(cluster, 0)))
+        cluster.replace(1, SERVER)
+        until(lambda: levels(cluster) == {2})
+
+
+@pytest.mark.parametrize("asked", [0, 1], ids=["today's", "f74675ce"])
+def test_either_release_raises_a_cluster_of_both_from_level_1_to_2(old, asked):
+    with Nodes(release("b70f733"), 2, "--appendonly", "yes") as cluster:
+        connected(cluster.clients())
+        cluster.replace(0, SERVER)
+        cluster.replace(1, old)
+        connected(cluster.clients())
+        assert levels(cluster) == {1}
+        until(lambda: upgrade(connect(cluster, asked)) is None)
+        until(lambda: levels(cluster) == {2})
+
+
+def test_a_group_of_f74675ce_is_not_ready_in_an_upgraded_cluster(old):
+    with Nodes(SERVER, 2, "--groups", "2", own=TWO_GROUPS) as cluster:
+        until(lambda: levels(cluster) == {3} and cluster.readiness(0) == "ok")
+        cluster.replace(1, old, loaded=False)
+        until(lambda: cluster.readiness(1).startswith("version"))
+        until(lambda: "knows only format level 2" in cluster.nodes[0].output())
+        assert connect(cluster, 0).info()["unfit"] == "no"
+
+
+def test_two_regions_with_large_values_go_forth_and_back_and_are_upgraded_under_load(old, tmp_path):
+    regions = {i: ["--region", region] for i, region in enumerate(["east", "west"] * 2)}
+    options = ["--appendonly", "yes", "--threads", "1", "--evicted-reads-ms", "60000", "--shutdown-timeout", "60", *on_directory(tmp_path)]
+    with Nodes(old, 4, *options, own=regions) as cluster:
+        until(lambda: levels(cluster) == {2})
+        with PageLoad(cluster) as load:
+            for i, binary in [(0, SERVER), (1, SERVER), (2, SERVER), (3, SERVER), (1, old), (1, SERVER)]:
+                load.goes_on()
+                cluster.replace(i, binary)
+                connected(cluster.clients())
+                assert levels(cluster) == {2}
+            until(lambda: upgrade(connect(cluster, 0)) is None)
+            until(lambda: all(map(is_upgraded, cluster.clients())))
+            load.goes_on()
+            cluster.replace(3, SERVER)  # its log has both levels
+            load.goes_on()
+        clients = cluster.clients()
+        agree(clients)
+        for client in clients:
+            load.check(client)
+            info = client.info("gossip")
+            assert (info["gossip_audit_mismatches"], info["gossip_messages_malformed"]) == (0, 0)
