@@ -2,7 +2,10 @@
 
 Each node gets a network namespace without a name, which is gone when nobody is in it any more, with one TUN device.
 A process of ours reads what one device sends and writes it to another: late, twice, in another order, or not at
-all, by the rule for that pair in that direction. Needs root and /dev/net/tun; no bridge, no tc, nothing to tidy up."""
+all, by the rule for that pair in that direction. Needs root and /dev/net/tun; no bridge, no tc, nothing to tidy up.
+
+A rule may lead through a Link, which has a bandwidth and a queue. The nodes' own TCP then meets what it meets between regions."""
+import collections
 import contextlib
 import ctypes
 import fcntl
@@ -21,6 +24,10 @@ CLONE_NEWNET, TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x40000000, 0x400454CA, 0x0001, 0x
 LIBC = ctypes.CDLL(None, use_errno=True)
 PACKETS_HELD_MAX = 20000  # beyond: lost, as in any switch
 
+# One direction of a line. All rules whose links have one name share its bandwidth and its queue, first in, first out.
+# A packet that would wait for more than `queue_s` is lost. Bytes include the headers of IP and TCP.
+Link = collections.namedtuple('Link', 'name bytes_per_s queue_s')
+
 
 def checked(result, what):
     if result < 0:
@@ -30,7 +37,8 @@ def checked(result, what):
 class Rule:
     """What happens to packets from one node to another."""
 
-    def __init__(self, blocked=False, loss=0.0, delay_s=0.0, jitter_s=0.0, twice=0.0):
+    def __init__(self, blocked=False, loss=0.0, delay_s=0.0, jitter_s=0.0, twice=0.0, link=None):
+        self.link = link
         self.blocked, self.loss, self.delay_s, self.jitter_s, self.twice = blocked, loss, delay_s, jitter_s, twice
 
 
@@ -55,7 +63,7 @@ class Namespaces:
         maker.join()
         if failures:
             raise failures[0]
-        self.rules = {}
+        self.lock = threading.Lock()
         self.orders, theirs = multiprocessing.Pipe()
         self.switch = multiprocessing.get_context('fork').Process(target=switch, args=(devices, theirs, self.orders, seed), daemon=True)
         self.switch.start()
@@ -80,7 +88,22 @@ class Namespaces:
 
     def set_rules(self, rules):
         """{(from, to): Rule}; pairs that are not named have none."""
-        self.orders.send(rules)
+        with self.lock:
+            self.orders.send(rules)
+
+    def carried(self):
+        """The bytes that have arrived through each link so far, by its name."""
+        with self.lock:
+            self.orders.send(None)
+            return self.orders.recv()
+
+    def tune_tcp(self, bytes_per_s):
+        """For new connections through links. CUBIC is Linux's default, and fills a deep queue, which BBR would hide.
+        Fast links get larger packets, which saves the switch CPU time. A packet takes 2 ms, if Ethernet has such a size."""
+        mtu = min(9000, max(1500, int(bytes_per_s * 0.002)))
+        for i in range(len(self.spaces)):
+            with self.inside(i):
+                subprocess.run(f'ip route replace 10.77.0.0/24 dev node0 mtu {mtu} congctl cubic'.split(), check=True)
 
     def close(self):
         self.orders.close()
@@ -105,6 +128,9 @@ def switch(devices, orders, not_ours, seed):
     not_ours.close()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     rng, rules, held, count = random.Random(seed), {}, [], 0
+    busy_until, carried = {}, collections.Counter()
+    with contextlib.suppress(OSError):
+        os.nice(-10)  # a real network does not slow down when the nodes are busy
     poll = select.poll()
     for fd in devices + [orders.fileno()]:
         poll.register(fd, select.POLLIN)
@@ -113,8 +139,12 @@ def switch(devices, orders, not_ours, seed):
         for fd, _ in poll.poll(max(0, wait_s * 1000)):
             if fd == orders.fileno():
                 try:
-                    rules = orders.recv()
-                except (EOFError, KeyboardInterrupt):
+                    order = orders.recv()
+                    if order is None:
+                        orders.send(carried)
+                    else:
+                        rules = order
+                except (EOFError, ConnectionError, KeyboardInterrupt):
                     return
                 continue
             from_, now = devices.index(fd), time.monotonic()
@@ -129,10 +159,23 @@ def switch(devices, orders, not_ours, seed):
                 for _ in range(1 + (rng.random() < rule.twice)):
                     if not rule.blocked and rng.random() >= rule.loss and len(held) < PACKETS_HELD_MAX:
                         count += 1
-                        heapq.heappush(held, (now + rule.delay_s + rng.random() * rule.jitter_s, count, to, packet))
+                        sent = enqueue(busy_until, rule.link, len(packet), now) if rule.link else now
+                        if sent is not None:
+                            heapq.heappush(held, (sent + rule.delay_s + rng.random() * rule.jitter_s, count, to, packet, rule.link))
         while held and held[0][0] <= time.monotonic():
-            _, _, to, packet = heapq.heappop(held)
+            _, _, to, packet, link = heapq.heappop(held)
             deliver(devices[to], packet)
+            if link:
+                carried[link.name] += len(packet)
+
+
+def enqueue(busy_until, link, size, now):
+    """When the link will have sent a packet, or None if its queue is full. Times are computed, so late wake-ups cost no bandwidth."""
+    begins = max(now, busy_until.get(link.name, now))
+    if begins - now > link.queue_s:
+        return None
+    busy_until[link.name] = begins + size / link.bytes_per_s
+    return busy_until[link.name]
 
 
 def packets(fd):

@@ -185,11 +185,14 @@ class Node:
 
 
 class Cluster:
+    far_s = FAR_S
+
     def __init__(self, directory, network, policies, log_bytes, shards, lifetime_s, regions, tally):
         servers.LIFETIME_S = str(int(lifetime_s))
         self.dir, self.network, self.complaints, self.nodes = directory, network, [], []
         self.log_bytes, self.shards, self.regions = log_bytes, shards, regions
         self.tally = tally
+        self.links = {}  # the Link into each region, if bandwidth is limited
         tally.count('no-network-faults', not network.apart)
         self.key = os.path.join(directory, 'key')
         with open(self.key, 'w') as f:
@@ -202,10 +205,11 @@ class Cluster:
         rules = dict(harm)
         for a in self.nodes if self.regions else ():
             for b in self.nodes:
-                far_s = FAR_S.get(tuple(sorted((a.region(), b.region()))))
+                far_s = self.far_s.get(tuple(sorted((a.region(), b.region()))))
                 if far_s:
                     rule = rules.setdefault((a.i, b.i), Rule())
                     rule.delay_s += far_s
+                    rule.link = self.links.get(b.region())
         self.network.set_rules(rules)
 
     def starts(self):
