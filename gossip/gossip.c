@@ -88,7 +88,6 @@ void gossip_free(struct gossip *g) {
     posts_free(g);
     lines_free(g);
     fetches_free(g);
-    fill_free(g);
     handover_free(g);
     pulls_forget_all(g);
     vclock_fini(&g->replication->points.reached);

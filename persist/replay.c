@@ -291,6 +291,19 @@ void replay_gaps_fini(struct replay_gaps *g) {
     *g = (struct replay_gaps){0};
 }
 
+static void read_values(const struct replay_sink *s, struct wire_reader *reader) {
+    for (uint64_t number, lacked; !reader->bad && (number = wire_read_u64(reader)) != 0;) {
+        uint64_t key_hash = wire_read_u64(reader);
+        if (number > s->to.shard_count) reader->bad = true;
+        if (reader->bad) return;
+        struct shard *shard = s->to.shards[number - 1];
+        shard_lock(shard);
+        if (shard_read_held(shard, reader, key_hash, &lacked) != STATUS_OK) reader->bad = true;
+        shard_unlock(shard);
+        make_room(s);
+    }
+}
+
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
     struct wire_reader reader;
     if (wire_open_stored(&reader, payload, s->to.replicas) != STATUS_OK) {
@@ -298,6 +311,7 @@ void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
         return;
     }
     uint64_t number = wire_read_u64(&reader);
+    bool has_values = !number && reader.end - reader.at > 1 && !*reader.at;
     while (!reader.bad && (number = wire_read_u64(&reader)) != 0) {
         struct wire_reader before = reader;
         enum status status = apply(s, &reader, number, false, NULL);
@@ -305,6 +319,7 @@ void replay_read_deltas(const struct replay_sink *s, struct bytes payload) {
         s->counts->gaps += status == STATUS_ERR_GAP;
         if (status != STATUS_OK && status != STATUS_ERR_GAP) reader.bad = true;
     }
+    if (has_values) read_values(s, &reader);
     *(reader.bad ? &s->counts->malformed : &s->counts->messages) += 1;
     wire_close(&reader);
 }

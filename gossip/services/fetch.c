@@ -395,8 +395,8 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);
         complete += a.complete;
-        if (a.complete) fill_came(g, s);
     }
+    if (!r->bad) fetched_log(g, message_with(r)->bytes, !count);
     g->stats.fetches_answered += complete;
     if (count) fill_answered(g, message_with(r)->bytes.len / count);
     if (complete && g->config.fetched) g->config.fetched(g->config.arg);

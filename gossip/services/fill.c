@@ -31,29 +31,6 @@ void fill_answered(struct gossip *g, uint64_t bytes_a_key) {
     f->answer_bytes = bytes_a_key > before ? bytes_a_key : (3 * before + bytes_a_key) / 4 + 1;
 }
 
-/* A node with a limit would only evict them again. */
-void fill_came(struct gossip *g, uint32_t shard) {
-    struct fill *f = &g->services->fill;
-    if (room_of_self(g) != UINT64_MAX || !g->config.applied.changed) return;
-    if (!f->refilled) f->refilled = mem_zero(g->config.shard_count, sizeof *f->refilled);
-    f->refilled[shard] = f->any_refilled = true;
-}
-
-/* The disk log has the ghosts, from the answers that brought them. It gets each shard once more, with the values. */
-static void save_values(struct gossip *g) {
-    struct fill *f = &g->services->fill;
-    bool any = f->any_refilled;
-    f->any_refilled = false;
-    for (uint32_t s = 0; any && s < g->config.shard_count; s++) {
-        if (!f->refilled[s]) continue;
-        f->refilled[s] = !shard_view_enter(g, s);
-        f->any_refilled = f->any_refilled || f->refilled[s];
-        if (f->refilled[s]) continue;
-        g->config.applied.changed(g->config.applied.self, s);
-        shard_unlock(g->config.shards[s]);
-    }
-}
-
 static bool has_news(const struct gossip *g) {
     uint64_t pass = values_pass(g);
     for (uint32_t i = 0; i < g->member_count && pass; i++)
@@ -115,7 +92,6 @@ static void go_on(struct gossip *g) {
 int64_t fill_tick(struct gossip *g) {
     struct fill *f = &g->services->fill;
     if (!g->config.memory) return INT64_MAX;
-    if (!f->runs) save_values(g);
     bool wants = fill_has_room(g) && joining_has_writes(g);
     if (!f->runs && (!wants || !atomic_load(&g->config.memory->ghosts))) return INT64_MAX;
     if (!f->runs) {
@@ -126,5 +102,3 @@ int64_t fill_tick(struct gossip *g) {
     if (wants) go_on(g);
     return wants ? g->now.mono_us + MS : gossip_spill_memory(g) ? g->now.mono_us + FULL_MS * MS : INT64_MAX;
 }
-
-void fill_free(struct gossip *g) { mem_free(g->services->fill.refilled); }

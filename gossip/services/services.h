@@ -71,8 +71,6 @@ struct fill {
     uint64_t learned;           /* the ghosts that had come from peers when it began */
     uint64_t answer_bytes;      /* about, for each key */
     int64_t ended_us, pause_us; /* the last pass; 0: there was none */
-    bool *refilled;             /* for each shard: values have come back that the disk log lacks */
-    bool any_refilled;
 };
 
 /* This node is about to stop, and asks which keys the others lack (handover.c). */
@@ -142,14 +140,16 @@ void fetches_free(struct gossip *g);
 
 /* fill.c: gets all evicted values back, while there is room. */
 int64_t fill_tick(struct gossip *g); /* returns when to call again */
-void fill_came(struct gossip *g, uint32_t shard);
 void fill_answered(struct gossip *g, uint64_t bytes_a_key);
 static inline bool member_answers(const struct gossip *g, const struct member *m) {
     return m->up && member_counts(m) && !member_is_away(g, m);
 }
 void fill_soon(struct gossip *g); /* a pass begins without the pause after the last one */
 bool fill_has_room(const struct gossip *g);
-void fill_free(struct gossip *g);
+
+/* fetched_log.c. Call it after a HELD or FETCHED may have given back any value, and before the next delta is read. `is_mail`: a script is yet
+ * to read the message. No shard may be locked. */
+void fetched_log(struct gossip *g, struct bytes message, bool is_mail);
 
 /* handover.c: values that only this node has, when it stops or leaves. */
 message_reader lacking_read, lacked_read;

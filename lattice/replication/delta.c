@@ -335,6 +335,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
         gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;
     if (d.parsed.has_patchables && !patches_find_bases(shard, &d.parsed, reader->source, bases, !gap)) gap = true;
     if (gap) status = STATUS_ERR_GAP;
+    d.parsed.is_logged = !gap && reader->source != WIRE_STORED;
     if (applied >= d.hi && !shard_is_whole(shard)) { /* an image with ghosts may have come first */
         refill(shard, &d.parsed);
         shard->hooks->merge_ends(shard);

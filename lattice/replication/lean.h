@@ -15,4 +15,9 @@ bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most
 /* shard_write_held, but only with the elements that have one of the dots. They are sorted by dot_compare. */
 void shard_write_held_of(struct shard *shard, struct wire_writer *writer, uint64_t key_hash, const struct dot *dots, size_t count);
 
+/* Says which values fetches have brought since shard_forget_fetched. NEW: one that was never here. Both need no lock. */
+enum { FETCHED_AGAIN = 1, FETCHED_NEW = 2 };
+unsigned shard_fetched(const struct shard *shard);
+void shard_forget_fetched(struct shard *shard);
+
 #endif

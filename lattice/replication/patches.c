@@ -112,7 +112,7 @@ void patch_apply(struct parsed *p, const struct unit *u) {
 
 /* Other values have no room to say that they were refilled. */
 bool patch_base_is_logged(const struct shard *shard, const struct sibling *value) {
-    return sibling_is_patchable(value) ? !patchable_head(value->data)->is_refilled : !replication_of(shard)->refills.count;
+    return sibling_is_patchable(value) ? !patchable_head(value->data)->is_refilled : !replication_of(shard)->refills.unlogged;
 }
 
 struct bytes patch_base_hold(const struct sibling *value) {

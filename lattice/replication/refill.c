@@ -4,6 +4,7 @@
  * image with ghosts is read before or after one with the values. */
 #include <stdlib.h>
 
+#include "lattice/replication/lean.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
 
@@ -14,11 +15,12 @@ struct offer {
     struct dot dot;
     const struct unit *unit;
     const struct payload *payload;
-    bool taken;
+    bool taken, was_learned;
 };
 
 struct offers {
     struct shard *shard;
+    const struct parsed *message;
     struct offer *offers;
     size_t offer_count, offer_cap;
 };
@@ -34,8 +36,21 @@ static bool is_offered(const struct ghost *ghost, void *of_one_key) {
     struct offer *offer = bsearch(&ghost->dot, o->offers, o->offer_count, sizeof *offer, dot_compare);
     if (!offer || offer->taken || offer->unit->field_hash != ghost->field_hash) return false;
     offer->taken = ghost_is_of(o->shard, ghost, offer->payload);
+    offer->was_learned = ghost->learned;
     return offer->taken;
 }
+
+/* A value that the disk log may lack is no base for a patch. */
+static void note_source(struct shard *shard, const struct parsed *message, const struct offer *offer) {
+    if (message->is_fetched && (offer->was_learned || !shard->spill))
+        __atomic_fetch_or(&replication_of(shard)->fetched, offer->was_learned ? FETCHED_NEW : FETCHED_AGAIN, __ATOMIC_RELAXED);
+    if (message->is_logged && offer->was_learned && !shard->spill && shard_level(shard) >= LEVEL_FAR_LINKS) return;
+    replication_of(shard)->refills.unlogged = true;
+    if (offer->payload->clock & MARK_PATCHABLE) patchable_head(offer->payload->value.data)->is_refilled = true;
+}
+
+unsigned shard_fetched(const struct shard *shard) { return __atomic_load_n(&replication_of(shard)->fetched, __ATOMIC_RELAXED); }
+void shard_forget_fetched(struct shard *shard) { __atomic_store_n(&replication_of(shard)->fetched, 0, __ATOMIC_RELAXED); }
 
 static void put_back(struct shard *shard, const struct offer *offer) {
     const struct unit *u = offer->unit;
@@ -43,7 +58,6 @@ static void put_back(struct shard *shard, const struct offer *offer) {
     struct handle handle;
     handle_make(shard, ref, shard_key_by_ref(shard, ref), u->field_hash, u->field, &handle);
     bool was_live = handle.key && key_live(handle.key);
-    if (offer->payload->clock & MARK_PATCHABLE) patchable_head(offer->payload->value.data)->is_refilled = true;
     handle_begin_change(shard, &handle);
     handle_add(shard, &handle, offer->dot, offer->payload->clock, offer->payload->value);
     handle_end_change(shard, &handle);
@@ -67,8 +81,11 @@ static void refill_key(struct offers *o) {
     uint64_t key_hash = o->offers->unit->key_hash;
     if (!ghosts_take_if(shard, key_hash, is_offered, o)) return;
     shard->hooks->refills(shard, key_hash, true);
-    for (size_t i = 0; i < o->offer_count; i++)
-        if (o->offers[i].taken) put_back(shard, &o->offers[i]);
+    for (size_t i = 0; i < o->offer_count; i++) {
+        if (!o->offers[i].taken) continue;
+        note_source(shard, o->message, &o->offers[i]);
+        put_back(shard, &o->offers[i]);
+    }
     key_note_partial(shard, key_hash);
     shard->hooks->refills(shard, key_hash, false);
     count_refill(shard, key_hash);
@@ -81,12 +98,12 @@ void refill(struct shard *shard, const struct parsed *p) {
         const struct unit *u = &p->units[i];
         if (!u->dots_count || !ghosts_have(shard, u->key_hash)) continue;
         for (const struct payload *one = &p->payloads[u->dots_at]; one < &p->payloads[u->dots_at + u->dots_count]; one++)
-            *MORE(&all, offer) = (struct offer){one->dot, u, one, false};
+            *MORE(&all, offer) = (struct offer){one->dot, u, one, false, false};
     }
     if (all.offer_count) qsort(all.offers, all.offer_count, sizeof *all.offers, by_key_and_dot);
     for (size_t from = 0, to = 0; from < all.offer_count; from = to) {
         while (to < all.offer_count && all.offers[to].unit->key_hash == all.offers[from].unit->key_hash) to++;
-        refill_key(&(struct offers){.shard = shard, .offers = all.offers + from, .offer_count = to - from});
+        refill_key(&(struct offers){.shard = shard, .message = p, .offers = all.offers + from, .offer_count = to - from});
     }
     mem_free(all.offers);
 }
@@ -128,7 +145,7 @@ static bool lacks_all(const struct shard *shard, uint64_t key_hash, const struct
 /* `lacked` is NULL if the sender does not tell what it lacks. */
 static enum status read_key(struct shard *shard, struct wire_reader *reader, uint64_t key_hash, uint64_t *lacked) {
     shard_assert_held(shard);
-    struct parsed p = {0};
+    struct parsed p = {.is_fetched = true, .is_logged = lacked != NULL};
     struct vclock applied = {0};
     bool good = read_wholes(shard, reader, &p, false);
     if (good && lacked) wire_read_vclock(reader, &applied);

@@ -23,6 +23,7 @@ struct element_names {
 struct refills {
     uint64_t count; /* so far */
     bool noted;     /* `hashes` has the last of them */
+    bool unlogged;  /* the disk log may lack one of these values */
     struct buf hashes;
 };
 
@@ -58,6 +59,7 @@ struct shard_replication {
     struct shard shard;
     struct feed feed;
     unsigned images;         /* atomic: so many are under way (image.h) */
+    unsigned fetched;        /* atomic: see shard_fetched */
     struct buf reserved;     /* reserved.h */
     struct records log;      /* shard_reset clears this and all that follows */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */

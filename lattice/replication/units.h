@@ -57,6 +57,8 @@ struct parsed {
     struct parsed_range *ranges;
     size_t splice_count, splice_cap, range_count, range_cap;
     bool has_patchables;
+    bool is_fetched;
+    bool is_logged;      /* the disk log gets the message if it has a value that was never here */
     bool is_only_copied; /* the parser does not look at the shard's state, so it needs no lock */
     size_t unit_count, unit_cap, payload_count, payload_cap, removed_dot_count, removed_dot_cap,
         increment_count, increment_cap;
