@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "gossip/services/far_values.h"
 #include "gossip/services/services.h"
 
 #define X(number, name, reader, flags) [number] = {reader, flags},
@@ -33,9 +34,9 @@ static void equip_member(struct gossip *g, struct member *m) {
 static const struct listeners listeners = {
     .member = {[MEMBER_BEGINS] = {equip_member},
                [MEMBER_COMES] = {digests_begin, pulls_begin},
-               [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked},
-               [MEMBER_HAS_ROOM] = {requests_serve},
-               [MEMBER_CUT_OFF] = {pulls_forget},
+               [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop},
+               [MEMBER_HAS_ROOM] = {requests_serve, wants_serve},
+               [MEMBER_CUT_OFF] = {pulls_forget, wants_drop},
                [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, receipts_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
     .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, receipts_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
@@ -88,6 +89,7 @@ void gossip_free(struct gossip *g) {
     posts_free(g);
     lines_free(g);
     fetches_free(g);
+    wants_free(g);
     handover_free(g);
     pulls_forget_all(g);
     vclock_fini(&g->replication->points.reached);
@@ -187,6 +189,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     joining_is_over(g);
     next = earlier(next, retire_tick(g));
     asks_send(g);
+    next = earlier(next, flows_tick(g));
     if (atomic_load(&g->pace.any_dirty)) next = earlier(next, g->pace.not_before_us);
     return earlier(next, earlier(g->own.next_heartbeat_us, g->replication->stable.next_us));
 }
@@ -211,6 +214,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     expired_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g);
     next = earlier(next, lines_tick(g));
+    if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
     g->pace.planned_us = next;
     posts_follow_members(g);
     pthread_mutex_unlock(&g->lock);
@@ -436,7 +440,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
     *out = (struct member_info){.id = m->id, .status = member_status_of(g, m), .connected = m->up, .heard = member_is_heard(g, m),
                                 .silent_ms = (mono_us - m->heard_us) / MS,
                                 .digest_age_ms = m->beat_us ? (mono_us - m->beat_us) / MS : -1,
-                                .ack_us = m->ack_us, .outbox_bytes = m->transfer.outbox.bytes,
+                                .ack_us = m->ack_us, .outbox_bytes = transfer_queued(m),
                                 .bytes_sent = window_bytes(g, m), .bytes_received = m->transfer.bytes_received};
     address_show(m->address, out->address);
     memcpy(out->region, m->region, sizeof out->region);

@@ -459,6 +459,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(bundles_sent, COUNTER, COUNT, "bundles of frames forwarded to other regions")                                       \
     X(bundles_received, COUNTER, COUNT, "bundles of frames received from other regions")                                  \
     X(bundles_dropped, COUNTER, COUNT, "bundles not passed on because a region or a peer was too slow; it pulls")         \
+    X(bundles_lean, COUNTER, COUNT, "bundles sent without their large values, which the other region fetches afterwards") \
     X(peers_left_out, COUNTER, COUNT, "times that a slow peer was not waited for any more")                               \
     X(posts_sent, COUNTER, COUNT, "messages of PUBLISH sent to peers")                                                    \
     X(posts_received, COUNTER, COUNT, "messages of PUBLISH received from peers")                                          \

@@ -71,16 +71,21 @@ bool member_counts(const struct member *m) { return !m->left && !m->gone; }
 bool member_may_write(const struct member *m) { return !m->left_for_good && !m->gone; }
 bool member_needs_resets(const struct member *m) { return member_may_write(m) || !m->stream_closed; }
 
+int64_t member_silence_us(const struct gossip *g, const struct member *m, int64_t since_us) {
+    int64_t delay_us = m->near ? 0 : m->ack_us < g->config.down_ms * MS ? m->ack_us : g->config.down_ms * MS;
+    return g->now.mono_us - since_us - delay_us;
+}
+
 enum member_status member_status_of(const struct gossip *g, const struct member *m) {
     if (m->gone) return MEMBER_GONE;
     if (m->left) return MEMBER_LEFT;
     if (!m->present) return MEMBER_DOWN;
-    int64_t silent_ms = (g->now.mono_us - m->heard_us) / MS;
+    int64_t silent_ms = member_silence_us(g, m, m->heard_us) / MS;
     return silent_ms >= g->config.down_ms ? MEMBER_DOWN : silent_ms >= g->config.suspect_ms ? MEMBER_SUSPECT : MEMBER_UP;
 }
 
 bool member_is_heard(const struct gossip *g, const struct member *m) {
-    return m->present && m->transfer.fresh_us && g->now.mono_us - m->transfer.fresh_us < g->config.suspect_ms * MS;
+    return m->present && m->transfer.fresh_us && member_silence_us(g, m, m->transfer.fresh_us) < g->config.suspect_ms * MS;
 }
 
 #define ROUND_TRIP_MS_MAX 1000
@@ -344,6 +349,7 @@ void members_heard(struct gossip *g, struct member *m, bool itself) {
     if (itself) m->last_message_us = g->now.mono_us;
     on_heard(g, m);
     if (itself && m->present && !m->owns_address) claim_address(g, m);
+    if (itself && !m->near) relay_heard(g, m);
 }
 
 void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool misses_members) {
@@ -642,7 +648,7 @@ bool members_have_majority(const struct gossip *g) {
 /* True if a member has been silent for long enough to be declared gone. It must be down as well, even if gone_ms is shorter: members
  * that are not down count for the majority, so otherwise two halves of a cluster could declare each other gone. */
 static bool is_gone(struct gossip *g, const struct member *m) {
-    int64_t silent_ms = (g->now.mono_us - m->heard_us) / MS;
+    int64_t silent_ms = member_silence_us(g, m, m->heard_us) / MS;
     if (silent_ms >= g->config.down_ms && member_is_replaced_for_good(g, m)) return true;
     if (!member_counts(m) || silent_ms < g->config.gone_ms || silent_ms < g->config.down_ms) return false;
     return !m->unidentified || !joins_may_hide_node(g);
@@ -660,8 +666,8 @@ static void present_judge(struct gossip *g, struct member *m) {
     if (m->link >= 0 && (m->left || is_dialled_in_vain(g, m))) member_hangup(g, m);
     if (!m->left) member_dial(g, m);
     /* The rest of a long message does not come, and others need the memory. */
-    if (g->now.mono_us - m->transfer.progress_us >= g->config.down_ms * MS) transfer_give_up(g, m);
-    if (g->now.mono_us - m->heard_us >= g->config.down_ms * MS) member_make_absent(g, m);
+    if (member_silence_us(g, m, m->transfer.progress_us) >= g->config.down_ms * MS) transfer_give_up(g, m);
+    if (member_silence_us(g, m, m->heard_us) >= g->config.down_ms * MS) member_make_absent(g, m);
 }
 
 static void member_judge(struct gossip *g, struct member *m, bool majority) {

@@ -17,16 +17,16 @@
  * The relay to a region is the first node, by id, that hears a node there. Every node says in its digests which regions it does not hear. So all
  * agree on the relay soon, and another node takes over if it stops, or if only its own way to that region is cut. */
 #include "core/compress.h"
-#include "gossip/members/state.h"
+#include "gossip/members/bundles.h"
 
 #define BUNDLE_BYTES (192u << 10)    /* a bundle is sent at once when it has so many */
 #define BUNDLE_BYTES_MAX (16u << 20) /* longer ones are refused */
-#define LENGTH_BYTES 4u
+#define LENGTH_BYTES BUNDLE_LENGTH_BYTES
 
 /* ------------------------------------------------------------- who is a relay */
 
 static bool was_heard_lately(const struct gossip *g, const struct member *m) {
-    return m->up && m->last_message_us && g->now.mono_us - m->last_message_us < g->config.heartbeat_ms * MS * 5 / 2;
+    return m->up && m->last_message_us && member_silence_us(g, m, m->last_message_us) < g->config.heartbeat_ms * MS * 5 / 2;
 }
 
 static bool is_named(const struct buf *names, const char *region) {
@@ -40,10 +40,17 @@ static bool comes_first(const struct gossip *g, const struct member *m) {
     return m->near && m->id.node < g->config.self.node && member_counts(m) && was_heard_lately(g, m);
 }
 
-bool is_first_near(const struct gossip *g) {
+const struct member *first_near(const struct gossip *g) {
+    const struct member *first = NULL;
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (comes_first(g, g->members[i])) return false;
-    return true;
+        if (comes_first(g, g->members[i]) && (!first || g->members[i]->id.node < first->id.node)) first = g->members[i];
+    return first;
+}
+
+bool has_neighbours(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->up && g->members[i]->near && member_counts(g->members[i])) return true;
+    return false;
 }
 
 static bool another_relays_to(const struct gossip *g, const char *region) {
@@ -85,6 +92,12 @@ static const struct region *region_of(const struct gossip *g, const struct membe
     for (uint32_t i = 0; i < g->relay.region_count; i++)
         if (strcmp(g->relay.regions[i].name, m->region) == 0) return &g->relay.regions[i];
     return NULL;
+}
+
+/* Deltas must flow again before the region pulls. Else it would lack those until the next heartbeat, and pull once more. */
+void relay_heard(struct gossip *g, const struct member *m) {
+    const struct region *r = region_of(g, m);
+    if (m->up && m->present && member_counts(m) && (r ? !r->target : g->relay.region_count < REGIONS_MAX)) relay_tick(g);
 }
 
 bool relay_pings(struct gossip *g, const struct member *m) {
@@ -129,9 +142,7 @@ static void write_bundle(struct wire_writer *w, struct gossip *g) {
     struct buf packed = {0};
     struct buf *parts = &g->relay.bundle;
     compress_bytes(buf_bytes(parts), &packed);
-    message_begin(g, w, MESSAGE_BUNDLE);
-    wire_u64(w, parts->len);
-    wire_bytes(w, buf_bytes(&packed));
+    bundle_write(g, w, parts->len, buf_bytes(&packed));
     buf_fini(&packed);
 }
 
@@ -139,7 +150,9 @@ static void send_bundle(struct gossip *g) {
     struct member *targets[REGIONS_MAX];
     struct wire_writer w;
     uint32_t count = find_targets(g, targets);
-    if (count) {
+    if (gossip_level(g) >= LEVEL_FAR_LINKS) {
+        bundles_send(g, targets, count, buf_bytes(&g->relay.bundle));
+    } else if (count) {
         write_bundle(&w, g);
         transfer_send_some(g, targets, count, &w);
         g->stats.bundles_sent += count;
@@ -150,17 +163,17 @@ static void send_bundle(struct gossip *g) {
 }
 
 /* A part is sent at once if the last bundle was sent long ago. */
-void relay_take(struct gossip *g, struct bytes part) {
-    if (!g->relay.active) return;
-    if (g->relay.bundle.len + LENGTH_BYTES + part.len > BUNDLE_BYTES_MAX) { /* other regions pull it */
+struct buf *relay_take(struct gossip *g, size_t len) {
+    if (!g->relay.active) return NULL;
+    if (g->relay.bundle.len + LENGTH_BYTES + len > BUNDLE_BYTES_MAX) { /* other regions pull it */
         g->stats.bundles_dropped++;
-        return;
+        return NULL;
     }
-    uint8_t length[LENGTH_BYTES] = {(uint8_t)(part.len >> 24), (uint8_t)(part.len >> 16), (uint8_t)(part.len >> 8), (uint8_t)part.len};
+    uint8_t length[LENGTH_BYTES] = {(uint8_t)(len >> 24), (uint8_t)(len >> 16), (uint8_t)(len >> 8), (uint8_t)len};
     buf_put(&g->relay.bundle, length, sizeof length);
-    buf_put_bytes(&g->relay.bundle, part);
     if (!g->relay.due_us) g->relay.due_us = g->relay.sent_us + g->config.region_batch_us;
-    if (g->relay.due_us < g->now.mono_us || g->relay.bundle.len >= BUNDLE_BYTES) g->relay.due_us = g->now.mono_us;
+    if (g->relay.due_us < g->now.mono_us || g->relay.bundle.len + len >= BUNDLE_BYTES) g->relay.due_us = g->now.mono_us;
+    return &g->relay.bundle;
 }
 
 int64_t relay_due(struct gossip *g) {
@@ -182,9 +195,7 @@ static void spread(struct gossip *g, uint64_t size, struct bytes packed) {
         g->stats.bundles_dropped++;
         return;
     }
-    message_begin(g, &w, MESSAGE_BUNDLE);
-    wire_u64(&w, size);
-    wire_bytes(&w, packed);
+    bundle_write(g, &w, size, packed);
     transfer_spread(g, &w);
 }
 

@@ -42,6 +42,9 @@ struct parcel {
     uint64_t number;
     struct buf head, body; /* its dictionary and the rest; joining them would copy a long message once more */
 };
+static inline size_t parcel_len(const struct parcel *parcel) { return parcel->head.len + parcel->body.len; }
+static inline enum message_kind parcel_kind(const struct parcel *parcel) { return parcel->body.data[0]; }
+#define PART_HEADER 32U
 
 #define REGIONS_MAX 64u
 
@@ -90,6 +93,13 @@ enum way { DIRECT, BROADCAST, RELAYED, WAYS };
 
 #define WINDOW_FRAMES 256u     /* of a node, that a peer has not confirmed */
 #define MESSAGE_FRAMES_MAX 32u /* of one message to all */
+
+/* How a node deals with other regions. Its digests tell that, from format level 3 on. */
+struct stance {
+    bool declines_values; /* it is full, and a larger member has the data. So it wants only the large values that its clients use */
+    bool fills;           /* it has room, and fetches all values that it lacks */
+    bool catches_up;      /* it is getting writes that it lacks */
+};
 
 struct member {
     struct replica_id id; /* the node, and the replica as which it writes now */
@@ -152,6 +162,12 @@ struct member {
         bool left_out;   /* it has had too many for too long, so the others do not wait for it any more */
         struct heard_broadcasts heard;
     } window; /* window.c */
+    struct flow *flow; /* flow.h; NULL: it has none */
+    struct member_bundles {
+        uint64_t *last_long;    /* for each shard: the last message of TRAFFIC_LONG_NEWS with a delta of it; NULL: there was none */
+        int64_t pulls_until_us; /* its region gets no deltas; 0: it does */
+    } bundles;                  /* bundles.c */
+    struct stance stance;
     struct buf unreached; /* names of regions that it cannot reach, each with its terminating 0 (relay.c) */
     struct clock_heard clock;
     struct member_replication *replication; /* these two belong to the rooms above */
@@ -260,6 +276,7 @@ struct gossip {
         bool members_changed; /* since the table was last saved */
         uint32_t next_absent; /* tables tell of a few absent members at a time, from this one on */
         struct member_place place;
+        struct stance stance;
     } own; /* this node as a member (members.c) */
     struct {
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */
@@ -271,6 +288,7 @@ struct gossip {
         struct sealer sealer;
         uint64_t message_number, inbox_bytes;
         bool interrupted;         /* an outbox has parts that its link may have room for */
+        bool reads_chunks;        /* a message that came in chunks is being read */
         struct buf opened, plain; /* reused buffers */
     } transfer; /* transfer.c */
     struct {
@@ -324,6 +342,11 @@ struct gossip {
 void message_begin(const struct gossip *g, struct wire_writer *message, enum message_kind kind);
 /* Reads the head of an item of the list (shard + 1, ...)* 0. False: the list has ended, or is malformed. */
 bool message_next_shard(const struct gossip *g, struct wire_reader *r, uint32_t *shard) MUST_CHECK;
+struct parcel *parcel_of(struct gossip *g, struct wire_writer *message); /* NULL: it is larger than peers accept */
+void parcel_put_range(const struct parcel *parcel, size_t at, size_t end, struct buf *out);
+void parcel_release(struct parcel *parcel);
+void transfer_take(struct gossip *g, struct bytes bytes, struct replica_id sender); /* reads a whole message */
+uint64_t transfer_queued(const struct member *m);                                   /* bytes that wait to be sent */
 void transfer_send(struct gossip *g, struct member *m, struct wire_writer *message);
 /* Sends it to every peer with a connection, at once. The message has at most MESSAGE_FRAMES_MAX frames. */
 void transfer_broadcast(struct gossip *g, struct wire_writer *message);
@@ -356,13 +379,17 @@ message_reader taken_read;
 /* relay.c: regions. */
 void relay_tick(struct gossip *g); /* called at every heartbeat, and when a link comes or goes */
 bool relay_pings(struct gossip *g, const struct member *m); /* it is asked for a digest at every heartbeat, since it is in another region */
-void relay_take(struct gossip *g, struct bytes part); /* a part that was broadcast in this region: it is forwarded if this node is a relay */
+/* A part was broadcast in this region. A relay returns the buffer to which the caller appends its `len` bytes. NULL: it is not forwarded. */
+struct buf *relay_take(struct gossip *g, size_t len);
+void relay_heard(struct gossip *g, const struct member *m); /* it has sent a message */
 int64_t relay_due(struct gossip *g); /* sends what is due, and returns when to call again */
+bool has_neighbours(const struct gossip *g); /* some member of this region is connected */
 void relay_free(struct gossip *g);
 void relay_write_unreached(struct gossip *g, struct wire_writer *w); /* for digests */
 void relay_read_unreached(struct wire_reader *r, struct member *from);
 message_reader bundle_read;
-bool is_first_near(const struct gossip *g); /* this node fetches what its region lacks from other regions */
+/* The neighbour that pulls what the region lacks from other regions. NULL: this node does. */
+const struct member *first_near(const struct gossip *g);
 
 /* levels.c: the format level. */
 void levels_start(struct gossip *g);
@@ -419,6 +446,8 @@ bool member_may_write(const struct member *m);
 /* Resets must be remembered for it: its writes may be on their way, or in the object store. */
 bool member_needs_resets(const struct member *m);
 bool member_is_heard(const struct gossip *g, const struct member *m); /* its own messages arrive, directly or through a relay */
+/* The time since something came from it, less what the queues of a link between regions can explain. */
+int64_t member_silence_us(const struct gossip *g, const struct member *m, int64_t since_us);
 int64_t round_trip_us(const struct member *m); /* how long a message there and back takes; a second at most */
 void member_beats(struct gossip *g, struct member *m, uint64_t heartbeat, bool misses_members); /* it has sent its heartbeat */
 void members_tell(struct gossip *g, enum member_news news, struct member *m); /* calls the listeners */

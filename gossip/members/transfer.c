@@ -5,16 +5,15 @@
  *
  * A message to one member waits in that member's outbox (struct parcel). Each part is encrypted only when the link is about to take it, so a long
  * message does not keep the node from sending small writes. If an outbox is full, new messages to this member are dropped. It will learn from a
- * later digest what it has missed.
+ * later digest what it has missed. Most messages to another region pass through a flow first (flow.h).
  *
  * A receiver joins one message of each sender at a time, the newest. Links mostly keep the order of frames, so few parts arrive too
  * early. Some of these are kept until their turn comes. */
 #include <assert.h>
 
 #include "core/big_endian.h"
-#include "gossip/members/state.h"
+#include "gossip/members/bundles.h"
 
-#define PART_HEADER 32u
 #define PARTS_A_TURN 8u /* of a long message; then new writes are sent, however fast the link is */
 #define PART_BYTES (GOSSIP_FRAME_BYTES_MAX - SEAL_OVERHEAD_BYTES - PART_HEADER)
 
@@ -36,14 +35,31 @@ bool message_next_shard(const struct gossip *g, struct wire_reader *r, uint32_t 
     return number && !r->bad;
 }
 
-static size_t parcel_len(const struct parcel *parcel) { return parcel->head.len + parcel->body.len; }
 static uint32_t parcel_parts(const struct parcel *parcel) { return (uint32_t)(parcel_len(parcel) / PART_BYTES + 1); }
 
 /* Appends the bytes of the message from `at` up to `end`. */
-static void put_range(const struct parcel *parcel, size_t at, size_t end, struct buf *out) {
+void parcel_put_range(const struct parcel *parcel, size_t at, size_t end, struct buf *out) {
     size_t head = parcel->head.len, border = head < at ? at : head < end ? head : end;
     if (at < border) buf_put(out, parcel->head.data + at, border - at);
     if (border < end) buf_put(out, parcel->body.data + (border - head), end - border);
+}
+
+/* From format level 3 on, a relay forwards each message as one part, since it may have to leave out large values. `header` is of any of
+ * its parts. */
+static bool relays_parts(const struct gossip *g) { return gossip_level(g) < LEVEL_FAR_LINKS; }
+
+static void relay_message(struct gossip *g, const uint8_t *header, struct bytes front, struct bytes rest) {
+    struct buf *out = relay_take(g, PART_HEADER + front.len + rest.len);
+    if (!out) return;
+    buf_put(out, header, PART_HEADER - 4);
+    buf_put(out, (uint8_t[]){0, 0, 0, 1}, 4); /* index and count */
+    buf_put_bytes(out, front);
+    buf_put_bytes(out, rest);
+}
+
+static void relay_part(struct gossip *g, struct bytes part) {
+    struct buf *out = relay_take(g, part.len);
+    if (out) buf_put_bytes(out, part);
 }
 
 /* Replaces `frame` by a part of the message. */
@@ -58,24 +74,24 @@ static void seal_part_as(struct gossip *g, const struct parcel *parcel, uint32_t
     put_big_endian(header + 30, parcel_parts(parcel) | (audience == TO_REGION ? STAYS : 0), 2);
     g->transfer.plain.len = frame->len = 0;
     buf_put(&g->transfer.plain, header, sizeof header);
-    put_range(parcel, at, at + len, &g->transfer.plain);
+    parcel_put_range(parcel, at, at + len, &g->transfer.plain);
     frame_seal(&g->config.keys, &g->transfer.sealer, version, buf_bytes(&g->transfer.plain), frame);
-    if (audience == TO_ALL) relay_take(g, buf_bytes(&g->transfer.plain));
+    if (audience == TO_ALL && relays_parts(g)) relay_part(g, buf_bytes(&g->transfer.plain));
+    else if (audience == TO_ALL && !index) relay_message(g, header, buf_bytes(&parcel->head), buf_bytes(&parcel->body));
 }
 
 static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
     seal_part_as(g, parcel, index, audience, seal_version(gossip_level(g)), frame);
 }
 
-static void parcel_release(struct parcel *parcel) {
+void parcel_release(struct parcel *parcel) {
     if (!parcel || --parcel->refs) return;
     buf_fini(&parcel->head);
     buf_fini(&parcel->body);
     mem_free(parcel);
 }
 
-/* Finishes and frees the message. Returns NULL if it is larger than peers accept. */
-static struct parcel *parcel_of(struct gossip *g, struct wire_writer *message) {
+struct parcel *parcel_of(struct gossip *g, struct wire_writer *message) {
     struct parcel *parcel = mem_alloc(sizeof *parcel);
     *parcel = (struct parcel){.refs = 1, .sender = g->config.self, .number = ++g->transfer.message_number, .body = message->body};
     message->body = (struct buf){0};
@@ -148,12 +164,14 @@ int64_t transfers_tick(struct gossip *g) {
 }
 
 static void send_parcel(struct gossip *g, struct member *m, struct parcel *parcel) {
-    if (!parcel || !m->up) return;
+    if (!parcel || !m->up || flow_takes(g, m, parcel)) return;
     if (outbox_push(&m->transfer.outbox, parcel))
         transfer_flush(g, m);
     else
         g->stats.outbox_dropped++;
 }
+
+uint64_t transfer_queued(const struct member *m) { return m->transfer.outbox.bytes + flow_queued_in_all(m); }
 
 void transfer_send(struct gossip *g, struct member *m, struct wire_writer *message) {
     transfer_send_some(g, &m, 1, message);
@@ -208,6 +226,7 @@ static void inbox_clear(struct gossip *g, struct inbox *in) {
 }
 
 void transfer_give_up(struct gossip *g, struct member *m) {
+    flow_give_up(g, m);
     for (enum way way = DIRECT; way < WAYS; way++) {
         if (!m->transfer.inbox[way].count) continue;
         g->stats.parts_dropped += m->transfer.inbox[way].next;
@@ -216,6 +235,9 @@ void transfer_give_up(struct gossip *g, struct member *m) {
 }
 
 void transfer_forget(struct gossip *g, struct member *m) {
+    flow_give_up(g, m);
+    flow_free(m);
+    bundles_forget(m);
     while (m->transfer.outbox.count) outbox_pop(&m->transfer.outbox);
     for (enum way way = DIRECT; way < WAYS; way++) inbox_clear(g, &m->transfer.inbox[way]);
 }
@@ -232,14 +254,14 @@ static enum status message_open(struct gossip *g, struct message *m, struct byte
 }
 
 static void message_read(struct gossip *g, struct message *m) {
-    bool known = m->kind < MESSAGE_KINDS;
+    bool known = m->kind < MESSAGE_KINDS && g->kinds[m->kind].read;
     if (is_stranger(m) && !(known && g->kinds[m->kind].flags & KIND_OPEN)) g->stats.frames_stranger++;
     else if (known) g->kinds[m->kind].read(g, &m->r, m->from);
     else m->r.bad = true;
     if (m->r.bad) g->stats.messages_malformed++;
 }
 
-static void take_message(struct gossip *g, struct bytes bytes, struct replica_id sender) {
+void transfer_take(struct gossip *g, struct bytes bytes, struct replica_id sender) {
     struct message m;
     if (message_open(g, &m, bytes, sender) != STATUS_OK) {
         g->stats.messages_malformed++;
@@ -316,13 +338,16 @@ static bool join_part(struct gossip *g, struct inbox *in, const struct part *par
     return in->next == in->count;
 }
 
+static bool is_for_relay(const struct member *from, const struct part *part) { return part->way == BROADCAST && !part->stays && from->near; }
+
 /* Notes that a member is alive, if the part is newer than all before. An attacker may repeat old frames, which proves nothing. */
 static void hear(struct gossip *g, struct member *from, const struct part *part) {
     if (part->way != RELAYED) from->transfer.bytes_received += part->bytes.len + PART_HEADER + SEAL_OVERHEAD_BYTES;
     uint64_t *newest = &from->transfer.newest[part->way];
     uint32_t *newest_index = &from->transfer.newest_index[part->way];
-    if (part->way == BROADCAST && window_heard(g, from, part->broadcast, part->bytes.len) && !part->stays && from->near)
-        relay_take(g, bytes_of(part->bytes.data - PART_HEADER, part->bytes.len + PART_HEADER));
+    bool is_new = part->way == BROADCAST && window_heard(g, from, part->broadcast, part->bytes.len);
+    if (is_new && is_for_relay(from, part) && (part->count == 1 || relays_parts(g)))
+        relay_part(g, bytes_of(part->bytes.data - PART_HEADER, part->bytes.len + PART_HEADER));
     if (part->number < *newest || (part->number == *newest && part->index <= *newest_index)) return;
     *newest = part->number;
     *newest_index = part->index;
@@ -337,7 +362,7 @@ static void take_part(struct gossip *g, struct replica_id sender, const struct p
     else twins_stranger(g, sender);
     if (from && !from->present) from = NULL; /* the frame is a repeated one, or the member has left, or there is no place for it */
     if (part->count == 1) {
-        take_message(g, part->bytes, sender);
+        transfer_take(g, part->bytes, sender);
     } else if (!from) {
         g->stats.frames_stranger++;
     } else if (join_part(g, &from->transfer.inbox[part->way], part)) {
@@ -347,7 +372,8 @@ static void take_part(struct gossip *g, struct replica_id sender, const struct p
         in->message = (struct buf){0};
         g->transfer.inbox_bytes -= whole.len;
         *in = (struct inbox){.number = part->number};
-        take_message(g, buf_bytes(&whole), sender);
+        if (is_for_relay(from, part) && !relays_parts(g)) relay_message(g, part->bytes.data - PART_HEADER, buf_bytes(&whole), (struct bytes){0});
+        transfer_take(g, buf_bytes(&whole), sender);
         buf_fini(&whole);
     }
 }

@@ -11,13 +11,15 @@
  * that does not continue what was applied, one was lost, and the node pulls at once.
  *
  * `waits` is how many of the sender's own writes are not in the object store yet. A write is stable only when it is stored, too. */
+#include "gossip/members/flow.h"
 #include "gossip/replication/replication.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
  * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
- * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c. */
+ * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c.
+ * The last three are the sender's `struct stance`. */
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
-       HAS_PASS = 256, HAS_HISTORY = 512, DIGEST_FLAGS = 1023 };
+       HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, DIGEST_FLAGS = 8191 };
 
 #define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
@@ -103,6 +105,10 @@ static bool lacks_values(const struct gossip *g) {
     return false;
 }
 
+static uint64_t stance_flags(const struct stance *s) {
+    return (s->declines_values ? DECLINES_VALUES : 0u) | (s->fills ? FILLS : 0u) | (s->catches_up ? CATCHES_UP : 0u);
+}
+
 static void write_digest(struct gossip *g, struct wire_writer *w, enum extent extent, uint64_t flags, uint64_t taken, bool is_broadcast) {
     uint64_t since = extent == NEWS ? g->replication->digests.change : 0, count = 0, waiting = 0, point = points_next(g, flags & IS_ANSWER);
     look_at_all(g);
@@ -116,6 +122,7 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (members_miss(g)) flags |= MISSES_MEMBERS;
     if (lacks_values(g)) flags |= LACKS_VALUES;
     if (shard_level(g->config.shards[0]) >= LEVEL_LIFETIMES) flags |= HAS_TIME;
+    if (gossip_level(g) >= LEVEL_FAR_LINKS && g->relay.region_count) flags |= stance_flags(&g->own.stance);
     uint64_t pass = flags & HAS_TIME && flags & LACKS_VALUES ? values_pass(g) : 0;
     if (pass) flags |= HAS_PASS;
     uint64_t history = history_sum(g);
@@ -162,6 +169,12 @@ static void broadcast_digest(struct gossip *g, uint64_t flags) {
     g->replication->digests.number++;
     g->replication->digests.change = g->replication->digests.changes;
     transfer_broadcast(g, &w);
+}
+
+#define SOON_MS 100
+
+void digests_soon(struct gossip *g) {
+    if (g->replication->digests.next_us > g->now.mono_us + SOON_MS * MS) g->replication->digests.next_us = g->now.mono_us + SOON_MS * MS;
 }
 
 static bool takes_digests(const struct member *m) { return m->up && member_counts(m); }
@@ -258,10 +271,11 @@ static void compare_sums(struct gossip *g, struct member *m, uint64_t vector_sum
     if (root_sum != g->replication->digests.root_sum) send_audit(g, m);
 }
 
-/* Deltas may still be on their way: for as long as messages to the sender and back take. */
+/* Deltas may still be on their way: for as long as messages to the sender and back take, and as they wait at a relay. */
 static int64_t grace_us(const struct gossip *g, const struct member *from) {
     if (!g->own.joined) return 0; /* clients wait for what is missing */
-    return (from->near ? BEHIND_GRACE_MS : FAR_GRACE_MS) * MS + round_trip_us(from);
+    if (from->near) return BEHIND_GRACE_MS * MS + round_trip_us(from);
+    return FAR_GRACE_MS * MS + round_trip_us(from) + 2 * flows_news_delay_us(g);
 }
 
 /* Notes that everything up to digest `number` is known, if everything up to `since` was. */
@@ -339,11 +353,12 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (r->bad) return;
     window_confirmed(g, from, taken);
     g->stats.digests_received++;
+    if (heartbeat >= from->replication->digests.durable_heartbeat) from->stance = (struct stance){flags & DECLINES_VALUES, flags & FILLS, flags & CATCHES_UP};
     member_beats(g, from, heartbeat, flags & MISSES_MEMBERS);
     follow(g, from, since, number);
     from->replication->digests.root_sum = root_sum;
     if (flags & IS_ANSWER && from->replication->digests.asked_us) {
-        from->ack_us = g->now.mono_us - from->replication->digests.asked_us;
+        if (!from->flow || !from->ack_us) from->ack_us = g->now.mono_us - from->replication->digests.asked_us;
         from->replication->digests.asked_us = 0;
     }
     if (flags & WANTS_ALL) from->replication->digests.wants_all = true;

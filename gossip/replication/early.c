@@ -3,7 +3,8 @@
  * Other deltas can be dropped, since each further pull is shorter. But an answer has a long string whole. While it travels, patches of that
  * string overtake it. Without them the node would be behind again, and would pull the string for as long as clients change it.
  *
- * So a shard keeps its early deltas from the first one with a patch on, until it has caught up. */
+ * So a shard keeps its early deltas from the first one with a patch on, until it has caught up. It keeps all from other regions, since
+ * these overtake every answer (members/flow.h). */
 #include "gossip/replication/replication.h"
 
 #define EARLY_BYTES_MAX ((size_t)16 << 20) /* of all shards. Beyond it, a shard drops those that it has */

@@ -63,7 +63,7 @@ bool member_may_hold(const struct member *m) { return member_counts(m) && !m->re
 /* A member that was just found has had no time to say something. */
 bool member_is_away(const struct gossip *g, const struct member *m) {
     int64_t since_us = m->transfer.fresh_us > m->found_us ? m->transfer.fresh_us : m->found_us;
-    return !m->present || g->now.mono_us - since_us >= g->config.away_ms * MS;
+    return !m->present || member_silence_us(g, m, since_us) >= g->config.away_ms * MS;
 }
 
 bool all_evict(const struct gossip *g) {

@@ -2,6 +2,7 @@
  *
  *   DELTAS := (shard + 1, delta)* 0 [question for a receipt, see receipts.c]
  *   AFTER  := shard vector DELTAS
+ *   UNSENT := shard counter       I have written up to here, and made no delta. Other regions pull at once. From format level 3 on
  *
  * A delta has all writes to a shard since the last delta. A peer that has applied the last one can apply this one. If no peer is
  * connected, no delta is made: peers will see in the next digest what they lack, and pull it. The same happens if a delta is larger
@@ -25,9 +26,7 @@
 
 bool publish_has_peers(const struct gossip *g) {
     if (atomic_load_explicit(&g->paused, memory_order_relaxed)) return false;
-    for (uint32_t i = 0; i < g->member_count; i++)
-        if (g->members[i]->up && g->members[i]->near && member_counts(g->members[i])) return true;
-    return g->relay.active;
+    return has_neighbours(g) || g->relay.active;
 }
 
 /* True if no other member needs the log. A node that joins later compares cells instead. */
@@ -82,6 +81,15 @@ static void send_after(struct gossip *g, uint32_t index, const struct vclock *ap
     transfer_broadcast(g, &w);
 }
 
+static void send_unsent(struct gossip *g, uint32_t index) {
+    struct wire_writer w;
+    if (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS) return;
+    message_begin(g, &w, MESSAGE_UNSENT);
+    wire_u64(&w, index);
+    wire_u64(&w, shard_own(g->config.shards[index]));
+    transfer_broadcast(g, &w);
+}
+
 static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
     struct shard *shard = g->config.shards[index];
     struct wire_writer apart;
@@ -92,6 +100,7 @@ static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
     g->stats.deltas_sent += made;
     if (in_order && made) send_after(g, index, shard_applied(shard), w);
     if (in_order) wire_fini(w);
+    if (!made) send_unsent(g, index);
 }
 
 /* Adds a delta of the shard to the message, unless there is none (w is NULL). This fails if the log no longer has all writes since the
@@ -118,6 +127,20 @@ static uint64_t publish_shard(struct gossip *g, uint32_t index, struct wire_writ
 static void pace(struct gossip *g, struct shard_view *v, size_t bytes) {
     int64_t wait_us = bytes < LARGE_BYTES ? 0 : (int64_t)bytes / PACE_BYTES_US;
     v->not_before_us = g->now.mono_us + (wait_us < PACE_MS_MAX * MS ? wait_us : PACE_MS_MAX * MS);
+}
+
+/* Small writes to a shard that is paced are not held if other regions wait for them. Only a trial shows how long their delta is. */
+static bool are_small(struct gossip *g, uint32_t index) {
+    const struct shard_view *v = &g->replication->shards[index];
+    struct wire_writer w;
+    uint64_t upto;
+    if (v->not_before_us <= g->now.mono_us || v->held || !g->relay.region_count || !shard_view_enter(g, index)) return false;
+    wire_init(&w, g->config.replicas);
+    w.body_bytes_max = LARGE_BYTES;
+    bool small = shard_write_delta(g->config.shards[index], &w, v->published, &upto) == STATUS_OK;
+    shard_unlock(g->config.shards[index]);
+    wire_fini(&w);
+    return small;
 }
 
 int64_t publish_held(struct gossip *g) {
@@ -152,7 +175,7 @@ uint64_t publish_dirty(struct gossip *g) {
         uint64_t bits = lanes_take_marks(&g->replication->publish.dirty, at / 64);
         for (; bits; bits &= bits - 1) {
             uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
-            if (hold(g, &g->replication->shards[index])) continue;
+            if (!are_small(g, index) && hold(g, &g->replication->shards[index])) continue;
             size_t before = heard ? w.body.len : 0;
             mutations += publish_shard(g, index, heard ? &w : NULL);
             if (heard && expected) receipts_want(g, index, g->replication->shards[index].published);
@@ -198,7 +221,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         }
         uint64_t patches = shard_paths(shard)->patches_read;
         enum status status = shard_offer_delta(shard, r, g->now.wall_ms);
-        bool keeps = shard_paths(shard)->patches_read != patches || g->replication->shards[index].early.len;
+        bool has_patches = shard_paths(shard)->patches_read != patches, keeps = has_patches || !from->near || g->replication->shards[index].early.len;
         uint64_t have = vclock_get(shard_applied(shard), from->replica);
         stable_note_resets(g, shard);
         if (status == STATUS_OK && g->config.applied.arriving) g->config.applied.arriving(g->config.applied.self, index);
@@ -209,9 +232,10 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         } else if (status == STATUS_ERR_GAP) {
             g->stats.deltas_gap++;
             leave_out(&sifted, begun, r->at);
+            if (has_patches) g->replication->shards[index].wants_bases = true;
             if (keeps) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
             vclock_raise(&from->replication->digests.latest[index], from->replica, have + 1);
-            shard_view_behind(g, index, round_trip_us(from)); /* it may only be late */
+            shard_view_behind(g, index, from->flow ? 0 : round_trip_us(from)); /* without a flow, it may only be late */
         } else {
             r->bad = true;
         }
@@ -233,6 +257,14 @@ void publish_read_again(struct gossip *g, struct bytes message, struct member *f
     wire_read_u64(&r); /* its kind */
     read_deltas(g, &r, from, message);
     wire_close(&r);
+}
+
+void publish_read_unsent(struct gossip *g, struct wire_reader *r, struct member *from) {
+    uint64_t index = wire_read_u64(r), counter = wire_read_u64(r);
+    r->bad = r->bad || index >= g->config.shard_count || !counter || counter > DOT_COUNTER_MAX;
+    if (r->bad || from->near) return;
+    vclock_raise(&from->replication->digests.latest[index], from->replica, counter);
+    shard_view_behind(g, (uint32_t)index, 0);
 }
 
 /* True if this node has applied all writes of other nodes that the sender had. If not, it will pull. */

@@ -1,6 +1,6 @@
 /* Gets the writes that a shard lacks from a peer, and answers peers that ask for theirs. For each shard there is one pull at a time.
  *
- *   PULL   := (shard + 1, token, summary, rest)* 0
+ *   PULL   := (shard + 1, token, summary, rest)* 0 [(shard + 1)* 0]      these shards want the bases of patches. From format level 3 on
  *   ANSWER := (shard + 1, token, form)* 0
  *   form   := 0                                             the log is too short: pull again, and compare cells
  *           | 1 answer                                      the missing writes
@@ -8,15 +8,18 @@
  *           | 3 piece rest                                  the first part of a long answer: pull again for the rest */
 #include <assert.h>
 
+#include "gossip/members/bundles.h"
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/replication.h"
 
-#define FAR_PATIENCE_MS 1000 /* so long nodes wait for the first node of their region to fetch what all of them lack */
+#define FAR_PATIENCE_MS 1000       /* so long nodes wait for the first node of their region to fetch what all of them lack */
+#define FAR_PATIENCE_MS_MOST 30000 /* while it says that it is doing so */
 #define PULL_TICK_MS 20
 #define PULL_TIMEOUT_MS 1000
 #define PULL_TIMEOUT_MS_MAX 16000
 #define RESERVED_MS 20000
 #define PULLS_MAX 32u
+#define FAR_PULLS_MAX REQUESTS_MAX
 #define ANSWERS_BYTES (64u << 10)        /* small answers are sent together, in messages of about this size */
 #define REQUESTS_OUTBOX_BYTES (1u << 20) /* no pull is answered while so much waits to be sent to the peer */
 
@@ -86,13 +89,18 @@ static void pull_rest(struct gossip *g, uint32_t s, struct member *m) {
 
 #define REPEATS_MAX 8u
 
+static bool is_awaited(struct gossip *g, struct member *m, const struct pull *p) {
+    if (member_has_flow(g, m)) return !flow_is_overdue(g, m, TRAFFIC_ANSWERS, p->asked_us, PULL_TIMEOUT_MS * MS);
+    int64_t since = m->transfer.progress_us > p->asked_us ? m->transfer.progress_us : p->asked_us;
+    return g->now.mono_us - since < pull_timeout_us(m);
+}
+
 static void pulls_expire(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct shard_view *v = &g->replication->shards[s];
         if (!v->pull.token) continue;
         struct member *m = member_find(g, v->pull.peer);
-        int64_t since = m && m->transfer.progress_us > v->pull.asked_us ? m->transfer.progress_us : v->pull.asked_us;
-        if (m && m->up && g->now.mono_us - since < pull_timeout_us(m)) continue;
+        if (m && m->up && is_awaited(g, m, &v->pull)) continue;
         if (m && m->up) raise_pull_timeout(g, m, v->pull.asked_us);
         g->stats.pulls_failed++;
         if (m && m->up && v->pull.received && v->pull.repeats++ < REPEATS_MAX)
@@ -121,10 +129,10 @@ static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s, cons
     wire_bytes(w, (struct bytes){0});
 }
 
-static bool wants_pull(struct gossip *g, uint32_t s, int64_t patience_us) {
+static bool wants_pull(struct gossip *g, const struct member *m, uint32_t s, int64_t patience_us) {
     const struct shard_view *v = &g->replication->shards[s];
     return v->behind_since_us && v->behind_since_us + patience_us <= g->now.mono_us && !v->pull.token &&
-           g->replication->pulls.running < PULLS_MAX;
+           g->replication->pulls.running < (member_has_flow(g, m) ? FAR_PULLS_MAX : PULLS_MAX);
 }
 
 /* After an audit, a nearer member may hold what this node holds, and would repair nothing. */
@@ -144,12 +152,20 @@ static bool waits_for_command(struct gossip *g, uint32_t s) {
     return waits;
 }
 
+static void write_wanted_bases(struct gossip *g, struct wire_writer *w) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++)
+        if (g->replication->shards[s].wants_bases) wire_u64(w, s + 1);
+    wire_u64(w, 0);
+}
+
+/* Shards take turns, so that busy ones do not keep the others from pulling. */
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     struct wire_writer w;
     bool open = false;
     if (!history_is_shared(g, m)) return;
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!wants_pull(g, s, patience_us)) continue;
+    for (uint32_t i = 0, first = g->replication->pulls.turn; i < g->config.shard_count; i++) {
+        uint32_t s = (first + i) % g->config.shard_count;
+        if (!wants_pull(g, m, s, patience_us)) continue;
         shard_view_look(g, s);
         if (!is_source(g, m, s)) continue;
         if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
@@ -158,9 +174,11 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         if (!open) message_begin(g, &w, MESSAGE_PULL);
         open = true;
         write_pull(g, &w, s, m);
+        g->replication->pulls.turn = s + 1;
     }
     if (!open) return;
     wire_u64(&w, 0);
+    if (member_has_flow(g, m)) write_wanted_bases(g, &w);
     transfer_send(g, m, &w);
 }
 
@@ -172,7 +190,16 @@ static void check_behind(struct gossip *g, uint32_t s) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (member_counts(g->members[i]) && is_ahead(g, g->members[i], s)) return;
     v->behind_since_us = 0;
-    early_drop(g, s);
+    if (g->relay.region_count)
+        early_apply(g, s);
+    else
+        early_drop(g, s);
+}
+
+static int64_t far_patience_us(const struct gossip *g) {
+    const struct member *first = first_near(g);
+    if (!first) return 0;
+    return (first->stance.catches_up && !first->unreached.len ? FAR_PATIENCE_MS_MOST : FAR_PATIENCE_MS) * MS;
 }
 
 /* Asks the members of this region first, beginning with any of them; smaller ones last, since they would send ghosts. Then those of other regions, the nearest first. */
@@ -194,7 +221,7 @@ static void pull_from_all(struct gossip *g) {
         struct member *m = g->members[(first + i) % g->member_count];
         if (m->up && member_counts(m) && m->near && room_of(m) < room_of_self(g)) pull_from(g, m, 0);
     }
-    int64_t patience_us = count && !is_first_near(g) ? FAR_PATIENCE_MS * MS : 0;
+    int64_t patience_us = count ? far_patience_us(g) : 0;
     for (uint32_t i = 0; i < count; i++) pull_from(g, far[i], patience_us);
 }
 
@@ -207,6 +234,8 @@ int64_t pulls_tick(struct gossip *g) {
         check_behind(g, s);
         waiting = waiting || g->replication->shards[s].behind_since_us;
     }
+    g->own.stance.catches_up = g->replication->pulls.running || (waiting && flows_news_delay_us(g));
+    if (!waiting) g->replication->pulls.turn = 0;
     g->replication->pulls.next_us = waiting ? g->now.mono_us + PULL_TICK_MS * MS : INT64_MAX;
     return g->replication->pulls.next_us;
 }
@@ -248,12 +277,18 @@ static uint64_t value_bytes_for(const struct gossip *g, const struct member *m) 
     return gossip_level(g) > LEVEL_FIRST && memory ? memory / g->config.shard_count / 2 + 1 : 0;
 }
 
+static void read_wanted_bases(struct gossip *g, struct wire_reader *r, struct member_pulls *p) {
+    for (uint32_t s; r->at < r->end && message_next_shard(g, r, &s);)
+        for (uint32_t i = 0; i < p->request_count; i++) p->requests[i].summary.wants_bases |= p->requests[i].shard == s;
+}
+
 void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     for (uint32_t s; message_next_shard(g, r, &s);) {
         uint64_t token = wire_read_u64(r);
         struct shard_summary summary;
         if (r->bad || !shard_read_summary(r, &summary)) break;
         summary.value_bytes = value_bytes_for(g, from);
+        summary.large_bytes = member_has_flow(g, from) ? LARGE_VALUE_BYTES : 0;
         struct bytes rest = wire_read_bytes(r);
         struct pull_request *request = r->bad ? NULL : request_slot(&from->replication->pulls, s);
         if (request) {
@@ -263,6 +298,7 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
             shard_summary_fini(&summary);
         }
     }
+    read_wanted_bases(g, r, &from->replication->pulls);
     requests_serve(g, from);
 }
 
@@ -301,7 +337,7 @@ static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
 void requests_serve(struct gossip *g, struct member *m) {
     struct member_pulls *p = &m->replication->pulls;
     uint32_t served = 0;
-    while (served < p->request_count && m->up && m->transfer.outbox.bytes < REQUESTS_OUTBOX_BYTES) {
+    while (served < p->request_count && m->up && m->transfer.outbox.bytes < REQUESTS_OUTBOX_BYTES && !flow_queued(m, TRAFFIC_ANSWERS)) {
         struct wire_writer w;
         uint32_t caught_up[REQUESTS_MAX], count = 0;
         message_begin(g, &w, MESSAGE_ANSWER);
@@ -314,6 +350,7 @@ void requests_serve(struct gossip *g, struct member *m) {
         while (count) uses_send_all(g, m, caught_up[--count]);
     }
     p->request_count -= served;
+    flow_owe(g, m, TRAFFIC_ANSWERS, p->request_count);
     if (served) memmove(p->requests, p->requests + served, p->request_count * sizeof *p->requests);
 }
 
@@ -369,6 +406,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         g->stats.answers_late++;
         return form != ANSWER_FOLLOWS && form != ANSWER_PIECE;
     }
+    flow_answered(from, TRAFFIC_ANSWERS, v->pull.asked_us);
     int64_t took_us = g->now.mono_us - v->pull.asked_us;
     from->replication->pulls.timeout_us = 2 * took_us > PULL_TIMEOUT_MS * MS ? 2 * took_us : 0;
     if (form == ANSWER_PIECE) return read_piece(g, r, s, from);
@@ -394,10 +432,11 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         return false;
     }
     g->stats.answers_received++;
-    v->wants_cells = v->wants_everything = false;
+    v->wants_cells = v->wants_everything = v->wants_bases = false;
     v->refinement = (struct shard_refinement){0};
     shard_view_changed(g, s);
     early_apply(g, s);
+    if (member_has_flow(g, from) && has_neighbours(g)) digests_soon(g); /* they wait to pull it from here */
     return true;
 }
 

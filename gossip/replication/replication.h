@@ -39,6 +39,7 @@ struct shard_view {
     int64_t behind_since_us;            /* a peer has writes that are missing here, which are pulled after this time; 0: none has */
     int64_t resets_us;                  /* since when its resets wait for members, while they press; 0: they do not */
     bool wants_cells;                   /* the next pull compares cells, since the peer's log is too short */
+    bool wants_bases;                   /* the next answer must have the long strings that patches change, also from another region */
     bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
     struct replica_id differs_from;     /* in this member, which is asked */
     struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
@@ -141,6 +142,7 @@ struct replication {
     } digests;
     struct { /* pulls.c */
         uint32_t running;
+        uint32_t turn;      /* the shard that may pull first */
         size_t early_bytes; /* of all shards */
         int64_t next_us;
     } pulls;
@@ -215,7 +217,7 @@ int64_t publish_held(struct gossip *g);      /* shards that are no longer held b
 void publish_hold_nothing(struct gossip *g); /* this node leaves: all writes can be sent at once */
 bool publish_has_peers(const struct gossip *g);
 void call_before_send(struct gossip *g, uint32_t shard); /* calls config.before_send, with the shard's lock */
-message_reader publish_read, publish_read_after;
+message_reader publish_read, publish_read_after, publish_read_unsent;
 void publish_read_again(struct gossip *g, struct bytes message, struct member *from); /* DELTAS that early.c has kept */
 
 /* early.c. `front` is the delta's message up to its first delta. */
@@ -242,6 +244,7 @@ void accept_vector(struct gossip *g, struct member *m, uint32_t s);
 int64_t digests_due(const struct gossip *g);
 int64_t digests_tick(struct gossip *g);
 void digest_ask(struct gossip *g, struct member *m); /* asks for a digest at once */
+void digests_soon(struct gossip *g);                 /* the next heartbeat comes early */
 void digests_owe_all(struct member *m);              /* the member gets a digest with whole vectors */
 message_reader digest_read, audit_read;
 member_listener digests_begin, digests_linked, digests_end;

@@ -56,7 +56,7 @@ void uses_send_all(struct gossip *g, struct member *m, uint32_t shard) {
 /* True if more is to come. */
 static bool tell_new_process(struct gossip *g, struct member *m) {
     struct member_uses *told = &m->replication->uses;
-    size_t sent = m->transfer.outbox.bytes;
+    size_t sent = transfer_queued(m);
     if (!m->up || room_of(m) == UINT64_MAX) return false;
     if (told->incarnation != m->id.incarnation) *told = (struct member_uses){.incarnation = m->id.incarnation};
     for (uint32_t i = 0; i < STEP_SHARDS && told->shards < g->config.shard_count && sent < STEP_BYTES; i++)

@@ -8,6 +8,9 @@
  * The nearest member is asked first. If it lacks the value as well, or does not answer soon, one more is asked, then two, then four. The
  * receiver takes a value only in place of the ghost of the same write.
  *
+ * Members of other regions are asked by WANT (far_values.h), and one at a time, so that a value crosses once. Their answers may wait for long, and
+ * are not taken for lost while they do.
+ *
  * A key is **lost** if all members lack it. It is deleted then, so that it is absent for every command. Members are asked once
  * more before that, since a value may have come to them after their answer. If a member cannot be asked, the fetch was **in vain**.
  * That is remembered for a while, so that clients that ask again get their answer at once. But where all nodes evict, a value is safe
@@ -16,7 +19,7 @@
  * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself.
  *
  * `lock` guards the table of fetches. It is taken last, so shards may be locked. */
-#include "gossip/services/services.h"
+#include "gossip/services/far_values.h"
 
 #define FETCHES_MAX 4096u /* at one time */
 #define PATIENCE_MS 5     /* besides four round trips */
@@ -24,6 +27,8 @@
 #define REMEMBER_MS 1000
 #define GIVE_UP_MS 2000 /* if some do not answer */
 #define TICK_MS 5
+#define OUTDATED_MS 20 /* for the news of a value that came too early */
+#define WANT_BYTES 4096u
 #define ROUNDS_MOST 7u /* each one takes twice as long as the one before, up to this one */
 
 enum fetch_state { FETCH_WANTED, FETCH_ASKED, FETCH_VAIN, FETCH_LOST };
@@ -53,6 +58,8 @@ struct fetch {
     bool by_mail;  /* a script waits for it */
     struct buf mail;
     uint64_t mail_from;
+    struct lacked lacked;
+    struct far_wait far;
 };
 
 static bool has_hash(void *item, const void *hash) { return ((struct fetch *)item)->key_hash == *(const uint64_t *)hash; }
@@ -75,6 +82,7 @@ static void set_state(struct fetches *f, struct fetch *fetch, enum fetch_state s
 static void fetch_free(struct fetch *fetch) {
     mem_free(fetch->asked);
     buf_fini(&fetch->mail);
+    buf_fini(&fetch->lacked.dots);
     mem_free(fetch);
 }
 
@@ -88,7 +96,8 @@ static void drop(struct fetches *f, struct fetch *fetch) {
 static void begin_anew(struct fetches *f, struct fetch *fetch, int64_t now_us) {
     fetch->count = fetch->rounds = 0;
     fetch->sum = 0;
-    fetch->rechecks = false;
+    fetch->rechecks = fetch->lacked.is_known = false;
+    fetch->far = (struct far_wait){0};
     set_state(f, fetch, FETCH_WANTED, now_us);
 }
 
@@ -112,6 +121,7 @@ bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t n
     struct fetch *fetch = waits ? NULL : find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS);
     bool runs = !fetch || fetch->state != FETCH_VAIN;
     if (fetch && !fetch->wanted_us && fetch->state == FETCH_ASKED) fetch->patience_us = PATIENCE_MS * MS;
+    if (fetch && !fetch->wanted_us && fetch->far.node) atomic_store(&f->any_wanted, true);
     if (fetch) fetch->wanted_us = now_us;
     pthread_mutex_unlock(&f->lock);
     if (runs) gossip_hurry(g);
@@ -144,14 +154,20 @@ static struct asked *asked_of(const struct fetch *fetch, uint64_t node) {
 }
 
 static bool may_ask(const struct member *m) { return m->up && member_counts(m); }
-static bool is_nearer(const struct member *a, const struct member *b) { return a->near != b->near ? a->near : a->ack_us < b->ack_us; }
+static bool stays_near(const struct gossip *g, const struct fetch *fetch) { return !fetch->wanted_us && g->services->fill.stays_near; }
+
+static bool is_better(const struct fetch *fetch, const struct member *a, const struct member *b) {
+    if (a->near != b->near) return a->near;
+    int by = a->near ? 0 : far_likelihood(a, fetch->shard, &fetch->lacked) - far_likelihood(b, fetch->shard, &fetch->lacked);
+    return by ? by > 0 : a->ack_us < b->ack_us;
+}
 
 static struct member *next_member(const struct gossip *g, const struct fetch *fetch) {
     struct member *best = NULL;
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (!may_ask(m) || asked_of(fetch, m->id.node)) continue;
-        if (!best || (member_is_away(g, m) != member_is_away(g, best) ? member_is_away(g, best) : is_nearer(m, best))) best = m;
+        if (!may_ask(m) || asked_of(fetch, m->id.node) || (!m->near && stays_near(g, fetch))) continue;
+        if (!best || (member_is_away(g, m) != member_is_away(g, best) ? member_is_away(g, best) : is_better(fetch, m, best))) best = m;
     }
     return best;
 }
@@ -161,6 +177,7 @@ struct asking {
     struct gossip *g;
     struct member *member; /* NULL: no message has begun */
     struct wire_writer w;
+    enum want_reason reason; /* if it is a WANT */
     uint64_t spared_bytes; /* members that are away and have at most so much room need not answer; 0: all must */
     struct buf lost;       /* struct lost_key */
     bool ended;
@@ -174,23 +191,34 @@ struct lost_key {
 static void ask_end(struct asking *a) {
     if (!a->member) return;
     wire_u64(&a->w, 0);
-    transfer_send(a->g, a->member, &a->w);
+    if (member_has_flow(a->g, a->member) && a->reason == WANT_TO_FILL) flow_send(a->g, a->member, TRAFFIC_REQUESTS, &a->w);
+    else transfer_send(a->g, a->member, &a->w);
     a->member = NULL;
 }
 
 /* Mail has one key. */
-static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
+static void write_question(struct asking *a, struct member *m, const struct fetch *fetch, enum want_reason reason) {
     struct gossip *g = a->g;
-    struct asked *asked = asked_of(fetch, m->id.node);
-    if (a->member != m || fetch->by_mail) {
+    bool is_far = member_has_flow(g, m);
+    if (a->member != m || fetch->by_mail || (is_far && (a->reason != reason || a->w.body.len >= WANT_BYTES))) {
         ask_end(a);
         a->member = m;
-        message_begin(g, &a->w, gossip_level(g) > LEVEL_FIRST ? MESSAGE_SEEK : MESSAGE_FETCH);
+        a->reason = reason;
+        message_begin(g, &a->w, is_far ? MESSAGE_WANT : gossip_level(g) > LEVEL_FIRST ? MESSAGE_SEEK : MESSAGE_FETCH);
         if (gossip_level(g) > LEVEL_FIRST) wire_u64(&a->w, ++g->services->fetches.number);
+        if (is_far) wire_u64(&a->w, reason);
     }
     wire_u64(&a->w, fetch->shard + 1);
     wire_u64(&a->w, fetch->key_hash);
+    if (is_far) lacked_write(&a->w, &fetch->lacked);
     if (fetch->by_mail) ask_end(a);
+}
+
+static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
+    struct gossip *g = a->g;
+    struct asked *asked = asked_of(fetch, m->id.node);
+    write_question(a, m, fetch, fetch->wanted_us ? WANT_FOR_CLIENT : WANT_TO_FILL);
+    if (member_has_flow(g, m)) fetch->far = far_wait_begin(g, m, fetch->wanted_us);
     if (!asked) {
         fetch->asked = mem_realloc(fetch->asked, ++fetch->count * sizeof *asked);
         asked = &fetch->asked[fetch->count - 1];
@@ -232,7 +260,7 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
         enum reply reply = asked ? asked->reply : REPLY_NONE;
         if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, m))) continue;
         r.all_lack = false;
-        r.silent += reply == REPLY_NONE && may_ask(m);
+        r.silent += reply == REPLY_NONE && may_ask(m) && (m->near || !stays_near(a->g, fetch));
         r.removed += reply == REPLY_REMOVED && may_ask(m);
     }
     return r;
@@ -258,13 +286,47 @@ static void end(struct asking *a, struct fetch *fetch, enum fetch_state state) {
     a->ended = true;
 }
 
+static bool awaits_near(struct gossip *g, const struct fetch *fetch) {
+    for (uint32_t i = 0; i < fetch->count; i++) {
+        const struct member *m = member_of_node(g, fetch->asked[i].node);
+        if (fetch->asked[i].reply == REPLY_NONE && m && m->near && member_answers(g, m)) return true;
+    }
+    return false;
+}
+
+/* False: there is nobody left to ask, or another region's turn has not come yet. */
+static bool ask_more(struct asking *a, struct fetch *fetch, bool is_late) {
+    uint32_t wave = fetch->count ? fetch->count : 1, sent = 0;
+    for (struct member *m; sent < wave && !fetch->far.node && (m = next_member(a->g, fetch)); sent++) {
+        if (member_has_flow(a->g, m) && (sent || (!is_late && awaits_near(a->g, fetch)))) break;
+        ask(a, m, fetch);
+    }
+    return sent;
+}
+
+/* True while a member of another region is going to answer. It is told when a client has begun to wait. */
+static bool awaits_far(struct asking *a, struct fetch *fetch) {
+    struct member *m = far_wait_member(a->g, &fetch->far);
+    if (!m) return false;
+    if (fetch->wanted_us && !fetch->far.client_us) {
+        write_question(a, m, fetch, WANT_SOONER);
+        fetch->far.client_us = a->g->now.mono_us;
+    }
+    if (fetch->state == FETCH_WANTED) set_state(&a->g->services->fetches, fetch, FETCH_ASKED, fetch->since_us);
+    return true;
+}
+
 static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
     struct gossip *g = a->g;
-    uint32_t wave = fetch->count ? fetch->count : 1, sent = 0;
-    for (struct member *m; sent < wave && (m = next_member(g, fetch)); sent++) ask(a, m, fetch);
-    if (sent) return;
-    struct replies r = count_replies(a, fetch);
     bool wanted = fetch->wanted_us && g->now.mono_us - fetch->wanted_us <= GIVE_UP_MS * MS;
+    if (fetch->far.is_outdated) {
+        if (wanted) begin_anew(&g->services->fetches, fetch, g->now.mono_us);
+        else end(a, fetch, FETCH_VAIN);
+        if (!wanted) fetch->wanted_us = 0; /* the next client may well get the new value */
+        return;
+    }
+    if (ask_more(a, fetch, is_late)) return;
+    struct replies r = count_replies(a, fetch);
     if (r.all_lack) {
         bool again = !fetch->rechecks && ask_again(a, fetch, true);
         fetch->rechecks = true;
@@ -289,9 +351,12 @@ static void look_at_all(struct asking *a, bool all) {
     struct fetches *f = &a->g->services->fetches;
     struct fetch *fetch;
     struct buf old = {0};
+    f->filling_far = 0;
     for (size_t at = 0; (fetch = table_next(&f->keys, &at));) {
         bool is_late = fetch->state == FETCH_ASKED && all && a->g->now.mono_us - fetch->since_us >= fetch->patience_us;
-        if (is_late || fetch->state == FETCH_WANTED) go_on(a, fetch, is_late);
+        bool waits = !is_over(fetch) && awaits_far(a, fetch);
+        if (!waits && (is_late || fetch->state == FETCH_WANTED)) go_on(a, fetch, is_late);
+        f->filling_far += fetch->fills && fetch->far.node;
         if (is_old(fetch, a->g->now.mono_us)) buf_put(&old, &fetch, sizeof fetch);
     }
     ask_end(a);
@@ -300,6 +365,28 @@ static void look_at_all(struct asking *a, bool all) {
         drop(f, fetch);
     }
     buf_fini(&old);
+    atomic_store(&f->any_wanted, f->wanted > 0);
+}
+
+/* Reads from the shards what is missing of the keys that are about to be asked for. The table is unlocked meanwhile. */
+static void find_lacked(struct gossip *g) {
+    struct fetches *f = &g->services->fetches;
+    struct buf keys = {0};
+    struct lost_key key;
+    struct fetch *fetch;
+    for (size_t at = 0; (fetch = table_next(&f->keys, &at));)
+        if (fetch->state == FETCH_WANTED && !fetch->lacked.is_known && !fetch->by_mail)
+            buf_put(&keys, &(struct lost_key){.hash = fetch->key_hash, .shard = fetch->shard}, sizeof key);
+    for (size_t at = 0; at < keys.len; at += sizeof key) {
+        memcpy(&key, keys.data + at, sizeof key);
+        pthread_mutex_unlock(&f->lock);
+        struct lacked lacked = lacked_find(g, key.shard, key.hash);
+        pthread_mutex_lock(&f->lock);
+        fetch = find(f, key.hash);
+        buf_fini(fetch ? &fetch->lacked.dots : &lacked.dots);
+        if (fetch) fetch->lacked = lacked;
+    }
+    buf_fini(&keys);
 }
 
 static int64_t look(struct gossip *g, bool all) {
@@ -308,6 +395,7 @@ static int64_t look(struct gossip *g, bool all) {
     struct lost_key lost;
     pthread_mutex_lock(&f->lock);
     if (f->keys.count) a.spared_bytes = spared_bytes(g);
+    if (f->wanted && g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) find_lacked(g);
     look_at_all(&a, all);
     bool more = f->keys.count > 0;
     pthread_mutex_unlock(&f->lock);
@@ -363,6 +451,13 @@ static void note_answer(struct fetches *f, struct fetch *fetch, const struct ans
     if (a->sum) fetch->sum = a->sum;
     asked->reply = a->reply;
     set_state(f, fetch, FETCH_WANTED, now_us);
+    if (fetch->far.node != a->node) return;
+    /* The only value that was missing has been replaced. Other members would send an outdated one, too. */
+    fetch->far = (struct far_wait){.is_outdated = a->reply == REPLY_REMOVED && fetch->lacked.dots.len == sizeof(struct dot)};
+    fetch->lacked.is_known = false;
+    if (!fetch->far.is_outdated) return;
+    fetch->patience_us = OUTDATED_MS * MS;
+    set_state(f, fetch, FETCH_ASKED, now_us);
 }
 
 /* True if a script waits for this key. It gets the whole message, which has no other one. */
@@ -378,10 +473,23 @@ static bool post_mail(struct fetches *f, const struct message *message, uint64_t
     return by_mail;
 }
 
+/* A neighbour has passed on values from another region. A full node takes only those that it is fetching. */
+static bool takes_passed_on(struct gossip *g, struct wire_reader ahead) {
+    struct fetches *f = &g->services->fetches;
+    if (g->own.stance.fills) return true;
+    wire_read_u64(&ahead); /* the shard */
+    pthread_mutex_lock(&f->lock);
+    bool takes = find(f, wire_read_u64(&ahead));
+    pthread_mutex_unlock(&f->lock);
+    return takes;
+}
+
 void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct fetches *f = &g->services->fetches;
     uint32_t count = 0, complete = 0;
     uint64_t number = message_with(r)->kind == MESSAGE_HELD ? wire_read_u64(r) : 0;
+    const uint8_t *keys = r->at;
+    if (message_with(r)->kind == MESSAGE_HELD && !number && !takes_passed_on(g, *r)) return;
     for (uint32_t s; message_next_shard(g, r, &s); count++) {
         struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number};
         if (r->bad || (!count && post_mail(f, message_with(r), a.key_hash))) break;
@@ -391,6 +499,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (r->bad) break;
         pthread_mutex_lock(&f->lock);
         struct fetch *fetch = find(f, a.key_hash);
+        if (fetch) far_wait_answered(&fetch->far, from);
         if (fetch && a.complete && !fetch->by_mail) drop(f, fetch);
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);
@@ -398,6 +507,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     }
     if (!r->bad) fetched_log(g, message_with(r)->bytes, !count);
     g->stats.fetches_answered += complete;
+    if (complete && !r->bad && member_has_flow(g, from)) far_pass_on(g, r, keys);
     if (count) fill_answered(g, message_with(r)->bytes.len / count);
     if (complete && g->config.fetched) g->config.fetched(g->config.arg);
     fetches_send(g);

@@ -26,10 +26,9 @@ static const struct asked_key *keys_of(const struct owed_answer *a) { return (co
 static size_t count_of(const struct owed_answer *a) { return a->keys.len / sizeof(struct asked_key); }
 
 /* This node must not say that it lacks a value which it may yet find. */
-static bool can_tell(const struct gossip *g, struct asked_key key) {
-    const struct shard *shard = g->config.shards[key.shard];
-    if (shard_is_spilled(shard, key.hash)) return false;
-    return !g->config.seeks || !shard_lacks_key(shard, key.hash) || !g->config.seeks(g->config.applied.self, key.shard);
+bool fetch_can_tell(const struct gossip *g, uint32_t shard, uint64_t key_hash) {
+    if (shard_is_spilled(g->config.shards[shard], key_hash)) return false;
+    return !g->config.seeks || !shard_lacks_key(g->config.shards[shard], key_hash) || !g->config.seeks(g->config.applied.self, shard);
 }
 
 static void send_answer(struct gossip *g, const struct owed_answer *a, struct member *to) {
@@ -39,7 +38,7 @@ static void send_answer(struct gossip *g, const struct owed_answer *a, struct me
         struct asked_key key = keys_of(a)[i];
         struct shard *shard = g->config.shards[key.shard];
         if (!shard_view_enter(g, key.shard)) continue; /* a slow script has it; the sender asks again */
-        if (can_tell(g, key)) {
+        if (fetch_can_tell(g, key.shard, key.hash)) {
             if (!is_open) message_begin(g, &w, a->tells_held ? MESSAGE_HELD : MESSAGE_FETCHED);
             if (!is_open && a->tells_held) wire_u64(&w, a->number);
             is_open = true;
@@ -58,13 +57,14 @@ static void send_answer(struct gossip *g, const struct owed_answer *a, struct me
     transfer_send(g, to, &w);
 }
 
-/* Returns true if the key is being read. */
-static bool want(struct gossip *g, struct asked_key key) {
-    if (!shard_view_enter(g, key.shard)) return false;
-    bool is_spilled = shard_want(g->config.shards[key.shard], key.hash, true);
-    shard_unlock(g->config.shards[key.shard]);
+bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash) {
+    if (!shard_view_enter(g, shard)) return false;
+    bool is_spilled = shard_want(g->config.shards[shard], key_hash, true);
+    shard_unlock(g->config.shards[shard]);
     return is_spilled;
 }
+
+static bool want(struct gossip *g, struct asked_key key) { return fetch_reads_back(g, key.shard, key.hash); }
 
 static void set_pins(struct gossip *g, const struct owed_answer *a, bool pins) {
     for (size_t i = 0; i < count_of(a); i++) g->config.pin(g->config.applied.self, keys_of(a)[i].hash, pins);

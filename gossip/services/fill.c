@@ -2,13 +2,20 @@
  *
  * A **pass** goes through all ghosts, in the order of shards and hashes, and has some fetches under way at a time. When it has ended, this
  * node has every value that a member had which was there all the time. The members may then rely on it (elsewhere.c), and a node that has just
- * started is ready (joining.c). Another pass follows while ghosts are left: at once if new ghosts or members have come, else ever more seldom. */
+ * started is ready (joining.c). Another pass follows while ghosts are left: at once if new ghosts or members have come, else ever more seldom.
+ *
+ * Only one node of a region asks other regions, and it passes the values on to its neighbours. A node that was full lately does not ask them either,
+ * since it would soon drop what has crossed the link. */
 #include "gossip/services/services.h"
 
 #define UNDER_WAY_BYTES (2U << 20)
 #define UNDER_WAY_MAX 512U
 #define SMALL_PART 64U /* a node with a limit has at most this part of it under way */
 #define FIRST_ANSWER_BYTES (256U << 10)
+#define FAR_UNDER_WAY_MAX 1024U /* these wait at their sender, as names */
+#define FAR_LOOK_MS 10
+#define WAS_FULL_MS 60000
+#define STALLED_BEATS 5
 #define PAUSE_MS 1000
 #define PAUSE_MS_MAX 30000
 #define NEWS_MS 50
@@ -23,12 +30,49 @@ bool fill_has_room(const struct gossip *g) {
     return (room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) || atomic_load(&g->services->fill.has_room);
 }
 
-void fill_soon(struct gossip *g) { g->services->fill.pause_us = 0; }
+void fill_soon(struct gossip *g) {
+    g->services->fill.pause_us = 0;
+    g->services->fill.hands_over = true;
+}
 
 void fill_answered(struct gossip *g, uint64_t bytes_a_key) {
     struct fill *f = &g->services->fill;
     uint64_t before = f->answer_bytes ? f->answer_bytes : FIRST_ANSWER_BYTES;
     f->answer_bytes = bytes_a_key > before ? bytes_a_key : (3 * before + bytes_a_key) / 4 + 1;
+}
+
+static void take_stance(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    uint64_t ghosts = atomic_load(&g->config.memory->ghosts), learned = atomic_load(&g->config.memory->learned);
+    bool is_small = room_of_self(g) != UINT64_MAX && !gossip_spill_memory(g) && gossip_company(g) == COMPANY_HEARD;
+    if (!is_small || !ghosts || f->full_bytes != room_of_self(g)) f->full_until_us = 0;
+    if (is_small && ghosts && !fill_has_room(g)) f->full_until_us = g->now.mono_us + WAS_FULL_MS * MS;
+    if (ghosts != f->seen_ghosts || learned != f->seen_learned) f->changed_us = g->now.mono_us;
+    f->full_bytes = room_of_self(g);
+    f->seen_ghosts = ghosts;
+    f->seen_learned = learned;
+    g->own.stance.declines_values = g->now.mono_us < f->full_until_us;
+    g->own.stance.fills = fill_has_room(g) && !g->own.stance.declines_values;
+}
+
+/* A node without a limit that has joined fills for the region: the first, by id, that reaches all other regions. */
+static bool neighbour_fills(const struct gossip *g) {
+    bool could = room_of_self(g) == UINT64_MAX && g->own.joined;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (!m->near || !member_answers(g, m) || !m->stance.fills || m->unreached.len || room_of(m) < room_of_self(g)) continue;
+        bool can = room_of(m) == UINT64_MAX && m->replication->told.joined;
+        if (can != could ? can : room_of(m) > room_of_self(g) || m->id.node < g->config.self.node) return true;
+    }
+    return false;
+}
+
+/* If no value comes for long, the neighbour may not reach the member that has them. */
+static bool may_stay_near(const struct gossip *g) {
+    const struct fill *f = &g->services->fill;
+    if (gossip_level(g) < LEVEL_FAR_LINKS || !g->relay.region_count || f->hands_over) return false;
+    return g->own.stance.declines_values ||
+           (g->now.mono_us - f->changed_us < STALLED_BEATS * g->config.heartbeat_ms * MS && neighbour_fills(g));
 }
 
 static bool has_news(const struct gossip *g) {
@@ -44,7 +88,12 @@ static void begin_pass(struct gossip *g) {
     f->shard = 0;
     f->hash = 0;
     f->learned = atomic_load(&g->config.memory->learned);
-    for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.being_asked = member_answers(g, g->members[i]);
+    f->stays_near = may_stay_near(g);
+    f->hands_over = false;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        m->replication->room.being_asked = member_answers(g, m) && (m->near || !f->stays_near);
+    }
 }
 
 static void end_pass(struct gossip *g) {
@@ -77,7 +126,10 @@ static void go_on(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t hashes[UNDER_WAY_MAX];
     uint32_t most = under_way_max(g), under_way = fetches_filling(g);
-    if (under_way > most / 2) return;
+    uint32_t far = room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g) ? g->services->fetches.filling_far : 0;
+    far = far < under_way ? far : under_way;
+    under_way -= far;
+    if (under_way > most / 2 || far >= FAR_UNDER_WAY_MAX) return;
     while (under_way < most && f->shard < g->config.shard_count && shard_view_enter(g, f->shard)) {
         size_t wanted = most - under_way, count = shard_lacked_keys(g->config.shards[f->shard], f->hash, hashes, wanted);
         shard_unlock(g->config.shards[f->shard]);
@@ -86,19 +138,24 @@ static void go_on(struct gossip *g) {
         f->hash = count == wanted ? hashes[count - 1] + 1 : 0;
         f->shard += !f->hash;
     }
-    if (!under_way && f->shard == g->config.shard_count) end_pass(g);
+    if (!under_way && !far && f->shard == g->config.shard_count) end_pass(g);
 }
 
 int64_t fill_tick(struct gossip *g) {
     struct fill *f = &g->services->fill;
     if (!g->config.memory) return INT64_MAX;
+    take_stance(g);
     bool wants = fill_has_room(g) && joining_has_writes(g);
     if (!f->runs && (!wants || !atomic_load(&g->config.memory->ghosts))) return INT64_MAX;
     if (!f->runs) {
-        int64_t due_us = f->ended_us + (has_news(g) ? NEWS_MS * MS : f->pause_us);
+        bool stays_near = may_stay_near(g);
+        if (stays_near && !has_neighbours(g)) return INT64_MAX;
+        int64_t due_us = f->ended_us + (!has_news(g) ? f->pause_us : stays_near ? g->config.heartbeat_ms * MS : NEWS_MS * MS);
         if (f->ended_us && g->now.mono_us < due_us) return due_us;
         begin_pass(g);
     }
     if (wants) go_on(g);
+    uint32_t far = g->services->fetches.filling_far;
+    if (wants && far && (far >= FAR_UNDER_WAY_MAX || f->shard == g->config.shard_count)) return g->now.mono_us + FAR_LOOK_MS * MS;
     return wants ? g->now.mono_us + MS : gossip_spill_memory(g) ? g->now.mono_us + FULL_MS * MS : INT64_MAX;
 }

@@ -152,7 +152,7 @@ struct parting_news parting_look(struct parting *p) {
     if (has_company) news.unconfirmed = compare_shards(p, lacks);
     for (uint32_t i = 0; i < g->member_count && !gossip_paused(g); i++) {
         const struct member *m = g->members[i];
-        news.sending = news.sending || (m->up && member_is_heard(g, m) && m->transfer.outbox.bytes);
+        news.sending = news.sending || (m->up && member_is_heard(g, m) && transfer_queued(m));
         if (member_status_of(g, m) >= MEMBER_DOWN || m->replaced || g->own.leaving) continue;
         news.may_come = true;
         news.lagging += m->up && (lacks[i] || news.unconfirmed);

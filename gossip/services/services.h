@@ -17,6 +17,10 @@ struct member_services {
         struct buf seen; /* its last answer; empty: none */
         int64_t at_us;
     } view;
+    struct want_queue { /* far_answers.c; the second is for waiting clients */
+        struct want *first, *last;
+        uint32_t count;
+    } wants[2];
 };
 
 /* Keys for whose items clients wait (awaited.c). */
@@ -57,16 +61,23 @@ struct fetches {
     struct mem_account account;
     uint64_t wanted; /* how many of them wait for a member to ask */
     atomic_bool any_wanted;
-    uint32_t filling; /* how many of them fill.c waits for */
-    uint64_t number;  /* of the last message that asked */
-    int64_t next_us;  /* guarded by the lock of gossip */
+    uint32_t filling;     /* how many of them fill.c waits for */
+    uint32_t filling_far; /* of these, how many waited for another region at the last look */
+    uint64_t number;      /* of the last message that asked */
+    int64_t next_us;      /* guarded by the lock of gossip */
 };
 
 /* A pass over all ghosts, which asks for their values (fill.c). */
 struct fill {
     atomic_bool has_room; /* see gossip_fills */
     bool runs;
-    uint32_t shard; /* where it goes on, */
+    bool stays_near;                    /* this pass asks no member of another region */
+    bool hands_over;                    /* the next one does in any case, since a member is about to stop */
+    int64_t full_until_us;              /* this node was full lately, */
+    uint64_t full_bytes;                /* with this limit */
+    uint64_t seen_ghosts, seen_learned; /* the counts of ghosts, */
+    int64_t changed_us;                 /* and when they last changed */
+    uint32_t shard;                     /* where it goes on, */
     uint64_t hash;
     uint64_t learned;           /* the ghosts that had come from peers when it began */
     uint64_t answer_bytes;      /* about, for each key */
@@ -91,6 +102,7 @@ struct services {
     struct fetches fetches;
     struct owed_answer *owed; /* fetch_answers.c */
     size_t owed_keys;
+    struct sent_values *sent_values; /* far_answers.c */
     struct fill fill;
     struct handover handover;
     struct { /* asks.c */
@@ -133,6 +145,8 @@ void fetches_send(struct gossip *g);    /* asks for what clients want */
 int64_t fetches_tick(struct gossip *g); /* returns when to call again */
 message_reader fetch_read, fetched_read;
 int64_t fetch_answers_tick(struct gossip *g);
+bool fetch_can_tell(const struct gossip *g, uint32_t shard, uint64_t key_hash); /* the shard is locked */
+bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash);     /* true: the key is being read from the SSD */
 void fetch_answers_free(struct gossip *g);
 void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash); /* for no client */
 uint32_t fetches_filling(struct gossip *g);                              /* how many of those have not ended */

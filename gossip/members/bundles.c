@@ -1,0 +1,191 @@
+/* The fuller the link to a region is, the less a bundle has:
+ *
+ *   the link has room              all that was written
+ *   large values would delay news  ghosts in their place (lattice/replication/lean.h). The region fetches the values
+ *   news waits                     ghosts for values of middle size, too
+ *   too much news waits            no deltas for a while. The region pulls, and of many writes to a key it gets only the last
+ *
+ * A region whose nodes are all small and full always gets ghosts.
+ *
+ * A delta may be long without any large value, as that of a hash with thousands of fields. It goes as bulk, in a bundle of its own. Later deltas of
+ * its shard follow it there, since they cannot be applied before it. Messages of PUBLISH keep their order in the same way. */
+#include "gossip/members/bundles.h"
+
+#include "core/big_endian.h"
+#include "core/compress.h"
+#include "lattice/replication/lean.h"
+
+#define MIDDLE_VALUE_BYTES 256U
+#define LONG_BYTES (16U << 10)
+#define NEWS_BYTES_MAX (1U << 20)
+#define LONG_NEWS_BYTES_MAX (4U << 20)
+#define PULLING_BEATS 3
+
+enum { SHORT, LONG, LENGTHS };
+
+/* One bundle for one region. */
+struct sifting {
+    struct gossip *g;
+    struct member *to;
+    size_t large_bytes;
+    bool has_deltas, has_ghosts;
+    struct buf parts[LENGTHS];
+};
+
+void bundles_forget(struct member *m) {
+    mem_free(m->bundles.last_long);
+    m->bundles = (struct member_bundles){0};
+}
+
+/* `stream` is a shard, or the number of shards for PUBLISH. */
+static int length_of(struct sifting *s, uint32_t stream, size_t bytes) {
+    uint64_t **last = &s->to->bundles.last_long;
+    if (bytes < LONG_BYTES && (!*last || (*last)[stream] <= flow_last_sent(s->to, TRAFFIC_LONG_NEWS))) return SHORT;
+    if (!*last) *last = mem_zero(s->g->config.shard_count + 1, sizeof **last);
+    (*last)[stream] = flow_last_queued(s->to, TRAFFIC_LONG_NEWS) + 1;
+    return LONG;
+}
+
+static struct bytes between(const uint8_t *from, const uint8_t *to) { return bytes_of(from, (size_t)(to - from)); }
+
+static void put_part(struct buf *parts, struct bytes front, struct bytes rest) {
+    uint8_t length[BUNDLE_LENGTH_BYTES];
+    put_big_endian(length, front.len + rest.len, sizeof length);
+    buf_put(parts, length, sizeof length);
+    buf_put_bytes(parts, front);
+    buf_put_bytes(parts, rest);
+}
+
+/* Reads DELTAS behind its kind, and makes up to two lists of it. Both get the question for a receipt. */
+static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf lists[LENGTHS]) {
+    struct buf delta = {0};
+    const uint8_t *begun = r->at;
+    for (uint32_t shard; message_next_shard(s->g, r, &shard); begun = r->at) {
+        delta.len = 0;
+        buf_put_bytes(&delta, between(begun, r->at));
+        r->bad = !delta_copy_lean(s->g->config.shards[shard], r, s->large_bytes, &delta);
+        s->has_ghosts = s->has_ghosts || delta.len < between(begun, r->at).len;
+        buf_put_bytes(&lists[length_of(s, shard, delta.len)], buf_bytes(&delta));
+    }
+    buf_fini(&delta);
+    if (lists[SHORT].len || !lists[LONG].len) buf_put_bytes(&lists[SHORT], between(begun, r->end));
+    if (lists[LONG].len) buf_put_bytes(&lists[LONG], between(begun, r->end));
+}
+
+static void sift_deltas(struct sifting *s, struct bytes part, struct wire_reader *r) {
+    struct buf lists[LENGTHS] = {0};
+    struct bytes front = between(part.data, r->at);
+    split_deltas(s, r, lists);
+    for (int i = 0; i < LENGTHS; i++) {
+        if (lists[i].len && !r->bad) put_part(&s->parts[i], front, buf_bytes(&lists[i]));
+        buf_fini(&lists[i]);
+    }
+}
+
+/* AFTER has a whole message of DELTAS inside, for one shard (replication/publish.c). */
+static void sift_after(struct sifting *s, struct bytes part, struct wire_reader *r) {
+    struct vclock passed = {0};
+    struct wire_reader inner;
+    struct wire_writer rest = {0};
+    struct buf lists[LENGTHS] = {0}, message = {0};
+    wire_read_u64(r);
+    wire_read_vclock(r, &passed);
+    vclock_fini(&passed);
+    struct bytes front = between(part.data, r->at), deltas = wire_read_bytes(r);
+    if (r->bad || wire_open_from(&inner, deltas, s->g->config.replicas, WIRE_FOREIGN) != STATUS_OK) return;
+    wire_read_u64(&inner);
+    buf_put_bytes(&message, between(deltas.data, inner.at));
+    split_deltas(s, &inner, lists);
+    int length = lists[LONG].len ? LONG : SHORT;
+    buf_put_bytes(&message, buf_bytes(&lists[length]));
+    wire_bytes(&rest, buf_bytes(&message));
+    if (!inner.bad) put_part(&s->parts[length], front, buf_bytes(&rest.body));
+    wire_close(&inner);
+    wire_fini(&rest);
+    buf_fini(&message);
+    for (int i = 0; i < LENGTHS; i++) buf_fini(&lists[i]);
+}
+
+static void sift_part(struct sifting *s, struct bytes part) {
+    struct wire_reader r;
+    if (take_big_endian(part.data + PART_HEADER - 2, 2) != 1) return; /* a part of a message from before the upgrade */
+    if (wire_open_from(&r, between(part.data + PART_HEADER, part.data + part.len), s->g->config.replicas, WIRE_FOREIGN) != STATUS_OK)
+        return;
+    uint64_t kind = wire_read_u64(&r);
+    if (kind == MESSAGE_DELTAS || kind == MESSAGE_AFTER) {
+        if (s->has_deltas) (kind == MESSAGE_DELTAS ? sift_deltas : sift_after)(s, part, &r);
+    } else {
+        put_part(&s->parts[kind == MESSAGE_POSTS ? length_of(s, s->g->config.shard_count, part.len) : SHORT], part, (struct bytes){0});
+    }
+    wire_close(&r);
+}
+
+void bundle_write(struct gossip *g, struct wire_writer *w, size_t parts_len, struct bytes compressed) {
+    message_begin(g, w, MESSAGE_BUNDLE);
+    wire_u64(w, parts_len);
+    wire_bytes(w, compressed);
+}
+
+/* `compressed` is filled if it is empty, so that regions share the work. */
+static void send_parts(struct gossip *g, struct member *to, enum traffic traffic, struct bytes parts, struct buf *compressed) {
+    struct wire_writer w;
+    if (!compressed->len) compress_bytes(parts, compressed);
+    bundle_write(g, &w, parts.len, buf_bytes(compressed));
+    flow_send(g, to, traffic, &w);
+    g->stats.bundles_sent++;
+}
+
+static void send_sifted(struct sifting *s, struct bytes parts) {
+    for (size_t at = 0, len; at < parts.len; at += BUNDLE_LENGTH_BYTES + len) {
+        len = take_big_endian(parts.data + at, BUNDLE_LENGTH_BYTES);
+        sift_part(s, bytes_of(parts.data + at + BUNDLE_LENGTH_BYTES, len));
+    }
+    bool overflows = s->parts[LONG].len && flow_queued(s->to, TRAFFIC_LONG_NEWS) > LONG_NEWS_BYTES_MAX;
+    if (overflows) s->parts[LONG].len = 0;
+    s->g->stats.bundles_dropped += overflows || !s->has_deltas;
+    s->g->stats.bundles_lean += s->has_ghosts;
+    for (int i = 0; i < LENGTHS; i++) {
+        struct buf compressed = {0};
+        if (s->parts[i].len) send_parts(s->g, s->to, i == LONG ? TRAFFIC_LONG_NEWS : TRAFFIC_NEWS, buf_bytes(&s->parts[i]), &compressed);
+        buf_fini(&compressed);
+        buf_fini(&s->parts[i]);
+    }
+}
+
+/* Deltas that follow a dropped one cannot be applied, and would only take the link from the answers to pulls. */
+static bool must_pull(struct gossip *g, struct member *to) {
+    int64_t *until_us = &to->bundles.pulls_until_us, beat_us = g->config.heartbeat_ms * MS;
+    if (flow_queued(to, TRAFFIC_NEWS) > NEWS_BYTES_MAX) *until_us = g->now.mono_us + PULLING_BEATS * beat_us;
+    if (*until_us <= g->now.mono_us && !flow_queued(to, TRAFFIC_ANSWERS)) *until_us = 0;
+    return *until_us;
+}
+
+static bool region_takes_values(const struct gossip *g, const char *region) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (!m->stance.declines_values && member_counts(m) && strcmp(m->region, region) == 0) return true;
+    }
+    return false;
+}
+
+static bool fits_whole(struct gossip *g, struct member *to, struct bytes parts, struct buf *compressed) {
+    if (parts.len < LARGE_VALUE_BYTES) return !flow_queued(to, TRAFFIC_NEWS) && !flow_queued(to, TRAFFIC_LONG_NEWS);
+    if (!region_takes_values(g, to->region) || !flow_has_room(g, to, 0)) return false;
+    if (!compressed->len) compress_bytes(parts, compressed);
+    if (!flow_has_room(g, to, compressed->len)) return false;
+    flow_charge(g, to, compressed->len);
+    return true;
+}
+
+void bundles_send(struct gossip *g, struct member *const *targets, uint32_t count, struct bytes parts) {
+    struct buf compressed = {0};
+    for (uint32_t i = 0; i < count; i++) {
+        struct sifting s = {.g = g, .to = targets[i], .has_deltas = !must_pull(g, targets[i])};
+        s.large_bytes = flow_queued(s.to, TRAFFIC_NEWS) ? MIDDLE_VALUE_BYTES : LARGE_VALUE_BYTES;
+        if (s.has_deltas && fits_whole(g, s.to, parts, &compressed))
+            send_parts(g, s.to, TRAFFIC_NEWS, parts, &compressed);
+        else
+            send_sifted(&s, parts);
+    }
+    buf_fini(&compressed);
+}

@@ -1,0 +1,38 @@
+/* How many bytes may be on their way over a link, so that its queue stays short. The window follows the delay, as in LEDBAT (RFC 6817):
+ * the least delay of the last half minute is the link's own, and the rest is queue. */
+#ifndef ANNEAL_GOSSIP_MEMBERS_CONGESTION_H
+#define ANNEAL_GOSSIP_MEMBERS_CONGESTION_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct delays {
+    int64_t round_trip_us;
+    int64_t one_way_us; /* includes the difference of the two clocks */
+};
+
+struct congestion {
+    int64_t target_us; /* of the queue */
+    uint64_t window, window_least;
+    uint64_t sent, confirmed;
+    struct delays least[2]; /* since least_us, and in the period before */
+    int64_t least_us;       /* 0: nothing was measured yet */
+    int64_t round_us;       /* the window is judged when a probe that was sent after this time is back, */
+    int64_t round_queue_us; /* by the shortest queue until then */
+    uint32_t vain_rounds;   /* in a row, in which the least window has left the queue long */
+};
+
+/* The state of a window when a probe was sent. The probe's echo brings it back. */
+struct congestion_mark {
+    uint64_t sent, in_flight;
+};
+
+struct congestion congestion_new(int64_t target_us, uint64_t window, uint64_t window_least);
+static inline uint64_t congestion_in_flight(const struct congestion *c) { return c->sent - c->confirmed; }
+static inline struct congestion_mark congestion_mark(const struct congestion *c) {
+    return (struct congestion_mark){c->sent, congestion_in_flight(c)};
+}
+/* All bytes before the probe have arrived, or are lost. */
+void congestion_confirm(struct congestion *c, struct congestion_mark mark, struct delays delays, int64_t now_us);
+
+#endif

@@ -1,0 +1,60 @@
+/* The **flow** to a member of another region, from format level 3 on. Its messages are compressed, and wait here in a queue for each class
+ * of traffic, where a short one can overtake a long one. Only so much goes out that the link's own queue stays short (congestion.h).
+ *
+ * Messages of one class keep their order. */
+#ifndef ANNEAL_GOSSIP_MEMBERS_FLOW_H
+#define ANNEAL_GOSSIP_MEMBERS_FLOW_H
+
+#include "gossip/members/state.h"
+
+enum traffic {
+    /* These go at once. A long message of the second or third class is paced like bulk. */
+    TRAFFIC_CONTROL,  /* short messages, such as heartbeats and receipts */
+    TRAFFIC_LINES,    /* Raft, and forwarded commands */
+    TRAFFIC_REQUESTS, /* pulls, requests for TRAFFIC_FILL, and messages that are too long for TRAFFIC_CONTROL */
+    TRAFFIC_NEWS,     /* bundles */
+    /* Bulk, which shares the rest of the link by weights. */
+    TRAFFIC_WANTED,    /* values for which a client waits */
+    TRAFFIC_ANSWERS,   /* to pulls */
+    TRAFFIC_LONG_NEWS, /* bundles of deltas that are long even without their large values */
+    TRAFFIC_FILL,      /* all other values */
+    TRAFFIC_CLASSES
+};
+
+static inline bool member_has_flow(const struct gossip *g, const struct member *m) {
+    return !m->near && m->present && gossip_level(g) >= LEVEL_FAR_LINKS;
+}
+
+/* ------------------------------------------------------------------ flow_send.c */
+
+/* Queues a message in the class of its kind. False: it is to be sent as it is. */
+bool flow_takes(struct gossip *g, struct member *m, struct parcel *parcel) MUST_CHECK;
+void flow_send(struct gossip *g, struct member *m, enum traffic traffic, struct wire_writer *message);
+uint64_t flow_queued(const struct member *m, enum traffic traffic); /* bytes */
+uint64_t flow_queued_in_all(const struct member *m);
+/* The messages of a class are numbered. These are the last that was queued, and the last that has left. */
+uint64_t flow_last_queued(const struct member *m, enum traffic traffic);
+uint64_t flow_last_sent(const struct member *m, enum traffic traffic);
+/* Says whether requests of the member wait for the class to become empty. MEMBER_HAS_ROOM is told while they do. */
+void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owes);
+/* True if so many bytes of bulk could go now without delaying news. flow_charge counts them as sent, for bulk that goes as news. */
+bool flow_has_room(struct gossip *g, struct member *m, size_t bytes);
+void flow_charge(struct gossip *g, struct member *m, size_t bytes);
+int64_t flows_tick(struct gossip *g); /* returns when to call again */
+void flow_free(struct member *m);
+
+/* ---------------------------------------------------------------- flow_probes.c */
+
+/* True if the answer to a request is not merely delayed: the member had nothing left to send `patience_us` after it was asked, or has answered
+ * a request from after that time, or has fallen silent. */
+bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us);
+void flow_answered(struct member *m, enum traffic answer, int64_t asked_us);
+int64_t flows_news_delay_us(const struct gossip *g); /* how long bundles for this node wait at their relays, at most */
+message_reader probe_read, echo_read;
+
+/* --------------------------------------------------------------- flow_receive.c */
+
+message_reader chunk_read;
+void flow_give_up(struct gossip *g, struct member *m); /* drops the messages that are arriving */
+
+#endif

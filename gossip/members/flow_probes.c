@@ -1,0 +1,117 @@
+/* Probes, and their echoes. A connection keeps the order of frames. So an echo confirms all that was sent before its probe, measures the
+ * delay, and tells whether answers are still to come. No timer has to guess whether something is late or lost. */
+#include "gossip/members/flow_state.h"
+
+#define PROBE_MS_LEAST 20
+#define IDLE_BEATS 10 /* between probes to a member that stands for no region */
+#define NEWS_DELAY_MS_MAX 30000U
+#define TIME_MAX (UINT64_C(1) << 60)
+
+struct stamp {
+    uint64_t flow, sent_us;
+    uint64_t held_us; /* for so long, a request had been waiting to be sent */
+    struct congestion_mark bulk, news;
+};
+
+static void write_stamp(struct wire_writer *w, const struct stamp *s) {
+    const uint64_t fields[] = {s->flow, s->sent_us, s->held_us, s->bulk.sent, s->bulk.in_flight, s->news.sent, s->news.in_flight};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) wire_u64(w, fields[i]);
+}
+
+static void read_stamp(struct wire_reader *r, struct stamp *s) {
+    uint64_t *const fields[] = {&s->flow, &s->sent_us, &s->held_us, &s->bulk.sent, &s->bulk.in_flight, &s->news.sent, &s->news.in_flight};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) *fields[i] = wire_read_u64(r);
+}
+
+static int64_t age_us(const struct gossip *g, const struct flow_queue *q) { return q->first ? g->now.mono_us - q->first->queued_us : 0; }
+
+void probe_write(struct gossip *g, struct flow *f, struct wire_writer *w) {
+    int64_t control_us = age_us(g, &f->queues[TRAFFIC_CONTROL]), requests_us = age_us(g, &f->queues[TRAFFIC_REQUESTS]);
+    int64_t delay_us =
+        flow_time_us(f, &f->news, f->queues[TRAFFIC_NEWS].bytes) + flow_time_us(f, &f->bulk, f->queues[TRAFFIC_LONG_NEWS].bytes);
+    wire_u64(w, (uint64_t)delay_us / MS);
+    write_stamp(w, &(struct stamp){f->id, (uint64_t)g->now.mono_us, (uint64_t)(control_us > requests_us ? control_us : requests_us),
+                                   congestion_mark(&f->bulk), congestion_mark(&f->news)});
+    f->probed_us = g->now.mono_us;
+    f->probed_news = f->news.sent;
+    f->wants_probe = false;
+}
+
+/* Messages that wait are probed for, since the echo that would have opened the window may be lost. */
+static int64_t probe_due_us(struct gossip *g, const struct member *m) {
+    const struct flow *f = m->flow;
+    int64_t beat_us = g->config.heartbeat_ms * MS, soon_us = PROBE_MS_LEAST * MS + f->round_trip_us;
+    if ((f->wants_probe || flow_queued_in_all(m)) && soon_us < beat_us && member_is_heard(g, m)) return f->probed_us + soon_us;
+    if (!f->probed_us || g->now.mono_us < f->probed_us + beat_us) return f->probed_us ? f->probed_us + beat_us : 0;
+    return f->probed_us + beat_us * (f->wants_probe || f->echoed_us < f->probed_us || relay_pings(g, m) ? 1 : IDLE_BEATS);
+}
+
+int64_t probes_tick(struct gossip *g, struct member *m) {
+    struct wire_writer w;
+    if (m->transfer.outbox.count || !m->last_message_us || !member_counts(m)) return INT64_MAX;
+    if (probe_due_us(g, m) <= g->now.mono_us) {
+        message_begin(g, &w, MESSAGE_PROBE);
+        probe_write(g, m->flow, &w);
+        transfer_send(g, m, &w);
+    }
+    return probe_due_us(g, m);
+}
+
+void probe_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct stamp stamp;
+    struct wire_writer w;
+    uint64_t delay_ms = wire_read_u64(r), busy = 0;
+    read_stamp(r, &stamp);
+    if (r->bad) return;
+    struct flow *f = flow_of(g, from);
+    f->news_delay_us = (int64_t)(delay_ms < NEWS_DELAY_MS_MAX ? delay_ms : NEWS_DELAY_MS_MAX) * MS;
+    f->news_delay_until_us = g->now.mono_us + f->news_delay_us;
+    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) busy |= (uint64_t)(f->queues[t].first || f->queues[t].owes) << t;
+    message_begin(g, &w, MESSAGE_ECHO);
+    wire_u64(&w, (uint64_t)g->now.mono_us);
+    wire_u64(&w, busy);
+    write_stamp(&w, &stamp);
+    transfer_send(g, from, &w);
+}
+
+void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct flow *f = from->flow;
+    struct stamp s;
+    uint64_t arrival_us = wire_read_u64(r), busy = wire_read_u64(r);
+    read_stamp(r, &s);
+    if (arrival_us > TIME_MAX || s.sent_us > TIME_MAX || s.held_us > s.sent_us) r->bad = true;
+    int64_t sent_us = (int64_t)s.sent_us;
+    if (r->bad || !f || s.flow != f->id || sent_us < f->echoed_us || sent_us > f->probed_us) return;
+    if (from->transfer.fresh_us != g->now.mono_us) return; /* a repeated echo would look like a long delay */
+    struct delays delays = {g->now.mono_us > sent_us ? g->now.mono_us - sent_us : 1, (int64_t)arrival_us - sent_us};
+    f->echoed_us = sent_us;
+    f->round_trip_us = from->ack_us = delays.round_trip_us;
+    if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* it was set during a stall */
+    congestion_confirm(&f->bulk, s.bulk, delays, g->now.mono_us);
+    congestion_confirm(&f->news, s.news, delays, g->now.mono_us);
+    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++)
+        if (!(busy >> t & 1)) flow_answered(from, t, sent_us - (int64_t)s.held_us);
+}
+
+void flow_answered(struct member *m, enum traffic answer, int64_t asked_us) {
+    if (m->flow && asked_us > m->flow->answered_us[answer]) m->flow->answered_us[answer] = asked_us;
+}
+
+/* A member whose echoes stay away is silent too, since it does not get what this node sends. */
+bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us) {
+    if (g->now.mono_us - asked_us < patience_us) return false;
+    if (!m->up || !member_has_flow(g, m) || !member_is_heard(g, m)) return true;
+    struct flow *f = flow_of(g, m);
+    int64_t echo_us = f->echoed_us + f->round_trip_us, since_us = echo_us > asked_us + patience_us ? echo_us : asked_us + patience_us;
+    f->wants_probe = true;
+    return f->answered_us[answer] - asked_us >= patience_us || member_silence_us(g, m, since_us) >= g->config.suspect_ms * MS;
+}
+
+int64_t flows_news_delay_us(const struct gossip *g) {
+    int64_t most_us = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct flow *f = g->members[i]->flow;
+        if (f && g->now.mono_us < f->news_delay_until_us && f->news_delay_us > most_us) most_us = f->news_delay_us;
+    }
+    return most_us;
+}

@@ -1,0 +1,248 @@
+/* Chooses the chunk that goes next to a member of another region.
+ *
+ * Bulk has a window for 40 ms of queue, and is spread evenly over the round trip. News ignores that window, so bulk yields to it. A wider window
+ * holds news back only when news alone overfills the link, which keeps the way open for heartbeats and Raft. */
+#include "core/compress.h"
+#include "gossip/members/flow_state.h"
+
+#define BULK_QUEUE_MS 40
+#define BULK_WINDOW_FIRST (64U << 10)
+#define BULK_WINDOW_LEAST (8U << 10)
+#define NEWS_QUEUE_MS 100
+#define NEWS_WINDOW_FIRST (256U << 10)
+#define NEWS_WINDOW_LEAST (128U << 10)
+#define BURST_MS 5 /* timers are no more exact */
+#define ROOM_MS 60 /* see flow_has_room */
+#define CHUNKS_A_WINDOW 12U
+#define CHUNK_BYTES_LEAST (4U << 10)
+#define CHUNK_BYTES_MOST (128U << 10)
+#define TINY_BYTES 200U /* compression gains nothing */
+#define SHORT_BYTES (8U << 10)
+
+/* All nodes pause their bulk at the same moments. The queue of a shared link empties then, and each sender measures the link's own delay. */
+#define DRAIN_EVERY_MS 10000
+#define DRAIN_MS 80
+
+static uint64_t weight_of(enum traffic traffic) { return traffic == TRAFFIC_FILL ? 1 : traffic == TRAFFIC_LINES ? 32 : 8; }
+
+struct flow *flow_of(struct gossip *g, struct member *m) {
+    if (m->flow) return m->flow;
+    struct flow *f = m->flow = mem_zero(1, sizeof *f);
+    f->id = (uint32_t)(g->config.self.incarnation + ++g->transfer.message_number);
+    f->bulk = congestion_new(BULK_QUEUE_MS * MS, BULK_WINDOW_FIRST, BULK_WINDOW_LEAST);
+    f->news = congestion_new(NEWS_QUEUE_MS * MS, NEWS_WINDOW_FIRST, NEWS_WINDOW_LEAST);
+    f->round_trip_us = round_trip_us(m);
+    return f;
+}
+
+/* ------------------------------------------------------------------- queues */
+
+static void pop(struct flow_queue *q) {
+    struct flow_message *first = q->first;
+    q->first = first->next;
+    q->bytes -= parcel_len(first->parcel);
+    q->last_sent++;
+    q->at = q->chunks = 0;
+    buf_fini(&q->block);
+    parcel_release(first->parcel);
+    mem_free(first);
+}
+
+void flow_free(struct member *m) {
+    for (enum traffic t = 0; m->flow && t < TRAFFIC_CLASSES; t++)
+        while (m->flow->queues[t].first) pop(&m->flow->queues[t]);
+    mem_free(m->flow);
+    m->flow = NULL;
+}
+
+uint64_t flow_queued(const struct member *m, enum traffic traffic) { return m->flow ? m->flow->queues[traffic].bytes : 0; }
+uint64_t flow_last_queued(const struct member *m, enum traffic traffic) { return m->flow ? m->flow->queues[traffic].last_queued : 0; }
+uint64_t flow_last_sent(const struct member *m, enum traffic traffic) { return m->flow ? m->flow->queues[traffic].last_sent : 0; }
+
+uint64_t flow_queued_in_all(const struct member *m) {
+    uint64_t bytes = 0;
+    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) bytes += flow_queued(m, t);
+    return bytes;
+}
+
+void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owes) {
+    if (member_has_flow(g, m)) flow_of(g, m)->queues[traffic].owes = owes;
+}
+
+/* ------------------------------------------------------------------- pacing */
+
+/* A little faster than the window allows, so that the window fills and can grow. */
+int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes) {
+    return (int64_t)(0.8 * (double)f->round_trip_us * (double)bytes / (double)c->window);
+}
+
+static int64_t paced_after(const struct gossip *g, const struct flow *f, size_t bytes) {
+    return (f->paced_us > g->now.mono_us ? f->paced_us : g->now.mono_us) + flow_time_us(f, &f->bulk, bytes);
+}
+
+/* INT64_MAX: when an echo has come. */
+static int64_t bulk_due_us(const struct gossip *g, const struct flow *f) {
+    int64_t drained_ms = (int64_t)((uint64_t)g->now.wall_ms % DRAIN_EVERY_MS);
+    uint64_t in_flight = congestion_in_flight(&f->bulk);
+    if (in_flight >= f->bulk.window) return INT64_MAX;
+    if (in_flight && drained_ms < DRAIN_MS) return g->now.mono_us + (DRAIN_MS - drained_ms) * MS;
+    return f->paced_us - BURST_MS * MS;
+}
+
+bool flow_has_room(struct gossip *g, struct member *m, size_t bytes) {
+    const struct flow *f = flow_of(g, m);
+    if (flow_queued_in_all(m) || congestion_in_flight(&f->bulk) + bytes > f->bulk.window) return false;
+    return paced_after(g, f, bytes) <= g->now.mono_us + ROOM_MS * MS;
+}
+
+void flow_charge(struct gossip *g, struct member *m, size_t bytes) {
+    struct flow *f = flow_of(g, m);
+    f->paced_us = paced_after(g, f, bytes);
+    f->bulk.sent += bytes;
+    f->wants_probe = true;
+}
+
+/* ------------------------------------------------------------------- chunks */
+
+static void make_block(struct flow_queue *q) {
+    const struct parcel *parcel = q->first->parcel;
+    struct buf plain = {0};
+    size_t left = parcel_len(parcel) - q->at;
+    q->block_len = left < BLOCK_BYTES ? left : BLOCK_BYTES;
+    q->block_sent = 0;
+    parcel_put_range(parcel, q->at, q->at + q->block_len, &plain);
+    q->at += q->block_len;
+    if (plain.len >= TINY_BYTES && parcel_kind(parcel) != MESSAGE_BUNDLE) compress_bytes(buf_bytes(&plain), &q->block);
+    bool gains = q->block.len && q->block.len < plain.len;
+    buf_fini(gains ? &plain : &q->block);
+    if (!gains) q->block = plain;
+}
+
+static bool is_bulk(const struct flow *f, enum traffic traffic) {
+    const struct flow_queue *q = &f->queues[traffic];
+    return traffic > TRAFFIC_NEWS || (traffic != TRAFFIC_NEWS && (q->block.len > SHORT_BYTES || q->at > BLOCK_BYTES));
+}
+
+static size_t chunk_len(const struct flow_queue *q, const struct congestion *c) {
+    size_t most = c->window / CHUNKS_A_WINDOW, left = q->block.len - q->block_sent;
+    most = most < CHUNK_BYTES_LEAST ? CHUNK_BYTES_LEAST : most < CHUNK_BYTES_MOST ? most : CHUNK_BYTES_MOST;
+    return left < most + most / 4 ? left : most;
+}
+
+static void count_chunk(struct gossip *g, struct member *m, enum traffic traffic, size_t len) {
+    struct flow *f = m->flow;
+    if (traffic == TRAFFIC_NEWS) f->news.sent += len;
+    if (f->news.sent - f->probed_news >= f->news.window / CHUNKS_A_WINDOW) f->wants_probe = true;
+    if (!is_bulk(f, traffic)) return;
+    flow_charge(g, m, len);
+    f->served = f->queues[traffic].served;
+    f->queues[traffic].served += len / weight_of(traffic);
+}
+
+static void send_chunk(struct gossip *g, struct member *m, enum traffic traffic) {
+    struct flow *f = m->flow;
+    struct flow_queue *q = &f->queues[traffic];
+    struct wire_writer w;
+    size_t len = chunk_len(q, is_bulk(f, traffic) ? &f->bulk : &f->news);
+    bool ends_block = q->block_sent + len == q->block.len, ends = ends_block && q->at == parcel_len(q->first->parcel);
+    message_begin(g, &w, MESSAGE_CHUNK);
+    wire_u64(&w, traffic);
+    wire_u64(&w, q->first->parcel->number);
+    wire_u64(&w, q->chunks++);
+    wire_u64(&w, (q->block.len < q->block_len ? CHUNK_COMPRESSED : 0U) | (ends_block ? CHUNK_ENDS_BLOCK : 0U) |
+                     (ends ? CHUNK_ENDS_MESSAGE : 0U));
+    wire_u64(&w, q->block_len);
+    wire_bytes(&w, bytes_of(q->block.data + q->block_sent, len));
+    count_chunk(g, m, traffic, len);
+    if (f->wants_probe) probe_write(g, f, &w);
+    q->block_sent += len;
+    if (ends_block) q->block.len = 0;
+    if (ends) pop(q);
+    transfer_send(g, m, &w);
+}
+
+/* Returns TRAFFIC_CLASSES if there is none. */
+static enum traffic next_class(struct flow *f) {
+    enum traffic best = TRAFFIC_CLASSES;
+    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) {
+        struct flow_queue *q = &f->queues[t];
+        if (!q->first || (t == TRAFFIC_NEWS && congestion_in_flight(&f->news) >= f->news.window)) continue;
+        if (!q->block.len) make_block(q);
+        if (!is_bulk(f, t)) return t;
+        if (q->served < f->served) q->served = f->served; /* an idle class saves nothing up */
+        if (best == TRAFFIC_CLASSES || q->served < f->queues[best].served) best = t;
+    }
+    return best;
+}
+
+/* Returns when more may be sent; INT64_MAX: after some event. */
+static int64_t send_due(struct gossip *g, struct member *m) {
+    for (enum traffic t; m->up && !m->transfer.outbox.count && (t = next_class(m->flow)) != TRAFFIC_CLASSES;) {
+        int64_t due_us = is_bulk(m->flow, t) ? bulk_due_us(g, m->flow) : 0;
+        if (due_us > g->now.mono_us) return due_us;
+        send_chunk(g, m, t);
+    }
+    return INT64_MAX;
+}
+
+/* An empty queue takes a message of any size, as an outbox does. */
+static void push(struct gossip *g, struct member *m, enum traffic traffic, struct parcel *parcel) {
+    struct flow_queue *q = &flow_of(g, m)->queues[traffic];
+    if (q->first && q->bytes + parcel_len(parcel) > OUTBOX_BYTES_MAX) {
+        g->stats.outbox_dropped++;
+        return;
+    }
+    struct flow_message *message = mem_alloc(sizeof *message);
+    *message = (struct flow_message){.parcel = parcel, .queued_us = g->now.mono_us};
+    *(q->first ? &q->last->next : &q->first) = message;
+    q->last = message;
+    q->bytes += parcel_len(parcel);
+    q->last_queued++;
+    parcel->refs++;
+    if (send_due(g, m) != INT64_MAX) g->transfer.interrupted = true; /* a client's thread wakes that of gossip then */
+}
+
+void flow_send(struct gossip *g, struct member *m, enum traffic traffic, struct wire_writer *message) {
+    struct parcel *parcel = parcel_of(g, message);
+    if (parcel && m->up) push(g, m, traffic, parcel);
+    parcel_release(parcel);
+}
+
+/* TRAFFIC_CLASSES: none. A table of members must be readable by a node that does not know this one. */
+static enum traffic class_of(const struct parcel *parcel) {
+    enum message_kind kind = parcel_kind(parcel);
+    if (kind == MESSAGE_CHUNK || kind == MESSAGE_MEMBERS) return TRAFFIC_CLASSES;
+    if (kind == MESSAGE_LINE) return TRAFFIC_LINES;
+    if (kind == MESSAGE_PULL) return TRAFFIC_REQUESTS;
+    if (kind == MESSAGE_ANSWER || kind == MESSAGE_USES) return TRAFFIC_ANSWERS;
+    if (parcel_len(parcel) > SHORT_BYTES) return kind == MESSAGE_TOLD || kind == MESSAGE_HELD ? TRAFFIC_WANTED : TRAFFIC_REQUESTS;
+    return parcel_len(parcel) < TINY_BYTES ? TRAFFIC_CLASSES : TRAFFIC_CONTROL;
+}
+
+bool flow_takes(struct gossip *g, struct member *m, struct parcel *parcel) {
+    enum traffic traffic = member_has_flow(g, m) ? class_of(parcel) : TRAFFIC_CLASSES;
+    if (traffic != TRAFFIC_CLASSES) push(g, m, traffic, parcel);
+    return traffic != TRAFFIC_CLASSES;
+}
+
+static bool has_room_for_owed(const struct flow *f) {
+    for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++)
+        if (f->queues[t].owes && !f->queues[t].first) return true;
+    return false;
+}
+
+int64_t flows_tick(struct gossip *g) {
+    int64_t next_us = INT64_MAX;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (!m->up || !member_has_flow(g, m)) continue;
+        const struct flow *f = flow_of(g, m);
+        send_due(g, m);
+        if (has_room_for_owed(f)) members_tell(g, MEMBER_HAS_ROOM, m);
+        int64_t due_us = send_due(g, m), probe_us = probes_tick(g, m);
+        if (has_room_for_owed(f)) due_us = g->now.mono_us + MS; /* the answer waits for an SSD */
+        if (due_us < next_us) next_us = due_us;
+        if (probe_us < next_us) next_us = probe_us;
+    }
+    return next_us;
+}

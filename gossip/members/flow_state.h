@@ -1,0 +1,61 @@
+/* What the three sources of flow.h share.
+ *
+ *   message ── cut ── block ── compressed ── cut ── chunk ... chunk
+ *
+ *   CHUNK := class number index flags length bytes [PROBE]     number: of the message; index: of the chunk in it; length: of its block
+ *   PROBE := news-delay stamp
+ *   ECHO  := arrival busy stamp                                busy: a bit for each class in which the sender has more to send
+ *   stamp := flow time asked (sent in-flight) (sent in-flight) */
+#ifndef ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
+#define ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
+
+#include "gossip/members/congestion.h"
+#include "gossip/members/flow.h"
+
+#define BLOCK_BYTES (256U << 10)
+
+enum { CHUNK_COMPRESSED = 1, CHUNK_ENDS_BLOCK = 2, CHUNK_ENDS_MESSAGE = 4, CHUNK_FLAGS = 7 };
+
+struct flow_queue {
+    struct flow_message {
+        struct flow_message *next;
+        struct parcel *parcel;
+        int64_t queued_us;
+    } * first, *last;
+    uint64_t bytes;
+    uint64_t last_queued, last_sent;
+    uint64_t served;  /* bytes, divided by the weight of the class. The class with the least goes next */
+    size_t at;        /* the first message is cut into blocks up to here */
+    uint64_t chunks;  /* that were sent of it */
+    struct buf block; /* empty: the next one is not made yet */
+    size_t block_len; /* before it was compressed */
+    size_t block_sent;
+    bool owes;
+};
+
+struct flow_inbox {
+    uint64_t number, chunks;
+    struct buf block, message;
+};
+
+struct flow {
+    uint64_t id; /* echoes for an earlier connection have another */
+    struct flow_queue queues[TRAFFIC_CLASSES];
+    struct congestion bulk, news;
+    uint64_t served;  /* of the class that went last */
+    int64_t paced_us; /* the bulk that was sent has left by then */
+    int64_t round_trip_us;
+    int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
+    uint64_t probed_news;         /* news.sent at that time */
+    bool wants_probe;
+    int64_t answered_us[TRAFFIC_CLASSES]; /* requests up to this time will get no further answer */
+    int64_t news_delay_us, news_delay_until_us;
+    struct flow_inbox inboxes[TRAFFIC_CLASSES];
+};
+
+struct flow *flow_of(struct gossip *g, struct member *m);
+int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes); /* how long the link takes for them */
+void probe_write(struct gossip *g, struct flow *f, struct wire_writer *w);
+int64_t probes_tick(struct gossip *g, struct member *m); /* returns when to call again */
+
+#endif

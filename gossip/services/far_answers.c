@@ -1,0 +1,180 @@
+/* Answers WANT. Only the names of the keys wait here, and a value is read when the link is about to take it. So a value that is replaced or
+ * deleted meanwhile never travels. */
+#include <stdlib.h>
+
+#include "gossip/services/far_values.h"
+#include "lattice/replication/lean.h"
+
+#define WANTS_MAX 8192U /* in a queue. Further ones are asked for again */
+#define ANSWER_BYTES (64U << 10)
+#define READ_AHEAD 16U /* keys that are read from the SSD at a time */
+#define READ_MS 2000
+#define SENT_KEPT 512U
+
+struct want {
+    struct want *next;
+    uint64_t key_hash, number;
+    uint32_t shard, dot_count;
+    bool is_part;
+    int64_t asked_us;
+    int64_t pinned_us; /* 0: it is not pinned */
+    struct dot dots[];
+};
+
+/* The last values that were sent. Their receiver passes them on, so its neighbours need no answer. */
+struct sent_values {
+    struct sent_value {
+        uint64_t what, node;
+        int64_t at_us;
+    } ring[SENT_KEPT];
+    uint32_t count;
+};
+
+static enum traffic traffic_of(int for_client) { return for_client ? TRAFFIC_WANTED : TRAFFIC_FILL; }
+
+static void append(struct want_queue *q, struct want *want) {
+    want->next = NULL;
+    *(q->first ? &q->last->next : &q->first) = want;
+    q->last = want;
+    q->count++;
+}
+
+/* Returns NULL if the queue does not have the key. */
+static struct want *take_out(struct want_queue *q, uint64_t key_hash) {
+    struct want *before = NULL, *want = q->first;
+    for (; want && want->key_hash != key_hash; want = want->next) before = want;
+    if (!want) return NULL;
+    *(before ? &before->next : &q->first) = want->next;
+    if (q->last == want) q->last = before;
+    q->count--;
+    return want;
+}
+
+static void want_free(struct gossip *g, struct want *want) {
+    if (want && want->pinned_us) g->config.pin(g->config.applied.self, want->key_hash, false);
+    mem_free(want);
+}
+
+static void drop_first(struct gossip *g, struct want_queue *q) { want_free(g, take_out(q, q->first->key_hash)); }
+
+void wants_drop(struct gossip *g, struct member *m) {
+    for (int i = 0; i < 2; i++)
+        while (m->services->wants[i].first) drop_first(g, &m->services->wants[i]);
+}
+
+void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
+
+/* ----------------------------------------------------------------- answering */
+
+static uint64_t what_of(const struct want *want) {
+    uint64_t what = want->key_hash;
+    for (uint32_t i = 0; i < want->dot_count; i++) what = mix(what, want->dots[i].v);
+    return what;
+}
+
+/* A request that comes more than a round trip later shows that the value was not passed on. */
+static bool has_gone_to_region(struct gossip *g, const struct member *m, const struct want *want) {
+    const struct sent_values *sent = g->services->sent_values;
+    uint64_t what = what_of(want);
+    for (uint32_t i = 0; sent && want->dot_count && i < SENT_KEPT; i++) {
+        const struct sent_value *v = &sent->ring[i];
+        const struct member *other = v->what == what && v->node != m->id.node ? member_of_node(g, v->node) : NULL;
+        if (other && strcmp(other->region, m->region) == 0 && want->asked_us < v->at_us + round_trip_us(m)) return true;
+    }
+    return false;
+}
+
+static void note_sent(struct gossip *g, const struct member *m, const struct want *want) {
+    struct sent_values **sent = &g->services->sent_values;
+    if (!*sent) *sent = mem_zero(1, sizeof **sent);
+    (*sent)->ring[(*sent)->count++ % SENT_KEPT] = (struct sent_value){what_of(want), m->id.node, g->now.mono_us};
+}
+
+static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
+    struct want *want = q->first;
+    if (!want || !gossip_spill_memory(g)) return want;
+    for (uint32_t i = 0; want && i < READ_AHEAD; i++, want = want->next) {
+        if (want->pinned_us) continue;
+        want->pinned_us = g->now.mono_us;
+        g->config.pin(g->config.applied.self, want->key_hash, true);
+        fetch_reads_back(g, want->shard, want->key_hash);
+    }
+    return !fetch_reads_back(g, q->first->shard, q->first->key_hash) || g->now.mono_us - q->first->pinned_us >= READ_MS * MS;
+}
+
+static void write_key(struct gossip *g, const struct member *m, const struct want *want, struct wire_writer *w) {
+    struct shard *shard = g->config.shards[want->shard];
+    if (has_gone_to_region(g, m, want) || !shard_view_enter(g, want->shard)) return;
+    size_t before = w->body.len;
+    if (fetch_can_tell(g, want->shard, want->key_hash)) {
+        wire_u64(w, want->shard + 1);
+        wire_u64(w, want->key_hash);
+        if (want->is_part)
+            shard_write_held_of(shard, w, want->key_hash, want->dots, want->dot_count);
+        else
+            shard_write_held(shard, w, want->key_hash);
+    }
+    shard_unlock(shard);
+    if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, want);
+}
+
+/* A client's value travels alone, so that it waits for no other. */
+static void send_answer(struct gossip *g, struct member *m, int for_client) {
+    struct want_queue *q = &m->services->wants[for_client];
+    struct wire_writer w;
+    uint64_t number = q->first->number;
+    message_begin(g, &w, MESSAGE_HELD);
+    wire_u64(&w, number);
+    size_t empty = w.body.len;
+    do {
+        write_key(g, m, q->first, &w);
+        drop_first(g, q);
+    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number);
+    wire_u64(&w, 0);
+    if (w.body.len > empty + 1)
+        flow_send(g, m, traffic_of(for_client), &w);
+    else
+        wire_fini(&w);
+}
+
+void wants_serve(struct gossip *g, struct member *m) {
+    for (int for_client = 1; for_client >= 0; for_client--) {
+        struct want_queue *q = &m->services->wants[for_client];
+        while (m->up && !flow_queued(m, traffic_of(for_client)) && first_is_in_memory(g, q)) send_answer(g, m, for_client);
+        flow_owe(g, m, traffic_of(for_client), q->first);
+    }
+}
+
+/* ------------------------------------------------------------------ requests */
+
+static struct want *read_want(struct wire_reader *r, struct want head) {
+    head.key_hash = wire_read_u64(r);
+    head.is_part = wire_read_u64(r);
+    uint64_t count = wire_read_u64(r);
+    r->bad = r->bad || count > LACKED_DOTS_MAX;
+    head.dot_count = r->bad ? 0 : (uint32_t)count;
+    struct want *want = mem_alloc(sizeof *want + head.dot_count * sizeof *want->dots);
+    *want = head;
+    for (uint32_t i = 0; i < want->dot_count; i++) want->dots[i] = wire_read_dot(r);
+    qsort(want->dots, want->dot_count, sizeof *want->dots, dot_compare);
+    return want;
+}
+
+/* A request replaces an earlier one for its key. WANT_SOONER does nothing else, since the value may be on its way. */
+void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+    struct want_queue *queues = from->services->wants;
+    struct want head = {.number = wire_read_u64(r), .asked_us = g->now.mono_us};
+    uint64_t reason = wire_read_u64(r);
+    r->bad = r->bad || reason >= WANT_REASONS;
+    if (!from->up || !member_has_flow(g, from)) return;
+    for (struct want_queue *q = &queues[reason != WANT_TO_FILL]; message_next_shard(g, r, &head.shard);) {
+        struct want *want = read_want(r, head), *earlier = take_out(&queues[0], want->key_hash);
+        if (!earlier) earlier = take_out(&queues[1], want->key_hash);
+        if (!r->bad && q->count < WANTS_MAX && (earlier || reason != WANT_SOONER))
+            append(q, want);
+        else
+            mem_free(want);
+        want_free(g, earlier);
+    }
+    wants_serve(g, from);
+}

@@ -1,0 +1,67 @@
+#include "gossip/services/far_values.h"
+#include "lattice/replication/lean.h"
+
+#define PATIENCE_MS 20              /* besides a round trip */
+#define PASSED_BYTES_MAX (4U << 20) /* the neighbours fetch a longer value from this node */
+
+struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
+    struct lacked lacked = {.is_known = shard_view_enter(g, shard)};
+    if (!lacked.is_known) return lacked;
+    lacked.is_part = shard_lacked_dots(g->config.shards[shard], key_hash, LACKED_DOTS_MAX, &lacked.dots);
+    shard_unlock(g->config.shards[shard]);
+    return lacked;
+}
+
+static const struct dot *dots_of(const struct lacked *lacked) { return (const struct dot *)(const void *)lacked->dots.data; }
+
+/* Of a whole key, one dot is enough to tell whether two nodes want the same value. */
+void lacked_write(struct wire_writer *w, const struct lacked *lacked) {
+    size_t count = lacked->is_known ? lacked->dots.len / sizeof(struct dot) : 0;
+    bool is_part = count && lacked->is_part;
+    if (count && !is_part) count = 1;
+    wire_u64(w, is_part);
+    wire_u64(w, count);
+    for (size_t i = 0; i < count; i++) wire_dot(w, dots_of(lacked)[i]);
+}
+
+int far_likelihood(const struct member *m, uint32_t shard, const struct lacked *lacked) {
+    const struct member_digests *d = &m->replication->digests;
+    int keeps = room_of(m) == UINT64_MAX;
+    if (!lacked->dots.len) return 2 * !d->lacks_values + keeps;
+    struct dot dot = dots_of(lacked)[0];
+    bool has_had =
+        dot_replica(dot) == m->replica || (!d->lacks_values && vclock_get(&d->latest[shard], dot_replica(dot)) >= dot_counter(dot));
+    return 2 * has_had + keeps;
+}
+
+struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client) {
+    return (struct far_wait){.node = m->id.node, .fill_us = for_client ? 0 : g->now.mono_us, .client_us = for_client ? g->now.mono_us : 0};
+}
+
+struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
+    struct member *m = wait->node ? member_of_node(g, wait->node) : NULL;
+    if (m && m->up && member_counts(m) && !(wait->client_us && member_is_away(g, m))) {
+        int64_t patience_us = PATIENCE_MS * MS + round_trip_us(m);
+        if (wait->fill_us && !flow_is_overdue(g, m, TRAFFIC_FILL, wait->fill_us, patience_us)) return m;
+        if (wait->client_us && !flow_is_overdue(g, m, TRAFFIC_WANTED, wait->client_us, patience_us)) return m;
+    }
+    wait->node = 0;
+    return NULL;
+}
+
+/* A key that was asked for twice may have come in either class. */
+void far_wait_answered(const struct far_wait *wait, struct member *from) {
+    if (wait->node != from->id.node || (wait->fill_us && wait->client_us)) return;
+    flow_answered(from, wait->fill_us ? TRAFFIC_FILL : TRAFFIC_WANTED, wait->fill_us ? wait->fill_us : wait->client_us);
+}
+
+void far_pass_on(struct gossip *g, const struct wire_reader *r, const uint8_t *keys) {
+    struct bytes message = message_with(r)->bytes;
+    struct wire_writer w;
+    if (message_with(r)->kind != MESSAGE_HELD || message.len > PASSED_BYTES_MAX || !has_neighbours(g) || window_opens_us(g)) return;
+    message_begin(g, &w, MESSAGE_HELD);
+    for (uint32_t i = 0; i < r->id_count; i++) wire_mention(&w, r->ids[i]); /* the same dictionary, so the bytes can be copied */
+    wire_u64(&w, 0);
+    buf_put(&w.body, keys, (size_t)(r->end - keys));
+    transfer_spread(g, &w);
+}

@@ -1,0 +1,45 @@
+/* Fetches values from another region (fetch.c), from format level 3 on.
+ *
+ *   WANT := number reason (shard + 1, key hash, is-part, count dot*)* 0       HELD answers
+ *
+ * The dots are those of the missing values. With `is-part`, the sender has the rest of the key, and gets only these. */
+#ifndef ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
+#define ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
+
+#include "gossip/members/bundles.h"
+#include "gossip/services/services.h"
+
+#define LACKED_DOTS_MAX 4096U
+
+/* SOONER: a client has begun to wait for a key that was asked for TO_FILL. */
+enum want_reason { WANT_TO_FILL, WANT_FOR_CLIENT, WANT_SOONER, WANT_REASONS };
+
+/* ------------------------------------------------- far_fetch.c: the node that asks */
+
+struct lacked {
+    bool is_known, is_part;
+    struct buf dots;
+};
+struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);
+void lacked_write(struct wire_writer *w, const struct lacked *lacked);
+int far_likelihood(const struct member *m, uint32_t shard, const struct lacked *lacked); /* that it has the values; more is likelier */
+
+struct far_wait {
+    uint64_t node;              /* whose answer is awaited; 0: nobody's */
+    int64_t fill_us, client_us; /* when it was asked for these reasons; 0: it was not */
+    bool is_outdated;           /* it has answered with another value than the missing one */
+};
+struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client);
+struct member *far_wait_member(struct gossip *g, struct far_wait *wait); /* NULL: no answer is coming, and the wait has ended */
+void far_wait_answered(const struct far_wait *wait, struct member *from);
+
+/* Sends HELD on to the neighbours, with the number 0. `keys` is where the old number ends. */
+void far_pass_on(struct gossip *g, const struct wire_reader *r, const uint8_t *keys);
+
+/* -------------------------------------------- far_answers.c: the node that answers */
+
+message_reader want_read;
+member_listener wants_serve, wants_drop;
+node_listener wants_free;
+
+#endif
