@@ -23,7 +23,6 @@
 #define SHARDS_MOST 70u
 #define START_US (100000 * MS)   /* the monotonic clock when a case begins, */
 #define START_MS INT64_C(1000000) /* and a wall clock that is right */
-#define PART_HEADER 32u
 #define SENT(kind) (1u << MESSAGE_##kind)
 
 /* Flags of a record of a member (gossip/members/members.c), and of a digest (gossip/replication/agree.c). */
