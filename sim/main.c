@@ -13,6 +13,7 @@
 #include "sim/far/far.h"
 #include "sim/groups/groups.h"
 #include "sim/judges/decided.h"
+#include "sim/judges/far_values.h"
 #include "sim/judges/fitting.h"
 #include "sim/judges/run.h"
 #include "sim/judges/stopping.h"
@@ -91,6 +92,7 @@ static void run_seed(struct run *r) {
     struct world_ports ports = {on_restart, on_kept, on_loads, on_stored, on_stopped, r->watch ? on_step : NULL, on_part, may_lose, r};
     r->world = world_new(r->seed, &r->swarm, &ports);
     r->model = model_new();
+    far_values_open(r);
     apps_open(r);
     voters_open(r);
     world_verbose(r->world, r->verbose);
@@ -121,6 +123,7 @@ static void run_seed(struct run *r) {
 static void run_free(struct run *r) {
     for (int i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&r->watched[i]);
     buf_fini(&r->whole);
+    far_values_close();
     apps_close(r);
     voters_close(r);
     checks_fini(r);

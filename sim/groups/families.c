@@ -28,6 +28,10 @@ static struct family *family_to_use(struct trial *t) {
     return &t->families[t->family_count - 1 - trial_draw(t, trial_draw(t, 4) ? hot : t->family_count)];
 }
 
+static bool may_be_padded(const struct trial *t, const struct family *f) {
+    return t->swarm->pads && (f->shape == SHAPE_HASH || f->shape == SHAPE_LIST || f->shape == SHAPE_KEYS);
+}
+
 /* Sends a command on one key: as it is, in a script, or in a transaction. */
 static void put_write(struct trial *t, struct connection *c, struct order *o, const char *verb, const char *rest) {
     char key[NAME_BYTES], words[160];
@@ -40,7 +44,8 @@ static void put_write(struct trial *t, struct connection *c, struct order *o, co
     o->is_transaction = way == 1;
     o->skips += 2U * o->is_transaction;
     if (o->is_transaction) words_put(c, "MULTI");
-    words_put(c, words);
+    bool is_padded = o->kind == ORDER_ADD && may_be_padded(t, o->family) && trial_draw(t, 100) < t->swarm->pads;
+    words_put_padded(c, words, is_padded ? (size_t)t->swarm->pad_bytes : 0);
     if (o->is_transaction) words_put(c, "EXEC");
 }
 
@@ -158,6 +163,12 @@ static enum excuse excuse_for_miss(const struct trial *t, const struct order *re
     return c->was_slow && is_undisturbed ? EXCUSE_GROUP_SLOW_WRITE : EXCUSE_GROUP_STALE_AFTER_FAULT;
 }
 
+/* A key is a miss as a whole while one of its values is on its way from another region. */
+static bool may_be_coming(const struct trial *t, const struct order *read, uint32_t items) {
+    bool is_miss = may_be_padded(t, read->family) && (read->family->shape == SHAPE_KEYS || !items);
+    return excuse(EXCUSE_FAR_VALUE_COMING, is_miss && read->sure_us != INT64_MAX && t->lacked_us >= read->sent_us);
+}
+
 uint32_t family_check(struct trial *t, const struct order *read, struct bytes reply) {
     const struct family *f = read->family;
     uint32_t items = items_in(t, f, reply);
@@ -169,7 +180,7 @@ uint32_t family_check(struct trial *t, const struct order *read, struct bytes re
         bool must_have = must_show(t, read, &item->add) && !item->removal.state;
         if (items >> i & 1)
             wrong = !item->add.state ? "was refused, and is there" : must_show(t, read, c) ? "was removed, and is there" : NULL;
-        else if (must_have && ++popped > f->blind_pops)
+        else if (must_have && ++popped > f->blind_pops && !may_be_coming(t, read, items))
             wrong = "was acknowledged, and is missing";
         bool is_missed = c->state && (items >> i & 1 || (!item->removal.state && !f->blind_pops));
         excuse(excuse_for_miss(t, read, c), is_missed && !wrong);

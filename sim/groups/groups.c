@@ -69,6 +69,7 @@ static void on_step(void *trial, uint32_t index, const struct gossip_event *even
     if (*was && *was != is) losses_note_start_over(t, index);
     *was = is;
     ssds_look(t, index);
+    losses_note_lacks(t);
     if (t->watch && *t->watch && strlen(t->watch) < NAME_BYTES) watch_key(t, index);
 }
 

@@ -23,10 +23,17 @@ static void doubt_since(struct trial *t, int64_t since_us, enum excuse why) {
     }
 }
 
-void losses_doubt_all(struct trial *t) { doubt_since(t, 0, EXCUSE_GROUP_SSD_VALUE_LOST); }
+void losses_doubt_all(struct trial *t) { doubt_since(t, 0, t->swarm->ssds ? EXCUSE_GROUP_SSD_VALUE_LOST : EXCUSE_FAR_VALUE_LOST); }
 
-/* A node may have the ghosts of a peer's values on its SSD, and not the values yet. */
-static bool lacks_values(const struct trial *t, const struct node *node) { return t->swarm->ssds && atomic_load(&node->memory.ghosts); }
+/* A node may have the ghosts of a peer's values on its SSD or in another region, and not the values yet. */
+static bool lacks_values(const struct trial *t, const struct node *node) {
+    return (t->swarm->ssds || (t->swarm->pads && !atomic_load(&node->room.most))) && atomic_load(&node->memory.ghosts);
+}
+
+void losses_note_lacks(struct trial *t) {
+    for (uint32_t i = 0; t->swarm->pads && i < t->nodes; i++)
+        if (world_node(t->world, i) && lacks_values(t, world_node(t->world, i))) t->lacked_us = trial_now(t);
+}
 
 static bool agree(struct trial *t, uint32_t a, uint32_t b) {
     const struct node *x = world_node(t->world, a), *y = world_node(t->world, b);

@@ -8,6 +8,7 @@
 #include "net/movers/guests.h"
 #include "net/movers/mover.h"
 #include "net/options.h"
+#include "sim/connection/padding.h"
 #include "sim/groups/trial.h"
 
 #define TICK_US 100000
@@ -17,13 +18,22 @@
 
 enum part { PART_CLIENTS, PART_MOVER, PART_GUESTS, PART_COMMON };
 
-void words_put(struct connection *c, const char *words) {
+void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
+
+void words_put_padded(struct connection *c, const char *words, size_t pad_bytes) {
+    struct buf last = {0};
     char text[512];
     const char *argv[WORDS_MAX] = {text};
     size_t argc = 1;
     snprintf(text, sizeof text, "%s", words);
     for (char *space = text; (space = strchr(space, ' ')) && argc < WORDS_MAX; argv[argc++] = ++space) *space = 0;
+    if (pad_bytes) {
+        padding_put(&last, bytes_str(argv[argc - 1]), pad_bytes);
+        buf_put_byte(&last, 0);
+        argv[argc - 1] = (const char *)last.data;
+    }
     connection_put(c, argv, argc);
+    buf_fini(&last);
 }
 
 static void configure(struct server *s, const char *text) {
@@ -124,6 +134,7 @@ static int64_t serve_clients(struct trial *t, uint32_t index) {
         worker_tick(&s->worker);
     }
     while (worker_next_ready(&s->worker)) continue;
+    losses_note_lacks(t);
     connection_serve(&s->own);
     int64_t next_us = visits_step(t, s);
     worker_flush(&s->worker);

@@ -7,7 +7,7 @@
 void ssds_look(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     uint64_t lost = atomic_load(&world_node(t->world, index)->room.lost);
-    if (!t->swarm->ssds || lost == s->lost_keys) return;
+    if (!(t->swarm->ssds || t->swarm->pads) || lost == s->lost_keys) return;
     s->lost_keys = lost;
     for (uint32_t i = 0; i < t->nodes; i++) losses_note_given_up(t, i);
     if (t->has_checked_ssd || (!world_ssd_rots(t->world) && !t->has_lost_data))

@@ -94,6 +94,7 @@ struct trial {
     unsigned family_count;
     uint64_t connections, ballot, founded;
     int64_t plan_us, operator_us;
+    int64_t lacked_us; /* when a node last lacked a value, in a run with padding */
     struct group_counts counts;
     /* losses.c */
     uint64_t losses; /* times that writes may have been lost */
@@ -125,6 +126,7 @@ struct server *server_up(struct trial *t, uint32_t index); /* NULL unless it ser
 /* Sends a command, whose words have single spaces between them, on the node's own connection. NULL closes that. */
 void server_send(struct trial *t, uint32_t index, const char *words);
 void server_limit(struct server *s, int64_t bytes);
+void words_put_padded(struct connection *c, const char *words, size_t pad_bytes); /* the last word gets the padding */
 void words_put(struct connection *c, const char *words);
 
 /* families.c */
@@ -140,6 +142,7 @@ void visits_end(struct trial *t, struct server *s, bool has_died);
 
 /* losses.c */
 void losses_doubt_all(struct trial *t);
+void losses_note_lacks(struct trial *t);
 void losses_look(struct trial *t);
 void losses_note_given_up(struct trial *t, uint32_t index); /* if it has left or was forgotten since the last look */
 void losses_note_end(struct trial *t, uint32_t index, bool has_died);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/mem.h"
+#include "sim/judges/far_values.h"
 #include "sim/judges/retired.h"
 #include "sim/judges/run.h"
 
@@ -132,6 +133,7 @@ static bool key_is_allowed(struct run *r, uint32_t index, const struct model_cut
     r->checking = true; /* the read counts as one client command; the next ones are the check's */
     if (!next_text(&reply, type, sizeof type)) return false;
     reply = read_whole(r, index, type, name);
+    if (was_missing(reply) && far_value_is_coming(r, index, name)) return true;
     if (!reply_is_allowed(r, cut, key, type, reply)) return false;
     count_model_excuse(r, *cut, key, type, reply);
     return true;

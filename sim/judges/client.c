@@ -10,7 +10,9 @@
 #include "net/server/request.h"
 #include "net/tier/tier.h"
 #include "persist/disk/keeper.h"
+#include "sim/connection/padding.h"
 #include "sim/judges/decided.h"
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 /* A command that a client sends to a node. */
@@ -93,7 +95,7 @@ void client_up(struct run *r, uint32_t index) {
     c->config = config_new(option_table, OPTION_COUNT);
     set_option(c->config, "shutdown-timeout", "0"); /* ANNEAL LEAVE does not wait, which is the harder case for the others */
     world_node(r->world, index)->room.all_sizes = r->seed % 2;
-    if (r->swarm.rooms || r->swarm.caps) set_option(c->config, "evicted-reads-ms", "0");
+    if (r->swarm.rooms || r->swarm.caps || r->swarm.regions > 1) set_option(c->config, "evicted-reads-ms", "0");
     if (r->swarm.caps && !r->is_over) limit(c->config, r->swarm.caps, r->seed % 3);
     if (r->swarm.users) share_users(c->config);
     voters_configure(r, index, c->config);
@@ -162,11 +164,6 @@ void client_lost(struct run *r, uint32_t index, bool died) {
     *c = (struct client){0};
 }
 
-static void put_command(struct buf *query, int argc, const char *const *argv) {
-    resp_array(query, (size_t)argc);
-    for (int i = 0; i < argc; i++) resp_bulk(query, bytes_str(argv[i]));
-}
-
 static bool take(struct resp_client *c, struct buf *query, struct buf *reply) {
     struct bytes left = buf_bytes(query);
     bool stays = resp_client_data(c, &left, reply);
@@ -223,6 +220,7 @@ static void serve(void *arg) {
     feed(q->r, resp, query, buf_bytes(&q->r->whole), reply);
     struct node *node = world_node(q->r->world, q->index);
     if (node->tier) await_ssd(node, q->waiter ? c->waiter : c->session, reply);
+    if (q->r->swarm.pads) padding_strip(reply, (size_t)q->r->swarm.pad_bytes);
     if (q->settles) q->promised = settle(node, &c->worker);
     if (q->r->swarm.writers) worker_flush(&c->worker);
 }
@@ -243,8 +241,7 @@ static bool request(struct request q, int argc, const char *const *argv) {
     struct run *r = q.r;
     const struct node *node = world_node(r->world, q.index);
     if (!node) return false;
-    r->whole.len = 0;
-    put_command(&r->whole, argc, argv);
+    far_values_put_command(r, argc, argv);
     bool served = world_enter(r->world, q.index, serve, &q);
     if (r->verbose && !r->checking) say(&q, argc, argv, served);
     if (served && q.promised) promise_made(r, q.index);
@@ -310,7 +307,7 @@ struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *con
     if (r->swarm.users) users_note(r, index, argv[0]);
     world_trace_add(r->world, reply);
     *(r->checking ? &r->counts.questions : &r->counts.commands) += served;
-    return reply;
+    return far_value_missed(r, index, argc, argv, reply) ? bytes_str("-TRYAGAIN on its way\r\n") : reply;
 }
 
 static void expire(void *arg) {

@@ -7,6 +7,7 @@
  *   4 and 5   SWAPDB exchanges them, MOVE and COPY write to them. Nodes must agree on them in the end. */
 #include <stdio.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define KEYS 6u
@@ -56,7 +57,8 @@ static void use_kept(struct run *r, uint32_t index) {
     if (replica_id_compare(kept->self, self) != 0) *kept = (struct kept){.self = self};
     bool shown = reply.data[1] == '1', had = kept->keys >> number & 1;
     r->counts.kept_keys += shown && had;
-    if (!shown && had && !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes)) run_fail(r, index, "%s of database 3 is gone, though nobody has removed it", key);
+    if (!shown && had && !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes) && !far_value_was_lost(r, index, key))
+        run_fail(r, index, "%s of database 3 is gone, though nobody has removed it", key);
     if (shown) kept->keys |= 1u << number;
 }
 

@@ -11,6 +11,7 @@
  * two nodes, the writer may count from a clock that is 0.6 s ahead, and the reader may go by the same clock after it has jumped to 0.6 s behind. */
 #include <stdio.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define TOLERANCE_US INT64_C(1000000)
@@ -61,7 +62,7 @@ static void judge(struct run *r, uint32_t index, const struct lifetime *l) {
     struct bytes reply = client_ask(r, index, 2, (const char *[]){"GET", key});
     if (reply.data[0] != '$') return;
     bool shown = reply.data[1] != '-', exact = l->exact && from == TIME_MAJORITY;
-    if (!shown && left_us > tolerance_us) run_fail(r, index, "%s is gone %lld ms before its end", key, (long long)left_us / 1000);
+    if (!shown && left_us > tolerance_us && !far_value_was_lost(r, index, key)) run_fail(r, index, "%s is gone %lld ms before its end", key, (long long)left_us / 1000);
     if (shown && -left_us > tolerance_us + l->lead_us && !excuse(EXCUSE_TTL_NO_MAJORITY, !exact))
         run_fail(r, index, "%s is shown %lld ms after its end", key, (long long)-left_us / 1000);
     excuse(EXCUSE_CLOCK_TOLERANCE, shown ? -left_us > 1000 && -left_us <= tolerance_us + l->lead_us : left_us > 1000 && left_us <= tolerance_us);

@@ -4,12 +4,14 @@
  * writer's node. And it shows the last one, if that node had seen all others. */
 #include <stdio.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/story.h"
 
 #define KEYS 4U
 #define WRITES_MAX 2048U
 #define FIRST_BYTES 1100U
-#define BYTES_MAX 1600U
+#define FIRST_BYTES_PADDED 4200U /* with --pads: large enough to be a ghost between regions */
+#define GROWTH_BYTES 500U
 
 struct long_write {
     uint64_t hash;
@@ -27,7 +29,7 @@ struct long_strings {
 };
 
 struct text {
-    uint8_t data[2 * BYTES_MAX];
+    uint8_t data[FIRST_BYTES_PADDED + 2 * GROWTH_BYTES];
     size_t len; /* 0: the key is absent */
 };
 
@@ -57,6 +59,7 @@ static void judge(struct run *r, uint32_t index, const struct long_key *key, con
     if (!last->saw_all || !is_at(world_node(r->world, index), key, last)) return;
     for (uint32_t i = 0; i < key->count; i++)
         if (!is_at(world_node(r->world, index), key, &key->writes[i])) return;
+    if (hash != last->hash && !shown->len && far_value_was_lost(r, index, key->name)) return;
     if (hash != last->hash && !excuse(EXCUSE_RUN_WITH_FLUSH, may_be_gone) && !excuse(EXCUSE_STRING_WRONG_CLOCK, !clocks_are_right(r)))
         run_fail(r, index, "%s is not what its last write has left", key->name);
     r->counts.long_last += clocks_are_right(r) && !may_be_gone;
@@ -87,11 +90,12 @@ static void change(struct run *r, uint32_t index, const char *name, struct text 
     uint64_t what = rng_below(rng, 100);
     size_t at = rng_below(rng, text->len + 20);
     uint8_t byte = at < text->len ? text->data[at] : 0;
-    char part[FIRST_BYTES + 1], offset[24];
+    size_t first_bytes = r->swarm.pads ? FIRST_BYTES_PADDED : FIRST_BYTES;
+    char part[FIRST_BYTES_PADDED + 1], offset[24];
     (void)snprintf(part, sizeof part, "%u", (unsigned)rng_below(rng, 256));
-    if (!text->len || text->len > BYTES_MAX || what < 4) {
-        memset(part + strlen(part), 'x', FIRST_BYTES - strlen(part));
-        part[FIRST_BYTES] = 0;
+    if (!text->len || text->len > first_bytes + GROWTH_BYTES || what < 4) {
+        memset(part + strlen(part), 'x', first_bytes - strlen(part));
+        part[first_bytes] = 0;
         text->len = 0;
         put(text, 0, bytes_str(part));
         client_ask(r, index, 3, (const char *[]){"SET", name, part});

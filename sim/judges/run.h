@@ -21,6 +21,7 @@
     X(unmodelled, "commands that the model does not know")                                             \
     X(refused, "commands that were refused and wrote nothing")                                         \
     X(copies, "copies compared with their originals")                                                  \
+    X(far_misses, "reads that missed a large value on its way from another region")                    \
     X(missed, "commands that could not be done, because values were evicted")                          \
     X(cached, "values that clients of a full cache read")                                              \
     X(hot_keys, "keys that stayed because they were used all the time")                                \

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "sim/judges/far_values.h"
+
 bool clocks_are_right(const struct run *r) { return !r->swarm.skew_ms && !r->swarm.drift; }
 
 int64_t margin_ms(const struct run *r) { return clocks_are_right(r) ? 0 : 2 * CLOCKS_AGREE_MS; }
@@ -48,6 +50,7 @@ struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
     v.from_ms = gossip_later_ms(node->gossip, world_now_us(r->world));
     for (uint32_t i = 0; i < s->count; i++)
         if (deed_is_at(r, s, &s->deeds[i], index)) v.here |= deed_bit(i);
+    if (!s->excused && far_value_was_lost(r, index, s->key)) s->excused = EXCUSE_FAR_VALUE_LOST;
     v.informed = !s->excused && v.here == deed_bit(s->count) - 1;
     return v;
 }
@@ -73,6 +76,7 @@ bool visit_is_after(const struct visit *v, int64_t until_ms) {
 /* A node takes writes whatever happens to the others. Only its own disk or memory, or a value that it lacks, is a reason not to. */
 static bool may_refuse(const struct visit *v, struct bytes reply) {
     const struct swarm *s = &v->r->swarm;
+    if (was_missing(reply) && far_value_is_coming(v->r, v->index, v->story->key)) return true;
     return was_lost(reply) || excuse(EXCUSE_APP_REFUSED_DISK, s->disks && (s->fulls || s->disk_fails)) ||
            excuse(EXCUSE_APP_REFUSED_MEMORY, swarm_limit(s, v->index) || (s->rooms && was_missing(reply)));
 }

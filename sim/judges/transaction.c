@@ -11,6 +11,7 @@
  * must run if the shard has not changed. */
 #include <stdio.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define TRIPLES 4u
@@ -67,6 +68,9 @@ static bool read_triple(struct run *r, uint32_t index, struct bytes reply, const
         else next_text(&rest, texts[i], sizeof texts[i]);
         at = (const char *)rest.data;
     }
+    bool has_lost = (strcmp(texts[0], texts[2]) != 0 && far_value_was_lost(r, index, t->string)) ||
+                    (strcmp(texts[1], texts[2]) != 0 && far_value_was_lost(r, index, t->hash));
+    if (has_lost) return false;
     if (strcmp(texts[0], texts[1]) != 0 || strcmp(texts[0], texts[2]) != 0)
         run_fail(r, index, "%s, %s and %s show \"%s\", \"%s\" and \"%s\", though all transactions write all three", t->string, t->hash, t->sorted,
                  texts[0], texts[1], texts[2]);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define PATIENCE 6 /* answers of 0 in a row */
@@ -38,7 +39,7 @@ static void check(struct run *r, uint32_t index, const char *key) {
     struct traveller *t = &r->traveller;
     int64_t value, count;
     if (!read_number(r, index, key, &value)) return;
-    if (value != t->value && (value || is_strict(r)))
+    if (value != t->value && (value || (is_strict(r) && !far_value_was_lost(r, index, key))))
         run_fail(r, index, "ANNEAL AWAIT answered 1, and %s is %lld, not %lld as its client left it", key, (long long)value, (long long)t->value);
     if (!read_number(r, index, "travels", &count)) return;
     if (count < t->count && is_strict(r))

@@ -37,6 +37,8 @@
     X(USER_CHANGE_LOST)                                                                                                                    \
     X(USER_CHANGE_TORN)                                                                                                                    \
     X(EVICTED_NOT_AWAITED)                                                                                                                 \
+    X(FAR_VALUE_COMING)                                                                                                                    \
+    X(FAR_VALUE_LOST)                                                                                                                      \
     X(LIMIT_PUT_OFF)                                                                                                                       \
     X(BUDGET_NOT_DRAWN)                                                                                                                    \
     X(FULL_UNJUDGED)                                                                                                                       \

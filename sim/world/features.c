@@ -18,6 +18,7 @@ void swarm_print_features(const struct swarm *s) {
         {"voters", s->voters},
         {"upgrade", plain && s->upgrade},
         {"regions", s->regions > 1 && s->nodes > 1},
+        {"slow-links", s->link_kbit && s->nodes > 1},
         {"users", plain && s->users},
         {"tags", plain ? s->tags : moves},
         {"revocations", !plain || s->revokes},

@@ -483,6 +483,20 @@ static void shape_measured(struct swarm *s) {
     s->wake_us = 100;
 }
 
+/* A link has room for heartbeats, and for all values within the time to settle. Padding is just above one of the two sizes from which values become ghosts. */
+static void pick_links(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x1126);
+    int64_t regions = given->regions != SWARM_UNSET ? given->regions : s->regions;
+    bool is_drawn = rng_percent(&rng, 60) && regions > 1 && given->nodes == SWARM_UNSET && given->measures <= 0;
+    s->link_queue_ms = 500 + any_size(&rng, 14);
+    s->pad_bytes = rng_percent(&rng, 85) && !s->caps ? 4200 : 300;
+    if (!is_drawn && given->link_kbit <= 0) return;
+    s->link_kbit = (s->voters || given->groups > 0 ? 1000 : 150) + 30000 * s->nodes / s->heartbeat_ms + any_size(&rng, 12);
+    s->floods = maybe(&rng, 50, 20);
+    s->pads = maybe(&rng, 90, 80);
+}
+
 static void take_given(const struct swarm *given, struct swarm *out) {
     for (int i = 0; i < swarm_count; i++) {
         int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
@@ -520,7 +534,7 @@ static void vary_load(uint64_t seed, struct swarm *s) {
 static void pick_load(uint64_t seed, const struct swarm *given, struct swarm *s) {
     *s = (struct swarm){.regions = 2, .shards = 16, .log_bytes = 1 << 22, .piece_bytes = 4 << 20, .heartbeat_ms = 1000, .gone_ms = 86400000,
                         .batch_us = 2000, .writers = 1, .far_us = 150000, .link_kbit = 5000, .link_queue_ms = 10000, .load_ms = 20000,
-                        .page_bytes = 100000, .page_noise = 20, .cut_breaks = 1};
+                        .page_bytes = 100000, .page_noise = 20, .cut_breaks = 1, .pad_bytes = 16};
     if (given->measures <= 0) vary_load(seed, s);
     take_given(given, s);
     if (s->regions < 2) s->regions = 2;
@@ -591,6 +605,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     out->groups = out->plans = out->ambushes = out->measures = 0;
     if (given->groups > 0) pick_groups(seed, given->groups, out);
     pick_ssds(seed, given, out);
+    pick_links(seed, given, out);
     if (given->groups > 0 && given->measures > 0) shape_measured(out);
     take_given(given, out);
     if (out->regions < 2) out->link_kbit = 0;

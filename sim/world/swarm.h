@@ -137,6 +137,8 @@
     X(link_kbit, 0, 10000000, "kbit/s from one region to another, for all connections together; 0: no limit")                       \
     X(link_queue_ms, 0, 600000, "such a link queues so much before its senders notice")                                             \
     X(floods, 0, 1000, "times a minute that foreign traffic fills such a queue; with --load and no partition, once")                \
+    X(pads, 0, 100, "percent of the clients' values that get padding, which their judges do not see")                               \
+    X(pad_bytes, 16, 1 << 20, "size of that padding")                                                                               \
     X(level, 0, 255, "the format level at which nodes start; 0: the highest, or the first with --upgrade")                          \
     X(load, 0, 1000, "compressed pages, in percent of link_kbit; such a run has its own clients and judges. 0: none")               \
     X(load_ms, 0, 3600000, "pages are written for this time")                                                                       \

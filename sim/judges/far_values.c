@@ -1,0 +1,208 @@
+#include "sim/judges/far_values.h"
+
+#include <ctype.h>
+
+#include "lattice/replication/lean.h"
+#include "net/commands/engine/command.h"
+#include "net/tier/tier.h"
+#include "sim/connection/connection.h"
+#include "sim/connection/padding.h"
+#include "sim/devices/memory.h"
+
+#define KEY_BYTES_MAX 64U
+#define FETCH_PERCENT 30 /* of the misses, as if their client waited. The other values must come by themselves */
+
+/* The wrapper of shard_end_lost has no other way to its run. */
+static struct {
+    struct run *run; /* NULL: it has no regions */
+    struct buf lost; /* hashes of keys */
+} current;
+
+void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 ? r : NULL; }
+
+void far_values_close(void) {
+    current.run = NULL;
+    buf_fini(&current.lost);
+}
+
+/* ------------------------------------------------------------------ padding */
+
+static bool has_prefix(const char *text, const char *prefix) { return strncmp(text, prefix, strlen(prefix)) == 0; }
+
+/* Numbers that are increased later must stay numbers, and long_strings.c knows each byte of its own. */
+static bool may_be_padded(const struct run *r, const char *key, const char *value) {
+    if (has_prefix(key, "sess:") || has_prefix(key, "limit:")) return !isdigit((unsigned char)*value);
+    if (*key == 'm') return !r->swarm.counters || strchr(value, ':');
+    return *key != 'a' && !has_prefix(key, "hot:");
+}
+
+/* Returns the index of the word that gets padding; 0: none does. */
+static int padded_word(struct run *r, int argc, const char *const *argv) {
+    static const struct {
+        const char *command;
+        int word;
+    } values[] = {{"SET", 2},   {"GETSET", 2}, {"MSET", 2}, {"SETEX", 3}, {"HSET", 3}, {"HSETNX", 3},
+                  {"RPUSH", 2}, {"LPUSH", 2},  {"LSET", 3}, {"XADD", -1}, {"SADD", 2}};
+    for (size_t i = 0; r->swarm.pads && i < sizeof values / sizeof *values; i++) {
+        int word = values[i].word < 0 ? argc - 1 : values[i].word;
+        if (strcmp(argv[0], values[i].command) != 0 || word >= argc || !may_be_padded(r, argv[1], argv[word])) continue;
+        if (strcmp(argv[0], "SADD") == 0 && !strchr("grsl", *argv[1])) return 0; /* other sets name their members again */
+        return rng_percent(world_rng(r->world), (unsigned)r->swarm.pads) ? word : 0;
+    }
+    return 0;
+}
+
+void far_values_put_command(struct run *r, int argc, const char *const *argv) {
+    int padded = padded_word(r, argc, argv);
+    struct buf value = {0};
+    if (padded) padding_put(&value, bytes_str(argv[padded]), (size_t)r->swarm.pad_bytes);
+    r->whole.len = 0;
+    resp_array(&r->whole, (size_t)argc);
+    for (int i = 0; i < argc; i++) resp_bulk(&r->whole, padded && i == padded ? buf_bytes(&value) : bytes_str(argv[i]));
+    buf_fini(&value);
+}
+
+/* ------------------------------------------------------------------- misses */
+
+struct located {
+    struct node *node;
+    uint32_t shard;
+    uint64_t hash;
+};
+
+static bool locate(struct run *r, uint32_t index, const char *key, struct located *out) {
+    uint8_t stored[DATABASE_HEAD_BYTES + KEY_BYTES_MAX];
+    struct key_ref ref;
+    struct node *node = world_node(r->world, index);
+    if (!current.run || !node || strlen(key) > KEY_BYTES_MAX) return false;
+    unsigned database = r->clients[index].session ? session_database(r->clients[index].session) : 0;
+    uint32_t shard = node_locate(node, database ? database_store(database, bytes_str(key), stored) : bytes_str(key), &ref);
+    *out = (struct located){node, shard, ref.hash};
+    return true;
+}
+
+static bool is_lacked(const struct located *key) {
+    struct shard *shard = key->node->shards[key->shard];
+    shard_lock(shard);
+    bool lacks = shard_lacks_key(shard, key->hash);
+    shard_unlock(shard);
+    return lacks;
+}
+
+bool far_value_is_coming(struct run *r, uint32_t index, const char *key) {
+    struct located at;
+    return excuse(EXCUSE_FAR_VALUE_COMING, locate(r, index, key, &at) && is_lacked(&at));
+}
+
+bool far_value_was_lost(struct run *r, uint32_t index, const char *key) {
+    struct located at;
+    if (!current.lost.len || !locate(r, index, key, &at)) return false;
+    for (size_t i = 0; i < current.lost.len; i += sizeof at.hash)
+        if (excuse(EXCUSE_FAR_VALUE_LOST, memcmp(current.lost.data + i, &at.hash, sizeof at.hash) == 0)) return true;
+    return false;
+}
+
+static void fetch(void *arg) {
+    const struct located *key = arg;
+    shard_lock(key->node->shards[key->shard]);
+    node_fetch(key->node, key->shard, key->hash, node_now(key->node).mono_us);
+    shard_unlock(key->node->shards[key->shard]);
+}
+
+static bool is_miss(struct bytes reply) {
+    static const char *const misses[] = {"$-1", "*0", ":0", ":-2", "+none", "*1\r\n:-2"};
+    for (size_t i = 0; i < sizeof misses / sizeof *misses; i++)
+        if (reply_begins(reply, misses[i])) return true;
+    return false;
+}
+
+bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const *argv, struct bytes reply) {
+    struct located at;
+    struct bytes name = bytes_str(argv[0]);
+    if (argc < 2 || !is_miss(reply) || !locate(r, index, argv[1], &at)) return false;
+    const struct command *command = command_find(&name, 1);
+    if (!command || !(command->flags & COMMAND_READ) || !far_value_is_coming(r, index, argv[1])) return false;
+    r->counts.far_misses++;
+    if (rng_percent(world_rng(r->world), FETCH_PERCENT)) world_enter(r->world, index, fetch, &at);
+    return true;
+}
+
+/* ------------------------------------------------------------------- losses */
+
+static bool is_member(struct run *r, uint32_t index) { return world_node(r->world, index) && !world_times_given_up(r->world, index); }
+
+static bool has_live_writer(struct run *r, const struct node *node, struct dot dot) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        if (is_member(r, i) && !replica_id_compare(self_of(world_node(r->world, i)), replicas_id(node->replicas, dot_replica(dot))))
+            return true;
+    return false;
+}
+
+static bool has_writes_of(const struct node *node, const struct node *other, uint32_t shard) {
+    struct model_seen seen[ORIGINS_MAX];
+    for (uint32_t i = vector_of(other, shard, seen); i--;)
+        if (applied_of(node, shard, (struct replica_id){seen[i].node, seen[i].incarnation}) < seen[i].counter) return false;
+    return true;
+}
+
+static void judge_loss(struct run *r, uint32_t index, const struct located *key) {
+    const struct shard *shard = key->node->shards[key->shard];
+    struct buf dots = {0};
+    bool has_dead_writer = false;
+    shard_lacked_dots(shard, key->hash, SIZE_MAX, &dots);
+    for (size_t i = 0; i < dots.len / sizeof(struct dot); i++)
+        has_dead_writer |= !has_live_writer(r, key->node, ((const struct dot *)(void *)dots.data)[i]);
+    buf_fini(&dots);
+    if (!has_dead_writer) run_fail(r, index, "deletes a key as lost, and the writers of its values run");
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        struct located other = {world_node(r->world, i), key->shard, key->hash};
+        if (i == index || !is_member(r, i) || is_lacked(&other)) continue;
+        if (has_writes_of(other.node, key->node, key->shard) && has_writes_of(key->node, other.node, key->shard))
+            run_fail(r, index, "deletes a key as lost, and n%u has its values", i);
+    }
+}
+
+/* For the model, the end of a lost key is a DEL. */
+static void tell_model(struct run *r, const struct located *key) {
+    struct model_seen seen[ORIGINS_MAX];
+    struct replica_id self = self_of(key->node);
+    struct model_op op = {.kind = MODEL_DEL, .shard = key->shard, .seen = seen, .seen_count = vector_of(key->node, key->shard, seen)};
+    op.at = (struct model_seen){self.node, self.incarnation, shard_own(key->node->shards[key->shard]) + 1};
+    for (op.key = 0; op.key < MODEL_KEYS; op.key++) {
+        char name[16];
+        struct key_ref ref;
+        name_key(name, sizeof name, 'm', op.key);
+        if (node_locate(key->node, bytes_str(name), &ref) == key->shard && ref.hash == key->hash) model_add(r->model, op);
+    }
+}
+
+static void note_loss(struct run *r, const struct shard *shard, uint64_t key_hash) {
+    struct memory *caller = memory_switch(NULL);
+    buf_put(&current.lost, &key_hash, sizeof key_hash);
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        struct located key = {world_node(r->world, i), 0, key_hash};
+        while (key.node && key.shard < key.node->shard_count && key.node->shards[key.shard] != shard) key.shard++;
+        if (!key.node || key.shard == key.node->shard_count) continue;
+        if (r->verbose) printf("%10lld n%u deletes a key of shard %u as lost\n", (long long)world_now_us(r->world), i, key.shard);
+        if (is_member(r, i)) judge_loss(r, i, &key);
+        tell_model(r, &key);
+    }
+    memory_switch(caller);
+}
+
+/* The Makefile puts this in the way of shard_end_lost. Where all nodes have a limit, any key may go. */
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+bool __real_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
+bool __wrap_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
+bool __wrap_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
+    struct run *r = current.run;
+    bool is_lost = r && !r->swarm.caps && shard_has_ghosts(shard, key_hash) && (!sum || shard_evicted_sum(shard, key_hash) == sum);
+    if (is_lost) note_loss(r, shard, key_hash);
+    bool has_ended = __real_shard_end_lost(shard, key_hash, sum, now_ms);
+    struct memory *caller = memory_switch(NULL);
+    for (uint32_t i = 0; is_lost && i < world_node_count(r->world); i++)
+        if (world_node(r->world, i)) note_issued(r, world_node(r->world, i));
+    memory_switch(caller);
+    return has_ended;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */

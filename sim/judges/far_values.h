@@ -1,0 +1,18 @@
+/* Large values in runs with regions. One from another region may be a miss while it is on its way, or if all its holders have died. Every
+ * other reply goes to the judges, so an old value is found as ever. */
+#ifndef ANNEAL_SIM_FAR_VALUES_H
+#define ANNEAL_SIM_FAR_VALUES_H
+
+#include "sim/judges/run.h"
+
+void far_values_open(struct run *r);
+void far_values_close(void);
+/* Writes the command to r->whole, with padding for some values (--pads). */
+void far_values_put_command(struct run *r, int argc, const char *const *argv);
+/* These two take a key of the database that the node's client has selected. */
+bool far_value_is_coming(struct run *r, uint32_t index, const char *key);
+bool far_value_was_lost(struct run *r, uint32_t index, const char *key);
+/* True if the reply to a read is a miss for one of these two reasons. */
+bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const *argv, struct bytes reply);
+
+#endif
