@@ -240,7 +240,7 @@ int64_t flows_tick(struct gossip *g) {
         send_due(g, m);
         if (has_room_for_owed(f)) members_tell(g, MEMBER_HAS_ROOM, m);
         int64_t due_us = send_due(g, m), probe_us = probes_tick(g, m);
-        if (has_room_for_owed(f)) due_us = g->now.mono_us + MS; /* the answer waits for an SSD */
+        if (has_room_for_owed(f)) due_us = g->now.mono_us + MS; /* the answer waits for an SSD, or goes to a neighbour */
         if (due_us < next_us) next_us = due_us;
         if (probe_us < next_us) next_us = probe_us;
     }

@@ -24,8 +24,9 @@ struct want {
 /* The last values that were sent. Their receiver passes them on, so its neighbours need no answer. */
 struct sent_values {
     struct sent_value {
-        uint64_t what, node;
-        int64_t at_us;
+        uint64_t what, node, message;
+        int64_t at_us; /* when it was last seen in its queue */
+        enum traffic traffic;
     } ring[SENT_KEPT];
     uint32_t count;
 };
@@ -72,22 +73,29 @@ static uint64_t what_of(const struct want *want) {
     return what;
 }
 
-/* A request that comes more than a round trip later shows that the value was not passed on. */
-static bool has_gone_to_region(struct gossip *g, const struct member *m, const struct want *want) {
-    const struct sent_values *sent = g->services->sent_values;
-    uint64_t what = what_of(want);
-    for (uint32_t i = 0; sent && want->dot_count && i < SENT_KEPT; i++) {
-        const struct sent_value *v = &sent->ring[i];
-        const struct member *other = v->what == what && v->node != m->id.node ? member_of_node(g, v->node) : NULL;
-        if (other && strcmp(other->region, m->region) == 0 && want->asked_us < v->at_us + round_trip_us(m)) return true;
-    }
-    return false;
+/* A request that comes more than a round trip after the value has left shows that it was not passed on. */
+static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us) {
+    const struct member *to = member_of_node(g, v->node);
+    if (to && flow_last_sent(to, v->traffic) + 1 == v->message && flow_queued(to, v->traffic)) v->at_us = g->now.mono_us;
+    return to && at_us < v->at_us + round_trip_us(to);
 }
 
-static void note_sent(struct gossip *g, const struct member *m, const struct want *want) {
+static struct sent_value *sent_to_neighbour(struct gossip *g, const struct member *m, const struct want *want) {
+    struct sent_values *sent = g->services->sent_values;
+    uint64_t what = what_of(want);
+    for (uint32_t i = 0; sent && want->dot_count && i < SENT_KEPT; i++) {
+        struct sent_value *v = &sent->ring[i];
+        const struct member *other = v->what == what && v->node != m->id.node ? member_of_node(g, v->node) : NULL;
+        if (other && strcmp(other->region, m->region) == 0 && was_on_its_way(g, v, want->asked_us)) return v;
+    }
+    return NULL;
+}
+
+static void note_sent(struct gossip *g, const struct member *m, enum traffic traffic, const struct want *want) {
     struct sent_values **sent = &g->services->sent_values;
     if (!*sent) *sent = mem_zero(1, sizeof **sent);
-    (*sent)->ring[(*sent)->count++ % SENT_KEPT] = (struct sent_value){what_of(want), m->id.node, g->now.mono_us};
+    (*sent)->ring[(*sent)->count++ % SENT_KEPT] =
+        (struct sent_value){what_of(want), m->id.node, flow_last_queued(m, traffic) + 1, g->now.mono_us, traffic};
 }
 
 static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
@@ -102,9 +110,13 @@ static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
     return !fetch_reads_back(g, q->first->shard, q->first->key_hash) || g->now.mono_us - q->first->pinned_us >= READ_MS * MS;
 }
 
-static void write_key(struct gossip *g, const struct member *m, const struct want *want, struct wire_writer *w) {
+static void write_key(struct gossip *g, const struct member *m, int for_client, struct wire_writer *w) {
+    struct want_queue *q = &m->services->wants[for_client];
+    const struct want *want = q->first;
+    struct sent_value *shared = sent_to_neighbour(g, m, want);
     struct shard *shard = g->config.shards[want->shard];
-    if (has_gone_to_region(g, m, want) || !shard_view_enter(g, want->shard)) return;
+    if (shared) q->shared = shared;
+    if (shared || !shard_view_enter(g, want->shard)) return;
     size_t before = w->body.len;
     if (fetch_can_tell(g, want->shard, want->key_hash)) {
         wire_u64(w, want->shard + 1);
@@ -115,7 +127,7 @@ static void write_key(struct gossip *g, const struct member *m, const struct wan
             shard_write_held(shard, w, want->key_hash);
     }
     shard_unlock(shard);
-    if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, want);
+    if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, traffic_of(for_client), want);
 }
 
 /* A client's value travels alone, so that it waits for no other. */
@@ -127,7 +139,7 @@ static void send_answer(struct gossip *g, struct member *m, int for_client) {
     wire_u64(&w, number);
     size_t empty = w.body.len;
     do {
-        write_key(g, m, q->first, &w);
+        write_key(g, m, for_client, &w);
         drop_first(g, q);
     } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number);
     wire_u64(&w, 0);
@@ -141,7 +153,8 @@ void wants_serve(struct gossip *g, struct member *m) {
     for (int for_client = 1; for_client >= 0; for_client--) {
         struct want_queue *q = &m->services->wants[for_client];
         while (m->up && !flow_queued(m, traffic_of(for_client)) && first_is_in_memory(g, q)) send_answer(g, m, for_client);
-        flow_owe(g, m, traffic_of(for_client), q->first);
+        if (q->shared && !was_on_its_way(g, q->shared, g->now.mono_us)) q->shared = NULL;
+        flow_owe(g, m, traffic_of(for_client), q->first || q->shared);
     }
 }
 

@@ -20,6 +20,7 @@ struct member_services {
     struct want_queue { /* far_answers.c; the second is for waiting clients */
         struct want *first, *last;
         uint32_t count;
+        struct sent_value *shared; /* it waits for this value, which goes to a neighbour; NULL: it does not */
     } wants[2];
 };
 

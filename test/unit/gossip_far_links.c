@@ -1,0 +1,377 @@
+/* Real nodes in two regions, on a link with delay, a rate and an endless queue. Nodes with even numbers are in the west, and write. */
+#define SIDES 6
+#define STEP_MS 2
+#include "test/unit/gossip_sides.h"
+
+#include "gossip/services/far_values.h"
+#include "test/unit/texts.h"
+
+#define SHARDS 16U
+#define DELAY_MS 75
+#define PAGE 20000
+#define WEST (&sides[0])
+#define EAST (&sides[1])
+
+struct flying {
+    struct flying *next;
+    int64_t at_us;
+    struct side *to;
+    struct buf frame;
+};
+
+static struct way_there {
+    struct flying *first, *last;
+    int64_t free_us, delay_ms, bytes, longest_queue_us;
+    bool loses;
+} ways[2]; /* from the west, and from the east */
+static int64_t bytes_a_second;
+static struct shard *shards[SIDES][SHARDS];
+static struct mem_total totals[SIDES];
+static struct buf posts;
+static struct rng rng;
+
+static enum status send_far(void *self, int link, struct bytes frame) {
+    struct side *s = self, *to = &sides[s->target[link]];
+    struct way_there *way = &ways[(s - sides) % 2];
+    if ((s - to) % 2 == 0) return send_frame(self, link, frame);
+    if (way->loses || !reaches(s, to)) return STATUS_OK;
+    if (way->free_us < now_ms * MS) way->free_us = now_ms * MS;
+    if (way->free_us - now_ms * MS > way->longest_queue_us) way->longest_queue_us = way->free_us - now_ms * MS;
+    way->free_us += (int64_t)frame.len * 1000000 / bytes_a_second;
+    way->bytes += (int64_t)frame.len;
+    struct flying *f = mem_alloc(sizeof *f);
+    *f = (struct flying){.at_us = way->free_us + way->delay_ms * MS, .to = to};
+    buf_put_bytes(&f->frame, frame);
+    *(way->first ? &way->last->next : &way->first) = f;
+    way->last = f;
+    return STATUS_OK;
+}
+
+static void land(int64_t until_us) {
+    for (struct way_there *way = ways; way < ways + 2; way++)
+        for (struct flying *f; (f = way->first) && f->at_us <= until_us;) {
+            way->first = f->next;
+            if (f->to->gossip) tell(f->to, (struct gossip_event){.kind = GOSSIP_FRAME, .frame = buf_bytes(&f->frame)});
+            buf_fini(&f->frame);
+            mem_free(f);
+        }
+}
+
+static void pass(int64_t ms) {
+    for (int64_t end = now_ms + ms; now_ms < end; run(STEP_MS)) land(now_ms * MS);
+}
+
+#define assert_within(ms, condition)                                                                                                       \
+    do {                                                                                                                                   \
+        int64_t began_ms = now_ms;                                                                                                         \
+        while (!(condition) && now_ms < began_ms + 60000) pass(STEP_MS);                                                                   \
+        assert_in_range(now_ms - began_ms, 0, ms);                                                                                         \
+    } while (0)
+
+static void on_posted(void *self, const struct post *post) {
+    if (self == EAST) buf_put_bytes(&posts, post->channel);
+}
+
+static void equip(struct gossip_config *config) {
+    ptrdiff_t at = (struct side *)config->arg - sides;
+    struct shard_config shard = {.replicas = config->replicas, .self = config->self_index, .log_bytes_max = 1 << 20, .total = &totals[at]};
+    for (uint32_t s = 0; s < SHARDS; s++) shards[at][s] = shard_new(s, &shard);
+    config->shards = shards[at];
+    config->shard_count = SHARDS;
+    config->memory = &totals[at];
+    config->transport.send = send_far;
+    config->posted = on_posted;
+}
+
+static void begin(int nodes, int64_t mbit) {
+    now_ms = 1000;
+    bytes_a_second = mbit * 125000;
+    ways[0] = ways[1] = (struct way_there){.delay_ms = DELAY_MS};
+    adjust = equip;
+    rng_seed(&rng, 1);
+    for (int i = 0; i < nodes; i++) start_in(i, (uint64_t)i + 1, i % 2 ? "east" : "west");
+    pass(12000);
+    ways[0].bytes = ways[0].longest_queue_us = 0;
+}
+
+static int end(void **state) {
+    for (int i = 0; i < SIDES; i++)
+        for (uint32_t s = 0; sides[i].gossip && s < SHARDS; s++) shard_free(shards[i][s]);
+    kill_all();
+    land(INT64_MAX);
+    buf_fini(&posts);
+    return (void)state, 0;
+}
+
+/* ---------------------------------------------------- keys, which have numbers */
+
+static struct bytes noise(size_t len) {
+    static uint64_t words[(6 << 20) / 8];
+    for (size_t i = 0; i <= len / 8; i++) words[i] = rng_next(&rng);
+    return bytes_of(words, len);
+}
+
+static struct shard *shard_of(struct side *s, uint32_t key) { return shards[s - sides][key % SHARDS]; }
+static struct key_ref ref_of(uint32_t key) { return shard_ref(shards[0][0], bytes_str(text_of("key:%u", key))); }
+
+#define write(s, function, key, ...)                                                                                                       \
+    do {                                                                                                                                   \
+        shard_lock(shard_of(s, key));                                                                                                      \
+        function(shard_of(s, key), ref_of(key), __VA_ARGS__, now(NULL).wall_ms);                                                           \
+        shard_unlock(shard_of(s, key));                                                                                                    \
+        gossip_dirty((s)->gossip, (key) % SHARDS);                                                                                         \
+        (s)->due_us = 0;                                                                                                                   \
+    } while (0)
+
+static void set(uint32_t key, size_t len) { write(WEST, shard_set, key, noise(len), false); }
+
+static void set_pages(uint32_t first, uint32_t count) {
+    for (uint32_t key = first; key < first + count; key++) set(key, PAGE);
+}
+
+static bool holds(struct side *s, uint32_t key) {
+    struct shard *shard = shard_of(s, key);
+    shard_lock(shard);
+    bool found = !shard_has_ghosts(shard, ref_of(key).hash) && shard_find(shard, ref_of(key), now(NULL).wall_ms);
+    shard_unlock(shard);
+    return found;
+}
+
+static bool client_gets(struct side *s, uint32_t key) {
+    if (holds(s, key)) return true;
+    gossip_fetch(s->gossip, key % SHARDS, ref_of(key).hash, now_ms * MS);
+    s->due_us = 0;
+    return false;
+}
+
+static bool all_have_all(void) {
+    for (int i = 0; i < SIDES; i++)
+        if (sides[i].gossip && (totals[i].ghosts || gossip_digest(sides[i].gossip, -1) != gossip_digest(WEST->gossip, -1))) return false;
+    return true;
+}
+
+static int64_t link_ms(int64_t bytes) { return bytes * 1000 / bytes_a_second; }
+#define assert_crossed_once(count) assert_in_range(ways[0].bytes, (count), (count) + (count) / 12)
+
+/* ------------------------------------------------------------------- cases */
+
+static void a_page_takes_one_trip_on_an_idle_link(void **state) {
+    (void)state, begin(2, 5);
+    set(1, PAGE);
+    assert_within(DELAY_MS + link_ms(PAGE) + 20, holds(EAST, 1));
+    assert_int_equal(EAST->gossip->stats.fetches_sent, 0);
+}
+
+static void values_fill_a_link_of_any_rate_and_leave_its_queue_short(void **state) {
+    for (int64_t mbit = 2; mbit <= 50; mbit *= 5) {
+        begin(2, mbit);
+        uint32_t pages = (uint32_t)(6 * bytes_a_second / PAGE);
+        set_pages(0, pages);
+        assert_within(8000, all_have_all());
+        assert_crossed_once((int64_t)pages * PAGE);
+        assert_in_range(ways[0].longest_queue_us, 0, 180 * MS);
+        end(state);
+    }
+}
+
+static void two_senders_share_a_link_without_lengthening_its_queue(void **state) {
+    (void)state, begin(3, 2);
+    for (uint32_t key = 0; key < 900; key++) write(&sides[key % 2 ? 2 : 0], shard_set, key, noise(PAGE), false);
+    pass(5000);
+    ways[0].longest_queue_us = 0;
+    assert_within(link_ms(900L * PAGE) * 11 / 10, all_have_all());
+    assert_in_range(ways[0].longest_queue_us, 0, 150 * MS);
+}
+
+static void a_longer_route_does_not_stop_the_values(void **state) {
+    (void)state, begin(2, 5);
+    set_pages(0, 300);
+    pass(2000);
+    ways[0].delay_ms += 200;
+    assert_within(link_ms(300L * PAGE) + 6000, all_have_all());
+}
+
+static void small_writes_and_wanted_values_overtake_the_other_values(void **state) {
+    (void)state, begin(2, 5);
+    set(1000, 10);
+    set_pages(0, 300);
+    pass(1500);
+    assert_true(holds(EAST, 1000));
+    set(1000, PAGE);
+    set(1001, 10);
+    assert_within(DELAY_MS + 100, holds(EAST, 1001) && !holds(EAST, 1000));
+    assert_false(holds(EAST, SHARDS - 1));
+    assert_within(2 * DELAY_MS + 150, client_gets(EAST, SHARDS - 1));
+    assert_within(2 * DELAY_MS + 150, client_gets(EAST, 1000));
+    assert_within(10000, all_have_all());
+    assert_crossed_once(301 * PAGE);
+}
+
+static void values_that_are_replaced_while_they_wait_never_travel(void **state) {
+    (void)state, begin(2, 5);
+    set_pages(0, 300);
+    pass(1000);
+    for (uint32_t key = 0; key < 300; key++) set(key, 10);
+    assert_within(1000, all_have_all());
+    pass(2000);
+    assert_in_range(ways[0].bytes, 0, 40 * PAGE);
+}
+
+static void a_region_catches_up_with_one_copy_for_all_its_nodes(void **state) {
+    (void)state, begin(6, 5);
+    for (int i = 1; i < SIDES; i += 2) sides[i].cut_off_abroad = true;
+    pass(100);
+    set_pages(0, 100);
+    for (uint32_t key = 100; key < 1100; key++) set(key, 2000);
+    pass(4000);
+    for (int i = 1; i < SIDES; i += 2) sides[i].cut_off_abroad = false;
+    assert_within(link_ms(200L * PAGE) + 2500, all_have_all());
+    assert_crossed_once(200 * PAGE);
+}
+
+static void a_value_that_all_nodes_of_a_region_want_crosses_once(void **state) {
+    (void)state, begin(6, 5);
+    set(1, 1000000);
+    pass(DELAY_MS + 20);
+    assert_within(link_ms(1000000) + 700, client_gets(&sides[1], 1) + client_gets(&sides[3], 1) + client_gets(&sides[5], 1) == 3);
+    pass(2000);
+    assert_crossed_once(1000000);
+}
+
+static void a_delayed_answer_is_not_asked_for_again(void **state) {
+    (void)state, begin(2, 5);
+    set_pages(0, 150);
+    pass(1000);
+    for (int i = 0; i < 4; i++) ways[0].free_us += 2500 * MS, pass(1000); /* the traffic of others */
+    assert_within(25000, all_have_all());
+    assert_crossed_once(150 * PAGE);
+    assert_int_equal(EAST->gossip->stats.fetches_sent, 150);
+    assert_false(has_logged(EAST, "suspect"));
+}
+
+static void a_lost_request_or_answer_is_made_up_for(void **state) {
+    for (int way = 0; way < 2; way++) {
+        begin(2, 5);
+        set_pages(0, 50);
+        pass(way ? 20 : 500);
+        ways[way].loses = true;
+        set(100, 10);
+        pass(300);
+        ways[way].loses = false;
+        assert_within(5000, all_have_all());
+        end(state);
+    }
+}
+
+static void only_the_missing_field_of_a_hash_is_fetched(void **state) {
+    (void)state, begin(2, 5);
+    for (int i = 0; i < 8; i++) {
+        write(WEST, shard_set_field, 1U, bytes_str(text_of("%d", i)), noise(200000));
+        assert_within(1000, all_have_all());
+    }
+    assert_crossed_once(8 * 200000);
+}
+
+static void a_hash_of_many_small_fields_holds_up_no_other_shard(void **state) {
+    (void)state, begin(2, 5);
+    for (int i = 0; i < 1500; i++) write(WEST, shard_set_field, 1U, bytes_str(text_of("%d", i)), noise(1000));
+    pass(500);
+    set(1 + SHARDS, 10);
+    set(2, 10);
+    assert_within(DELAY_MS + 100, holds(EAST, 2));
+    assert_within(link_ms(1500000), all_have_all());
+    pass(2000);
+    assert_crossed_once(1500000);
+}
+
+static void a_value_of_megabytes_does_not_hold_up_its_own_shard(void **state) {
+    (void)state, begin(2, 50);
+    set(1, 3000000);
+    set(2, 10);
+    pass(20);
+    set(1 + SHARDS, 10);
+    assert_within(DELAY_MS + 20, holds(EAST, 1 + SHARDS));
+    set(2, 5000000); /* too long for a delta */
+    assert_within(3 * DELAY_MS + 100, !holds(EAST, 2));
+    assert_within(4000, all_have_all());
+    assert_crossed_once(8000000);
+}
+
+static void a_string_that_is_appended_to_all_the_time_arrives(void **state) {
+    (void)state, begin(2, 5);
+    set(1, 300000);
+    for (size_t i = 0; i < 200; i++) {
+        pass(20);
+        write(WEST, shard_patch, 1U, 300000 + 10 * i, noise(10));
+        if (i > 150) assert_true(holds(EAST, 1));
+    }
+    assert_within(DELAY_MS + 20, all_have_all());
+}
+
+static void published_messages_keep_their_order(void **state) {
+    (void)state, begin(2, 5);
+    for (const char *channel = "abcd"; *channel; channel++) {
+        assert_int_equal(gossip_post(WEST->gossip, &(struct post){false, bytes_of(channel, 1), noise(*channel % 2 ? 300000 : 1)}),
+                         STATUS_OK);
+        WEST->due_us = 0;
+        pass(20);
+    }
+    set(1, 10);
+    assert_within(DELAY_MS + 100, holds(EAST, 1));
+    assert_within(2000, bytes_equal(buf_bytes(&posts), bytes_str("abcd")));
+}
+
+/* 500 keys are rewritten at three times the rate of the link. */
+static void small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead(void **state) {
+    (void)state, begin(2, 5);
+    for (uint32_t i = 0; i < 1500; i++) {
+        for (uint32_t k = 0; k < 100; k++) set((i * 100 + k) % 500, 180);
+        if (i % 100 == 0) set(1000 + i, 10);
+        if (i % 100 == 0 && i >= 500) assert_true(holds(EAST, 1000 + i - 500));
+        pass(10);
+    }
+    assert_within(5000, all_have_all());
+    assert_true(WEST->gossip->stats.bundles_dropped);
+    assert_false(has_logged(EAST, "suspect"));
+    assert_in_range(ways[0].longest_queue_us, 0, 500 * MS);
+}
+
+static void malformed_chunks_are_counted_and_hold_no_memory(void **state) {
+    static const uint64_t heads[][5] = {
+        /* class, number, index, flags, length */
+        {TRAFFIC_CLASSES, 1, 0, 6, 4}, {0, 1, 0, 8, 4}, {0, 1, 0, 7, 1 << 30}, {0, 1, 0, 6, 3}, {0, 1, 0, 4, 4}, {0, 1 << 30, 0, 3, 100}};
+    struct wire_writer w;
+    (void)state, begin(2, 5);
+    for (size_t i = 0; i < sizeof heads / sizeof *heads; i++) {
+        message_begin(WEST->gossip, &w, MESSAGE_CHUNK);
+        for (int k = 0; k < 5; k++) wire_u64(&w, heads[i][k]);
+        wire_bytes(&w, bytes_str("junk"));
+        transfer_send(WEST->gossip, WEST->gossip->members[0], &w);
+        pass(100);
+        assert_int_equal(EAST->gossip->stats.messages_malformed, i + 1);
+        assert_int_equal(EAST->gossip->transfer.inbox_bytes, 0);
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_page_takes_one_trip_on_an_idle_link, end),
+        cmocka_unit_test_teardown(values_fill_a_link_of_any_rate_and_leave_its_queue_short, end),
+        cmocka_unit_test_teardown(two_senders_share_a_link_without_lengthening_its_queue, end),
+        cmocka_unit_test_teardown(a_longer_route_does_not_stop_the_values, end),
+        cmocka_unit_test_teardown(small_writes_and_wanted_values_overtake_the_other_values, end),
+        cmocka_unit_test_teardown(values_that_are_replaced_while_they_wait_never_travel, end),
+        cmocka_unit_test_teardown(a_region_catches_up_with_one_copy_for_all_its_nodes, end),
+        cmocka_unit_test_teardown(a_value_that_all_nodes_of_a_region_want_crosses_once, end),
+        cmocka_unit_test_teardown(a_delayed_answer_is_not_asked_for_again, end),
+        cmocka_unit_test_teardown(a_lost_request_or_answer_is_made_up_for, end),
+        cmocka_unit_test_teardown(only_the_missing_field_of_a_hash_is_fetched, end),
+        cmocka_unit_test_teardown(a_hash_of_many_small_fields_holds_up_no_other_shard, end),
+        cmocka_unit_test_teardown(a_value_of_megabytes_does_not_hold_up_its_own_shard, end),
+        cmocka_unit_test_teardown(a_string_that_is_appended_to_all_the_time_arrives, end),
+        cmocka_unit_test_teardown(published_messages_keep_their_order, end),
+        cmocka_unit_test_teardown(small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead, end),
+        cmocka_unit_test_teardown(malformed_chunks_are_counted_and_hold_no_memory, end),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
