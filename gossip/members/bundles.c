@@ -7,7 +7,7 @@
  *
  * A region whose nodes are all small and full always gets ghosts.
  *
- * A delta may be long without any large value, as that of a hash with thousands of fields. It goes as bulk, in a bundle of its own. Later deltas of
+ * A delta may be long without any large value, as that of a hash with thousands of short fields. It goes as bulk, in a bundle of its own. Later deltas of
  * its shard follow it there, since they cannot be applied before it. Messages of PUBLISH keep their order in the same way. */
 #include "gossip/members/bundles.h"
 
@@ -56,6 +56,16 @@ static void put_part(struct buf *parts, struct bytes front, struct bytes rest) {
     buf_put_bytes(parts, rest);
 }
 
+/* Many values of middle size, such as the fields of one hash, are large together. */
+static bool copy_delta(const struct sifting *s, const struct shard *shard, struct wire_reader *r, struct buf *out) {
+    struct wire_reader again = *r;
+    size_t before = out->len;
+    if (!delta_copy_lean(shard, r, s->large_bytes, out)) return false;
+    if (out->len < LONG_BYTES) return true;
+    out->len = before;
+    return delta_copy_lean(shard, &again, MIDDLE_VALUE_BYTES, out);
+}
+
 /* Reads DELTAS behind its kind, and makes up to two lists of it. Both get the question for a receipt. */
 static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf lists[LENGTHS]) {
     struct buf delta = {0};
@@ -63,7 +73,7 @@ static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf li
     for (uint32_t shard; message_next_shard(s->g, r, &shard); begun = r->at) {
         delta.len = 0;
         buf_put_bytes(&delta, between(begun, r->at));
-        r->bad = !delta_copy_lean(s->g->config.shards[shard], r, s->large_bytes, &delta);
+        r->bad = !copy_delta(s, s->g->config.shards[shard], r, &delta);
         s->has_ghosts = s->has_ghosts || delta.len < between(begun, r->at).len;
         buf_put_bytes(&lists[length_of(s, shard, delta.len)], buf_bytes(&delta));
     }

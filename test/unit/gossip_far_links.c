@@ -274,7 +274,7 @@ static void only_the_missing_field_of_a_hash_is_fetched(void **state) {
 
 static void a_hash_of_many_small_fields_holds_up_no_other_shard(void **state) {
     (void)state, begin(2, 5);
-    for (int i = 0; i < 1500; i++) write(WEST, shard_set_field, 1U, bytes_str(text_of("%d", i)), noise(1000));
+    for (int i = 0; i < 6000; i++) write(WEST, shard_set_field, 1U, bytes_str(text_of("%d", i)), noise(250));
     pass(500);
     set(1 + SHARDS, 10);
     set(2, 10);
@@ -282,6 +282,16 @@ static void a_hash_of_many_small_fields_holds_up_no_other_shard(void **state) {
     assert_within(link_ms(1500000), all_have_all());
     pass(2000);
     assert_crossed_once(1500000);
+}
+
+static void a_hash_of_many_middle_fields_does_not_hold_up_its_own_shard(void **state) {
+    (void)state, begin(2, 5);
+    for (int i = 0; i < 300; i++) write(WEST, shard_set_field, 1U, bytes_str(text_of("%d", i)), noise(3000));
+    pass(20);
+    set(1 + SHARDS, 10);
+    assert_within(DELAY_MS + 100, holds(EAST, 1 + SHARDS));
+    assert_within(link_ms(900000) + 500, all_have_all());
+    assert_crossed_once(900000);
 }
 
 static void a_value_of_megabytes_does_not_hold_up_its_own_shard(void **state) {
@@ -367,6 +377,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_lost_request_or_answer_is_made_up_for, end),
         cmocka_unit_test_teardown(only_the_missing_field_of_a_hash_is_fetched, end),
         cmocka_unit_test_teardown(a_hash_of_many_small_fields_holds_up_no_other_shard, end),
+        cmocka_unit_test_teardown(a_hash_of_many_middle_fields_does_not_hold_up_its_own_shard, end),
         cmocka_unit_test_teardown(a_value_of_megabytes_does_not_hold_up_its_own_shard, end),
         cmocka_unit_test_teardown(a_string_that_is_appended_to_all_the_time_arrives, end),
         cmocka_unit_test_teardown(published_messages_keep_their_order, end),
