@@ -421,7 +421,7 @@ static void write_members(struct gossip *g, struct wire_writer *w, enum named na
     wire_u64(w, token);
     wire_u64(w, answered);
     write_records(g, w, named);
-    time_write(g, w);
+    clocks_write(g, w);
     card_write(g, w, NULL);
     places_write(g, w, named == NAMES_ALL ? is_among_all : is_among_news);
 }
@@ -519,7 +519,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         struct record record;
         if (parse_record(g, r, &record)) read_record(g, &record, sender);
     }
-    time_read(g, r);
+    clocks_read(g, r, answered);
     card_read(g, r, &card);
     places_read(g, r);
     if (r->bad) return;

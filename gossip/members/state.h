@@ -12,6 +12,7 @@
 #include "core/mem.h"
 #include "core/rng.h"
 #include "gossip/gossip.h"
+#include "gossip/members/clocks.h"
 #include "gossip/members/groups.h"
 #include "gossip/members/joins.h"
 #include "gossip/members/kinds.h"
@@ -70,15 +71,6 @@ struct inbox {
         uint32_t index; /* 0: unused, since part 0 is never early */
         struct buf bytes;
     } early[INBOX_EARLY];
-};
-
-/* By how much a member's wall clock is ahead of this node's monotonic clock (time.c). */
-struct clock_heard {
-    bool known;
-    bool told;          /* by other members, not by itself */
-    int64_t offset_ms;  /* the largest value since since_us, */
-    int64_t before_ms;  /* and in the time window before */
-    int64_t since_us;
 };
 
 /* Broadcast frames of a member. */
@@ -480,11 +472,6 @@ void wake_sleeper(struct gossip *g); /* wakes the thread of gossip. Any thread *
 void time_start(struct gossip *g);
 void time_tick(struct gossip *g);
 void time_settle(struct gossip *g); /* works the time out again, after clocks or members have changed */
-void time_write_own(struct gossip *g, struct wire_writer *w); /* this node's clock, for digests */
-/* Returns about the cluster's time when the digest was sent. */
-int64_t time_read_own(struct gossip *g, struct wire_reader *r, struct member *from);
-void time_write(const struct gossip *g, struct wire_writer *w); /* the clocks of others, for tables of members */
-void time_read(struct gossip *g, struct wire_reader *r);
 void time_info(const struct gossip *g, const struct member *m, struct member_info *out); /* NULL: this node */
 
 #endif

@@ -144,7 +144,7 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
         wire_u64(w, count_waiting(g, s));
         write_vector(g, w, &g->replication->shards[s], extent);
     }
-    time_write_own(g, w);
+    clocks_write_own(g, w);
     wire_u64(w, taken);
     relay_write_unreached(g, w);
     points_write(g, w, point, extent == ALL);
@@ -222,6 +222,8 @@ int64_t digests_tick(struct gossip *g) {
         send_digest(g, m, m->replication->digests.wants_all ? ALL : NEWS, IS_ANSWER);
         m->replication->digests.wants_all = false;
     }
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (takes_digests(g->members[i]) && clocks_ask(g, g->members[i])) digest_ask(g, g->members[i]);
     return digests_due(g);
 }
 
@@ -346,7 +348,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         accept_vector(g, from, (uint32_t)shard);
         if (is_ahead(g, from, (uint32_t)shard)) shard_view_behind(g, (uint32_t)shard, grace_us(g, from));
     }
-    int64_t about_ms = time_read_own(g, r, from);
+    int64_t about_ms = clocks_read_own(g, r, from, flags & IS_ANSWER);
     uint64_t taken = wire_read_u64(r);
     relay_read_unreached(r, from);
     points_read(g, r, from, since, flags & HAS_TIME ? (int64_t)time : about_ms);

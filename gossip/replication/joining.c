@@ -40,7 +40,7 @@ static bool has_joined(struct gossip *g) {
     bool heard = false, settled = !members_are_joining(g), lacks = false, sure = false;
     if (g->foreign.stranded) return false;
     if (waited_us >= g->config.join_patience_ms * MS) return true;
-    if (levels_are_awaited(g)) return false;
+    if (levels_are_awaited(g) || clocks_are_awaited(g)) return false;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified || member_status_of(g, m) == MEMBER_DOWN) continue;

@@ -26,7 +26,7 @@ static struct played {
     struct peer peers[128]; /* by letter; 0 gets the broadcasts */
     int at_link[GOSSIP_LINKS];
     int64_t passing_since_us;
-    uint32_t shown; /* the kinds of messages that are written down */
+    uint64_t shown; /* the kinds of messages that are written down */
     struct buf frame, message;
     struct gossip_stats counted, seen;
     struct pull_request pulled[SHARDS_MOST]; /* the node's last pull of each shard, */
@@ -393,7 +393,7 @@ static inline uint64_t applied(int who, uint32_t s) { return vclock_get(shard_ap
 
 /* -------------------------------------------------------------------- cases */
 
-static inline void create(uint32_t shown) {
+static inline void create(uint64_t shown) {
     t.shown = shown;
     for (uint32_t s = 0; s < config.shard_count; s++) shard_of('m', s);
     make_keys();
@@ -401,7 +401,7 @@ static inline void create(uint32_t shown) {
 }
 
 /* Starts the node with `config`, and connects it to these peers of its region. Its heartbeats come at whole seconds from now. */
-static inline void begin(const char *letters, uint32_t shown) {
+static inline void begin(const char *letters, uint64_t shown) {
     create(shown);
     tick();
     meet(letters, config.region);

@@ -18,7 +18,7 @@
 
 /* Events that `watch` can record, besides SENT(kind). RECORDS and CLOCKS add details to tables.
  * TIMES puts the milliseconds since the start before each event. */
-#define EVENT(bit) (UINT64_C(1) << (32 + (bit)))
+#define EVENT(bit) (UINT64_C(1) << (56 + (bit)))
 #define LINKS EVENT(0)
 #define LOG EVENT(1)
 #define CALLS EVENT(2)
@@ -27,7 +27,7 @@
 #define CLOCKS EVENT(5)
 #define TIMES EVENT(6)
 #define WAKES EVENT(7)
-_Static_assert(MESSAGE_KINDS <= 32, "SENT has a bit for each kind");
+_Static_assert(MESSAGE_KINDS <= 56, "SENT has a bit for each kind");
 
 static struct puppets {
     struct shard *shards[SHARDS], *theirs[FEW][SHARDS];
@@ -36,6 +36,7 @@ static struct puppets {
     bool busy;       /* links take no frames */
     char links[GOSSIP_LINKS][GOSSIP_ADDRESS_MAX];
     uint64_t watched;
+    uint64_t clock_token; /* of the last CLOCK that the node has sent */
     unsigned level; /* of their frames, to which the node rises */
 } puppets;
 
@@ -125,7 +126,9 @@ static inline void show_message(const char *to, struct bytes message) {
     uint64_t kind = wire_read_u64(&r);
     const char *name = kind_name(kind);
     if (kind == MESSAGE_DIGEST) read_digest(&r);
-    if (begin_event(1u << kind)) {
+    struct wire_reader ahead = r;
+    if (kind == MESSAGE_CLOCK) puppets.clock_token = wire_read_u64(&ahead);
+    if (begin_event(UINT64_C(1) << kind)) {
         append("%s: %s", to, name);
         if (kind == MESSAGE_MEMBERS) show_table(&r);
         if (kind == MESSAGE_DIGEST) show_digest(&r);

@@ -23,7 +23,7 @@
 #define SHARDS_MOST 70u
 #define START_US (100000 * MS)   /* the monotonic clock when a case begins, */
 #define START_MS INT64_C(1000000) /* and a wall clock that is right */
-#define SENT(kind) (1u << MESSAGE_##kind)
+#define SENT(kind) (UINT64_C(1) << MESSAGE_##kind)
 
 /* Flags of a record of a member (gossip/members/members.c), and of a digest (gossip/replication/agree.c). */
 enum { LEFT = 1, GONE = 2, RECOVERED = 4, ABSENT = 8 };
@@ -70,7 +70,7 @@ static inline const char *take_events(void) {
 static inline const char *kind_name(uint64_t kind) {
     static const char *const names[MESSAGE_KINDS] = {"table", "deltas", "digest",  "pull", "answer", "audit",   "taken", "bundle", "awaited", "posts",
                                                      "views", "fetch",  "fetched", "room", "count",  "counted", "ask",   "told",   "after",
-                                                     "seek",  "held",   "uses",    "lacking", "lacked", [MESSAGE_RECEIPT] = "receipt"};
+                                                     "seek",  "held",   "uses",    "lacking", "lacked", [MESSAGE_RECEIPT] = "receipt", [MESSAGE_CLOCK] = "clock"};
     assert_true(kind < MESSAGE_KINDS);
     return names[kind];
 }

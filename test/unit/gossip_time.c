@@ -12,7 +12,7 @@
 #include "gossip/gossip.h"
 
 #define NODES 8
-#define FRAMES 512
+#define FRAMES 2048
 #define START_MS INT64_C(1700000000000)
 #define HOUR_MS INT64_C(3600000)
 #define LATENCY_MS 1
@@ -40,6 +40,8 @@ static size_t frame_count;
 static int64_t now_ms; /* that have passed */
 static uint64_t dice;
 static bool cut[NODES][NODES]; /* [from][to] */
+static int64_t delay_ms[NODES][NODES]; /* besides LATENCY_MS */
+static unsigned level = LEVEL_HIGHEST;
 static struct frame overheard[FRAMES];
 static size_t overheard_count;
 static bool overhears;
@@ -68,8 +70,10 @@ static enum status send_frame(void *self, int link, struct bytes bytes) {
     }
     if (cut[n - nodes][to]) return STATUS_OK;
     assert_true(frame_count < FRAMES);
+    int64_t at_ms = now_ms + LATENCY_MS + delay_ms[n - nodes][to];
     struct frame *f = &frames[frame_count++];
-    *f = (struct frame){.to = to, .at_ms = now_ms + LATENCY_MS};
+    for (; f > frames && f[-1].at_ms > at_ms; f--) *f = f[-1];
+    *f = (struct frame){.to = to, .at_ms = at_ms};
     buf_put_bytes(&f->bytes, bytes);
     return STATUS_OK;
 }
@@ -99,6 +103,7 @@ static void start_as(int index, uint64_t id, int64_t ahead_ms) {
                                    .shard_count = 1, .self = {id, ++dice}, GOSSIP_CONFIG_DEFAULT};
     config.address = n->address;
     config.join = index ? "0" : "1";
+    config.level = level;
     config.note = note;
     config.arg = n;
     config.applied.members = keep_table;
@@ -158,7 +163,7 @@ static void run(int64_t ms) {
         for (struct node *n = nodes; n < nodes + NODES; n++) {
             if (!n->gossip) continue;
             connect_links(n);
-            gossip_step(n->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, now(n));
+            if (now_ms % 10 == 0) gossip_step(n->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, now(n));
         }
     }
 }
@@ -173,6 +178,8 @@ static int clear(void **state) {
     while (frame_count) buf_fini(&frames[--frame_count].bytes);
     while (overheard_count) buf_fini(&overheard[--overheard_count].bytes);
     memset(cut, 0, sizeof cut);
+    memset(delay_ms, 0, sizeof delay_ms);
+    level = LEVEL_HIGHEST;
     now_ms = 0;
     return 0;
 }
@@ -378,6 +385,62 @@ static void repeated_frames_do_not_change_a_clock(void **state) {
     }
 }
 
+static void delay_node_2(int64_t in_ms, int64_t out_ms) {
+    for (int n = 0; n < 2; n++) delay_ms[n][2] = in_ms, delay_ms[2][n] = out_ms;
+}
+
+static void all_stay_right(int64_t ms, int64_t within_ms) {
+    for (; ms > 0; ms -= 50) {
+        run(50);
+        for (int n = 0; n < 3; n++) assert_in_range(llabs(ahead(n)) + llabs(later_ahead(n)), 0, 2 * within_ms);
+    }
+}
+
+static void equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link(void **state) {
+    static const int64_t rows[][2] = {{75, 75}, {800, 0}, {15000, 0}, {0, 15000}};
+    for (size_t i = 0; i < 2 * sizeof rows / sizeof *rows; i++) {
+        level = i % 2 ? LEVEL_FIRST : LEVEL_HIGHEST;
+        delay_node_2(rows[i / 2][0], rows[i / 2][1]);
+        for (int n = 0; n < 3; n++) start(n, 0);
+        all_stay_right(3000 + 2 * (rows[i / 2][0] + rows[i / 2][1]), 0);
+        clear(state);
+    }
+}
+
+static void a_queue_that_grows_moves_no_time_whatever_the_clock_behind_it_shows(void **state) {
+    static const int64_t wrong[] = {0, 5000, -5000};
+    for (size_t i = 0; i < 4 * sizeof wrong / sizeof *wrong; i++) {
+        level = i & 1 ? LEVEL_FIRST : LEVEL_HIGHEST;
+        for (int n = 0; n < 3; n++) start(n, n == 2 ? wrong[i / 4] : 0);
+        run(1500);
+        for (int64_t ms = 1500; ms <= 15000; ms += 1500) {
+            delay_node_2(i & 2 ? ms : 0, i & 2 ? 0 : ms);
+            all_stay_right(2000, NEAR_MS);
+        }
+        clear(state);
+    }
+}
+
+static void a_far_node_with_a_wrong_clock_is_outvoted_before_it_has_joined(void **state) {
+    for (unsigned at = LEVEL_FIRST; at <= LEVEL_HIGHEST; at++) {
+        level = at;
+        for (int n = 0; n < 2; n++) start(n, 0);
+        run(1500);
+        delay_node_2(75, 75);
+        start(2, HOUR_MS);
+        while (!gossip_has_joined(nodes[2].gossip)) run(1);
+        assert_in_range(now_ms, 1500, 2000);
+        assert_in_range(llabs(ahead(2)), 0, 80);
+        run(1500);
+        assert_int_equal(from(2), TIME_MAJORITY);
+        assert_int_equal(gossip_level(nodes[2].gossip), at);
+        nodes[2].ahead_ms = 0;
+        run(at == LEVEL_HIGHEST ? 70000 : 0);
+        if (at == LEVEL_HIGHEST) goes_by(2, 0, 0);
+        clear(state);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(one_wrong_clock_among_three_changes_nothing, clear),
@@ -393,6 +456,9 @@ int main(void) {
         cmocka_unit_test_teardown(a_member_that_was_heard_once_is_heard_through_others, clear),
         cmocka_unit_test_teardown(a_restarted_node_removes_nothing_before_it_has_heard_a_majority, clear),
         cmocka_unit_test_teardown(repeated_frames_do_not_change_a_clock, clear),
+        cmocka_unit_test_teardown(equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link, clear),
+        cmocka_unit_test_teardown(a_queue_that_grows_moves_no_time_whatever_the_clock_behind_it_shows, clear),
+        cmocka_unit_test_teardown(a_far_node_with_a_wrong_clock_is_outvoted_before_it_has_joined, clear),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

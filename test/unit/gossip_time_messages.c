@@ -14,6 +14,14 @@ static const char *times(void) {
 
 static int64_t ahead_of(int node) { return info_of(node).clock_offset_ms + gossip_now(g, now(NULL)).wall_ms - true_ms(); }
 static void tell_clock(int sender, int node, int64_t ahead_ms) { say(sender, MESSAGE_MEMBERS, "0 0 0 0 1 @%d %" PRId64, node, true_ms() + ahead_ms); }
+static void answer(int node, uint64_t token, int64_t ahead_ms) { say(node, MESSAGE_CLOCK, "%" PRIu64 " %" PRId64, token, true_ms() + ahead_ms); }
+
+/* A digest, and at once the answer to the question that it may cause. */
+static void shows(int node, int64_t ahead_ms) {
+    puppets.clock_token = 0;
+    digest_from(node, .ahead_ms = ahead_ms);
+    if (puppets.clock_token) answer(node, puppets.clock_token, ahead_ms);
+}
 
 static void a_node_alone_follows_its_clock_in_steps_of_more_than_10_ms(void **state) {
     (void)state;
@@ -60,7 +68,7 @@ static void the_time_is_the_median_if_most_clocks_are_within_a_second_of_it(void
         if (i) begin_anew();
         start_with(rows[i].members);
         run(1);
-        for (int k = 0; k < rows[i].known; k++) digest_from(k + 1, .ahead_ms = rows[i].ahead_ms[k]);
+        for (int k = 0; k < rows[i].known; k++) shows(k + 1, rows[i].ahead_ms[k]);
         expect_times(rows[i].times);
         for (int k = 0; k < rows[i].members; k++) assert_int_equal(info_of(k + 1).clock_known, k < rows[i].known);
     }
@@ -71,11 +79,11 @@ static void a_clock_counts_when_it_is_heard_after_the_newest_member_was_found(vo
     start_with(1);
     run(100);
     meet(2);
-    digest_from(1, .ahead_ms = -5000);
+    shows(1, -5000);
     run(100);
-    digest_from(2, .ahead_ms = -5000);
+    shows(2, -5000);
     expect_times("undecided -5000 -5000 0 1000");
-    digest_from(1, .ahead_ms = -5000);
+    shows(1, -5000);
     expect_times("majority -5000 -5000 -5000 1000");
     run(20000); /* both are down, and their time stays */
     expect_times("majority -5000 -5000 -5000 1000");
@@ -87,11 +95,11 @@ static void the_clock_of_a_member_that_is_down_only_counts_for_the_extremes(void
     (void)state;
     start_with(2);
     run(100);
-    digest_from(1, .ahead_ms = -5000);
+    shows(1, -5000);
     puppets.talks[2] = true;
     run(10000);
     watch(SENT(MEMBERS) | CLOCKS);
-    digest_from(2, .ahead_ms = -4900);
+    shows(2, -4900);
     expect_times("undecided -5000 -4900 0 1000");
     say(2, MESSAGE_MEMBERS, "1 0 0 0");
     expect("n2: table n2-4900");
@@ -100,17 +108,21 @@ static void the_clock_of_a_member_that_is_down_only_counts_for_the_extremes(void
     expect_times("own -5000 0 0 1000 hides");
 }
 
-static void the_fastest_message_of_two_windows_tells_a_clock(void **state) {
+static void any_message_raises_a_clock_and_only_a_new_answer_lowers_it(void **state) {
     (void)state;
-    static const struct {
-        int at_ms, said_ms, taken_ms;
-    } rows[] = {{0, 500, 500}, {100, 700, 700}, {3999, 100, 700}, {4000, 200, 700}, {4100, 300, 700}, {7999, 100, 700}, {8000, 50, 300}, {12000, 20, 50}};
     start_with(1);
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-        run_until(rows[i].at_ms);
-        digest_from(1, .ahead_ms = rows[i].said_ms);
-        assert_int_equal(ahead_of(1), rows[i].taken_ms);
-    }
+    digest_from(1, .ahead_ms = 500);
+    digest_from(1, .ahead_ms = 700);
+    digest_from(1, .ahead_ms = 690);
+    assert_int_equal(puppets.clock_token, 0);
+    digest_from(1, .ahead_ms = 20);
+    run(30);
+    answer(1, puppets.clock_token + 1, 20);
+    answer(1, 1, 20);
+    assert_int_equal(ahead_of(1), 700);
+    answer(1, puppets.clock_token, 20);
+    assert_int_equal(ahead_of(1), 50);
+    answer(1, puppets.clock_token, -9000);
     run(1);
     puppets.messages--; /* a repeated frame */
     digest_from(1, .ahead_ms = 9000);
@@ -130,15 +142,15 @@ static void others_tell_the_clock_of_a_member_that_has_not_told_it_for_20_s(void
     digest_from(1, .ahead_ms = 30);
     watch(SENT(MEMBERS) | CLOCKS);
     say(1, MESSAGE_MEMBERS, "1 0 0 0");
-    digest_from(2, .ahead_ms = 400);
+    shows(2, 400);
     say(1, MESSAGE_MEMBERS, "1 0 0 0");
     expect("n1: table n1+30; n1: table n1+30 n2+400");
     run_until(19999);
-    tell_clock(1, 2, 200);
+    tell_clock(1, 2, 600);
     assert_int_equal(ahead_of(2), 400);
     run_until(20000);
-    tell_clock(1, 2, 200);
-    assert_int_equal(ahead_of(2), 200);
+    tell_clock(1, 2, 600);
+    assert_int_equal(ahead_of(2), 600);
 }
 
 static void absurd_clocks_are_neither_sent_nor_taken(void **state) {
@@ -188,7 +200,7 @@ static void the_log_tells_how_the_time_is_found_and_when_it_jumps(void **state) 
     watch(LOG);
     run(2000);
     expect("the clocks of 1 of 3 members are known: until it is a majority, what expires is hidden and not removed");
-    digest_from(1, .ahead_ms = -5000);
+    shows(1, -5000);
     run(2000);
     expect("the clocks of the members differ by 5.0 s, and no majority agrees: keys expire by the earlier one, and times to live count from the later "
            "one; the time is known: expired keys are removed again");
@@ -219,7 +231,7 @@ int main(void) {
         puppet_test(the_time_is_the_median_if_most_clocks_are_within_a_second_of_it),
         puppet_test(a_clock_counts_when_it_is_heard_after_the_newest_member_was_found),
         puppet_test(the_clock_of_a_member_that_is_down_only_counts_for_the_extremes),
-        puppet_test(the_fastest_message_of_two_windows_tells_a_clock),
+        puppet_test(any_message_raises_a_clock_and_only_a_new_answer_lowers_it),
         puppet_test(others_tell_the_clock_of_a_member_that_has_not_told_it_for_20_s),
         puppet_test(absurd_clocks_are_neither_sent_nor_taken),
         puppet_test(a_wrong_clock_is_logged_when_it_has_changed_enough),
