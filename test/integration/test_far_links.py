@@ -1,0 +1,107 @@
+"""Regions that are 150 ms apart, with 10 Mbit/s into each. Progress is measured in the bytes that a link has carried, not in time."""
+import os
+import random
+import sys
+
+import pytest
+
+from servers import ROOT, until
+
+sys.path.append(os.path.join(ROOT, "test", "stress"))
+import far  # noqa: E402
+
+pytestmark = pytest.mark.long
+PAGE_BYTES = 100_000
+
+
+def make_regions(letters):
+    try:
+        return far.Regions(letters, mbit=10)
+    except OSError as e:
+        pytest.skip(f"network namespaces need root, ip and /dev/net/tun: {e}")
+
+
+def start_all(regions):
+    clients = [regions.start(i) for i in range(len(regions.regions))]
+    regions.meet()
+    return clients
+
+
+def write_page(client, n):
+    far.write_page(client, n, random.randbytes(PAGE_BYTES))
+
+
+def test_catch_up_ends_under_load_and_each_page_crosses_once():
+    with make_regions("abb") as regions:
+        _, *distant = start_all(regions)
+        with far.Paced(regions.connect(0), 0.5 * regions.bytes_per_s / PAGE_BYTES, write_page) as writer:
+            until(lambda: writer.count >= 5)
+            regions.set_links(cut_off="b")
+            until(lambda: writer.count >= 40)
+            regions.set_links()
+            until(lambda: all(far.pages_held(client, writer.count) >= writer.count - 8 for client in distant))
+        until(lambda: all(far.pages_held(client, writer.count) == writer.count for client in distant))
+        assert regions.carried_to(1) < 1.3 * writer.count * PAGE_BYTES
+
+
+def test_a_join_is_compressed_and_ends_before_the_node_is_ready():
+    pages = far.html_pages(100, PAGE_BYTES)
+    with make_regions("ab") as regions:
+        near = regions.start(0)
+        regions.meet()
+        for n, page in enumerate(pages):
+            far.write_page(near, n, page)
+        new = regions.start(1)
+        until(lambda: regions.is_ready(1))
+        assert far.pages_held(new, len(pages)) == len(pages)
+        assert regions.carried_to(1) < len(pages) * PAGE_BYTES / 4
+
+
+def test_small_writes_overtake_pages_and_a_replaced_page_is_not_served():
+    ahead = 200
+    with make_regions("ab") as regions:
+        near, distant = start_all(regions)
+        near.ask_all([far.login(name, name) for name in far.CHANGES])
+        near.ask("SET", "page:{front}", "old".ljust(PAGE_BYTES))
+        until(lambda: all(distant.ask("MGET", "page:{front}", *far.CHANGES)))
+        for n in range(ahead):
+            write_page(near, n)
+        far.write_page(near, "front", "new" + random.randbytes(PAGE_BYTES // 2).hex())
+        near.ask_all([change(name) for name, change in far.CHANGES.items()])
+        halfway = (regions.carried_to(1) + ahead * PAGE_BYTES) / 2
+
+        def have_arrived():
+            carried = regions.carried_to(1)
+            marker, *values = distant.ask("MGET", "marker:{front}", *far.CHANGES)
+            late = [name for name, value in zip(far.CHANGES, values) if value == far.LOGGED_IN] + ["marker"] * (not marker)
+            assert not late or carried < halfway
+            return not late
+
+        def is_new():
+            head = (distant.ask("GET", "page:{front}") or "")[:3]
+            assert head != "old"
+            return head == "new"
+
+        until(have_arrived)
+        until(is_new)
+
+
+def test_a_small_node_gets_only_the_pages_that_it_uses():
+    def write(numbers):
+        for n in numbers:
+            write_page(near, n)
+            if n % 2:  # so the link has room for all
+                near.ask("SET", f"last:{{{n}}}", n)
+                until(lambda: small.ask("GET", f"last:{{{n}}}"))
+
+    with make_regions("ab") as regions:
+        near, small = regions.start(0), regions.start(1, "--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru")
+        regions.meet()
+        with far.Paced(regions.connect(0), 0.8 * regions.bytes_per_s / PAGE_BYTES, write_page) as writer:
+            until(lambda: writer.count >= 50 and int(small.info("stats")["evicted_keys"]))
+        before = regions.carried_to(1)
+        write(range(writer.count, writer.count + 60))
+        assert regions.carried_to(1) - before < 60 * PAGE_BYTES / 4
+        page = random.randbytes(PAGE_BYTES // 2).hex()
+        near.ask("SET", "wanted", page)
+        until(lambda: small.ask("GET", "wanted") == page)
