@@ -16,4 +16,5 @@ NAMES = (
     # Lives that skip a check, or get a gentler load.
     'memory-return-unchecked', 'ballast-names-repeat', 'no-large-renames', 'gentler-with-groups', 'long-ssd-waits', 'ssd-damage-last',
     'slow-elections', 'features-after-upgrade', 'diskless-nodes-stop-first', 'rss-under-sanitizer', 'no-network-faults',
+    'link-not-overloaded',
 )

@@ -210,20 +210,21 @@ def replace_program(life, nodes, program, for_good=False):
     for node in nodes:
         life.note(f'{node.name} gets {program}')
         node.stop()
-        node.program, node.may_have_ssd = program, for_good
+        node.program, node.may_have_ssd = program, for_good or not life.plan.begins_at_level_1
         node.start()
         life.sync()
 
 
 def upgrade(life, rng):
     replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program, for_good=True)
-    life.expect_level('1')
+    life.expect_level('1' if life.plan.begins_at_level_1 else '2')
     node = rng.choice(life.nodes)
     life.repeat(lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
     life.expect_level(info(node)['format_level_highest'])
-    life.expiry_since = time.monotonic()
-    life.set_limits()
-    life.use_level_2()
+    if life.plan.begins_at_level_1:
+        life.expiry_since = time.monotonic()
+        life.set_limits()
+        life.use_level_2()
     life.go_on(2)  # so the next happening meets keys that have the new promises
 
 

@@ -15,6 +15,7 @@ from shared import Error, Tally, sees
 FOR_EVER = math.inf
 SLACK_S = 1.0  # clocks that differ by less than a second agree (net/docs/cluster.md)
 ROUNDING_S = 0.01  # nodes count in milliseconds
+ARTICLE_BYTES = 40_000
 
 # A key that was found: its value, and the seconds that it has left. None: the reply does not tell.
 Seen = collections.namedtuple('Seen', 'value left_s')
@@ -65,7 +66,9 @@ class History:
         self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
         self.has_voters, self.tally = has_voters, Tally(excuses.NAMES)
         self.syncs_sent = [sync.sent for sync in syncs]
-        bulk = sorted((op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value)
+        articles = [(op.sent, ARTICLE_BYTES) for op in ops if op.key.startswith('article:') and op.kind == 'set']
+        bulk = sorted([(op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value] + articles)
+        self.article_bytes = ARTICLE_BYTES * len(articles)
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
 
     def allows(self, excuse):
@@ -133,7 +136,7 @@ class History:
         return not self.allows('part-of-key-left' if excuse and is_found else excuse)
 
     def bulk_bytes(self, since, until):
-        """How much ballast and uploads were sent to all nodes between two moments."""
+        """How much ballast, uploads and articles were sent to all nodes between two moments."""
         return self.bulk_sums[bisect.bisect_right(self.bulk_sent, until)] - self.bulk_sums[bisect.bisect_left(self.bulk_sent, since)]
 
     def promises_expiry(self, ops):

@@ -2,8 +2,9 @@
 import collections
 
 import apps
+from apps import articles
 from apps.photos import PHOTO_BYTES
-from history import FOR_EVER, Verdict
+from history import ARTICLE_BYTES, FOR_EVER, Verdict
 from shared import by
 
 # What a node says in the end. `data_bytes` is how much used_memory_dataset and ssd_live_bytes have grown since the cluster was empty.
@@ -58,6 +59,11 @@ def photo_bytes(history):
     return 2 * PHOTO_BYTES * len({op.key for op in history.ops if op.key.startswith('photo:')})
 
 
+def held_bulk_bytes(history):
+    """Articles replace each other, so a full link must not make a node keep more of them."""
+    return history.bulk_bytes(-FOR_EVER, FOR_EVER) - max(0, history.article_bytes - articles.NAMES * ARTICLE_BYTES)
+
+
 def untried(history, verdict):
     """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
     limits = history.limits
@@ -65,6 +71,7 @@ def untried(history, verdict):
     later = apps.WITH_SSDS + (() if limits else apps.WITH_LEVEL_2 + apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
     working = (apps.WITH_LIMITS if limits else apps.ALWAYS) + begun + apps.WITH_VOTERS * history.has_voters
+    working += apps.WITH_LINKS * ('article' in prefixes)
     due = [promise for app in working for promise in app.promised(limits)]
     missing = [promise for promise in due if not verdict.tried[promise] and promise not in history.waived]
     stays_full = limits or 'photo' in prefixes
@@ -78,7 +85,7 @@ def judge_nodes(history, ends, verdict):
     for end in ends:
         verdict.check('nodes agree', not end.mismatches, 'nodes differ', end.name, 'counts', end.mismatches, 'mismatches')
         small = end.name in history.limits.small
-        rss_max = PROCESS_BYTES + (0 if small else 4 * history.bulk_bytes(-FOR_EVER, FOR_EVER) + 2 * photo_bytes(history))
+        rss_max = PROCESS_BYTES + (0 if small else 4 * held_bulk_bytes(history) + 2 * photo_bytes(history))
         verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
         verdict.check('nothing is evicted', small or not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
         if not history.limits:  # ballast stays

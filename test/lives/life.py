@@ -2,6 +2,7 @@
 
 The seed decides on options and happenings, but not when threads and processes run. So a seed finds its fault again often, not always."""
 import concurrent.futures
+import contextlib
 import math
 import os
 import random
@@ -20,7 +21,7 @@ from rights import Operator
 from routes import GroupedHistory
 from seats import Seats
 from users import Agenda, Client, Worker
-from network import Loopback, Rule, make_network
+from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
@@ -73,6 +74,10 @@ class Machine(Node):
     def is_ready(self):
         return is_ready(self.cluster.network, self.i, self.http_port)
 
+    def lacks_values(self):
+        """Whether it has room for all values, and knows of some that have not come yet."""
+        return not self.plan.limits[self.i] and int(info(self).get('evicted_values', 0)) > 0
+
     def note_outage(self, how):
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
 
@@ -121,7 +126,7 @@ class Life:
         self.banners, self.moves = Banners(self), []
         self.operator = Operator(self) if plan.shares_users else None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
-        self.expiry_since = math.inf if plan.upgrade else -math.inf
+        self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
 
     # ------------------------------------------------------- for happenings
 
@@ -216,6 +221,17 @@ class Life:
         self.begin_applications(apps.WITH_VOTERS, self.decided_agenda)
         self.workers += [Worker(node, self.decided_agenda, self.ops, f'{self.plan.seed} decided') for node in self.nodes]
 
+    def set_links(self):
+        plan = self.plan
+        self.cluster.network.tune_tcp(plan.link_bytes_per_s)
+        self.cluster.far_s = {**self.cluster.far_s, (0, 1): plan.one_way_s}
+        self.cluster.links = {region: Link(region, plan.link_bytes_per_s, plan.queue_s) for region in range(plan.regions)}
+
+    def use_links(self):
+        agenda = Agenda()
+        self.begin_applications(apps.WITH_LINKS, agenda)
+        self.workers += [Worker(node, agenda, self.ops, f'{self.plan.seed} links') for node in self.nodes]
+
     def add_group(self, name, count):
         options, logs = self.plan.server_options(self.cluster.dir), self.plan.logs
         added = [Machine(self.cluster, len(self.nodes) + n, logs[n], self.program, list(options), self.outages, self.plan)
@@ -250,6 +266,8 @@ class Life:
                 awaits = [['ANNEAL', 'AWAIT', tokens[other], 10000] for other in self.fellows(node) if other is not node]
                 if set(node.ask_all(awaits)) != {1}:
                     return None
+            for node in self.nodes * self.plan.has_links:  # between regions, large values follow their writes
+                until(self.patience_s, lambda: not node.lacks_values(), lambda: f'{node.name} does not get all values')
             return Sync(sent, time.monotonic(), [node.start_ for node in self.nodes])
 
         peers = {node.name: len(self.fellows(node)) - 1 for node in self.nodes}
@@ -321,9 +339,11 @@ class Life:
         self.read_everywhere([key for app in self.applications.values() for key in app.watched()])
 
     def begin(self):
+        if self.plan.has_links:
+            self.set_links()
         if self.cluster.network.apart:
             self.cluster.set_rules({})
-        if not self.plan.upgrade:
+        if not self.plan.begins_at_level_1:
             self.set_limits()
         for node in self.nodes:
             node.start()
@@ -333,6 +353,8 @@ class Life:
         self.begin_applications(apps.ALWAYS)
         self.use_level_2()
         self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
+        if self.plan.has_links:
+            self.use_links()
         if self.operator:
             self.operator.make_users()
         self.go_on(2)
@@ -374,6 +396,10 @@ class Life:
         self.stop_users()
         over = time.monotonic() + TTL_S + 2 * SLACK_S
         self.sync()
+        if self.plan.has_links:
+            with contextlib.closing(Client(self.nodes[0], self.ops)) as client:
+                self.applications['article'].delete_all(client)
+            self.sync()
         time.sleep(max(0, over - time.monotonic()))
         self.read_everywhere(sorted({op.key for op in self.ops}), last=True)
         deadline, history = time.monotonic() + self.patience_s, self.history()

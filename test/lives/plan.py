@@ -4,19 +4,22 @@ import random
 
 import grouping
 import happenings
+import links
 import ssds
 from apps import WITH_VOTERS
 from apps.sessions import REVOKED_S
 from limits import READS_WAIT_S
 
 OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
+LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they have regions
 ROOMY_SSD, SMALL_SSD = '256mb', '4mb'
 SSD_WAIT_MS = 30000  # for a value, where none may be missed: longer than a node is frozen
 
 
 class Plan:
-    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None):
-        """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`: whether the life has some; None draws it."""
+    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None, has_network=True):
+        """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`: whether the life has some; None draws it.
+        `has_network`: nodes have networks of their own, and are not on loopback."""
         self.seed = seed
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
@@ -51,6 +54,21 @@ class Plan:
         self.ssds, self.ssds_have_room = [bool(has_ssds and limit) for limit in self.limits], has_ssds and not any(self.limits)
         if self.ssds_have_room:
             self.draw_roomy_ssds()
+        self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE
+        self.has_links = bool(self.regions) and has_network and not is_old
+        if self.has_links:
+            self.draw_links()
+
+    def draw_links(self):
+        """Each region has one link for all that it receives. One or two nodes of other regions fill that of `far_region`."""
+        rng = random.Random(f'{self.seed} links')
+        self.link_mbit, self.queue_s, self.far_region = rng.choice((10, 10, 20)), rng.choice((0.5, 2, 5)), rng.randrange(self.regions)
+        self.link_bytes_per_s = self.link_mbit * 1e6 / 8
+        self.one_way_s = rng.choice((0.005, 0.02) if self.has_groups else (0.02, 0.075))  # between the first two regions
+        others = [i for i in range(self.nodes) if i % self.regions != self.far_region]
+        self.far_writers = rng.sample(others, min(len(others), rng.choice((1, 2))))
+        at = len(self.happenings) - (ssds.files_damaged in self.happenings)
+        self.happenings[at:at] = links.draw(rng)
 
     def draw_roomy_ssds(self):
         """All nodes get one, or some. Their happenings take the place of others, so that the life is no longer."""
@@ -87,6 +105,10 @@ class Plan:
         return random.Random(f'{self.seed} {name}').choice(choices)
 
     @property
+    def begins_at_level_1(self):
+        return self.upgrade and self.first_release == OLD_RELEASE
+
+    @property
     def has_small_nodes(self):
         return any(self.limits) or any(self.ssds)
 
@@ -106,7 +128,8 @@ class Plan:
                 'unequal-limits': len(set(self.limits)) > 1, 'groups': self.has_groups, 'moves': bool(names & {'moves', 'group_joins'}),
                 'voters': bool(self.voters), 'upgrade': self.upgrade, 'regions': bool(self.regions), 'shared-users': self.shares_users,
                 'final-deletes': self.final_deletes, 'join-by-name': self.by_name, 'early-retirement': bool(self.retire_after_ms),
-                'key-rotation': 'cluster_key_changes' in names}
+                'key-rotation': 'cluster_key_changes' in names, 'fault-during-overload': 'overload' in names,
+                'upgrade-from-level-2': self.upgrade and not self.begins_at_level_1}
 
     def excuses(self):
         """Whether the life has each of the excuses that skip a check, or make the load gentler."""
@@ -145,7 +168,8 @@ class Plan:
 
     def __str__(self):
         parts = [f'{self.nodes} nodes', self.founders and f'groups {self.founders}',
-                 self.regions and f'{self.regions} regions', any(self.logs) and 'logs', self.store and 'store',
+                 self.regions and f'{self.regions} regions', self.has_links and f'{self.link_mbit} Mbit/s into r{self.far_region}',
+                 self.upgrade and f'from {self.first_release}', any(self.logs) and 'logs', self.store and 'store',
                  self.final_deletes and 'final deletes', self.by_name and 'join by name', self.shares_users and 'users',
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),

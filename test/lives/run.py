@@ -15,6 +15,7 @@ import traceback
 import excuses
 from shared import ROOT, Tally, by
 from life import Life
+from network import make_network
 from nodes import servers
 from plan import OLD_RELEASE, Plan
 
@@ -74,7 +75,7 @@ def one_life(plan, args, program, old, slot):
     servers.PORTS = servers.PORTS[slot::args.jobs]
     directory, tally, features = tempfile.mkdtemp(prefix=f'anneal-life-{plan.seed}-'), Tally(excuses.NAMES), plan.features()
     try:
-        life = Life(plan, directory, program, old if plan.upgrade else program, tally, args.loopback, args.tally)
+        life = Life(plan, directory, program, old[plan.first_release] if plan.upgrade else program, tally, args.loopback, args.tally)
         features['join-by-name'] = life.nodes[0].joins_by_name
         has_failed, lines = run_and_report(life, directory, args)
     except SystemExit:  # by a signal
@@ -125,10 +126,12 @@ def main():
     options = subprocess.run([other or servers.SERVER, '--help'], capture_output=True, timeout=60).stdout
     groups = CHOICES.get(args.groups) if b'hot-copies-bytes' in options else False
     ssd = CHOICES.get(args.ssd) if b'ssd-dir' in options else False
+    network = make_network(1, 0)[0]
+    network.close()
     plans = [Plan(seed, may_upgrade=not other, may_limit=args.release != OLD_RELEASE, is_old=args.release == OLD_RELEASE,
-                  may_decide=b'decided-keys' in options, groups=groups, ssd=ssd)
+                  may_decide=b'decided-keys' in options, groups=groups, ssd=ssd, has_network=network.apart and not args.loopback)
              for seed in range(args.first, args.first + args.seeds)]
-    old = release(OLD_RELEASE) if any(plan.upgrade for plan in plans) else None
+    old = {commit: release(commit) for commit in {plan.first_release for plan in plans if plan.upgrade}}
     print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)
     running, failed = {}, []
     try:

@@ -1,18 +1,23 @@
 """The judges, judged: histories that are allowed, and histories with one thing wrong, which they must refuse."""
+import contextlib
 import math
 import sys
+import types
 
 import pytest
 
 sys.dont_write_bytecode = True
 import excuses  # noqa: E402
 import judges  # noqa: E402
+import links  # noqa: E402
+from apps.articles import Versions  # noqa: E402
 from apps.ballast import Memory  # noqa: E402
 from apps.photos import content, number  # noqa: E402
 from apps.records import Found  # noqa: E402
 from apps.tiers import Usage  # noqa: E402
 from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
 from limits import Limits, Outage  # noqa: E402
+from network import Link, enqueue  # noqa: E402
 from plan import Plan  # noqa: E402
 from routes import GroupedHistory  # noqa: E402
 from shared import Error, Start  # noqa: E402
@@ -642,3 +647,41 @@ def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():
 def test_the_old_release_gets_no_policy_that_it_refuses_beside_a_store():
     options = [plan.server_options('dir') for plan in map(Plan, range(500)) if plan.upgrade and plan.store]
     assert {words[words.index('--maxmemory-policy') + 1] for words in options if '--maxmemory-policy' in words} == {'noeviction'}
+
+
+ARTICLE = 'article:0:{0}'
+
+
+@pytest.mark.parametrize('is_synced, reply, faults', [
+    (False, Versions(1, 1), set()), (False, Versions(1, 2), set()), (False, Versions(2, None), set()), (True, Versions(2, 2), set()),
+    (False, Versions(2, 1), {'replaced article served'}), (True, Versions(1, 1), {'replaced article served', 'article missed'}),
+    (True, Versions(2, None), {'article missed'}), (False, Versions(2, 'damaged'), {'article invented'})])
+def test_an_article_may_be_missed_while_it_travels_but_its_predecessor_is_not_served(tale, is_synced, reply, faults):
+    for version in 1, 2:
+        tale.ask(version, 'a', 'set', ARTICLE, 'plain', version)
+    if is_synced:
+        tale.sync(3)
+    tale.ask(4, 'b', 'read', ARTICLE, reply)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('counts, passes', [([0, 100, 5000, 5000], True), ([0, 101], False)])
+def test_only_bytes_that_a_link_carried_before_a_node_was_asked_count_against_it(monkeypatch, counts, passes):
+    monkeypatch.setattr(links, 'carried', lambda _, rest=iter(counts): next(rest))
+    life = types.SimpleNamespace(patience_s=60, check=lambda: None, note=print)
+    with contextlib.nullcontext() if passes else pytest.raises(RuntimeError, match='after 101 bytes'):
+        links.expect_within(life, 100, 'logouts', [[], ['n1']].pop)
+
+
+def test_a_link_is_shared_and_drops_what_its_queue_cannot_hold():
+    busy_until, link = {}, Link('a', bytes_per_s=1000, queue_s=1)
+    assert [enqueue(busy_until, link, 500, now=10) for _ in range(4)] == [10.5, 11, 11.5, None]
+    assert enqueue(busy_until, link._replace(name='b'), 500, now=10) == 10.5
+    assert enqueue(busy_until, link, 500, now=20) == 20.5
+
+
+def test_links_only_add_happenings():
+    for seed in range(100):
+        names, without = ([happening.__name__ for happening in Plan(seed, has_network=has).happenings] for has in (True, False))
+        assert [name for name in names if 'overload' not in name and name != 'region_catches_up'] == without
+        assert ('link_overloaded' in names) == bool(Plan(seed).regions) and 'files_damaged' not in names[:-1]

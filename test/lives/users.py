@@ -59,7 +59,7 @@ class Client:
 
     def __init__(self, node, ops, last=False):
         self.node, self.start, self.ops, self.last = node, node.start_, ops, last
-        self.memcached_connection, self.looked, self.op = None, -FOR_EVER, None
+        self.memcached_connection, self.looked, self.open_ops = None, -FOR_EVER, []
         self.connection, self.db = self.connect(node.port), 0
 
     def connect(self, port):
@@ -71,8 +71,9 @@ class Client:
         return connection
 
     def close(self):
-        if self.op and self.op.done is None:
-            self.op.broke = time.monotonic()
+        for op in self.open_ops:
+            if op.done is None:
+                op.broke = time.monotonic()
         for connection in filter(None, (self.connection, self.memcached_connection)):
             connection.close()
 
@@ -88,21 +89,28 @@ class Client:
         if time.monotonic() > self.looked + LOOK_EVERY_S:
             self.look()
         lag_s = max(node.lag_s for node in (self.node.cluster.nodes if is_grouped(self.start) else [self.node]))
-        self.op = Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=lag_s)
-        self.ops.append(self.op)
-        return self.op
+        op = Op(self.start, kind, key, value, ttl_s, time.monotonic(), last=self.last, lag_s=lag_s)
+        self.ops.append(op)
+        self.open_ops = [earlier for earlier in self.open_ops if earlier.done is None] + [op]
+        return op
 
     def ask(self, kind, key, commands, meaning=lambda reply: reply, value=None, ttl_s=None, db=0):
         """Runs one command, or several in a transaction. The reply of the Op is meaning(*replies), or the first error."""
-        several = len(commands) > 1
-        wire = [['MULTI'], *commands, ['EXEC']] if several else commands
-        wire = [['SELECT', db]] * (db != self.db) + wire
-        op, self.db = self.begin(kind, key, value, ttl_s), db
-        self.connection.send(wire)
-        replies = [self.connection.reply() for _ in wire]
-        op.reply = first_error(replies) or meaning(*(replies[-1] if several else replies[-1:]))
-        op.done = time.monotonic()
-        return op
+        return self.pipeline([(kind, key, commands, meaning, value, ttl_s, db)])[0]
+
+    def pipeline(self, requests):
+        """Each request has all arguments of `ask`."""
+        ops, wires = [], []
+        for kind, key, commands, _, value, ttl_s, db in requests:
+            ops.append(self.begin(kind, key, value, ttl_s))
+            wires.append([['SELECT', db]] * (db != self.db) + ([['MULTI'], *commands, ['EXEC']] if len(commands) > 1 else commands))
+            self.db = db
+        self.connection.send(itertools.chain(*wires))
+        for op, wire, (_, _, commands, meaning, *_) in zip(ops, wires, requests):
+            replies = [self.connection.reply() for _ in wire]
+            op.reply = first_error(replies) or meaning(*(replies[-1] if len(commands) > 1 else replies[-1:]))
+            op.done = time.monotonic()
+        return ops
 
     def read(self, key, command='GET', *args):
         return self.ask('read', key, [[command, key, *args], ['PTTL', key]], seen)

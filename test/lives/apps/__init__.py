@@ -1,4 +1,5 @@
 """The applications that work on a cluster during its life. To add one, write a subclass of Application, and list it here."""
+from apps.articles import Articles
 from apps.ballast import Ballast
 from apps.devices import Devices
 from apps.editions import Editions
@@ -22,4 +23,5 @@ WITH_LEVEL_2 = (Devices, Editions)  # they begin when the cluster has that forma
 WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of their own, since these may wait for a leader
 WITH_SSDS = (Tiers,)  # it begins with level 2 too
 WITH_ROOMY_SSDS = (Photos, Records)  # they take the place of WITH_LIMITS where the SSDs have room for all
-ALL = ALWAYS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS
+WITH_LINKS = (Articles,)  # it has clients of its own, since its reads may wait for a far region
+ALL = ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS

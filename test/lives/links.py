@@ -1,0 +1,126 @@
+"""What happens to the link into one region, and what users must see meanwhile.
+
+Progress is measured in the bytes that the link has carried. The count is read before a node is asked, and is held against the node only if
+that is still behind. So a slow test makes no node look late."""
+import contextlib
+import random
+import re
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import happenings
+from apps.articles import USUAL_LOAD
+from far import CHANGES, LOGGED_IN, login
+from nodes import info, until
+
+BACKLOG_S = 5  # logouts begin when a plain queue would hold them up for so long
+FILLING_MAX_S = 12  # writers may be too slow for that, as when their requests are passed on to a far group
+CATCH_UP_LOAD = 0.25  # the other applications add up to as much
+Happening = Callable[[Any, random.Random], None]
+
+
+def draw(rng: random.Random) -> list[Happening]:
+    fault = rng.choice((happenings.restart, happenings.kill, happenings.new_machine, happenings.freeze))
+    return [link_overloaded, rng.choice((region_catches_up, during_overload(fault)))]
+
+
+@contextlib.contextmanager
+def loaded(life: Any, load: float) -> Iterator[Any]:
+    articles = life.applications['article']
+    articles.load = load
+    try:
+        yield articles
+    finally:
+        articles.load = USUAL_LOAD
+
+
+def carried(life: Any) -> int:
+    return int(life.cluster.network.carried()[life.plan.far_region])
+
+
+def far_nodes(life: Any) -> list[Any]:
+    return [node for node in life.nodes if node.region() == life.plan.far_region]
+
+
+def expect_within(life: Any, link_bytes: float, what: str, behind: Callable[[], Any]) -> None:
+    """`behind` must come to name nothing before the link has carried so many more bytes."""
+    def is_over() -> bool:
+        life.check()
+        used, late = carried(life) - before, behind()
+        if late and used > link_bytes:
+            raise RuntimeError(f'{what}: still behind after {used} bytes on the link, of {link_bytes:.0f} allowed: {late}')
+        return not late
+
+    before = carried(life)
+    until(life.patience_s, is_over, lambda: f'{what}: still behind: {behind()}')
+    life.note(f'{what}: {carried(life) - before} bytes on the link, of {link_bytes:.0f} allowed')
+
+
+@contextlib.contextmanager
+def without_false_alarms(life: Any) -> Iterator[None]:
+    """All nodes run, reach each other, and have one clock."""
+    def alarms(node: Any) -> dict[str, int]:
+        said, down = info(node), re.findall(r'member \w+ at \S+ is down|of group \w+ at \S+ is down', node.server.output())
+        return {'members down': len(down), **{name: int(said[name]) for name in ('gossip_time_steps', 'gossip_resets')}}
+
+    before = {node: alarms(node) for node in life.nodes}
+    yield
+    for node in life.nodes:
+        if (after := alarms(node)) != before[node]:
+            raise RuntimeError(f'{node.name} takes delay for a fault: {before[node]}, then {after}')
+
+
+def link_overloaded(life: Any, rng: random.Random) -> None:
+    """Logouts must show before the link has carried half of the articles that were written ahead of them."""
+    def served() -> list[str]:
+        return [f'{key} on {node.name}' for node in far_nodes(life)
+                for key, value in zip(keys, node.ask_all([['GET', key] for key in keys])) if value == LOGGED_IN]
+
+    def backlog() -> int:
+        return int(articles.link_bytes - carried(life) - before)
+
+    writer, wanted = life.nodes[rng.choice(life.plan.far_writers)], BACKLOG_S * life.plan.link_bytes_per_s
+    keys = {f'logout:{change}:{n}': change for change in CHANGES for n in range(3)}
+    for key, change in keys.items():
+        life.order(writer, *login(key, change))
+    life.sync()
+    with without_false_alarms(life):
+        with loaded(life, rng.choice((1.5, 2, 2))) as articles:
+            before, end = articles.link_bytes - carried(life), time.monotonic() + FILLING_MAX_S
+            while backlog() < wanted and time.monotonic() < end:
+                life.go_on(0.3)
+                served()  # keeps them from eviction
+            life.note(f'{backlog()} bytes of articles are ahead of {len(served())} logouts')
+            life.tally.count('link-not-overloaded', backlog() < wanted / 2)
+            writer.ask_all([CHANGES[change](key) for key, change in keys.items()])
+            expect_within(life, max(backlog(), wanted) / 2, 'logouts behind articles', served)
+        writer.ask_all([['DEL', key] for key in keys])
+        life.sync()
+
+
+def region_catches_up(life: Any, rng: random.Random) -> None:
+    """The load goes on. The region must have all writes and values within the link's bytes of twice the partition's length, and 5 s."""
+    def lacks_writes(node: Any) -> bool:
+        return any(node.ask('ANNEAL', 'AWAIT', tokens[other], 1000) != 1 for other in life.fellows(node))
+
+    def behind() -> list[str]:
+        waiting[:] = [node for node in waiting if lacks_writes(node) or node.lacks_values()]
+        return [node.name for node in waiting]
+
+    with loaded(life, CATCH_UP_LOAD):
+        waiting, began = far_nodes(life), time.monotonic()
+        life.cut_off(waiting, rng.uniform(3, 6))
+        tokens = {node: node.ask('ANNEAL', 'TOKEN') for node in life.nodes}
+        expect_within(life, (2 * (time.monotonic() - began) + 5) * life.plan.link_bytes_per_s, 'catch-up', behind)
+
+
+def during_overload(happening: Happening) -> Happening:
+    def both(life: Any, rng: random.Random) -> None:
+        with loaded(life, rng.choice((1, 2))):
+            life.go_on(2)
+            happening(life, rng)
+            life.go_on(2)
+
+    both.__name__ = happening.__name__ + '+overload'
+    return both
