@@ -98,7 +98,7 @@ def test_a_small_node_gets_only_the_pages_that_it_uses():
         near, small = regions.start(0), regions.start(1, "--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru")
         regions.meet()
         with far.Paced(regions.connect(0), 0.8 * regions.bytes_per_s / PAGE_BYTES, write_page) as writer:
-            until(lambda: writer.count >= 50 and int(small.info("stats")["evicted_keys"]))
+            until(lambda: writer.count >= 50 and int(small.info("memory")["used_memory"]) > 1.3e6)
         before = regions.carried_to(1)
         write(range(writer.count, writer.count + 60))
         assert regions.carried_to(1) - before < 60 * PAGE_BYTES / 4
