@@ -6,8 +6,9 @@
 
 #define USABLE_PERCENT 75
 #define SLACK_PERCENT 10
+#define CONFIRM_PERCENT 5   /* of the bytes that go the other way */
 #define WRITE_BYTES 400     /* beside its value: key, tag, dots and frames, or the request for a value */
-#define PAIR_BYTES_A_S 700  /* heartbeats and confirmations from one node to another */
+#define PAIR_BYTES_A_S 700  /* heartbeats from one node to another */
 #define IN_FLIGHT_US 200000 /* beside a round trip: what a partition may lose of a link's traffic */
 
 struct traffic {
@@ -73,6 +74,7 @@ static uint64_t allowed_bytes(const struct scenario *s, uint32_t region) {
     int64_t here = (s->nodes - 1 - region) / s->regions + 1, pairs = here * (s->nodes - here);
     int64_t lost = s->swarm->cut_ms ? (2 * s->swarm->far_us + IN_FLIGHT_US) * s->swarm->link_kbit / 8000 + s->swarm->page_bytes : 0;
     int64_t others = pairs * PAIR_BYTES_A_S * s->now_us / SECOND_US + (int64_t)write_count(s) * WRITE_BYTES + lost;
+    for (uint32_t to = 0; to < s->regions; to++) others += (int64_t)world_link_bytes(s->world, region, to) * CONFIRM_PERCENT / 100;
     return s->traffic->needed_bytes[region] * (100 + SLACK_PERCENT) / 100 + (uint64_t)others;
 }
 

@@ -4,6 +4,7 @@
 
 #define SESSIONS_US (4 * SECOND_US) /* sessions are made then, so that all nodes have them before the links are full */
 #define SMALL_EVERY_US 100000
+#define SMALL_PHASE_US 70000 /* all nodes send their heartbeats at the full second, so no link is idle then */
 #define RACE_EVERY_US SECOND_US
 #define RACE_GAP_US 10000
 #define SMALL_BYTES 40
@@ -147,7 +148,7 @@ void writers_step(struct scenario *s) {
             write_page(s, region);
             if (rng_percent(&s->rng, REMOVED_PERCENT)) remove_page(s, &all->sources[region]);
         }
-    if (s->now_us % SMALL_EVERY_US == 0) change_again(s, ++all->sessions_used, scenario_draw(s, CHANGE_PAGE));
+    if (s->now_us % SMALL_EVERY_US == SMALL_PHASE_US) change_again(s, ++all->sessions_used, scenario_draw(s, CHANGE_PAGE));
     int64_t phase_us = s->now_us % RACE_EVERY_US;
     if (writer_count(s) > 1 && (phase_us == 0 || phase_us == RACE_GAP_US)) race(s, phase_us);
 }
