@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "gossip/services/far_values.h"
+#include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
 #define X(number, name, reader, flags) [number] = {reader, flags},
@@ -37,9 +38,9 @@ static const struct listeners listeners = {
                [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop},
                [MEMBER_HAS_ROOM] = {requests_serve, wants_serve},
                [MEMBER_CUT_OFF] = {pulls_forget, wants_drop},
-               [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, receipts_end, digests_end},
+               [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, receipts_end, holdings_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
-    .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, receipts_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
+    .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, receipts_start_over, holdings_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
 
 struct gossip *gossip_new(const struct gossip_config *config) {
     assert(config->shard_count > 0);
@@ -91,6 +92,7 @@ void gossip_free(struct gossip *g) {
     fetches_free(g);
     wants_free(g);
     handover_free(g);
+    written_free(g);
     pulls_forget_all(g);
     vclock_fini(&g->replication->points.reached);
     expired_forget(g);
@@ -181,6 +183,9 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, awaited_tick(g));
     next = earlier(next, relay_due(g));
     next = earlier(next, uses_tick(g));
+    next = earlier(next, holdings_tick(g));
+    written_tick(g);
+    holders_tick(g);
     next = earlier(next, elsewhere_tick(g));
     next = earlier(next, fill_tick(g));
     next = earlier(next, fetches_tick(g));

@@ -43,6 +43,7 @@ static void shard_clear(struct shard *shard) {
     heat_fini(&cache_of(shard)->heat, &shard->aside);
     assert(shard->aside.bytes == 0);
     vclock_fini(&cache_of(shard)->elsewhere);
+    dot_set_fini(&cache_of(shard)->dots_elsewhere);
     while (replication_of(shard)->log.count) shard_log_drop(shard);
     mem_free(replication_of(shard)->removed);
     buf_fini(&cache_of(shard)->position);

@@ -1,5 +1,7 @@
 #include "net/room.h"
 
+#include "gossip/services/holders.h"
+#include "lattice/cache/dots.h"
 #include "lattice/cache/heat.h"
 #include "net/node.h"
 #include "net/reclaim.h"
@@ -137,7 +139,8 @@ static struct eviction eviction_of(struct node *node, uint32_t policy, enum comp
     enum evict_by by = goes_by_use(policy) ? EVICT_UNUSED : policy == ROOM_VOLATILE_TTL ? EVICT_TTL : EVICT_RANDOM;
     enum evict_how how = company == COMPANY_LARGEST && keeps_all_values(node) ? EVICT_KEYS : hows[company];
     return (struct eviction){.by = by, .how = how, .expiring = policy <= ROOM_VOLATILE_TTL, .all_sizes = node->room.all_sizes,
-                             .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS, .is_pinned = is_pinned, .arg = &node->room};
+                             .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS && !gossip_peers_are_far(node->gossip),
+                             .is_pinned = is_pinned, .arg = &node->room};
 }
 
 struct eviction room_eviction(struct node *node) { return eviction_of(node, atomic_load(&node->room.policy), gossip_company(node->gossip)); }
@@ -189,6 +192,49 @@ static uint32_t evict_until(struct node *node, uint64_t most, struct eviction ho
     }
     if (how.news) how.news->is_short = over; /* other threads may have filled it again by the time that the caller looks */
     return all;
+}
+
+/* Keys whose elements take less than `bytes` stay. */
+struct by_size {
+    struct node *node;
+    uint32_t shard;
+    uint64_t bytes;
+};
+
+static bool is_pinned_or_small(void *arg, uint64_t key_hash) {
+    const struct by_size *s = arg;
+    return shard_element_bytes(s->node->shards[s->shard], key_hash) < s->bytes || is_pinned(&s->node->room, key_hash);
+}
+
+#define LARGE_BYTES 4096u /* a full link holds back values of this size, */
+#define MEDIUM_BYTES 256u /* and at worst of this one */
+
+/* The larger nodes are behind a full link, and may never get some of the values. So large keys that are nowhere else are deleted, before
+ * small values go that clients use, and before a write waits. */
+static void evict_behind_link(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    static const struct {
+        enum evict_how how;
+        unsigned spares;
+        uint64_t bytes;
+    } steps[] = {{EVICT_VALUES, WARM_USES, 0}, {EVICT_VALUES, 0, LARGE_BYTES}, {EVICT_UNSHARED, WARM_USES, LARGE_BYTES},
+                 {EVICT_UNSHARED, HOT_USES, LARGE_BYTES}, {EVICT_UNSHARED, 0, LARGE_BYTES}, {EVICT_VALUES, 0, 0}, {EVICT_UNSHARED, 0, MEDIUM_BYTES}};
+    struct by_size size = {.node = node, .shard = any_shard(node, rng)};
+    uint64_t keys = 0, over;
+    how.is_pinned = is_pinned_or_small;
+    how.arg = &size;
+    how.own_only = false;
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        how.how = steps[i].how;
+        how.spares = steps[i].spares;
+        size.bytes = steps[i].bytes;
+        for (uint32_t vain = 0; vain < (how.spares ? VAIN_MOST : VAIN_MOST + node->shard_count) && (over = bytes_over(node, most));) {
+            if ((keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) || node_reclaim(node, true)) continue;
+            size.shard = (size.shard + 1) % node->shard_count;
+            size_t evicted = evict_from(node, size.shard, &how, rng, AT_ONCE_BYTES);
+            keys += evicted;
+            vain = evicted ? 0 : vain + 1;
+        }
+    }
 }
 
 #define GHOST_BYTES 32u /* about */
@@ -260,6 +306,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
+    if (company == COMPANY_HEARD && gossip_holders_lag(node->gossip)) evict_behind_link(node, most, how, &rng);
     uint32_t vain = evict_until(node, most, how, &rng);
     if (bytes_over(node, most) && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
     bool made = !bytes_over(node, most);

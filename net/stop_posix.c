@@ -1,7 +1,7 @@
 /* A node that stops takes these steps. shutdown-timeout bounds the first two together.
  *
  * 1. It waits until every connected peer has its writes. One peer is not enough, since that one may be stopping, too. It waits for a peer without a
- *    connection only for writes that are nowhere else, and never for one that is down.
+ *    connection only for writes that are nowhere else, and never for one that is down. Each region with room must also have the values.
  * 2. A node without data on its disk lets the peers fetch the values that they have evicted. This begins once some peer has all writes.
  * 3. That node then leaves the cluster. A node with a log or a checkpoint is expected back, unless it got ANNEAL LEAVE.
  * 4. It closes its log and its object store. Writes that no peer has confirmed are lost unless one of these has them.
@@ -48,7 +48,7 @@ static void run_for(struct stop *s, int64_t us) {
 /* ------------------------------------------------------------------ waiting */
 
 static bool waits_for_writes(const struct stop *s) {
-    return s->news.lagging || (s->news.unconfirmed && s->news.may_come && !durable_has_all(s->app->durable));
+    return s->news.lagging || s->news.fetching || (s->news.unconfirmed && s->news.may_come && !durable_has_all(s->app->durable));
 }
 
 static void hand_over(struct stop *s) {
@@ -66,6 +66,8 @@ static void log_waiting(struct stop *s) {
                  (unsigned long long)s->values.keys);
     else if (s->news.lagging)
         log_line(LOG_NOTICE, "stopping: waiting for %u nodes that lack writes of this one; SIGINT ends the wait", s->news.lagging);
+    else if (s->news.fetching)
+        log_line(LOG_NOTICE, "stopping: waiting for other regions to fetch values of this node; SIGINT ends the wait");
 }
 
 static void wait_for_peers(struct stop *s) {

@@ -12,6 +12,7 @@
  *
  * `waits` is how many of the sender's own writes are not in the object store yet. A write is stable only when it is stored, too. */
 #include "gossip/members/flow.h"
+#include "gossip/replication/holdings.h"
 #include "gossip/replication/replication.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
@@ -328,7 +329,9 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
     if (!r->bad) from->replication->history.told = history;
     if (!r->bad) set_durable(g, from, !(flags & NOT_DURABLE), heartbeat);
+    bool lacked = from->replication->digests.lacks_values;
     if (!r->bad) set_lacking(&from->replication->digests, flags & LACKS_VALUES, pass, heartbeat);
+    holdings_heard(g, from, lacked);
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         uint64_t shard = wire_read_u64(r), waits = wire_read_u64(r);
         struct vclock said = {0};

@@ -16,8 +16,10 @@
  *
  * A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then keep their values, until
  * it has asked them for all that it lacks (services/fill.c). Its digests have the number of that **pass** while it learns no new ghosts, and
- * its ROOM has the same number for each member that it has asked. */
-#include "gossip/replication/replication.h"
+ * its ROOM has the same number for each member that it has asked.
+ *
+ * Between regions new ghosts may come all the time, so passes do not count there. Such a member is asked which values it has (holdings.c). */
+#include "gossip/replication/holdings.h"
 
 #define ELSEWHERE_MS 1000
 #define COMPANY_MS 50
@@ -79,9 +81,12 @@ static bool comes_before(const struct gossip *g, const struct member *m) {
     return m->replication->room.bytes != ours ? m->replication->room.bytes > ours : m->id.node < g->config.self.node;
 }
 
+static bool has_only_some(const struct gossip *g, const struct member *m) { return ghosts_travel(g) && holdings_are_partial(g, m); }
+
 /* Where all nodes evict, a value is safe nowhere, and a node that waited for another one to have all values would wait for ever. */
 static bool has_values(const struct gossip *g, const struct member *m) {
     const struct member_replication *r = m->replication;
+    if (has_only_some(g, m)) return true; /* find_held tells which */
     return !r->digests.lacks_values || (r->digests.pass && r->digests.pass == r->room.pass) || gossip_company_traits(g) & COMPANY_ALL_EVICT;
 }
 
@@ -96,6 +101,16 @@ static bool is_relied_on(const struct gossip *g, const struct member *m) {
            (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
 }
 
+bool elsewhere_counts(const struct gossip *g, const struct member *m) { return room_of_self(g) != NO_LIMIT && is_relied_on(g, m); }
+
+/* The shard is locked. */
+static void find_held(const struct gossip *g, const struct member *m, uint32_t shard, struct vclock *out) {
+    if (has_only_some(g, m))
+        holdings_join(m, shard, out, shard_dots_elsewhere(g->config.shards[shard]));
+    else
+        vclock_join(out, &m->replication->digests.latest[shard]);
+}
+
 static void look_again(struct gossip *g) { g->replication->elsewhere.company_us = g->replication->elsewhere.next_us = 0; }
 
 void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
@@ -103,17 +118,20 @@ void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
     bool relied_on = is_relied_on(g, m);
     if (relied_on != m->replication->room.relied_on) look_again(g);
     if (!relied_on || !shard_view_enter(g, shard)) return;
-    shard_add_elsewhere(g->config.shards[shard], &m->replication->digests.latest[shard]);
+    struct vclock whole = {0};
+    if (has_only_some(g, m)) find_held(g, m, shard, &whole);
+    shard_add_elsewhere(g->config.shards[shard], has_only_some(g, m) ? &whole : &m->replication->digests.latest[shard]);
     shard_unlock(g->config.shards[shard]);
+    vclock_fini(&whole);
 }
 
-/* A member has its own writes, and those that it has applied. */
+/* A member has its own writes, unless its SSD may have lost them. */
 static void find_elsewhere(const struct gossip *g, uint32_t shard, struct vclock *out) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (!m->replication->room.relied_on) continue;
-        vclock_join(out, &m->replication->digests.latest[shard]);
-        vclock_raise(out, m->replica, DOT_COUNTER_MAX);
+        find_held(g, m, shard, out);
+        if (!has_only_some(g, m) || !m->replication->room.spill_memory) vclock_raise(out, m->replica, DOT_COUNTER_MAX);
     }
 }
 
@@ -225,6 +243,7 @@ static void tell_shards(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct vclock held = {0};
         if (!shard_view_enter(g, s)) continue;
+        if (gossip_company(g) != COMPANY_CUT_OFF) dot_set_fini(shard_dots_elsewhere(g->config.shards[s]));
         find_elsewhere(g, s, &held);
         (keeps ? shard_add_elsewhere : shard_set_elsewhere)(g->config.shards[s], &held);
         shard_unlock(g->config.shards[s]);

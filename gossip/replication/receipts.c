@@ -9,9 +9,11 @@
  * A client that has sent WAIT will probably send it again after its next write. So the next batch asks for a receipt by itself, which is then
  * on its way while the client reads the write's reply. There is at most one such batch for each WAIT.
  *
+ * From level 3 on, a receipt also says that the values have come. A shard that has got ghosts answers by HAD instead (holdings.c).
+ *
  * A receipt counts for WAIT, and for a node that stops. Stability needs the peer's own counters from the same moment, and these are in digests. A lost question or
  * receipt is not repeated: the next digest replaces it. */
-#include "gossip/replication/replication.h"
+#include "gossip/replication/holdings.h"
 
 /* ------------------------------------------------------------------ asking */
 
@@ -56,19 +58,25 @@ void receipts_ask(struct gossip *g, struct wire_writer *w) {
 
 void receipts_answer(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_writer w;
+    struct had had = {0};
     message_begin(g, &w, MESSAGE_RECEIPT);
     wire_u64(&w, from->id.node);
     wire_u64(&w, from->id.incarnation);
+    size_t empty = w.body.len;
     for (uint32_t index, count = 0; message_next_shard(g, r, &index);) {
         r->bad = ++count > g->config.shard_count;
         if (r->bad || !shard_view_enter(g, index)) continue;
         uint64_t counter = vclock_get(shard_applied(g->config.shards[index]), from->replica);
+        bool has_ghosts = had_add_latest(g, &had, from, index);
         shard_unlock(g->config.shards[index]);
+        if (has_ghosts) continue;
         wire_u64(&w, index + 1);
         wire_u64(&w, counter);
     }
+    bool is_needless = had.is_open && w.body.len == empty;
+    had_send(g, &had, from, 0, HAD_UNTOLD);
     wire_u64(&w, 0);
-    if (r->bad)
+    if (r->bad || is_needless)
         wire_fini(&w);
     else
         transfer_send(g, from, &w);
@@ -92,6 +100,7 @@ void receipt_read(struct gossip *g, struct wire_reader *r, struct member *from) 
 uint64_t member_confirmed(const struct gossip *g, const struct member *m, uint32_t shard, uint32_t replica) {
     uint64_t told = vclock_get(&m->replication->digests.latest[shard], replica);
     uint64_t receipt = replica == g->config.self_index && m->replication->receipts ? m->replication->receipts[shard] : 0;
+    if (replica == g->config.self_index && holdings_applied(m, shard) > receipt) receipt = holdings_applied(m, shard);
     return receipt > told ? receipt : told;
 }
 

@@ -102,7 +102,8 @@ struct member_replication {
         uint64_t incarnation; /* this process */
         uint32_t shards;      /* was sent the counts of so many shards */
     } uses;
-    uint64_t *receipts; /* receipts.c. For each shard: it has applied this node's writes up to this counter; NULL: it has sent none */
+    uint64_t *receipts;        /* receipts.c. For each shard: it has had this node's values up to this counter; NULL: it has sent none */
+    struct holdings *holdings; /* holdings.c; NULL: it has never lacked a value */
     struct told told;
     struct member_history {    /* history.c */
         uint64_t told, merged; /* checksums of its history: in its last digest, and when it was last merged here */
@@ -118,7 +119,8 @@ struct member_replication {
 
 struct replication {
     struct shard_view *shards;
-    struct { /* publish.c */
+    atomic_bool ghosts_travel; /* holdings.c. It stays true, since ghosts outlive the region that sent them */
+    struct {                   /* publish.c */
         LINE_GAP(before);
         struct lanes dirty; /* a bit for each shard with writes that were not sent */
         LINE_GAP(behind);
@@ -230,7 +232,7 @@ bool receipts_want(struct gossip *g, uint32_t shard, uint64_t counter); /* false
 bool receipts_are_due(const struct gossip *g);                          /* receipts_ask has something to write */
 void receipts_ask(struct gossip *g, struct wire_writer *w);             /* the end of DELTAS */
 message_reader receipts_answer, receipt_read;                           /* for that end, and for RECEIPT */
-/* How many writes of the replica the member has applied, by its digests and receipts. */
+/* How many writes of the replica the member has applied, by its digests and receipts. Some may be ghosts there (holdings.h). */
 uint64_t member_confirmed(const struct gossip *g, const struct member *m, uint32_t shard, uint32_t replica);
 member_listener receipts_end;
 node_listener receipts_init, receipts_start_over, receipts_free;

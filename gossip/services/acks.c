@@ -1,5 +1,7 @@
-/* Counts the peers that have applied the writes of a client, for WAIT. Their receipts and their digests say so. */
+/* Counts the peers that have the writes of a client, for WAIT. Their receipts and their digests say so. A ghost does not count (written.c). */
+#include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
+#include "gossip/services/written.h"
 
 static bool has_applied(const struct gossip *g, const struct member *m, const struct gossip_mark *mark) {
     const uint64_t *receipts = m->replication->receipts;
@@ -9,13 +11,17 @@ static bool has_applied(const struct gossip *g, const struct member *m, const st
 }
 
 uint32_t gossip_count_acked(struct gossip *g, const struct gossip_mark *marks, size_t count, bool near) {
+    return gossip_count_holders(g, &(struct awaited_writes){.marks = marks, .count = count, .near = near});
+}
+
+uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *writes) {
     uint32_t acked = 0;
     pthread_mutex_lock(&g->lock);
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool all = member_counts(m) && m->beat_us && (m->near || !near);
-        for (size_t k = 0; k < count && all; k++) all = has_applied(g, m, &marks[k]);
-        acked += all;
+        bool all = member_counts(m) && m->beat_us && (m->near || !writes->near);
+        for (size_t k = 0; k < writes->count && all; k++) all = has_applied(g, m, &writes->marks[k]);
+        acked += all && written_is_held(g, m, writes);
     }
     pthread_mutex_unlock(&g->lock);
     return acked;
@@ -37,11 +43,19 @@ void gossip_flush_expected(struct gossip *g) {
     if (atomic_load_explicit(&g->replication->receipts.expected, memory_order_relaxed)) gossip_flush(g);
 }
 
+/* The digest of a peer with ghosts would need a question after it, and so a second round trip. */
+static bool any_has_ghosts(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count && ghosts_travel(g); i++)
+        if (holdings_are_partial(g, g->members[i])) return true;
+    return false;
+}
+
 /* The writes do not wait for others to join their batch. That also puts them in front of a digest that asks for them. */
 void gossip_request_marks(struct gossip *g, const struct gossip_mark *marks, size_t count) {
     bool by_digest = !has_receipts(g) || !count, asks = false;
     pthread_mutex_lock(&g->lock);
-    for (size_t k = 0; k < count && !by_digest; k++)
+    bool by_receipt = !by_digest || any_has_ghosts(g);
+    for (size_t k = 0; k < count && by_receipt; k++)
         if (marks[k].incarnation == g->config.self.incarnation && receipts_want(g, marks[k].shard, marks[k].counter)) asks = true;
     if (asks || by_digest) g->pace.not_before_us = g->now.mono_us;
     pthread_mutex_unlock(&g->lock);

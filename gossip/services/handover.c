@@ -1,16 +1,20 @@
 /* A node that is about to stop may have the only copies of values, since the others have evicted them.
  *
- *   LACKING := number                                which keys have you evicted? Fetch them now if you have room
+ *   LACKING := number [(shard + 1, hash)* 0]           which keys have you evicted? Fetch them now if you have room, and these first
  *   LACKED  := number fills (shard + 1, hash*, 0)* 0   these; `fills` is 1 if the sender has room
  *
  * In a round, the members are asked one after the other, the one with most room first, until no key is left that all of them lack. Usually
- * the first one lacks nothing. From format level 2 on. */
+ * the first one lacks nothing. From format level 2 on. Keys are named only where ghosts travel between regions, since a member may
+ * never get through all its ghosts there. */
 #include <stdlib.h>
 
 #include "core/order.h"
+#include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
-#define PATIENCE_MS 1000
+#define PATIENCE_MS 1000 /* besides four round trips */
+#define MISSES_MAX 6U
+#define URGED_MAX 128U
 #define BATCH 256U
 
 struct lacked_key {
@@ -29,9 +33,21 @@ static void write_evicted(struct shard *shard, struct wire_writer *w) {
     wire_u64(w, 0);
 }
 
+static void fetch_urged(struct gossip *g, struct wire_reader *r) {
+    for (uint32_t s, count = 0; r->at != r->end && message_next_shard(g, r, &s);) {
+        uint64_t hash = wire_read_u64(r);
+        r->bad = r->bad || ++count > URGED_MAX;
+        if (r->bad || !fill_has_room(g) || !shard_view_enter(g, s)) continue;
+        bool lacks = shard_lacks_key(g->config.shards[s], hash);
+        shard_unlock(g->config.shards[s]);
+        if (lacks) gossip_fetch(g, s, hash, g->now.mono_us);
+    }
+}
+
 void lacking_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_writer w;
     uint64_t number = wire_read_u64(r);
+    fetch_urged(g, r);
     if (r->bad) return;
     fill_soon(g);
     message_begin(g, &w, MESSAGE_LACKED);
@@ -73,18 +89,44 @@ static struct member *next_member(struct gossip *g) {
     return best;
 }
 
+/* A key that others write again and again may be a ghost on each of them when it is asked, and is safe all the same. */
+static bool keeps_its_writes(const void *gossip, uint32_t replica, bool is_learned) {
+    const struct gossip *g = gossip;
+    (void)is_learned;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (m->replica == replica) return member_answers(g, m) && room_of(m) == UINT64_MAX && !m->replication->room.spill_memory;
+    }
+    return false;
+}
+
 static uint64_t count_keys(struct gossip *g) {
-    const struct handover *h = &g->services->handover;
+    struct handover *h = &g->services->handover;
     uint64_t count = 0;
     struct lacked_key key;
+    h->urged.len = 0;
     for (uint32_t s = 0; !h->answers && s < g->config.shard_count; s++) count += shard_key_count(g->config.shards[s]);
     for (size_t at = 0; at < h->lacked.len; at += sizeof key) {
         memcpy(&key, h->lacked.data + at, sizeof key);
         if (!shard_view_enter(g, (uint32_t)key.shard)) continue;
-        count += shard_holds_whole(g->config.shards[key.shard], key.hash, g->now.wall_ms);
-        shard_unlock(g->config.shards[key.shard]);
+        struct shard *shard = g->config.shards[key.shard];
+        bool counts = shard_holds_whole(shard, key.hash, g->now.wall_ms) &&
+                      !(ghosts_travel(g) && shard_values_are_by(shard, key.hash, keeps_its_writes, g));
+        shard_unlock(shard);
+        count += counts;
+        if (counts && count <= URGED_MAX && ghosts_travel(g)) buf_put(&h->urged, &key, sizeof key);
     }
     return count;
+}
+
+static void write_urged(const struct handover *h, struct wire_writer *w) {
+    struct lacked_key key;
+    for (size_t at = 0; at < h->urged.len; at += sizeof key) {
+        memcpy(&key, h->urged.data + at, sizeof key);
+        wire_u64(w, key.shard + 1);
+        wire_u64(w, key.hash);
+    }
+    wire_u64(w, 0);
 }
 
 static void ask_next(struct gossip *g) {
@@ -101,9 +143,10 @@ static void ask_next(struct gossip *g) {
     }
     h->asked = mem_realloc(h->asked, (h->asked_count + 1) * sizeof *h->asked);
     h->asked[h->asked_count++] = m->id.node;
-    h->asked_us = g->now.mono_us;
+    h->late_us = g->now.mono_us + ((PATIENCE_MS * MS + 4 * round_trip_us(m)) << (m->near ? 0 : h->misses));
     message_begin(g, &w, MESSAGE_LACKING);
     wire_u64(&w, h->number);
+    if (h->urged.len && !h->fills) write_urged(h, &w); /* one member with room is enough */
     transfer_send(g, m, &w);
 }
 
@@ -128,16 +171,34 @@ void lacked_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     ask_next(g);
 }
 
+/* A long answer takes its time on a slow link. So a far member that is heard is asked again, with more patience. */
+static void give_up(struct gossip *g) {
+    struct handover *h = &g->services->handover;
+    const struct member *m = member_of_node(g, h->asked[h->asked_count - 1]);
+    if (m && !m->near && member_answers(g, m) && h->misses < MISSES_MAX) {
+        h->misses++;
+        h->asked_count--;
+    }
+    ask_next(g);
+}
+
+static void begin_round(struct gossip *g) {
+    struct handover *h = &g->services->handover;
+    h->asked_count = h->answers = 0;
+    h->lacked.len = 0;
+    h->fills = false;
+    h->runs = true;
+    ask_next(g);
+}
+
 bool gossip_hand_over(struct gossip *g, struct gossip_handover *out) {
     struct handover *h = &g->services->handover;
     pthread_mutex_lock(&g->lock);
     g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
     if (!h->runs && !h->has_news) {
-        handover_drop_round(g);
-        h->runs = true;
-        ask_next(g);
-    } else if (h->runs && g->now.mono_us - h->asked_us >= PATIENCE_MS * MS) {
-        ask_next(g);
+        begin_round(g);
+    } else if (h->runs && g->now.mono_us >= h->late_us) {
+        give_up(g);
     }
     bool has_news = h->has_news;
     h->has_news = false;
@@ -155,4 +216,5 @@ void handover_drop_round(struct gossip *g) {
 void handover_free(struct gossip *g) {
     mem_free(g->services->handover.asked);
     buf_fini(&g->services->handover.lacked);
+    buf_fini(&g->services->handover.urged);
 }

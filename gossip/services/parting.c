@@ -2,19 +2,30 @@
  * what they have. A write is confirmed when one member has it that has not left and is not gone. A member that is down counts with what it had
  * when it fell silent, since it is expected back.
  *
+ * Between regions, a member may have only the ghost of a write. That confirms nothing while some member has room for the value. In each region,
+ * the member with most room is asked to fetch such values: first those that are nowhere else, then the other ones of this node. If no member
+ * has room, they count as evicted (handover.c).
+ *
  * Peers hang up on a node that has said that it leaves, and confirm nothing more. So it must ask first, and leave afterwards. */
 #include "gossip/services/parting.h"
 
+#include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
 #define SILENT_BEATS 2
 #define ROUND_MS 200 /* between two rounds of handing over */
+#define OFFER_MS 100
+#define OFFERED_RANGES_MAX 1024U /* to one member at a time */
+#define OFFERED_RANGE_US 250
 
 struct parting {
     struct gossip *g;
-    struct vclock *held; /* for each shard: what members had that have fallen silent */
-    uint64_t *marks;     /* for each shard: the last write of this node that counts; NULL: all do */
-    struct vclock *due;  /* for each shard: the writes that were here when handing over began */
+    struct vclock *held;  /* for each shard: what members had that have fallen silent */
+    struct vclock *whole; /* of `held`: up to where they had all values, */
+    struct dot_set *had;  /* and which later ones */
+    int64_t offer_us;     /* when members are next asked to fetch */
+    uint64_t *marks;      /* for each shard: the last write of this node that counts; NULL: all do */
+    struct vclock *due;   /* for each shard: the writes that were here when handing over began */
     struct gossip_handover values;
     int64_t round_us; /* when the next round is due; 0: none has begun */
     bool round_runs, round_is_early, has_handed_over;
@@ -24,11 +35,17 @@ struct parting *parting_new(struct gossip *g) {
     struct parting *p = mem_alloc(sizeof *p);
     uint32_t shards = g->config.shard_count;
     *p = (struct parting){.g = g, .held = mem_zero(shards, sizeof *p->held), .due = mem_zero(shards, sizeof *p->due)};
+    p->whole = mem_zero(shards, sizeof *p->whole);
+    p->had = mem_zero(shards, sizeof *p->had);
     return p;
 }
 
 static void forget_held(struct parting *p) {
-    for (uint32_t s = 0; s < p->g->config.shard_count; s++) vclock_fini(&p->held[s]);
+    for (uint32_t s = 0; s < p->g->config.shard_count; s++) {
+        vclock_fini(&p->held[s]);
+        vclock_fini(&p->whole[s]);
+        dot_set_fini(&p->had[s]);
+    }
 }
 
 void parting_free(struct parting *p) {
@@ -36,6 +53,8 @@ void parting_free(struct parting *p) {
     for (uint32_t s = 0; s < p->g->config.shard_count; s++) vclock_fini(&p->due[s]);
     mem_free(p->due);
     mem_free(p->held);
+    mem_free(p->whole);
+    mem_free(p->had);
     mem_free(p->marks);
     mem_free(p);
 }
@@ -57,7 +76,10 @@ static void copy_applied(struct gossip *g, uint32_t s, struct vclock *out) {
 
 void parting_loaded(struct parting *p) {
     struct gossip *g = enter(p);
-    for (uint32_t s = 0; s < g->config.shard_count; s++) copy_applied(g, s, &p->held[s]);
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        copy_applied(g, s, &p->held[s]);
+        vclock_join(&p->whole[s], &p->held[s]);
+    }
     pthread_mutex_unlock(&g->lock);
 }
 
@@ -77,6 +99,12 @@ static bool speaks(const struct gossip *g, const struct member *m) {
     return member_counts(m) && m->beat_us && g->now.mono_us - m->beat_us < SILENT_BEATS * g->config.heartbeat_ms * MS;
 }
 
+static void add_values_of(const struct gossip *g, const struct member *m, uint32_t s, struct vclock *whole, struct dot_set *had) {
+    holdings_join(m, s, whole, had);
+    if (!holdings_are_partial(g, m)) vclock_join(whole, &m->replication->digests.latest[s]);
+    if (m->replication->receipts) dot_set_add(had, dots_after(g->config.self_index, 0, m->replication->receipts[s]));
+}
+
 /* While some member speaks, that one must get all writes. It may be the silent one, back without its data. */
 void parting_remember(struct parting *p) {
     struct gossip *g = enter(p);
@@ -88,6 +116,7 @@ void parting_remember(struct parting *p) {
             uint64_t own = member_confirmed(g, g->members[i], s, g->config.self_index);
             vclock_join(&p->held[s], &g->members[i]->replication->digests.latest[s]);
             if (own) vclock_raise(&p->held[s], g->config.self_index, own);
+            add_values_of(g, g->members[i], s, &p->whole[s], &p->had[s]);
         }
     pthread_mutex_unlock(&g->lock);
 }
@@ -138,6 +167,110 @@ static uint64_t compare_shards(const struct parting *p, bool lacks[MEMBERS_MAX])
     return count;
 }
 
+static bool may_fetch(const struct gossip *g, const struct member *m) {
+    return m->up && member_status_of(g, m) < MEMBER_DOWN && member_may_hold(m) && !(member_is_full(m) && holdings_are_partial(g, m));
+}
+
+static bool fetches_for_region(const struct gossip *g, const struct member *m) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *other = g->members[i];
+        bool comes_first = room_of(other) != room_of(m) ? room_of(other) > room_of(m) : other->id.node < m->id.node;
+        if (comes_first && may_fetch(g, other) && speaks(g, other) && strcmp(other->region, m->region) == 0) return false;
+    }
+    return may_fetch(g, m);
+}
+
+static bool all_are_full(const struct gossip *g) {
+    bool any = false;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        if (may_fetch(g, g->members[i])) return false;
+        any = any || (member_answers(g, g->members[i]) && member_is_full(g->members[i]));
+    }
+    return any;
+}
+
+static void keep_values_here(struct gossip *g, uint32_t s, struct dot_set *dots) {
+    if (!dots->count || !shard_view_enter(g, s)) return;
+    shard_drop_lacked(g->config.shards[s], dots);
+    shard_unlock(g->config.shards[s]);
+}
+
+/* The last write of the replica that counts, and that some member has applied. */
+static uint64_t last_applied(const struct parting *p, uint32_t s, const struct vclock_entry *e) {
+    uint64_t last = most_confirmed(p, s, e->replica);
+    if (e->replica == p->g->config.self_index && p->marks && p->marks[s] < last) last = p->marks[s];
+    return last < e->counter ? last : e->counter;
+}
+
+/* Finds the writes that members have applied, and whose values may be only here. Returns the last own write that they have applied. */
+static uint64_t find_only_here(const struct parting *p, uint32_t s, struct dot_set *out) {
+    struct gossip *g = p->g;
+    struct vclock applied = {0}, whole;
+    struct dot_set had = {0};
+    uint64_t own = 0;
+    copy_applied(g, s, &applied);
+    vclock_copy(&whole, &p->whole[s]);
+    dot_set_join(&had, &p->had[s]);
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (member_counts(g->members[i])) add_values_of(g, g->members[i], s, &whole, &had);
+    VCLOCK_EACH(e, &applied) {
+        if (replica_is_past(g->config.replicas, e->replica) || !is_owed(g, e->replica)) continue;
+        dot_set_add_except(out, dots_after(e->replica, vclock_get(&whole, e->replica), last_applied(p, s, e)), &had);
+        if (e->replica == g->config.self_index) own = last_applied(p, s, e);
+    }
+    keep_values_here(g, s, out);
+    dot_set_fini(&had);
+    vclock_fini(&whole);
+    vclock_fini(&applied);
+    return own;
+}
+
+struct owed {
+    struct dot_set only_here;
+    uint64_t own;
+};
+
+/* Returns how many ranges of writes the member may lack. It is asked for them when that is due. */
+static size_t offer(const struct parting *p, struct member *m, const struct owed *shards, bool any_only_here, enum query query) {
+    struct gossip *g = p->g;
+    size_t count = 0, most = g->now.mono_us >= p->offer_us ? OFFERED_RANGES_MAX : 0;
+    uint32_t first = query == QUERY_ASKS ? (uint32_t)rng_below(&g->rng, g->config.shard_count) : 0; /* gaps stay unless they are fetched */
+    for (uint32_t i = 0; i < g->config.shard_count && count <= most; i++) {
+        uint32_t s = (first + i) % g->config.shard_count;
+        struct dot_set own = {0};
+        if (!any_only_here) holdings_find_gaps(g, m, s, dots_after(g->config.self_index, 0, shards[s].own), &own);
+        keep_values_here(g, s, &own);
+        const struct dot_set *offered = any_only_here ? &shards[s].only_here : &own;
+        DOT_SET_EACH (range, offered)
+            if (count++ < most) holdings_ask(g, m, s, *range, query);
+        dot_set_fini(&own);
+    }
+    return count < OFFERED_RANGES_MAX ? count : OFFERED_RANGES_MAX;
+}
+
+static void look_at_values(struct parting *p, struct parting_news *news) {
+    struct gossip *g = p->g;
+    struct owed *shards = mem_zero(g->config.shard_count, sizeof *shards);
+    uint64_t only_here = 0, ranges = 0;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        shards[s].own = find_only_here(p, s, &shards[s].only_here);
+        only_here += dot_set_size(&shards[s].only_here);
+    }
+    for (uint32_t i = 0; i < g->member_count && !g->own.leaving && !gossip_paused(g); i++) {
+        struct member *m = g->members[i];
+        if (!m->up || !member_counts(m) || !holdings_are_partial(g, m)) continue;
+        bool fetches = fetches_for_region(g, m);
+        size_t count = fetches || only_here ? offer(p, m, shards, only_here, fetches ? QUERY_OFFERS : QUERY_ASKS) : 0;
+        news->fetching = news->fetching || (fetches && count);
+        ranges += count;
+    }
+    if (ranges && g->now.mono_us >= p->offer_us) p->offer_us = g->now.mono_us + OFFER_MS * MS + (int64_t)ranges * OFFERED_RANGE_US;
+    holdings_send(g);
+    if (!all_are_full(g)) news->unconfirmed += only_here;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) dot_set_fini(&shards[s].only_here);
+    mem_free(shards);
+}
+
 struct parting_news parting_look(struct parting *p) {
     struct gossip *g = enter(p);
     struct parting_news news = {0};
@@ -146,10 +279,11 @@ struct parting_news parting_look(struct parting *p) {
         const struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified) continue;
         has_company = has_company || member_may_hold(m);
-        news.unlimited = news.unlimited || room_of(m) == UINT64_MAX;
+        news.unlimited = news.unlimited || (room_of(m) == UINT64_MAX && !(ghosts_travel(g) && holdings_are_partial(g, m)));
     }
     publish_hold_nothing(g);
     if (has_company) news.unconfirmed = compare_shards(p, lacks);
+    if (has_company && ghosts_travel(g)) look_at_values(p, &news);
     for (uint32_t i = 0; i < g->member_count && !gossip_paused(g); i++) {
         const struct member *m = g->members[i];
         news.sending = news.sending || (m->up && member_is_heard(g, m) && transfer_queued(m));

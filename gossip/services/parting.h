@@ -19,13 +19,15 @@ void parting_remember(struct parting *p);
 void parting_mark(struct parting *p);
 
 struct parting_news {
-    uint64_t unconfirmed; /* writes that no other member is known to have; 0 if there is no other member */
+    uint64_t unconfirmed; /* writes that no other member is known to have, with their values; 0 if there is no other member */
     uint32_t lagging;     /* members that are connected and not down, and lack writes of this node, or unconfirmed ones */
+    bool fetching;        /* a region with room has only ghosts of some writes of this node */
     bool may_come;        /* a member that is not down may still confirm something, if only on a new connection */
-    bool unlimited;       /* a member is not known to evict */
+    bool unlimited;       /* a member is not known to evict, or to get ghosts */
     bool sending;         /* messages wait for a member that is heard */
 };
-/* Also sends the writes that wait for their turn. gossip_request_acks makes members say sooner what they have. */
+/* Also sends the writes that wait for their turn, and lets members fetch the values of their ghosts.
+ * gossip_request_acks makes members say sooner what they have. */
 struct parting_news parting_look(struct parting *p);
 
 /* Lets members with room fetch the values that only this node has. Call it again and again, until it returns false. */

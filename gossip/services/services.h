@@ -92,7 +92,9 @@ struct handover {
     uint32_t asked_count, answers;
     struct buf lacked; /* struct lacked_key: those that all who have answered lack */
     bool runs, fills, has_news;
-    int64_t asked_us;
+    int64_t late_us;  /* when the answer is given up */
+    unsigned misses;  /* far members that were given up; each doubles the patience */
+    struct buf urged; /* struct lacked_key: some that only this node had in the last round */
     struct gossip_handover found;
 };
 
@@ -106,6 +108,15 @@ struct services {
     struct sent_values *sent_values; /* far_answers.c */
     struct fill fill;
     struct handover handover;
+    struct listing { /* written.c */
+        atomic_bool lists;
+        uint64_t *unlisted; /* for each shard: own writes up to this counter may be in no list */
+        uint32_t shards;    /* for which that is known */
+    } written;
+    struct holders { /* holders.c */
+        _Atomic uint32_t heard[MEMBERS_MAX], count, traits;
+        int64_t next_us;
+    } holders;
     struct { /* asks.c */
         pthread_mutex_t lock;
         struct question *first;
@@ -165,6 +176,13 @@ bool fill_has_room(const struct gossip *g);
 /* fetched_log.c. Call it after a HELD or FETCHED may have given back any value, and before the next delta is read. `is_mail`: a script is yet
  * to read the message. No shard may be locked. */
 void fetched_log(struct gossip *g, struct bytes message, bool is_mail);
+
+/* written.c, queries.c, holders.c: ghosts do not count as copies. */
+struct awaited_writes;
+bool written_is_held(const struct gossip *g, const struct member *m,
+                     const struct awaited_writes *writes); /* of writes that it has applied */
+node_listener written_tick, written_free, holders_tick;
+message_reader query_read;
 
 /* handover.c: values that only this node has, when it stops or leaves. */
 message_reader lacking_read, lacked_read;

@@ -58,7 +58,7 @@ static bool is_elsewhere(const struct shard *shard, const struct look *l, struct
     uint64_t counter = dot_counter(dot);
     bool own = dot_replica(dot) == self_of(shard);
     bool unsent = own && (counter > (l->spills ? feed_read_as_deltas(shard) : feed_read_by_all(shard)) || (l->sent_is_enough && counter > feed_sent(shard)));
-    return !unsent && (l->sent_is_enough || counter <= vclock_get(l->stored ? l->stored : &cache_of(shard)->elsewhere, dot_replica(dot)));
+    return !unsent && (l->sent_is_enough || (l->stored ? counter <= vclock_get(l->stored, dot_replica(dot)) : dot_is_elsewhere(shard, dot)));
 }
 
 static bool counts_for(const struct shard *shard, const struct look *l, uint32_t writer) { return !l->own_only || writer == self_of(shard); }

@@ -146,7 +146,7 @@ void shard_drop_record(struct shard *shard, struct spilled_key key) {
 static bool is_all_elsewhere(const struct shard *shard, uint64_t key_hash) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (dot_counter(ghost.dot) > vclock_get(&cache_of(shard)->elsewhere, dot_replica(ghost.dot))) return false;
+        if (!dot_is_elsewhere(shard, ghost.dot)) return false;
     return true;
 }
 

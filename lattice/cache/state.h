@@ -2,6 +2,7 @@
 #ifndef ANNEAL_LATTICE_CACHE_STATE_H
 #define ANNEAL_LATTICE_CACHE_STATE_H
 
+#include "lattice/cache/dots.h"
 #include "lattice/cache/due.h"
 #include "lattice/cache/features.h"
 #include "lattice/cache/fields.h"
@@ -44,12 +45,13 @@ struct shard_cache {
     struct heat heat;
     bool watches_use; /* the table of keys has notes for it */
     struct uses uses;
-    int64_t large_ms;        /* keys with many elements are not looked at for eviction before this time */
-    struct buf leaving;      /* large keys that go in slices: reclaim.c */
-    struct buf filled;       /* hashes of keys that may be being filled: filling.c */
-    struct vclock elsewhere; /* for each replica, up to which counter another member has its writes */
-    struct buf position;     /* of the item of a list that is being written */
-    uint64_t writer;         /* position_writer_id of this node; 0: not computed yet */
+    int64_t large_ms;              /* keys with many elements are not looked at for eviction before this time */
+    struct buf leaving;            /* large keys that go in slices: reclaim.c */
+    struct buf filled;             /* hashes of keys that may be being filled: filling.c */
+    struct vclock elsewhere;       /* for each replica, up to which counter another member has its writes */
+    struct dot_set dots_elsewhere; /* and further writes that another member has */
+    struct buf position;           /* of the item of a list that is being written */
+    uint64_t writer;               /* position_writer_id of this node; 0: not computed yet */
 };
 static inline struct shard_cache *cache_of(const struct shard *shard) { return (struct shard_cache *)shard; }
 

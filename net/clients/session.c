@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 
+#include "gossip/services/written.h"
 #include "net/clients/forward.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
@@ -86,11 +87,26 @@ void session_free(struct session *s) {
     matcher_drop(s->asked_keys);
     names_forget(&s->names, NULL);
     mem_free(s->wrote);
+    mem_free(s->written);
     mem_free(s->marks);
     mem_free(s);
 }
 
 /* ------------------------------------------------------------------ writes */
+
+void session_list_writes(struct session *s) {
+    if (!s->written && gossip_lists_writes(s->host->node->gossip)) s->written = written_new(s->wrote);
+}
+
+bool session_unlock(struct session *s, struct node *node, uint32_t shard) {
+    if (gossip_lists_writes(node->gossip) && s && shard_wrote_since_mark(node->shards[shard])) {
+        if (!s->written) s->written = written_new(s->wrote);
+        written_note(node->gossip, &s->written, shard);
+    }
+    bool wrote = node_unlock(node, shard);
+    if (wrote && s) session_wrote(s, shard);
+    return wrote;
+}
 
 void session_wrote(struct session *s, uint32_t shard) {
     s->unsettled.writes = true;

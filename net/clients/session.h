@@ -71,6 +71,7 @@ struct session {
     int64_t vouched_us; /* the node can still tell what this client has written and read since then (ANNEAL TOKEN) */
     /* One bit for each shard that this client has written to since its last WAIT. NULL: none yet. */
     uint64_t *wrote;
+    struct written *written; /* which writes these were, once peers may get ghosts; else NULL */
     struct gossip_mark *marks; /* for each shard: what its last WAIT waited for. NULL: nothing */
     struct { /* replies to writes that are not in the disk log yet */
         struct buf places, *replies; /* where they are in `replies` */
@@ -110,6 +111,9 @@ static inline unsigned session_database(const struct session *s) {
     return databases_stored(&s->host->node->databases, atomic_load_explicit(&s->database, memory_order_relaxed));
 }
 
+/* node_unlock, which also notes what the client has written. `s` may be NULL. */
+bool session_unlock(struct session *s, struct node *node, uint32_t shard);
+void session_list_writes(struct session *s); /* makes `written`, if the node lists writes */
 /* Notes that the client has written to a shard. */
 void session_wrote(struct session *s, uint32_t shard);
 /* Called after each command, whose reply is out[from, to). If the command wrote, notes that its reply depends on the disk log. */

@@ -182,7 +182,6 @@ void shared_users_write(struct shared_users *s, struct bytes name, const struct 
         write_part(node, all, &fresh, now_ms, &news);
     }
     common_tell(s->host->common, &news);
-    bool wrote = node_unlock(node, node->code.shard);
-    if (wrote && by) session_wrote(by, node->code.shard);
+    bool wrote = session_unlock(by, node, node->code.shard);
     if (wrote && !by) node_flush(node);
 }

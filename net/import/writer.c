@@ -28,6 +28,7 @@ void writer_fini(struct writer *w) {
     matcher_drop(s->asked_keys);
     names_forget(&s->names, NULL);
     mem_free(s->wrote);
+    mem_free(s->written);
     if (w->worker.interpreter) interpreter_free(s->host->scripts, w->worker.interpreter);
     errands_free_spares(&w->worker.spares);
     hotkeys_fini(&w->worker.hotkeys);

@@ -1,5 +1,7 @@
 #include "net/movers/detours.h"
 
+#include "gossip/services/written.h"
+
 #define PATIENCE_US 1000000
 #define ASK_AGAIN_US 20000 /* a question or its answer may be lost */
 
@@ -26,6 +28,10 @@ static void take_marks(struct node *node, struct detours *d) {
     }
     mem_free(d->shards);
     d->shards = NULL;
+    mem_free(d->awaited);
+    d->awaited = d->written;
+    d->written = NULL;
+    d->values_us = 0;
 }
 
 static void begin(struct node *node, struct detours *d, int64_t now_us) {
@@ -37,7 +43,9 @@ static void begin(struct node *node, struct detours *d, int64_t now_us) {
 }
 
 static bool has_spread(struct node *node, struct detours *d, int64_t now_us) {
-    if (now_us >= d->until_us || gossip_count_acked(node->gossip, awaited(d), count_marks(d), false) >= d->peers) return true;
+    struct awaited_writes writes = {awaited(d), count_marks(d), d->awaited, false};
+    if (now_us >= d->until_us || gossip_count_holders(node->gossip, &writes) >= d->peers) return true;
+    if (now_us >= d->values_us) d->values_us = now_us + gossip_request_values(node->gossip, &writes, true);
     if (now_us >= d->ask_us) {
         gossip_request_acks(node->gossip);
         d->ask_us = INT64_MAX;

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_NET_MOVERS_STATE_H
 #define ANNEAL_NET_MOVERS_STATE_H
 
+#include "lattice/cache/dots.h"
 #include "net/clients/host.h"
 #include "net/movers/cargo.h"
 #include "net/movers/mover.h"
@@ -32,7 +33,8 @@ struct witness {
     int64_t since_us, joined_us;
     struct claim attempt; /* is_frozen: there is one */
     struct walk walk;
-    struct buf counters; /* for each shard, this node's writes that the store must have */
+    struct buf counters;   /* for each shard, this node's writes that the store must have */
+    struct dot_set copies; /* the writes of the frozen shard whose values must be here */
 };
 
 /* A node that takes part in the move. */

@@ -9,6 +9,7 @@
 #include "persist/disk/keeper.h"
 
 #define TOKEN_MS 1000
+#define FETCHED_KEYS_MAX 16U /* at a time */
 
 /* ------------------------------------------------------------------- orders */
 
@@ -56,9 +57,26 @@ static bool is_taker(const struct mover *m) {
     return map_find_ballot(&m->map, &m->witness.attempt) && group_is(&m->witness.attempt.to, m->group);
 }
 
-/* The copies may have spilled before this node pulled them. It has only their ghosts then, until it has fetched the values. */
-static bool lacks_copies(const struct mover *m) {
-    return is_taker(m) && !room_evicts(m->node) && shard_lacks_values(m->node->shards[m->witness.attempt.done]);
+/* The copies may have spilled before this node pulled them, or have crossed a full link. It has only their ghosts then, until it has fetched
+ * the values. Later writes do not count, since other slots of the shard may get new ghosts all the time. */
+static bool lacks_copies(struct mover *m) {
+    struct witness *w = &m->witness;
+    struct dot_set had = {0};
+    struct buf keys = {0};
+    uint32_t index = w->attempt.done;
+    if (!is_taker(m) || room_evicts(m->node) || !shard_lacks_values(m->node->shards[index])) return false;
+    if (!node_enter(m->node, index)) return true;
+    if (!w->copies.count)
+        VCLOCK_EACH(e, shard_applied(m->node->shards[index])) dot_set_add(&w->copies, dots_after(e->replica, 0, e->counter));
+    shard_find_had(m->node->shards[index], &w->copies, &had, &keys, FETCHED_KEYS_MAX);
+    node_unlock(m->node, index);
+    size_t count = keys.len / sizeof(uint64_t);
+    for (size_t i = 0; i < count; i++) gossip_fetch(m->node->gossip, index, ((const uint64_t *)(const void *)keys.data)[i], m->now_us);
+    bool lacks = dot_set_size(&had) < dot_set_size(&w->copies);
+    node_flush(m->node);
+    dot_set_fini(&had);
+    buf_fini(&keys);
+    return lacks;
 }
 
 /* The other group deletes its keys next. Old data must not be lost by a crash that may only cost the last second of writes. */
@@ -146,6 +164,7 @@ static void dismiss(struct mover *m) {
     w->has_begun = w->attempt.is_frozen = false;
     buf_fini(&w->orders);
     buf_fini(&w->counters);
+    dot_set_fini(&w->copies);
     walk_fini(&w->walk);
 }
 
@@ -181,6 +200,7 @@ static bool carry_out(struct mover *m) {
     answer(m, w->line, &t);
     w->at = w->orders.len - all.rest.len;
     w->counters.len = 0;
+    w->copies.count = 0;
     if (w->at == w->orders.len) w->at = w->orders.len = 0;
     if (t.failure) dismiss(m);
     return true;

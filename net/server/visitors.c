@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "gossip/services/written.h"
 #include "net/clients/forward.h"
 #include "net/clients/grouped.h"
 #include "net/clients/scripts.h"
@@ -130,6 +131,7 @@ static void note_detour(struct detours *d, const struct session *s) {
     size_t words = (s->host->node->shard_count + 63) / 64;
     if (!d->shards) d->shards = mem_zero(words, sizeof *d->shards);
     for (size_t i = 0; i < words; i++) d->shards[i] |= s->wrote[i];
+    written_take(s->host->node->gossip, &d->written, s->written);
 }
 
 static void put_reply(struct doors *doors, struct visitor *v, const struct task *t) {
@@ -507,6 +509,8 @@ void door_close(struct doors *doors, struct door *door) {
     if (door->listener) session_free(door->listener);
     buf_fini(&door->stale);
     mem_free(door->detours.shards);
+    mem_free(door->detours.written);
+    mem_free(door->detours.awaited);
     buf_fini(&door->detours.first);
     buf_fini(&door->detours.later);
     buf_fini(&door->detours.marks);

@@ -17,8 +17,9 @@ struct detours {
     uint64_t *shards;        /* a bit for each one that errands have written which came by way of another group; NULL: there is none */
     struct buf first, later; /* replies that wait for `marks`, and those behind them */
     struct buf marks;
+    struct written *written, *awaited; /* the writes of `shards`, and those of `marks`; may be NULL */
     uint32_t peers;
-    int64_t until_us, ask_us;
+    int64_t until_us, ask_us, values_us;
 };
 
 struct door {

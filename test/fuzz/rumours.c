@@ -345,6 +345,8 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
         put_number(&r);
         if (some(&r)) put_number(&r);
         break;
+    case MESSAGE_QUERY: put_number(&r), put(&r, input_below(in, 4)), put_shard(&r), put(&r, 1), wire_dot(&r.w, dot_make(whom(&r), number(&r))), put_number(&r), put(&r, 0); break;
+    case MESSAGE_HAD: put_shard(&r), wire_dot(&r.w, dot_make(whom(&r), number(&r))), put(&r, 1), wire_dot(&r.w, dot_make(whom(&r), number(&r))), put_number(&r), put(&r, 0), put_number(&r), put_number(&r); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);

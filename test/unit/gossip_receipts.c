@@ -129,6 +129,28 @@ STORY(receipts_end_when_this_node_starts_over) {
     assert_int_equal(having(0, 1), 0);
 }
 
+STORY(a_digest_with_ghosts_does_not_count_and_an_older_one_counts_for_its_own_writes_at_most) {
+    begin_heard("a");
+    tells('a', .heartbeat = 2, .shards = "1 0 0 [m1]");
+    tells('a', .heartbeat = 4, .flags = LACKS_VALUES, .shards = "1 0 0 [m3]");
+    tells('a', .heartbeat = 3, .shards = "1 0 0 [m2]");
+    tells('a', .heartbeat = 4, .shards = "1 0 0 [m2]");
+    assert_int_equal(having(0, 1), 1);
+    assert_int_equal(having(0, 3), 0);
+    tells('a', .heartbeat = 5, .shards = "1 0 0 [m3]");
+    assert_int_equal(having(0, 3), 1);
+}
+
+STORY(bad_questions_and_answers_about_values_are_counted) {
+    begin_heard("a");
+    says('a', QUERY, "0 3 0");
+    says('a', QUERY, "0 0 1 9000");
+    says('a', QUERY, "0 0 1 0 1 0 0");
+    says('a', HAD, "1 7 1 0 0 0 0");
+    says('a', HAD, "0");
+    assert_counted("messages_malformed 5");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_question_follows_the_write_in_its_message_and_is_asked_once),
@@ -141,6 +163,8 @@ int main(void) {
         cmocka_unit_test(a_receipt_counts_for_its_sender_its_shards_and_this_process),
         cmocka_unit_test(writes_with_a_receipt_are_not_shown_as_unacknowledged),
         cmocka_unit_test(receipts_end_when_this_node_starts_over),
+        cmocka_unit_test(a_digest_with_ghosts_does_not_count_and_an_older_one_counts_for_its_own_writes_at_most),
+        cmocka_unit_test(bad_questions_and_answers_about_values_are_counted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -70,7 +70,8 @@ static inline const char *take_events(void) {
 static inline const char *kind_name(uint64_t kind) {
     static const char *const names[MESSAGE_KINDS] = {"table", "deltas", "digest",  "pull", "answer", "audit",   "taken", "bundle", "awaited", "posts",
                                                      "views", "fetch",  "fetched", "room", "count",  "counted", "ask",   "told",   "after",
-                                                     "seek",  "held",   "uses",    "lacking", "lacked", [MESSAGE_RECEIPT] = "receipt", [MESSAGE_CLOCK] = "clock"};
+                                                     "seek",  "held",   "uses",    "lacking", "lacked", [MESSAGE_RECEIPT] = "receipt",
+                                                     [MESSAGE_QUERY] = "query", [MESSAGE_HAD] = "had", [MESSAGE_CLOCK] = "clock"};
     assert_true(kind < MESSAGE_KINDS);
     return names[kind];
 }

@@ -4,6 +4,7 @@
 
 #include "core/log.h"
 #include "gossip/services/parting.h"
+#include "gossip/services/written.h"
 #include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
@@ -13,10 +14,16 @@
 
 /* -------------------------------------------------------------------- WAIT */
 
-/* A question or its answer may be lost. So a WAIT that has lasted this long asks for digests, once. Its state is that time. */
+/* A question or its answer may be lost. So a WAIT that has lasted this long asks for digests, once. From then on, peers with ghosts also
+ * fetch the values. They do not at once, since peers nearby may be enough. */
 #define ASK_AGAIN_US 20000
 
-static const struct wait_reason ACKS = {.name = "acks", .state_bytes = sizeof(int64_t), .in_handler = true};
+struct asking {
+    int64_t digests_us, values_us; /* when these are asked for next */
+    bool has_asked_values;
+};
+
+static const struct wait_reason ACKS = {.name = "acks", .state_bytes = sizeof(struct asking), .in_handler = true};
 
 static bool take_mark(struct call *call, uint32_t index, void *marks) {
     ((struct gossip_mark *)marks)[index].counter = shard_own(call->node->shards[index]);
@@ -39,11 +46,21 @@ static void take_marks(struct call *call) {
         for (; s->wrote[w]; s->wrote[w] &= s->wrote[w] - 1) call_shard(call, w * 64 + (uint32_t)__builtin_ctzll(s->wrote[w]), take_mark, s->marks);
 }
 
+static void ask_again(struct gossip *gossip, const struct awaited_writes *writes, struct asking *a, int64_t now_us) {
+    if (now_us >= a->digests_us) {
+        gossip_request_acks(gossip);
+        a->digests_us = INT64_MAX;
+    }
+    if (now_us < a->values_us) return;
+    a->values_us = now_us + gossip_request_values(gossip, writes, true);
+    a->has_asked_values = a->values_us > now_us;
+}
+
 static void cmd_wait(struct call *call) {
     struct session *s = call->session;
     int64_t wanted, deadline_us, now_us = node_now(call->node).mono_us;
     struct gossip *gossip = call->node->gossip;
-    const int64_t *ask_again_us = wait_state(s, &ACKS); /* NULL: this is the first call */
+    const struct asking *asked = wait_state(s, &ACKS); /* NULL: this is the first call */
     if (!bytes_to_i64(call->argv[1], &wanted)) {
         reply_not_integer(call);
         return;
@@ -55,18 +72,23 @@ static void cmd_wait(struct call *call) {
         else reply_arity(call, call->command->name);
         return;
     }
-    if (!ask_again_us) take_marks(call);
-    if (!ask_again_us && wanted > 0) gossip_expect_wait(gossip);
-    size_t count = s->marks ? call->node->shard_count : 0;
-    uint32_t acked = gossip_count_acked(gossip, s->marks, count, near);
+    if (!asked) take_marks(call);
+    if (!asked && wanted > 0) gossip_expect_wait(gossip);
+    session_list_writes(s);
+    struct awaited_writes writes = {s->marks, s->marks ? call->node->shard_count : 0, s->written, near};
+    uint32_t acked = gossip_count_holders(gossip, &writes);
     if (acked >= wanted || now_us >= deadline_us) {
         resp_integer(call->out, acked);
         return;
     }
-    int64_t next_us = ask_again_us ? *ask_again_us : now_us + ASK_AGAIN_US;
-    if (!ask_again_us) gossip_request_marks(gossip, s->marks, count);
-    if (now_us >= next_us) gossip_request_acks(gossip);
-    *(int64_t *)call_park(call, &ACKS, deadline_us) = now_us >= next_us ? INT64_MAX : next_us;
+    struct asking next = asked ? *asked : (struct asking){now_us + ASK_AGAIN_US, now_us + ASK_AGAIN_US, false};
+    if (!asked) {
+        gossip_request_marks(gossip, writes.marks, writes.count);
+        next.has_asked_values = gossip_request_values(gossip, &writes, false);
+    }
+    ask_again(gossip, &writes, &next, now_us);
+    *(struct asking *)call_park(call, &ACKS, deadline_us) = next;
+    if (next.has_asked_values && s->wait.due_us > next.values_us) s->wait.due_us = next.values_us;
 }
 
 /* ----------------------------------------------------------- TOKEN and AWAIT */
@@ -295,7 +317,7 @@ static bool may_leave(struct call *call) {
     if (!kept) parting_mark(parting);
     struct parting_news news = parting_look(parting);
     bool may_wait = now_us < deadline_us && !call->in_transaction;
-    if (may_wait && (news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting))) {
+    if (may_wait && (news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting) || news.fetching)) {
         gossip_request_acks(g);
         *(struct parting **)call_park(call, &LEAVE, deadline_us) = parting;
         if (s->wait.due_us > now_us + LEAVE_LOOK_US) s->wait.due_us = now_us + LEAVE_LOOK_US;

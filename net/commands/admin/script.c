@@ -1,4 +1,5 @@
 /* Scripts: EVAL, EVALSHA, and SCRIPT. holding.h says how a script is atomic, vm.h what it can do. */
+#include "gossip/services/written.h"
 #include "net/commands/admin/script.h"
 
 #include <stdio.h>
@@ -223,6 +224,7 @@ static void job_free(struct job *job) {
     matcher_drop(j->session.final_keys);
     matcher_drop(j->session.asked_keys);
     mem_free(j->session.wrote);
+    mem_free(j->session.written);
     buf_fini(&j->words);
     buf_fini(&j->out);
     mem_free(j->argv);
@@ -309,6 +311,8 @@ bool call_collects(struct call *call) {
     call->passes_secret = j->call.passes_secret;
     s->script_lines.len = 0;
     buf_put_bytes(&s->script_lines, buf_bytes(&j->session.script_lines));
+    if (j->session.written) session_list_writes(s);
+    written_take(call->node->gossip, &s->written, j->session.written);
     for (uint32_t i = 0; j->session.wrote && i < call->node->shard_count; i++)
         if (j->session.wrote[i / 64] >> (i % 64) & 1) session_wrote(s, i);
     return true;

@@ -10,13 +10,14 @@
  * A value on the SSD is waited for in the same way, and is never taken to be absent. Nor is any value on a node that evicts nothing, if it or a
  * member has an SSD and `noeviction`.
  *
- * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values. Otherwise the key may be lost, and so
- * absent, which only a fetch finds out.
+ * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values, or if the writer of a far value is heard.
+ * Otherwise the key may be lost, and so absent, which only a fetch finds out.
  *
  * A transaction or a script waits for all keys that it declares before it begins. A key that it names later is fetched **in place**: it may have
  * written already, so it keeps its shards locked, and says that it is slow. */
 #include <time.h>
 
+#include "gossip/services/holders.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/holding.h"
@@ -43,6 +44,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
     if ((need == NEEDS_VALUE || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref)) return LACKS_VALUE;
+    if (evicted && gossip_hears_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;
     return evicted && may_be_lost(call->node) && shard_lacks_key(shard, ref.hash) ? LACKS_PROOF : LACKS_NOTHING;
 }
 

@@ -127,7 +127,7 @@ void holding_end(struct holding *h) {
     while (h->count) {
         uint32_t shard = h->shards[--h->count];
         if (h->slow) say_slow(h, shard, false);
-        if (node_unlock(node, shard) && h->call->session) session_wrote(h->call->session, shard);
+        session_unlock(h->call->session, node, shard);
     }
     if (h->heavy && h->slow) node_set_slow_growing(node, false);
     if (h->heavy) pthread_mutex_unlock(&node->growing);

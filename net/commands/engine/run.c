@@ -157,9 +157,7 @@ void command_chosen(struct command_locks *locks) {
     if (locks->index != locks->few) mem_free(locks->index);
 }
 
-static void unlock(const struct call *call, uint32_t shard) {
-    if (node_unlock(call->node, shard) && call->session) session_wrote(call->session, shard);
-}
+static void unlock(const struct call *call, uint32_t shard) { session_unlock(call->session, call->node, shard); }
 
 void command_unlock(const struct call *calls, struct command_locks *locks) {
     assert(locks->lock_count == lock_count_of(calls->node, locks)); /* no other thread has locked these shards meanwhile */

@@ -1,0 +1,55 @@
+/* Looks at the members from time to time, and keeps the results where threads of clients can read them without the lock of gossip. */
+#include "gossip/services/holders.h"
+
+#include "gossip/replication/holdings.h"
+#include "gossip/services/services.h"
+
+#define LOOK_MS 20
+#define UNLIMITED (UINT32_C(1) << 31) /* beside the index of a replica */
+
+enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, LAGGING = 8 };
+
+static bool lags(const struct gossip *g, const struct member *m) {
+    return !m->near && holdings_are_partial(g, m) && holdings_are_surveyed(m);
+}
+
+void holders_tick(struct gossip *g) {
+    struct holders *h = &g->services->holders;
+    if (!ghosts_travel(g) || g->now.mono_us < h->next_us) return;
+    unsigned traits = ALL_FAR | (all_evict(g) ? ALL_EVICT : 0), larger = 0, lagging = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        bool is_heard = member_answers(g, m) && member_may_hold(m), is_unlimited = room_of(m) == UINT64_MAX;
+        atomic_store(&h->heard[i], !is_heard ? 0 : m->replica | (is_unlimited ? UNLIMITED : 0));
+        if (!is_heard) continue;
+        if (m->near) traits &= ~(unsigned)ALL_FAR;
+        if (is_unlimited && m->replication->told.joined && !m->replication->digests.lacks_values) traits |= BACKED;
+        larger += room_of(m) > room_of_self(g);
+        lagging += room_of(m) > room_of_self(g) && lags(g, m);
+    }
+    atomic_store(&h->count, g->member_count);
+    atomic_store(&h->traits, traits | (larger && lagging == larger ? LAGGING : 0));
+    h->next_us = g->now.mono_us + LOOK_MS * MS;
+}
+
+static bool has_trait(const struct gossip *g, unsigned trait) {
+    return atomic_load_explicit(&g->services->holders.traits, memory_order_relaxed) & trait;
+}
+
+/* Where all evict, the writer may have dropped the value too. A node with room finds that out by itself, when it fills. */
+static bool is_holder(const void *gossip, uint32_t replica, bool is_learned) {
+    const struct gossip *g = gossip;
+    const struct holders *h = &g->services->holders;
+    for (uint32_t i = 0, count = atomic_load(&h->count); i < count; i++) {
+        uint32_t heard = atomic_load_explicit(&h->heard[i], memory_order_relaxed);
+        if ((heard & ~UNLIMITED) == replica) return heard & UNLIMITED || (is_learned && (fill_has_room(g) || !has_trait(g, ALL_EVICT)));
+    }
+    return false;
+}
+
+bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash) {
+    return ghosts_travel(g) && (has_trait(g, BACKED) || shard_ghosts_are_by(shard, key_hash, is_holder, g));
+}
+
+bool gossip_peers_are_far(const struct gossip *g) { return has_trait(g, ALL_FAR); }
+bool gossip_holders_lag(const struct gossip *g) { return has_trait(g, LAGGING); }

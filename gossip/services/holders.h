@@ -1,0 +1,14 @@
+/* What a node can tell about the holders of values where regions send each other ghosts (holders.c). Any thread, with any locks held. */
+#ifndef ANNEAL_GOSSIP_SERVICES_HOLDERS_H
+#define ANNEAL_GOSSIP_SERVICES_HOLDERS_H
+
+#include "gossip/gossip.h"
+
+/* True if the missing values of a key are with members that are heard, so the key exists. Hold the shard's lock. */
+bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
+/* True if no peer of this region is heard, so a write that was sent may have arrived only as a ghost. */
+bool gossip_peers_are_far(const struct gossip *g);
+/* True if all larger members that are heard are far and lack values, and have said which. Waiting for them may then never make room. */
+bool gossip_holders_lag(const struct gossip *g);
+
+#endif

@@ -1,0 +1,189 @@
+/* Lists the writes of a client, so that its WAIT needs its own values and not those of other clients (replication/holdings.c).
+ *
+ * A node begins with that when it first meets a member that may have ghosts. Of earlier writes it knows only the shards, so all values of
+ * that time count.
+ *
+ * A list that is full drops the writes that all members have had. If too many are left, it joins the closest ones of each shard. WAIT then
+ * also needs the values in between. */
+#include "gossip/services/written.h"
+
+#include "gossip/replication/holdings.h"
+#include "gossip/services/services.h"
+
+#define LISTED_LEAST 32U
+#define LISTED_MOST 2048U /* besides one for each shard */
+#define ASK_MS 40
+#define ASK_RANGE_US 250
+
+struct written {
+    uint32_t count, cap, taken;
+    bool has_earlier, has_dropped;
+    struct listed {
+        struct dot_range dots;
+        uint32_t shard;
+    } at[];
+};
+
+/* ------------------------------------------------------------------ listing */
+
+bool gossip_lists_writes(const struct gossip *g) { return atomic_load_explicit(&g->services->written.lists, memory_order_relaxed); }
+
+static bool any_may_have_ghosts(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (holdings_are_partial(g, g->members[i])) return true;
+    return ghosts_travel(g);
+}
+
+/* A shard's lock orders the flag and the counter: a write that has not seen the one is covered by the other. */
+void written_tick(struct gossip *g) {
+    struct listing *l = &g->services->written;
+    if (!l->unlisted && !any_may_have_ghosts(g)) return;
+    if (!l->unlisted) {
+        l->unlisted = mem_zero(g->config.shard_count, sizeof *l->unlisted);
+        atomic_store(&l->lists, true);
+    }
+    for (; l->shards < g->config.shard_count && shard_view_enter(g, l->shards); l->shards++) {
+        l->unlisted[l->shards] = shard_own(g->config.shards[l->shards]);
+        shard_unlock(g->config.shards[l->shards]);
+    }
+}
+
+void written_free(struct gossip *g) { mem_free(g->services->written.unlisted); }
+
+static struct written *with_room(struct written *w, uint32_t cap) {
+    w = mem_realloc(w, sizeof *w + cap * sizeof *w->at);
+    w->cap = cap;
+    return w;
+}
+
+struct written *written_new(bool has_earlier) {
+    struct written *w = mem_zero(1, sizeof *w);
+    w->has_earlier = has_earlier;
+    return with_room(w, LISTED_LEAST);
+}
+
+/* Joins writes to a shard that have at most `gap` others in between. */
+static void join_close(const struct gossip *g, struct written *w, uint64_t gap) {
+    uint32_t *latest = mem_zero(g->config.shard_count, sizeof *latest), kept = 0; /* 1 more than a place */
+    for (uint32_t i = 0; i < w->count; i++) {
+        struct listed next = w->at[i];
+        struct dot_range *before = latest[next.shard] ? &w->at[latest[next.shard] - 1].dots : NULL;
+        if (before && dot_replica(before->first) != dot_replica(next.dots.first)) { /* this node has started over */
+            if (next.dots.first.v > before->first.v) *before = next.dots;
+        } else if (before && next.dots.first.v <= before->last.v + 1 + gap && before->first.v <= next.dots.last.v + 1 + gap) {
+            if (next.dots.first.v < before->first.v) before->first = next.dots.first;
+            if (next.dots.last.v > before->last.v) before->last = next.dots.last;
+        } else {
+            w->at[kept++] = next;
+            latest[next.shard] = kept;
+        }
+    }
+    w->count = kept;
+    mem_free(latest);
+}
+
+static bool is_current(const struct gossip *g, const struct listed *l) { return dot_replica(l->dots.first) == g->config.self_index; }
+
+static bool all_have_had(const struct gossip *g, const struct listed *l) {
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        if (member_may_hold(m) && !(m->present && holdings_cover(g, m, l->shard, l->dots))) return false;
+    }
+    return true;
+}
+
+/* The caller has shards locked, so it must not wait for gossip. */
+static void drop_confirmed(struct gossip *g, struct written *w) {
+    uint32_t kept = 0;
+    if (pthread_mutex_trylock(&g->lock) != 0) return;
+    for (uint32_t i = 0; i < w->count; i++)
+        if (is_current(g, &w->at[i]) && !all_have_had(g, &w->at[i])) w->at[kept++] = w->at[i];
+    w->has_dropped = w->has_dropped || kept < w->count;
+    w->count = kept;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (holdings_are_partial(g, g->members[i])) holdings_follow(g, g->members[i]);
+    pthread_mutex_unlock(&g->lock);
+}
+
+static struct written *make_room(struct gossip *g, struct written *w) {
+    join_close(g, w, 0);
+    drop_confirmed(g, w);
+    for (uint64_t gap = 2; w->count > LISTED_MOST + g->config.shard_count && gap <= 4 * DOT_COUNTER_MAX; gap *= 4) join_close(g, w, gap);
+    w->taken = 0;
+    return with_room(w, LISTED_LEAST + 2 * w->count);
+}
+
+static void add(struct gossip *g, struct written **list, struct listed next) {
+    if ((*list)->count == (*list)->cap) *list = make_room(g, *list);
+    (*list)->at[(*list)->count++] = next;
+}
+
+void written_note(struct gossip *g, struct written **list, uint32_t shard) {
+    add(g, list, (struct listed){shard_dots_since_mark(g->config.shards[shard]), shard});
+}
+
+void written_take(struct gossip *g, struct written **list, struct written *from) {
+    if (!from) return;
+    if (!*list) *list = written_new(false);
+    (*list)->has_earlier |= from->has_earlier;
+    for (; from->taken < from->count; from->taken++) add(g, list, from->at[from->taken]);
+}
+
+/* ------------------------------------------------------------------ waiting */
+
+/* Goes through the writes whose values count. *at begins with 0. */
+static bool next_awaited(const struct gossip *g, const struct awaited_writes *a, size_t *at, struct listed *out) {
+    const struct listing *l = &g->services->written;
+    size_t listed = a->list ? a->list->count : 0;
+    while (*at < listed) {
+        *out = a->list->at[listed - ++*at]; /* the newest is most likely to be missing */
+        if (is_current(g, out)) return true;
+    }
+    if ((a->list && !a->list->has_earlier) || *at == listed + a->count) return false;
+    const struct gossip_mark *mark = &a->marks[(*at)++ - listed];
+    bool is_less = a->list && mark->shard < l->shards && l->unlisted[mark->shard] < mark->counter;
+    *out = (struct listed){dots_after(g->config.self_index, 0, is_less ? l->unlisted[mark->shard] : mark->counter), mark->shard};
+    return true;
+}
+
+/* A member that came after writes were dropped from the list gets these with its first copy. */
+bool written_is_held(const struct gossip *g, const struct member *m, const struct awaited_writes *writes) {
+    struct listed l;
+    if (!m->replication->holdings && !holdings_are_partial(g, m)) return true;
+    for (size_t at = 0; next_awaited(g, writes, &at, &l);)
+        if (!holdings_cover(g, m, l.shard, l.dots)) return false;
+    return !writes->list || !writes->list->has_dropped || m->replication->told.joined || !holdings_are_partial(g, m);
+}
+
+/* Returns for how many ranges the member is asked. */
+static int64_t ask(struct gossip *g, struct member *m, const struct awaited_writes *writes, enum query query) {
+    struct listed l;
+    int64_t count = 0;
+    for (size_t at = 0; next_awaited(g, writes, &at, &l);) {
+        struct dot_set gaps = {0};
+        holdings_find_gaps(g, m, l.shard, l.dots, &gaps);
+        if (gaps.count) holdings_ask(g, m, l.shard, l.dots, query);
+        count += gaps.count;
+        dot_set_fini(&gaps);
+    }
+    return count;
+}
+
+int64_t gossip_request_values(struct gossip *g, const struct awaited_writes *writes, bool fetches) {
+    int64_t count = 0;
+    if (!gossip_lists_writes(g)) return 0;
+    pthread_mutex_lock(&g->lock);
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (m->up && member_counts(m) && (m->near || !writes->near) && holdings_are_partial(g, m))
+            count += ask(g, m, writes, fetches ? QUERY_FETCHES : QUERY_ASKS);
+    }
+    if (count) {
+        g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
+        holdings_send(g);
+    }
+    pthread_mutex_unlock(&g->lock);
+    if (!count) return 0;
+    wake_sleeper(g);
+    return ASK_MS * MS + (count * ASK_RANGE_US < 1000 * MS ? count * ASK_RANGE_US : 1000 * MS);
+}

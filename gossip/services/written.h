@@ -1,0 +1,29 @@
+/* The writes of one client, for WAIT where peers may get ghosts in place of values (written.c). Any thread, but one at a time for each list. */
+#ifndef ANNEAL_GOSSIP_SERVICES_WRITTEN_H
+#define ANNEAL_GOSSIP_SERVICES_WRITTEN_H
+
+#include "gossip/gossip.h"
+
+struct written; /* free it with mem_free */
+
+/* True once writes have to be listed. Ask with the lock of the shard that was written. */
+bool gossip_lists_writes(const struct gossip *g);
+struct written *written_new(bool has_earlier); /* has_earlier: the client wrote before that time */
+/* Adds what was written to a locked shard since shard_mark_own. */
+void written_note(struct gossip *g, struct written **list, uint32_t shard);
+/* Adds at least those writes of `from` that no earlier call has taken. Either list may be NULL. */
+void written_take(struct gossip *g, struct written **list, struct written *from);
+
+/* What a client waits for. Without a list, all values up to the marks count. */
+struct awaited_writes {
+    const struct gossip_mark *marks;
+    size_t count;
+    const struct written *list;
+    bool near;
+};
+/* How many peers have applied all writes up to the marks, and have had the values of the list. */
+uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *writes);
+/* Asks the peers that have ghosts; `fetches`: they shall get the values. Returns after how many µs to ask again; 0: none was asked. */
+int64_t gossip_request_values(struct gossip *g, const struct awaited_writes *writes, bool fetches);
+
+#endif
