@@ -4,6 +4,7 @@
 #include "core/big_endian.h"
 #include "core/hlc.h"
 #include "core/order.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
 #include "lattice/shard.h"
 
@@ -101,7 +102,10 @@ void purges_flushed(struct shard *shard, int64_t now_ms) {
 
 /* A note without a value stays: the value may be on its way, and would have no tags then. */
 static void remove_if_purged(struct shard *shard, struct key *key, int64_t now_ms) {
-    if (key && key_live(key) && key_is_purged(shard, key)) key_clear(shard, key, now_ms);
+    if (!key || !key_has_notes(key)) return;
+    bool is_whole = shard_is_whole(shard) || key_is_whole(shard, key_hash(shard, key));
+    if (is_whole ? key_live(key) && key_is_purged(shard, key) : shard_lacked_purged(shard, key_hash(shard, key)) == PURGED_SURELY)
+        key_clear(shard, key, now_ms);
 }
 
 void shard_remove_purged(struct shard *shard, struct key_ref ref, int64_t now_ms) {

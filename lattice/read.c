@@ -104,6 +104,8 @@ bool shard_watch_broken(struct shard *shard, struct key_ref ref, const struct wa
     uint64_t state = watched_state(shard, ref.hash);
     const struct key *key = shard_find(shard, ref, now_ms);
     bool exists = key && !key_is_purged(shard, key);
-    if (!exists && watch->had_expired) return false; /* at most, the expired key was removed meanwhile */
+    int64_t expiry;
+    if (!exists && watch->had_expired && !shard_is_evicted(shard, ref, now_ms, &expiry))
+        return false; /* at most, the expired key was removed meanwhile */
     return state != watch->state || (watch->existed && !exists);
 }

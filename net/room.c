@@ -3,9 +3,11 @@
 #include "gossip/services/holders.h"
 #include "lattice/cache/dots.h"
 #include "lattice/cache/heat.h"
+#include "lattice/cache/lacked.h"
 #include "net/node.h"
 #include "net/reclaim.h"
 #include "net/tier/tier.h"
+#include "persist/archive/archive.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
 #define SHRINK_BYTES (128u << 10) /* that are evicted in a step, after maxmemory was lowered */
@@ -102,7 +104,10 @@ bool room_end_lost(struct node *node, uint32_t index, uint64_t key_hash, uint64_
     struct shard *shard = node->shards[index];
     if (!shard_lacks_key(shard, key_hash)) return true;
     if (node->tier && tier_seeks(node->tier, index)) return false;
-    if (shard_end_lost(shard, key_hash, sum, node_now(node).wall_ms)) atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
+    if (!node->tier && node->archive && !room_evicts(node) && archive_seeks(node->archive, index, key_hash)) return false;
+    int64_t now_ms = node_now(node).wall_ms;
+    if ((!room_evicts(node) && shard_end_lost_items(shard, key_hash, sum, now_ms)) || shard_end_lost(shard, key_hash, sum, now_ms))
+        atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
     return true;
 }
 

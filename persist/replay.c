@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 
 #include "core/mem.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/replication/image.h"
 #include "persist/crc32c.h"
 
@@ -52,6 +53,8 @@ static void note_rest(struct shard *shard, struct replay_slices *s, struct vcloc
     if (!applied) return;
     vclock_fini(applied);
     vclock_copy(applied, shard_applied(shard));
+    bool has_spilled = s->holds || shard_lacked_count(shard) == shard_evicted_count(shard);
+    if (s->has_ghosts && has_spilled && shard_cut_to_values(shard, applied)) s->has_ghosts = false;
 }
 
 void replay_begin_locked_image(const struct replay *r, uint32_t index, struct replay_slices *s, struct vclock *applied) {

@@ -7,6 +7,7 @@
  * either: their key stays as a partial one. */
 #include <assert.h>
 
+#include "lattice/cache/awaited.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/cache/writes.h"
 
@@ -20,7 +21,8 @@
 
 uint64_t shard_mem_bytes(const struct shard *shard) {
     uint64_t hints = shard->expiring || evicted_expiries(shard) ? cache_of(shard)->due.cap * sizeof(struct due) : 0;
-    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + dead_listed_bytes(shard) + hints + held_queue_bytes(&cache_of(shard)->held) + purges_bytes(shard);
+    return shard->account.held + shard->aside.held + shard_log_bytes(shard) + dead_listed_bytes(shard) + hints + held_queue_bytes(&cache_of(shard)->held) + purges_bytes(shard) +
+           watched_names_bytes(shard);
 }
 
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held) {

@@ -1,4 +1,5 @@
 /* Finds expired keys, and removes them once they need not be held (held.h). */
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
 
 #define KEYS_READ_A_STEP 4U /* to read the next key of a table is so much quicker than to look one up */
@@ -70,6 +71,7 @@ static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     else if (key_verdict(key) == VERDICT_NEVER) origin = self_of(shard);
     int64_t from_ms = turn_ms(p, origin, at_ms);
     if (cache_of(shard)->held.has_members) from_ms = p->now_ms + (has_waited || held_goes_first(shard, origin) ? 0 : CONFIRMED_GRACE_MS);
+    if (cache_of(shard)->held.has_members && lacked_may_last(shard, hash, p->now_ms)) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
     if (from_ms <= p->now_ms) {
         finish(p, key, hash);
     } else {

@@ -157,7 +157,8 @@ void shard_unwatch(struct shard *shard, struct key_ref ref);
 /* Learns which keys change, for clients that keep copies of them (CLIENT TRACKING). */
 struct shard_tracker {
     /* Called when a key changes, while the shard is locked, so it must not wait. The first change after shard_lock is enough. {0}: all keys
-     * of the shard may have changed. An expired key changes when shard_expire_due finds it. */
+     * of the shard may have changed. An expired key changes when shard_expire_due finds it. A name whose `data` is NULL: ghosts of the
+     * key with this hash were removed. */
     void (*changed)(void *arg, uint32_t shard, struct key_ref key);
     void *arg;
 };

@@ -1,5 +1,6 @@
 #include "lattice/cache/held.h"
 
+#include "lattice/cache/awaited.h"
 #include "lattice/cache/state.h"
 
 #define SAMPLES 8U /* elements by which the size of a large key is estimated */
@@ -50,6 +51,7 @@ void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int
     struct held_key one = {.key_hash = key_hash, .since_ms = now_ms};
     describe(&one, key, now_ms);
     if (one.hidden && cache_of(shard)->watched) watched_hidden(shard, key, key_hash);
+    if (cache_of(shard)->watched) watched_ghosts_expire(shard, key_hash);
     give_ticket(shard, &one);
     count(shard, &one, 1);
     sorted_add(&cache_of(shard)->held.keys, &one, &shard->aside);
@@ -87,7 +89,10 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     if (key && key_lacks_verdict(shard, key)) return; /* mend_merge_ends will change it again */
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
     int64_t now_ms = cache_of(shard)->expired_ms > one->since_ms ? cache_of(shard)->expired_ms : one->since_ms;
-    if (due_ms > now_ms || one->hidden != is_hidden(key, now_ms) || needs_spilled(shard, key, key_hash)) {
+    const struct awaited_key *awaited = watched_awaited(shard, key_hash);
+    bool was_told = awaited && awaited->has_expired; /* so a value that comes now does not expire once more */
+    if (was_told && due_ms > now_ms) watched_ghosts_prolonged(shard, key_hash);
+    if (due_ms > now_ms || (one->hidden != is_hidden(key, now_ms) && !was_told) || needs_spilled(shard, key, key_hash)) {
         release(shard, one, key);
         expiry_hint(shard, due_ms, key_hash);
         return;

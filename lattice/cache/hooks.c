@@ -1,7 +1,7 @@
 /* Passes the changes that storage and merges tell (storage/hooks.h) on to the features. */
+#include "lattice/cache/awaited.h"
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
-#include "lattice/storage/ghosts.h"
 
 /* Clients wait for entries and items. Parts of consumer groups, notes and terms wake none of them. */
 static void tell_listener(const struct shard *shard, const struct handle *handle) {
@@ -37,7 +37,7 @@ static void element_changed(struct shard *shard, const struct handle *handle, ui
 
 static void key_changed(struct shard *shard, const struct key *key, uint64_t hash, bool was_live, bool has_new_verdict) {
     bool live = key_live(key);
-    if (cache_of(shard)->watched && live != was_live) watched_lives(shard, key, hash, live);
+    if (cache_of(shard)->watched && live != was_live && !watched_awaited(shard, hash)) watched_lives(shard, key, hash, live);
     if (has_new_verdict) expiry_note_due(shard, key, hash);
     if (cache_of(shard)->held.keys.count) held_changed(shard, key, hash);
     if (shard->spill && !(live && was_live)) spill_review(shard, hash);
@@ -65,16 +65,28 @@ static void arrived(struct shard *shard, const struct arrival *a) {
     if (revoked_concerns(&cache_of(shard)->revoked, a->key.name)) revoked_arrives(shard, a->key.name, a->key.hash);
 }
 
-static void arrived_evicted(struct shard *shard, const struct ghost *ghost, bool is_new) {
+static void learned(struct shard *shard, const struct bare_write *write) {
     static const enum key_type awaited[] = {KEY_LIST, KEY_ZSET, KEY_STREAM}; /* it may be an item for which a client waits */
     const struct shard_listener *listener = cache_of(shard)->listener;
-    uint64_t hash = ghost->key_hash;
-    if (is_new && ghost->field_hash == KIND_EXPIRY) expiry_hint(shard, ghost->at_ms, hash);
-    if (is_new && cache_of(shard)->watched) watched_unnamed(shard, hash);
-    for (size_t i = 0; is_new && listener && i < sizeof awaited / sizeof *awaited; i++)
-        listener->added(listener->arg, hash, awaited[i], self_of(shard));
-    if (is_new) held_changed(shard, shard_key_by_hash(shard, hash), hash);
-    if (is_new && shard->spill) spill_review(shard, hash);
+    uint64_t hash = write->key.hash;
+    bool is_named = write->key.name.data;
+    if (write->kind == KIND_EXPIRY) expiry_hint(shard, write->at_ms, hash);
+    if (cache_of(shard)->watched && is_named) watched_ghost_comes(shard, write);
+    if (cache_of(shard)->watched && !is_named) watched_unnamed(shard, hash);
+    for (size_t i = 0; listener && i < sizeof awaited / sizeof *awaited; i++)
+        listener->added(listener->arg, hash, awaited[i], is_named ? dot_replica(write->dot) : self_of(shard));
+    held_changed(shard, shard_key_by_hash(shard, hash), hash);
+    if (shard->spill) spill_review(shard, hash);
+}
+
+static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind) {
+    if (cache_of(shard)->watched && kind != KIND_KEY) watched_ghosts_go(shard, hash, kind);
+    if (shard->spill) spill_review(shard, hash);
+}
+
+static void arrived_evicted(struct shard *shard, const struct bare_write *write, bool is_new) {
+    uint64_t hash = write->key.hash;
+    if (is_new) learned(shard, write);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }
 
@@ -85,6 +97,7 @@ static void flushes(struct shard *shard, bool begins) {
 static void refills(struct shard *shard, uint64_t hash, bool begins) {
     const struct key *key = begins ? NULL : shard_key_by_hash(shard, hash);
     if (cache_of(shard)->watched) watched_hush(shard, begins);
+    if (cache_of(shard)->watched && !begins) watched_refilled(shard, hash);
     if (shard->spill) spill_refills(shard, hash, begins);
     if (key) key_used(shard, key, hash); /* so that it stays until a client has read it */
 }
@@ -105,7 +118,7 @@ const struct hooks cache_hooks = {
     .flushes = flushes,
     .refills = refills,
     .needs_base = spill_read_now,
-    .ghosts_removed = spill_review,
+    .ghosts_removed = evicted_removed,
     .folds = folds,
     .merge_ends = mend_merge_ends,
 };

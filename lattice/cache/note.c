@@ -5,6 +5,7 @@
 #include "core/big_endian.h"
 #include "core/hlc.h"
 #include "core/rng.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
 
 #define HEAD_BYTES NOTE_HEAD_BYTES
@@ -199,6 +200,47 @@ bool shard_read_note(const struct shard *shard, const struct key *key, struct no
 bool key_is_purged(const struct shard *shard, const struct key *key) {
     struct note note;
     return cache_of(shard)->sweep.has_tags && shard_read_note(shard, key, &note) && note_purges(shard, &note).clock[PURGE_HARD];
+}
+
+/* A ghost has no clock, by which a note names its string. But if the string's writer has written a note about an own string later, that is
+ * this one, since a newer one would have replaced it. */
+static bool is_about(const struct shard *shard, struct bytes name, const struct sibling *note, enum kind kind, struct dot dot) {
+    if (kind != KIND_STRING) return name.len == TAGS_HASH_BYTES;
+    return name.len >= NAME_BYTES && dot_replica(note->dot) == dot_replica(dot) && note->dot.v > dot.v &&
+           take_big_endian(name.data + 8, WRITER_BYTES) == note_writer_bits(replicas_id(shard->config.replicas, dot_replica(dot)));
+}
+
+struct noted_key {
+    const struct shard *shard;
+    const struct key *key;
+};
+
+/* With KIND_KEY, a note about any value will do. */
+static bool has_purged_note(enum kind kind, struct dot dot, const void *arg) {
+    const struct shard *shard = ((const struct noted_key *)arg)->shard;
+    struct part_walk walk = key_notes(((const struct noted_key *)arg)->key);
+    struct view view;
+    struct note note;
+    for (const struct field *field; walk.part && (field = part_next(&walk));) {
+        const struct element *e = field_element(field, &view);
+        for (uint32_t i = 0; i < e->sibling_count; i++) {
+            if (kind != KIND_KEY && !is_about(shard, field_name(field), &e->siblings[i], kind, dot)) continue;
+            note_clear(&note);
+            join(&note, bytes_of(e->siblings[i].data, e->siblings[i].len));
+            if (note_purges(shard, &note).clock[PURGE_HARD]) return true;
+        }
+    }
+    return false;
+}
+
+/* Which of concurrent values wins is unknown, so each must be purged. */
+enum purged shard_lacked_purged(const struct shard *shard, uint64_t key_hash) {
+    const struct key *key = cache_of(shard)->sweep.has_tags ? shard_key_by_hash(shard, key_hash) : NULL;
+    if (!key || !key_has_notes(key) || key_is_whole(shard, key_hash)) return PURGED_NOT;
+    bool is_here = key_live(key), all = is_here ? key_is_purged(shard, key) : lacked_any(shard, key_hash, (struct dot){0});
+    struct noted_key noted = {shard, key};
+    if (!(is_here && all) && !has_purged_note(KIND_KEY, (struct dot){0}, &noted)) return PURGED_NOT;
+    return all && lacked_all(shard, key_hash, has_purged_note, &noted) ? PURGED_SURELY : PURGED_PERHAPS;
 }
 
 static void write_named(struct shard *shard, struct key_ref ref, struct key *key, struct note_name name, const struct note *note, int64_t now_ms) {

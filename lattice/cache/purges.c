@@ -1,6 +1,7 @@
 #include "lattice/cache/purges.h"
 
 #include "core/big_endian.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/state.h"
 
 #define CLOCK_MOST (UINT64_MAX >> 1) /* later clocks of peers are not believed, so that there is always a later one */
@@ -186,7 +187,8 @@ void purges_saw_tag(struct shard *shard, uint64_t tag, uint64_t clock) {
 }
 
 bool shard_may_be_purged(const struct shard *shard, uint64_t key_hash) {
-    return shard->config.purges && purges_heard(shard->config.purges) && key_lacks_notes(shard, key_hash);
+    return shard->config.purges && purges_heard(shard->config.purges) &&
+           (key_lacks_notes(shard, key_hash) || shard_lacked_purged(shard, key_hash) != PURGED_NOT);
 }
 
 bool shard_has_untagged(struct shard *shard) {

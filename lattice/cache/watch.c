@@ -11,6 +11,8 @@
  * shard, and there is no tracker and no observer, `watched` is NULL. */
 #include <assert.h>
 
+#include "lattice/cache/awaited.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/state.h"
 
 struct watched_key {
@@ -23,6 +25,7 @@ struct watched_key {
 struct watched {
     struct table keys;
     struct mem_account account; /* memory that is no data, and so is not counted as the shard's */
+    struct awaited_keys awaited;
     bool paused, hushed;
     const struct shard_tracker *tracker;   /* NULL: there is none */
     const struct shard_observer *observer; /* NULL: there is none */
@@ -106,7 +109,8 @@ static void show(struct shard *shard, struct shard_change change) {
     if (!w->observer || w->flushes || w->hushed) return;
     if (!cache_of(shard)->told) cache_of(shard)->told = 1; /* no key has this hash, but shard_unlock sees it */
     change.shard = shard->index;
-    change.hidden = held_is_hidden(shard, change.key.hash);
+    const struct awaited_key *awaited = awaited_find(&w->awaited, change.key.hash);
+    change.hidden = held_is_hidden(shard, change.key.hash) || (awaited && awaited->has_expired);
     w->observer->changed(w->observer->arg, &change);
 }
 
@@ -187,11 +191,70 @@ void watched_unnamed(struct shard *shard, uint64_t key_hash) {
     tell(shard, (struct key_ref){0});
 }
 
+const struct awaited_key *watched_awaited(const struct shard *shard, uint64_t key_hash) {
+    return cache_of(shard)->watched ? awaited_find(&cache_of(shard)->watched->awaited, key_hash) : NULL;
+}
+
+uint64_t watched_names_bytes(const struct shard *shard) { return cache_of(shard)->watched ? cache_of(shard)->watched->awaited.account.held : 0; }
+
+void watched_ghost_comes(struct shard *shard, const struct bare_write *write) {
+    struct watched *w = cache_of(shard)->watched;
+    struct key_ref ref = write->key;
+    const struct key *here = shard_key_by_hash(shard, ref.hash);
+    struct watched_key *key = find(shard, ref.hash);
+    if (key) key->state++;
+    if (!w->tracker && !w->observer) return;
+    if (!awaited_find(&w->awaited, ref.hash)) awaited_add(&w->awaited, ref)->has_expired = held_is_hidden(shard, ref.hash);
+    tell(shard, ref);
+    if (!(here && key_live(here)) && !lacked_any(shard, ref.hash, write->dot))
+        show(shard, (struct shard_change){.key = ref, .kind = CHANGE_BEGINS, .lives = true});
+    show(shard, (struct shard_change){.key = ref, .kind = CHANGE_ELEMENT, .type = type_of_kind(write->kind), .by = 1, .lives = true});
+}
+
+void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind) {
+    struct watched *w = cache_of(shard)->watched;
+    struct watched_key *watched = find(shard, key_hash);
+    struct awaited_key *one = awaited_find(&w->awaited, key_hash);
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (watched && !held_find(shard, key_hash)) watched->state++;
+    if (!one && w->tracker && !w->flushes && key_hash != cache_of(shard)->told)
+        w->tracker->changed(w->tracker->arg, shard->index, (struct key_ref){.hash = key_hash});
+    if (!one) return;
+    if (!one->has_expired) tell(shard, one->ref);
+    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ELEMENT, .type = type_of_kind(kind), .by = 1});
+    if (lacked_any(shard, key_hash, (struct dot){0})) return;
+    if (!key || !key_live(key)) show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ENDS});
+    awaited_remove(&w->awaited, one);
+}
+
+void watched_ghosts_expire(struct shard *shard, uint64_t key_hash) {
+    struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
+    if (!one || one->has_expired) return;
+    tell(shard, one->ref);
+    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_EXPIRED});
+    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_ENDS});
+    one->has_expired = true;
+}
+
+void watched_ghosts_prolonged(struct shard *shard, uint64_t key_hash) {
+    struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
+    if (!one || !one->has_expired) return;
+    tell(shard, one->ref);
+    show(shard, (struct shard_change){.key = one->ref, .kind = CHANGE_BEGINS, .lives = true});
+    one->has_expired = false;
+}
+
+void watched_refilled(struct shard *shard, uint64_t key_hash) {
+    struct awaited_key *one = awaited_find(&cache_of(shard)->watched->awaited, key_hash);
+    if (one && !lacked_any(shard, key_hash, (struct dot){0})) awaited_remove(&cache_of(shard)->watched->awaited, one);
+}
+
 void watched_reset(struct shard *shard) {
     size_t at = 0;
     struct watched_key *key;
     if (!cache_of(shard)->watched) return;
     while ((key = table_next(&cache_of(shard)->watched->keys, &at))) key->state++;
+    awaited_fini(&cache_of(shard)->watched->awaited);
     tell(shard, (struct key_ref){0});
 }
 
@@ -200,6 +263,7 @@ void watched_free(struct shard *shard) {
     if (!cache_of(shard)->watched) return;
     for (struct watched_key *key; (key = table_next(&cache_of(shard)->watched->keys, &at));) mem_free(key);
     table_fini(&cache_of(shard)->watched->keys, &cache_of(shard)->watched->account);
+    awaited_fini(&cache_of(shard)->watched->awaited);
     mem_free(cache_of(shard)->watched);
     cache_of(shard)->watched = NULL;
     shard->tells_all = false;

@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "lattice/cache/awaited.h"
 #include "lattice/cache/shortcuts.h"
 #include "lattice/values/score.h"
 
@@ -42,6 +43,8 @@ void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t 
     bool was_live = key && key_live(key), unseen = key && cache_of(shard)->watched && !key_visible(key, now_ms);
     uint64_t n = next_dot(shard, now_ms);
     if (unseen && was_live && key_expiry(key) <= now_ms) watched_expired(shard, key, hash);
+    if (cache_of(shard)->watched && watched_awaited(shard, hash) && expiry_due(shard, key, hash, NULL) <= now_ms)
+        watched_ghosts_expire(shard, hash);
     if (unseen) watched_pause(shard, true); /* only leftovers are removed */
     if (key && shard->tallies) key_bury_large(shard, key, may_bury_own);
     key_drop_all(shard, key, hash, clear_element, see_and_remove, &shard);

@@ -341,7 +341,7 @@ static void add_ghosts(struct shard *shard, const struct answer *a) {
         }
         bool is_new = !has_value(a, ghost->dot);
         if (is_new) ghosts_learn(shard, ghost);
-        shard->hooks->arrived_evicted(shard, ghost, is_new);
+        ghost_arrived(shard, ghost, is_new);
     }
 }
 

@@ -13,7 +13,6 @@
 #include "lattice/replication/delta.h"
 #include "lattice/replication/patches.h"
 #include "lattice/replication/reserved.h"
-#include "lattice/storage/ghosts.h"
 
 static bool has_newer_own(const struct element *e, uint32_t self, uint64_t n) {
     for (uint32_t i = 0; i < e->sibling_count; i++) {
@@ -176,20 +175,6 @@ enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_
     return STATUS_OK;
 }
 
-static bool read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
-    enum kind kind = kind_of(u->field_hash);
-    struct ghost ghost = {.key_hash = u->key_hash, .field_hash = u->field_hash, .dot = dot_make(d->origin, u->n),
-                          .database = (uint8_t)database_of(u->key), .key = u->key};
-    if (u->flags & FLAG_LIVE || !(u->flags & FLAG_NAMED) == !(u->flags & FLAG_KEYED) || kind == KIND_KEY || kind_adds(kind)) return false;
-    if (!lean_may_omit(u->key, kind, ghost.dot) || u->n <= d->last_value) return false;
-    ghost.timed = wire_read_u64(r) & MARK_TIMED;
-    ghost.hash = wire_read_u64(r);
-    d->last_value = d->last_ghost = u->n;
-    u->ghost_at = (uint32_t)d->parsed.ghost_count;
-    *MORE(&d->parsed, ghost) = ghost;
-    return true;
-}
-
 bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past) {
     struct unit *u = MORE(&d->parsed, unit);
     *u = (struct unit){.n = d->lo + past};
@@ -209,7 +194,7 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
     if (u->flags & FLAG_LIVE && u->n <= d->last_ghost) return false; /* no write is both a value and a ghost */
     if (u->flags & FLAG_LIVE && u->n > d->last_value) d->last_value = u->n;
     if (u->flags & FLAG_EVICTED) {
-        if (!read_ghost(r, d, u)) return false;
+        if (!lean_read_ghost(r, d, u)) return false;
     } else if (u->flags & FLAG_PATCH) {
         if (!patch_read(r, &d->parsed, u, dot_make(d->origin, u->n))) return false;
     } else if (u->flags & FLAG_LIVE) {
@@ -291,11 +276,8 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
     }
     struct superseded s = {d->origin, u->n, u->removed_count ? d->parsed.removed_dots + u->removed_at : NULL, u->removed_count};
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
-    const struct ghost *ghost = u->flags & FLAG_EVICTED ? &d->parsed.ghosts[u->ghost_at] : NULL;
-    bool learns = ghost && !context_has(&shard->context, ghost->dot);
-    if (learns) ghosts_learn(shard, ghost); /* first, so that the key never looks deleted */
+    if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
     if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
-    if (learns) shard->hooks->arrived_evicted(shard, ghost, true);
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);
 }

@@ -1,4 +1,4 @@
-/* The parser of deltas (delta.c), for lean.c. */
+/* What delta.c and lean.c share. */
 #ifndef ANNEAL_LATTICE_REPLICATION_DELTA_H
 #define ANNEAL_LATTICE_REPLICATION_DELTA_H
 
@@ -14,5 +14,9 @@ struct delta {
 /* False: the delta is malformed. `past` is the number with which the unit begins. */
 bool delta_read_head(struct wire_reader *r, struct delta *d);
 bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct delta *d, uint64_t past);
+
+/* For a unit with FLAG_EVICTED, whose name was read. */
+bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u);
+void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u);
 
 #endif

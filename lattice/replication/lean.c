@@ -60,6 +60,30 @@ bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size
     return valid;
 }
 
+bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
+    enum kind kind = kind_of(u->field_hash);
+    struct ghost ghost = {.key_hash = u->key_hash,
+                          .field_hash = u->field_hash,
+                          .dot = dot_make(d->origin, u->n),
+                          .database = (uint8_t)database_of(u->key),
+                          .key = u->key};
+    if (u->flags & FLAG_LIVE || !(u->flags & FLAG_NAMED) == !(u->flags & FLAG_KEYED) || kind == KIND_KEY || kind_adds(kind)) return false;
+    if (!lean_may_omit(u->key, kind, ghost.dot) || u->n <= d->last_value) return false;
+    ghost.timed = wire_read_u64(r) & MARK_TIMED;
+    ghost.hash = wire_read_u64(r);
+    d->last_value = d->last_ghost = u->n;
+    u->ghost_at = (uint32_t)d->parsed.ghost_count;
+    *MORE(&d->parsed, ghost) = ghost;
+    return true;
+}
+
+void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    const struct ghost *ghost = &p->ghosts[u->ghost_at];
+    if (context_has(&shard->context, ghost->dot)) return;
+    ghosts_learn(shard, ghost);
+    ghost_arrived(shard, ghost, true);
+}
+
 bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most, struct buf *dots) {
     shard_assert_held(shard);
     const struct key *key = shard_key_by_hash(shard, key_hash);

@@ -116,7 +116,7 @@ bool ghosts_have(const struct shard *shard, uint64_t key_hash) {
 bool ghosts_have_value(const struct shard *shard, uint64_t key_hash) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (ghost.field_hash != KIND_EXPIRY && !kind_is_remark(kind_of(ghost.field_hash))) return true;
+        if (ghost_is_value(&ghost)) return true;
     return false;
 }
 
@@ -257,16 +257,20 @@ struct dropping {
     const void *scope;
     bool (*gone)(struct dot dot, const void *arg);
     const void *arg;
+    enum kind kind; /* for the hook */
 };
 
 static bool is_dropped(const struct ghost *ghost, void *arg) {
-    const struct dropping *d = arg;
-    return (d->element == KIND_KEY || ghost->field_hash == d->element) && (!d->in_scope || d->in_scope(ghost, d->scope)) && d->gone(ghost->dot, d->arg);
+    struct dropping *d = arg;
+    bool goes = (d->element == KIND_KEY || ghost->field_hash == d->element) && (!d->in_scope || d->in_scope(ghost, d->scope)) && d->gone(ghost->dot, d->arg);
+    if (goes && ghost_is_value(ghost)) d->kind = kind_of(ghost->field_hash);
+    return goes;
 }
 
 static size_t drop(struct shard *shard, uint64_t key_hash, struct dropping *d) {
+    d->kind = KIND_KEY;
     size_t count = ghosts_take_if(shard, key_hash, is_dropped, d);
-    if (count && shard->spill) shard->hooks->ghosts_removed(shard, key_hash);
+    if (count && (shard->spill || shard->tells_all)) shard->hooks->ghosts_removed(shard, key_hash, d->kind);
     return count;
 }
 
@@ -278,7 +282,7 @@ size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_has
 
 void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost *ghost, const void *scope), const void *scope,
                         bool (*gone)(struct dot dot, const void *arg), const void *arg) {
-    struct dropping d = {KIND_KEY, in_scope, scope, gone, arg};
+    struct dropping d = {KIND_KEY, in_scope, scope, gone, arg, KIND_KEY};
     for (uint64_t hash = 0; ghosts_next_key(shard, hash, &hash);) {
         drop(shard, hash, &d);
         if (!++hash) break;
@@ -308,6 +312,11 @@ void ghosts_learn(struct shard *shard, const struct ghost *ghost) {
     if (shard->config.total) atomic_fetch_add_explicit(&shard->config.total->learned, 1, memory_order_relaxed);
     if (shard_key_by_hash(shard, ghost->key_hash)) key_note_partial(shard, ghost->key_hash);
     shard->touched = true;
+}
+
+void ghost_arrived(struct shard *shard, const struct ghost *g, bool is_new) {
+    struct key_ref key = {ghost_is_value(g) ? g->key : (struct bytes){0}, g->key_hash};
+    shard->hooks->arrived_evicted(shard, &(struct bare_write){key, kind_of(g->field_hash), g->dot, g->at_ms}, is_new);
 }
 
 void ghosts_fini(struct shard *shard) {

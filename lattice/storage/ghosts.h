@@ -33,6 +33,8 @@ struct ghost {
     struct bytes key; /* only in a lean message (replication/lean.h): the key's name. Else its `data` is NULL */
 };
 
+static inline bool ghost_is_value(const struct ghost *g) { return g->field_hash != KIND_EXPIRY && !kind_is_remark(kind_of(g->field_hash)); }
+
 /* An expiry fits into a ghost unless its time is absurd, and a dot unless its counter is. */
 bool ghost_takes_time(int64_t at_ms);
 #define GHOST_COUNTER_BITS 38U
@@ -49,6 +51,7 @@ struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *ha
 void ghosts_add(struct shard *shard, const struct ghost *ghost);
 /* Adds a ghost that a peer sent, and of which neither the ghost nor the value is here yet. */
 void ghosts_learn(struct shard *shard, const struct ghost *ghost);
+void ghost_arrived(struct shard *shard, const struct ghost *ghost, bool is_new); /* tells the hooks */
 /* Removes the ghosts of an element, or of a whole key (KIND_KEY), for which gone() is true; it is called once for each. Returns how many. */
 size_t ghosts_drop_if(struct shard *shard, uint64_t key_hash, uint64_t field_hash, bool (*gone)(struct dot dot, const void *arg), const void *arg);
 /* The same for all ghosts for which in_scope() is true. NULL: all are. */

@@ -8,7 +8,6 @@
 
 struct agenda;
 struct field_life;
-struct ghost;
 struct handle;
 
 struct payload {
@@ -26,6 +25,14 @@ struct arrival {
     uint32_t count;
 };
 
+/* A write that has come without its value. */
+struct bare_write {
+    struct key_ref key; /* the name's `data` is NULL unless it is a value of a lean message */
+    enum kind kind;
+    struct dot dot;
+    int64_t at_ms; /* of an expiry */
+};
+
 struct hooks {
     /* Any change. So that plain writes pay nothing, the first one is left out for strings and for removals that leave no dead increments,
      * and the second one for live keys whose verdict stays. `tells_all` and `tells_keys` of the shard ask for these, too. */
@@ -39,13 +46,14 @@ struct hooks {
     void (*removed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool by_delete);
     void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms); /* the sender's expiry, or NULL */
     void (*arrived)(struct shard *shard, const struct arrival *arrival);
-    /* A dot has come without its value. Not `is_new`: the same message has the value, too. */
-    void (*arrived_evicted)(struct shard *shard, const struct ghost *ghost, bool is_new);
+    /* Not `is_new`: the same message has the value, too. */
+    void (*arrived_evicted)(struct shard *shard, const struct bare_write *write, bool is_new);
     void (*flushes)(struct shard *shard, bool begins);
     /* Evicted values are about to come back, or have come back, at this key. No client has changed it. */
     void (*refills)(struct shard *shard, uint64_t key_hash, bool begins);
-    void (*needs_base)(struct shard *shard, uint64_t key_hash);     /* a patch from the log changes this string, which may have spilled */
-    void (*ghosts_removed)(struct shard *shard, uint64_t key_hash); /* by a write, in a shard that spills */
+    void (*needs_base)(struct shard *shard, uint64_t key_hash); /* a patch from the log changes this string, which may have spilled */
+    /* A write has removed ghosts. `kind` is that of one of their values; KIND_KEY: they were all expiries and notes. */
+    void (*ghosts_removed)(struct shard *shard, uint64_t key_hash, enum kind kind);
     void (*folds)(struct shard *shard, bool begins); /* the next change of an element leaves its value as it is (replication/fold.c) */
     void (*merge_ends)(struct shard *shard);
 };

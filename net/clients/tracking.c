@@ -152,6 +152,14 @@ static void key_changed(struct trackers *t, struct shard_keys *keys, uint64_t ha
 static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
     struct trackers *t = arg;
     if (database_is_hidden(database_of(key.name))) return;
+    if (key.hash && !key.name.data) {
+        const struct read_key *read = find(&t->shards[shard], key.hash);
+        struct buf name = {0}; /* a copy, since the key is forgotten */
+        if (read) buf_put_bytes(&name, buf_bytes(&read->name));
+        if (read) key_changed(t, &t->shards[shard], key.hash, buf_bytes(&name));
+        buf_fini(&name);
+        return;
+    }
     if (key.hash) {
         key_changed(t, &t->shards[shard], key.hash, database_shown(key.name));
         return;

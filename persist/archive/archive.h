@@ -136,6 +136,9 @@ void archive_capture(struct archive *a, uint32_t shard);
 /* Looks for the values of the ghosts that these shards lack. Call it only while archive_refills is false, which it is again when that is over. */
 void archive_refill(struct archive *a, const bool *shards);
 bool archive_refills(struct archive *a);
+/* No member has the missing values of this key, but their writer may have stored them. True until the store was searched for them, which it
+ * begins. Call with the shard's lock, and not beside archive_refill. */
+bool archive_seeks(struct archive *a, uint32_t shard, uint64_t key_hash);
 void archive_members(struct archive *a, struct bytes table);
 /* The format level (lattice/storage/level.h) is about to rise. Objects have it from now on, and a segment is stored at once to say so. */
 void archive_raise(struct archive *a, unsigned level);

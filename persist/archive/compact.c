@@ -15,6 +15,7 @@
  * adds what its own images know better, or gives up.
  *
  * The new manifest also keeps naming all objects of the one before whose writes are not in the new images. */
+#include "lattice/cache/lacked.h"
 #include "persist/archive/state.h"
 
 #define JITTER_US INT64_C(3000000)
@@ -120,7 +121,7 @@ static bool lacks_own_segments(struct archive *a) {
     return c->was_stored > 0;
 }
 
-static bool has_grown(struct archive *a) {
+static bool has_grown(struct archive *a, unsigned times) {
     struct compactor *c = &a->compactor;
     uint64_t bytes = 0, count = 0, percent = atomic_load(&a->rewrite_percent);
     if (!percent) return false;
@@ -129,17 +130,19 @@ static bool has_grown(struct archive *a) {
         bytes += c->segments.keys[i].size;
         count++;
     }
+    bytes /= times, count /= times;
     uint64_t many = c->manifest_bytes / SEGMENT_BYTES_MEAN;
     return count >= (many > SEGMENTS_MIN ? many : SEGMENTS_MIN) ||
            (bytes >= atomic_load(&a->rewrite_bytes_min) && bytes >= c->manifest_bytes / 100 * percent);
 }
 
-/* A node that evicts in front of a larger one leaves checkpoints to that one. */
-static bool has_most_values(struct archive *a) {
+/* A node that evicts in front of a larger one leaves checkpoints to that one. A node that waits for values from a slow link leaves them to
+ * others until one `is_overdue`: all nodes may be waiting. */
+static bool has_most_values(struct archive *a, bool is_overdue) {
     uint32_t whole = 0;
     for (uint32_t s = 0; s < a->config.shard_count; s++) {
         shard_lock(a->config.shards[s]);
-        whole += !shard_lacked_count(a->config.shards[s]);
+        whole += !shard_lacked_count(a->config.shards[s]) || (is_overdue && shard_cut_to_values(a->config.shards[s], NULL));
         shard_unlock(a->config.shards[s]);
     }
     return 2 * whole >= a->config.shard_count;
@@ -150,9 +153,9 @@ static bool has_most_values(struct archive *a) {
 static void decide(struct archive *a) {
     struct compactor *c = &a->compactor;
     bool save = atomic_load(&a->save);
-    if (!save && !has_grown(a)) {
+    if (!save && !has_grown(a, 1)) {
         compact_idle(a);
-    } else if (!has_most_values(a)) {
+    } else if (!has_most_values(a, save || has_grown(a, 2))) {
         atomic_store(&a->save, false);
         compact_idle(a);
     } else if (save || c->second_look) {

@@ -1,5 +1,6 @@
 /* Reads the store for values that a node lacks although it has applied their writes, as after damage to its SSD. It reads the newest checkpoint
  * of these shards and all segments, and takes nothing but the values of ghosts. */
+#include "lattice/cache/lacked.h"
 #include "persist/archive/state.h"
 
 void archive_refill(struct archive *a, const bool *shards) {
@@ -12,6 +13,30 @@ void archive_refill(struct archive *a, const bool *shards) {
 }
 
 bool archive_refills(struct archive *a) { return atomic_load(&a->refill.runs); }
+
+bool archive_seeks(struct archive *a, uint32_t shard, uint64_t key_hash) {
+    struct refill *r = &a->refill;
+    if (shard_level(a->config.shards[shard]) < LEVEL_FAR_LINKS) return false;
+    pthread_mutex_lock(&a->lock);
+    bool runs = atomic_load(&r->runs);
+    bool begins = !runs && !shard_lacks_within(a->config.shards[shard], key_hash, r->sought ? &r->sought[shard] : &(struct vclock){0});
+    if (begins) {
+        r->shards = mem_realloc(r->shards, a->config.shard_count * sizeof *r->shards);
+        for (uint32_t s = 0; s < a->config.shard_count; s++) r->shards[s] = shard_lacks_values(a->config.shards[s]);
+        atomic_store(&r->runs, true);
+    }
+    pthread_mutex_unlock(&a->lock);
+    if (begins && a->config.wake) a->config.wake(a->config.wake_arg);
+    return runs || begins;
+}
+
+static void note_sought(struct archive *a) {
+    struct refill *r = &a->refill;
+    archive_free_vectors(a, r->sought);
+    r->sought = archive_applied(a);
+    for (uint32_t s = 0; s < a->config.shard_count; s++)
+        if (!r->shards[s]) vclock_fini(&r->sought[s]);
+}
 
 static bool open_fetched(struct archive *a, struct fetch *f, enum object_kind kind, struct object *object, struct buf *plain) {
     a->refill.has_missed |= f->request.result == STORE_MISSING;
@@ -104,6 +129,7 @@ void refill_step(struct archive *a) {
     unsigned before = r->step;
     if (r->step == REFILL_BEGIN) {
         r->has_missed = false;
+        note_sought(a);
         listing_begin_exact(a, &r->segments, store, "segment/", NULL);
         r->step = REFILL_LISTING_SEGMENTS;
     } else if (r->step == REFILL_LISTING_SEGMENTS && listing_over(a, &r->segments)) {
@@ -136,5 +162,6 @@ void refill_fini(struct archive *a) {
     fetch_fini(&r->fetch);
     sweep_fini(&r->sweep);
     patch_bases_fini(&r->bases);
+    archive_free_vectors(a, r->sought);
     mem_free(r->shards);
 }

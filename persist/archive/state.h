@@ -372,6 +372,7 @@ struct refill {
     struct fetch fetch;
     struct sweep sweep;
     struct patch_bases bases;
+    struct vclock *sought; /* by shard: what was applied when the last search began; NULL: none has */
     bool has_missed; /* an object */
     uint32_t repeats;
 };

@@ -4,6 +4,7 @@
  *
  * input := message*
  * message := kind, length (2 bytes), bytes as they come after opening */
+#include "lattice/replication/lean.h"
 #include "test/fuzz/fuzz.h"
 #include "test/fuzz/side.h"
 
@@ -86,6 +87,23 @@ static void read_stable(struct side *s, struct wire_reader *r) {
     vclock_fini(&stable);
 }
 
+/* A delta that the shard takes has a lean copy, which adds nothing to it. */
+static enum status read_delta(struct side *s, struct wire_reader *r) {
+    struct wire_reader whole = *r, lean = *r;
+    struct buf copy = {0};
+    bool is_copied = delta_copy_lean(s->shard, &whole, 1, &copy);
+    enum status status = shard_read_delta(s->shard, r, s->now_ms);
+    CHECK(is_copied ? copy.len : !copy.len && status == STATUS_ERR_MALFORMED);
+    if (status == STATUS_OK) {
+        uint64_t digest = shard_digest(s->shard);
+        lean.at = copy.data, lean.end = copy.data + copy.len;
+        if (shard_read_delta(s->shard, &lean, s->now_ms) == STATUS_OK) CHECK(lean.at == lean.end);
+        CHECK(whole.at == r->at && shard_digest(s->shard) == digest);
+    }
+    buf_fini(&copy);
+    return status;
+}
+
 static void read_message(struct side *s, struct shard **gathered, enum kind_of_message kind, struct bytes bytes) {
     struct wire_reader r;
     struct shard_refinement finer;
@@ -102,7 +120,7 @@ static void read_message(struct side *s, struct shard **gathered, enum kind_of_m
     switch (kind) {
     case PIECE: status = shard_read_piece(s->shard, &r, gathered); break;
     case LAST_PIECE: status = read_last_piece(s, gathered, &r); break;
-    case DELTA: status = shard_read_delta(s->shard, &r, s->now_ms); break;
+    case DELTA: status = read_delta(s, &r); break;
     case SUMMARY: read_summary(s, &r); break;
     case REFINEMENT: (void)shard_read_refinement(&r, &finer); break;
     case CONTEXT: read_context(&r); break;
@@ -155,6 +173,22 @@ static void put_delta(struct buf *seed, struct side *from, uint64_t after) {
     put_message(seed, DELTA, &writer);
 }
 
+static void put_lean_delta(struct buf *seed, struct side *from) {
+    struct wire_writer writer;
+    struct wire_reader reader;
+    struct buf whole = {0};
+    uint64_t upto;
+    wire_init(&writer, from->replicas);
+    CHECK(shard_write_delta(from->shard, &writer, 0, &upto) == STATUS_OK);
+    wire_finish(&writer, &whole);
+    writer.body.len = 0;
+    CHECK(wire_open(&reader, buf_bytes(&whole), from->replicas) == STATUS_OK);
+    CHECK(delta_copy_lean(from->shard, &reader, 1, &writer.body));
+    put_message(seed, DELTA, &writer);
+    wire_close(&reader);
+    buf_fini(&whole);
+}
+
 static void put_answer(struct buf *seed, struct side *from, enum kind_of_message kind) {
     struct side asker;
     struct wire_writer writer;
@@ -182,12 +216,12 @@ static void put_what_is_left(struct buf *seed, struct bytes rest) {
     buf_put_bytes(seed, rest);
 }
 
-static void put_pieces(struct buf *seed, struct side *from) {
+static void put_pieces(struct buf *seed, struct side *from, uint64_t large_bytes) {
     struct buf rest = {0};
     do {
         struct wire_writer writer;
         wire_init(&writer, from->replicas);
-        CHECK(shard_write_piece(from->shard, &writer, &nothing, &rest, 60) == STATUS_OK);
+        CHECK(shard_write_piece(from->shard, &writer, &(struct shard_summary){.large_bytes = large_bytes}, &rest, 60) == STATUS_OK);
         put_message(seed, rest.len ? PIECE : LAST_PIECE, &writer);
         put_what_is_left(seed, buf_bytes(&rest));
     } while (rest.len);
@@ -216,13 +250,14 @@ void fuzz_seeds(void) {
     struct side from;
     side_init(&from, 2);
     side_write_some(&from);
-    for (int what = 0; what < 9; what++) {
+    for (int what = 0; what < 10; what++) {
         struct buf seed = {0};
         if (what == 1) shard_flush(from.shard, from.now_ms);
         if (what == 2) side_write_some(&from);
+        if (what == 2) put_lean_delta(&seed, &from);
         if (what < 4) put_delta(&seed, &from, what == 3 ? 5 : 0);
         if (what >= 4 && what < 7) put_answer(&seed, &from, (enum kind_of_message)(ANSWER + what - 4));
-        if (what == 8) put_pieces(&seed, &from);
+        if (what >= 8) put_pieces(&seed, &from, what == 9);
         put_rest(&seed, &from);
         fuzz_seed(buf_bytes(&seed));
         buf_fini(&seed);

@@ -554,8 +554,23 @@ static void malformed_messages_about_evicted_values_are_refused(void **state) {
     assert_false(gossip_hand_over(g, &found));
 }
 
+static size_t logged_bytes;
+static void on_logged(void *self, struct bytes record) { (void)self, logged_bytes += record.len; }
+
+static void a_fetched_value_is_logged_once(void **state) {
+    (void)state;
+    config.applied.deltas = on_logged;
+    start_evicted(1);
+    answer(11, 1, HAS_GHOST);
+    assert_int_equal(logged_bytes, 0);
+    answer(11, 1, HAS_VALUE), answer(11, 1, HAS_VALUE);
+    assert_in_range(logged_bytes, 100, 199);
+    expect("fetched; fetched");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        puppet_test(a_fetched_value_is_logged_once),
         puppet_test(a_key_is_lost_when_all_members_have_said_twice_that_they_lack_it),
         puppet_test(a_value_that_has_reached_a_member_after_its_answer_is_found),
         puppet_test(answers_to_earlier_or_unknown_questions_do_not_count),

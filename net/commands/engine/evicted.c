@@ -18,6 +18,7 @@
 #include <time.h>
 
 #include "gossip/services/holders.h"
+#include "lattice/cache/lacked.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/holding.h"
@@ -40,7 +41,7 @@ static bool may_be_lost(const struct node *node) {
 /* A write that only asks whether the key exists goes by the expiry that is here. */
 static enum lack lack_of(const struct call *call, enum need need, struct shard *shard, struct key_ref ref) {
     int64_t expiry;
-    if (!shard_has_ghosts(shard, ref.hash)) return LACKS_NOTHING;
+    if (!shard_has_ghosts(shard, ref.hash) || shard_lacked_purged(shard, ref.hash) == PURGED_SURELY) return LACKS_NOTHING;
     bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
     if ((need == NEEDS_VALUE || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref)) return LACKS_VALUE;

@@ -1,0 +1,80 @@
+#include "lattice/cache/lacked.h"
+
+#include "lattice/cache/writes.h"
+#include "lattice/storage/ghosts.h"
+#include "lattice/values/past.h"
+
+bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum kind kind, struct dot dot, const void *arg),
+                const void *arg) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost_is_value(&ghost) && !holds(kind_of(ghost.field_hash), ghost.dot, arg)) return false;
+    return true;
+}
+
+static bool has_dot(enum kind kind, struct dot dot, const void *other) { return (void)kind, dot.v == ((const struct dot *)other)->v; }
+
+bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except) { return !lacked_all(shard, key_hash, has_dot, &except); }
+
+bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (shard_level(shard) < LEVEL_FAR_LINKS || !shard_lacks_values(shard) || !key || !key_has_expiry(key)) return false;
+    bool has_later = lifetime_end(key, VERDICT_LATEST) > now_ms, may_last = false;
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); !may_last && ghosts_next(shard, &w, &ghost);)
+        may_last = ghost.learned && ghost_is_value(&ghost) && (has_later || (ghost.field_hash == KIND_STRING && !ghost.timed));
+    return may_last;
+}
+
+/* A string or a field may have replaced an older value, and the other fields may make no sense without it. */
+static bool is_item(const struct ghost *ghost) {
+    enum kind kind = kind_of(ghost->field_hash);
+    return ghost->learned && (kind == KIND_ITEM || kind == KIND_ENTRY || kind == KIND_MEMBER || kind == KIND_SCORED);
+}
+
+/* For peers, the write also removes this node's earlier writes to the element. So it removes all of the element here. */
+static void remove_item(struct shard *shard, const struct ghost *ghost, int64_t now_ms) {
+    struct key *key = shard_key_by_hash(shard, ghost->key_hash);
+    struct handle handle;
+    uint64_t n = next_dot(shard, now_ms);
+    ghosts_drop_if(shard, ghost->key_hash, ghost->field_hash, see_and_remove, (const void *)&shard);
+    bool was_live = key && key_live(key);
+    bool found = key && handle_find(shard, key, ghost->key_hash, ghost->field_hash, (struct bytes){0}, &handle);
+    if (found) clear_element(shard, &handle, NULL);
+    log_mutation(shard, n, ghost->key_hash, ghost->field_hash, (struct bytes){0});
+    if (found) handle_settle(shard, &handle, was_live);
+}
+
+bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
+    shard_assert_held(shard);
+    struct ghost ghost;
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (shard_level(shard) < LEVEL_FAR_LINKS || !key || !key_live(key) || key_is_whole(shard, key_hash)) return false;
+    if (sum && shard_evicted_sum(shard, key_hash) != sum) return false;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (!is_item(&ghost)) return false;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost); w = ghosts_of(shard, key_hash))
+        remove_item(shard, &ghost, now_ms);
+    return true;
+}
+
+bool shard_cut_to_values(const struct shard *shard, struct vclock *applied) {
+    struct ghost ghost;
+    if (shard_level(shard) < LEVEL_FAR_LINKS || shard_lacked_count(shard) != shard->ghosts.learned) return false;
+    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
+        if (ghost.learned && (dot_is_own(ghost.dot, shard) || replica_is_retired(shard->config.replicas, dot_replica(ghost.dot))))
+            return false;
+    for (struct ghost_walk w = ghosts_all(); applied && ghosts_next(shard, &w, &ghost);) {
+        if (!ghost.learned || dot_counter(ghost.dot) > vclock_get(applied, dot_replica(ghost.dot))) continue;
+        vclock_drop(applied, dot_replica(ghost.dot));
+        if (dot_counter(ghost.dot) > 1) vclock_raise(applied, dot_replica(ghost.dot), dot_counter(ghost.dot) - 1);
+    }
+    return true;
+}
+
+bool shard_lacks_within(const struct shard *shard, uint64_t key_hash, const struct vclock *applied) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.learned && dot_counter(ghost.dot) > vclock_get(applied, dot_replica(ghost.dot))) return false;
+    return true;
+}

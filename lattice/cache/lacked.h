@@ -1,0 +1,31 @@
+/* What a shard can tell of values that it has never had: a peer sent only their ghosts (replication/lean.h).
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_CACHE_LACKED_H
+#define ANNEAL_LATTICE_CACHE_LACKED_H
+
+#include "lattice/storage/keys.h"
+
+/* True if holds() is true for each missing value of the key. Expiries and notes are no values. */
+bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum kind kind, struct dot dot, const void *arg),
+                const void *arg);
+bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except); /* `except` may be {0} */
+
+/* note.c: what the notes that are here say of a key with ghosts. PERHAPS: it depends on the missing values. */
+enum purged { PURGED_NOT, PURGED_PERHAPS, PURGED_SURELY };
+enum purged shard_lacked_purged(const struct shard *shard, uint64_t key_hash);
+
+/* For a key that is due: true if a missing value may last longer. A node that has the values removes the key, or this one when they have come. */
+bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
+
+/* shard_end_lost for a node that evicts nothing. If only items, entries or members are lost that never came, it removes these and keeps
+ * the rest, as if their writes had been lost. False: it has done nothing. */
+bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
+
+/* Lowers a copy of shard_applied until it covers no write whose value is missing. False, and no change: the shard has evicted values
+ * itself, or lacks one of a retired replica, which a vector cannot leave out. `applied` may be NULL. */
+bool shard_cut_to_values(const struct shard *shard, struct vclock *applied);
+/* True if the vector covers all values of the key that were never here. */
+bool shard_lacks_within(const struct shard *shard, uint64_t key_hash, const struct vclock *applied);
+
+#endif
