@@ -225,7 +225,7 @@ static void print_figures(const struct scenario *s) {
 }
 
 void readers_close(struct scenario *s) {
-    if (s->swarm->measures) print_figures(s);
+    if (s->swarm->measures || s->is_verbose) print_figures(s);
     for (unsigned figure = 0; figure < FIGURES; figure++) buf_fini(&s->readers->delays[figure]);
     buf_fini(&s->readers->probes);
     mem_free(s->readers);

@@ -85,7 +85,7 @@ static void check_bytes(struct scenario *s, uint32_t to) {
         bytes += world_link_bytes(s->world, from, to);
         queue_us = later_of(queue_us, s->traffic->links[from][to].queue_us_most);
     }
-    if (s->swarm->measures)
+    if (s->swarm->measures || s->is_verbose)
         printf("into r%u: %llu kB for %llu kB of compressed values (%llu kB allowed), longest queue %lld ms\n", to, bytes / 1000,
                needed / 1000, allowed / 1000, (long long)queue_us / 1000);
     if (bytes > allowed)
