@@ -38,7 +38,7 @@ static const struct listeners listeners = {
                [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop},
                [MEMBER_HAS_ROOM] = {requests_serve, wants_serve},
                [MEMBER_CUT_OFF] = {pulls_forget, wants_drop},
-               [MEMBER_GOES] = {views_end, tokens_end, points_end, pulls_end, receipts_end, holdings_end, digests_end},
+               [MEMBER_GOES] = {views_end, tokens_end, points_end, behind_end, pulls_end, receipts_end, holdings_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
     .starts_over = {stable_start_over, expired_forget, pulls_forget_all, digests_start_over, receipts_start_over, holdings_start_over, points_start_over, tokens_start_over, history_start_over, retire_start_over}};
 
@@ -174,6 +174,8 @@ static int64_t do_what_is_due(struct gossip *g) {
     members_tick(g);
     members_save(g);
     foreign_tick(g);
+    one_way_tick(g);
+    behind_tick(g);
     next = earlier(next, founding_tick(g));
     stable_tick(g);
     next = earlier(next, histories_tick(g));

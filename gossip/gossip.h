@@ -85,7 +85,8 @@ struct gossip_config {
     int64_t replaced_ms; /* gone_ms for a member without a disk that another node has replaced (places.c); 0: none is found so */
     struct retire_config retire; /* its functions get applied.self */
     int64_t away_ms; /* eviction does not count on a member that was silent for so long */
-    int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes */
+    int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes, */
+    bool join_follows_progress; /* counted from the last progress, and not from the start */
     unsigned level;           /* the format level at which this node starts (levels.c); 0: the first */
     bool founds;              /* it goes to the highest level by itself when it is sure that the cluster is new */
     int64_t new_cluster_ms;   /* with nobody to join, it waits so long for members of an older cluster before it is sure */
@@ -147,7 +148,7 @@ struct gossip_config {
 };
 #define GOSSIP_CONFIG_DEFAULT                                                             \
     .cluster_name = "", .address = "", .join = "", .region = "", .group = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
-    .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .message_bytes_max = UINT64_C(5) << 28, \
+    .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .join_follows_progress = true, .message_bytes_max = UINT64_C(5) << 28, \
     .piece_bytes = 4 << 20, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 
 struct gossip;
@@ -314,6 +315,7 @@ bool gossip_is_stranded(struct gossip *g, struct buf *why);
     X(KEY, "cluster-key-file", "is turned away by the nodes that it has reached; give it their cluster-key-file")                      \
     X(NODE_ID, "node-id", "has the node id of a process that was there before it; start it with an empty dir, and without node-id") \
     X(GROUP, "group", "has a group that does not fit its cluster; its log says why")                                                   \
+    X(ONE_WAY, "gossip-advertise", "reaches its peers, but they cannot dial it; check its gossip-advertise and the firewall")          \
     X(FULL, "refused", "has no place among the nodes of all groups")
 #define X(name, word, text) UNFIT_##name,
 enum unfit { UNFITS(X) };

@@ -10,6 +10,8 @@
 #include <stdio.h>
 
 #include "core/version.h"
+#include "gossip/replication/behind.h"
+#include "gossip/replication/joining.h"
 #include "lattice/replication/conflicts.h"
 #include "lattice/readers.h"
 #include "net/clients/import_status.h"
@@ -91,6 +93,8 @@
     X(loading, GAUGE, YES, "whether the node has just started, and clients get LOADING")                           \
     X(joining, GAUGE, YES, "whether it has read what it had, and is still getting data from the others")           \
     X(joining_shards_left, GAUGE, COUNT, "parts of the keys of which it lacks something until then")               \
+    X(joining_stage, TEXT, NONE, "what its first copy of the data waits for: peers, writes, values; or done")      \
+    X(joining_stalled_ms, GAUGE, MILLISECONDS, "time since that copy last made progress; 0 when it is done")       \
     X(rdb_bgsave_in_progress, GAUGE, YES, "whether a checkpoint is being written to the disk")                     \
     X(rdb_last_save_time, GAUGE, UNIX_TIME, "when the last checkpoint was complete, or the node started")          \
     X(rdb_last_bgsave_status, GAUGE, OK, "how the last checkpoint ended")                                          \
@@ -151,12 +155,13 @@
     X(master_repl_offset, GAUGE, COUNT, "0: there is no stream to replicas") \
     X(peers, GAUGE, COUNT, "other members of the cluster")                                                   \
     X(peers_up, GAUGE, COUNT, "peers that this node is connected to and hears")                              \
+    X(missing_values, GAUGE, COUNT, "values that this node knows of and has yet to fetch; 0 on a node that evicts, which has evicted_values") \
     X(conflicts, COUNTER, COUNT, "concurrent writes with different values that have met here; clients read the newest") \
     X(refused, GAUGE, YES, "whether the cluster has no place for this node, which then serves no clients")   \
     X(format_level, GAUGE, COUNT, "the format level of what this node writes and sends")                     \
     X(format_level_highest, GAUGE, COUNT, "the highest level that this release knows; ANNEAL UPGRADE raises the cluster to it") \
     X(stranded, GAUGE, YES, "whether this node cannot speak with nodes that were there before it, and so serves no clients") \
-    X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id, group, refused; or no") \
+    X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id, group, gossip-advertise, refused; or no") \
     X(peers_differing, GAUGE, COUNT, "peers with other values of options that should be equal; ANNEAL NODES names them") \
     X(time_from, TEXT, NONE, "whose clocks expiries go by: majority, own (no other is known), or undecided") \
     X(clock_offset_ms, GAUGE, MILLISECONDS, "by how much this node's clock is ahead of the cluster's time")  \
@@ -229,6 +234,7 @@ struct snapshot {
     struct tier_status tier;
     struct member_info *members; /* this node first */
     size_t member_count;
+    struct region_list regions;
     struct database_counts databases[DATABASES_MAX];
 };
 
@@ -345,6 +351,9 @@ static void take_persistence(struct host *h, struct snapshot *s) {
     s->loading = atomic_load(&h->loading);
     s->joining = atomic_load(&h->joining);
     s->joining_shards_left = gossip_joining_left(h->node->gossip);
+    struct first_copy copy = gossip_first_copy(h->node->gossip);
+    set_text(s->joining_stage, "%s", copy.word);
+    s->joining_stalled_ms = copy.stalled_ms;
     s->rdb_bgsave_in_progress = s->aof_rewrite_in_progress = s->keeper.saving;
     s->rdb_last_save_time = (s->keeper.saved_at_ms ? s->keeper.saved_at_ms : h->started.wall_ms) / 1000;
     s->rdb_last_bgsave_status = s->aof_last_bgrewrite_status = s->keeper.last_save == STATUS_OK;
@@ -405,6 +414,8 @@ static void take_replication(struct host *h, struct snapshot *s) {
     s->members = mem_alloc(MEMBERS_MAX * sizeof *s->members);
     size_t known = gossip_members(gossip, s->members, MEMBERS_MAX);
     s->member_count = known < MEMBERS_MAX ? known : MEMBERS_MAX;
+    gossip_regions(gossip, &s->regions);
+    s->missing_values = (int64_t)gossip_first_copy(gossip).values_left;
     set_text(s->role, "master");
     s->peers = (int64_t)known - 1;
     for (size_t i = 1; i < s->member_count; i++) s->peers_up += s->members[i].status == MEMBER_UP && s->members[i].connected;
@@ -488,16 +499,34 @@ static void take_keyspace(struct host *h, struct snapshot *s) {
 static bool keeps_log(const struct snapshot *s) { return s->aof_enabled; }
 static bool has_object_store(const struct snapshot *s) { return s->object_store_enabled; }
 
+/* The name comes from a peer, and must not end its field or its line. */
+static void put_region_name(const char *field, const char *name, struct buf *out) {
+    buf_put_str(out, field);
+    for (const uint8_t *c = (const uint8_t *)name; *c; c++) buf_printf(out, *c <= ' ' || *c > '~' || strchr(",=:\\", *c) ? "\\x%02x" : "%c", *c);
+}
+
+static void put_regions(const struct region_list *regions, struct buf *out) {
+    for (size_t i = 0; i < regions->count; i++) {
+        buf_printf(out, "region%zu:", i);
+        put_region_name("name=", regions->at[i].name, out);
+#define X(name, ...) buf_printf(out, "," #name "=%lld", (long long)regions->at[i].name);
+        REGION_METRICS(X)
+#undef X
+        buf_put_str(out, "\r\n");
+    }
+}
+
 static void put_peers(const struct snapshot *s, struct buf *out) {
     for (size_t i = 1; i < s->member_count; i++) {
         const struct member_info *m = &s->members[i];
         buf_printf(out, "peer%zu:node=%016llx,address=%s,state=%s,link=%s,ack_us=%lld,unacked=%llu,missing=%llu", i - 1,
                    (unsigned long long)m->id.node, m->address, member_status_text(m->status), m->connected ? "up" : "down",
                    (long long)m->ack_us, (unsigned long long)m->unacked, (unsigned long long)m->missing);
-        if (*m->region) buf_printf(out, ",region=%s", m->region);
+        if (*m->region) put_region_name(",region=", m->region, out);
         if (m->clock_known) buf_printf(out, ",clock_offset_ms=%lld", (long long)m->clock_offset_ms);
         buf_put_str(out, "\r\n");
     }
+    put_regions(&s->regions, out);
 }
 
 static bool has_decided(const struct snapshot *s) { return s->decided_enabled; }
@@ -593,7 +622,8 @@ static const struct section {
         {COUNTED(archive, archive_metrics), .is_there = has_object_store}}},
     {"Stats", take_stats, .sources = {{LOOKED_UP(HOST_COUNTERS)}, {LOOKED_UP(THREADS)}, {LOOKED_UP(TRAFFIC)}, {LOOKED_UP(CONNECTIONS)}}},
     {"Replication", take_replication, .sources = {{LOOKED_UP(REPLICATION)}, {COUNTED(import, import_metrics)}}, put_peers,
-     "`peer0`, `peer1` ...: a line for each peer, with what `ANNEAL NODES` and `ANNEAL LAG` say of it"},
+     "`peer0`, `peer1` ...: a line for each peer, with what `ANNEAL NODES` and `ANNEAL LAG` say of it. "
+     "`region0`, `region1` ...: a line for [each other region](monitoring.md#other-regions)"},
     {"Decided", take_decided, .sources = {
         {LOOKED_UP(DECIDED_SWITCH)},
         {LOOKED_UP(DECIDED), .is_there = has_decided},
@@ -687,6 +717,8 @@ const struct member_info *metrics_members(const struct snapshot *s, size_t *coun
     *count = s->member_count;
     return s->members;
 }
+
+const struct region_list *metrics_regions(const struct snapshot *s) { return &s->regions; }
 
 const struct roll *metrics_voters(const struct snapshot *s) { return &s->roll; }
 

@@ -117,8 +117,9 @@
     X("join", JOIN, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST, "", 0, 0, "",                                                                         \
       "nodes of the cluster to join, as host:port,host:port, with their gossip ports; without a port: the gossip-port of this node; one that can "   \
       "be reached is enough, and they may start later; a name stands for all its addresses, and is looked up again every few seconds")               \
-    X("join-patience-ms", JOIN_PATIENCE_MS, CONFIG_INTEGER, 0, "60000", 0, 86400000, "",                                                             \
-      "a node that starts answers LOADING until it has what the other nodes had then, but not for longer than this")                                 \
+    X("join-patience-ms", JOIN_PATIENCE_MS, CONFIG_INTEGER, CONFIG_AUTO, "60000", 0, 86400000, "",                                                   \
+      "a node that starts answers LOADING until it has what the other nodes had then, but not for longer than this; "                                \
+      "auto: for as long as its copy makes progress, and 60 s more")                                                                                 \
     X("new-cluster-ms", NEW_CLUSTER_MS, CONFIG_INTEGER, 0, "6000", 0, 86400000, "",                                                                  \
       "an empty node with nobody to join waits so long to be dialled by nodes of an older release, before it takes the highest format level; "       \
       "a node whose join leads only to itself looks so long for others, before it serves clients")                                                   \

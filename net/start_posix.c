@@ -124,6 +124,7 @@ bool make_node(struct app *a) {
     config.gossip.replaced_ms = config_integer(a->config, OPTION_GOSSIP_REPLACED_MS);
     config.gossip.retire.after_ms = config_integer(a->config, OPTION_RETIRE_AFTER_MS);
     config.gossip.join_patience_ms = config_integer(a->config, OPTION_JOIN_PATIENCE_MS);
+    config.gossip.join_follows_progress = !config_is_set(a->config, OPTION_JOIN_PATIENCE_MS);
     config.gossip.level = LEVEL_FIRST;
     config.gossip.founds = true;
     config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);

@@ -203,6 +203,7 @@ void misfits_tick(struct gossip *g) {
         if (has_found_its_cluster(g)) become(g, UNFIT_NOT);
     } else if (f->unfit != UNFIT_KEY || f->accepted) {
         enum unfit unfit = f->accepted ? UNFIT_NOT : judge_silence(g);
+        if (f->is_one_way && unfit != UNFIT_KEY) unfit = UNFIT_ONE_WAY;
         if (unfit != f->unfit) become(g, unfit);
     }
 }

@@ -6,11 +6,12 @@
 
 #define MISFITS_MAX 8U
 struct misfits {
-    enum unfit unfit;   /* NAME, SHARDS, KEY, UNANSWERED or NOT */
+    enum unfit unfit;   /* NAME, SHARDS, KEY, ONE_WAY, UNANSWERED or NOT */
     uint64_t culprit;   /* NAME, SHARDS: the process that made it so, */
     int64_t culprit_us; /* and when a node that does not fit and serves was last heard */
     bool accepted;      /* a member has shown that it reads this node's frames */
     bool has_data;
+    bool is_one_way;    /* peers cannot dial this node (replication/one_way.c) */
     int64_t knocked_us; /* when a connection was made while this node was starting; 0: none was */
     int64_t locked_us;  /* when a frame of this cluster last came that no key opens */
     int64_t noted_frames_us, noted_link_us;

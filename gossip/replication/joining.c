@@ -2,7 +2,7 @@
  *
  * It has joined when it has all that each node which it hears had at some time since it started (points.c). That is enough if one of these had joined
  * itself. If all of them have just started, another one may have the data. Then it also waits for the nodes that others know of, and for those at the
- * addresses of `join`, but only for ALONE_MS, since they may be down.
+ * addresses of `join`, but only for some seconds, since they may be down. A node that takes a connection is not down (one_way.c).
  *
  * A node that has reached only itself has not joined, nor has one whose name in `join` has no address yet. It looks for others for new_cluster_ms. Then
  * it goes on alone, since the first pod of a service must become ready before the second one is started.
@@ -14,10 +14,33 @@
  * A node without a limit also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
  * the only copies.
  *
- * After join_patience_ms the node takes what it has, unless it is stranded (foreign.c). */
+ * After join_patience_ms without progress the node takes what it has, unless it is stranded (foreign.c). A time that the user has set counts from
+ * the start. */
+#include "gossip/replication/joining.h"
+
+#include <stdio.h>
+
 #include "gossip/replication/replication.h"
 
 #define ALONE_MS 3000
+#define ALONE_TRIPS 6 /* two connections, a table and a digest */
+#define NOTE_MS 5000
+
+static int64_t later(int64_t a, int64_t b) { return a > b ? a : b; }
+
+static int64_t stalled_us(const struct gossip *g) { return g->now.mono_us - later(g->own.since_us, g->replication->copying.progress_us); }
+
+bool joining_is_overdue(const struct gossip *g) {
+    return !g->config.join_follows_progress && g->now.mono_us - g->own.since_us >= g->config.join_patience_ms * MS;
+}
+
+/* A copy that could not begin has not stalled. */
+static bool is_late(const struct gossip *g) {
+    int64_t patience_us = g->config.join_patience_ms * MS;
+    return joining_is_overdue(g) || (stalled_us(g) >= patience_us && g->now.mono_us - g->replication->copying.blocked_us >= patience_us);
+}
+
+/* ------------------------------------------------------------------- writes */
 
 /* A member that tells no points has an earlier version, or its digests have not had all that it has. */
 static bool has_what_it_had(struct gossip *g, const struct member *m) {
@@ -35,11 +58,23 @@ static bool is_searching(const struct gossip *g, int64_t waited_us) {
     return reach == JOINS_ASKED || (reach == JOINS_SEARCHING && (waited_us < ALONE_MS * MS || waited_us < g->config.new_cluster_ms * MS));
 }
 
+/* True if the nodes that have sent no digest are taken for absent. A member of another region gets until it is down. The distance to an
+ * address of `join` is unknown, and may be long if there are regions. */
+static bool has_waited_for_silent(const struct gossip *g, int64_t waited_us) {
+    int64_t wait_us = later(ALONE_MS, *g->config.region ? g->config.new_cluster_ms : 0) * MS, trip_us = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (!m->near && !m->beat_us && member_may_hold(m) && member_status_of(g, m) != MEMBER_DOWN) return false;
+        trip_us = later(trip_us, round_trip_us(m));
+    }
+    return waited_us >= wait_us + ALONE_TRIPS * trip_us && !one_way_awaits_answer(g);
+}
+
 static bool has_joined(struct gossip *g) {
     int64_t waited_us = g->now.mono_us - g->own.since_us;
-    bool heard = false, settled = !members_are_joining(g), lacks = false, sure = false;
+    bool heard = false, settled = !members_are_joining(g) && !one_way_awaits_answer(g), lacks = false, sure = false;
     if (g->foreign.stranded) return false;
-    if (waited_us >= g->config.join_patience_ms * MS) return true;
+    if (is_late(g)) return true;
     if (levels_are_awaited(g) || clocks_are_awaited(g)) return false;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
@@ -53,7 +88,7 @@ static bool has_joined(struct gossip *g) {
         lacks = lacks || !has_what_it_had(g, m);
     }
     if (!heard && is_searching(g, waited_us)) return false;
-    return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || waited_us >= ALONE_MS * MS)));
+    return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || has_waited_for_silent(g, waited_us))));
 }
 
 static bool has_writes_of_others(struct gossip *g) {
@@ -78,25 +113,136 @@ void joining_begin(struct gossip *g) {
     g->own.begun = true;
 }
 
-/* Values of members that are down are not waited for. */
-static bool has_values(const struct gossip *g) {
-    if (room_of_self(g) != UINT64_MAX || !g->config.memory || !atomic_load(&g->config.memory->ghosts)) return true;
-    uint64_t pass = values_pass(g);
-    for (uint32_t i = 0; i < g->member_count && pass; i++) {
-        const struct member *m = g->members[i];
-        if (member_may_hold(m) && member_status_of(g, m) != MEMBER_DOWN && m->replication->room.asked_in != pass) return false;
-    }
-    return pass;
+/* ------------------------------------------------------------------- values */
+
+static uint64_t values_left(const struct gossip *g) {
+    return room_of_self(g) == UINT64_MAX && g->config.memory ? atomic_load(&g->config.memory->ghosts) : 0;
 }
+
+/* A neighbour that has joined, and has no limit, has asked the other regions itself. */
+static bool has_asked_full_neighbour(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (m->near && room_of(m) == UINT64_MAX && m->replication->told.joined && m->replication->room.asked_in) return true;
+    }
+    return false;
+}
+
+/* The members that a pass has yet to ask. Those that are down are not waited for. */
+enum unasked { UNASKED_NONE, UNASKED_OUT_OF_REACH, UNASKED_IN_THIS_PASS };
+
+static enum unasked find_unasked(const struct gossip *g) {
+    enum unasked found = UNASKED_NONE;
+    bool only_near = has_asked_full_neighbour(g);
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (m->replication->room.asked_in || (only_near && !m->near) || !member_may_hold(m) || member_status_of(g, m) == MEMBER_DOWN) continue;
+        if (m->replication->room.being_asked) return UNASKED_IN_THIS_PASS;
+        found = UNASKED_OUT_OF_REACH;
+    }
+    return found;
+}
+
+/* Passes begin only when this node has the writes. Later ghosts are not waited for, since a full link brings new ones without end. */
+static bool has_values(const struct gossip *g) {
+    return !values_left(g) || (g->replication->elsewhere.pass && find_unasked(g) == UNASKED_NONE);
+}
+
+/* ----------------------------------------------------------------- progress */
+
+/* Returns the time of the latest progress, or 0. New writes are no progress, or a busy cluster would hide a stall.
+ * So only as many answers count as there are shards. */
+static int64_t progress_of_writes(struct gossip *g) {
+    struct copying *c = &g->replication->copying;
+    uint64_t answers = g->stats.answers_received, lacks = 0;
+    uint64_t arrived = g->stats.pieces_received + (answers < g->config.shard_count ? answers : g->config.shard_count);
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (!vclock_get(&g->replication->points.reached, g->members[i]->replica)) lacks += g->members[i]->replication->told.lack_count;
+    int64_t at_us = arrived != c->arrived || lacks != c->lacks ? g->now.mono_us : 0;
+    c->arrived = arrived;
+    c->lacks = lacks;
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        const struct pull *p = &g->replication->shards[s].pull;
+        const struct member *m = p->token ? member_find(g, p->peer) : NULL;
+        if (m && !vclock_get(&g->replication->points.reached, m->replica)) at_us = later(at_us, m->transfer.progress_us);
+    }
+    return at_us;
+}
+
+/* In a new region, the first node by id fetches the values, and passes them on (services/fill.c). */
+static bool neighbour_copies(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (m->near && m->id.node < g->config.self.node && member_is_heard(g, m) && !m->replication->told.joined) return true;
+    }
+    return false;
+}
+
+/* Returns the time of the latest progress, or 0. A pass that asks only members which were asked before brings the end no nearer. */
+static int64_t progress_of_values(struct gossip *g) {
+    struct copying *c = &g->replication->copying;
+    uint64_t left = values_left(g);
+    bool has_fewer = !c->ghosts_least || left < c->ghosts_least, has_fetched = g->stats.fetches_answered != c->arrived;
+    int64_t at_us = 0;
+    c->arrived = g->stats.fetches_answered;
+    if (has_fewer) c->ghosts_least = left;
+    if (has_fewer) return g->now.mono_us;
+    if (g->replication->elsewhere.pass && find_unasked(g) != UNASKED_IN_THIS_PASS && !neighbour_copies(g)) return 0;
+    for (uint32_t i = 0; i < g->member_count; i++) at_us = later(at_us, g->members[i]->transfer.progress_us);
+    return has_fetched ? g->now.mono_us : at_us;
+}
+
+static uint32_t shards_left(const struct gossip *g) {
+    uint32_t most = 0;
+    for (uint32_t i = 0; i < g->member_count && !g->own.has_writes; i++)
+        if (g->members[i]->replication->told.lack_count > most) most = g->members[i]->replication->told.lack_count;
+    return most;
+}
+
+static struct first_copy describe(const struct gossip *g) {
+    struct first_copy c = {.word = "done", .values_left = values_left(g)};
+    double megabytes = (double)g->stats.bytes_received / 1e6;
+    uint32_t left = shards_left(g), all = g->config.shard_count;
+    if (g->own.has_values) return c;
+    c.stalled_ms = stalled_us(g) / MS;
+    c.word = g->own.has_writes ? "values" : left ? "writes" : "peers";
+    if (g->own.has_writes)
+        snprintf(c.text, sizeof c.text, "%llu values left to fetch, %.1f MB received", (unsigned long long)c.values_left, megabytes);
+    else if (left)
+        snprintf(c.text, sizeof c.text, "%u of %u shards copied, %.1f MB received", all - left, all, megabytes);
+    else
+        snprintf(c.text, sizeof c.text, "waiting for peers, %.1f MB received", megabytes);
+    return c;
+}
+
+/* A copy that takes less than NOTE_MS leaves no line. */
+static void note_progress(struct gossip *g) {
+    struct copying *c = &g->replication->copying;
+    if (!c->progress_us || g->own.joined || g->foreign.stranded) return;
+    if (is_late(g)) {
+        gossip_note(g, "the first copy %s (join-patience-ms), so this node serves with what it has: %s",
+                    joining_is_overdue(g) ? "takes too long" : "has stalled", describe(g).text);
+    } else if (g->now.mono_us - later(c->noted_us, g->own.since_us) >= NOTE_MS * MS) {
+        c->noted_us = g->now.mono_us;
+        gossip_note(g, "first copy: %s", describe(g).text);
+    }
+}
+
+/* ------------------------------------------------------------------ the end */
 
 bool joining_has_writes(const struct gossip *g) { return g->own.has_writes; }
 
 bool joining_is_over(struct gossip *g) {
+    struct copying *c = &g->replication->copying;
     if (g->own.has_values) return true;
+    c->progress_us = later(c->progress_us, g->own.has_writes ? progress_of_values(g) : progress_of_writes(g));
+    if (g->foreign.stranded || one_way_awaits_answer(g)) c->blocked_us = g->now.mono_us;
+    note_progress(g);
     g->own.has_writes = g->own.has_writes || has_joined(g);
     g->own.has_values = g->own.has_writes && has_values(g);
-    bool is_late = g->now.mono_us - g->own.since_us >= g->config.join_patience_ms * MS;
-    bool joined = g->own.has_values || (g->own.has_writes && is_late);
+    if (g->own.has_values && c->noted_us && !is_late(g))
+        gossip_note(g, "the first copy has ended after %lld s", (long long)((g->now.mono_us - g->own.since_us) / MS / 1000));
+    bool joined = g->own.joined || g->own.has_values || (g->own.has_writes && is_late(g));
     if (joined != g->own.joined) atomic_store(&g->groups.has_news, true);
     return g->own.joined = joined;
 }
@@ -124,10 +270,15 @@ bool gossip_has_joined(struct gossip *g) {
 }
 
 uint32_t gossip_joining_left(struct gossip *g) {
-    uint32_t most = 0;
     pthread_mutex_lock(&g->lock);
-    for (uint32_t i = 0; i < g->member_count && !g->own.joined; i++)
-        if (g->members[i]->replication->told.lack_count > most) most = g->members[i]->replication->told.lack_count;
+    uint32_t left = shards_left(g);
     pthread_mutex_unlock(&g->lock);
-    return most;
+    return left;
+}
+
+struct first_copy gossip_first_copy(struct gossip *g) {
+    pthread_mutex_lock(&g->lock);
+    struct first_copy copy = describe(g);
+    pthread_mutex_unlock(&g->lock);
+    return copy;
 }

@@ -135,6 +135,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     }
     vclock_fini(&others);
     if (!r->bad) points_look(g, from);
+    if (!r->bad && known) behind_digest(g, from, sent_ms);
 }
 
 int64_t points_ask(struct gossip *g, struct member *m) {

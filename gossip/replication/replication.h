@@ -105,6 +105,16 @@ struct member_replication {
     uint64_t *receipts;        /* receipts.c. For each shard: it has had this node's values up to this counter; NULL: it has sent none */
     struct holdings *holdings; /* holdings.c; NULL: it has never lacked a value */
     struct told told;
+    struct member_behind {      /* behind.c */
+        int64_t complete_us;    /* this node has all that it had then; 0: no such time is known */
+        struct vclock *awaited; /* for each shard, what it had at awaited_us; NULL: that is here */
+        int64_t awaited_us;
+        struct byte_sample {
+            int64_t at_us;
+            uint64_t sent, received;
+        } older, newer;
+    } behind;
+    int64_t one_way_note_us;   /* when the log says that it cannot be dialled; 0: it can */
     struct member_history {    /* history.c */
         uint64_t told, merged; /* checksums of its history: in its last digest, and when it was last merged here */
         int64_t asked_us;
@@ -162,6 +172,19 @@ struct replication {
         _Atomic uint64_t last; /* the point of this node's last digest */
         struct vclock reached; /* for each other replica: this node has all that it had at this point */
     } points;
+    struct copying { /* joining.c */
+        int64_t progress_us, noted_us;
+        int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest */
+        uint64_t arrived, lacks, ghosts_least; /* at the last look */
+    } copying;
+    struct one_way {               /* one_way.c */
+        int64_t since_us, last_us; /* a connection has brought no digest during this time; since_us 0: there is none */
+        bool is_over;
+        uint64_t heartbeat; /* at which members were last looked at */
+    } one_way;
+    struct { /* behind.c */
+        int64_t sample_us;
+    } behind;
     struct elsewhere {                            /* elsewhere.c */
         _Atomic uint64_t room_bytes;              /* maxmemory, if this node evicts; 0: it does not */
         _Atomic uint64_t spill_memory;            /* see gossip_spills */
@@ -317,9 +340,19 @@ int64_t retire_tick(struct gossip *g);
 message_reader plan_read, agreed_read;
 node_listener retire_start_over; /* also frees all */
 
+/* behind.c */
+void behind_digest(struct gossip *g, struct member *m, int64_t sent_ms); /* `latest` has all that the member had then */
+void behind_tick(struct gossip *g);
+member_listener behind_end;
+
+/* one_way.c */
+void one_way_tick(struct gossip *g);
+bool one_way_awaits_answer(const struct gossip *g); /* a node runs at the other end of a link, and has not said what it has */
+
 /* joining.c: whether this node has the data of the others. */
 void joining_begin(struct gossip *g); /* gossip runs */
 bool joining_is_over(struct gossip *g);
+bool joining_is_overdue(const struct gossip *g); /* the time that the user has set has passed */
 bool joining_has_writes(const struct gossip *g); /* all that it waits for, but perhaps as ghosts */
 int64_t founding_tick(struct gossip *g);         /* calls levels_tick */
 

@@ -33,7 +33,6 @@ const char *ready_why_not(struct host *h) {
         return "behind: the node has just started, and is still getting data from the others";
     if (h->grouped && !grouped_has_map(h->grouped))
         return "slots: the node does not know yet which group has which keys; see ANNEAL GROUPS";
-    if (!gossip_has_values(h->node->gossip))
-        return "values: the node has just started, and is still fetching values that its peers had evicted";
+    if (!gossip_has_values(h->node->gossip)) return "values: the node has just started, and is still fetching values from the others";
     return NULL;
 }

@@ -36,6 +36,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has lacked writes of {{ $labels.address }} for 5 minutes"
+      - alert: AnnealRegionBehind
+        expr: anneal_region_behind_seconds > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value | humanize }} s behind region {{ $labels.region }}"
+          description: >-
+            Its clients may read keys that were changed or deleted there.
+            {{ with printf "anneal_region_received_bytes_per_second{instance=%q,region=%q}" $labels.instance $labels.region | query -}}
+            It receives {{ . | first | value | humanize }}B/s from there{{ end }}
+            {{ with printf "anneal_region_sent_bytes_per_second{instance=%q,region=%q}" $labels.instance $labels.region | query -}}
+            and sends {{ . | first | value | humanize }}B/s.{{ end }}
+            Look for a partition, or a link that is full.
+      - alert: AnnealValuesMissing
+        expr: anneal_missing_values > 100
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} values left to fetch"
+          description: Reads of these keys wait or miss. The link to another region is too slow for the large values, or their holder is down.
       - alert: AnnealContentDiffers
         expr: increase(anneal_gossip_audit_mismatches_total[15m]) > 0
         labels: {severity: critical}

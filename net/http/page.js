@@ -73,6 +73,7 @@ function node_name(node, hosts, nodes) {
 
 // Adds to each node what it says of itself, a name, and how it is.
 function describe() {
+  state.regions ||= [];
   const views = new Map(state.views.map((view) => [view.id, view]));
   const hosts = new Set(state.nodes.map((node) => host(node.address)));
   state.nodes.forEach((node, i) => {
@@ -355,6 +356,7 @@ function judge() {
   const slowest = Math.max(0, ...others.map((node) => node.lag_us)) / 1000;
   const odd = others.filter((node) => node.differs), options = [...new Set(odd.flatMap((node) => node.differs.split(",")))];
   if (state.unfit) return ["lost", "This node does not fit its cluster", `It ${state.unfit}. Its clients get an error.`];
+  if (state.first_copy) return ["late", "This node is copying the data of the others", `It is not ready yet: ${state.first_copy}.`];
   if (state.loading) return ["late", "This node is reading the data that it had", "Its clients get an error until that is done."];
   if (self.state === "refused") return ["lost", "The cluster has no place for this node", "Its clients get an error until another node is stopped."];
   if (state.paused && others.length) return ["lost", "This node does not listen to the others", `DEBUG GOSSIP PAUSE has stopped it. ${later}`];
@@ -364,11 +366,13 @@ function judge() {
   if (lost.length && lost.length === others.length) return ["lost", all === 2 ? "The two nodes do not hear each other" : `This node hears none of the ${others.length} others`, later];
   if (down.length && down.length === lost.length) return ["lost", `${list(down.map((node) => node.name))} ${down.length > 1 ? "are" : "is"} silent`, `No node hears ${down.length > 1 ? "them" : "it"}. The ${several(all - lost.length, "other node")} go on, and tell it later what it missed.`];
   if (lost.length) return ["lost", `The cluster is split: ${list(places(lost))} ${places(lost).length > 1 ? "are" : "is"} not heard here`, later];
+  if (judge_regions()) return judge_regions();
   if (lacks()) return ["late", `This node is getting ${several(lacks(), "write")} that it missed`, "It serves clients meanwhile with what it has."];
   if (late.length) return ["late", `${list(late.map((node) => node.name))} ${late.length > 1 ? "are" : "is"} behind`, `${late.length > 1 ? "The slowest" : "It"} lacks ${several(Math.max(...late.map((node) => node.behind)), "write")}.`];
   if (pairs.length) return ["late", `${pairs[0][0]} does not hear ${pairs[0][1]}`, `${pairs.length > 1 ? `Nor do ${pairs.length - 1} other pairs. ` : ""}Other nodes pass on the writes.`];
   if (state.decided && judge_voters()) return judge_voters();
   if (odd.length) return ["late", `${list(odd.map((node) => node.name))} ${odd.length > 1 ? "have" : "has"} other options than this node`, `${list(options)} should be the same on all nodes. The log has the values.`];
+  if (state.missing_values && state.regions.length) return ["late", `This node has ${several(state.missing_values, "value")} left to fetch`, "A client that reads one of them waits for it, or gets a miss."];
   if (!others.length) return ["well", "This node is alone, and well", "Others join it with the option join."];
   if (others.every((node) => node.same)) return ["well", `All ${all} nodes have the same data`, "Every write has reached every node."];
   return ["well", `All ${all} nodes hear each other and keep up`, slowest ? `New writes are everywhere within ${time(slowest)}.` : "New writes are on their way."];
@@ -379,6 +383,25 @@ function show_verdict([kind, headline, detail]) {
   put($("headline"), headline);
   put($("detail"), detail);
   document.title = `${{ well: "✓", late: "↻", lost: "!" }[kind]} anneal`;
+}
+
+/* ----------------------------------------------------------------- regions */
+
+const region_name = (region) => region.name || "(no region)";
+
+function judge_regions() {
+  const slow = state.regions.filter((region) => region.behind_ms >= LATE_MS), most = Math.max(...slow.map((region) => region.behind_ms));
+  return slow.length ? ["late", `This node is ${time(most)} behind ${list(slow.map(region_name))}`, "It serves clients meanwhile with what it has."] : null;
+}
+
+function show_regions() {
+  $("far").hidden = !state.regions.length;
+  put($("far-values"), state.missing_values ? `${several(state.missing_values, "value")} left to fetch` : "");
+  each($("far-rows"), state.regions, region_name, () => make("tr", {}, make("td"), make("td"), make("td"), make("td")), (row, region) => {
+    const rates = [region.received_bytes_per_second, region.sent_bytes_per_second].map((n) => `${bytes(n)}/s`);
+    [region_name(region), region.behind_ms < 1000 ? "under 1 s" : time(region.behind_ms), ...rates].forEach((text, i) => put(row.children[i], text));
+    row.children[1].className = region.behind_ms < LATE_MS ? "" : "down";
+  });
 }
 
 /* ------------------------------------------------------------------ curves */
@@ -533,6 +556,7 @@ function show() {
   show_verdict(state.groups && verdict[0] === "well" ? judge_groups(verdict) : verdict);
   show_groups();
   show_nodes();
+  show_regions();
   show_voters();
   show_curves();
   show_ssd();

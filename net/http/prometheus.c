@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "core/metric.h"
+#include "gossip/replication/behind.h"
 #include "net/clients/host.h"
 #include "net/commands/engine/command.h"
 #include "net/http/json.h"
@@ -26,6 +27,10 @@ struct peer_values {
 };
 #define X(...) METRIC_ROW(struct peer_values, __VA_ARGS__)
 static const struct metric_table peer_metrics = METRIC_TABLE("peer_", PEER(X));
+#undef X
+
+#define X(...) METRIC_ROW(struct region_info, __VA_ARGS__)
+static const struct metric_table region_metrics = METRIC_TABLE("region_", REGION_METRICS(X));
 #undef X
 
 static struct peer_values values_of(const struct member_info *m) {
@@ -144,6 +149,17 @@ static void put_peer_metric(const struct metric *row, const struct member_info *
     }
 }
 
+static void put_region_metric(const struct metric *row, const struct region_list *regions, struct buf *out) {
+    put_head(region_metrics.prefix, row, out);
+    for (size_t i = 0; i < regions->count; i++) {
+        put_name(region_metrics.prefix, row, out);
+        put_label("{", "region", regions->at[i].name, out);
+        buf_put_str(out, "} ");
+        put_value(row, &regions->at[i], out);
+        buf_put_byte(out, '\n');
+    }
+}
+
 /* Of the empty databases, only the first. */
 static void put_databases(const struct database_counts *databases, struct buf *out) {
     struct buf keys = {0}, expiring = {0};
@@ -226,6 +242,7 @@ void prometheus_put(struct host *h, bool all, struct buf *out) {
     metrics_each(s, put_metric, &(struct scrape){all, out});
     const struct member_info *members = metrics_members(s, &count);
     for (size_t i = 0; count > 1 && i < peer_metrics.count; i++) put_peer_metric(&peer_metrics.rows[i], members, count, out);
+    for (size_t i = 0; count > 1 && i < region_metrics.count; i++) put_region_metric(&region_metrics.rows[i], metrics_regions(s), out);
     put_databases(metrics_databases(s), out);
     put_commands(h, out);
     metrics_free(s);

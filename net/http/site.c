@@ -3,6 +3,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 
+#include "gossip/replication/joining.h"
 #include "net/clients/accounts.h"
 #include "net/clients/login.h"
 #include "net/clients/ready.h"
@@ -54,6 +55,9 @@ static void answer_readiness(struct site *site, struct site_answer *out) {
     const char *why = ready_why_not(site->host);
     if (why) out->status = 503;
     buf_printf(&site->body, "%s\n", why ? why : "ok");
+    if (!why || (strncmp(why, "behind:", 7) != 0 && strncmp(why, "values:", 7) != 0)) return;
+    struct first_copy copy = gossip_first_copy(site->host->node->gossip);
+    if (*copy.text) buf_printf(&site->body, "%s\n", copy.text);
 }
 
 /* ------------------------------------------------------------------- pages */

@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "gossip/replication/behind.h"
+#include "gossip/replication/joining.h"
 #include "lattice/replication/conflicts.h"
 #include "net/clients/hotkeys.h"
 #include "net/clients/host.h"
@@ -173,6 +175,23 @@ static void put_groups(struct host *h, struct buf *out) {
     overview_fini(&m.overview);
 }
 
+/* ----------------------------------------------------------------- regions */
+
+static void put_regions(struct gossip *gossip, struct buf *out) {
+    struct region_list regions;
+    gossip_regions(gossip, &regions);
+    if (!regions.count) return;
+    buf_put_str(out, ",\"regions\":[");
+    for (size_t i = 0; i < regions.count; i++) {
+        begin_item("name", regions.at[i].name, out);
+#define X(name, ...) put_number(#name, regions.at[i].name, out);
+        REGION_METRICS(X)
+#undef X
+        buf_put_byte(out, '}');
+    }
+    buf_put_byte(out, ']');
+}
+
 /* ------------------------------------------------------------------ voters */
 
 static void put_roll(const struct roll *roll, struct buf *out) {
@@ -321,6 +340,10 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     enum unfit unfit = gossip_unfit(h->node->gossip);
     if (unfit > UNFIT_UNANSWERED) put_text("unfit", unfit_text(unfit)->text, out);
     put_yes("paused", gossip_paused(h->node->gossip), out);
+    struct first_copy copy = gossip_first_copy(h->node->gossip);
+    if (*copy.text && (atomic_load(&h->joining) || !atomic_load(&h->loading))) put_text("first_copy", copy.text, out);
+    put_number("missing_values", (int64_t)copy.values_left, out);
+    put_regions(h->node->gossip, out);
     put_members(h, out);
     put_views(h->node->gossip, out);
     if (h->grouped) put_groups(h, out);

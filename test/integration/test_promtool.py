@@ -77,6 +77,7 @@ def node(job, up, process_id, instance="a"):
 
 WELL = node("anneal", "1x30", "7x30", "well")
 PEER = '{job="anneal", instance="a", node="1"}'
+REGION = '{job="anneal", instance="a", region="us"}'
 
 
 def voters(**changed):
@@ -119,9 +120,13 @@ def ssd(**changed):
     (ssd(failed="1 0 " * 15), {"AnnealSsdFails": "a"}),
     (ssd(full="1x30"), {"AnnealSsdFull": "a"}),
     (ssd(damaged_total="2x15 3x15"), {"AnnealSsdDamaged": "a"}),
+    ({**WELL, "anneal_region_behind_seconds" + REGION: "0x10 0+60x20"}, {"AnnealRegionBehind": "a"}),
+    ({**WELL, "anneal_region_behind_seconds" + REGION: "0x19 50 0x10", 'anneal_missing_values{instance="a"}': "0x10 900x19"}, {}),
+    ({**WELL, 'anneal_missing_values{instance="a"}': "900x30"}, {"AnnealValuesMissing": "a"}),
 ], ids=["well", "never scraped", "another job", "restart", "another program", "no targets", "cut off", "silent",
         "voters", "voters restart", "no leader", "voter down", "voter lags", "options of voters",
-        "groups restart", "group down", "no slots", "ssd recovers", "ssd fails", "ssd full", "ssd damaged"])
+        "groups restart", "group down", "no slots", "ssd recovers", "ssd fails", "ssd full", "ssd damaged",
+        "region behind", "region catches up", "values missing"])
 def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
     expected = [{"labels": f'{{alertname="{name}", instance="{at}"}}' if at else f'{{alertname="{name}"}}', "value": 1}
                 for name, at in firing.items()]
@@ -130,4 +135,17 @@ def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
         "input_series": [{"series": name, "values": values} for name, values in series.items()],
         "promql_expr_test": [{"expr": 'count by (alertname, instance) (ALERTS{alertstate="firing"})', "eval_time": "20m",
                               "exp_samples": expected}]}]}))
+    promtool("test", "rules", tmp_path / "test.yml")
+
+
+def test_the_alert_of_a_region_tells_the_seconds_and_the_rates(promtool, tmp_path):
+    series = {"behind_seconds": "45x9", "received_bytes_per_second": "625000x9", "sent_bytes_per_second": "2000x9"}
+    alert = {"exp_labels": {"job": "anneal", "instance": "a", "region": "us", "severity": "warning"},
+             "exp_annotations": {"summary": "a is 45 s behind region us",
+                                 "description": "Its clients may read keys that were changed or deleted there. It receives 625kB/s from "
+                                                "there and sends 2kB/s. Look for a partition, or a link that is full."}}
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [ALERTS], "tests": [{
+        "interval": "1m",
+        "input_series": [{"series": f"anneal_region_{name}{REGION}", "values": values} for name, values in series.items()],
+        "alert_rule_test": [{"alertname": "AnnealRegionBehind", "eval_time": "5m", "exp_alerts": [alert]}]}]}))
     promtool("test", "rules", tmp_path / "test.yml")

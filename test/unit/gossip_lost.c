@@ -302,12 +302,54 @@ static void a_node_without_a_limit_is_ready_when_it_has_the_values(void **state)
 static void a_node_whose_members_do_not_answer_serves_after_its_patience_but_is_not_ready(void **state) {
     (void)state;
     config.join_patience_ms = 2000;
+    config.join_follows_progress = false;
     start_filling(1);
     run_until(1999);
     assert_false(gossip_has_joined(g));
     run_until(2000);
     assert_true(gossip_has_joined(g));
     assert_false(gossip_has_values(g));
+}
+
+static void ghosts_that_come_during_the_first_pass_are_not_awaited(void **state) {
+    (void)state;
+    start_filling(1);
+    run(499);
+    uint64_t first = key;
+    ghost_arrives("later", "f");
+    key = first;
+    answer(11, 1, HAS_VALUE);
+    run(1);
+    assert_true(gossip_has_values(g) && memory.ghosts == 1);
+}
+
+static void far_members_need_not_be_asked_if_a_neighbour_has_joined(void **state) {
+    (void)state;
+    start_filling(1);
+    run(499);
+    meet_in(20, "far");
+    set_link("n20", false);
+    digest_from(11, .heartbeat = 3, .joining = true);
+    uint64_t first = key;
+    ghost_arrives("later", "f");
+    key = first;
+    answer(11, 1, HAS_VALUE);
+    run(1);
+    assert_false(gossip_has_values(g));
+    digest_from(11, .heartbeat = 4);
+    assert_true(gossip_has_values(g));
+}
+
+static void a_value_that_is_still_arriving_is_awaited_beyond_the_patience(void **state) {
+    (void)state;
+    config.join_patience_ms = 300;
+    start_filling(1);
+    for (int i = 0; i < 9; i++, run(100)) deliver(11, message_of(MESSAGE_HELD, ""), 2, false);
+    assert_false(gossip_has_joined(g));
+    run(200);
+    assert_true(gossip_has_joined(g));
+    deliver(11, message_of(MESSAGE_HELD, ""), 2, false);
+    assert_true(gossip_has_joined(g));
 }
 
 static void readiness_waits_for_a_silent_member_until_it_is_down(void **state) {
@@ -586,6 +628,9 @@ int main(void) {
         puppet_test(a_script_that_holds_the_shard_reads_the_answers_itself),
         puppet_test(a_node_without_a_limit_is_ready_when_it_has_the_values),
         puppet_test(a_node_whose_members_do_not_answer_serves_after_its_patience_but_is_not_ready),
+        puppet_test(ghosts_that_come_during_the_first_pass_are_not_awaited),
+        puppet_test(far_members_need_not_be_asked_if_a_neighbour_has_joined),
+        puppet_test(a_value_that_is_still_arriving_is_awaited_beyond_the_patience),
         puppet_test(readiness_waits_for_a_silent_member_until_it_is_down),
         puppet_test(a_node_with_a_limit_is_ready_with_ghosts_and_fetches_only_while_it_has_room),
         puppet_test(digests_have_the_number_of_a_pass_until_another_ghost_comes),

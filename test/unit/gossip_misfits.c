@@ -129,7 +129,7 @@ static void silence_is_not_blamed_on_the_key(void **state) {
     run(5000);
     assert_false(gossip_has_joined(sides[1].gossip));
     run(10000);
-    assert_true(gossip_has_joined(sides[1].gossip));
+    assert_int_equal(unfit(1), UNFIT_ONE_WAY);
     assert_true(has_logged(&sides[1], "does not answer"));
     assert_false(has_logged(&sides[1], "key"));
 }

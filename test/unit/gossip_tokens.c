@@ -168,6 +168,7 @@ static void one_call_makes_a_node_ask_for_3_s_at_most(void **state) {
 static void start_joining(int members) {
     config.join = "seed";
     config.join_patience_ms = 20000;
+    config.join_follows_progress = false;
     start_with(members);
 }
 

@@ -4,6 +4,7 @@
 #include <sched.h>
 #include <stdio.h>
 
+#include "gossip/replication/joining.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
@@ -68,6 +69,14 @@ static inline enum verdict admit_listener(struct call *call, unsigned flags) {
     return refuse(call, text);
 }
 
+static enum verdict refuse_joining(struct call *call) {
+    struct first_copy copy = gossip_first_copy(call->session->host->node->gossip);
+    char text[200];
+    snprintf(text, sizeof text, "LOADING this node has just started, and is still getting data from the others%s%s", *copy.text ? ": " : "",
+             copy.text);
+    return refuse(call, text);
+}
+
 static inline enum verdict admit_loaded(struct call *call, unsigned flags) {
     const struct host *h = call->session->host;
     bool loading = atomic_load_explicit(&h->loading, memory_order_relaxed),
@@ -83,8 +92,7 @@ static inline enum verdict admit_loaded(struct call *call, unsigned flags) {
     if (!loading)
         return refuse(
             call, "LOADING this node was refused by the cluster, which already has its maximum number of members; see INFO replication");
-    return refuse(call, atomic_load(&h->joining) ? "LOADING this node has just started, and is still getting data from the others"
-                                                 : "LOADING anneal is loading the dataset in memory");
+    return atomic_load(&h->joining) ? refuse_joining(call) : refuse(call, "LOADING anneal is loading the dataset in memory");
 }
 
 bool gate_disk_failed(struct call *call) {

@@ -156,8 +156,6 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- $_ := set $options "maxmemory" (div (mul $limit $percent) 100) }}
 {{- $_ := set $options "maxmemory-clients" (div $limit 10) }}
 {{- end }}
-{{- /* A node that loses patience is ready without all data, and an upgrade would then stop the nodes that have them. */}}
-{{- if not $v.persistence.enabled }}{{ $_ := set $options "join-patience-ms" 600000 }}{{ end }}
 {{- if get $v.options "ssd-max-size" }}{{ $_ := set $options "ssd-dir" "/data/ssd" }}{{ end }}
 {{- with $voters }}{{ $_ := set $options "voters" . }}{{ end }}
 {{- if $v.objectStore.url }}

@@ -1,0 +1,19 @@
+/* How far a node that has just started is with its first copy of the data (joining.c). */
+#ifndef ANNEAL_GOSSIP_REPLICATION_JOINING_H
+#define ANNEAL_GOSSIP_REPLICATION_JOINING_H
+
+#include <stdint.h>
+
+#define FIRST_COPY_TEXT_MAX 96
+
+struct first_copy {
+    const char *word;               /* what it waits for: peers, writes, values; or done */
+    uint64_t values_left;           /* also after the copy; 0 on a node that evicts */
+    int64_t stalled_ms;             /* since the last progress */
+    char text[FIRST_COPY_TEXT_MAX]; /* "12 of 64 shards copied, 3.5 MB received"; empty when it is done */
+};
+
+struct gossip;
+struct first_copy gossip_first_copy(struct gossip *g); /* any thread; takes the lock of gossip */
+
+#endif

@@ -1,0 +1,116 @@
+/* Finds nodes that reach their peers, but that their peers cannot dial: gossip-advertise is wrong, or a firewall is in the way.
+ *
+ * A connection carries frames in one direction, so no peer can tell such a node what is wrong. The node sees only that it has a connection,
+ * and gets no digest from the other end. A connection needs a running process there, so a peer that is down never looks like this.
+ *
+ * Any node that starts waits down_ms for these digests, since the peer may only be far away. A new node is unfit from then on, because it
+ * would serve without the data. A node that restarts with its data goes on, as in a partition. */
+#include "gossip/replication/replication.h"
+
+#define GAP_BEATS 2 /* between the link of an address of `join`, and that of the member found there */
+#define NOTE_BEATS 5
+#define NOTE_AGAIN_MS 60000
+
+/* ---------------------------------------------------------------- this node */
+
+/* With groups, the node at an address of `join` may answer in only one of the two gossips. */
+static const char *silent_address(const struct gossip *g) {
+    bool joins_count = !g->config.is_mesh && !(*g->config.group && g->misfits.accepted);
+    for (int link = 0; link < GOSSIP_LINKS; link++) {
+        const struct member *m = g->links.member[link];
+        const struct join *j = g->links.join[link];
+        if (m && m->up && member_counts(m) && !m->beat_us) return m->address;
+        if (j && j->up && j->unanswered && joins_count) return j->address;
+    }
+    return NULL;
+}
+
+/* Members that have just started prove nothing: a whole new region may be behind one firewall. */
+static bool hears_joined_member(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->beat_us && g->members[i]->replication->told.joined) return true;
+    return false;
+}
+
+static bool hears_all(struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_counts(g->known[i]) && !g->known[i]->beat_us) return false;
+    return !members_are_joining(g);
+}
+
+static bool has_other_cause(const struct gossip *g) {
+    return misfits_explain_silence(g) || foreign_is_heard(g) || g->own.refused || g->groups.refused || g->groups.noted_us || g->twins.rival;
+}
+
+static bool is_new(const struct gossip *g) { return !g->own.recovered || !g->known_count; }
+
+bool one_way_awaits_answer(const struct gossip *g) {
+    const struct one_way *w = &g->replication->one_way;
+    return w->since_us && (is_new(g) || g->now.mono_us - w->since_us < g->config.down_ms * MS);
+}
+
+static void note_self(struct gossip *g, const char *silent) {
+    char theirs[GOSSIP_ADDRESS_MAX], own[GOSSIP_ADDRESS_MAX];
+    address_show(silent, theirs);
+    address_show(g->config.address, own);
+    gossip_note(g,
+                "this node reaches %s, but nothing comes back. Unless that node stands still, it cannot dial this one at %s: correct "
+                "gossip-advertise, or open that port in the firewall",
+                theirs, own);
+}
+
+/* An unfit node stays so while its peer restarts. */
+static void judge_self(struct gossip *g) {
+    struct one_way *w = &g->replication->one_way;
+    w->is_over = w->is_over || g->own.has_writes || joining_is_overdue(g) || hears_joined_member(g);
+    bool is_cleared = w->is_over || has_other_cause(g) || hears_all(g);
+    const char *silent = is_cleared ? NULL : silent_address(g);
+    int64_t gap_ms = g->misfits.is_one_way ? g->config.join_patience_ms : GAP_BEATS * g->config.heartbeat_ms;
+    if (silent) {
+        w->last_us = g->now.mono_us;
+        if (!w->since_us) w->since_us = g->now.mono_us;
+    } else if (is_cleared || g->now.mono_us - w->last_us >= gap_ms * MS) {
+        w->since_us = 0;
+    }
+    bool is_one_way = w->since_us && is_new(g) && w->last_us - w->since_us >= g->config.down_ms * MS;
+    if (is_one_way == g->misfits.is_one_way) return;
+    if (is_one_way && silent) note_self(g, silent);
+    g->misfits.is_one_way = is_one_way;
+    misfits_tick(g);
+}
+
+/* ------------------------------------------------------------------ members */
+
+/* A link that is up may lead to another node. The member then goes on sending join messages, and no digests. */
+static bool is_out_of_reach(const struct gossip *g, const struct member *m) {
+    bool speaks = m->last_message_us && g->now.mono_us - m->last_message_us < g->config.suspect_ms * MS;
+    bool beats = m->beat_us && g->now.mono_us - m->beat_us < g->config.down_ms * MS;
+    return speaks && member_counts(m) && (!m->up || (!beats && !m->replication->told.joined));
+}
+
+static void judge_member(struct gossip *g, struct member *m) {
+    int64_t *note_us = &m->replication->one_way_note_us;
+    char address[GOSSIP_ADDRESS_MAX];
+    if (!is_out_of_reach(g, m)) {
+        *note_us = 0;
+    } else if (!*note_us) {
+        *note_us = g->now.mono_us + NOTE_BEATS * g->config.heartbeat_ms * MS;
+    } else if (g->now.mono_us >= *note_us) {
+        *note_us = g->now.mono_us + NOTE_AGAIN_MS * MS;
+        address_show(m->address, address);
+        member_note(
+            g, m,
+            "node %016llx reaches this node, but this node cannot dial it at %s: correct its gossip-advertise, or open that port in "
+            "the firewall",
+            (unsigned long long)m->id.node, address);
+    }
+}
+
+void one_way_tick(struct gossip *g) {
+    struct one_way *w = &g->replication->one_way;
+    if (!g->config.home) return;
+    judge_self(g);
+    if (w->heartbeat == g->own.heartbeat) return;
+    w->heartbeat = g->own.heartbeat;
+    for (uint32_t i = 0; i < g->member_count; i++) judge_member(g, g->members[i]);
+}
