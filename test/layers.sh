@@ -43,7 +43,7 @@ net/commands/types: core lattice/ gossip/ persist/rdb net/tier net/groups net/sc
 net/commands/admin: core lattice/ gossip/ persist/ net/tier net/voters net/groups net/users net/script net/clients net/commands/engine net/commands/rdb net/mesh.h net/metrics.h net/options.h
 net/commands: net/commands/engine
 
-net/server: core lattice/readers.h net/tier persist/decided net/voters net/clients net/commands/engine
+net/server: core lattice/readers.h gossip/services/written.h net/tier persist/decided net/voters net/clients net/commands/engine
 net/movers: core lattice/ gossip/ persist/ net/tier net/groups net/clients net/commands/ net/server net/node.h net/options.h
 net/decider: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/node.h net/options.h net/reply.h
 net/tls: core net/clients net/server net/options.h

@@ -18,6 +18,7 @@
 #define SURVEY_RANGES 1024U
 #define FAR_RANGE_US 500 /* a survey pauses so long for each range that has travelled: about 16 kB/s */
 #define NEAR_RANGE_US 20
+#define RELAXED_TIMES 16 /* so much longer while nothing presses, since the same ghosts are asked for in each round */
 #define BATCH_MS 5
 #define LATEST_WRITES 64U
 #define FETCHED_KEYS_MAX 128U /* for one question */
@@ -38,8 +39,9 @@ struct holdings {
         uint32_t shard; /* where it goes on */
         struct dot dot;
         uint64_t number, answered;
-        unsigned rounds; /* that were answered in full; 2 at most */
-        int64_t next_us, late_us;
+        unsigned rounds;  /* that were answered in full; 2 at most */
+        uint64_t changes; /* digests.changes at the last question; 0: its answer had news */
+        int64_t asked_us, next_us, late_us;
     } survey;
     struct held_shard shards[];
 };
@@ -231,7 +233,7 @@ static void find_unknown(struct gossip *g, const struct member *m, uint32_t shar
     const struct held_shard *s = &h->shards[shard];
     bool names_retired = false;
     VCLOCK_EACH(e, &m->replication->digests.latest[shard]) {
-        add_unknown(s, e->replica, e->counter, gaps);
+        if (e->replica != m->replica || m->replication->room.spill_memory) add_unknown(s, e->replica, e->counter, gaps);
         if (replica_is_past(g->config.replicas, e->replica) && vclock_get(&s->whole, e->replica) < e->counter)
             names_retired = h->survey.rounds;
     }
@@ -264,8 +266,15 @@ static void ask_next(struct gossip *g, struct member *m, struct survey *v) {
     while (v->shard < g->config.shard_count && ranges < SURVEY_RANGES) ranges += survey_shard(g, m, &w, SURVEY_RANGES - ranges);
     end_query(g, m, &w, ranges);
     v->number += ranges > 0;
+    v->changes = g->replication->digests.changes;
+    v->asked_us = g->now.mono_us;
     v->next_us = g->now.mono_us + BATCH_MS * MS + pause_us(m, ranges);
     v->late_us = v->next_us + 500 * MS + 2 * round_trip_us(m);
+}
+
+static bool is_relaxed(const struct gossip *g, const struct survey *v) {
+    bool has_room = g->config.memory && !gossip_spill_memory(g) && atomic_load(&g->config.memory->bytes) < room_of_self(g) / 2;
+    return v->rounds > 1 && (has_room || v->changes == g->replication->digests.changes);
 }
 
 /* One question is under way at a time. Returns when to call it again. */
@@ -281,7 +290,8 @@ static int64_t survey(struct gossip *g, struct member *m, struct survey *v) {
     }
     bool begins = !v->shard && !v->dot.v;
     if (begins && !v->is_due) return INT64_MAX;
-    if (g->now.mono_us < v->next_us) return v->next_us;
+    int64_t due_us = is_relaxed(g, v) ? v->asked_us + RELAXED_TIMES * (v->next_us - v->asked_us) : v->next_us;
+    if (g->now.mono_us < due_us) return due_us;
     if (begins) v->is_due = false;
     ask_next(g, m, v);
     return v->next_us;
@@ -372,6 +382,7 @@ void had_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (room != HAD_UNTOLD) h->is_full = room == HAD_FULL;
     if (number == h->survey.number && number != h->survey.answered) {
         h->survey.answered = number;
+        if (ranges) h->survey.changes = 0;
         h->survey.next_us += pause_us(from, ranges);
     }
     if (g->config.acked) g->config.acked(g->config.arg);

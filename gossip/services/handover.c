@@ -178,6 +178,7 @@ static void give_up(struct gossip *g) {
     if (m && !m->near && member_answers(g, m) && h->misses < MISSES_MAX) {
         h->misses++;
         h->asked_count--;
+        if (!h->found.sure) h->found.keys = count_keys(g); /* for the log, if time runs out */
     }
     ask_next(g);
 }

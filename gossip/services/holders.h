@@ -2,7 +2,11 @@
 #ifndef ANNEAL_GOSSIP_SERVICES_HOLDERS_H
 #define ANNEAL_GOSSIP_SERVICES_HOLDERS_H
 
-#include "gossip/gossip.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+struct gossip;
+struct shard;
 
 /* True if the missing values of a key are with members that are heard, so the key exists. Hold the shard's lock. */
 bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);

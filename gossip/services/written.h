@@ -2,8 +2,12 @@
 #ifndef ANNEAL_GOSSIP_SERVICES_WRITTEN_H
 #define ANNEAL_GOSSIP_SERVICES_WRITTEN_H
 
-#include "gossip/gossip.h"
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
 
+struct gossip;
+struct gossip_mark;
 struct written; /* free it with mem_free */
 
 /* True once writes have to be listed. Ask with the lock of the shard that was written. */

@@ -23,7 +23,7 @@ struct dot_set {
     struct dot_range *at; /* sorted; no two touch */
     uint32_t count, cap;
 };
-#define DOT_SET_EACH(range, set) for (const struct dot_range *range = (set)->at; (range) && (range) < (set)->at + (set)->count; (range)++)
+#define DOT_SET_EACH(range, set) for (const struct dot_range *(range) = (set)->at; (range) && (range) < (set)->at + (set)->count; (range)++)
 void dot_set_add(struct dot_set *set, struct dot_range range);
 void dot_set_add_except(struct dot_set *set, struct dot_range range, const struct dot_set *except);
 void dot_set_join(struct dot_set *into, const struct dot_set *from);

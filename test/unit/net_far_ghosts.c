@@ -73,7 +73,8 @@ static void live_ms(int ms) {
     for (int passed = 0; passed < ms; passed += STEP_MS) {
         clock_us += (int64_t)STEP_MS * 1000;
         if (flooder && clock_us / 1000 % (PAGE_BYTES / BYTES_A_MS / 2) < STEP_MS) set_page(flooder, page_name(pages++), false);
-        for (struct home *h = a; h <= b; h++) carry(h), step_home(h), room_follow(h->node);
+        for (struct home *h = a; h <= b; h++)
+            if (h->node) carry(h), step_home(h), room_follow(h->node);
     }
 }
 
@@ -174,6 +175,15 @@ TEST(a_ghost_is_not_forgotten_among_many_later_writes) {
     open_both("", LARGE);
     send_ghost("own", true);
     for (int i = 0; i < 300; i++) ask(a, "SET small%d v", i), live_ms(10);
+    struct session *s = session_new(&a->worker, 1001, "127.0.0.1:4001", "127.0.0.1:6379", true, &a->out);
+    struct resp_client *other = resp_client_new(s);
+    for (int i = 0; i < 10000; i++) { /* more than its list takes */
+        struct bytes request = bytes_str("SET {own}x w\n");
+        ask(a, "SET {own}x v");
+        assert_true(resp_client_data(other, &request, &a->out));
+        (void)!worker_commit(&a->worker);
+    }
+    resp_client_free(other), session_free(s);
     assert_string_equal(finish(a, "WAIT 1 5000"), ":1\r\n");
     assert_int_equal(ghosts(b), 0);
     close_both();
@@ -220,6 +230,20 @@ TEST(a_node_evicts_the_values_that_the_far_node_has_and_no_others) {
         assert_int_equal(ghosts(a), 4);
         close_both();
     }
+}
+
+TEST(values_of_retired_replicas_are_told_apart_too) {
+    open_both(SMALL, LARGE);
+    for (int i = 0; i < 8; i++) set_page(b, page_name(i), false), live_ms(500);
+    close_home(b);
+    live_ms(1000);
+    open_home_in(2, "us", LARGE)->node->room.stays_empty = true;
+    for (int s = 0; !info(a, "gossip_replicas_retired"); s++, live_ms(1000)) assert_true(s < 100);
+    live_ms(3000);
+    finish(b, "MGET page1 page2 page3 page4 page5 page6");
+    live_ms(3000);
+    assert_string_equal(ask(a, "DEBUG EVICT"), ":2\r\n");
+    close_both();
 }
 
 TEST(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes) {
@@ -305,6 +329,7 @@ int main(void) {
         cmocka_unit_test(a_node_that_stops_counts_ghosts_as_unconfirmed_until_they_are_fetched),
         cmocka_unit_test(handing_over_waits_for_an_answer_that_is_slow),
         cmocka_unit_test(a_node_evicts_the_values_that_the_far_node_has_and_no_others),
+        cmocka_unit_test(values_of_retired_replicas_are_told_apart_too),
         cmocka_unit_test(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes),
         cmocka_unit_test(a_command_that_needs_no_value_fetches_none_while_its_writer_is_heard),
         cmocka_unit_test(a_token_never_shows_the_value_that_a_ghost_has_replaced),
