@@ -62,6 +62,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     lines_init(g);
     fetches_init(g);
     asks_init(g);
+    express_init(g);
     receipts_init(g);
     struct clock_port *clock = &g->config.clock;
     rng_seed(&g->rng, clock->entropy(clock->self));
@@ -97,6 +98,7 @@ void gossip_free(struct gossip *g) {
     vclock_fini(&g->replication->points.reached);
     expired_forget(g);
     asks_free(g);
+    express_free(g);
     retire_start_over(g);
     vclock_fini(&g->replication->stable.finished);
     vclock_fini(&g->replication->stable.first_seen);
@@ -183,6 +185,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, digests_tick(g));
     next = earlier(next, views_tick(g)); /* one call in each line, since C leaves the order of arguments open */
     next = earlier(next, awaited_tick(g));
+    next = earlier(next, express_tick(g));
     next = earlier(next, relay_due(g));
     next = earlier(next, uses_tick(g));
     next = earlier(next, holdings_tick(g));
@@ -195,6 +198,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, transfers_tick(g));
     joining_is_over(g);
     next = earlier(next, retire_tick(g));
+    trips_tick(g);
     asks_send(g);
     next = earlier(next, flows_tick(g));
     if (atomic_load(&g->pace.any_dirty)) next = earlier(next, g->pace.not_before_us);
@@ -321,6 +325,7 @@ void gossip_dirty(struct gossip *g, uint32_t shard) {
 static int64_t due_after_flush(struct gossip *g) {
     if (g->transfer.interrupted) return g->now.mono_us;
     int64_t next = earlier(earlier(publish_held(g), earlier(g->services->fetches.next_us, g->services->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
+    next = earlier(next, express_send(g));
     return atomic_load(&g->pace.any_dirty) ? earlier(next, g->pace.not_before_us) : next;
 }
 

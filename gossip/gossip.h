@@ -60,6 +60,8 @@ struct post {
 };
 #define GOSSIP_POST_BYTES_MAX (UINT64_C(4) << 20) /* channel and text */
 
+struct express_copy;
+
 struct gossip_config {
     struct clock_port clock;
     struct transport_port transport;
@@ -116,6 +118,8 @@ struct gossip_config {
     void (*refused)(void *self, bool refused);
     /* No node has the values of an evicted key: see shard_end_lost. */
     void (*lost)(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum);
+    /* Writes a revocation or purge, unless the node has it (express.h). False: try again later. May be NULL. */
+    bool (*write_copy)(void *self, const struct express_copy *copy, bool *wrote);
     /* A client of another node has published a message. It must not call gossip. */
     void (*posted)(void *self, const struct post *post);
     /* Returns how many subscribers a channel has on this node. It must not call gossip. */
@@ -480,6 +484,8 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(fetches_answered, COUNTER, COUNT, "evicted values that peers sent back")                                            \
     X(uses_sent, COUNTER, COUNT, "messages that told peers which keys clients use, so that full nodes keep these")        \
     X(members_given_up, COUNTER, COUNT, "members declared gone before gossip-gone-ms, since too much was kept for them")  \
+    X(express_sent, COUNTER, COUNT, "copies of revocations and purges that were sent ahead to other regions")             \
+    X(express_written, COUNTER, COUNT, "such copies that took effect here, because their originals were late")            \
     X(asks_sent, COUNTER, COUNT, "times that a peer was asked for a key that was not here (ask-peers)")                   \
     X(asks_found, COUNTER, COUNT, "keys that a peer had when it was asked")                                               \
     X(digests_sent, COUNTER, COUNT, "digests sent, which tell peers what this node has applied")                          \

@@ -7,6 +7,7 @@
 #include "gossip/lines.h"
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
+#include "net/express.h"
 #include "net/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
@@ -211,6 +212,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.shard_count = node->shard_count;
     gossip.memory = &node->memory;
     gossip.lost = end_lost;
+    gossip.write_copy = node_write_copy;
     gossip.pin = pin;
     gossip.seeks = seeks;
     gossip.before_send = told;

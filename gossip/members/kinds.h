@@ -44,6 +44,7 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(33, WANT, want_read, 0)                                                                                                              \
     X(34, QUERY, query_read, 0)                                                                                                            \
     X(35, HAD, had_read, 0)                                                                                                                \
+    X(38, EXPRESS, express_read, 0)                                                                                                        \
     X(40, CLOCK, clock_read, 0)                                                                                                            \
     X(41, UNSENT, publish_read_unsent, 0)
 

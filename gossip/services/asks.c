@@ -1,7 +1,8 @@
 /* Asks other nodes for keys that this one does not have, because a client wants them at once (ask-peers).
  *
- *   ASK  := (number, shard + 1, key hash)* 0
+ *   ASK  := (number, shard + 1, key hash)* 0 [limit]
  *   TOLD := number point key       what the asked node has of it, which may be nothing, and its point (points.c)
+ *         | 0 (number, has)* 0     for an ASK with a limit: all keys that are not sent. has: 1 if the key was too large
  *
  * Example: a client logs in on node A, and its next request comes to node B a moment before the login does. B has no such key, and asks all nodes that
  * can answer in time. The first one that has something ends the question, or else the last one that has nothing.
@@ -9,33 +10,62 @@
  * The client sees their answer, which is not stored: the write itself will soon come by the usual way. Questions and answers may be lost, so the
  * client waits for a limited time only.
  *
+ * From format level 3 on, a key of more than `limit` bytes is sent only by the node that wrote it; 0 is no limit. So a large key crosses between
+ * regions once. If all have answered and none has sent it, the first one that has it is asked again, without a limit.
+ *
  * `lock` guards the questions. It is taken last, so shards may be locked. */
 #include "gossip/services/services.h"
 #include "gossip/services/unanswered.h"
 
+#define FAR_KEY_BYTES 1024u
+#define ASK_BYTES 4096u /* a short message does not wait behind values */
+
 struct question {
-    struct question *next;
+    struct question *next, **from; /* among the unsent ones */
     uint64_t number, key_hash;
     uint32_t shard;
     int64_t patience_us;
     bool sent, ended;
     uint64_t *awaited; /* nodes that have not answered yet */
     uint32_t awaited_count;
+    uint64_t holder;   /* a node that has the key, and has not sent it; 0: none */
     struct buf told;   /* the first message that has something of the key */
     struct gossip_token by; /* who sent it */
 };
 
 void asks_init(struct gossip *g) { pthread_mutex_init(&g->services->asks.lock, NULL); }
-void asks_free(struct gossip *g) { pthread_mutex_destroy(&g->services->asks.lock); }
+void asks_free(struct gossip *g) {
+    table_fini(&g->services->asks.sent, &g->services->asks.account);
+    pthread_mutex_destroy(&g->services->asks.lock);
+}
+
+static uint64_t hash_of(uint64_t number) { return rng_mix(&number); }
+static bool has_number(void *question, const void *number) { return ((struct question *)question)->number == *(const uint64_t *)number; }
+
+static void add_unsent(struct gossip *g, struct question *q) {
+    q->number = ++g->services->asks.number;
+    q->sent = false;
+    q->from = &g->services->asks.unsent;
+    q->next = *q->from;
+    if (q->next) q->next->from = &q->next;
+    *q->from = q;
+    atomic_store(&g->services->asks.waiting, true);
+}
+
+static void take_out(struct gossip *g, struct question *q) {
+    if (q->sent) {
+        table_remove(&g->services->asks.sent, hash_of(q->number), q, &g->services->asks.account);
+    } else {
+        *q->from = q->next;
+        if (q->next) q->next->from = q->from;
+    }
+}
 
 struct question *gossip_ask(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t patience_us) {
     struct question *q = mem_zero(1, sizeof *q);
     *q = (struct question){.shard = shard, .key_hash = key_hash, .patience_us = patience_us};
     pthread_mutex_lock(&g->services->asks.lock);
-    q->number = ++g->services->asks.number;
-    q->next = g->services->asks.first;
-    g->services->asks.first = q;
-    atomic_store(&g->services->asks.waiting, true);
+    add_unsent(g, q);
     pthread_mutex_unlock(&g->services->asks.lock);
     gossip_hurry(g);
     return q;
@@ -52,9 +82,7 @@ bool gossip_told(struct gossip *g, const struct question *q, struct bytes *key, 
 
 void gossip_ask_end(struct gossip *g, struct question *q) {
     pthread_mutex_lock(&g->services->asks.lock);
-    struct question **at = &g->services->asks.first;
-    while (*at != q) at = &(*at)->next;
-    *at = q->next;
+    take_out(g, q);
     pthread_mutex_unlock(&g->services->asks.lock);
     buf_fini(&q->told);
     mem_free(q->awaited);
@@ -69,81 +97,159 @@ bool gossip_told_open(struct gossip *g, struct bytes message, struct wire_reader
 
 /* ------------------------------------------------------------------ messages */
 
-static void ask_member(struct gossip *g, struct member *m) {
+static bool is_asked(const struct gossip *g, const struct member *m) { return m->up && member_counts(m) && member_status_of(g, m) == MEMBER_UP; }
+
+static void finish_ask(struct gossip *g, struct member *m, struct wire_writer *w, uint64_t limit) {
+    wire_u64(w, 0);
+    if (gossip_level(g) >= LEVEL_FAR_LINKS) wire_u64(w, limit);
+    transfer_send(g, m, w);
+}
+
+/* Sends the unsent questions that have this holder. */
+static void ask_member(struct gossip *g, struct member *m, uint64_t holder, uint64_t limit) {
     struct wire_writer w;
     bool open = false;
-    for (struct question *q = g->services->asks.first; q; q = q->next) {
-        if (q->sent || round_trip_us(m) > q->patience_us) continue;
+    for (struct question *q = g->services->asks.unsent; q; q = q->next) {
+        if (q->holder != holder || round_trip_us(m) > q->patience_us) continue;
         if (!open) message_begin(g, &w, MESSAGE_ASK);
-        open = true;
         wire_u64(&w, q->number);
         wire_u64(&w, q->shard + 1);
         wire_u64(&w, q->key_hash);
-        if (!q->awaited) q->awaited = mem_alloc(MEMBERS_MAX * sizeof *q->awaited);
+        if (!q->awaited) q->awaited = mem_alloc(g->member_count * sizeof *q->awaited);
         q->awaited[q->awaited_count++] = m->id.node;
         g->stats.asks_sent++;
+        open = w.body.len < ASK_BYTES;
+        if (!open) finish_ask(g, m, &w, limit);
     }
-    if (!open) return;
-    wire_u64(&w, 0);
-    transfer_send(g, m, &w);
+    if (open) finish_ask(g, m, &w, limit);
 }
 
 /* A question that nobody can answer in time has ended. */
 void asks_send(struct gossip *g) {
     bool ended = false;
+    uint32_t far = 0;
     if (!atomic_load_explicit(&g->services->asks.waiting, memory_order_relaxed)) return;
+    for (uint32_t i = 0; i < g->member_count; i++) far += !g->members[i]->near && is_asked(g, g->members[i]);
     pthread_mutex_lock(&g->services->asks.lock);
     atomic_store(&g->services->asks.waiting, false);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (m->up && member_counts(m) && member_status_of(g, m) == MEMBER_UP) ask_member(g, m);
+        if (!is_asked(g, m)) continue;
+        ask_member(g, m, 0, m->near || far == 1 ? 0 : FAR_KEY_BYTES);
+        if (m->id.node) ask_member(g, m, m->id.node, 0);
     }
-    for (struct question *q = g->services->asks.first; q; q = q->next) {
-        if (!q->sent && !q->awaited_count) ended = q->ended = true;
+    for (struct question *q = g->services->asks.unsent; q; q = q->next) {
+        if (!q->awaited_count) ended = q->ended = true;
         q->sent = true;
+        q->holder = 0;
+        table_insert(&g->services->asks.sent, hash_of(q->number), q, &g->services->asks.account);
     }
+    g->services->asks.unsent = NULL;
     pthread_mutex_unlock(&g->services->asks.lock);
     if (ended && g->config.acked) g->config.acked(g->config.arg);
 }
 
-/* Of a key that is partly evicted here, it tells nothing. */
-static void tell(struct gossip *g, struct member *from, uint64_t number, uint32_t shard_index, uint64_t key_hash) {
-    struct shard *shard = g->config.shards[shard_index];
-    struct wire_writer w;
-    message_begin(g, &w, MESSAGE_TOLD);
-    wire_u64(&w, number);
-    bool entered = shard_view_enter(g, shard_index), tells = entered && !shard_has_ghosts(shard, key_hash);
-    wire_u64(&w, atomic_load(&g->replication->points.last));
-    if (tells) shard_write_key(shard, &w, key_hash);
-    else wire_u64(&w, 0);
-    if (entered) shard_unlock(shard);
-    transfer_send(g, from, &w);
+struct asked_key {
+    uint64_t number, key_hash;
+    uint32_t shard;
+};
+
+static bool next_asked(const struct gossip *g, struct wire_reader *r, struct asked_key *out) {
+    if (r->bad || !(out->number = wire_read_u64(r))) return false;
+    if (!message_next_shard(g, r, &out->shard)) r->bad = true;
+    out->key_hash = wire_read_u64(r);
+    return !r->bad;
 }
 
+/* Begins a TOLD, and returns whether it has something. Of a key that is partly evicted here, it tells nothing. */
+static bool write_told(struct gossip *g, struct wire_writer *w, const struct asked_key *key) {
+    struct shard *shard = g->config.shards[key->shard];
+    message_begin(g, w, MESSAGE_TOLD);
+    wire_u64(w, key->number);
+    bool entered = shard_view_enter(g, key->shard), tells = entered && !shard_has_ghosts(shard, key->key_hash);
+    wire_u64(w, atomic_load(&g->replication->points.last));
+    size_t before = w->body.len;
+    if (tells) shard_write_key(shard, w, key->key_hash);
+    else wire_u64(w, 0);
+    if (entered) shard_unlock(shard);
+    return w->body.data[before] != 0;
+}
+
+/* Of several writers of a key, the first one in the message counts. */
+static bool is_writer(const struct gossip *g, const struct wire_writer *told) { return told->id_count && told->ids[0] == g->config.self_index; }
+
 void ask_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t number;
-    while (!r->bad && (number = wire_read_u64(r)) != 0) {
-        uint64_t shard = wire_read_u64(r), key_hash = wire_read_u64(r);
-        if (!shard || shard > g->config.shard_count) r->bad = true;
-        if (!r->bad) tell(g, from, number, (uint32_t)shard - 1, key_hash);
+    struct asked_key key;
+    struct wire_reader keys = *r;
+    struct wire_writer told, rest;
+    while (next_asked(g, r, &key)) continue;
+    bool has_limit = r->at < r->end, any_rest = false;
+    uint64_t limit = has_limit ? wire_read_u64(r) : 0;
+    if (r->bad) return;
+    message_begin(g, &rest, MESSAGE_TOLD);
+    wire_u64(&rest, 0);
+    while (next_asked(g, &keys, &key)) {
+        bool has = write_told(g, &told, &key);
+        if (!has_limit || (has && (!limit || told.body.len <= limit || is_writer(g, &told)))) {
+            transfer_send(g, from, &told);
+            continue;
+        }
+        wire_fini(&told);
+        wire_u64(&rest, key.number);
+        wire_u64(&rest, has);
+        any_rest = true;
     }
+    wire_u64(&rest, 0);
+    if (any_rest) transfer_send(g, from, &rest);
+    else wire_fini(&rest);
+}
+
+struct answer {
+    uint64_t number, point;
+    bool has;
+    struct bytes told; /* empty: the key was not sent */
+};
+
+/* Returns true if it ends its question. */
+static bool take_answer(struct gossip *g, const struct member *from, const struct answer *a) {
+    struct question *q = table_find(&g->services->asks.sent, hash_of(a->number), has_number, &a->number);
+    uint64_t *place = q && !q->ended ? unanswered_find(q->awaited, q->awaited_count, from->id.node) : NULL;
+    if (!place) return false;
+    *place = q->awaited[--q->awaited_count];
+    if (a->told.len) {
+        buf_put_bytes(&q->told, a->told);
+        q->by = (struct gossip_token){from->id, a->point};
+        g->stats.asks_found++;
+        return q->ended = true;
+    }
+    if (a->has && !q->holder) q->holder = from->id.node;
+    if (q->awaited_count) return false;
+    if (!q->holder) return q->ended = true;
+    take_out(g, q);
+    add_unsent(g, q);
+    return false;
+}
+
+static bool read_unsent(struct gossip *g, struct wire_reader *r, const struct member *from) {
+    bool ended = false;
+    for (struct answer a = {0}; !r->bad && (a.number = wire_read_u64(r)) != 0;) {
+        a.has = wire_read_u64(r) != 0;
+        if (!r->bad && take_answer(g, from, &a)) ended = true;
+    }
+    return ended;
+}
+
+static bool read_key(struct gossip *g, struct wire_reader *r, const struct member *from, uint64_t number) {
+    struct answer a = {.number = number, .point = wire_read_u64(r)};
+    a.has = wire_read_u64(r) != 0;
+    if (a.has) a.told = message_with(r)->bytes;
+    return !r->bad && take_answer(g, from, &a);
 }
 
 void told_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t number = wire_read_u64(r), point = wire_read_u64(r);
-    bool has = wire_read_u64(r) != 0, ended = false;
-    if (r->bad) return;
+    uint64_t number = wire_read_u64(r);
     pthread_mutex_lock(&g->services->asks.lock);
-    struct question *q = g->services->asks.first;
-    while (q && q->number != number) q = q->next;
-    uint64_t *place = q && !q->ended ? unanswered_find(q->awaited, q->awaited_count, from->id.node) : NULL;
-    if (place) {
-        *place = q->awaited[--q->awaited_count];
-        if (has) buf_put_bytes(&q->told, message_with(r)->bytes);
-        if (has) q->by = (struct gossip_token){from->id, point};
-        ended = q->ended = has || !q->awaited_count;
-        g->stats.asks_found += has;
-    }
+    bool ended = number ? read_key(g, r, from, number) : read_unsent(g, r, from);
     pthread_mutex_unlock(&g->services->asks.lock);
     if (ended && g->config.acked) g->config.acked(g->config.arg);
 }

@@ -3,12 +3,14 @@
 #define ANNEAL_GOSSIP_SERVICES_H
 
 #include "gossip/replication/replication.h"
+#include "gossip/services/express.h"
 #include "gossip/services/lines.h"
 
 struct member_services {
     struct heard_posts { /* the last batch of published messages that came from it (posts.c) */
         uint64_t incarnation, number;
     } posts, bulletins[TOPICS];
+    struct express_cursor express;
     struct wanted {       /* tokens.c */
         uint64_t point;   /* clients wait until a later point than this one is reached, */
         int64_t until_us; /* but no longer than this */
@@ -119,10 +121,17 @@ struct services {
     } holders;
     struct { /* asks.c */
         pthread_mutex_t lock;
-        struct question *first;
+        struct question *unsent;
+        struct table sent; /* questions, by their numbers */
+        struct mem_account account;
         uint64_t number;     /* of the last question */
         atomic_bool waiting; /* some were not sent yet */
     } asks;
+    struct { /* trips.c */
+        _Atomic int64_t slowest_us;
+        int64_t next_us;
+    } trips;
+    struct express express;
     struct census *censuses;     /* questions to all peers (census.c) */
     struct {                     /* tokens.c */
         int64_t started_over_us; /* when this node last started over; 0: never */
@@ -194,6 +203,9 @@ void asks_init(struct gossip *g);
 void asks_send(struct gossip *g);
 message_reader ask_read, told_read;
 void asks_free(struct gossip *g);
+
+/* trips.c: the round trip that waits follow. */
+void trips_tick(struct gossip *g);
 
 /* census.c: subscribers of channels on all nodes. */
 message_reader census_read, census_answer_read;

@@ -189,6 +189,15 @@ bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int
     return existed;
 }
 
+void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_ms, int64_t now_ms) {
+    struct buf name = {0};
+    if (until_ms <= now_ms || until_ms <= shard_revoked_until(shard, shard_ref(shard, key).hash)) return;
+    struct key_ref own = name_revocation(shard, key, &name);
+    key_write_expiry(shard, own, until_ms, now_ms);
+    revoked_arrives(shard, own.name, own.hash);
+    buf_fini(&name);
+}
+
 /* ------------------------------------------------------------------- its end */
 
 /* Round 1 ends when all members have applied the revocation, and this node all that they wrote before. So no member makes a void write any more,

@@ -58,6 +58,8 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash);
 static inline bool revoked_concerns(const struct revoked *r, struct bytes name) {
     return r->table.count || database_of(name) == DATABASE_REVOKED;
 }
+/* Writes a revocation that another node has made, unless it has ended or one as long is here. Call shard_remove_void next. */
+void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_ms, int64_t now_ms);
 /* True if `key` is a revocation that has ended and must stay. */
 bool revoked_stays(struct shard *shard, const struct key *key);
 /* Forgets revocations that are not there any more, from time to time. */

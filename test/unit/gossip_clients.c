@@ -34,7 +34,7 @@ static void a_question_goes_once_to_the_members_that_can_answer_in_time(void **s
     watch(SENT(ASK) | CALLS);
     struct question *a = gossip_ask(g, 0, 70, 200), *b = gossip_ask(g, 1, 80, 199);
     gossip_flush(g);
-    expect("n1: ask 2 2 80 1 1 70 0; n2: ask 1 1 70 0");
+    expect("n1: ask 2 2 80 1 1 70 0 0; n2: ask 1 1 70 0 0");
     assert_false(g->services->asks.waiting);
     struct question *c = gossip_ask(g, 1, 90, 99);
     gossip_flush(g);
@@ -73,6 +73,33 @@ static void a_question_ends_with_the_first_member_that_has_the_key_or_the_last_t
     assert_false(gossip_told_open(g, bytes_str("garbage"), &r));
     gossip_ask_end(g, a);
     gossip_ask_end(g, b);
+}
+
+static void a_member_that_has_a_large_key_is_asked_again_if_nobody_sends_it(void **state) {
+    (void)state;
+    start_with(2);
+    struct question *q = gossip_ask(g, 0, 70, 100);
+    tick();
+    watch(SENT(ASK));
+    say(2, MESSAGE_TOLD, "0 1 1 0");
+    say_malformed(1, MESSAGE_TOLD, "0 1");
+    expect("");
+    say(1, MESSAGE_TOLD, "0 1 1 0");
+    expect("n2: ask 2 1 70 0 0");
+    say(2, MESSAGE_TOLD, "2 20 42");
+    assert_string_equal(outcome(q), "42 from 2 at 20");
+    gossip_ask_end(g, q);
+}
+
+static void a_key_above_the_limit_is_sent_only_by_its_writer(void **state) {
+    (void)state;
+    start_with(2);
+    uint64_t own = set_key(puppets.shards[1], "own", 3), other = write_arrives(2, 1, "other");
+    watch(SENT(TOLD));
+    say(1, MESSAGE_ASK, "7 2 %" PRIu64 " 8 2 99 0 5", other);
+    expect("n1: told 0 7 1 8 0 0");
+    say(1, MESSAGE_ASK, "9 2 %" PRIu64 " 0 5", own);
+    assert_non_null(strstr(take_events(), "'own"));
 }
 
 static void each_question_is_answered_with_the_key_or_with_nothing(void **state) {
@@ -348,6 +375,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_question_goes_once_to_the_members_that_can_answer_in_time),
         puppet_test(a_question_ends_with_the_first_member_that_has_the_key_or_the_last_that_has_not),
+        puppet_test(a_member_that_has_a_large_key_is_asked_again_if_nobody_sends_it),
+        puppet_test(a_key_above_the_limit_is_sent_only_by_its_writer),
         puppet_test(each_question_is_answered_with_the_key_or_with_nothing),
         puppet_test(a_census_adds_up_one_answer_of_each_member),
         puppet_test(the_channels_of_a_census_take_a_megabyte_at_most),

@@ -2,6 +2,7 @@
  *
  * A write to a revoked key is not run. It answers like one whose condition is false, such as SET with NX: 0 if its reply is a number, else nil.
  * Commands that only remove or read find no key. */
+#include "gossip/express.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/steps.h"
 
@@ -17,7 +18,12 @@ bool place_may_revoke(struct call *call, const struct place *place) {
 }
 
 bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms) {
-    return shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, call->now_ms);
+    int64_t had_ms = shard_revoked_until(place->shard, place->ref.hash);
+    bool existed = shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, call->now_ms);
+    int64_t until_ms = shard_revoked_until(place->shard, place->ref.hash);
+    struct express_copy copy = {EXPRESS_REVOKE, node_shard_of(call->node, place->ref.name), place->ref.name, (uint64_t)until_ms};
+    if (until_ms > had_ms) gossip_express(call->node->gossip, &copy);
+    return existed;
 }
 
 /* ---------------------------------------------------- writes to revoked keys */

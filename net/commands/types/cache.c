@@ -1,6 +1,7 @@
 /* Tags (lattice/cache/purges.h), and leases (cache.h). */
 #include "net/commands/types/cache.h"
 
+#include "gossip/express.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
 #include "net/groups/common_facts.h"
@@ -32,6 +33,12 @@ static void cmd_tag(struct call *call) {
     resp_integer(call->out, place.key != NULL);
 }
 
+static void send_ahead(struct node *node, struct bytes tag, enum purge_how how) {
+    uint32_t index = node->purges.shard;
+    uint64_t clock = purges_of(&node->purges, shard_ref(node->shards[index], tag).hash).clock[how];
+    gossip_express(node->gossip, &(struct express_copy){how == PURGE_SOFT ? EXPRESS_SOFT_PURGE : EXPRESS_PURGE, index, tag, clock});
+}
+
 static bool purge(struct call *call, uint32_t index, void *arg) {
     (void)arg;
     bool soft = call->argc > 2 && bytes_is(call->argv[call->argc - 1], "soft");
@@ -42,6 +49,7 @@ static bool purge(struct call *call, uint32_t index, void *arg) {
     for (size_t i = 1; i < call->argc - soft; i++) {
         shard_purge(call->node->shards[index], call->argv[i], how, latest_ms > widest_ms ? latest_ms : widest_ms, call->now_ms);
         facts_note_purge(call->node, call->argv[i], how, &news);
+        send_ahead(call->node, call->argv[i], how);
     }
     call_tell_groups(call, &news);
     return true;

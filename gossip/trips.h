@@ -1,0 +1,14 @@
+/* The measured round trip, for waits that must not take a far peer for a silent one. Any thread, with any locks held. */
+#ifndef ANNEAL_GOSSIP_TRIPS_H
+#define ANNEAL_GOSSIP_TRIPS_H
+
+#include <stdint.h>
+
+struct gossip;
+
+/* To the slowest member that is up, and back. A second at most. */
+int64_t gossip_trip_us(const struct gossip *g);
+/* The time that distance adds to a wait for a value: several members may be asked in turn, and the value takes time on the link. */
+int64_t gossip_distance_us(const struct gossip *g);
+
+#endif
