@@ -262,6 +262,7 @@ static void assign_matcher(struct config *c, size_t option, struct bytes text) {
     struct buf error = {0};
     struct matcher *matcher = new_matcher(&c->table[option], text, &error);
     assert(matcher); /* config_parse has read it before */
+    buf_fini(&error);
     pthread_mutex_lock(&c->lock);
     matcher = atomic_exchange(&c->values[option].matcher, matcher);
     pthread_mutex_unlock(&c->lock);

@@ -62,10 +62,11 @@
       "volatile-lru|volatile-lfu|volatile-random|volatile-ttl|allkeys-lru|allkeys-lfu|allkeys-random|noeviction",                                    \
       "what goes when the data take more than maxmemory: of all keys or of those that expire, the ones that are used least (lru and lfu are the "    \
       "same), any, or those that expire first; noeviction: writes that need memory are errors")                                                      \
-    X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE, "20", 0, 60000, "",                                                         \
-      "how long a read waits for a value that this node has evicted and another one sends; 0: no command waits")                                    \
-    X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE, "3000", 0, 60000, "",                                                     \
-      "how long a write, transaction or script waits for such a value, or for room, before it is refused; at least evicted-reads-ms")                \
+    X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "20", 0, 60000, "",                                           \
+      "how long a read waits for a value that this node has evicted; auto: 20, and more if other nodes are far; 0: no command waits")                \
+    X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "3000", 0, 60000, "",                                       \
+      "how long a write, transaction or script waits for such a value, or for room, before it is refused; at least evicted-reads-ms; "               \
+      "auto: 3000, and more if other nodes are far")                                                                                                 \
     X("ssd-dir", SSD_DIR, CONFIG_STRING, 0, "", 0, 0, "",                                                                                            \
       "a directory for cold values, which a full node moves there before maxmemory-policy applies; it needs maxmemory and ssd-max-size")             \
     X("ssd-max-size", SSD_MAX_SIZE, CONFIG_BYTES, 0, "0", 0, INT64_C(3) << 40, "",                                                                   \
@@ -123,9 +124,9 @@
     X("new-cluster-ms", NEW_CLUSTER_MS, CONFIG_INTEGER, 0, "6000", 0, 86400000, "",                                                                  \
       "an empty node with nobody to join waits so long to be dialled by nodes of an older release, before it takes the highest format level; "       \
       "a node whose join leads only to itself looks so long for others, before it serves clients")                                                   \
-    X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 1, 60000, "",                                               \
-      "for how many milliseconds a read that finds no key asks the other nodes for it, with rules as in final-deletes, such as: sess: 20 "           \
-      "except *_LOCK match cart:*:items 5; empty: not at all")                                                                                       \
+    X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_AUTO, "", 1, 60000, "",                                 \
+      "keys that other nodes are asked for if they are missing here, with rules as in final-deletes, such as: sess: except *_LOCK "                  \
+      "match cart:*:items 5; a number limits the wait in milliseconds, which else follows the round trip; empty: none")                              \
     X("cluster-name", CLUSTER_NAME, CONFIG_STRING, 0, CLUSTER_NAME_DEFAULT, 0, 0, "", "name of the cluster, the same on all its nodes; nodes of other clusters are refused")\
     X("cluster-key-file", CLUSTER_KEY_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "file with the keys that encrypt what nodes send to each other, the same on all nodes: one key per line, of 64 hex digits; the first "         \

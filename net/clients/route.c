@@ -1,6 +1,7 @@
 #include "net/clients/route.h"
 
 #include "core/sorted.h"
+#include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/grouped.h"
 #include "net/clients/scripts.h"
@@ -41,7 +42,8 @@ struct route {
 static struct gossip *gossip_of(const struct route *r) { return node_wide(r->host->node); }
 static int64_t now_us(const struct route *r) { return node_now(r->host->node).mono_us; }
 static bool is_lost(const struct route *r) {
-    if (r->place) return !r->is_welcome && (r->is_aimless || now_us(r) - r->heard_us > GROUP_TIMEOUT_MS * MS);
+    if (r->place)
+        return !r->is_welcome && (r->is_aimless || now_us(r) - r->heard_us > GROUP_TIMEOUT_MS * MS + 4 * gossip_trip_us(gossip_of(r)));
     return now_us(r) - r->heard_us > config_integer(r->host->config, OPTION_DECIDED_TIMEOUT_MS) * MS;
 }
 

@@ -2,6 +2,7 @@
  *
  * A ready node comes first, then one of this region, then the one with the shortest round trip. Among equals each node draws its own order,
  * so the load spreads. A route keeps its node until that fails, or until there is a better one by the first two measures. */
+#include "gossip/trips.h"
 #include "net/clients/route.h"
 #include "net/movers/state.h"
 
@@ -41,7 +42,7 @@ static bool may_serve_soon(const struct mover *m, const struct group_name *group
 static int64_t aim(struct mover *m, struct route *route, const struct group_name *group) {
     struct route_view view = route_look(route);
     const struct fellow *present = fellows_find(&m->fellows, view.node);
-    bool is_late = !view.is_welcome && m->now_us > view.aimed_us + WELCOME_MS * MS;
+    bool is_late = !view.is_welcome && m->now_us > view.aimed_us + WELCOME_MS * MS + 3 * gossip_trip_us(m->mesh);
     if (view.has_line && present && present->is_up && !is_late) {
         const struct fellow *best = m->now_us > view.aimed_us + KEEP_MS * MS && present->is_heard ? best_of(m, group, 0) : NULL;
         if (best && class_of(best) > class_of(present)) route_leave(route);

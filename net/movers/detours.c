@@ -1,6 +1,7 @@
 #include "net/movers/detours.h"
 
 #include "gossip/services/written.h"
+#include "gossip/trips.h"
 
 #define PATIENCE_US 1000000
 #define ASK_AGAIN_US 20000 /* a question or its answer may be lost */
@@ -37,7 +38,7 @@ static void take_marks(struct node *node, struct detours *d) {
 static void begin(struct node *node, struct detours *d, int64_t now_us) {
     take_marks(node, d);
     d->peers = count_peers(node->gossip);
-    d->until_us = now_us + PATIENCE_US;
+    d->until_us = now_us + PATIENCE_US + 2 * gossip_trip_us(node->gossip);
     d->ask_us = now_us + ASK_AGAIN_US;
     if (d->peers) gossip_request_marks(node->gossip, awaited(d), count_marks(d));
 }

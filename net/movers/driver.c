@@ -1,6 +1,7 @@
 /* One node of a group drives the moves by which it gives slots away. README.md explains the stages. Each stage gives orders, and the next
  * one begins when all are answered. After any failure the driver lets its parties go, and begins again later from the map. */
 #include "core/log.h"
+#include "gossip/trips.h"
 #include "net/clients/errand.h"
 #include "net/groups/plan.h"
 #include "net/movers/state.h"
@@ -132,7 +133,7 @@ static void take_up(struct mover *m) {
 static bool is_announced(const struct mover *m) {
     FELLOWS_EACH (f, &m->fellows)
         if (!f->is_self && fellow_has(f, PLACARD_SERVES) && f->placard.holders != m->holders)
-            return m->now_us >= m->driver.progress_us + ANNOUNCE_MS * MS;
+            return m->now_us >= m->driver.progress_us + ANNOUNCE_MS * MS + 2 * gossip_trip_us(m->mesh);
     return true;
 }
 
@@ -307,7 +308,7 @@ static bool has_stalled(struct mover *m) {
                                             [COPYING] = "evicted values, or room for the keys",
                                             [DELETING] = "evicted values"};
     struct driver *d = &m->driver;
-    if (m->now_us < d->progress_us + (STALL_MS + (int64_t)(d->step_bytes / STALL_BYTES)) * MS) return false;
+    if (m->now_us < d->progress_us + (STALL_MS + (int64_t)(d->step_bytes / STALL_BYTES)) * MS + 2 * gossip_trip_us(m->mesh)) return false;
     const char *what = d->stage <= DELETING ? waits_for[d->stage] : NULL;
     driver_meets(d, "it has waited too long for %s", what ? what : "a member, its disk or the object store");
     return true;

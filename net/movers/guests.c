@@ -1,5 +1,6 @@
 #include "net/movers/guests.h"
 
+#include "gossip/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/joins.h"
@@ -82,7 +83,7 @@ static void take_facts(struct doors *doors, struct bytes facts) {
 static bool is_own(const struct guests *g, const struct door *door) { return door->origin == g->host->run_id[0]; }
 
 static void welcome(struct guests *g, struct door *door, int64_t now_us) {
-    int64_t until_us = door->since_us + TOKEN_MS * MS;
+    int64_t until_us = door->since_us + TOKEN_MS * MS + 2 * gossip_trip_us(g->host->node->gossip);
     if (door->token.of.node && now_us < until_us && !gossip_reaches(g->host->node->gossip, &door->token, until_us)) return;
     pack_number(&door->out, ITEM_WELCOME);
     lineage_pack(&door->out, (struct lineage){0});
@@ -93,7 +94,7 @@ static void welcome(struct guests *g, struct door *door, int64_t now_us) {
 static void say_goodbye(struct guests *g, struct door *door, int64_t now_us) {
     struct gossip_token token = {0};
     if (!door_is_idle(door)) {
-        door->has_failed = now_us > door->since_us + LEAVING_MS * MS;
+        door->has_failed = now_us > door->since_us + LEAVING_MS * MS + gossip_distance_us(g->host->node->gossip);
         return;
     }
     if (gossip_token(g->host->node->gossip, now_us, &token) != STATUS_OK) token = (struct gossip_token){0};

@@ -6,6 +6,7 @@
  *
  * A placard has the hash of its node's map. A node that sees another hash sends its map on LINE_MAP, and gets the other one back. */
 #include "core/big_endian.h"
+#include "gossip/trips.h"
 #include "net/clients/waiters.h"
 #include "net/movers/state.h"
 
@@ -71,7 +72,7 @@ static bool may_have_more(const struct mover *m, const struct fellow *f) {
 
 /* The slots may have moved while this node was away. */
 static bool has_heard_enough(const struct mover *m) {
-    if (m->now_us >= m->loaded_us + OPEN_MS * MS) return true;
+    if (m->now_us >= m->loaded_us + OPEN_MS * MS + 2 * gossip_trip_us(m->mesh)) return true;
     FELLOWS_EACH (f, &m->fellows) {
         if (f->is_up && !f->is_self && !f->is_heard) return false;
         if (may_have_more(m, f) && !m->exchange.was_answered) return false;
@@ -133,7 +134,7 @@ static void begin_exchange(struct mover *m) {
     }
     if (!node) return;
     m->exchange.line = gossip_line_open(m->mesh, LINE_MAP, node, &m->exchange.mail.user);
-    m->exchange.due_us = m->now_us + ANSWER_MS * MS;
+    m->exchange.due_us = m->now_us + ANSWER_MS * MS + 2 * gossip_trip_us(m->mesh);
     gossip_line_send(m->mesh, m->exchange.line, buf_bytes(&m->packed));
 }
 

@@ -23,12 +23,19 @@ static bool is_strict(const struct run *r) {
            !excuse(EXCUSE_BIT_FLIP, r->swarm.rots);
 }
 
-/* Reads in a transaction, which does not ask other nodes. */
+static void let_ask(struct run *r, uint32_t index, bool asks) {
+    struct node *node = world_node(r->world, index);
+    if (node) atomic_store(&node->asks, asks);
+}
+
+/* Reads without asking other nodes, which would hide a wrong answer of AWAIT. */
 static bool read_number(struct run *r, uint32_t index, const char *key, int64_t *out) {
     char text[64];
     client_ask(r, index, 1, (const char *[]){"MULTI"});
     client_ask(r, index, 2, (const char *[]){"GET", key});
+    let_ask(r, index, false);
     struct bytes reply = client_ask(r, index, 1, (const char *[]){"EXEC"});
+    let_ask(r, index, true);
     *out = 0;
     if (reply.data[0] != '*' || reply.data[1] == '-') return false; /* the session watches a key that has changed */
     if (next_text(&reply, text, sizeof text)) *out = atoll(text);

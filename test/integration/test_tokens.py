@@ -144,13 +144,12 @@ def test_a_token_stands_for_what_other_nodes_have_shown(nodes):
         here.set("sess:seen%d" % i, 1)
         assert there.get("sess:seen%d" % i) == b"1"
         assert has_reached(last, token_of(there)) == 1
-        with last.pipeline() as p:  # which asks nobody
-            assert p.get("sess:seen%d" % i).execute() == [b"1"]
+        assert last.eval("return redis.call('GET', ARGV[1])", 0, "sess:seen%d" % i) == b"1"  # nobody is asked for an undeclared key
     set_ask_peers(nodes, "")
 
 
 def test_ask_peers_is_checked(nodes):
-    for text, why in ("sess:", "a prefix and a number"), ("sess: x", "a prefix and a number"), ("sess: 0", "between 1 and 60000"), ("a 1 b", "a prefix"):
+    for text, why in ("20", "a prefix and a number"), ("sess: 20ms", "a prefix and a number"), ("sess: 0", "between 1 and 60000"), ("a 1 2", "a prefix"):
         with pytest.raises(redis.ResponseError, match=why):
             nodes[0].config_set("ask-peers", text)
     nodes[0].config_set("ask-peers", "a: 1 b: 2")

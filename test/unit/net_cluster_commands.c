@@ -1,4 +1,5 @@
 /* Commands that wait for another node or for the disk, and those that describe the other node. The clients a, b and c use p, and d uses q. */
+#include "gossip/trips.h"
 #include "net/clients/waiters.h"
 #include "test/unit/net_null_disk.h"
 #include "test/unit/net_talk.h"
@@ -155,14 +156,14 @@ static void reads_of_one_key_ask_the_other_node(void **state) {
     for (int i = 0; i < 2; i++) {
         pass_ms(3000);
         write_unheard(text_of("SET k%d v", i));
-        talk(&a, text_of("GET other; MGET k8 k9; %s k%d", i ? "MGET" : "STRLEN", i), "nil [nil nil]");
+        talk(&a, text_of("GET other; MGET x8 x9; %s k%d", i ? "MGET" : "STRLEN", i), "nil [nil nil]");
         pass_ms(0);
         talk(&a, "", i ? "[v]" : ":1");
         assert_int_equal(a.session->seen.len, sizeof *seen);
         memcpy(&seen[i], a.session->seen.data, sizeof *seen);
     }
     assert_true(seen[1].point > seen[0].point);
-    takes(&a, "ANNEAL TOKEN", 1000000, "-ERR this connection has read something of another node that does not arrive here...");
+    takes(&a, "ANNEAL TOKEN", 1000000 + gossip_distance_us(p->node->gossip), "-ERR this connection has read something of another node that does not arrive here...");
     talk(&a, "ANNEAL TOKEN; SET k5 v; GET k5; REVOKE k6 EX 9; GET k6", "0000000000000001-... +OK v :0 nil");
     takes(&a, "GETRANGE k7 0 1", 5000000, "''");
 }

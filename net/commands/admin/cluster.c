@@ -5,6 +5,7 @@
 #include "core/log.h"
 #include "gossip/services/parting.h"
 #include "gossip/services/written.h"
+#include "gossip/trips.h"
 #include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
@@ -101,7 +102,7 @@ static const struct wait_reason TOKEN = {.name = "token", .in_handler = true};
 static bool has_seen_only_ours(struct call *call, bool *over) {
     struct session *s = call->session;
     int64_t now_us = node_now(call->node).mono_us;
-    int64_t until_us = call->in_transaction ? now_us : s->wait.begun ? s->wait.deadline_us : now_us + SEEN_MS * 1000;
+    int64_t until_us = call->in_transaction ? now_us : s->wait.begun ? s->wait.deadline_us : now_us + SEEN_MS * 1000 + gossip_distance_us(call->node->gossip);
     const struct gossip_token *seen = (const struct gossip_token *)(const void *)s->seen.data;
     while (s->seen.len && gossip_reaches(call->node->gossip, &seen[s->seen.len / sizeof *seen - 1], until_us)) s->seen.len -= sizeof *seen;
     bool only = !s->seen.len;

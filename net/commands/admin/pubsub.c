@@ -1,4 +1,5 @@
 /* Commands of pub/sub: SUBSCRIBE, PUBLISH, PUBSUB and their kin (clients/pubsub.h). */
+#include "gossip/trips.h"
 #include "net/clients/pubsub.h"
 
 #include <stdio.h>
@@ -115,7 +116,7 @@ static void list_channels(struct call *call, enum subject subject) {
 static void pubsub_channels(struct call *call) { list_channels(call, SUBJECT_CHANNEL); }
 static void pubsub_shardchannels(struct call *call) { list_channels(call, SUBJECT_SHARD_CHANNEL); }
 
-#define COUNT_US 500000 /* other nodes have so long to answer */
+#define COUNT_US 500000 /* other nodes have so long to answer, and two round trips */
 
 /* `elsewhere` has the subscribers on other nodes, or is NULL. */
 static void put_counts(struct call *call, enum subject subject, const uint64_t *elsewhere) {
@@ -159,7 +160,7 @@ static bool censuses_ended(const struct call *call, const struct censuses *c, ui
 /* Asks the other nodes, and waits for their answers. */
 static void count_everywhere(struct call *call, enum subject subject) {
     struct session *s = call->session;
-    int64_t deadline_us = s->wait.begun ? s->wait.deadline_us : call->mono_us + COUNT_US;
+    int64_t deadline_us = s->wait.begun ? s->wait.deadline_us : call->mono_us + COUNT_US + 2 * gossip_trip_us(node_wide(call->node));
     struct censuses *kept = wait_state(s, &CENSUS), c = kept ? *kept : (struct censuses){0};
     if (!kept && !begin_censuses(call, subject == SUBJECT_SHARD_CHANNEL, &c)) {
         resp_error(call->out, "ERR the names of the channels are longer than 1 MB, which is the most that nodes ask each other for");

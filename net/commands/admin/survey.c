@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "gossip/trips.h"
 #include "net/clients/session.h"
 
 #define REPORTS_US 1500000 /* the first question waits so long for the other nodes */
@@ -11,7 +12,8 @@ static const struct wait_reason REPORTS = {.name = "sentinel"};
 
 bool survey(struct call *call, struct survey *s) {
     struct session *client = call->session;
-    int64_t deadline_us = wait_state(client, &REPORTS) ? client->wait.deadline_us : call->mono_us + REPORTS_US;
+    int64_t deadline_us =
+        wait_state(client, &REPORTS) ? client->wait.deadline_us : call->mono_us + REPORTS_US + 2 * gossip_trip_us(node_wide(call->node));
     *s = (struct survey){0};
     if (!sentinel_look(client->host, &s->list) && !call->in_transaction && call->mono_us < deadline_us) {
         buf_fini(&s->list);

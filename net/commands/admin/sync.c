@@ -12,6 +12,7 @@
 
 #include "core/log.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/span.h"
 #include "net/options.h"
@@ -91,13 +92,12 @@ static const char EVICTED[] = "TRYAGAIN values were evicted here, and no other n
 
 /* Asks for the next evicted keys of the shard, which is locked. False: the first one has not come in time. */
 static bool fetch(const struct call *call, struct sync *sync) {
-    const struct config *config = call->session->host->config;
-    int64_t reads_ms = config_integer(config, OPTION_EVICTED_READS_MS), writes_ms = config_integer(config, OPTION_EVICTED_WRITES_MS);
+    int64_t patience_us = patience_of_writes_us(call->session->host);
     uint64_t hashes[FETCHED_TOGETHER];
     size_t count = rdb_export_evicted(&sync->export, call->node->shards[sync->shard], hashes, FETCHED_TOGETHER);
     if (!sync->asked_us || sync->awaited != hashes[0]) sync->asked_us = call->mono_us;
     sync->awaited = hashes[0];
-    if (!reads_ms || call->mono_us - sync->asked_us > 1000 * (reads_ms > writes_ms ? reads_ms : writes_ms)) return false;
+    if (!patience_us || call->mono_us - sync->asked_us > patience_us) return false;
     if (sync->pins && hashes[0] <= sync->pinned[sync->pins - 1]) { /* the last ones that were asked for are not all here yet */
         while (hashes[count - 1] > sync->pinned[sync->pins - 1]) count--;
     } else {

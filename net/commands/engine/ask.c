@@ -1,23 +1,31 @@
-/* Reads that ask other nodes (ask-peers).
+/* Commands that ask other nodes for keys that they do not find here (ask-peers).
  *
- * A command that reads one key, and does not find it here, asks other nodes for it, if the option says so for this key. Its client is parked until
- * one of them has answered, or until the time is over (clients/wait.h). Then the command runs as usual, but on a shard that shows the key as the other node
- * has it (shard_shown). This node's own shard does not change.
+ * All missing keys of a command are asked for at once. Its client is parked until each has an answer, or until the time is over (clients/wait.h).
  *
- * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. In transactions and scripts nothing is
- * asked. */
+ * A plain read then runs on shards that show the keys as other nodes have them (shard_shown). This node's own shards do not change.
+ *
+ * A write cannot use such a shard: GETDEL removes only what this node has applied, so the value would come back with its delta. If a peer has
+ * the key, a write therefore waits until the key has arrived by the usual way, which it mostly has before the answer. So do transactions and
+ * scripts, for the keys that they declare. When the time is over, they run without the key.
+ *
+ * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. */
 #include "net/clients/session.h"
+#include "net/commands/engine/patience.h"
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
 
-static bool reads_one_key(const struct call *call, const struct description *d) {
-    bool plain = command_specs(call->command)->at->first == 1 && !call->command->describe; /* OBJECT and SORT_RO ask about more than the value */
-    return (call->command->flags & (COMMAND_READ | COMMAND_WAITS)) == COMMAND_READ && plain && d->count == 1 && d->at->at == 1;
+#define LOOK_US 5000 /* and an eighth of the time so far: a key that arrives wakes no client */
+
+/* OBJECT and SORT_RO ask about more than the value, and SINTER combines keys. */
+static bool is_plain_read(const struct call *call, const struct description *d) {
+    const struct command *c = call->command;
+    bool plain = command_specs(c)->at->first == 1 && !c->describe;
+    return (c->flags & (COMMAND_READ | COMMAND_WAITS)) == COMMAND_READ && plain && (c->split || (d->count == 1 && d->at->at == 1));
 }
 
 static bool is_here(const struct call *call, const struct place *place) {
     int64_t expiry;
-    return shard_find(place->shard, place->ref, call->now_ms) || shard_is_evicted(place->shard, place->ref, call->now_ms, &expiry);
+    return shard_peek(place->shard, place->ref, call->now_ms) || shard_is_evicted(place->shard, place->ref, call->now_ms, &expiry);
 }
 
 /* Notes whose data the client has seen, for ANNEAL TOKEN. */
@@ -31,41 +39,179 @@ static void note_seen(struct session *s, const struct gossip_token *by) {
     buf_put(&s->seen, by, sizeof *by);
 }
 
-static void show(struct call *call, struct shard *shard, struct bytes told, const struct gossip_token *by) {
-    struct wire_reader r;
-    if (!told.len || !gossip_told_open(call->node->gossip, told, &r)) return;
-    call->shown = shard_shown(shard, &r);
-    wire_close(&r);
-    if (call->shown) note_seen(call->session, by);
-}
+/* ---------------------------------------------------------------- questions */
 
-struct asking {
+struct missed_key {
+    uint64_t hash;
+    int64_t rule_ms;
     struct question *question;
-    int64_t until_us;
+    struct gossip_token by;
+    bool is_coming;      /* a peer has it, and the command waits for it */
+    bool is_reached;     /* this node has all that the peer had */
+    struct shard *shown; /* only while the handler runs */
 };
 
-static void end_asking(struct session *s, void *state) { gossip_ask_end(s->host->node->gossip, ((struct asking *)state)->question); }
+struct asking {
+    int64_t since_us;
+    struct table keys; /* struct missed_key */
+    struct mem_account account;
+};
 
-static const struct wait_reason PEERS = {.name = "ask-peers", .state_bytes = sizeof(struct asking), .cancel = end_asking};
+static bool has_hash(void *key, const void *hash) { return ((struct missed_key *)key)->hash == *(const uint64_t *)hash; }
+static struct missed_key *find(const struct asking *a, uint64_t hash) { return table_find(&a->keys, hash, has_hash, &hash); }
 
-enum verdict ask_prepare(struct call *call, const struct description *d) {
-    struct session *s = call->session;
+static void end_asking(struct session *s, void *state) {
+    struct asking *a = state;
+    struct missed_key *key;
+    for (size_t at = 0; (key = table_next(&a->keys, &at)); mem_free(key)) gossip_ask_end(s->host->node->gossip, key->question);
+    table_fini(&a->keys, &a->account);
+}
+
+/* The write may have been lost on its way. Waiting for the peer's token asks for its digest, which starts a pull. */
+static void hasten(struct session *s, void *state) {
+    struct asking *a = state;
+    struct missed_key *key;
+    for (size_t at = 0; (key = table_next(&a->keys, &at)); key->is_coming = false)
+        if (key->is_coming) key->is_reached = gossip_reaches(s->host->node->gossip, &key->by, s->wait.deadline_us);
+}
+
+static const struct wait_reason PEERS = {.name = "ask-peers", .state_bytes = sizeof(struct asking), .wake = hasten, .cancel = end_asking};
+
+/* Returns a new shard with the part of the answer that this node has not applied, or NULL. */
+static struct shard *open_answer(struct gossip *gossip, struct missed_key *key, struct shard *own) {
     struct bytes told;
-    struct gossip_token by;
-    if (!s || call->in_transaction || !reads_one_key(call, d)) return GATE_RUN;
-    struct place place = call_locate(call, call->argv[1]);
-    if (is_here(call, &place) || place_is_revoked(call, &place)) return GATE_RUN;
-    struct asking first, *a = wait_state(s, &PEERS);
-    if (!a) {
-        int64_t patience_us = 1000 * matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), call->argv[1]);
-        if (!patience_us) return GATE_RUN;
-        uint32_t shard = call_shard_of(call, call->argv[1], &place.ref);
-        first = (struct asking){gossip_ask(call->node->gossip, shard, place.ref.hash, patience_us), call->mono_us + patience_us};
-        a = &first;
-    } else if (gossip_told(call->node->gossip, a->question, &told, &by) || call->mono_us >= a->until_us) {
-        show(call, place.shard, told, &by);
-        return GATE_RUN;
+    struct wire_reader r;
+    if (!gossip_told(gossip, key->question, &told, &key->by) || !told.len || !gossip_told_open(gossip, told, &r)) return NULL;
+    struct shard *shown = shard_shown(own, &r);
+    wire_close(&r);
+    return shown;
+}
+
+static bool is_coming(const struct call *call, struct missed_key *key, const struct place *place) {
+    struct shard *shown = open_answer(call->node->gossip, key, place->shard);
+    if (!shown) return false;
+    bool exists = shard_peek(shown, place->ref, call->now_ms);
+    shard_free(shown);
+    return exists;
+}
+
+/* ------------------------------------------------------------------ waiting */
+
+/* One look at the keys of a command or a transaction. */
+struct look {
+    struct asking *asking; /* NULL: nothing was asked */
+    bool needs_arrival;
+    int64_t until_us;
+    struct sorted replaced; /* keys that an earlier call of the transaction replaces as a whole */
+    struct mem_account account;
+};
+
+/* NULL: no rule fits the key, or its time is over. */
+static struct missed_key *ask(const struct call *call, struct look *l, struct bytes name, uint32_t shard, uint64_t hash) {
+    struct session *s = call->session;
+    int64_t rule_ms = matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), name);
+    if (!rule_ms) return NULL;
+    if (!l->asking) {
+        l->asking = wait_keep(s, &PEERS);
+        l->asking->since_us = call->mono_us;
     }
-    *(struct asking *)call_park(call, &PEERS, a->until_us) = *a;
+    int64_t left_us = l->asking->since_us + patience_of_ask_us(s->host, rule_ms) - call->mono_us;
+    if (left_us <= 0) return NULL;
+    struct missed_key *key = mem_alloc(sizeof *key);
+    *key = (struct missed_key){.hash = hash, .rule_ms = rule_ms, .question = gossip_ask(call->node->gossip, shard, hash, left_us)};
+    table_insert(&l->asking->keys, hash, key, &l->asking->account);
+    return key;
+}
+
+/* A new question always parks the client, since only the end of a wait frees it. */
+static void look_at_missing(const struct call *call, struct look *l, struct bytes name, uint32_t shard, const struct place *place) {
+    struct missed_key *known = l->asking ? find(l->asking, place->ref.hash) : NULL;
+    struct missed_key *key = known ? known : ask(call, l, name, shard, place->ref.hash);
+    struct bytes told;
+    if (!key) return;
+    bool ended = known && gossip_told(call->node->gossip, key->question, &told, &key->by);
+    key->is_coming = ended && l->needs_arrival && !key->is_reached && is_coming(call, key, place);
+    if (ended && !key->is_coming) return;
+    int64_t until_us = l->asking->since_us + (ended ? patience_of_arrival_us : patience_of_ask_us)(call->session->host, key->rule_ms);
+    if (until_us > l->until_us) l->until_us = until_us;
+}
+
+/* SET does not depend on the old value. DEL does: it removes only what is here. */
+static void look_at_key(const struct call *call, const struct key_use *use, struct look *l) {
+    struct place place = {0};
+    uint32_t index = use_shard(call, use, &place.ref);
+    if (sorted_has(&l->replaced, place.ref.hash)) return;
+    if (use_need(use) == NEEDS_NOTHING && !(use->flags & USE_DELETE)) {
+        if (call->locks && use->flags & USE_OW) sorted_add(&l->replaced, &place.ref.hash, &l->account);
+        return;
+    }
+    bool locks = call->command->flags & COMMAND_SCRIPT && !call->in_transaction;
+    if (locks && !node_enter(call->node, index)) return; /* the command will wait for the slow script first */
+    place.shard = call->node->shards[index];
+    if (!is_here(call, &place) && !place_is_revoked(call, &place)) look_at_missing(call, l, call->argv[use->at], index, &place);
+    if (locks) node_unlock(call->node, index);
+}
+
+static enum verdict await(struct call *waiter, const struct call *calls, size_t count, bool needs_arrival) {
+    struct wait *wait = &waiter->session->wait;
+    struct look l = {.asking = wait_state(waiter->session, &PEERS), .needs_arrival = needs_arrival, .replaced.width = sizeof(uint64_t)};
+    for (const struct call *call = calls; call < calls + count; call++) {
+        struct description own = {.made = false};
+        if (!call->description) description_make(call, &own);
+        const struct description *d = own.made ? &own : call_description(call);
+        for (size_t i = 0; i < d->keys && !(call->command->flags & COMMAND_ALONE); i++) look_at_key(call, &d->at[i], &l);
+        description_fini(&own);
+    }
+    sorted_fini(&l.replaced, &l.account);
+    if (!l.asking || waiter->mono_us >= l.until_us) return GATE_RUN;
+    call_park(waiter, &PEERS, l.until_us);
+    int64_t look_us = waiter->mono_us + LOOK_US + (waiter->mono_us - l.asking->since_us) / 8;
+    if (look_us < wait->due_us) wait->due_us = look_us;
     return GATE_WAIT;
+}
+
+/* The leader has all decided keys, and an import brings its own. */
+static bool may_ask(const struct call *call) {
+    return call->session && !call->in_transaction && !call->session->host->front && !call->session->imports;
+}
+
+enum verdict ask_gather(struct call *waiter, const struct call *calls, size_t count) {
+    return may_ask(waiter) && !waiter->session->wait.begun ? await(waiter, calls, count, true) : GATE_RUN;
+}
+
+/* ------------------------------------------------------------------ showing */
+
+static void show(struct call *call, const struct description *d, struct asking *a) {
+    for (size_t i = 0; i < d->keys; i++) {
+        struct place place = use_locate(call, &d->at[i]);
+        struct missed_key *key = find(a, place.ref.hash);
+        if (!key || key->shown || is_here(call, &place) || place_is_revoked(call, &place)) continue;
+        key->shown = open_answer(call->node->gossip, key, place.shard);
+        if (!key->shown) continue;
+        note_seen(call->session, &key->by);
+        call->shown = a;
+    }
+}
+
+struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash) {
+    const struct missed_key *key = find(call->shown, key_hash);
+    return key && key->shown ? key->shown : call->node->shards[shard];
+}
+
+void ask_finish(struct call *call, const struct description *d) {
+    struct missed_key *key;
+    (void)d;
+    for (size_t at = 0; (key = table_next(&call->shown->keys, &at)); key->shown = NULL)
+        if (key->shown) shard_free(key->shown);
+    call->shown = NULL;
+}
+
+/* A command of memcached asks if the command that it stands for does. */
+enum verdict ask_prepare(struct call *call, const struct description *d) {
+    if (!may_ask(call)) return GATE_RUN;
+    if (!is_plain_read(call, d)) return command_at(command_right(call->command))->asks ? ask_gather(call, call, 1) : GATE_RUN;
+    if (await(call, call, 1, false) != GATE_RUN) return GATE_WAIT;
+    struct asking *a = wait_state(call->session, &PEERS);
+    if (a) show(call, d, a);
+    return GATE_RUN;
 }

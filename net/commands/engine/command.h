@@ -54,7 +54,7 @@ struct call {
     bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
     uint8_t database;       /* the stored database of its keys */
     const uint8_t *first_key; /* the text of the first key if it is stored under another name, which first_ref has; or NULL */
-    struct shard *shown;    /* instead of its own shard the node shows this one, with the key as another node has it (ask.c); NULL: it does not */
+    struct asking *shown;   /* keys that it sees as other nodes have them (ask.c); NULL: none */
     struct description *description; /* room for call_description, while the call is in the gate; else NULL */
     struct finals *finals;  /* final.c's, while the handler runs */
     struct holding *holding;           /* the shards of its script, or NULL; */
@@ -141,6 +141,7 @@ struct command {
     enum span span;
     enum split split;
     bool watches; /* WATCH */
+    bool asks;    /* ask-peers covers it, although it is no plain read */
     bool is_idle_in_multi; /* UNWATCH: so another node may run it, too */
     /* Adds the code that another node needs to run the call (clients/errand.h). Nothing is locked. */
     void (*brings)(struct call *call, struct brought *to);

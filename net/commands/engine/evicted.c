@@ -22,12 +22,11 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/holding.h"
+#include "net/commands/engine/patience.h"
 #include "net/commands/engine/steps.h"
-#include "net/options.h"
 #include "net/tier/tier.h"
 
 #define ROOM_LOOK_US 2000
-#define SSD_PATIENCE_MS_LEAST 1000
 #define BEGUN_LOOK_US 5000 /* a client that waits for items is not woken when a fetch ends */
 #define IN_PLACE_US_LEAST 20
 #define IN_PLACE_US_MOST 1000
@@ -58,10 +57,9 @@ static bool is_strict(const struct call *call, unsigned use_flags) {
 /* 0: the client does not wait. */
 static int64_t patience_us(const struct call *call, bool strict) {
     if (!call->session) return 0;
-    int64_t reads_ms = config_integer(call->session->host->config, OPTION_EVICTED_READS_MS);
-    int64_t writes_ms = config_integer(call->session->host->config, OPTION_EVICTED_WRITES_MS);
-    if (strict && call->node->tier) return 1000 * (writes_ms > SSD_PATIENCE_MS_LEAST ? writes_ms : SSD_PATIENCE_MS_LEAST);
-    return (strict && reads_ms && writes_ms > reads_ms ? writes_ms : reads_ms) * 1000;
+    const struct host *h = call->session->host;
+    if (!strict) return patience_of_reads_us(h);
+    return call->node->tier ? patience_with_ssd_us(h) : patience_of_writes_us(h);
 }
 
 static enum verdict refuse(struct call *call) {

@@ -216,6 +216,7 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
     enum verdict verdict = fence_matters(waiter) && !waiter->session->wait.begun ? fence_gather(waiter, calls, count) : GATE_RUN;
     if (verdict != GATE_RUN) return verdict;
     if (has_busy(waiter) && busy_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
+    if (asks(waiter) && ask_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     return evicts(waiter) ? evicted_gather(waiter, calls, count) : GATE_RUN;
 }
 
@@ -262,12 +263,6 @@ static void report_reads(struct call *call, const struct description *d) {
     }
 }
 
-static void end_showing(struct call *call, const struct description *d) {
-    (void)d;
-    shard_free(call->shown);
-    call->shown = NULL;
-}
-
 /* X(is_active, finish) */
 #define FINISHES(X)                                                                                                                        \
     X(has_finals, final_finish)                                                                                                            \
@@ -275,7 +270,7 @@ static void end_showing(struct call *call, const struct description *d) {
     X(is_tracked, track_reads)                                                                                                             \
     X(is_tracked_elsewhere, report_reads)                                                                                                  \
     X(is_noted, idle_finish)                                                                                                               \
-    X(was_shown, end_showing)
+    X(was_shown, ask_finish)
 
 /* ------------------------------------------------------------------ running */
 

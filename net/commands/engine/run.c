@@ -4,6 +4,7 @@
 
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/steps.h"
 
 /* ------------------------------------------------------------------ locking */
 
@@ -191,7 +192,7 @@ struct place call_locate(const struct call *call, struct bytes key) {
     struct place place = {.ref = call->first_ref};
     uint32_t index = call->first_shard;
     if (!is_first(call, key) && !is_first_elsewhere(call, key)) index = call_shard_of(call, key, &place.ref);
-    place.shard = call->shown ? call->shown : call->node->shards[index];
+    place.shard = call->shown ? ask_shown(call, index, place.ref.hash) : call->node->shards[index];
     return place;
 }
 
@@ -278,7 +279,7 @@ uint32_t use_shard(const struct call *call, const struct key_use *use, struct ke
 struct place use_locate(const struct call *call, const struct key_use *use) {
     struct place place = {0};
     uint32_t index = use_shard(call, use, &place.ref);
-    place.shard = call->shown ? call->shown : call->node->shards[index];
+    place.shard = call->shown ? ask_shown(call, index, place.ref.hash) : call->node->shards[index];
     return place;
 }
 

@@ -1,12 +1,14 @@
-/* The steps of the gate that have files of their own. Only gate.c calls them. The shards of the call are locked. */
+/* The steps of the gate that have files of their own. Only gate.c runs them. The shards of the call are locked. */
 #ifndef ANNEAL_NET_COMMANDS_STEPS_H
 #define ANNEAL_NET_COMMANDS_STEPS_H
 
 #include "net/commands/engine/gate.h"
 
 enum verdict evicted_prepare(struct call *call, const struct description *d);
-/* Sets call->shown if another node has the key. */
+/* Sets call->shown if another node has one of the keys. The handler and ask_finish must follow then. */
 enum verdict ask_prepare(struct call *call, const struct description *d);
+struct shard *ask_shown(const struct call *call, uint32_t shard, uint64_t key_hash); /* the shard in which such a call finds a key */
+void ask_finish(struct call *call, const struct description *d);
 enum verdict revoked_prepare(struct call *call, const struct description *d);
 /* Sets call->finals if keys of the call fit the option. The handler and final_finish must follow then. */
 enum verdict final_prepare(struct call *call, const struct description *d);
@@ -16,6 +18,7 @@ enum verdict evicted_await_room(struct call *call);
 enum verdict busy_prepare(struct call *call, const struct description *d);
 /* See gate_gather. */
 enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t count);
+enum verdict ask_gather(struct call *waiter, const struct call *calls, size_t count);
 enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count);
 
 #endif
