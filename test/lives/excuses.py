@@ -8,7 +8,7 @@ NAMES = (
     'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'part-of-key-left',
     'hot-key-evicted-early', 'hot-key-evicted-in-burst', 'hot-key-evicted-in-partition', 'hot-key-evicted-at-random',
     'memory-slightly-over', 'memory-spike', 'memory-over-after-partition', 'memory-over-with-ssd', 'cache-empty-after-resync',
-    'expiry-before-upgrade',
+    'cache-empty-under-overload', 'expiry-before-upgrade',
     # Requests, and what operators meet.
     'request-unanswered', 'tryagain-when-full', 'tryagain-for-decided-key', 'decided-write-unanswered', 'clusterdown',
     'tryagain-while-moving', 'forwarded-request-unanswered', 'error-after-stall', 'rename-misses-key',
@@ -16,5 +16,5 @@ NAMES = (
     # Lives that skip a check, or get a gentler load.
     'memory-return-unchecked', 'ballast-names-repeat', 'no-large-renames', 'gentler-with-groups', 'long-ssd-waits', 'ssd-damage-last',
     'slow-elections', 'features-after-upgrade', 'diskless-nodes-stop-first', 'rss-under-sanitizer', 'no-network-faults',
-    'link-not-overloaded',
+    'link-not-overloaded', 'users-pause-for-values',
 )

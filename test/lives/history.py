@@ -68,7 +68,7 @@ class History:
         self.syncs_sent = [sync.sent for sync in syncs]
         articles = [(op.sent, ARTICLE_BYTES) for op in ops if op.key.startswith('article:') and op.kind == 'set']
         bulk = sorted([(op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value] + articles)
-        self.article_bytes = ARTICLE_BYTES * len(articles)
+        self.articles_sent = sorted(sent for sent, _ in articles)
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
 
     def allows(self, excuse):
@@ -138,6 +138,9 @@ class History:
     def bulk_bytes(self, since, until):
         """How much ballast, uploads and articles were sent to all nodes between two moments."""
         return self.bulk_sums[bisect.bisect_right(self.bulk_sent, until)] - self.bulk_sums[bisect.bisect_left(self.bulk_sent, since)]
+
+    def article_bytes(self, since=-FOR_EVER, until=FOR_EVER):
+        return ARTICLE_BYTES * (bisect.bisect_right(self.articles_sent, until) - bisect.bisect_left(self.articles_sent, since))
 
     def promises_expiry(self, ops):
         """`ops` are all requests for one key."""

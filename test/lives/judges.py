@@ -61,7 +61,7 @@ def photo_bytes(history):
 
 def held_bulk_bytes(history):
     """Articles replace each other, so a full link must not make a node keep more of them."""
-    return history.bulk_bytes(-FOR_EVER, FOR_EVER) - max(0, history.article_bytes - articles.NAMES * ARTICLE_BYTES)
+    return history.bulk_bytes(-FOR_EVER, FOR_EVER) - max(0, history.article_bytes() - articles.NAMES * ARTICLE_BYTES)
 
 
 def untried(history, verdict):

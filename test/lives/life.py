@@ -25,6 +25,7 @@ from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
+VALUES_S = 5  # see await_values
 SERVICE = 'anneal.test'  # lists all nodes, and two addresses where none is
 
 
@@ -255,6 +256,21 @@ class Life:
 
         until(self.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')
 
+    def await_values(self):
+        """Between regions, large values follow their writes. INFO counts old and new ghosts alike, so users may have to pause."""
+        def have_come():
+            waiting[:] = [node for node in waiting if node.lacks_values()]
+            if waiting and time.monotonic() > pause_at and any(node.has_users for node in self.nodes):
+                self.tally.count('users-pause-for-values')
+                self.send_users_to([])
+            return not waiting
+
+        waiting, with_users, pause_at = list(self.nodes), [node for node in self.nodes if node.has_users], time.monotonic() + VALUES_S
+        try:
+            until(self.patience_s, have_come, lambda: f'values do not reach {[node.name for node in waiting]}')
+        finally:
+            self.send_users_to(with_users)
+
     def sync(self):
         """Waits until all nodes hear each other, and each has what the others of its group have now."""
         def heard():
@@ -266,8 +282,8 @@ class Life:
                 awaits = [['ANNEAL', 'AWAIT', tokens[other], 10000] for other in self.fellows(node) if other is not node]
                 if set(node.ask_all(awaits)) != {1}:
                     return None
-            for node in self.nodes * self.plan.has_links:  # between regions, large values follow their writes
-                until(self.patience_s, lambda: not node.lacks_values(), lambda: f'{node.name} does not get all values')
+            if self.plan.has_links:
+                self.await_values()
             return Sync(sent, time.monotonic(), [node.start_ for node in self.nodes])
 
         peers = {node.name: len(self.fellows(node)) - 1 for node in self.nodes}
@@ -319,14 +335,14 @@ class Life:
             client.close()
 
     def read_everywhere(self, keys, last=False):
-        """With groups most reads cross the network. So the nodes read side by side, and each key is read on two of them."""
-        if not self.members():
+        """With groups or links, reads may wait for the network, so the nodes read side by side. With groups, two nodes read each key."""
+        if not self.members() and not self.plan.has_links:
             for node in self.nodes:
                 self.read_on(node, keys, last)
             return
-        half = len(self.nodes) // 2
+        step = len(self.nodes) // 2 if self.members() else 1
         with concurrent.futures.ThreadPoolExecutor(len(self.nodes)) as pool:
-            list(pool.map(lambda node: self.read_on(node, keys[node.i % half::half], last), self.nodes))
+            list(pool.map(lambda node: self.read_on(node, keys[node.i % step::step], last), self.nodes))
 
     def heal(self):
         self.sync()

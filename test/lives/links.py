@@ -91,8 +91,9 @@ def link_overloaded(life: Any, rng: random.Random) -> None:
             while backlog() < wanted and time.monotonic() < end:
                 life.go_on(0.3)
                 served()  # keeps them from eviction
-            life.note(f'{backlog()} bytes of articles are ahead of {len(served())} logouts')
-            life.tally.count('link-not-overloaded', backlog() < wanted / 2)
+            logins = len(served())
+            life.note(f'{backlog()} bytes of articles are ahead of {logins} logouts')
+            life.tally.count('link-not-overloaded', backlog() < wanted / 2 or not logins)
             writer.ask_all([CHANGES[change](key) for key, change in keys.items()])
             expect_within(life, max(backlog(), wanted) / 2, 'logouts behind articles', served)
         writer.ask_all([['DEL', key] for key in keys])

@@ -685,3 +685,13 @@ def test_links_only_add_happenings():
         names, without = ([happening.__name__ for happening in Plan(seed, has_network=has).happenings] for has in (True, False))
         assert [name for name in names if 'overload' not in name and name != 'region_catches_up'] == without
         assert ('link_overloaded' in names) == bool(Plan(seed).regions) and 'files_damaged' not in names[:-1]
+
+
+@pytest.mark.parametrize('at, faults', [(3, set()), (9, {'cache wiped'})])
+def test_a_full_node_may_lack_values_only_while_articles_overload_its_link(tale, at, faults):
+    tale.limit({'a': MB, 'b': MB})
+    tale.ask(1, 'a', 'measure', 'ballast:memory:a.0', Memory(MB, 0))
+    for version in range(1, 30):
+        tale.ask(2, 'b', 'set', ARTICLE, 'plain', version)
+    tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(MB // 4, 0))
+    assert tale.faults() == faults

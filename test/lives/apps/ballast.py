@@ -13,6 +13,7 @@ LOAD_EVERY_S, MEASURE_EVERY_S = 0.1, 0.5
 COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
 COUNTER_NAMES, PAGE_NAMES = 500, 1000  # in each database, where they repeat
 FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
+REFILL_S = 4  # ballast fills half of a small node in this time
 MOST_FOR_A_MOMENT = 2  # deleted counters take memory until peers have confirmed that, and a busy machine delays them
 
 # A node that was declared gone starts over, empty. `starts_over` is how often it has done so.
@@ -31,6 +32,11 @@ def excess_excuse(history, op, limit, was_over):
     if not was_over:
         return 'memory-spike'
     return 'memory-over-after-partition' if history.limits.joins_sides(op, history.syncs) else None
+
+
+def lacks_articles(history, op, limit):
+    """Articles have displaced the other keys, and their values do not get through the link."""
+    return history.article_bytes(op.sent - REFILL_S, op.done) >= limit and history.allows('cache-empty-under-overload')
 
 
 class Ballast(Application):
@@ -71,6 +77,7 @@ class Ballast(Application):
                 verdict.check('a node keeps its limit', kept, 'limit exceeded', op, 'of', limit)
                 was_over = op.reply.used > MOST * limit
                 if full_at_start == op.reply.starts_over or (full_at_start is not None and not history.allows('cache-empty-after-resync')):
-                    verdict.check('a full node stays full', op.reply.used >= LEAST * limit, 'cache wiped', op, 'of', limit)
+                    is_full = op.reply.used >= LEAST * limit or lacks_articles(history, op, limit)
+                    verdict.check('a full node stays full', is_full, 'cache wiped', op, 'of', limit)
                 if op.reply.used >= FULL * limit:
                     full_at_start = op.reply.starts_over
