@@ -136,6 +136,15 @@ static void free_archiver(struct archiver *r) {
     mem_free(r);
 }
 
+/* Requests to a directory cost nothing. */
+static int64_t idle_us(const struct config *config) {
+    struct buf url = {0};
+    config_string(config, OPTION_OBJECT_STORE, &url);
+    bool is_billed = url.len >= 3 && memcmp(url.data, "s3:", 3) == 0;
+    buf_fini(&url);
+    return is_billed ? config_integer(config, OPTION_OBJECT_STORE_IDLE_MS) * 1000 : 0;
+}
+
 struct archiver *archiver_open(struct host *host, const char *dir, const char *cluster, const struct archiver_folders *folders,
                                struct waker waker, struct buf *error) {
     struct archiver *r = mem_zero(1, sizeof *r);
@@ -160,6 +169,7 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     if (strcmp(cluster, CLUSTER_NAME_DEFAULT) != 0) config.cluster = cluster;
     config.place = (char *)r->place.data;
     config.unconditional = config_bool(host->config, OPTION_OBJECT_STORE_UNCONDITIONAL);
+    config.idle_us = idle_us(host->config);
     config.threads = host->node->threads;
     config.changing = node_reads_shard;
     config.changed = node_read_shard;

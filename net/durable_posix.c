@@ -87,7 +87,7 @@ static int64_t step_archive(struct durable *d) {
         d->alive_at_us = now.mono_us + ALIVE_US;
         node_tell_alive(d->host->node);
     }
-    if (!siting_holds(d->siting)) {
+    if (!siting_holds(d->siting, archive_is_quiet(archive))) {
         if (d->host->ports.shutdown) d->host->ports.shutdown(d->host->ports.arg);
         return INT64_MAX;
     }
@@ -308,7 +308,7 @@ struct durable_end durable_close(struct durable *d, bool only_here) {
     atomic_store(&d->stopping, true);
     bell_ring(&d->bell);
     pthread_join(d->thread, NULL);
-    if (d->archiver && !siting_holds(d->siting)) {
+    if (d->archiver && !siting_holds(d->siting, true)) {
         end.well = false;
     } else if (d->archiver) {
         close_archive(d);

@@ -200,6 +200,8 @@
       "accept a store without conditional writes; only safe if no other node uses the store")                                                        \
     X("object-store-patience-ms", OBJECT_STORE_PATIENCE_MS, CONFIG_INTEGER, 0, "10000", 0, 86400000, "",                                             \
       "at the start, wait this long for a store that does not answer, then go on with the data in dir; a node without data waits until it answers")  \
+    X("object-store-idle-ms", OBJECT_STORE_IDLE_MS, CONFIG_INTEGER, 0, "120000", 0, 86400000, "",                                                    \
+      "while no node writes, look at an S3 store only this often; 0: an idle node sends the requests that a busy one sends to watch the store")      \
     X("segment-interval-ms", SEGMENT_INTERVAL_MS, CONFIG_INTEGER, CONFIG_LIVE, "500", 10, 3600000, "",                                               \
       "send new writes to the store after this many milliseconds at the latest")                                                                     \
     X("restore-from", RESTORE_FROM, CONFIG_STRING, 0, "", 0, 0, "",                                                                                  \

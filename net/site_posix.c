@@ -282,12 +282,12 @@ static void take_marker(struct siting *s) {
     if (s->is_lost) log_line(LOG_WARNING, "object store: its root belongs to the group %s now, so this node stops; start it again", root);
 }
 
-bool siting_holds(struct siting *s) {
+bool siting_holds(struct siting *s, bool is_quiet) {
     if (!s->home.submit || s->is_lost) return !s->is_lost;
     if (s->watch.is_asked && store_poll(&s->home)) {
         s->watch.is_asked = false;
         take_marker(s);
     }
-    if (!s->watch.is_asked && now_us(s) >= s->watch.next_us) watch(s, sites_marker_request());
+    if (!is_quiet && !s->watch.is_asked && now_us(s) >= s->watch.next_us) watch(s, sites_marker_request());
     return !s->is_lost;
 }

@@ -23,7 +23,7 @@ void siting_close(struct siting *s);
 /* Call it while the node loads, once the store has answered. False: the node has no group, and the store has several. */
 bool siting_fits(struct siting *s, struct buf *error);
 /* Call it about once a second; it does not wait. Writes the marker again if the store was emptied. False: the store names another site now,
- * so the node must stop. */
-bool siting_holds(struct siting *s);
+ * so the node must stop. `is_quiet`: the archive sees no reason to look at the store, so no new request is sent. */
+bool siting_holds(struct siting *s, bool is_quiet);
 
 #endif

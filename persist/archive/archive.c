@@ -202,6 +202,7 @@ void archive_free(struct archive *a) {
     fetch_fini(&a->claim.fetch);
     creation_fini(&a->claim.creation);
     sweep_fini(&a->claim.old);
+    creation_fini(&a->idle.creation);
     creation_fini(&a->stream.creation);
     fetch_fini(&a->stream.fetch);
     wire_fini(&a->stream.pending.wire);
@@ -302,7 +303,7 @@ enum keyring_change archive_set_keys(struct archive *a, const struct keyring *ke
 
 bool archive_is_flushed(struct archive *a) {
     enum archive_phase phase = archive_phase(a);
-    return phase == ARCHIVE_STOPPED || (phase == ARCHIVE_STREAMING && stream_is_idle(a));
+    return phase == ARCHIVE_STOPPED || (phase == ARCHIVE_STREAMING && stream_is_idle(a) && !idle_delays_stop(a));
 }
 
 #define X(...) METRIC_ROW(struct archive_status, __VA_ARGS__)
@@ -431,6 +432,7 @@ int64_t archive_step(struct archive *a, struct now now) {
             stream_step(a);
             tail_step(a);
             refill_step(a);
+            idle_step(a);
             claim_watch(a);
             if (now.mono_us >= a->settled_us) compact_step(a);
             update_status(a);

@@ -73,6 +73,7 @@ struct archive_config {
     uint32_t threads;       /* threads that read images back; 0 means 1 */
     int64_t series_us;      /* a series of segments ends after this time (series.h) */
     int64_t poll_us;        /* how often to check whether segments have grown */
+    int64_t idle_us;        /* how often while nothing happens (idle.c); 0: requests are not saved then */
     /* Restores the past: reads from this store, up to a manifest or a time, and writes nothing to it. The store that
      * is written to must be empty. */
     struct archive_source {
@@ -126,6 +127,9 @@ enum archive_phase {
 };
 const char *archive_phase_text(enum archive_phase phase);
 enum archive_phase archive_phase(struct archive *a);
+
+/* True while it skips its checks of the store, because nothing happens. From the thread of archive_step. */
+bool archive_is_quiet(const struct archive *a);
 
 /* This node wrote to the shard. Cheap. */
 void archive_dirty(struct archive *a, uint32_t shard);

@@ -9,6 +9,9 @@
  *   verdict/NODE/NUMBER   The decision about that claim. The new process creates it with the text "taken" after WAIT_US. The process that
  *                         is already the node looks for new claims every WATCH_US, and creates it with the text "refused". Only one of
  *                         them can create the object, so both agree on the decision
+ *   verdict/NODE/0        The idle mark (idle.c). The process that is the node looks only every SLOW_WATCH_US, so a new one waits that much
+ *                         longer. It asks for the mark after its claim is stored, and the other one looks once more after the mark is stored.
+ *                         So one of them sees the other's object
  *
  * A restart need not wait: if the last claim that was not refused was taken and came from the same directory, that
  * process is dead, since the directory is locked.
@@ -18,6 +21,7 @@
 #include "persist/archive/state.h"
 
 #define WATCH_US INT64_C(1000000)
+#define SLOW_WATCH_US INT64_C(30000000)
 #define WAIT_US INT64_C(4000000)
 /* Check every so many times whether our own claim still exists; and also after each gap in which another process
  * could have taken over. */
@@ -69,9 +73,9 @@ static void wait_for_claims(struct archive *a) {
     a->claim.at_us = a->now.mono_us + WATCH_US;
 }
 
-static void head(struct archive *a, uint64_t number) {
+static void head(struct archive *a, const char *what, uint64_t number) {
     char key[LAYOUT_KEY_BYTES];
-    layout_claim_key(key, "claim", a->config.self.node, number);
+    layout_claim_key(key, what, a->config.self.node, number);
     fetch_begin(a, &a->claim.fetch, &a->config.store, STORE_HEAD, key);
 }
 
@@ -97,6 +101,21 @@ static void note_old(struct claim *c) {
         listing_add(&c->old.items, bytes_str(verdict), 0);
         listing_add(&c->old.items, bytes_str(c->listing.keys[i].key), 0);
     }
+}
+
+static void take_node(struct archive *a) {
+    struct claim *c = &a->claim;
+    c->asked_us = a->now.mono_us;
+    create(a, "verdict", OBJECT_VERDICT, c->number, TAKEN);
+    c->step = CLAIM_JUDGING;
+}
+
+static void wait_for_idle_process(struct archive *a) {
+    struct claim *c = &a->claim;
+    archive_log(a, "the last process of this node was idle, and may answer late: waiting %d s more", (int)(SLOW_WATCH_US / 1000000));
+    c->saw_mark = a->progress = true;
+    c->at_us = a->now.mono_us + SLOW_WATCH_US;
+    c->step = CLAIM_WAITING;
 }
 
 bool claim_step(struct archive *a) {
@@ -157,9 +176,17 @@ bool claim_step(struct archive *a) {
     case CLAIM_WAITING:
         archive_wake_by(a, c->at_us);
         if (a->now.mono_us < c->at_us) break;
-        c->asked_us = a->now.mono_us;
-        create(a, "verdict", OBJECT_VERDICT, c->number, TAKEN);
-        c->step = CLAIM_JUDGING;
+        if (c->at_once || c->saw_mark) {
+            take_node(a);
+            break;
+        }
+        head(a, "verdict", IDLE_MARK_NUMBER);
+        c->step = CLAIM_LOOKING_FOR_MARK;
+        break;
+    case CLAIM_LOOKING_FOR_MARK:
+        if (!fetch_over(a, &c->fetch)) break;
+        if (c->fetch.request.result == STORE_DONE) wait_for_idle_process(a);
+        else take_node(a);
         break;
     case CLAIM_JUDGING:
         if (!creation_over(a, &c->creation)) break;
@@ -168,6 +195,7 @@ bool claim_step(struct archive *a) {
             c->step = CLAIM_READING_VERDICT;
             break;
         }
+        idle_begin(a, c->saw_mark || (c->at_once && c->number > 1));
         c->watched = c->number + 1;
         c->watched_us = c->asked_us;
         wait_for_claims(a);
@@ -195,6 +223,19 @@ static void watch_again(struct archive *a) {
 
 bool claim_is_fresh(const struct archive *a) { return a->now.mono_us - a->claim.watched_us < ORPHAN_US / 2; }
 
+static void watch_if_due(struct archive *a) {
+    struct claim *c = &a->claim;
+    bool has_mark = a->idle.mark == MARK_STORED;
+    int64_t more_us = c->is_slow && has_mark ? SLOW_WATCH_US - WATCH_US : 0;
+    archive_wake_by(a, c->at_us + more_us);
+    if (a->now.mono_us < c->at_us + more_us) return;
+    c->asked_us = a->now.mono_us;
+    c->had_gap = c->asked_us - c->watched_us >= WAIT_US + more_us;
+    c->is_slow = has_mark;
+    head(a, "claim", c->watched);
+    c->step = CLAIM_WATCHING;
+}
+
 void claim_watch(struct archive *a) {
     struct claim *c = &a->claim;
     switch (c->step) {
@@ -210,19 +251,16 @@ void claim_watch(struct archive *a) {
         wait_for_claims(a);
         break;
     case CLAIM_OURS:
-        archive_wake_by(a, c->at_us);
-        if (a->now.mono_us < c->at_us) break;
-        c->asked_us = a->now.mono_us;
-        head(a, c->watched);
-        c->step = CLAIM_WATCHING;
+        watch_if_due(a);
         break;
     case CLAIM_WATCHING:
         if (!fetch_over(a, &c->fetch)) break;
         if (c->fetch.request.result == STORE_DONE) {
             create(a, "verdict", OBJECT_VERDICT, c->watched, REFUSED);
+            c->is_slow = false; /* the next claim may be there already */
             c->step = CLAIM_OBJECTING;
-        } else if (++c->watches % OWN_EVERY == 0 || c->asked_us - c->watched_us >= WAIT_US) {
-            head(a, c->number);
+        } else if (++c->watches % OWN_EVERY == 0 || c->had_gap) {
+            head(a, "claim", c->number);
             c->step = CLAIM_LOOKING_FOR_OURS;
         } else {
             watch_again(a);
@@ -241,6 +279,7 @@ void claim_watch(struct archive *a) {
         if (!listing_over(a, &c->listing)) break;
         if (greatest(c) > c->number) stop_for_another(a);
         else watch_again(a);
+        a->idle.list_at_us = 0;
         a->progress = true;
         break;
     case CLAIM_OBJECTING:

@@ -107,16 +107,16 @@ static void start_over(struct archive *a) {
 
 static bool has_lost_manifest(const struct compactor *c) { return manifests_newest(&c->manifests) < c->known; }
 
-/* True if our last segment is not listed and no manifest contains it. Garbage collection would not have deleted it,
- * so it was lost, or it is listed late. */
-static bool lacks_own_segments(struct archive *a) {
+/* True if none of our segments from `first` to `last` is listed, and there is no manifest. Garbage collection would not have deleted them,
+ * so they were lost, or are listed late. */
+static bool lacks_own_segments(struct archive *a, uint64_t first, uint64_t last) {
     struct compactor *c = &a->compactor;
     struct replica_id writer;
     uint64_t number;
     if (c->known || manifests_newest(&c->manifests)) return false;
     for (size_t i = 0; c->was_stored && i < c->segments.count; i++)
         if (layout_read_segment_key(bytes_str(c->segments.keys[i].key), &writer, &number) && replica_id_compare(writer, a->config.self) == 0 &&
-            number + 1 >= c->was_stored)
+            number >= first && number <= last)
             return false;
     return c->was_stored > 0;
 }
@@ -154,8 +154,10 @@ static void decide(struct archive *a) {
     struct compactor *c = &a->compactor;
     bool save = atomic_load(&a->save);
     if (!save && !has_grown(a, 1)) {
+        a->idle.has_no_work = true;
         compact_idle(a);
     } else if (!has_most_values(a, save || has_grown(a, 2))) {
+        a->idle.has_no_work = true;
         atomic_store(&a->save, false);
         compact_idle(a);
     } else if (save || c->second_look) {
@@ -410,10 +412,10 @@ static void merge(struct archive *a) {
 
 /* -------------------------------------------------------------------- steps */
 
-static void check_own_segment(struct archive *a) {
+static void check_own_segment(struct archive *a, uint64_t number) {
     struct compactor *c = &a->compactor;
     char key[LAYOUT_KEY_BYTES];
-    layout_segment_key(key, a->config.self, c->was_stored - 1);
+    layout_segment_key(key, a->config.self, number);
     fetch_begin(a, &c->fetch, &a->config.store, STORE_HEAD, key);
     c->step = COMPACT_MISSING;
 }
@@ -447,18 +449,27 @@ void compact_step(struct archive *a) {
             archive_wake_by(a, c->at_us);
             break;
         }
+        if (idle_skips_check(a)) {
+            compact_idle(a);
+            break;
+        }
         listing_begin(a, &c->segments, &a->config.store, "segment/");
         c->step = COMPACT_LISTING;
         break;
     case COMPACT_LISTING:
         if (!listing_over(a, &c->segments)) break;
+        if (idle_ends_check(a)) {
+            compact_idle(a);
+            break;
+        }
         manifests_list(a, &c->manifests, &a->config.store);
         c->step = COMPACT_LISTING_MANIFESTS;
         break;
     case COMPACT_LISTING_MANIFESTS:
         if (!listing_over(a, &c->manifests)) break;
         if (has_lost_manifest(c)) start_over(a);
-        if (lacks_own_segments(a)) check_own_segment(a);
+        if (lacks_own_segments(a, c->was_stored - 1, UINT64_MAX)) check_own_segment(a, c->was_stored - 1);
+        else if (!atomic_load(&a->save) && lacks_own_segments(a, 0, 0)) check_own_segment(a, 0); /* emptied before our last segment? */
         else after_lists(a);
         break;
     case COMPACT_MISSING:

@@ -5,6 +5,7 @@
  *              ---> stream.c     store this node's writes as segments
  *              ---> tail.c       take care of the last writes of processes that died
  *              ---> compact.c    make checkpoints and manifests, then delete garbage (garbage.c)
+ *              ---> idle.c       send few requests while nothing happens
  *
  *   all use    ---> exchange.c   one request, repeated until the store has answered it
  *                   listing.c    many objects
@@ -134,7 +135,7 @@ bool search_over(struct archive *a, struct search *s, void (*visit)(struct archi
 /* ---- claim.c ---- */
 
 struct claim {
-    enum { CLAIM_BEGIN, CLAIM_LISTING, CLAIM_LOOKING, CLAIM_LOOKING_CLOSER, CLAIM_MAKING, CLAIM_CHECKING, CLAIM_WAITING, CLAIM_JUDGING,
+    enum { CLAIM_BEGIN, CLAIM_LISTING, CLAIM_LOOKING, CLAIM_LOOKING_CLOSER, CLAIM_MAKING, CLAIM_CHECKING, CLAIM_WAITING, CLAIM_LOOKING_FOR_MARK, CLAIM_JUDGING,
            CLAIM_READING_VERDICT, CLAIM_OURS, CLAIM_WATCHING, CLAIM_OBJECTING, CLAIM_READING_ANSWER, CLAIM_LISTING_OURS, CLAIM_SWEEPING,
            CLAIM_LOOKING_FOR_OURS, CLAIM_LISTING_GREATER } step;
     struct listing listing;
@@ -147,6 +148,9 @@ struct claim {
     int64_t at_us;
     int64_t asked_us, watched_us; /* when the current check for other claims began; when the last check that found none began */
     uint32_t watches;
+    bool saw_mark;    /* the process that made the last claim is idle (idle.c), so this one waits longer */
+    bool is_slow;     /* our idle mark was stored before the last check began, and that check found no claim */
+    bool had_gap;     /* before the current check, another process had the time to take over */
     bool from_here;   /* the last claim came from this directory and this boot of the machine */
     bool at_once;     /* the process that made the last claim is dead, so there is no need to wait for it */
 };
@@ -290,6 +294,8 @@ void tail_was_read(struct archive *a, struct replica_id id, uint64_t segments); 
 /* Reads the new segments of processes that are not alive. They may have been listed late, or have arrived after their
  * writer died. */
 void tail_check_listed(struct archive *a, const struct listing *segments);
+/* True if a listed stream is not known to be closed, and its process is not alive. It may be cut off, and write on. */
+bool tail_any_unheard(struct archive *a, const struct listing *segments);
 void tail_was_closed(struct archive *a, struct replica_id id, bool by_others); /* its stream is closed, and was read */
 void tail_step(struct archive *a);
 void tail_fini(struct archive *a);
@@ -379,6 +385,28 @@ struct refill {
 void refill_step(struct archive *a);
 void refill_fini(struct archive *a);
 
+/* ---- idle.c ---- */
+
+#define IDLE_MARK_NUMBER 0u /* the idle mark is the verdict of this number, which no claim has */
+struct idle {
+    bool has_no_work; /* the last whole check found nothing to do */
+    bool is_quiet;    /* and there was no reason for one since */
+    uint64_t state_hash, list_hash;
+    int64_t changed_us; /* when one of the two last changed */
+    int64_t list_at_us;
+    uint32_t lists;
+    enum { MARK_NONE, MARK_INHERITED, MARK_CREATING, MARK_STORED, MARK_DELETING } mark; /* INHERITED: an earlier process may have left one */
+    struct creation creation;
+    int64_t asked_us;
+    uint64_t segments, steady; /* begun in all, and since the last pause */
+    int64_t segment_us;        /* when the last one was begun */
+};
+bool idle_skips_check(struct archive *a); /* call it when a check is due */
+bool idle_ends_check(struct archive *a);  /* call it when the check has listed the segments */
+void idle_begin(struct archive *a, bool may_have_mark);
+void idle_step(struct archive *a);
+bool idle_delays_stop(const struct archive *a);
+
 /* ---- archive.c ---- */
 
 struct archive {
@@ -401,6 +429,7 @@ struct archive {
     struct tails tails;
     struct compactor compactor;
     struct refill refill;
+    struct idle idle;
     uint32_t failing_reads;         /* requests that a restore would need too, and that keep failing */
     _Atomic int64_t unreadable_us; /* since when there are any; 0: there are none */
     int64_t noted_us; /* when a failure was last logged */

@@ -162,6 +162,20 @@ void tail_check_listed(struct archive *a, const struct listing *segments) {
     }
 }
 
+bool tail_any_unheard(struct archive *a, const struct listing *segments) {
+    struct replica_id id;
+    uint64_t number;
+    bool any = false;
+    for (size_t i = 0; i < segments->count && !any; i++) {
+        if (!search_is_newest(segments, i, &id, &number) || is_alive(a, id)) continue;
+        pthread_mutex_lock(&a->lock);
+        const struct asked *it = asked_about(a, id);
+        any = it && !it->closed;
+        pthread_mutex_unlock(&a->lock);
+    }
+    return any;
+}
+
 /* True if gossip still waits for the answer. It repeats its question until it no longer needs the answer. */
 static bool is_asked(const struct archive *a, const struct asked *it) {
     return it->asked_us && a->now.mono_us - it->asked_us < ASKED_US && !is_answered(it, it->for_good);

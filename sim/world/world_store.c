@@ -99,6 +99,7 @@ void node_open_archive(struct sim_node *n) {
     config.part_bytes = 3000;
     config.series_us = 5000000;
     config.poll_us = 2000000;
+    config.idle_us = 12 * config.poll_us;
     config.settings.rewrite_bytes_min = (uint64_t)s->rewrite_bytes;
     keyring_cluster(&config.keys, bytes_str("sim"), config.shard_count);
     config.changing = reads_shard;

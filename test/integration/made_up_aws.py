@@ -29,6 +29,7 @@ class Aws(http.server.ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.objects, self.left, self.expired, self.lock = {}, {}, [], threading.Lock()
         self.issued = 0
+        self.requests = []  # to the bucket: (time, method, path)
         self.role_answers = threading.Event()  # while it is clear, the role's service hangs
         self.role_answers.set()
         self.role_waits = False
@@ -114,6 +115,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def bucket(self, url, body):
         aws, token = self.server, self.headers["x-amz-security-token"]
         query, key = dict(urllib.parse.parse_qsl(url.query, True)), urllib.parse.unquote(url.path)[len("/b/"):]
+        aws.requests.append((time.monotonic(), self.command, self.path))
         if aws.uses is not None:
             if not aws.left.get(token):
                 aws.expired.append(self.command)

@@ -1,6 +1,7 @@
 """Nodes on buckets with the habits of real ones, and with the credentials of roles. All services are made up, and on loopback."""
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -101,6 +102,20 @@ def test_a_running_node_and_the_inspector_tell_of_a_list_without_progress(aws, k
         assert "the list makes no progress" in store_info(a)["last_error"]
         done = verify()
         assert done.returncode == 2 and "the list makes no progress" in done.stderr, done
+
+
+@pytest.mark.long
+def test_an_idle_voter_of_a_group_leaves_the_bucket_alone_and_takes_its_mark_along(aws, keys):
+    """No timer of a busy node is longer than 15 s."""
+    def marks():
+        with aws.lock:
+            return [key for key in aws.objects if "verdict/" in key and key.endswith("/" + "0" * 20)]
+
+    with Cluster(1, *STORE, "--group", "a", "--voter", "yes", "--voters", "1") as cluster:
+        until("a pause", lambda: marks() and time.monotonic() - aws.requests[-1][0] > 16, seconds=180)
+        assert verify().returncode == 0
+        assert cluster.nodes[0].stop() == 0
+        until("the mark is deleted", lambda: not marks())
 
 
 @pytest.mark.long

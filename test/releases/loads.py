@@ -40,8 +40,12 @@ class Load:
                 name = b"%d:%d" % (i, n)
                 self.write(client, i, name)
                 self.acknowledged[i].append(name)
-            if self.ends.wait(PAUSE_S):
+            self.pause(i)
+            if self.ends.is_set():
                 return
+
+    def pause(self, i):
+        self.ends.wait(PAUSE_S)
 
     @property
     def written(self):
@@ -77,6 +81,20 @@ class Load:
 
 class PageLoad(Load):
     """Also replaces and deletes values that are large enough to cross regions in chunks, or as ghosts."""
+
+    WRITES_MAX = 3 * STEP  # on each node after goes_on. Else slow restarts would bring more data, and so get slower
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self.limits = [0] * len(cluster.ports)
+
+    def goes_on(self):
+        self.limits = [len(names) + self.WRITES_MAX for names in self.acknowledged]
+        super().goes_on()
+
+    def pause(self, i):
+        while not self.ends.wait(5 * PAUSE_S) and len(self.acknowledged[i]) >= self.limits[i]:
+            pass
 
     @staticmethod
     def page_of(name):

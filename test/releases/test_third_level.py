@@ -65,6 +65,7 @@ def test_two_regions_with_large_values_go_forth_and_back_and_are_upgraded_under_
                 cluster.replace(i, binary)
                 connected(cluster.clients())
                 assert levels(cluster) == {2}
+            load.goes_on()
             until(lambda: upgrade(connect(cluster, 0)) is None)
             until(lambda: all(map(is_upgraded, cluster.clients())))
             load.goes_on()

@@ -33,6 +33,7 @@ struct world {
     struct site *sites[NODES + 2];
     struct vclock flushed[SHARDS]; /* by shard: writes that were flushed, with the replica indexes of `all` */
     struct replicas *all;
+    uint64_t dear_requests, cheap_requests, deletes; /* of all nodes, as S3 bills them: PUT and LIST; GET and HEAD */
     bool clock_stands; /* the wall clock */
     bool blind; /* HEAD finds no object, which no correct store does */
 };
@@ -87,7 +88,13 @@ static inline void write_key(struct site *s, uint64_t which, const char *value);
 
 static inline enum status submit_through(void *self, struct store_request *request) {
     struct store *store = &((struct site *)self)->store;
-    return store->submit(store->self, request);
+    struct world *w = ((struct site *)self)->world;
+    enum status status = store->submit(store->self, request);
+    if (status != STATUS_OK) return status;
+    if (request->op == STORE_DELETE) w->deletes++;
+    else if (request->op == STORE_GET || request->op == STORE_HEAD) w->cheap_requests++;
+    else w->dear_requests++;
+    return status;
 }
 
 /* Lets a node start over in the middle of a step, as another thread could. */

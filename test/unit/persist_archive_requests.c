@@ -253,7 +253,7 @@ STORY(a_start_in_another_place_waits_four_seconds) {
            "log 'node 1 was last claimed from elsewhere: waiting to see whether that process is still running'; "
            "[making sure that no other process is this node]");
     pass(5 * SECOND);
-    EXPECT("@4; CREATE verdict/1/2 (taken); @5; HEAD claim/1/3; LIST claim/1/; DELETE verdict/1/1 & DELETE claim/1/1");
+    EXPECT("@4; HEAD verdict/1/0; CREATE verdict/1/2 (taken); @5; HEAD claim/1/3; LIST claim/1/; DELETE verdict/1/1 & DELETE claim/1/1");
 }
 
 STORY(a_process_that_is_refused_stops) {
@@ -263,7 +263,7 @@ STORY(a_process_that_is_refused_stops) {
     put_claim(OBJECT_VERDICT, 2, "refused");
     script.shown = CLAIMS;
     pass(5 * SECOND);
-    EXPECT("@4; CREATE verdict/1/2 (taken); PEEK verdict/1/2; GET verdict/1/2; "
+    EXPECT("@4; HEAD verdict/1/0; CREATE verdict/1/2 (taken); PEEK verdict/1/2; GET verdict/1/2; "
            "log 'another process is node 1: give this one a directory and a node-id of its own'; compared+1; [stopped]");
 }
 
