@@ -33,7 +33,9 @@ void gossip_lines_leave(struct gossip *g, const struct line_user *user);
 uint64_t gossip_line_open(struct gossip *g, enum line_port port, uint64_t node, const struct line_user *user);
 /* Copies the message. Nothing happens if the line is closed. The caller bounds what it sends, by gossip_line_backlog or by replies. */
 void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message);
-size_t gossip_line_backlog(struct gossip *g, uint64_t line); /* bytes that the other end has not confirmed */
+size_t gossip_line_backlog(struct gossip *g, uint64_t line);  /* bytes that the other end has not confirmed */
+bool gossip_line_has_room(struct gossip *g, uint64_t line);   /* a new message would leave within about a round trip */
+int64_t gossip_line_trip_us(struct gossip *g, uint64_t line); /* its round trip, with queues; 0: unknown */
 /* Messages that wait are sent once more at most. */
 void gossip_line_close(struct gossip *g, uint64_t line);
 

@@ -7,16 +7,18 @@
  * frame that is repeated after its line has closed finds no line, and no message is delivered twice.
  *
  * Frames travel over TCP, and are lost only when a queue overflows. So recovery is simple: a receiver drops what comes too early and says so,
- * and the sender goes back to the last confirmed byte.
+ * and the sender goes back to the last confirmed byte. Bytes that stay unconfirmed may only be late. So the sender repeats just
+ * the last few, which the receiver confirms or finds too early.
  *
- * `lines.lock` guards the head of the list, and `out` and `closing` of each line. It is taken last. The lock of gossip guards the rest. */
+ * `lines.lock` guards the head of the list, and `out`, `closing` and `shown` of each line. It is taken last. The lock of gossip guards the rest. */
 #include "gossip/services/lines.h"
 
 #include "core/pack.h"
+#include "gossip/services/line_pace.h"
 #include "gossip/services/services.h"
 
-#define SEGMENT_BYTES (128U << 10)
-#define WINDOW_BYTES (2U << 20)
+#define PROBE_BYTES 512U
+#define OPENING_MS_MAX 60000
 #define KEPT_BYTES (256U << 10) /* of a buffer that is empty */
 #define CONFIRM_MS 20           /* a confirmation waits so long for bytes to travel with */
 #define RESEND_MS 60            /* and two round trips; it doubles up to RESENDS_DOUBLED times */
@@ -39,6 +41,11 @@ struct line {
     bool lacks;
     unsigned resends;
     int64_t heard_us, sent_us, resend_us, confirm_us; /* the last two are 0 if nothing is due */
+    struct line_pace pace;
+    struct {
+        uint64_t window;
+        int64_t trip_us;
+    } shown; /* of the pace, for other threads */
 };
 
 struct segment {
@@ -66,6 +73,8 @@ static struct line *find(struct line *l, uint64_t number) {
 static uint64_t add(struct lines *all, const struct line *fresh) {
     struct line *l = mem_alloc(sizeof *l);
     *l = *fresh;
+    l->pace.is_bulk = l->port == LINE_SNAPSHOT || l->port == LINE_MOVE;
+    l->shown.window = LINE_WINDOW_BYTES_MAX;
     pthread_mutex_lock(&all->lock);
     uint64_t number = l->number = ++all->numbers;
     l->next = all->first;
@@ -95,6 +104,24 @@ size_t gossip_line_backlog(struct gossip *g, uint64_t line) {
     size_t bytes = l ? l->out_offset + l->out.len - l->confirmed : 0;
     pthread_mutex_unlock(&all->lock);
     return bytes;
+}
+
+bool gossip_line_has_room(struct gossip *g, uint64_t line) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&all->lock);
+    const struct line *l = find(all->first, line);
+    bool has_room = l && l->out_offset + l->out.len - l->confirmed < 2 * l->shown.window;
+    pthread_mutex_unlock(&all->lock);
+    return has_room;
+}
+
+int64_t gossip_line_trip_us(struct gossip *g, uint64_t line) {
+    struct lines *all = lines_of(g);
+    pthread_mutex_lock(&all->lock);
+    const struct line *l = find(all->first, line);
+    int64_t trip_us = l ? l->shown.trip_us : 0;
+    pthread_mutex_unlock(&all->lock);
+    return trip_us;
 }
 
 void gossip_line_close(struct gossip *g, uint64_t line) {
@@ -129,7 +156,8 @@ void gossip_lines_leave(struct gossip *g, const struct line_user *user) {
 
 static int64_t patience_us(struct gossip *g, const struct line *l) {
     const struct member *m = member_find(g, l->peer);
-    return (RESEND_MS * MS + (m ? 2 * round_trip_us(m) : 0)) << l->resends;
+    int64_t trip_us = line_pace_trip_us(&l->pace, g->now.mono_us);
+    return (RESEND_MS * MS + 2 * (trip_us || !m ? trip_us : round_trip_us(m))) << l->resends;
 }
 
 static void take_confirmation(struct gossip *g, struct line *l, const struct segment *s) {
@@ -137,6 +165,9 @@ static void take_confirmation(struct gossip *g, struct line *l, const struct seg
     pthread_mutex_lock(&all->lock);
     bool is_new = s->confirmed > l->confirmed && s->confirmed <= l->out_offset + l->out.len;
     if (is_new) l->confirmed = s->confirmed;
+    line_pace_confirmed(&l->pace, l->confirmed, g->now.mono_us);
+    l->shown.window = line_pace_window(&l->pace);
+    l->shown.trip_us = line_pace_trip_us(&l->pace, g->now.mono_us);
     size_t done = l->confirmed - l->out_offset;
     if (done && done >= l->out.len / 2) {
         buf_drop_front(&l->out, done);
@@ -150,6 +181,8 @@ static void take_confirmation(struct gossip *g, struct line *l, const struct seg
     if (s->flags & LACKS && s->confirmed == l->confirmed && l->rewound != l->confirmed + 1) { /* once for each gap */
         l->rewound = l->confirmed + 1;
         l->sent = l->confirmed;
+        l->resend_us = l->resends = 0;
+        line_pace_lost(&l->pace);
     }
 }
 
@@ -171,7 +204,7 @@ static void take_bytes(struct gossip *g, struct line *l, const struct segment *s
     bool fits = s->offset <= l->received && s->offset + s->bytes.len > l->received;
     l->lacks = s->offset > l->received;
     if (!l->confirm_us) l->confirm_us = g->now.mono_us + CONFIRM_MS * MS;
-    if (!fits || l->received + s->bytes.len - l->received_told >= WINDOW_BYTES / 4) l->confirm_us = g->now.mono_us;
+    if (!fits || l->received + s->bytes.len - l->received_told >= line_pace_window(&l->pace) / 4) l->confirm_us = g->now.mono_us;
     if (!fits) return;
     size_t known = l->received - s->offset;
     struct bytes fresh = bytes_of(s->bytes.data + known, s->bytes.len - known);
@@ -240,6 +273,7 @@ static void send_segment(struct gossip *g, struct line *l, struct member *to, st
     l->confirm_us = 0;
     l->lacks = false;
     if ((bytes.len || !l->peer_number) && !l->resend_us) l->resend_us = g->now.mono_us + patience_us(g, l);
+    if (bytes.len || !l->peer_number) line_pace_sent(&l->pace, l->sent, l->confirmed, g->now.mono_us);
     if (!to)
         l->lost = !take_segment(g, l->peer, &s) || l->lost;
     else if (!atomic_load(&g->paused))
@@ -250,11 +284,36 @@ static void send_segment(struct gossip *g, struct line *l, struct member *to, st
 static struct bytes next_bytes(struct lines *all, const struct line *l, bool *closing) {
     all->segment.len = 0;
     pthread_mutex_lock(&all->lock);
-    size_t at = l->sent - l->out_offset, len = l->out.len - at < SEGMENT_BYTES ? l->out.len - at : SEGMENT_BYTES;
-    if (len && l->peer_number && l->sent - l->confirmed < WINDOW_BYTES) buf_put(&all->segment, l->out.data + at, len);
+    size_t at = l->sent - l->out_offset, most = line_pace_segment(&l->pace), len = l->out.len - at < most ? l->out.len - at : most;
+    uint64_t window =
+        l->closing && !l->pace.is_bulk ? LINE_WINDOW_BYTES_MAX : line_pace_window(&l->pace); /* the last replies cannot wait */
+    if (len && l->peer_number && l->sent - l->confirmed < window) buf_put(&all->segment, l->out.data + at, len);
     *closing = l->closing;
     pthread_mutex_unlock(&all->lock);
     return buf_bytes(&all->segment);
+}
+
+/* Repeats the last bytes. They are not timed, since the confirmation may be that of their first copy. */
+static void probe(struct gossip *g, struct line *l, struct member *to) {
+    struct lines *all = lines_of(g);
+    size_t len = l->sent - l->confirmed < PROBE_BYTES ? l->sent - l->confirmed : PROBE_BYTES;
+    l->sent -= len;
+    l->resend_us = 0;
+    l->resends += l->resends < RESENDS_DOUBLED;
+    l->rewound = 0; /* the bytes that were sent again may be lost, too */
+    all->segment.len = 0;
+    pthread_mutex_lock(&all->lock);
+    if (len) buf_put(&all->segment, l->out.data + (l->sent - l->out_offset), len);
+    pthread_mutex_unlock(&all->lock);
+    bool was_timing = l->pace.timed.since_us;
+    send_segment(g, l, to, buf_bytes(&all->segment), 0);
+    if (!was_timing) line_pace_lost(&l->pace);
+}
+
+/* An open line gets a frame each second, however late. The first one takes a round trip. */
+static int64_t silence_us(const struct gossip *g, const struct line *l, const struct member *m) {
+    int64_t us = LINE_SILENCE_MS * MS + (!l->peer_number && member_is_heard(g, m) ? 2 * m->ack_us : 0);
+    return us < OPENING_MS_MAX * MS ? us : OPENING_MS_MAX * MS;
 }
 
 /* Finds the other end. *to stays NULL for a line to this process. False: it cannot be reached. */
@@ -264,7 +323,9 @@ static bool reach(struct gossip *g, struct line *l, struct member **to) {
     struct member *m = *to = member_of_node(g, l->peer.node);
     if (!m || !m->present || !m->up || !member_may_write(m) || gossip_level(g) == LEVEL_FIRST) return false;
     if (!l->peer.incarnation) l->peer = m->id;
-    return l->peer.incarnation == m->id.incarnation && g->now.mono_us - l->heard_us < LINE_SILENCE_MS * MS;
+    if (!l->pace.least_us) line_pace_hint(&l->pace, m->ack_us);
+    l->pace.crosses_regions = !m->near;
+    return l->peer.incarnation == m->id.incarnation && g->now.mono_us - l->heard_us < silence_us(g, l, m);
 }
 
 static bool is_due(const struct gossip *g, int64_t at_us) { return at_us && at_us <= g->now.mono_us; }
@@ -272,14 +333,9 @@ static bool is_due(const struct gossip *g, int64_t at_us) { return at_us && at_u
 /* Returns false if the line has ended. */
 static bool serve(struct gossip *g, struct line *l) {
     struct member *to = NULL;
-    bool closing = false, asks = !l->sent_us || g->now.mono_us - l->sent_us >= KEEPALIVE_MS * MS;
     if (l->lost || !reach(g, l, &to)) return false;
-    if (is_due(g, l->resend_us)) {
-        l->sent = l->confirmed;
-        l->resend_us = 0;
-        l->resends += l->resends < RESENDS_DOUBLED;
-        asks = true;
-    }
+    if (is_due(g, l->resend_us)) probe(g, l, to);
+    bool closing = false, asks = !l->sent_us || g->now.mono_us - l->sent_us >= KEEPALIVE_MS * MS;
     for (struct bytes bytes; (bytes = next_bytes(lines_of(g), l, &closing)).len; asks = false) send_segment(g, l, to, bytes, 0);
     if (closing || asks || is_due(g, l->confirm_us)) send_segment(g, l, to, (struct bytes){0}, closing ? CLOSES : 0);
     return !closing && !l->lost;

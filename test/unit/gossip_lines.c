@@ -129,6 +129,30 @@ static void a_message_may_be_longer_than_all_that_is_sent_unconfirmed(void **sta
     assert_all_has_arrived();
 }
 
+static void bytes_that_are_only_late_are_not_sent_again(void **state) {
+    struct gossip_stats before, after;
+    (void)state;
+    open_line();
+    gossip_stats(a.gossip, &before);
+    longest = 500000;
+    latency_ms = 1500;
+    sends(&a, &at_a, 8);
+    run(&a, &b, 4000);
+    assert_all_has_arrived();
+    gossip_stats(a.gossip, &after);
+    assert_in_range(after.bytes_sent - before.bytes_sent, longest, longest + 20000);
+}
+
+static void a_line_opens_although_a_round_trip_outlasts_its_silence(void **state) {
+    (void)state;
+    latency_ms = LINE_SILENCE_MS * 3 / 5;
+    run(&a, &b, 40000); /* until the round trip is measured */
+    at_a.line = gossip_line_open(a.gossip, LINE_RAFT, 2, &at_a.user);
+    sends(&a, &at_a, 3);
+    run(&a, &b, 5 * latency_ms);
+    assert_all_has_arrived();
+}
+
 static void a_line_opens_although_its_first_frames_are_lost(void **state) {
     (void)state;
     cut = true;
@@ -302,6 +326,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(messages_arrive_once_and_in_order_whatever_becomes_of_frames),
         CASE(a_message_may_be_longer_than_all_that_is_sent_unconfirmed),
+        CASE(bytes_that_are_only_late_are_not_sent_again),
+        CASE(a_line_opens_although_a_round_trip_outlasts_its_silence),
         CASE(a_line_opens_although_its_first_frames_are_lost),
         CASE(an_idle_line_stays_open_and_a_silent_one_closes_at_both_ends),
         CASE(closing_sends_what_waits_and_tells_only_the_other_end),

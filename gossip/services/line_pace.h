@@ -1,0 +1,36 @@
+/* The round trip of a line, and how many of its bytes may be unconfirmed.
+ *
+ * All lines to a peer share one link, so a snapshot that filled the link's queue would delay Raft's heartbeats by seconds. A far line times
+ * one byte in each round trip. Its window is what the link carries in the least round trip and a short queue, as in TCP Vegas. */
+#ifndef ANNEAL_GOSSIP_SERVICES_LINE_PACE_H
+#define ANNEAL_GOSSIP_SERVICES_LINE_PACE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define LINE_WINDOW_BYTES_MAX (2U << 20)
+
+/* Starts as {0}, with the first two fields set. */
+struct line_pace {
+    bool is_bulk;         /* no client waits for its bytes */
+    bool crosses_regions; /* else only its round trip can make it far */
+    bool has_queued;      /* the window has once been too large, and doubles no more */
+    uint64_t window;
+    int64_t least_us, last_us, trip_us, measured_us;
+    struct {
+        int64_t since_us; /* 0: no byte is timed */
+        uint64_t end, unconfirmed;
+    } timed;
+};
+
+void line_pace_hint(struct line_pace *p, int64_t trip_us); /* a round trip that was measured elsewhere; 0: none */
+/* These take offsets in the line's stream. */
+void line_pace_sent(struct line_pace *p, uint64_t sent, uint64_t confirmed, int64_t now_us);
+void line_pace_confirmed(struct line_pace *p, uint64_t confirmed, int64_t now_us);
+void line_pace_lost(struct line_pace *p);
+
+uint64_t line_pace_window(const struct line_pace *p);
+uint64_t line_pace_segment(const struct line_pace *p);                /* the most bytes in one frame */
+int64_t line_pace_trip_us(const struct line_pace *p, int64_t now_us); /* 0: not measured yet */
+
+#endif
