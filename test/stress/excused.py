@@ -1,5 +1,5 @@
 """The excuses of a stress run, and how often judge.py has needed them. Each name has a row in test/hunt/excuses.md."""
-from judge import History, acknowledged, by, found_nothing, judge, refused, survivors
+from judge import History, acknowledged, by, found_nothing, judge, lost_to_earlier, refused, survivors
 
 NAMES = ('write-lost-by-kill', 'write-lost-by-stop', 'write-lost-with-disk', 'empty-delete-undone', 'stop-reports-lost-writes',
          'loading', 'request-unanswered', 'earlier-set-wins', 'counter-read-unchecked', 'counter-falls-after-restart',
@@ -17,16 +17,13 @@ def why_unsure(write):
 def count_losses(history, node, tally):
     """Judges the final values again, as if more and more of the acknowledged writes had to survive."""
     writes, sure = [op for op in history.ops if op.kind in ('add', 'put', 'cut', 'set', 'del')], survivors(history)
-    for _, ops in by(lambda op: op.name, writes):
+    for name, ops in by(lambda op: op.name, writes):
         def find_faults():
             due = {op for op in ops if op in sure or (acknowledged(op) and not tally.allows(why_unsure(op)))}
             return judge(History(ops, history.starts, {'any': node}), due)
 
         tally.count_needed(find_faults)
-        winner = next((op for op in ops if op.kind == 'set' and acknowledged(op) and op.value == node.values.get(op.name)), None)
-        later = [op for op in ops if winner and op.kind == 'set' and op in sure and op.sent > winner.done]
-        deletes = [op for op in ops if op.kind == 'del' and not refused(op)]
-        tally.count('earlier-set-wins', any(all(d.done is not None and d.done < op.sent for d in deletes) for op in later))
+        tally.count('earlier-set-wins', bool(lost_to_earlier(node.values.get(name), ops, sure)))
 
 
 def count_counter_reads(ops, tally):

@@ -13,6 +13,7 @@ import bisect
 from collections import defaultdict
 
 SETTLE_S = 5.0  # what a node pulled from its peers is in its log within a second of its own time; it may have been stopped
+TIMES_APART_S = 0.02  # a node follows its clock in steps of 10 ms, so two nodes on one clock may differ by twice that
 
 
 class Start:
@@ -209,6 +210,19 @@ def register_value(value, writes, stays):
     return []
 
 
+def lost_to_earlier(value, writes, sure):
+    """Pairs of the SET whose value stays and of a SET that was sent after its reply, and that no delete can have removed."""
+    winner = next((op for op in writes if op.kind == 'set' and acknowledged(op) and op.value == value), None)
+    later = [op for op in writes if winner and op.kind == 'set' and op in sure and op.sent > winner.done]
+    deletes = [op for op in writes if op.kind == 'del' and not refused(op)]
+    return [(winner, op) for op in later if all(d.done is not None and d.done < op.sent for d in deletes)]
+
+
+def final_register(value, writes, sure):
+    return register_value(value, writes, lambda op: op in sure) or [
+        ('order', f'{winner} has won over {op}') for winner, op in lost_to_earlier(value, writes, sure) if op.sent - winner.done > TIMES_APART_S][:1]
+
+
 def register_reads(name, writes, reads):
     faults = []
     for read in reads:
@@ -259,7 +273,7 @@ def judge(history, sure=None):
         else:
             writes = of['set'] + of['del']
             faults += register_reads(name, writes, of['get'])
-            final = lambda value: register_value(value, writes, lambda op: op in sure)
+            final = lambda value: final_register(value, writes, sure)
         for node, said in history.nodes.items():
             faults += [(kind, f'in the end, {node}, {name}: {why}') for kind, why in final(said.values.get(name))]
     return faults

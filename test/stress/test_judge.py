@@ -231,7 +231,7 @@ def test_a_register_holds_what_was_written_last_on_some_node(tale):
     tale.ask('a', 'set', 'r', 'a1', reply='OK')
     tale.ask('b', 'set', 'r', 'b1', reply='OK')
     tale.ask('a', 'set', 'r', 'a2', reply='OK')
-    assert not tale.judge(r='a2') and not tale.judge(r='b1')
+    assert not tale.judge(r='a2') and tale.judge(r='b1') == {'order'}
     assert tale.judge(r='a1') == {'overwritten'}
     assert tale.judge(r='c1') == {'invented'}
     assert tale.judge() == {'lost'}
@@ -377,9 +377,13 @@ def test_a_write_that_may_be_lost_counts_only_if_it_is_lost(tale, node, how, wip
     assert excuses(tale) == {name: 2}
 
 
-def test_an_earlier_set_that_wins_is_counted(tale):
-    tale.ask('a', 'set', 'r', 'a1', reply='OK')
-    tale.ask('b', 'set', 'r', 'b1', reply='OK')
+def test_an_earlier_set_that_wins_is_a_fault_unless_both_were_close(tale):
+    first = tale.ask('a', 'set', 'r', 'a1', reply='OK')
+    second = tale.ask('b', 'set', 'r', 'b1', reply='OK')
+    second.sent = first.done + 0.035
+    assert tale.judge(r='a1') == {'order'}
+    second.sent = first.done + 0.005
+    assert not tale.judge(r='a1')
     assert excuses(tale, r='b1') == {}
     assert excuses(tale, r='a1') == {'earlier-set-wins': 1}
 
