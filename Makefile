@@ -225,7 +225,7 @@ test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
 # These take most of the CPU time of all unit tests, so make test leaves them to the gate.
-LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years persist_archive_ends persist_keeper \
+LONG_UNITS := $(patsubst %,$(BUILD)/test/unit/%,gossip_members lattice_shard sim_years sim_far_voters persist_archive_ends persist_keeper \
               lattice_run core_ranked lattice_hll lattice_past)
 # These have no real timers, so make test runs them at a low priority beside the integration tests.
 PURE_UNITS := $(filter-out $(LONG_UNITS),$(LATTICE_TESTS) $(GOSSIP_TESTS) $(SIM_TESTS) $(filter $(BUILD)/test/unit/persist_archive%,$(TESTS)))
@@ -386,6 +386,10 @@ deb: program-deps ## a Debian package, into build/; one from Debian 12 installs 
 
 bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts and checkpoints cost; ROUNDS=3 ONLY=store,always,restart,space,latency
 	@ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/durable.py
+
+.PHONY: bench-locks
+bench-locks: $(BUILD)/anneal-server ## how long a lock takes with far voters; needs root; RATE=5000 MBIT=50 TIME=10
+	@ANNEAL_SERVER=$< RATE=$(RATE) MBIT=$(MBIT) TIME=$(TIME) $(PYTHON) -B test/bench/locks.py
 
 bench-decided: $(BUILD)/anneal-server $(BUILD)/test/bench/writers ## writes of three voters beside Redis and etcd; the pause after a kill; ONLY=writes,kills ROUNDS=3 TIME=3
 	@sh test/deps/packages.sh redis-server etcd-server

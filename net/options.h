@@ -176,10 +176,11 @@
       "this node may be one of the voters, which keep the decided keys in dir and elect a leader")                                                   \
     X("voters", VOTERS, CONFIG_INTEGER, 0, "3", 1, 9, "",                                                                                            \
       "how many nodes with voter yes must have met before the first election; after that only ANNEAL VOTER changes the voters")                      \
-    X("decided-timeout-ms", DECIDED_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE, "3000", 1000, 3600000, "",                                              \
-      "commands on decided keys fail when no leader was heard for this many milliseconds; a script on them may run for half as long")                \
-    X("decided-election-ms", DECIDED_ELECTION_MS, CONFIG_INTEGER, 0, "500", 100, 60000, "",                                                          \
-      "voters elect a new leader when they have not heard theirs for one to two times this long; at least 4 round trips between voters")             \
+    X("decided-timeout-ms", DECIDED_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "3000", 1000, 3600000, "",                                \
+      "commands on decided keys fail when no leader was heard for this many milliseconds; a script on them may run for half as long. "               \
+      "auto: 20 round trips between the voters or to the leader, at least 3000; scripts get 1500")                                                   \
+    X("decided-election-ms", DECIDED_ELECTION_MS, CONFIG_INTEGER, CONFIG_AUTO, "500", 100, 60000, "",                                                \
+      "voters elect a new leader when they have not heard theirs for one to two times this long. auto: 4 round trips, at least 500")                 \
     X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "no", 0, 0, "", "log every write to a file in dir, and load it at the next start")                   \
     X("appendfsync", APPENDFSYNC, CONFIG_CHOICE, CONFIG_LIVE, "everysec", 0, 0, "no|everysec|always",                                                \
       "when the log is flushed to the disk: when the system likes, every second, or before each reply")                                              \

@@ -9,10 +9,12 @@
 #include "net/clients/tracking.h"
 #include "net/groups/common.h"
 #include "net/options.h"
+#include "net/voters/board.h"
 
 #define MS INT64_C(1000)
 #define REOPEN_MS 50
 #define GROUP_TIMEOUT_MS 3000 /* while nodes of a group seem to serve, and none takes the line */
+#define TIMEOUT_TRIPS 20      /* an election begins within 8 round trips, and this node is served some 6 later */
 #define KEPT_BYTES (256U << 10)
 
 struct route {
@@ -24,6 +26,7 @@ struct route {
     bool is_welcome;     /* the node takes errands on this line */
     bool is_aimless;     /* its group has no node that serves */
     int64_t heard_us, aimed_us;
+    int64_t leader_trip_ms, voters_trip_ms;
     struct gossip_token farewell;
     struct lineage lineage;
     uint64_t seen;
@@ -41,10 +44,18 @@ struct route {
 
 static struct gossip *gossip_of(const struct route *r) { return node_wide(r->host->node); }
 static int64_t now_us(const struct route *r) { return node_now(r->host->node).mono_us; }
+
+static int64_t timeout_ms(const struct route *r) {
+    int64_t ms = config_integer(r->host->config, OPTION_DECIDED_TIMEOUT_MS);
+    int64_t trip_ms = r->leader_trip_ms > r->voters_trip_ms ? r->leader_trip_ms : r->voters_trip_ms;
+    int64_t far_ms = TIMEOUT_TRIPS * (trip_ms < VOTERS_TRIP_MS_MAX ? trip_ms : VOTERS_TRIP_MS_MAX);
+    return far_ms > ms && !config_is_set(r->host->config, OPTION_DECIDED_TIMEOUT_MS) ? far_ms : ms;
+}
+
 static bool is_lost(const struct route *r) {
     if (r->place)
         return !r->is_welcome && (r->is_aimless || now_us(r) - r->heard_us > GROUP_TIMEOUT_MS * MS + 4 * gossip_trip_us(gossip_of(r)));
-    return now_us(r) - r->heard_us > config_integer(r->host->config, OPTION_DECIDED_TIMEOUT_MS) * MS;
+    return now_us(r) - r->heard_us > timeout_ms(r) * MS;
 }
 
 static bool has_number(void *customer, const void *number) { return ((struct customer *)customer)->number == *(const uint64_t *)number; }
@@ -277,7 +288,11 @@ static bool is_starting(const struct route *r) {
 }
 
 void route_tick(struct route *r) {
+    unsigned voters_trip_ms = r->place ? 0 : board_trip_ms(r->host->board);
     pthread_mutex_lock(&r->lock);
+    int64_t trip_us = gossip_line_trip_us(gossip_of(r), r->line);
+    if (trip_us) r->leader_trip_ms = trip_us / MS;
+    r->voters_trip_ms = voters_trip_ms;
     if (!r->place && !r->is_welcome && is_starting(r)) r->heard_us = now_us(r) + 1;
     bool has_lost = is_lost(r);
     if (has_lost && r->is_welcome) close_line(r);

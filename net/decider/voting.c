@@ -13,6 +13,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
                                .group = h->node->gossip,
                                .founders = (unsigned)config_integer(h->config, OPTION_VOTERS),
                                .election_ms = (unsigned)config_integer(h->config, OPTION_DECIDED_ELECTION_MS),
+                               .is_election_set = config_is_set(h->config, OPTION_DECIDED_ELECTION_MS),
                                .log_bytes = config->log_bytes ? config->log_bytes : VOTER_LOG_BYTES,
                                .piece_bytes = config->piece_bytes ? config->piece_bytes : VOTER_PIECE_BYTES,
                                .own = config->wakers[VOTING_VOTER],

@@ -96,6 +96,7 @@ void board_post(struct board *b, const struct bulletin *own, struct bytes rule) 
         pack_number(&out, own->summary.databases[i].expiring);
     }
     pack_text(&out, rule);
+    if (gossip_level(b->config.gossip) >= LEVEL_FAR_LINKS) pack_number(&out, own->trip_ms);
     gossip_bulletin(b->config.gossip, TOPIC_VOTERS, buf_bytes(&out));
     buf_fini(&out);
 }
@@ -117,6 +118,7 @@ static bool read_bulletin(struct bytes bytes, struct bulletin *out, struct bytes
         out->summary.databases[i].expiring = unpack_number(&u);
     }
     *rule = unpack_text(&u);
+    if (unpack_more(&u)) out->trip_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
     return !u.bad;
 }
 
@@ -199,6 +201,15 @@ size_t board_nodes(struct board *b, uint64_t nodes[GOSSIP_LINKS]) {
         if (is_heard(b, &b->posted[i])) nodes[count++] = b->posted[i].node;
     pthread_mutex_unlock(&b->lock);
     return count;
+}
+
+unsigned board_trip_ms(struct board *b) {
+    pthread_mutex_lock(&b->lock);
+    unsigned ms = b->leader.bulletin.trip_ms;
+    for (size_t i = 0; i < b->count; i++)
+        if (b->posted[i].bulletin.trip_ms > ms && is_heard(b, &b->posted[i])) ms = b->posted[i].bulletin.trip_ms;
+    pthread_mutex_unlock(&b->lock);
+    return ms;
 }
 
 struct lineage board_lineage(struct board *b) {

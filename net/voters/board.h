@@ -10,7 +10,8 @@
 #include "persist/decided/ledger.h"
 
 #define BULLETIN_EVERY_MS 500
-#define BULLETIN_HEARD_MS 2000 /* a node whose last bulletin is older is not heard */
+#define BULLETIN_HEARD_MS 2000  /* a node whose last bulletin is older is not heard */
+#define VOTERS_TRIP_MS_MAX 2500 /* timeouts follow round trips up to this one */
 
 /* A witness has `voter no`. It speaks only to tell new voters that there is a lineage. The numbers are sent. */
 enum standing { STANDING_WITNESS, STANDING_SPARE, STANDING_PLEDGED, STANDING_FOLLOWER, STANDING_LEADER, STANDING_FAILED, STANDING_COUNT };
@@ -33,6 +34,7 @@ struct bulletin {
     bool is_settled;          /* a leader's seats are committed */
     uint64_t lags[SEATS_MAX]; /* a leader's entries that each seat lacks */
     struct summary summary;
+    unsigned trip_ms; /* to its farthest voter. It is sent behind the rule, from level 3 on */
 };
 
 struct board_config {
@@ -57,6 +59,7 @@ bool board_heard(struct board *b, uint64_t node, struct bulletin *out);
 bool board_leader(struct board *b, uint64_t *node, struct bulletin *out); /* else *out is the last one, or of a follower, or {0} */
 /* Stores the nodes that are heard, in the order of their ids, and returns how many. */
 size_t board_nodes(struct board *b, uint64_t nodes[GOSSIP_LINKS]);
+unsigned board_trip_ms(struct board *b); /* the longest round trip between voters, as those that are heard and the last leader tell it */
 struct lineage board_lineage(struct board *b); /* the youngest that has had a leader, or else any that has begun */
 
 #endif

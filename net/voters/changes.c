@@ -4,6 +4,7 @@
 
 #define VOTERS_MAX 9U
 #define CAUGHT_UP_ENTRIES 64U
+#define ENTRY_US 50 /* a leader makes entries no faster, and those of a round trip are always on their way */
 #define CAUGHT_UP_BYTES (1U << 20)
 #define ROLL_CALL_ELECTIONS 10 /* voters have so many election timeouts to answer */
 
@@ -23,10 +24,10 @@ static uint64_t match_of(struct voter *v, uint64_t id) {
 }
 
 /* Commits may wait for a new voter, so it must lack little. It must know its seat, too, or it could not vote. */
-static bool has_caught_up(struct voter *v, uint64_t id) {
+static bool has_caught_up(struct voter *v, uint64_t node, uint64_t id) {
+    uint64_t most = CAUGHT_UP_ENTRIES + (uint64_t)contact_of(v, node)->trip_us / ENTRY_US;
     uint64_t match = match_of(v, id), bytes = 0;
-    if (match < v->raft.raft.configuration_committed_index || match < v->ledger.before || match + CAUGHT_UP_ENTRIES < v->commit)
-        return false;
+    if (match < v->raft.raft.configuration_committed_index || match < v->ledger.before || match + most < v->commit) return false;
     while (match < v->commit) bytes += blob_bytes(ledger_at(&v->ledger, ++match)->data).len;
     return bytes <= CAUGHT_UP_BYTES;
 }
@@ -46,7 +47,7 @@ static bool has_majority(struct voter *v, const struct seats *seats) {
 /* A voter that has just died is heard for some more seconds, and an answer may be late. Only one that stores a new entry is known to live. */
 static bool has_answered(struct voter *v, const struct seats *seats, struct roll_call *call) {
     size_t answers = 0;
-    if (call->reign != v->reign) *call = (struct roll_call){v->reign, 0, v->now_us + v->config.election_ms * MS * ROLL_CALL_ELECTIONS};
+    if (call->reign != v->reign) *call = (struct roll_call){v->reign, 0, v->now_us + election_us(v) * ROLL_CALL_ELECTIONS};
     if (!call->index) {
         struct buf nothing = {0};
         buf_put_byte(&nothing, 0); /* the library wants some bytes */
@@ -79,7 +80,7 @@ static enum change_news add(struct voter *v, struct seats seats, uint64_t node, 
         return propose(v, &seats);
     }
     seats.at[seat - seats.at].votes = true;
-    return has_caught_up(v, b.id) ? propose(v, &seats) : CHANGE_GOES_ON;
+    return has_caught_up(v, node, b.id) ? propose(v, &seats) : CHANGE_GOES_ON;
 }
 
 /* Removes the seats of a node, except the one with the id `kept`. */

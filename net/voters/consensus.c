@@ -105,21 +105,29 @@ static struct raft_snapshot_metadata metadata_of(const struct image_at *image) {
 /* -------------------------------------------------------------------- steps */
 
 /* Nothing may be promised that the disk does not have. Only a leader's entries leave at once, so that all disks work at the same time. */
-static void send_messages(struct voter *v, const struct raft_update *u) {
+void consensus_send(struct voter *v, uint64_t node, const struct raft_message *m) {
     struct buf packed = {0};
-    for (const struct raft_message *m = u->messages.batch; m < u->messages.batch + u->messages.n; m++) {
-        packed.len = 0;
-        message_pack(v, m, &packed);
-        if (m->type == RAFT_INSTALL_SNAPSHOT) {
-            snapshots_ship(v, node_at(m->server_address), buf_bytes(&packed));
-        } else if (m->type == RAFT_APPEND_ENTRIES && !v->disk.owes_vote && !v->raft.held.len) {
-            message_send(v, node_at(m->server_address), buf_bytes(&packed));
-        } else {
-            pack_number(&v->raft.held, node_at(m->server_address));
-            pack_text(&v->raft.held, buf_bytes(&packed));
-        }
+    message_pack(v, m, &packed);
+    if (m->type == RAFT_INSTALL_SNAPSHOT) {
+        snapshots_ship(v, node, buf_bytes(&packed));
+    } else if (m->type == RAFT_APPEND_ENTRIES && !v->disk.owes_vote && !v->raft.held.len) {
+        message_send(v, node, buf_bytes(&packed));
+    } else {
+        pack_number(&v->raft.held, node);
+        pack_text(&v->raft.held, buf_bytes(&packed));
     }
     buf_fini(&packed);
+}
+
+static void send_messages(struct voter *v, const struct raft_update *u) {
+    for (const struct raft_message *m = u->messages.batch; m < u->messages.batch + u->messages.n; m++) {
+        struct contact *c = contact_of(v, node_at(m->server_address));
+        if (m->type == RAFT_TIMEOUT_NOW) entries_flush(v, c); /* a successor needs the whole log */
+        if (m->type == RAFT_APPEND_ENTRIES)
+            entries_send(v, c, m);
+        else
+            consensus_send(v, c->node, m);
+    }
 }
 
 static void take_entries(struct voter *v, const struct raft_update *u, struct blob *submitted) {
@@ -246,7 +254,7 @@ static void receive_request(struct voter *v, struct raft_message *message) {
         if (c->servers[i].id == v->ledger.id && c->servers[i].role == RAFT_STANDBY) own = &c->servers[i];
     if (own) {
         own->role = RAFT_VOTER;
-        message->request_vote.disrupt_leader |= v->now_us - v->raft.led_us >= v->config.election_ms * MS;
+        message->request_vote.disrupt_leader |= v->now_us - v->raft.led_us >= election_us(v);
     }
     struct raft_update u;
     step(v, (struct raft_event){.type = RAFT_RECEIVE, .receive = {message}}, NULL, &u);
@@ -259,6 +267,7 @@ void consensus_receive(struct voter *v, struct raft_message *message, const stru
     address_of(node_at(message->server_address), message->server_id, address);
     from.server_address = address;
     if (from.type == RAFT_APPEND_ENTRIES) v->raft.led_us = v->now_us;
+    if (from.type == RAFT_APPEND_ENTRIES_RESULT) entries_answered(v, contact_of(v, node_at(address)), &from);
     if (from.type == RAFT_REQUEST_VOTE)
         receive_request(v, &from);
     else if (from.type == RAFT_INSTALL_SNAPSHOT)
@@ -284,6 +293,7 @@ void consensus_start(struct voter *v) {
     raft_set_election_timeout(r, v->config.election_ms);
     raft_set_heartbeat_timeout(r, v->config.election_ms / 5);
     raft_set_install_snapshot_timeout(r, SNAPSHOT_AGAIN_MS);
+    raft_set_max_inflight_entries(r, INT32_MAX); /* entries.c limits their bytes */
     raft_set_pre_vote(r, true);
     v->raft.runs = true;
     unsigned count = (unsigned)(ledger_last(l) - l->snapshot.index);

@@ -161,7 +161,7 @@ void messages_take_letters(struct voter *v) {
     struct letter letter;
     for (struct unpacker letters = mailbox_take(&v->mail); letter_next(&letters, &letter);) {
         for (size_t i = 0; letter.is_end && i < v->contacts.count; i++)
-            if (v->contacts.at[i].line_out == letter.line) v->contacts.at[i].line_out = 0;
+            if (v->contacts.at[i].line_out == letter.line) v->contacts.at[i].line_out = v->contacts.at[i].entries.sent = 0;
         struct contact *c = letter.is_end ? NULL : contact_of(v, letter.node);
         if (!c || letter.line < c->line_in) continue;
         c->line_in = letter.line;

@@ -7,6 +7,7 @@
 #include "net/voters/state.h"
 
 #define BACKLOG_BYTES (4U << 20)
+#define LOGS_KEPT 4U /* so many times the usual log is kept for a voter that catches up */
 #define SHIP_AGAIN_MS 5
 #define ENTRY_BYTES 256U /* each entry counts as at least so many, which bounds their number */
 
@@ -43,10 +44,21 @@ void voter_want_snapshot(struct voter *v) {
     pthread_mutex_unlock(&v->lock);
 }
 
+/* Returns the first entry that a voter needs which is catching up. Without it, a slow link would carry one snapshot after the other. */
+static uint64_t first_needed(const struct voter *v) {
+    uint64_t first = UINT64_MAX;
+    for (const struct contact *c = v->contacts.at; c < v->contacts.at + v->contacts.count; c++) {
+        uint64_t index = c->snapshot_line ? c->snapshot_index : entries_flow(v, c) ? c->entries.sent : UINT64_MAX;
+        if (index >= v->ledger.before && index < first) first = index;
+    }
+    return first;
+}
+
 /* The entries in front of a snapshot serve voters that lag a little, and nodes that ask for the replies of a leader that is gone. */
 static uint64_t trailing_of(const struct voter *v, uint64_t index) {
-    uint64_t count = 0, bytes = 0;
-    while (index - count > v->ledger.before && weight(bytes, count) < v->config.log_bytes)
+    uint64_t count = 0, bytes = 0, needed = first_needed(v), usual = v->config.log_bytes, image = blob_bytes(v->ledger.snapshot.data).len;
+    uint64_t most = LOGS_KEPT * (image > usual ? image : usual);
+    while (index - count > v->ledger.before && weight(bytes, count) < (index - count >= needed ? most : usual))
         bytes += blob_bytes(ledger_at(&v->ledger, index - count++)->data).len;
     return count;
 }
@@ -73,6 +85,7 @@ void snapshots_ship(struct voter *v, uint64_t node, struct bytes head) {
     if (c->snapshot_line) return;
     c->snapshot_line = gossip_line_open(v->config.gossip, LINE_SNAPSHOT, node, &v->snapshot_mail.user);
     c->snapshot = blob_keep(v->ledger.snapshot.data);
+    c->snapshot_index = v->ledger.snapshot.index;
     c->shipped = 0;
     pack_number(&first, blob_bytes(c->snapshot).len);
     buf_put_bytes(&first, head);

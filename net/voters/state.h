@@ -18,7 +18,15 @@ struct contact {
     uint64_t line_out, line_in; /* 0: none */
     uint64_t snapshot_line;     /* on which it gets `snapshot`; 0: none */
     struct blob *snapshot;
+    uint64_t snapshot_index;
     size_t shipped;
+    int64_t trip_us; /* timeouts.c */
+    struct {
+        uint64_t id, term;
+        uint64_t sent; /* the last entry that was sent; 0: it is unknown where its log matches */
+        int64_t next_us;
+        unsigned char version;
+    } entries; /* entries.c */
 };
 
 struct voter {
@@ -29,6 +37,7 @@ struct voter {
     struct mailbox mail, snapshot_mail;
     struct ledger ledger;
     uint64_t epoch, reign, reigns, commit;
+    unsigned trip_ms;        /* to the farthest voter (timeouts.c) */
     struct voter_view shown; /* to the reader, when it was last woken */
 
     struct {
@@ -84,6 +93,7 @@ struct voter {
 };
 
 static inline bool raft_is_ready(const struct voter *v) { return v->raft.runs && !v->disk.is_outdated; }
+static inline int64_t election_us(const struct voter *v) { return v->raft.raft.election_timeout * MS; }
 void voter_lock(struct voter *v); /* also reads the clock */
 
 /* consensus.c: drives the library. */
@@ -94,6 +104,7 @@ void consensus_receive(struct voter *v, struct raft_message *message, const stru
 int64_t consensus_tick(struct voter *v);                                                 /* returns when to call again */
 void consensus_saved(struct voter *v);                                                   /* the disk has more */
 uint64_t consensus_submit(struct voter *v, enum raft_entry_type type, struct buf *data); /* takes the data; returns the index, or 0 */
+void consensus_send(struct voter *v, uint64_t node, const struct raft_message *m);
 bool consensus_submit_seats(struct voter *v, const struct seats *seats);
 void consensus_compact(struct voter *v, const struct image_at *snapshot, uint64_t trailing);
 bool consensus_transfer(struct voter *v, uint64_t id);
@@ -110,6 +121,15 @@ void message_send(struct voter *v, uint64_t node, struct bytes message);
 void message_take(struct voter *v, uint64_t node, struct bytes message, struct buf *snapshot); /* `snapshot` may be NULL */
 void messages_take_letters(struct voter *v);
 void contacts_forget(struct voter *v);
+
+/* entries.c: sends a leader's entries. */
+void entries_send(struct voter *v, struct contact *c, const struct raft_message *wanted); /* in place of the library's message */
+void entries_answered(struct voter *v, struct contact *c, const struct raft_message *answer);
+void entries_flush(struct voter *v, struct contact *c);
+bool entries_flow(const struct voter *v, const struct contact *c); /* it gets the entries behind c->entries.sent */
+int64_t entries_tick(struct voter *v);                             /* returns when to call again */
+
+void timeouts_tick(struct voter *v); /* timeouts.c */
 
 /* snapshots.c: takes new snapshots, and ships them to voters that lack entries. */
 void snapshots_ship(struct voter *v, uint64_t node, struct bytes head);

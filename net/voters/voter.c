@@ -90,6 +90,7 @@ static void post(struct voter *v) {
     struct bulletin b = {standing_of(v), l->id,    v->seat.drawn_ms, l->lineage,
                          l->term,        v->reign, ledger_last(l),   .summary = v->told.summary};
     b.last_term = ledger_term_at(l, b.last_index);
+    b.trip_ms = v->trip_ms;
     b.options = board_options(v->config.board);
     b.rule_index = l->stage == LEDGER_SEATED ? v->told.rule_index : 0;
     if (l->stage == LEDGER_PLEDGED) b.last_index = 0;
@@ -136,12 +137,15 @@ int64_t voter_step(struct voter *v, bool has_joined) {
     if (v->now_us >= v->seat.look_us || v->seat.recovers || v->seat.is_broken) {
         v->seat.look_us = v->now_us + LOOK_MS * MS;
         seating_tick(v, has_joined);
+        timeouts_tick(v);
     }
     messages_take_letters(v);
     int64_t next_us = snapshots_tick(v);
     next_us = earlier(next_us, consensus_tick(v));
+    entries_tick(v);
     if (has_news(v)) waker_ring(&v->config.reader); /* before the disk takes its time */
     next_us = earlier(next_us, saving_step(v));
+    next_us = earlier(next_us, entries_tick(v));
     post_if_due(v);
     if (has_news(v)) waker_ring(&v->config.reader);
     next_us = earlier(next_us, v->seat.look_us);

@@ -22,6 +22,7 @@ struct voter_config {
     size_t piece_bytes; /* longer texts take several entries, so that heartbeats pass between them */
     struct waker own, reader; /* for the thread of voter_step, and for the one that follows voter_look */
     struct gossip *group;     /* that of this node's data, which has the time and the format level */
+    bool is_election_set;     /* else election_ms is the least, and far voters take longer */
 };
 #define VOTER_LOG_BYTES (8U << 20)
 #define VOTER_PIECE_BYTES (256U << 10)

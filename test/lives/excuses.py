@@ -15,6 +15,6 @@ NAMES = (
     'health-check-fails', 'command-repeated', 'stop-reports-lost-writes', 'warm-restart-fetches', 'promise-untried',
     # Lives that skip a check, or get a gentler load.
     'memory-return-unchecked', 'ballast-names-repeat', 'no-large-renames', 'gentler-with-groups', 'long-ssd-waits', 'ssd-damage-last',
-    'slow-elections', 'features-after-upgrade', 'diskless-nodes-stop-first', 'rss-under-sanitizer', 'no-network-faults',
+    'features-after-upgrade', 'diskless-nodes-stop-first', 'rss-under-sanitizer', 'no-network-faults',
     'link-not-overloaded', 'users-pause-for-values',
 )

@@ -116,10 +116,6 @@ class Plan:
     def has_endless_ballast(self):
         return len(set(self.limits)) == 1 and not self.store and not any(self.ssds)
 
-    @property
-    def has_slow_packets(self):
-        return bool(self.regions or self.nodes > 3)
-
     def features(self):
         """Whether the life has each feature that users know."""
         names = {name for happening in self.happenings for name in happening.__name__.split('+')}
@@ -136,7 +132,7 @@ class Plan:
         return {'memory-return-unchecked': self.has_small_nodes, 'no-large-renames': self.has_small_nodes,
                 'ballast-names-repeat': any(self.limits) and not self.has_endless_ballast, 'gentler-with-groups': self.has_groups,
                 'long-ssd-waits': self.ssds_have_room, 'ssd-damage-last': ssds.files_damaged in self.happenings,
-                'slow-elections': bool(self.voters) and self.has_slow_packets, 'features-after-upgrade': self.upgrade}
+                'features-after-upgrade': self.upgrade}
 
     def server_options(self, directory):
         """Beside those that every node of test/stress has."""
@@ -147,9 +143,9 @@ class Plan:
         return words + ['--maxmemory', '512mb', '--maxmemory-policy', self.maxmemory_policy] * with_room_to_spare
 
     def voter_options(self, i):
-        """For a program that knows them. The first nodes vote. Elections get more time where packets are slow."""
+        """For a program that knows them. The first nodes vote."""
         words = ['--decided-keys', ' '.join(app.prefix + ':' for app in WITH_VOTERS), '--voters', str(self.voters)]
-        words += ['--voter', 'yes'] * (i < self.voters) + ['--decided-election-ms', '1200'] * self.has_slow_packets
+        words += ['--voter', 'yes'] * (i < self.voters)
         return words if self.voters else []
 
     def ssd_options(self, i, directory, data):
