@@ -92,6 +92,7 @@ void gossip_free(struct gossip *g) {
     lines_free(g);
     fetches_free(g);
     wants_free(g);
+    outdated_free(g);
     handover_free(g);
     written_free(g);
     pulls_forget_all(g);
@@ -194,6 +195,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, elsewhere_tick(g));
     next = earlier(next, fill_tick(g));
     next = earlier(next, fetches_tick(g));
+    next = earlier(next, outdated_tick(g));
     next = earlier(next, tokens_tick(g));
     next = earlier(next, transfers_tick(g));
     joining_is_over(g);

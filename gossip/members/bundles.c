@@ -19,6 +19,8 @@
 #define LONG_BYTES (16U << 10)
 #define NEWS_BYTES_MAX (1U << 20)
 #define LONG_NEWS_BYTES_MAX (4U << 20)
+#define PATCH_MS 150
+#define PATCHES_BEFORE_MS 30
 #define PULLING_BEATS 3
 
 enum { SHORT, LONG, LENGTHS };
@@ -38,9 +40,9 @@ void bundles_forget(struct member *m) {
 }
 
 /* `stream` is a shard, or the number of shards for PUBLISH. */
-static int length_of(struct sifting *s, uint32_t stream, size_t bytes) {
+static int length_of(struct sifting *s, uint32_t stream, bool is_long) {
     uint64_t **last = &s->to->bundles.last_long;
-    if (bytes < LONG_BYTES && (!*last || (*last)[stream] <= flow_last_sent(s->to, TRAFFIC_LONG_NEWS))) return SHORT;
+    if (!is_long && (!*last || (*last)[stream] <= flow_last_sent(s->to, TRAFFIC_LONG_NEWS))) return SHORT;
     if (!*last) *last = mem_zero(s->g->config.shard_count + 1, sizeof **last);
     (*last)[stream] = flow_last_queued(s->to, TRAFFIC_LONG_NEWS) + 1;
     return LONG;
@@ -56,14 +58,35 @@ static void put_part(struct buf *parts, struct bytes front, struct bytes rest) {
     buf_put_bytes(parts, rest);
 }
 
-/* Many values of middle size, such as the fields of one hash, are large together. */
+static bool region_takes_values(const struct gossip *g, const char *region) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (!m->stance.declines_values && member_counts(m) && strcmp(m->region, region) == 0) return true;
+    }
+    return false;
+}
+
+/* A ghost in place of a patch costs the whole string later. So patches travel as long as their shard need not wait long for them. */
+static bool takes_patches(const struct sifting *s, size_t bytes) {
+    if (!region_takes_values(s->g, s->to->region) || flow_bulk_us(s->to, bytes) > PATCH_MS * MS) return false;
+    return flow_bulk_us(s->to, flow_queued(s->to, TRAFFIC_LONG_NEWS) + s->parts[LONG].len) <= PATCHES_BEFORE_MS * MS;
+}
+
+/* Returns true if the copy must go as bulk. Many values of middle size, such as the fields of one hash, are large together. */
 static bool copy_delta(const struct sifting *s, const struct shard *shard, struct wire_reader *r, struct buf *out) {
-    struct wire_reader again = *r;
-    size_t before = out->len;
-    if (!delta_copy_lean(shard, r, s->large_bytes, out)) return false;
-    if (out->len < LONG_BYTES) return true;
-    out->len = before;
-    return delta_copy_lean(shard, &again, MIDDLE_VALUE_BYTES, out);
+    struct wire_reader begun = *r, again = *r;
+    size_t front = out->len;
+    r->bad = !delta_copy_lean(shard, r, s->large_bytes, out);
+    size_t with_patches = out->len;
+    if (r->bad || with_patches < s->large_bytes) return false;
+    out->len = front;
+    r->bad = !delta_copy_leaner(shard, &again, s->large_bytes, out);
+    bool keeps_patches = out->len < with_patches && takes_patches(s, with_patches);
+    if (!keeps_patches && out->len < LONG_BYTES) return false;
+    out->len = front;
+    r->bad =
+        keeps_patches ? !delta_copy_lean(shard, &begun, s->large_bytes, out) : !delta_copy_leaner(shard, &begun, MIDDLE_VALUE_BYTES, out);
+    return keeps_patches || out->len >= LONG_BYTES;
 }
 
 /* Reads DELTAS behind its kind, and makes up to two lists of it. Both get the question for a receipt. */
@@ -73,9 +96,9 @@ static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf li
     for (uint32_t shard; message_next_shard(s->g, r, &shard); begun = r->at) {
         delta.len = 0;
         buf_put_bytes(&delta, between(begun, r->at));
-        r->bad = !copy_delta(s, s->g->config.shards[shard], r, &delta);
+        bool is_long = copy_delta(s, s->g->config.shards[shard], r, &delta);
         s->has_ghosts = s->has_ghosts || delta.len < between(begun, r->at).len;
-        buf_put_bytes(&lists[length_of(s, shard, delta.len)], buf_bytes(&delta));
+        buf_put_bytes(&lists[length_of(s, shard, is_long)], buf_bytes(&delta));
     }
     buf_fini(&delta);
     if (lists[SHORT].len || !lists[LONG].len) buf_put_bytes(&lists[SHORT], between(begun, r->end));
@@ -125,7 +148,8 @@ static void sift_part(struct sifting *s, struct bytes part) {
     if (kind == MESSAGE_DELTAS || kind == MESSAGE_AFTER) {
         if (s->has_deltas) (kind == MESSAGE_DELTAS ? sift_deltas : sift_after)(s, part, &r);
     } else {
-        put_part(&s->parts[kind == MESSAGE_POSTS ? length_of(s, s->g->config.shard_count, part.len) : SHORT], part, (struct bytes){0});
+        put_part(&s->parts[kind == MESSAGE_POSTS ? length_of(s, s->g->config.shard_count, part.len >= LARGE_VALUE_BYTES) : SHORT], part,
+                 (struct bytes){0});
     }
     wire_close(&r);
 }
@@ -168,14 +192,6 @@ static bool must_pull(struct gossip *g, struct member *to) {
     if (flow_queued(to, TRAFFIC_NEWS) > NEWS_BYTES_MAX) *until_us = g->now.mono_us + PULLING_BEATS * beat_us;
     if (*until_us <= g->now.mono_us && !flow_queued(to, TRAFFIC_ANSWERS)) *until_us = 0;
     return *until_us;
-}
-
-static bool region_takes_values(const struct gossip *g, const char *region) {
-    for (uint32_t i = 0; i < g->member_count; i++) {
-        const struct member *m = g->members[i];
-        if (!m->stance.declines_values && member_counts(m) && strcmp(m->region, region) == 0) return true;
-    }
-    return false;
 }
 
 static bool fits_whole(struct gossip *g, struct member *to, struct bytes parts, struct buf *compressed) {

@@ -18,6 +18,7 @@
  * agree on the relay soon, and another node takes over if it stops, or if only its own way to that region is cut. */
 #include "core/compress.h"
 #include "gossip/members/bundles.h"
+#include "lattice/replication/missed_patches.h"
 
 #define BUNDLE_BYTES (192u << 10)    /* a bundle is sent at once when it has so many */
 #define BUNDLE_BYTES_MAX (16u << 20) /* longer ones are refused */
@@ -84,6 +85,9 @@ void relay_tick(struct gossip *g) {
         r->relayed = r->target && !another_relays_to(g, r->name);
         g->relay.active = g->relay.active || r->relayed;
     }
+    bool hashes = g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS;
+    for (uint32_t s = 0; hashes != g->relay.hashes_patches && s < g->config.shard_count; s++) shard_hash_patches(g->config.shards[s], hashes);
+    g->relay.hashes_patches = hashes;
     if (!g->relay.active) g->relay.bundle.len = 0;
     if (!g->relay.active) g->relay.due_us = 0;
 }

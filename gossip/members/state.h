@@ -297,6 +297,7 @@ struct gossip {
         } regions[REGIONS_MAX]; /* other regions */
         uint32_t region_count;
         bool active;        /* this node is the relay to at least one of them */
+        bool hashes_patches; /* the shards were told that other regions may have ghosts of their strings */
         bool reading;       /* a bundle is being read */
         struct buf bundle;  /* parts that wait to be forwarded, each behind its length */
         int64_t due_us;     /* when they are sent; 0: there are none */

@@ -12,6 +12,7 @@
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/replication/replication.h"
 #include "lattice/replication/feed.h"
+#include "lattice/replication/missed_patches.h"
 #include "lattice/cache/purges.h"
 
 #define BATCH_BYTES (64u << 10)
@@ -205,6 +206,14 @@ static void leave_out(struct sifted *s, const uint8_t *from, const uint8_t *to) 
     s->rest = to;
 }
 
+#define MISSED_BYTES_MAX (4u << 20)
+
+static void note_patches(struct gossip *g, const struct shard *shard, struct wire_reader delta) {
+    struct buf *missed = &g->replication->missed_patches;
+    if (missed->len > MISSED_BYTES_MAX) missed->len = 0;
+    if (shard_lacks_values(shard)) missed_patches_note(missed, shard, delta);
+}
+
 static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message) {
     bool any = false;
     struct sifted sifted = {.rest = message.data};
@@ -220,10 +229,12 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
             continue; /* unless they are late, the next digest of the peer tells that these writes are missing, and they are pulled */
         }
         uint64_t patches = shard_paths(shard)->patches_read;
+        struct wire_reader delta = *r;
         enum status status = shard_offer_delta(shard, r, g->now.wall_ms);
         bool has_patches = shard_paths(shard)->patches_read != patches, keeps = has_patches || !from->near || g->replication->shards[index].early.len;
         uint64_t have = vclock_get(shard_applied(shard), from->replica);
         stable_note_resets(g, shard);
+        if (status == STATUS_OK && has_patches) note_patches(g, shard, delta);
         if (status == STATUS_OK && g->config.applied.arriving) g->config.applied.arriving(g->config.applied.self, index);
         shard_unlock(shard);
         any = any || status == STATUS_OK;
@@ -232,7 +243,6 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         } else if (status == STATUS_ERR_GAP) {
             g->stats.deltas_gap++;
             leave_out(&sifted, begun, r->at);
-            if (has_patches) g->replication->shards[index].wants_bases = true;
             if (keeps) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
             vclock_raise(&from->replication->digests.latest[index], from->replica, have + 1);
             shard_view_behind(g, index, from->flow ? 0 : round_trip_us(from)); /* without a flow, it may only be late */

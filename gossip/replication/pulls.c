@@ -1,6 +1,6 @@
 /* Gets the writes that a shard lacks from a peer, and answers peers that ask for theirs. For each shard there is one pull at a time.
  *
- *   PULL   := (shard + 1, token, summary, rest)* 0 [(shard + 1)* 0]      these shards want the bases of patches. From format level 3 on
+ *   PULL   := (shard + 1, token, summary, rest)* 0
  *   ANSWER := (shard + 1, token, form)* 0
  *   form   := 0                                             the log is too short: pull again, and compare cells
  *           | 1 answer                                      the missing writes
@@ -152,12 +152,6 @@ static bool waits_for_command(struct gossip *g, uint32_t s) {
     return waits;
 }
 
-static void write_wanted_bases(struct gossip *g, struct wire_writer *w) {
-    for (uint32_t s = 0; s < g->config.shard_count; s++)
-        if (g->replication->shards[s].wants_bases) wire_u64(w, s + 1);
-    wire_u64(w, 0);
-}
-
 /* Shards take turns, so that busy ones do not keep the others from pulling. */
 static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     struct wire_writer w;
@@ -178,7 +172,6 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     }
     if (!open) return;
     wire_u64(&w, 0);
-    if (member_has_flow(g, m)) write_wanted_bases(g, &w);
     transfer_send(g, m, &w);
 }
 
@@ -277,11 +270,6 @@ static uint64_t value_bytes_for(const struct gossip *g, const struct member *m) 
     return gossip_level(g) > LEVEL_FIRST && memory ? memory / g->config.shard_count / 2 + 1 : 0;
 }
 
-static void read_wanted_bases(struct gossip *g, struct wire_reader *r, struct member_pulls *p) {
-    for (uint32_t s; r->at < r->end && message_next_shard(g, r, &s);)
-        for (uint32_t i = 0; i < p->request_count; i++) p->requests[i].summary.wants_bases |= p->requests[i].shard == s;
-}
-
 void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     for (uint32_t s; message_next_shard(g, r, &s);) {
         uint64_t token = wire_read_u64(r);
@@ -298,7 +286,6 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
             shard_summary_fini(&summary);
         }
     }
-    read_wanted_bases(g, r, &from->replication->pulls);
     requests_serve(g, from);
 }
 
@@ -432,7 +419,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         return false;
     }
     g->stats.answers_received++;
-    v->wants_cells = v->wants_everything = v->wants_bases = false;
+    v->wants_cells = v->wants_everything = false;
     v->refinement = (struct shard_refinement){0};
     shard_view_changed(g, s);
     early_apply(g, s);

@@ -39,7 +39,6 @@ struct shard_view {
     int64_t behind_since_us;            /* a peer has writes that are missing here, which are pulled after this time; 0: none has */
     int64_t resets_us;                  /* since when its resets wait for members, while they press; 0: they do not */
     bool wants_cells;                   /* the next pull compares cells, since the peer's log is too short */
-    bool wants_bases;                   /* the next answer must have the long strings that patches change, also from another region */
     bool wants_everything;              /* the next pull asks for the whole shard, since an audit found a difference */
     struct replica_id differs_from;     /* in this member, which is asked */
     struct shard_refinement refinement; /* which cells to compare more finely; no bits: none */
@@ -129,6 +128,7 @@ struct member_replication {
 
 struct replication {
     struct shard_view *shards;
+    struct buf missed_patches; /* of all shards. services/outdated.c uses and frees them */
     atomic_bool ghosts_travel; /* holdings.c. It stays true, since ghosts outlive the region that sent them */
     struct {                   /* publish.c */
         LINE_GAP(before);

@@ -55,13 +55,17 @@ void far_wait_answered(const struct far_wait *wait, struct member *from) {
     flow_answered(from, wait->fill_us ? TRAFFIC_FILL : TRAFFIC_WANTED, wait->fill_us ? wait->fill_us : wait->client_us);
 }
 
+void far_copy(struct wire_writer *w, const struct wire_reader *r, const uint8_t *from, const uint8_t *to) {
+    for (uint32_t i = 0; i < r->id_count; i++) wire_mention(w, r->ids[i]);
+    buf_put(&w->body, from, (size_t)(to - from));
+}
+
 void far_pass_on(struct gossip *g, const struct wire_reader *r, const uint8_t *keys) {
     struct bytes message = message_with(r)->bytes;
     struct wire_writer w;
     if (message_with(r)->kind != MESSAGE_HELD || message.len > PASSED_BYTES_MAX || !has_neighbours(g) || window_opens_us(g)) return;
     message_begin(g, &w, MESSAGE_HELD);
-    for (uint32_t i = 0; i < r->id_count; i++) wire_mention(&w, r->ids[i]); /* the same dictionary, so the bytes can be copied */
     wire_u64(&w, 0);
-    buf_put(&w.body, keys, (size_t)(r->end - keys));
+    far_copy(&w, r, keys, r->end);
     transfer_spread(g, &w);
 }

@@ -36,6 +36,16 @@ void far_wait_answered(const struct far_wait *wait, struct member *from);
 /* Sends HELD on to the neighbours, with the number 0. `keys` is where the old number ends. */
 void far_pass_on(struct gossip *g, const struct wire_reader *r, const uint8_t *keys);
 
+/* Appends bytes of a message to one that has no dot yet. */
+void far_copy(struct wire_writer *w, const struct wire_reader *r, const uint8_t *from, const uint8_t *to);
+
+/* ------------------------------ outdated.c: values that were written while they travelled */
+
+void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const struct wire_reader *r,
+                   const uint8_t *begun); /* up to r->at */
+int64_t outdated_tick(struct gossip *g);  /* returns when to call again */
+node_listener outdated_free;
+
 /* -------------------------------------------- far_answers.c: the node that answers */
 
 message_reader want_read;

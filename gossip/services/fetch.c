@@ -27,7 +27,7 @@
 #define REMEMBER_MS 1000
 #define GIVE_UP_MS 2000 /* if some do not answer */
 #define TICK_MS 5
-#define OUTDATED_MS 20 /* for the news of a value that came too early */
+#define OUTDATED_MS 40 /* outdated.c may yet make use of the value */
 #define WANT_BYTES 4096u
 #define ROUNDS_MOST 7u /* each one takes twice as long as the one before, up to this one */
 
@@ -351,12 +351,14 @@ static void look_at_all(struct asking *a, bool all) {
     struct fetches *f = &a->g->services->fetches;
     struct fetch *fetch;
     struct buf old = {0};
+    for (uint32_t i = 0; f->filling_far && i < a->g->member_count; i++) a->g->members[i]->services->far_fills = 0;
     f->filling_far = 0;
     for (size_t at = 0; (fetch = table_next(&f->keys, &at));) {
         bool is_late = fetch->state == FETCH_ASKED && all && a->g->now.mono_us - fetch->since_us >= fetch->patience_us;
         bool waits = !is_over(fetch) && awaits_far(a, fetch);
         if (!waits && (is_late || fetch->state == FETCH_WANTED)) go_on(a, fetch, is_late);
-        f->filling_far += fetch->fills && fetch->far.node;
+        struct member *far = fetch->fills && fetch->far.node ? member_of_node(a->g, fetch->far.node) : NULL;
+        if (far) f->filling_far++, far->services->far_fills++;
         if (is_old(fetch, a->g->now.mono_us)) buf_put(&old, &fetch, sizeof fetch);
     }
     ask_end(a);
@@ -369,7 +371,8 @@ static void look_at_all(struct asking *a, bool all) {
 }
 
 /* Reads from the shards what is missing of the keys that are about to be asked for. The table is unlocked meanwhile. */
-static void find_lacked(struct gossip *g) {
+static void find_lacked(struct asking *a) {
+    struct gossip *g = a->g;
     struct fetches *f = &g->services->fetches;
     struct buf keys = {0};
     struct lost_key key;
@@ -385,6 +388,9 @@ static void find_lacked(struct gossip *g) {
         fetch = find(f, key.hash);
         buf_fini(fetch ? &fetch->lacked.dots : &lacked.dots);
         if (fetch) fetch->lacked = lacked;
+        if (!fetch || fetch->by_mail || !lacked.is_known || lacked.dots.len) continue;
+        drop(f, fetch); /* the key has come in another way */
+        a->ended = true;
     }
     buf_fini(&keys);
 }
@@ -395,7 +401,7 @@ static int64_t look(struct gossip *g, bool all) {
     struct lost_key lost;
     pthread_mutex_lock(&f->lock);
     if (f->keys.count) a.spared_bytes = spared_bytes(g);
-    if (f->wanted && g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) find_lacked(g);
+    if (f->wanted && g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) find_lacked(&a);
     look_at_all(&a, all);
     bool more = f->keys.count > 0;
     pthread_mutex_unlock(&f->lock);
@@ -486,7 +492,7 @@ static bool takes_passed_on(struct gossip *g, struct wire_reader ahead) {
 
 void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct fetches *f = &g->services->fetches;
-    uint32_t count = 0, complete = 0;
+    uint32_t count = 0, complete = 0, outdated = 0;
     uint64_t number = message_with(r)->kind == MESSAGE_HELD ? wire_read_u64(r) : 0;
     const uint8_t *keys = r->at;
     if (message_with(r)->kind == MESSAGE_HELD && !number && !takes_passed_on(g, *r)) return;
@@ -494,6 +500,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number};
         if (r->bad || (!count && post_mail(f, message_with(r), a.key_hash))) break;
         if (!shard_view_enter(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
+        const uint8_t *begun = r->at;
         if (!read_key(g->config.shards[s], r, message_with(r)->kind, &a)) r->bad = true;
         shard_unlock(g->config.shards[s]);
         if (r->bad) break;
@@ -504,10 +511,14 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);
         complete += a.complete;
+        if (a.complete || a.reply != REPLY_REMOVED) continue;
+        outdated_keep(g, s, a.key_hash, r, begun);
+        outdated++;
     }
     if (!r->bad) fetched_log(g, message_with(r)->bytes, !count);
     g->stats.fetches_answered += complete;
-    if (complete && !r->bad && member_has_flow(g, from)) far_pass_on(g, r, keys);
+    if (outdated) outdated_tick(g);
+    if (complete + outdated && !r->bad && member_has_flow(g, from)) far_pass_on(g, r, keys);
     if (count) fill_answered(g, message_with(r)->bytes.len / count);
     if (complete && g->config.fetched) g->config.fetched(g->config.arg);
     fetches_send(g);

@@ -6,13 +6,14 @@
  *
  * Only one node of a region asks other regions, and it passes the values on to its neighbours. A node that was full lately does not ask them either,
  * since it would soon drop what has crossed the link. */
-#include "gossip/services/services.h"
+#include "gossip/services/far_values.h"
 
 #define UNDER_WAY_BYTES (2U << 20)
 #define UNDER_WAY_MAX 512U
 #define SMALL_PART 64U /* a node with a limit has at most this part of it under way */
 #define FIRST_ANSWER_BYTES (256U << 10)
 #define FAR_UNDER_WAY_MAX 1024U /* these wait at their sender, as names */
+#define SWEEP_KEYS 256U         /* at each look, and under way from one member */
 #define FAR_LOOK_MS 10
 #define WAS_FULL_MS 60000
 #define STALLED_BEATS 5
@@ -141,6 +142,33 @@ static void go_on(struct gossip *g) {
     if (!under_way && !far && f->shard == g->config.shard_count) end_pass(g);
 }
 
+static bool writer_has_room(struct gossip *g, uint32_t shard, uint64_t key_hash) {
+    struct lacked lacked = lacked_find(g, shard, key_hash);
+    struct dot dot = {0};
+    if (lacked.dots.len) memcpy(&dot, lacked.dots.data, sizeof dot);
+    buf_fini(&lacked.dots);
+    const struct member *m = dot.v ? member_find(g, replicas_id(g->config.replicas, dot_replica(dot))) : NULL;
+    return m && !m->near && member_answers(g, m) && m->services->far_fills < SWEEP_KEYS;
+}
+
+/* A pass goes at the pace of the slowest link. Meanwhile a sweep asks for new ghosts from the regions whose links have little to do. */
+static void sweep(struct gossip *g) {
+    struct fill_sweep *s = &g->services->fill.sweep;
+    uint64_t hashes[SWEEP_KEYS], learned = atomic_load(&g->config.memory->learned);
+    if (g->now.mono_us < s->next_us || fetches_filling(g) >= 2 * FAR_UNDER_WAY_MAX || may_stay_near(g)) return;
+    if (s->shard == g->config.shard_count && s->learned != learned) *s = (struct fill_sweep){.learned = learned};
+    for (size_t left = SWEEP_KEYS; left && s->shard < g->config.shard_count && shard_view_enter(g, s->shard);) {
+        size_t count = shard_lacked_keys(g->config.shards[s->shard], s->hash, hashes, left);
+        shard_unlock(g->config.shards[s->shard]);
+        for (size_t i = 0; i < count; i++)
+            if (writer_has_room(g, s->shard, hashes[i])) fetch_to_fill(g, s->shard, hashes[i]);
+        s->hash = count == left ? hashes[count - 1] + 1 : 0;
+        s->shard += !s->hash;
+        left -= count;
+    }
+    s->next_us = g->now.mono_us + NEWS_MS * MS;
+}
+
 int64_t fill_tick(struct gossip *g) {
     struct fill *f = &g->services->fill;
     if (!g->config.memory) return INT64_MAX;
@@ -156,6 +184,7 @@ int64_t fill_tick(struct gossip *g) {
     }
     if (wants) go_on(g);
     uint32_t far = g->services->fetches.filling_far;
+    if (far && g->own.has_values && room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) sweep(g);
     if (wants && far && (far >= FAR_UNDER_WAY_MAX || f->shard == g->config.shard_count)) return g->now.mono_us + FAR_LOOK_MS * MS;
     return wants ? g->now.mono_us + MS : gossip_spill_memory(g) ? g->now.mono_us + FULL_MS * MS : INT64_MAX;
 }

@@ -24,6 +24,7 @@ struct member_services {
         uint32_t count;
         struct sent_value *shared; /* it waits for this value, which goes to a neighbour; NULL: it does not */
     } wants[2];
+    uint32_t far_fills; /* fetches for no client that waited for it at the last look (fetch.c) */
 };
 
 /* Keys for whose items clients wait (awaited.c). */
@@ -80,7 +81,12 @@ struct fill {
     uint64_t full_bytes;                /* with this limit */
     uint64_t seen_ghosts, seen_learned; /* the counts of ghosts, */
     int64_t changed_us;                 /* and when they last changed */
-    uint32_t shard;                     /* where it goes on, */
+    struct fill_sweep {
+        uint32_t shard;
+        uint64_t hash, learned;
+        int64_t next_us;
+    } sweep;
+    uint32_t shard; /* where it goes on, */
     uint64_t hash;
     uint64_t learned;           /* the ghosts that had come from peers when it began */
     uint64_t answer_bytes;      /* about, for each key */
@@ -107,6 +113,7 @@ struct services {
     struct fetches fetches;
     struct owed_answer *owed; /* fetch_answers.c */
     size_t owed_keys;
+    struct outdated *outdated;
     struct sent_values *sent_values; /* far_answers.c */
     struct fill fill;
     struct handover handover;

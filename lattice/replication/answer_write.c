@@ -45,12 +45,6 @@ static bool has_floors(const struct element *e) {
     return false;
 }
 
-/* Which values an answer leaves out in all of its pieces; as in the summary. */
-struct lean {
-    uint64_t large_bytes;
-    bool wants_bases;
-};
-
 struct answer_writer {
     struct wire_writer *wire;
     const struct mask *mask; /* SCOPE_CELLS: the cells that differ */
@@ -62,7 +56,7 @@ struct answer_writer {
     bool full;
     size_t lean_from;        /* large values that would end beyond this length are left out; 0: none is */
     bool left_out;
-    struct lean lean;
+    uint64_t large_bytes; /* as in the summary */
     bool lists_all;           /* any value may have been a ghost when its piece was written */
     struct unit_marks *marks; /* NULL: none are wanted */
     size_t marks_end;         /* a piece is full when their list is so long */
@@ -82,11 +76,11 @@ static bool may_leave_out(const struct shard *shard, const struct handle *handle
            ghost_takes_dot(e->siblings->dot) && ghost_takes_database(shard, database_of(key_name(handle->key)));
 }
 
-static bool is_large(const struct lean *lean, const struct handle *handle, const struct sibling *s) {
+static bool is_large(uint64_t large_bytes, const struct handle *handle, const struct sibling *s) {
     enum kind kind = kind_of(handle->field_hash);
-    if (!lean->large_bytes || (lean->wants_bases && sibling_is_patchable(s))) return false;
+    if (!large_bytes) return false;
     size_t name = handle->field && !lean_needs_name(kind, handle->element->increment_count) ? field_name(handle->field).len : 0;
-    return s->len + name >= lean->large_bytes && lean_may_omit(key_name(handle->key), kind, s->dot);
+    return s->len + name >= large_bytes && lean_may_omit(key_name(handle->key), kind, s->dot);
 }
 
 /* False if the element must go into the next piece. Each piece has at least one element. */
@@ -159,13 +153,13 @@ static bool write_whole(struct shard *shard, struct handle *handle, void *arg) {
     struct answer_writer *a = arg;
     const struct element *e = handle->element;
     uint32_t large = 0;
-    for (uint32_t i = 0; a->lean.large_bytes && i < e->sibling_count; i++) large += is_large(&a->lean, handle, &e->siblings[i]);
+    for (uint32_t i = 0; a->large_bytes && i < e->sibling_count; i++) large += is_large(a->large_bytes, handle, &e->siblings[i]);
     if (!large) return write_element(shard, a, handle, e);
     if (large == e->sibling_count && !e->increment_count)
         return !a->again || write_gone(a, &(struct element_name){handle->key_hash, handle->field_hash});
     struct element rest = {mem_alloc(e->sibling_count * sizeof *e->siblings), 0, e->increment_count, e->increments};
     for (uint32_t i = 0; i < e->sibling_count; i++)
-        if (!is_large(&a->lean, handle, &e->siblings[i])) rest.siblings[rest.sibling_count++] = e->siblings[i];
+        if (!is_large(a->large_bytes, handle, &e->siblings[i])) rest.siblings[rest.sibling_count++] = e->siblings[i];
     bool goes_on = write_element(shard, a, handle, &rest);
     mem_free(rest.siblings);
     return goes_on;
@@ -214,7 +208,7 @@ static void write_if_large(struct shard *shard, struct handle *handle, void *arg
     bool any = a->lists_all ? ghost_takes_database(shard, database_of(key_name(handle->key))) : a->left_out && may_leave_out(shard, handle);
     for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
         const struct sibling *s = &handle->element->siblings[i];
-        bool large = is_large(&a->lean, handle, s);
+        bool large = is_large(a->large_bytes, handle, s);
         if (!large && !any) continue;
         struct ghost ghost = ghost_of_sibling(shard, handle, s);
         if (large) ghost.key = key_name(handle->key);
@@ -228,7 +222,7 @@ static void write_left_out(struct shard *shard, struct answer_writer *a, enum sc
     struct handle handle;
     for (struct keys_at at = {0}; scope != SCOPE_NAMED && (key = keys_next(shard, &at));) key_each(shard, key, write_if_large, a);
     a->mask = NULL;
-    for (size_t i = 0, whole = SIZE_MAX; (scope == SCOPE_NAMED || (scope == SCOPE_CELLS && a->lean.large_bytes)) && i < count; i++) {
+    for (size_t i = 0, whole = SIZE_MAX; (scope == SCOPE_NAMED || (scope == SCOPE_CELLS && a->large_bytes)) && i < count; i++) {
         const struct record *r = &records[i];
         if (whole < i && records[whole].key_hash == r->key_hash) continue;
         if (i && r[-1].key_hash == r->key_hash && r[-1].field_hash == r->field_hash) continue;
@@ -292,7 +286,7 @@ struct rest {
     uint64_t filled; /* refills.count when the first piece was written */
     uint64_t value_bytes; /* as in the summary, but only 1 after the first piece */
     bool left_out;
-    struct lean lean;
+    uint64_t large_bytes; /* as in the summary */
     struct shard_refinement refinement;
     struct mask mask;
     struct unit_marks *marks; /* not sent; see answer_write_slice */
@@ -313,7 +307,7 @@ static enum status rest_begin(struct shard *shard, const struct shard_summary *a
     r->refinement = asker->refinement;
     r->filled = replication_of(shard)->refills.count;
     r->value_bytes = asker->value_bytes;
-    r->lean = (struct lean){asker->large_bytes, asker->wants_bases};
+    r->large_bytes = asker->large_bytes;
     if (r->scope == SCOPE_CELLS) r->mask = mask_new(shard, asker);
     vclock_copy(&r->first, r->scope == SCOPE_NAMED ? &asker->context.applied : &shard->context.applied);
     vclock_copy(&r->since, &r->first);
@@ -337,7 +331,7 @@ static void write_rest(const struct shard *shard, const struct rest *r, struct b
     wire_bytes(&w, bytes_of(r->refinement.cells, sizeof r->refinement.cells));
     wire_bytes(&w, bytes_of(r->mask.bits, r->mask.bits ? mask_bytes(&r->refinement) : 0));
     wire_bytes(&w, buf_bytes(&r->name));
-    if (r->lean.large_bytes) wire_u64(&w, r->lean.large_bytes), wire_u64(&w, r->lean.wants_bases);
+    if (r->large_bytes) wire_u64(&w, r->large_bytes);
     wire_finish(&w, out);
     wire_fini(&w);
 }
@@ -370,7 +364,7 @@ static bool read_rest(const struct shard *shard, struct bytes bytes, struct rest
     r->left_out = lean > 1;
     bool good = read_rest_mask(&w, r);
     buf_put_bytes(&r->name, wire_read_bytes(&w));
-    if (w.at < w.end) r->lean.large_bytes = wire_read_u64(&w), r->lean.wants_bases = wire_read_u64(&w);
+    if (w.at < w.end) r->large_bytes = wire_read_u64(&w);
     good = good && !w.bad && r->scope <= SCOPE_ALL && element_of(r->at.field_hash) == r->at.field_hash;
     wire_close(&w);
     return good;
@@ -386,7 +380,7 @@ static enum status rest_continue(const struct shard *shard, struct bytes bytes, 
     if (!vclock_covers(&shard->context.applied, &r->until)) return STATUS_ERR_GAP; /* the shard was reset */
     const uint64_t *hashes;
     size_t count;
-    if (!r->lean.large_bytes && !refills_since(shard, r->filled, &hashes, &count)) return STATUS_ERR_GAP;
+    if (!r->large_bytes && !refills_since(shard, r->filled, &hashes, &count)) return STATUS_ERR_GAP;
     return named && !shard_flushed_since(shard, &r->until) ? STATUS_OK : STATUS_ERR_GAP;
 }
 
@@ -431,12 +425,12 @@ static size_t piece_end(size_t from, uint64_t pass, size_t bytes_max) {
 }
 
 /* Writes the small values of these keys, each key once. */
-static void write_refilled_lean(struct shard *shard, struct wire_writer *w, struct lean lean, const uint64_t *hashes, size_t count) {
+static void write_refilled_lean(struct shard *shard, struct wire_writer *w, uint64_t large_bytes, const uint64_t *hashes, size_t count) {
     uint64_t *sorted = memcpy(mem_alloc(count * sizeof *hashes), hashes, count * sizeof *hashes);
     qsort(sorted, count, sizeof *sorted, order_u64);
     for (size_t i = 0; i < count; i++) {
         struct key *key = i && sorted[i] == sorted[i - 1] ? NULL : shard_key_by_hash(shard, sorted[i]);
-        struct answer_writer a = {.wire = w, .end = SIZE_MAX, .lean = lean};
+        struct answer_writer a = {.wire = w, .end = SIZE_MAX, .large_bytes = large_bytes};
         if (key) key_each_from(shard, key, sorted[i], &(struct element_name){0}, NULL, write_whole, &a);
     }
     mem_free(sorted);
@@ -447,15 +441,15 @@ static void write_evicted(struct shard *shard, struct wire_writer *w, const stru
     struct record *all = r->pass && !r->marks ? records_beyond(shard, &r->first, &count) : NULL;
     const uint64_t *hashes;
     size_t refilled = 0;
-    bool noted = refills_since(shard, r->filled, &hashes, &refilled), omits = r->left_out || r->lean.large_bytes;
-    if (refilled && r->lean.large_bytes)
-        write_refilled_lean(shard, w, r->lean, hashes, refilled);
+    bool noted = refills_since(shard, r->filled, &hashes, &refilled), omits = r->left_out || r->large_bytes;
+    if (refilled && r->large_bytes)
+        write_refilled_lean(shard, w, r->large_bytes, hashes, refilled);
     else
         for (size_t i = 0; i < refilled; i++) write_elements(shard, w, hashes[i], r->marks);
     mark(&(struct answer_writer){.wire = w, .marks = r->marks}, (struct unit_mark){.what = MARKS_END});
     if (r->omits_spilled) write_lacked_ghosts(shard, w);
     else write_ghosts(shard, w, (enum scope)r->scope, &r->mask, all ? all : records, r->marks ? 0 : count);
-    struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL, .left_out = r->left_out, .lean = r->lean, .lists_all = !noted};
+    struct answer_writer a = {.wire = w, .mask = r->mask.bits ? &r->mask : NULL, .left_out = r->left_out, .large_bytes = r->large_bytes, .lists_all = !noted};
     void *names = omits && all ? records_find_names(shard, all, count) : NULL;
     if (omits) write_left_out(shard, &a, (enum scope)r->scope, all ? all : records, count);
     mem_free(names);
@@ -479,7 +473,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
     size_t units = w->body.len;
     struct answer_writer a = {.wire = w, .mask = r->mask.bits && !r->pass ? &r->mask : NULL, .end = piece_end(units, r->pass, bytes_max),
                               .at = r->at, .name = by_names ? NULL : &r->name, .siblings = r->siblings, .again = r->pass > 0,
-                              .lean_from = r->value_bytes && !r->pass ? units + r->value_bytes : 0, .lean = r->lean, .marks = r->marks};
+                              .lean_from = r->value_bytes && !r->pass ? units + r->value_bytes : 0, .large_bytes = r->large_bytes, .marks = r->marks};
     if (r->marks) a.marks_end = piece_end(r->marks->list.len, r->pass, r->marks->most * sizeof(struct unit_mark));
     if (by_names)
         write_named(shard, &a, records, count);

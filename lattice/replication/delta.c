@@ -1,7 +1,7 @@
 /* Deltas: own writes of a shard, as they are sent to peers.
  *
  *   delta := origin:hi lo clock units*           of the origin's writes (lo, hi]
- *   unit  := n-lo kind flags name [clock value | clock patch | clock hash] [removed dots] [increments] [until]
+ *   unit  := n-lo kind flags name [clock value | clock patch [hash] | clock hash] [removed dots] [increments] [until]
  *
  * A unit with a hash in place of the value is a ghost (lean.h).
  *
@@ -84,12 +84,14 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     bool resets = found && !adds && handle.element->increment_count > 0;
     bool until = (live || adds) && tells_expiry(d, record, key, live ? live->clock : mine->clock);
     bool patch = live && record->patch && patch_trail_follow(&d->trail, d->n, d->lo, d->series);
+    bool hashed = patch && __atomic_load_n(&replication_of(shard)->hashes_patches, __ATOMIC_RELAXED);
     if (kind == KIND_KEY) d->timed_key = 0;
 
     wire_u64(d->wire, d->n - d->lo);
     wire_u64(d->wire, kind);
     wire_u64(d->wire, (named ? FLAG_NAMED : 0u) | (live ? FLAG_LIVE : 0u) | (removed ? FLAG_REMOVED : 0u) |
-                          (adds || resets ? FLAG_INCREMENTS : 0u) | (until ? FLAG_UNTIL : 0u) | (patch ? FLAG_PATCH : 0u));
+                          (adds || resets ? FLAG_INCREMENTS : 0u) | (until ? FLAG_UNTIL : 0u) | (patch ? FLAG_PATCH : 0u) |
+                          (hashed ? FLAG_HASHED : 0u));
     if (found)
         wire_element_name(d->wire, &handle);
     else if (named)
@@ -97,6 +99,7 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     else
         wire_element_hashes(d->wire, record->key_hash, record->field_hash);
     if (live) write_value(d, live, patch);
+    if (hashed) lean_write_hash(shard, d->wire, &handle, live);
     if (removed) {
         wire_u64(d->wire, removed);
         for (uint32_t i = 0; i < removed; i++) wire_dot(d->wire, record_removed(record, i));
@@ -181,6 +184,7 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
     uint64_t kind = wire_read_u64(r);
     u->flags = wire_read_u64(r);
     uint64_t known = FLAG_ALL | FLAG_UNTIL | (u->flags & FLAG_EVICTED && kind != KIND_FLUSH ? FLAG_EVICTED | FLAG_KEYED : FLAG_PATCH);
+    if (u->flags & FLAG_PATCH) known |= FLAG_HASHED;
     if (r->bad || !kind_exists(kind) || u->flags & ~known || u->n > d->hi) return false;
     u->field_hash = kind;
     if (u->flags & FLAG_PATCH && (kind != KIND_STRING || !(u->flags & FLAG_LIVE))) return false;
@@ -192,6 +196,7 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
     if (u->flags & (FLAG_LIVE | FLAG_INCREMENTS) && (!(u->flags & FLAG_NAMED) || kind == KIND_KEY)) return false;
     if (u->flags & FLAG_LIVE && unit_only_adds(u)) return false;
     if (u->flags & FLAG_LIVE && u->n <= d->last_ghost) return false; /* no write is both a value and a ghost */
+    if (u->flags & FLAG_HASHED && (d->last_ghost = u->n) <= d->last_value) return false; /* it may become a ghost */
     if (u->flags & FLAG_LIVE && u->n > d->last_value) d->last_value = u->n;
     if (u->flags & FLAG_EVICTED) {
         if (!lean_read_ghost(r, d, u)) return false;

@@ -1,4 +1,4 @@
-/* What delta.c and lean.c share. */
+/* What the readers of deltas share. */
 #ifndef ANNEAL_LATTICE_REPLICATION_DELTA_H
 #define ANNEAL_LATTICE_REPLICATION_DELTA_H
 
@@ -18,5 +18,9 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
 /* For a unit with FLAG_EVICTED, whose name was read. */
 bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u);
 void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u);
+
+/* For a unit with FLAG_HASHED. The second turns it into the ghost of its result, and returns false unless its base is a ghost. */
+void lean_write_hash(const struct shard *shard, struct wire_writer *w, const struct handle *handle, const struct sibling *value);
+bool lean_patch_ghost(const struct shard *shard, struct parsed *p, struct unit *u);
 
 #endif

@@ -73,9 +73,9 @@ struct shard_summary {
     struct shard_refinement refinement; /* the cells that `fine` has; 0 bits: none */
     uint32_t *fine;                     /* owned: the low 32 bits of each part's sum, cell by cell */
     uint64_t value_bytes; /* not sent. The asker has little room: beyond so many bytes, its answer has ghosts for large values. 0: never */
-    uint64_t large_bytes; /* not sent. The link is slow: the answer has ghosts for all values of this length or more (lean.h). 0: for none */
-    bool wants_bases;     /* not sent. But it has those values that patches change, since a patch cannot change a ghost */
-    bool omits_spilled;   /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
+    uint64_t
+        large_bytes;    /* not sent. The link is slow: the answer has ghosts for all values of this length or more (lean.h). 0: for none */
+    bool omits_spilled; /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
 };
 void shard_summarise(const struct shard *shard, bool cells, struct shard_summary *out);
 /* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */

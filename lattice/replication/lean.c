@@ -14,28 +14,30 @@ static size_t spare_name(const struct unit *u) {
     return lean_needs_name(kind_of(u->field_hash), u->flags & FLAG_INCREMENTS) ? 0 : u->field.len;
 }
 
-static const struct payload *large_value(const struct parsed *p, const struct unit *u, size_t large_bytes) {
-    const struct payload *value = u->dots_count ? &p->payloads[u->dots_at] : NULL;
-    if (!value || value->clock & MARK_PATCHABLE || value->value.len + spare_name(u) < large_bytes) return NULL;
-    return lean_may_omit(u->key, kind_of(u->field_hash), value->dot) ? value : NULL;
+/* The bytes of the message that a ghost would replace. They are empty if there can be none. */
+static struct bytes value_of(const struct parsed *p, const struct unit *u, bool with_patches) {
+    if (!(u->flags & FLAG_LIVE) || !lean_may_omit(u->key, kind_of(u->field_hash), p->payloads[u->dots_at].dot)) return (struct bytes){0};
+    return !(u->flags & FLAG_PATCH) || (with_patches && u->flags & FLAG_HASHED) ? p->last_value : (struct bytes){0};
 }
 
 /* Writes the unit from its kind to its value. There is no dot in that part, so it fits any dictionary. */
-static void write_ghost(const struct shard *shard, struct wire_writer *w, const struct unit *u, const struct payload *value) {
+static void write_ghost(const struct shard *shard, struct wire_writer *w, const struct parsed *p, const struct unit *u) {
+    const struct payload *value = &p->payloads[u->dots_at];
     enum kind kind = kind_of(u->field_hash);
     bool by_hash = spare_name(u) > HASH_BYTES;
     wire_u64(w, kind);
-    wire_u64(w, (u->flags & ~(uint64_t)(FLAG_LIVE | FLAG_NAMED)) | FLAG_EVICTED | (by_hash ? FLAG_KEYED : FLAG_NAMED));
+    wire_u64(w, (u->flags & ~(uint64_t)(FLAG_LIVE | FLAG_NAMED | FLAG_PATCH | FLAG_HASHED)) | FLAG_EVICTED |
+                    (by_hash ? FLAG_KEYED : FLAG_NAMED));
     wire_bytes(w, u->key);
     if (by_hash)
         wire_u64(w, u->field_hash);
     else if (kind_has_field(kind))
         wire_bytes(w, u->field);
     wire_u64(w, value->clock);
-    wire_u64(w, ghost_hash(shard, u->key_hash, u->field_hash, value));
+    wire_u64(w, u->flags & FLAG_PATCH ? p->splices[u->patch_at].hash : ghost_hash(shard, u->key_hash, u->field_hash, value));
 }
 
-bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) {
+static bool copy(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, bool with_patches, struct buf *out) {
     struct delta d = {.parsed.is_only_copied = true};
     struct wire_writer w = {.body = *out};
     const uint8_t *copied = reader->at;
@@ -44,11 +46,11 @@ bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size
         const uint8_t *begin = reader->at;
         valid = delta_read_unit(shard, reader, &d, past);
         const struct unit *u = &d.parsed.units[d.parsed.unit_count - 1];
-        const struct payload *value = valid && large_bytes ? large_value(&d.parsed, u, large_bytes) : NULL;
-        if (!value) continue;
+        struct bytes value = valid && large_bytes && !u->flush ? value_of(&d.parsed, u, with_patches) : (struct bytes){0};
+        if (!value.data || value.len + spare_name(u) < large_bytes) continue;
         buf_put(&w.body, copied, (size_t)(begin - copied));
-        write_ghost(shard, &w, u, value);
-        copied = value->value.data + value->value.len;
+        write_ghost(shard, &w, &d.parsed, u);
+        copied = value.data + value.len;
     }
     valid = valid && !reader->bad;
     if (valid)
@@ -84,6 +86,14 @@ void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct un
     ghost_arrived(shard, ghost, true);
 }
 
+bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) {
+    return copy(shard, reader, large_bytes, false, out);
+}
+
+bool delta_copy_leaner(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) {
+    return copy(shard, reader, large_bytes, true, out);
+}
+
 bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most, struct buf *dots) {
     shard_assert_held(shard);
     const struct key *key = shard_key_by_hash(shard, key_hash);
@@ -98,4 +108,28 @@ bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most
         buf_put(dots, &ghost.dot, sizeof ghost.dot);
     }
     return has_other;
+}
+
+void lean_write_hash(const struct shard *shard, struct wire_writer *w, const struct handle *handle, const struct sibling *value) {
+    wire_u64(w, ghost_of_sibling(shard, handle, value).hash);
+}
+
+bool lean_patch_ghost(const struct shard *shard, struct parsed *p, struct unit *u) {
+    const struct payload *value = &p->payloads[u->dots_at];
+    struct ghost base;
+    bool found = false;
+    if (!(u->flags & FLAG_HASHED) || !lean_may_omit(u->key, KIND_STRING, value->dot)) return false;
+    for (struct ghost_walk w = ghosts_of(shard, u->key_hash); !found && ghosts_next(shard, &w, &base);)
+        found = base.field_hash == KIND_STRING && dot_replica(base.dot) == dot_replica(value->dot);
+    if (!found) return false;
+    u->flags = (u->flags & ~(uint64_t)(FLAG_LIVE | FLAG_PATCH | FLAG_HASHED)) | FLAG_EVICTED;
+    u->ghost_at = (uint32_t)p->ghost_count;
+    *MORE(p, ghost) = (struct ghost){.key_hash = u->key_hash,
+                                     .field_hash = KIND_STRING,
+                                     .dot = value->dot,
+                                     .hash = p->splices[u->patch_at].hash,
+                                     .timed = value->clock & MARK_TIMED,
+                                     .database = base.database,
+                                     .key = u->key};
+    return true;
 }

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "lattice/replication/delta.h"
+
 #define RANGE_HEAD_BYTES 8U /* ranges that are so near to each other are sent as one */
 
 /* ------------------------------------------------------------------ writing */
@@ -70,6 +72,7 @@ void patch_trail_fini(struct patch_trail *trail) {
 /* ------------------------------------------------------------------ reading */
 
 bool patch_read(struct wire_reader *r, struct parsed *p, struct unit *u, struct dot dot) {
+    const uint8_t *begun = r->at;
     uint64_t clock = wire_read_u64(r), back = wire_read_u64(r), count = wire_read_u64(r), end = 0;
     if (!(clock & MARK_PATCHABLE) || !back || back >= dot_counter(dot) || !count) return false;
     u->dots_at = (uint32_t)p->payload_count;
@@ -84,7 +87,9 @@ bool patch_read(struct wire_reader *r, struct parsed *p, struct unit *u, struct 
         *MORE(p, range) = (struct parsed_range){end + distance, part};
         end += distance + part.len;
     }
-    return true;
+    if (u->flags & FLAG_HASHED) p->splices[u->patch_at].hash = wire_read_u64(r);
+    p->last_value = bytes_of(begun, (size_t)(r->at - begun));
+    return !r->bad;
 }
 
 /* A string grows only by bytes that the patch has. So a short message cannot ask for much memory. */
@@ -122,14 +127,15 @@ struct bytes patch_base_hold(const struct sibling *value) {
     return text;
 }
 
-/* A peer's patch goes into the disk log as it is, so its base must be there, too. */
+/* A peer's patch goes into the disk log as it is, so its base must be there, too. One with a hash can do without. */
 static bool take_from_shard(struct shard *shard, struct parsed *p, struct unit *u, enum wire_source source) {
     struct key *key = shard_key_by_ref(shard, (struct key_ref){u->key, u->key_hash});
     struct handle handle;
     if (!key || !handle_find(shard, key, u->key_hash, KIND_STRING, (struct bytes){0}, &handle)) return false;
     for (uint32_t i = 0; i < handle.element->sibling_count; i++) {
         const struct sibling *one = &handle.element->siblings[i];
-        if (!fits(p, u, one->dot, one->len) || (source != WIRE_STORED && !patch_base_is_logged(shard, one))) continue;
+        if (!fits(p, u, one->dot, one->len) || (source != WIRE_STORED && !(u->flags & FLAG_HASHED) && !patch_base_is_logged(shard, one)))
+            continue;
         p->payloads[u->dots_at].value = patch_base_hold(one);
         u->dots_count = 1;
         return true;
@@ -180,7 +186,7 @@ static bool find_base(struct shard *shard, struct parsed *p, struct unit *u, enu
     bool is_new = !context_has(&shard->context, value->dot);
     if (is_new && source == WIRE_STORED && !kept) shard->hooks->needs_base(shard, u->key_hash);
     if (is_new && take_from_shard(shard, p, u, source)) return true;
-    if (!kept) return !is_new;
+    if (!kept) return !is_new || lean_patch_ghost(shard, p, u);
     if (!is_new && !dot_is_evicted(shard, u->key_hash, KIND_STRING, value->dot)) return true;
     value->value = patchable_new(kept->text);
     u->dots_count = 1;

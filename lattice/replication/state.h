@@ -60,6 +60,7 @@ struct shard_replication {
     struct feed feed;
     unsigned images;         /* atomic: so many are under way (image.h) */
     unsigned fetched;        /* atomic: see shard_fetched */
+    bool hashes_patches;     /* atomic: see shard_hash_patches */
     struct buf reserved;     /* reserved.h */
     struct records log;      /* shard_reset clears this and all that follows */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */

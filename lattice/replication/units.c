@@ -104,7 +104,7 @@ bool unit_read_payload(struct wire_reader *r, struct parsed *p, struct dot dot, 
     struct payload *payload = MORE(p, payload);
     *payload = (struct payload){.dot = dot};
     payload->clock = wire_read_u64(r);
-    payload->value = wire_read_bytes(r);
+    payload->value = p->last_value = wire_read_bytes(r);
     if (payload->clock & MARK_PATCHABLE) {
         bool valid = kind == KIND_STRING && payload->value.len;
         payload->value = valid ? patchable_new(payload->value) : (struct bytes){0};

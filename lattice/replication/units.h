@@ -19,6 +19,7 @@ enum unit_flag {
     FLAG_DATABASE = 128, /* a ghost outside database 0, whose number follows; from format level 2 on */
     FLAG_PATCH = 256,    /* with FLAG_LIVE: the changed bytes stand for the value (patches.h); from format level 2 on */
     FLAG_KEYED = 512,    /* with FLAG_EVICTED: it has the key's name and the field's hash (lean.h); from format level 3 on */
+    FLAG_HASHED = 1024,  /* with FLAG_PATCH: the hash for a ghost of the result follows; from format level 3 on */
 };
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
@@ -39,6 +40,7 @@ struct unit {
 struct parsed_patch {
     uint64_t base;
     size_t first, count; /* in `ranges` */
+    uint64_t hash;       /* with FLAG_HASHED */
 };
 struct parsed_range {
     size_t at;
@@ -59,6 +61,7 @@ struct parsed {
     bool has_patchables;
     bool is_fetched;
     bool is_logged;      /* the disk log gets the message if it has a value that was never here */
+    struct bytes last_value; /* where the last value or patch lies in the message */
     bool is_only_copied; /* the parser does not look at the shard's state, so it needs no lock */
     size_t unit_count, unit_cap, payload_count, payload_cap, removed_dot_count, removed_dot_cap,
         increment_count, increment_cap;

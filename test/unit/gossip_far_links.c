@@ -307,15 +307,22 @@ static void a_value_of_megabytes_does_not_hold_up_its_own_shard(void **state) {
     assert_crossed_once(8000000);
 }
 
-static void a_string_that_is_appended_to_all_the_time_arrives(void **state) {
-    (void)state, begin(2, 5);
-    set(1, 300000);
-    for (size_t i = 0; i < 200; i++) {
-        pass(20);
-        write(WEST, shard_patch, 1U, 300000 + 10 * i, noise(10));
-        if (i > 150) assert_true(holds(EAST, 1));
+/* The writer is not the relay. Its patches overtake the value. */
+static void a_string_that_is_appended_to_all_the_time_crosses_once_and_holds_up_nothing(void **state) {
+    for (int64_t mbit = 5; mbit <= 500; mbit *= 100) {
+        begin(4, mbit);
+        write(&sides[2], shard_set, 1U, noise(600000), false);
+        for (size_t i = 0; i < 1000; i++) {
+            pass(STEP_MS);
+            write(&sides[2], shard_patch, 1U, 600000 + 10 * i, noise(10));
+            if (i == 200) write(&sides[2], shard_set, 1 + SHARDS, noise(10), false);
+            if (i == 300) assert_true(holds(EAST, 1 + SHARDS));
+            if (i > 900) assert_true(holds(EAST, 1) && holds(&sides[3], 1));
+        }
+        assert_within(DELAY_MS + 20, all_have_all());
+        assert_in_range(ways[0].bytes, 600000, 800000);
+        end(state);
     }
-    assert_within(DELAY_MS + 20, all_have_all());
 }
 
 static void published_messages_keep_their_order(void **state) {
@@ -379,7 +386,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_hash_of_many_small_fields_holds_up_no_other_shard, end),
         cmocka_unit_test_teardown(a_hash_of_many_middle_fields_does_not_hold_up_its_own_shard, end),
         cmocka_unit_test_teardown(a_value_of_megabytes_does_not_hold_up_its_own_shard, end),
-        cmocka_unit_test_teardown(a_string_that_is_appended_to_all_the_time_arrives, end),
+        cmocka_unit_test_teardown(a_string_that_is_appended_to_all_the_time_crosses_once_and_holds_up_nothing, end),
         cmocka_unit_test_teardown(published_messages_keep_their_order, end),
         cmocka_unit_test_teardown(small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead, end),
         cmocka_unit_test_teardown(malformed_chunks_are_counted_and_hold_no_memory, end),

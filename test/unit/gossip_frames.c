@@ -373,7 +373,10 @@ STORY(a_bundle_has_at_most_sixteen_megabytes) {
     begin("", 0);
     meet("x", "east");
     struct bytes bytes = harmless((1 << 20) - 4);
-    for (int i = 0; i < 17; i++) relay_take(g, bytes);
+    for (int i = 0; i < 17; i++) {
+        struct buf *bundle = relay_take(g, bytes.len);
+        if (bundle) buf_put_bytes(bundle, bytes);
+    }
     assert_counted("bundles_dropped 1");
 }
 

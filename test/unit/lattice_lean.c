@@ -1,5 +1,6 @@
 /* Lean messages: ghosts in place of large values. */
 #include "lattice/cache/lacked.h"
+#include "lattice/replication/missed_patches.h"
 #include "test/unit/lattice_pull.h"
 #include "test/unit/lean.h"
 
@@ -152,21 +153,26 @@ static void a_lean_answer_ends_however_many_values_come_back(void **state) {
     assert_int_equal(shard_digest(node[C]), shard_digest(node[D]));
 }
 
-static void internal_keys_and_bases_stay_whole(void **state) {
+static void internal_keys_stay_whole(void **state) {
     (void)state;
     hset(A, in_database(DATABASE_SETTINGS, "scripts"), "f", zeros(200));
-    shard_patch(node[A], named("k"), 2000, bytes_str("x"), now);
     push_lean(A, B);
-    assert_true(shard_is_whole(node[B]));
-    for (int to = C; to <= D; to++) {
-        struct pull p = pull_begin(A, to, 0);
-        p.seen.large_bytes = LARGE, p.seen.wants_bases = to == C;
-        while (pull_next(&p, 1)) continue;
-        assert_int_equal(shard_evicted_count(node[to]), to == D);
+    struct pull p = pull_begin(A, C, 0);
+    p.seen.large_bytes = LARGE;
+    while (pull_next(&p, 1)) continue;
+    assert_true(shard_is_whole(node[B]) && shard_is_whole(node[C]));
+}
+
+static void a_patch_changes_a_ghost_and_then_the_fetched_value(void **state) {
+    (void)state;
+    shard_hash_patches(node[A], true);
+    for (size_t i = 0; i < 3; i++) {
+        shard_patch(node[A], named("k"), 2000 + i, bytes_str("x"), now);
+        assert_true(push_lean(A, B) < LARGE);
+        assert_int_equal(shard_digest(node[A]), shard_digest(node[B]));
+        assert_int_equal(shard_evicted_count(node[B]), i < 2);
+        if (i == 1) fetch(A, B, "k");
     }
-    fetch(A, D, "k");
-    shard_patch(node[A], named("k"), 5, bytes_str("y"), now);
-    assert_true(push_lean(A, D) < LARGE); /* a fetched value is a base */
 }
 
 static void only_the_missing_part_of_a_key_travels(void **state) {
@@ -226,13 +232,10 @@ static void a_lost_item_does_not_take_its_list_along(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        LEAN(lean_deltas_and_fetches_equal_whole_deltas),
-        LEAN(no_piece_of_a_lean_answer_has_a_large_value),
-        LEAN(a_lean_answer_ends_however_many_values_come_back),
-        LEAN(internal_keys_and_bases_stay_whole),
-        LEAN(only_the_missing_part_of_a_key_travels),
-        LEAN(a_purge_spares_the_ghost_of_a_concurrent_value),
-        LEAN(an_expiry_of_a_loser_does_not_remove_the_ghost_of_the_winner),
+        LEAN(lean_deltas_and_fetches_equal_whole_deltas),         LEAN(no_piece_of_a_lean_answer_has_a_large_value),
+        LEAN(a_lean_answer_ends_however_many_values_come_back),   LEAN(internal_keys_stay_whole),
+        LEAN(a_patch_changes_a_ghost_and_then_the_fetched_value), LEAN(only_the_missing_part_of_a_key_travels),
+        LEAN(a_purge_spares_the_ghost_of_a_concurrent_value),     LEAN(an_expiry_of_a_loser_does_not_remove_the_ghost_of_the_winner),
         LEAN(a_lost_item_does_not_take_its_list_along),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
