@@ -95,9 +95,13 @@ static void begin(int nodes, int64_t mbit) {
 }
 
 static int end(void **state) {
-    for (int i = 0; i < SIDES; i++)
-        for (uint32_t s = 0; sides[i].gossip && s < SHARDS; s++) shard_free(shards[i][s]);
-    kill_all();
+    for (int i = 0; i < SIDES && sides[i].gossip; i++) {
+        struct replicas *replicas = sides[i].replicas;
+        sides[i].replicas = replicas_new(); /* the shards outlive gossip, and the replicas outlive them */
+        kill_side(&sides[i]);
+        for (uint32_t s = 0; s < SHARDS; s++) shard_free(shards[i][s]);
+        replicas_free(replicas);
+    }
     land(INT64_MAX);
     buf_fini(&posts);
     return (void)state, 0;

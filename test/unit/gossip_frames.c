@@ -356,6 +356,7 @@ STORY(nodes_of_other_regions_are_asked_up_to_the_first_that_answers) {
 }
 
 STORY(a_slow_region_misses_bundles) {
+    t.version = seal_version(config.level = LEVEL_LIFETIMES); /* gossip_far_links.c has the later rules */
     config.region_batch_us = 0;
     begin("", 0);
     meet("x", "east");

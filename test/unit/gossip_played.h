@@ -7,6 +7,7 @@
 #define ANNEAL_TEST_GOSSIP_PLAYED_H
 
 #include "core/compress.h"
+#include "gossip/members/flow_state.h"
 #include "lattice/replication/feed.h"
 #include "test/unit/gossip_stage.h"
 
@@ -148,10 +149,27 @@ static inline void show_bundle(struct wire_reader *r) {
     buf_fini(&parts);
 }
 
+static inline uint64_t show_message(int to, struct bytes message);
+
+/* Shows the message of a chunk. The stories send none that needs several. */
+static inline uint64_t show_chunk(int to, struct wire_reader *r) {
+    struct buf plain = {0};
+    for (int i = 0; i < 3; i++) wire_read_u64(r);
+    uint64_t flags = wire_read_u64(r), len = wire_read_u64(r);
+    struct bytes bytes = wire_read_bytes(r);
+    assert_true(flags & CHUNK_ENDS_MESSAGE);
+    assert_true(!(flags & CHUNK_COMPRESSED) || compress_undo(bytes, len, &plain));
+    uint64_t kind = show_message(to, plain.len ? buf_bytes(&plain) : bytes);
+    buf_fini(&plain);
+    wire_close(r);
+    return kind;
+}
+
 static inline uint64_t show_message(int to, struct bytes message) {
     struct wire_reader r;
     assert_int_equal(wire_open(&r, message, config.replicas), STATUS_OK);
     uint64_t kind = wire_read_u64(&r);
+    if (kind == MESSAGE_CHUNK) return show_chunk(to, &r);
     append(" %s", kind_name(kind));
     switch (kind) {
     case MESSAGE_DIGEST: show_digest(&r); break;
