@@ -7,6 +7,7 @@
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
     struct lacked lacked = {.is_known = shard_view_enter(g, shard)};
     if (!lacked.is_known) return lacked;
+    lacked.sum = shard_evicted_sum(g->config.shards[shard], key_hash);
     lacked.is_part = shard_lacked_dots(g->config.shards[shard], key_hash, LACKED_DOTS_MAX, &lacked.dots);
     shard_unlock(g->config.shards[shard]);
     return lacked;

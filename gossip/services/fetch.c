@@ -446,10 +446,24 @@ static bool read_key(struct shard *shard, struct wire_reader *r, uint64_t kind, 
     return status == STATUS_OK;
 }
 
+/* True if the key was written while a value crossed the link. Other members would send an outdated one, too. */
+static bool end_far_wait(struct fetch *fetch, const struct answer *a) {
+    struct lacked *asked_for = &fetch->lacked;
+    bool is_outdated = asked_for->is_known && (a->sum ? a->sum != asked_for->sum : asked_for->dots.len == sizeof(struct dot));
+    fetch->far = (struct far_wait){.is_outdated = is_outdated};
+    asked_for->is_known = false;
+    return is_outdated;
+}
+
 /* If some of the key is still missing, the next members are asked. Answers about other ghosts than the present ones do not count. */
 static void note_answer(struct fetches *f, struct fetch *fetch, const struct answer *a, int64_t now_us) {
     struct asked *asked = asked_of(fetch, a->node);
     if (!asked || is_over(fetch) || (a->reply != REPLY_UNTOLD && (a->number < asked->number || a->number > f->number))) return;
+    if (fetch->far.node == a->node && end_far_wait(fetch, a)) {
+        fetch->patience_us = OUTDATED_MS * MS;
+        set_state(f, fetch, FETCH_ASKED, now_us);
+        return;
+    }
     if (a->sum && fetch->sum && a->sum != fetch->sum) {
         begin_anew(f, fetch, now_us);
         return;
@@ -457,13 +471,6 @@ static void note_answer(struct fetches *f, struct fetch *fetch, const struct ans
     if (a->sum) fetch->sum = a->sum;
     asked->reply = a->reply;
     set_state(f, fetch, FETCH_WANTED, now_us);
-    if (fetch->far.node != a->node) return;
-    /* The only value that was missing has been replaced. Other members would send an outdated one, too. */
-    fetch->far = (struct far_wait){.is_outdated = a->reply == REPLY_REMOVED && fetch->lacked.dots.len == sizeof(struct dot)};
-    fetch->lacked.is_known = false;
-    if (!fetch->far.is_outdated) return;
-    fetch->patience_us = OUTDATED_MS * MS;
-    set_state(f, fetch, FETCH_ASKED, now_us);
 }
 
 /* True if a script waits for this key. It gets the whole message, which has no other one. */
@@ -511,7 +518,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);
         complete += a.complete;
-        if (a.complete || a.reply != REPLY_REMOVED) continue;
+        if (a.complete || r->at - begun < PATCHABLE_BYTES_MIN) continue;
         outdated_keep(g, s, a.key_hash, r, begun);
         outdated++;
     }
