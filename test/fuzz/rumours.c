@@ -190,6 +190,21 @@ static void put_ask(struct rumour *r) {
         put_number(r);
     }
     put(r, 0);
+    if (some(r)) put_number(r); /* the limit */
+}
+
+static void put_express(struct rumour *r) {
+    unsigned form = 1 + (unsigned)input_below(r->in, 3);
+    put(r, form);
+    if (form != 2) put_number(r), put_number(r);
+    for (unsigned count = some(r); count > 0; count--) {
+        put(r, 1 + input_below(r->in, 3));
+        put_number(r);
+        wire_dot(&r->w, dot_make(whom(r), number(r)));
+        wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 8)));
+        put_number(r);
+    }
+    put(r, 0);
 }
 
 static void put_told(struct rumour *r) {
@@ -325,6 +340,7 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_FETCHED: put_fetch(&r, true); break;
     case MESSAGE_ROOM: put_number(&r), put_number(&r); break;
     case MESSAGE_ASK: put_ask(&r); break;
+    case MESSAGE_EXPRESS: put_express(&r); break;
     case MESSAGE_TOLD: put_told(&r); break;
     case MESSAGE_COUNT: put_count(&r); break;
     case MESSAGE_COUNTED: put_number(&r), put_awaited(&r); break;
