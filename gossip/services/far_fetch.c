@@ -25,14 +25,28 @@ void lacked_write(struct wire_writer *w, const struct lacked *lacked) {
     for (size_t i = 0; i < count; i++) wire_dot(w, dots_of(lacked)[i]);
 }
 
-int far_likelihood(const struct member *m, uint32_t shard, const struct lacked *lacked) {
+static bool is_beside_writer(const struct gossip *g, const struct member *m, struct dot dot) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->replica == dot_replica(dot)) return strcmp(g->members[i]->region, m->region) == 0;
+    return false;
+}
+
+/* That the member has the values; more is likelier. */
+static int likelihood(const struct gossip *g, const struct member *m, uint32_t shard, const struct lacked *lacked) {
     const struct member_digests *d = &m->replication->digests;
     int keeps = room_of(m) == UINT64_MAX;
     if (!lacked->dots.len) return 2 * !d->lacks_values + keeps;
     struct dot dot = dots_of(lacked)[0];
-    bool has_had =
-        dot_replica(dot) == m->replica || (!d->lacks_values && vclock_get(&d->latest[shard], dot_replica(dot)) >= dot_counter(dot));
+    bool has_had = dot_replica(dot) == m->replica || (keeps && m->replication->told.joined && is_beside_writer(g, m, dot)) ||
+                   (!d->lacks_values && vclock_get(&d->latest[shard], dot_replica(dot)) >= dot_counter(dot));
     return 2 * has_had + keeps;
+}
+
+/* Of one region, the first node is asked, which is also its relay. Several senders would each fill the link's queue. */
+bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked) {
+    int by = likelihood(g, a, shard, lacked) - likelihood(g, b, shard, lacked);
+    if (by) return by > 0;
+    return member_has_flow(g, a) && strcmp(a->region, b->region) == 0 ? a->id.node < b->id.node : a->ack_us < b->ack_us;
 }
 
 struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client) {

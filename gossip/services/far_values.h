@@ -23,7 +23,7 @@ struct lacked {
 };
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);
 void lacked_write(struct wire_writer *w, const struct lacked *lacked);
-int far_likelihood(const struct member *m, uint32_t shard, const struct lacked *lacked); /* that it has the values; more is likelier */
+bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked);
 
 struct far_wait {
     uint64_t node;              /* whose answer is awaited; 0: nobody's */

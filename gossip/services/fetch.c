@@ -156,10 +156,9 @@ static struct asked *asked_of(const struct fetch *fetch, uint64_t node) {
 static bool may_ask(const struct member *m) { return m->up && member_counts(m); }
 static bool stays_near(const struct gossip *g, const struct fetch *fetch) { return !fetch->wanted_us && g->services->fill.stays_near; }
 
-static bool is_better(const struct fetch *fetch, const struct member *a, const struct member *b) {
+static bool is_better(const struct gossip *g, const struct fetch *fetch, const struct member *a, const struct member *b) {
     if (a->near != b->near) return a->near;
-    int by = a->near ? 0 : far_likelihood(a, fetch->shard, &fetch->lacked) - far_likelihood(b, fetch->shard, &fetch->lacked);
-    return by ? by > 0 : a->ack_us < b->ack_us;
+    return a->near ? a->ack_us < b->ack_us : far_is_better(g, a, b, fetch->shard, &fetch->lacked);
 }
 
 static struct member *next_member(const struct gossip *g, const struct fetch *fetch) {
@@ -167,7 +166,7 @@ static struct member *next_member(const struct gossip *g, const struct fetch *fe
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (!may_ask(m) || asked_of(fetch, m->id.node) || (!m->near && stays_near(g, fetch))) continue;
-        if (!best || (member_is_away(g, m) != member_is_away(g, best) ? member_is_away(g, best) : is_better(fetch, m, best))) best = m;
+        if (!best || (member_is_away(g, m) != member_is_away(g, best) ? member_is_away(g, best) : is_better(g, fetch, m, best))) best = m;
     }
     return best;
 }

@@ -16,6 +16,7 @@
 #define SWEEP_KEYS 256U         /* at each look, and under way from one member */
 #define FAR_LOOK_MS 10
 #define WAS_FULL_MS 60000
+#define HEALED_BEATS 3
 #define STALLED_BEATS 5
 #define PAUSE_MS 1000
 #define PAUSE_MS_MAX 30000
@@ -42,6 +43,17 @@ void fill_answered(struct gossip *g, uint64_t bytes_a_key) {
     f->answer_bytes = bytes_a_key > before ? bytes_a_key : (3 * before + bytes_a_key) / 4 + 1;
 }
 
+/* After a partition, a neighbour takes some heartbeats to say that it reaches the other side again. That is no reason to fill in its place. */
+static void note_unreached(struct gossip *g) {
+    struct fill *f = &g->services->fill;
+    size_t len = 0;
+    for (uint32_t i = 0; i < g->relay.region_count; i++) len += g->relay.regions[i].target ? 0 : strlen(g->relay.regions[i].name) + 1;
+    if (len < f->unreached_len) f->changed_us = g->now.mono_us;
+    if (len < f->unreached_len && g->now.mono_us - f->unreached_us < HEALED_BEATS * g->config.heartbeat_ms * MS) return;
+    f->unreached_len = len;
+    f->unreached_us = g->now.mono_us;
+}
+
 static void take_stance(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t ghosts = atomic_load(&g->config.memory->ghosts), learned = atomic_load(&g->config.memory->learned);
@@ -56,12 +68,13 @@ static void take_stance(struct gossip *g) {
     g->own.stance.fills = fill_has_room(g) && !g->own.stance.declines_values;
 }
 
-/* A node without a limit that has joined fills for the region: the first, by id, that reaches all other regions. */
+/* A node without a limit that has joined fills for the region: the first, by id, that reaches no fewer regions than this one. */
 static bool neighbour_fills(const struct gossip *g) {
     bool could = room_of_self(g) == UINT64_MAX && g->own.joined;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (!m->near || !member_answers(g, m) || !m->stance.fills || m->unreached.len || room_of(m) < room_of_self(g)) continue;
+        if (!m->near || !member_answers(g, m) || !m->stance.fills || room_of(m) < room_of_self(g)) continue;
+        if (m->unreached.len > g->services->fill.unreached_len) continue;
         bool can = room_of(m) == UINT64_MAX && m->replication->told.joined;
         if (can != could ? can : room_of(m) > room_of_self(g) || m->id.node < g->config.self.node) return true;
     }
@@ -172,6 +185,7 @@ static void sweep(struct gossip *g) {
 int64_t fill_tick(struct gossip *g) {
     struct fill *f = &g->services->fill;
     if (!g->config.memory) return INT64_MAX;
+    note_unreached(g);
     take_stance(g);
     bool wants = fill_has_room(g) && joining_has_writes(g);
     if (!f->runs && (!wants || !atomic_load(&g->config.memory->ghosts))) return INT64_MAX;

@@ -80,6 +80,8 @@ struct fill {
     int64_t full_until_us;              /* this node was full lately, */
     uint64_t full_bytes;                /* with this limit */
     uint64_t seen_ghosts, seen_learned; /* the counts of ghosts, */
+    size_t unreached_len;               /* of the names of the regions that this node did not reach lately, */
+    int64_t unreached_us;               /* and when that was */
     int64_t changed_us;                 /* and when they last changed */
     struct fill_sweep {
         uint32_t shard;
