@@ -6,14 +6,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#define CONGESTION_PACE 1.25 /* windows that a sender spreads over a round trip */
+
 struct delays {
     int64_t round_trip_us;
     int64_t one_way_us; /* includes the difference of the two clocks */
 };
 
 struct congestion {
-    int64_t target_us; /* of the queue */
-    uint64_t window, window_least;
+    int64_t target_us;              /* of the queue */
+    uint64_t window, window_least;  /* as if the way back had no queue */
+    int64_t forth_us;               /* the last round trip without that queue; 0: none was measured */
+    int64_t back_us, round_back_us; /* the shortest such queue since the last round began, and since this one did */
+    struct arrivals {
+        uint64_t sent;
+        int64_t at_us; /* by the receiver's clock */
+    } marks[2];        /* two recent echoes, the younger first */
     uint64_t sent, confirmed;
     struct delays least[2]; /* since least_us, and in the period before */
     int64_t least_us;       /* 0: nothing was measured yet */
@@ -32,6 +40,7 @@ static inline uint64_t congestion_in_flight(const struct congestion *c) { return
 static inline struct congestion_mark congestion_mark(const struct congestion *c) {
     return (struct congestion_mark){c->sent, congestion_in_flight(c)};
 }
+uint64_t congestion_room(const struct congestion *c); /* the bytes that may be sent now */
 /* All bytes before the probe have arrived, or are lost. */
 void congestion_confirm(struct congestion *c, struct congestion_mark mark, struct delays delays, int64_t now_us);
 

@@ -6,13 +6,14 @@
 #include "gossip/members/flow_state.h"
 
 #define BULK_QUEUE_MS 40
-#define BULK_WINDOW_FIRST (64U << 10)
-#define BULK_WINDOW_LEAST (8U << 10)
+#define BULK_WINDOW_FIRST (8U << 10)
+#define BULK_WINDOW_LEAST (4U << 10)
 #define NEWS_QUEUE_MS 100
 #define NEWS_WINDOW_FIRST (256U << 10)
 #define NEWS_WINDOW_LEAST (128U << 10)
 #define BURST_MS 5 /* timers are no more exact */
 #define ROOM_MS 60 /* see flow_has_room */
+#define ROOM_BYTES_IDLE (20U << 10)
 #define CHUNKS_A_WINDOW 12U
 #define CHUNK_BYTES_LEAST (4U << 10)
 #define CHUNK_BYTES_MOST (128U << 10)
@@ -73,7 +74,7 @@ void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owe
 
 /* A little faster than the window allows, so that the window fills and can grow. */
 int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes) {
-    return (int64_t)(0.8 * (double)f->round_trip_us * (double)bytes / (double)c->window);
+    return (int64_t)((double)(c->forth_us ? c->forth_us : f->round_trip_us) * (double)bytes / (CONGESTION_PACE * (double)c->window));
 }
 
 int64_t flow_bulk_us(const struct member *m, uint64_t bytes) { return m->flow ? flow_time_us(m->flow, &m->flow->bulk, bytes) : 0; }
@@ -86,14 +87,15 @@ static int64_t paced_after(const struct gossip *g, const struct flow *f, size_t 
 static int64_t bulk_due_us(const struct gossip *g, const struct flow *f) {
     int64_t drained_ms = (int64_t)((uint64_t)g->now.wall_ms % DRAIN_EVERY_MS);
     uint64_t in_flight = congestion_in_flight(&f->bulk);
-    if (in_flight >= f->bulk.window) return INT64_MAX;
+    if (!congestion_room(&f->bulk)) return INT64_MAX;
     if (in_flight && drained_ms < DRAIN_MS) return g->now.mono_us + (DRAIN_MS - drained_ms) * MS;
     return f->paced_us - BURST_MS * MS;
 }
 
 bool flow_has_room(struct gossip *g, struct member *m, size_t bytes) {
     const struct flow *f = flow_of(g, m);
-    if (flow_queued_in_all(m) || congestion_in_flight(&f->bulk) + bytes > f->bulk.window) return false;
+    if (flow_queued_in_all(m) || bytes > congestion_room(&f->bulk)) return false;
+    if (!congestion_in_flight(&f->bulk) && bytes <= ROOM_BYTES_IDLE) return true;
     return paced_after(g, f, bytes) <= g->now.mono_us + ROOM_MS * MS;
 }
 
@@ -168,7 +170,7 @@ static enum traffic next_class(struct flow *f) {
     enum traffic best = TRAFFIC_CLASSES;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) {
         struct flow_queue *q = &f->queues[t];
-        if (!q->first || (t == TRAFFIC_NEWS && congestion_in_flight(&f->news) >= f->news.window)) continue;
+        if (!q->first || (t == TRAFFIC_NEWS && !congestion_room(&f->news))) continue;
         if (!q->block.len) make_block(q);
         if (!is_bulk(f, t)) return t;
         if (q->served < f->served) q->served = f->served; /* an idle class saves nothing up */

@@ -187,6 +187,17 @@ static void two_senders_share_a_link_without_lengthening_its_queue(void **state)
     assert_in_range(ways[0].longest_queue_us, 0, 150 * MS);
 }
 
+static void regions_that_both_send_keep_both_queues_short(void **state) {
+    (void)state, begin(6, 1);
+    ways[1].longest_queue_us = 0;
+    for (uint32_t key = 0; key < 120; key++) {
+        write(&sides[key % SIDES], shard_set, key, noise(PAGE), false);
+        pass(40);
+    }
+    assert_within(link_ms(60L * PAGE), all_have_all());
+    for (int i = 0; i < 2; i++) assert_in_range(ways[i].longest_queue_us, 0, 200 * MS);
+}
+
 static void a_longer_route_does_not_stop_the_values(void **state) {
     (void)state, begin(2, 5);
     set_pages(0, 300);
@@ -379,6 +390,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_page_takes_one_trip_on_an_idle_link, end),
         cmocka_unit_test_teardown(values_fill_a_link_of_any_rate_and_leave_its_queue_short, end),
         cmocka_unit_test_teardown(two_senders_share_a_link_without_lengthening_its_queue, end),
+        cmocka_unit_test_teardown(regions_that_both_send_keep_both_queues_short, end),
         cmocka_unit_test_teardown(a_longer_route_does_not_stop_the_values, end),
         cmocka_unit_test_teardown(small_writes_and_wanted_values_overtake_the_other_values, end),
         cmocka_unit_test_teardown(values_that_are_replaced_while_they_wait_never_travel, end),
