@@ -160,7 +160,8 @@ void wants_serve(struct gossip *g, struct member *m) {
 
 /* ------------------------------------------------------------------ requests */
 
-static struct want *read_want(struct wire_reader *r, struct want head) {
+static struct want *read_want(struct wire_reader *r, const struct want *common) {
+    struct want head = *common;
     head.key_hash = wire_read_u64(r);
     head.is_part = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
@@ -181,7 +182,7 @@ void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     r->bad = r->bad || reason >= WANT_REASONS;
     if (!from->up || !member_has_flow(g, from)) return;
     for (struct want_queue *q = &queues[reason != WANT_TO_FILL]; message_next_shard(g, r, &head.shard);) {
-        struct want *want = read_want(r, head), *earlier = take_out(&queues[0], want->key_hash);
+        struct want *want = read_want(r, &head), *earlier = take_out(&queues[0], want->key_hash);
         if (!earlier) earlier = take_out(&queues[1], want->key_hash);
         if (!r->bad && q->count < WANTS_MAX && (earlier || reason != WANT_SOONER))
             append(q, want);

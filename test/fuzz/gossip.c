@@ -21,7 +21,7 @@ enum what {
 #define FILL 255 /* this write fills a hash, so large that it has finer cells */
 
 static void open_shaped(struct net *n, uint8_t shape) {
-    net_open(n, shape & 1 ? 600 : 1 << 20);
+    net_open(n, shape & 1 ? 600 : 1 << 20, shape & 4);
     n->short_cuts = shape & 2;
 }
 

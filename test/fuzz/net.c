@@ -44,7 +44,7 @@ static void on_message(void *gossip, uint64_t line, uint64_t node, struct bytes 
 
 static void on_closed(void *gossip, uint64_t line) { CHECK(gossip_line_backlog(gossip, line) == 0); }
 
-static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max) {
+static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max, const char *region) {
     struct net_node *node = &n->nodes[index];
     node->net = n;
     node->index = index;
@@ -60,6 +60,7 @@ static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max) {
                                  .gossip = {GOSSIP_CONFIG_DEFAULT}};
     config.gossip.transport = (struct transport_port){dial, hangup, send, broadcast, node};
     config.gossip.address = node->address;
+    config.gossip.region = region;
     config.gossip.join = "n0:1,n1:1";
     config.gossip.message_bytes_max = 1 << 20;
     config.gossip.gone_ms = 30000;
@@ -68,11 +69,11 @@ static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max) {
     gossip_listen(node->node->gossip, LINE_RAFT, &node->listener);
 }
 
-void net_open(struct net *n, uint64_t log_bytes_max) {
+void net_open(struct net *n, uint64_t log_bytes_max, bool has_regions) {
     *n = (struct net){0};
     keyring_well_known(&n->keys, KEYRING_GOSSIP);
     keyring_cluster(&n->keys, bytes_str("fuzz"), NET_SHARDS);
-    for (unsigned i = 0; i < NET_NODES; i++) open_member(n, i, log_bytes_max);
+    for (unsigned i = 0; i < NET_NODES; i++) open_member(n, i, log_bytes_max, has_regions && i == NET_NODES - 1 ? "us" : "");
 }
 
 void net_close(struct net *n) {

@@ -39,7 +39,7 @@ struct net {
     struct sealer sealer;
 };
 
-void net_open(struct net *n, uint64_t log_bytes_max);
+void net_open(struct net *n, uint64_t log_bytes_max, bool has_regions); /* then the last node is far from the others */
 void net_close(struct net *n);
 void net_event(struct net *n, unsigned node, const struct gossip_event *event);
 void net_hear(struct net *n, unsigned node, struct bytes frame);

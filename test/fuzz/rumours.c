@@ -2,6 +2,7 @@
 
 #include <zstd.h>
 
+#include "gossip/members/flow_state.h"
 #include "gossip/services/services.h"
 
 enum { WHO = NET_NODES + 3, MANY = 5 };
@@ -311,6 +312,28 @@ static void put_line(struct rumour *r, struct net *n) {
     wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 32)));
 }
 
+/* Mostly with the flow and the time of a real probe, which could not be guessed. */
+static void put_stamp(struct rumour *r, struct net *n) {
+    const struct gossip *g = n->nodes[input_byte(r->in) % NET_NODES].node->gossip;
+    const struct flow *f = g->member_count ? g->members[input_below(r->in, g->member_count)]->flow : NULL;
+    put(r, f ? f->id : 0);
+    put(r, f && some(r) ? (uint64_t)f->probed_us : number(r));
+    for (int i = 0; i < 5; i++) put_number(r);
+}
+
+static void put_chunk(struct rumour *r, struct net *n) {
+    for (int i = 0; i < 5; i++) put_number(r); /* class, number, index, flags, length */
+    wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 24)));
+    if (!some(r)) put_number(r), put_stamp(r, n);
+}
+
+static void put_want(struct rumour *r) {
+    put_number(r);
+    put(r, input_below(r->in, 4));
+    for (unsigned count = some(r); count > 0; count--) put_shard(r), put_number(r), put(r, input_below(r->in, 2)), put_vector(r);
+    put(r, 0);
+}
+
 void rumour_make(struct net *n, struct input *in, struct buf *out) {
     struct rumour r = {.in = in, .numbers = replicas_new()};
     for (unsigned i = 0; i < WHO; i++) {
@@ -363,6 +386,11 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
         break;
     case MESSAGE_QUERY: put_number(&r), put(&r, input_below(in, 4)), put_shard(&r), put(&r, 1), wire_dot(&r.w, dot_make(whom(&r), number(&r))), put_number(&r), put(&r, 0); break;
     case MESSAGE_HAD: put_shard(&r), wire_dot(&r.w, dot_make(whom(&r), number(&r))), put(&r, 1), wire_dot(&r.w, dot_make(whom(&r), number(&r))), put_number(&r), put(&r, 0), put_number(&r), put_number(&r); break;
+    case MESSAGE_CHUNK: put_chunk(&r, n); break;
+    case MESSAGE_PROBE: put_number(&r), put_stamp(&r, n); break;
+    case MESSAGE_ECHO: put_number(&r), put_number(&r), put_stamp(&r, n); break;
+    case MESSAGE_WANT: put_want(&r); break;
+    case MESSAGE_UNSENT: put(&r, some(&r)), put_number(&r); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);
