@@ -9,8 +9,8 @@
 #define BULK_WINDOW_FIRST (8U << 10)
 #define BULK_WINDOW_LEAST (4U << 10)
 #define NEWS_QUEUE_MS 100
-#define NEWS_WINDOW_FIRST (256U << 10)
-#define NEWS_WINDOW_LEAST (128U << 10)
+#define NEWS_WINDOW_FIRST (128U << 10)
+#define NEWS_WINDOW_LEAST (32U << 10)
 #define BURST_MS 5 /* timers are no more exact */
 #define ROOM_MS 60 /* see flow_has_room */
 #define ROOM_BYTES_IDLE (20U << 10)
