@@ -52,10 +52,10 @@ static void take_most(const struct gossip *g, struct clock_heard *c, int64_t ask
     int64_t most_ms = c->least_ms + g->now.mono_us / MS - asked_us / MS, own_ms = g->time.own_ms;
     if (c->offset_ms > most_ms) {
         c->offset_ms = !c->known || c->offset_ms - most_ms > CLOCK_AGREE_MS ? guess(g, c->least_ms, most_ms) : most_ms;
-        c->known = true;
     } else if (own_ms >= c->least_ms && own_ms <= most_ms && most_ms - c->least_ms <= CLOCK_AGREE_MS) {
         c->offset_ms = within(own_ms, c->offset_ms - RETURN_MS, c->offset_ms + RETURN_MS);
     }
+    c->known = true; /* also within wide bounds, or a node behind a lasting queue would never remove expired keys */
 }
 
 /* By how much an answer could move the offset. */
@@ -110,7 +110,7 @@ bool clocks_are_awaited(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count && gossip_time_from(g) != TIME_MAJORITY; i++) {
         const struct member *m = g->members[i];
         const struct clock_heard *c = &m->clock;
-        bool is_open = m->beat_us && c->heard && !c->known && (!c->answered_us || c->owes_digest);
+        bool is_open = m->beat_us && c->heard && !c->known;
         if (is_open && member_counts(m) && g->now.mono_us - m->found_us < g->config.down_ms * MS) return true;
     }
     return false;
@@ -162,7 +162,7 @@ void clock_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 
 /* Members that are down are left out: a node that has just started takes every member for up. */
 static bool tells_of(const struct gossip *g, const struct member *m) {
-    return m->clock.known && !m->clock.told && member_status_of(g, m) < MEMBER_DOWN;
+    return m->clock.known && !m->clock.told && !clock_is_doubted(&m->clock) && member_status_of(g, m) < MEMBER_DOWN;
 }
 
 void clocks_write(const struct gossip *g, struct wire_writer *w) {

@@ -402,7 +402,8 @@ static void equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link(void **sta
         level = i % 2 ? LEVEL_FIRST : LEVEL_HIGHEST;
         delay_node_2(rows[i / 2][0], rows[i / 2][1]);
         for (int n = 0; n < 3; n++) start(n, 0);
-        all_stay_right(3000 + 2 * (rows[i / 2][0] + rows[i / 2][1]), 0);
+        all_stay_right(3000 + 3 * (rows[i / 2][0] + rows[i / 2][1]), 0);
+        assert_true(gossip_removes_expired(nodes[2].gossip));
         clear(state);
     }
 }

@@ -10,7 +10,7 @@
 #define TRIP_MS 200
 #define BYTES_A_MS 625 /* 5 Mbit/s */
 #define LOG_BYTES (256U << 10)
-#define EACH(n) for (int n = 1; (n) < HOMES; (n)++)
+#define EACH(n) for (int n = 1; (n) < HOMES; (n)++) /* NOLINT(bugprone-macro-parentheses): it declares n */
 
 static struct link {
     int64_t delay_us, free_us, longest_queue_us; /* a link without delay has no limit */
