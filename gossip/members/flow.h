@@ -49,6 +49,9 @@ void flow_free(struct member *m);
 /* True if the answer to a request is not merely delayed: the member had nothing left to send `patience_us` after it was asked, or has answered
  * a request from after that time, or has fallen silent. */
 bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us);
+/* The least time between two messages that only repeat a state, such as digests. It is 0 unless the link's queue is long. Else questions that
+ * are repeated because answers are late would keep the link full. */
+int64_t flow_backoff_us(const struct member *m);
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us);
 int64_t flows_news_delay_us(const struct gossip *g); /* how long bundles for this node wait at their relays, at most */
 message_reader probe_read, echo_read;

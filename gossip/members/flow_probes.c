@@ -4,6 +4,8 @@
 
 #define PROBE_MS_LEAST 20
 #define IDLE_BEATS 10 /* between probes to a member that stands for no region */
+#define LONG_QUEUE_MS 250
+#define CREEP_PART 256
 #define NEWS_DELAY_MS_MAX 30000U
 #define TIME_MAX (UINT64_C(1) << 60)
 
@@ -43,7 +45,8 @@ static int64_t probe_due_us(struct gossip *g, const struct member *m) {
     int64_t beat_us = g->config.heartbeat_ms * MS, soon_us = PROBE_MS_LEAST * MS + f->round_trip_us;
     if ((f->wants_probe || flow_queued_in_all(m)) && soon_us < beat_us && member_is_heard(g, m)) return f->probed_us + soon_us;
     if (!f->probed_us || g->now.mono_us < f->probed_us + beat_us) return f->probed_us ? f->probed_us + beat_us : 0;
-    return f->probed_us + beat_us * (f->wants_probe || f->echoed_us < f->probed_us || relay_pings(g, m) ? 1 : IDLE_BEATS);
+    return f->probed_us +
+           beat_us * (f->wants_probe || f->echoed_us < f->probed_us || flow_backoff_us(m) || relay_pings(g, m) ? 1 : IDLE_BEATS);
 }
 
 int64_t probes_tick(struct gossip *g, struct member *m) {
@@ -84,6 +87,8 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     if (r->bad || !f || s.flow != f->id || sent_us < f->echoed_us || sent_us > f->probed_us) return;
     if (from->transfer.fresh_us != g->now.mono_us) return; /* a repeated echo would look like a long delay */
     struct delays delays = {g->now.mono_us > sent_us ? g->now.mono_us - sent_us : 1, (int64_t)arrival_us - sent_us};
+    f->least_trip_us += (sent_us - f->echoed_us) / CREEP_PART;
+    if (!f->echoed_us || delays.round_trip_us < f->least_trip_us) f->least_trip_us = delays.round_trip_us;
     f->echoed_us = sent_us;
     f->round_trip_us = from->ack_us = delays.round_trip_us;
     if (f->paced_us > g->now.mono_us + f->round_trip_us) f->paced_us = g->now.mono_us; /* it was set during a stall */
@@ -91,6 +96,11 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     congestion_confirm(&f->news, s.news, delays, g->now.mono_us);
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++)
         if (!(busy >> t & 1)) flow_answered(from, t, sent_us - (int64_t)s.held_us);
+}
+
+int64_t flow_backoff_us(const struct member *m) {
+    int64_t queue_us = m->flow && m->flow->echoed_us ? m->flow->round_trip_us - m->flow->least_trip_us : 0;
+    return queue_us > LONG_QUEUE_MS * MS ? 2 * queue_us : 0;
 }
 
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us) {

@@ -45,6 +45,7 @@ struct flow {
     uint64_t served;  /* of the class that went last */
     int64_t paced_us; /* the bulk that was sent has left by then */
     int64_t round_trip_us;
+    int64_t least_trip_us;        /* creeps up, in case the route has become longer */
     int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
     uint64_t probed_news;         /* news.sent at that time */
     bool wants_probe;

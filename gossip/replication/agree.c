@@ -152,8 +152,19 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     g->stats.digests_sent++;
 }
 
+static int64_t next_digest_us(const struct member *m) { return flow_backoff_us(m) ? m->replication->digests.sent_us + flow_backoff_us(m) : 0; }
+
 static void send_digest(struct gossip *g, struct member *m, enum extent extent, uint64_t flags) {
     struct wire_writer w;
+    if (next_digest_us(m) > g->now.mono_us) { /* the question goes with the next answer */
+        m->replication->digests.wanted = true;
+        m->replication->digests.postponed |= flags;
+        return;
+    }
+    if (m->replication->digests.postponed && m->replication->digests.wants_all) extent = ALL;
+    flags |= m->replication->digests.postponed;
+    m->replication->digests.postponed = 0;
+    m->replication->digests.sent_us = g->now.mono_us;
     if (flags & WANTS_ANSWER && !m->replication->digests.asked_us) m->replication->digests.asked_us = g->now.mono_us;
     write_digest(g, &w, extent, flags, m->window.heard.number, false);
     m->replication->digests.wanted = false;
@@ -184,7 +195,9 @@ int64_t digests_due(const struct gossip *g) {
     int64_t due_us = g->member_count ? g->replication->digests.next_us : INT64_MAX;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (takes_digests(m) && m->replication->digests.wanted) return g->now.mono_us;
+        int64_t answer_us = takes_digests(m) && m->replication->digests.wanted ? next_digest_us(m) : INT64_MAX;
+        if (answer_us <= g->now.mono_us) return g->now.mono_us;
+        if (answer_us < due_us) due_us = answer_us;
         if (m->replication->digests.ask_all_us && m->replication->digests.ask_all_us < due_us) due_us = m->replication->digests.ask_all_us;
     }
     return due_us;
@@ -219,7 +232,7 @@ int64_t digests_tick(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         ask_for_lost(g, m);
-        if (!takes_digests(m) || !m->replication->digests.wanted) continue;
+        if (!takes_digests(m) || !m->replication->digests.wanted || next_digest_us(m) > g->now.mono_us) continue;
         send_digest(g, m, m->replication->digests.wants_all ? ALL : NEWS, IS_ANSWER);
         m->replication->digests.wants_all = false;
     }

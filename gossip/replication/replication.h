@@ -70,7 +70,9 @@ struct member_replication {
         int64_t pinged_us;     /* when it was last asked for a digest to see how long that takes */
         int64_t ask_all_us;    /* when it is asked for its whole vectors, if a digest is still missing then; 0: none is */
         int64_t asked_all_us;
-        int64_t asked_us; /* when it was asked for a digest that has not arrived; 0: it was not */
+        int64_t asked_us;   /* when it was asked for a digest that has not arrived; 0: it was not */
+        int64_t sent_us;    /* when it last got a digest of its own */
+        uint64_t postponed; /* flags for the next one */
         int64_t audited_us;
         bool wanted, wants_all; /* it asked for a digest; for one with whole vectors */
         bool not_durable;       /* it may lose what it has applied, because its disk fails: others must remember resets for it */

@@ -14,6 +14,8 @@
 #define FIRST_ANSWER_BYTES (256U << 10)
 #define FAR_UNDER_WAY_MAX 1024U /* these wait at their sender, as names */
 #define SWEEP_KEYS 256U         /* at each look, and under way from one member */
+#define FAR_BYTES_A_US 50       /* as fast as a node with a limit can make room */
+#define FREE_PART 6U            /* a node that evicts fills until this part is left (net/room.c) */
 #define FAR_LOOK_MS 10
 #define WAS_FULL_MS 60000
 #define HEALED_BEATS 3
@@ -135,12 +137,25 @@ static uint32_t under_way_max(const struct gossip *g) {
     return most < UNDER_WAY_MAX ? (uint32_t)most : UNDER_WAY_MAX;
 }
 
+/* So many fetches more may wait for other regions. It takes a round trip's worth of them to fill a link. */
+static uint32_t far_under_way_max(const struct gossip *g) {
+    uint64_t bytes = 0, each = g->services->fill.answer_bytes;
+    if (room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) return FAR_UNDER_WAY_MAX;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        uint64_t trip = g->members[i]->services->far_fills ? (uint64_t)round_trip_us(g->members[i]) * FAR_BYTES_A_US : 0;
+        if (trip > bytes) bytes = trip;
+    }
+    if (bytes > room_of_self(g) / FREE_PART) bytes = room_of_self(g) / FREE_PART;
+    return !each ? 0 : bytes / each < FAR_UNDER_WAY_MAX ? (uint32_t)(bytes / each) : FAR_UNDER_WAY_MAX;
+}
+
 /* Asks for more when half of the fetches have ended, so that they go out together. */
 static void go_on(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t hashes[UNDER_WAY_MAX];
     uint32_t most = under_way_max(g), under_way = fetches_filling(g);
-    uint32_t far = room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g) ? g->services->fetches.filling_far : 0;
+    uint32_t far = g->services->fetches.filling_far, far_most = far_under_way_max(g);
+    far = far < far_most ? far : far_most;
     far = far < under_way ? far : under_way;
     under_way -= far;
     if (under_way > most / 2 || far >= FAR_UNDER_WAY_MAX) return;
@@ -168,9 +183,11 @@ static bool writer_has_room(struct gossip *g, uint32_t shard, uint64_t key_hash)
 static void sweep(struct gossip *g) {
     struct fill_sweep *s = &g->services->fill.sweep;
     uint64_t hashes[SWEEP_KEYS], learned = atomic_load(&g->config.memory->learned);
-    if (g->now.mono_us < s->next_us || fetches_filling(g) >= 2 * FAR_UNDER_WAY_MAX || may_stay_near(g)) return;
+    uint32_t most = 2 * far_under_way_max(g), under_way = fetches_filling(g);
+    if (g->now.mono_us < s->next_us || under_way >= most || may_stay_near(g)) return;
     if (s->shard == g->config.shard_count && s->learned != learned) *s = (struct fill_sweep){.learned = learned};
-    for (size_t left = SWEEP_KEYS; left && s->shard < g->config.shard_count && shard_view_enter(g, s->shard);) {
+    for (size_t left = most - under_way < SWEEP_KEYS ? most - under_way : SWEEP_KEYS;
+         left && s->shard < g->config.shard_count && shard_view_enter(g, s->shard);) {
         size_t count = shard_lacked_keys(g->config.shards[s->shard], s->hash, hashes, left);
         shard_unlock(g->config.shards[s->shard]);
         for (size_t i = 0; i < count; i++)
@@ -198,7 +215,7 @@ int64_t fill_tick(struct gossip *g) {
     }
     if (wants) go_on(g);
     uint32_t far = g->services->fetches.filling_far;
-    if (far && g->own.has_values && room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) sweep(g);
+    if (wants && far && g->own.has_values) sweep(g);
     if (wants && far && (far >= FAR_UNDER_WAY_MAX || f->shard == g->config.shard_count)) return g->now.mono_us + FAR_LOOK_MS * MS;
     return wants ? g->now.mono_us + MS : gossip_spill_memory(g) ? g->now.mono_us + FULL_MS * MS : INT64_MAX;
 }
