@@ -19,6 +19,7 @@
 #define FAR_LOOK_MS 10
 #define WAS_FULL_MS 60000
 #define HEALED_BEATS 3
+#define LONG_QUEUE_MS 2000
 #define STALLED_BEATS 5
 #define PAUSE_MS 1000
 #define PAUSE_MS_MAX 30000
@@ -56,13 +57,20 @@ static void note_unreached(struct gossip *g) {
     f->unreached_us = g->now.mono_us;
 }
 
+/* Values that wait in a long queue are no sign that the neighbour cannot get them. */
+static bool has_long_queue(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (!g->members[i]->near && g->members[i]->ack_us > LONG_QUEUE_MS * MS && member_answers(g, g->members[i])) return true;
+    return false;
+}
+
 static void take_stance(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t ghosts = atomic_load(&g->config.memory->ghosts), learned = atomic_load(&g->config.memory->learned);
     bool is_small = room_of_self(g) != UINT64_MAX && !gossip_spill_memory(g) && gossip_company(g) == COMPANY_HEARD;
     if (!is_small || !ghosts || f->full_bytes != room_of_self(g)) f->full_until_us = 0;
     if (is_small && ghosts && !fill_has_room(g)) f->full_until_us = g->now.mono_us + WAS_FULL_MS * MS;
-    if (ghosts != f->seen_ghosts || learned != f->seen_learned) f->changed_us = g->now.mono_us;
+    if (ghosts != f->seen_ghosts || learned != f->seen_learned || (ghosts && has_long_queue(g))) f->changed_us = g->now.mono_us;
     f->full_bytes = room_of_self(g);
     f->seen_ghosts = ghosts;
     f->seen_learned = learned;

@@ -5,6 +5,7 @@
 #include "sim/far/scenario.h"
 
 #define USABLE_PERCENT 75
+#define FULL_PERCENT 90
 #define SLACK_PERCENT 10
 #define CONFIRM_PERCENT 5   /* of the bytes that go the other way */
 #define WRITE_BYTES 400     /* beside its value: key, tag, dots and frames, or the request for a value */
@@ -17,10 +18,14 @@ struct traffic {
         uint32_t carried; /* the number of a write */
         uint64_t bytes_printed;
     } links[WORLD_REGIONS_MAX][WORLD_REGIONS_MAX];
+    int64_t known_full_us; /* from then on, the others can know that the small node is full */
     uint64_t needed_bytes[WORLD_REGIONS_MAX];
 };
 
-void traffic_open(struct scenario *s) { s->traffic = mem_zero(1, sizeof *s->traffic); }
+void traffic_open(struct scenario *s) {
+    s->traffic = mem_zero(1, sizeof *s->traffic);
+    s->traffic->known_full_us = NEVER_US;
+}
 
 /* The first node of a region has the region's number, and only the last of all nodes can be small. */
 static bool is_small_region(const struct scenario *s, uint32_t region) { return site_is_small(s, region); }
@@ -31,7 +36,7 @@ void traffic_written(struct scenario *s, const struct write *w) {
         uint64_t *needed = &s->traffic->needed_bytes[to];
         if (to == from) continue;
         s->traffic->links[from][to].backlog_us += (int64_t)w->packed_len * 8000 / s->swarm->link_kbit;
-        if (!is_small_region(s, to) || w->change != CHANGE_PAGE || *needed < (uint64_t)s->swarm->small_bytes) *needed += w->packed_len;
+        if (!is_small_region(s, to) || w->change != CHANGE_PAGE || s->now_us <= s->traffic->known_full_us) *needed += w->packed_len;
     }
 }
 
@@ -62,7 +67,17 @@ static void print_second(struct scenario *s, uint32_t from, uint32_t to) {
     *printed = bytes;
 }
 
+/* A node with room takes all values. The news that it is full needs a heartbeat, and a way there and back. */
+static void follow_small_node(struct scenario *s) {
+    int64_t *known_us = &s->traffic->known_full_us;
+    const struct node *node = s->swarm->small_bytes ? world_node(s->world, s->nodes - 1) : NULL;
+    if (!node || s->now_us > *known_us) return;
+    bool is_full = *known_us == NEVER_US && node_mem_about(node) >= (uint64_t)s->swarm->small_bytes * FULL_PERCENT / 100;
+    if (is_full || (*known_us != NEVER_US && s->now_us < s->outage_end_us)) *known_us = s->now_us + SECOND_US + 2 * s->swarm->far_us;
+}
+
 void traffic_step(struct scenario *s) {
+    follow_small_node(s);
     for (uint32_t from = 0; from < s->regions; from++)
         for (uint32_t to = 0; to < s->regions; to++) {
             carry(s, from, to);

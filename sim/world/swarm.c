@@ -492,6 +492,7 @@ static void pick_links(uint64_t seed, const struct swarm *given, struct swarm *s
     s->link_queue_ms = 500 + any_size(&rng, 14);
     s->pad_bytes = rng_percent(&rng, 85) && !s->caps ? 4200 : 300;
     if (!is_drawn && given->link_kbit <= 0) return;
+    if (s->piece_bytes < 1 << 13) s->piece_bytes = 1 << 13; /* as in pick_regions */
     s->link_kbit = (s->voters || given->groups > 0 ? 1000 : 150) + 30000 * s->nodes / s->heartbeat_ms + any_size(&rng, 12);
     s->floods = maybe(&rng, 50, 20);
     s->pads = maybe(&rng, 90, 80);
