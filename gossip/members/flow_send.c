@@ -84,10 +84,12 @@ static int64_t paced_after(const struct gossip *g, const struct flow *f, size_t 
 }
 
 /* INT64_MAX: when an echo has come. */
-static int64_t bulk_due_us(const struct gossip *g, const struct flow *f) {
+static int64_t bulk_due_us(const struct gossip *g, const struct flow *f, enum traffic traffic) {
     int64_t drained_ms = (int64_t)((uint64_t)g->now.wall_ms % DRAIN_EVERY_MS);
     uint64_t in_flight = congestion_in_flight(&f->bulk);
-    if (!congestion_room(&f->bulk)) return INT64_MAX;
+    /* Small writes may wait behind long news, which therefore does not wait for echoes as other bulk does. */
+    bool overdraws = traffic == TRAFFIC_LONG_NEWS && (double)in_flight < CONGESTION_PACE * (double)f->bulk.window;
+    if (!congestion_room(&f->bulk) && !overdraws) return INT64_MAX;
     if (in_flight && drained_ms < DRAIN_MS) return g->now.mono_us + (DRAIN_MS - drained_ms) * MS;
     return f->paced_us - BURST_MS * MS;
 }
@@ -176,13 +178,13 @@ static enum traffic next_class(struct flow *f) {
         if (q->served < f->served) q->served = f->served; /* an idle class saves nothing up */
         if (best == TRAFFIC_CLASSES || q->served < f->queues[best].served) best = t;
     }
-    return best;
+    return f->queues[TRAFFIC_LONG_NEWS].first && !congestion_room(&f->bulk) ? TRAFFIC_LONG_NEWS : best;
 }
 
 /* Returns when more may be sent; INT64_MAX: after some event. */
 static int64_t send_due(struct gossip *g, struct member *m) {
     for (enum traffic t; m->up && !m->transfer.outbox.count && (t = next_class(m->flow)) != TRAFFIC_CLASSES;) {
-        int64_t due_us = is_bulk(m->flow, t) ? bulk_due_us(g, m->flow) : 0;
+        int64_t due_us = is_bulk(m->flow, t) ? bulk_due_us(g, m->flow, t) : 0;
         if (due_us > g->now.mono_us) return due_us;
         send_chunk(g, m, t);
     }
