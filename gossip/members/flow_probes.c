@@ -107,6 +107,14 @@ void flow_answered(struct member *m, enum traffic answer, int64_t asked_us) {
     if (m->flow && asked_us > m->flow->answered_us[answer]) m->flow->answered_us[answer] = asked_us;
 }
 
+/* The members of a region share its link, and some of them are seldom probed. */
+static int64_t region_silence_us(const struct gossip *g, const struct member *m, int64_t since_us) {
+    const struct member *slowest = m;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (g->members[i]->ack_us > slowest->ack_us && strcmp(g->members[i]->region, m->region) == 0) slowest = g->members[i];
+    return member_silence_us(g, slowest, since_us);
+}
+
 /* A member whose echoes stay away is silent too, since it does not get what this node sends. */
 bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us) {
     if (g->now.mono_us - asked_us < patience_us) return false;
@@ -114,7 +122,8 @@ bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, in
     struct flow *f = flow_of(g, m);
     int64_t echo_us = f->echoed_us + f->round_trip_us, since_us = echo_us > asked_us + patience_us ? echo_us : asked_us + patience_us;
     f->wants_probe = true;
-    return f->answered_us[answer] - asked_us >= patience_us || member_silence_us(g, m, since_us) >= g->config.suspect_ms * MS;
+    if (f->answered_us[answer] - asked_us >= patience_us) return true;
+    return member_silence_us(g, m, since_us) >= g->config.suspect_ms * MS && region_silence_us(g, m, since_us) >= g->config.suspect_ms * MS;
 }
 
 int64_t flows_news_delay_us(const struct gossip *g) {

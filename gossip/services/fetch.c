@@ -51,9 +51,10 @@ struct fetch {
     int64_t wanted_us; /* when a client last wanted it; 0: none has */
     uint32_t rounds;   /* how often members were asked again, since messages may be lost */
     struct asked *asked;
-    uint32_t count;
+    uint32_t count, far_turn;
     uint64_t sum;  /* shard_evicted_sum of the ghosts that the members lack */
     bool rechecks; /* members are being asked once more */
+    bool has_repeated;
     bool fills;    /* fill.c counts it */
     bool by_mail;  /* a script waits for it */
     struct buf mail;
@@ -94,9 +95,9 @@ static void drop(struct fetches *f, struct fetch *fetch) {
 }
 
 static void begin_anew(struct fetches *f, struct fetch *fetch, int64_t now_us) {
-    fetch->count = fetch->rounds = 0;
+    fetch->count = fetch->far_turn = fetch->rounds = 0;
     fetch->sum = 0;
-    fetch->rechecks = fetch->lacked.is_known = false;
+    fetch->rechecks = fetch->has_repeated = fetch->lacked.is_known = false;
     fetch->far = (struct far_wait){0};
     set_state(f, fetch, FETCH_WANTED, now_us);
 }
@@ -265,14 +266,35 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
     return r;
 }
 
+static bool is_silent_and_far(struct gossip *g, const struct asked *asked) {
+    const struct member *m = member_of_node(g, asked->node);
+    return asked->reply == REPLY_NONE && m && may_ask(m) && member_has_flow(g, m);
+}
+
+/* Members of other regions take turns, or each would send the value when a partition ends. Returns 0 if none of them is heard. */
+static uint64_t next_far_node(struct gossip *g, struct fetch *fetch) {
+    for (uint32_t i = 0; i < fetch->count; i++) {
+        const struct asked *asked = &fetch->asked[(fetch->far_turn + i) % fetch->count];
+        if (!is_silent_and_far(g, asked) || member_is_away(g, member_of_node(g, asked->node))) continue;
+        fetch->far_turn += i + 1;
+        return asked->node;
+    }
+    return 0;
+}
+
 /* Asks the members that have not answered, or `rechecks` those that may keep values safe. Returns false if there are none. */
 static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
     bool any = false;
+    uint64_t far_node = rechecks ? 0 : next_far_node(a->g, fetch);
     for (uint32_t i = 0; i < a->g->member_count; i++) {
         struct member *m = a->g->members[i];
         const struct asked *asked = may_ask(m) ? asked_of(fetch, m->id.node) : NULL;
         bool keeps = !a->spared_bytes || room_of(m) > room_of_self(a->g);
         if (!asked || !(rechecks ? keeps : asked->reply == REPLY_NONE || asked->reply == REPLY_REMOVED)) continue;
+        if (!rechecks && is_silent_and_far(a->g, asked)) {
+            if (!far_node) far_node = m->id.node;
+            if (far_node != m->id.node) continue;
+        }
         ask(a, m, fetch);
         any = true;
     }
@@ -315,6 +337,15 @@ static bool awaits_far(struct asking *a, struct fetch *fetch) {
     return true;
 }
 
+/* A far member that is heard gets a lost request once more, since a second sender would lengthen the link's queue. */
+static bool repeat_far(struct asking *a, struct fetch *fetch) {
+    uint64_t node = fetch->has_repeated ? 0 : next_far_node(a->g, fetch);
+    if (!node) return false;
+    fetch->has_repeated = true;
+    ask(a, member_of_node(a->g, node), fetch);
+    return true;
+}
+
 static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
     struct gossip *g = a->g;
     bool wanted = fetch->wanted_us && g->now.mono_us - fetch->wanted_us <= GIVE_UP_MS * MS;
@@ -324,7 +355,7 @@ static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
         if (!wanted) fetch->wanted_us = 0; /* the next client may well get the new value */
         return;
     }
-    if (ask_more(a, fetch, is_late)) return;
+    if ((is_late && repeat_far(a, fetch)) || ask_more(a, fetch, is_late)) return;
     struct replies r = count_replies(a, fetch);
     if (r.all_lack) {
         bool again = !fetch->rechecks && ask_again(a, fetch, true);
