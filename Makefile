@@ -530,7 +530,7 @@ $(BUILD)/contention: $(CONTENTION) $(call obj,$(NODE))
 $(BUILD)/describe: $(call obj,net/package/describe.c)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@
 
-$(BUILD)/anneal-sim $(SIM_TESTS): LDLIBS += -Wl,--wrap=shard_take_step,--wrap=shard_end_lost
+$(BUILD)/anneal-sim $(SIM_TESTS): LDLIBS += -Wl,--wrap=shard_take_step,--wrap=shard_end_lost,--wrap=shard_end_lost_items
 $(BUILD)/anneal-sim: $(call obj,$(SIM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 

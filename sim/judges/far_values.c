@@ -176,33 +176,44 @@ static void tell_model(struct run *r, const struct located *key) {
     }
 }
 
-static void note_loss(struct run *r, const struct shard *shard, uint64_t key_hash) {
+static void note_loss(struct run *r, const struct shard *shard, uint64_t key_hash, bool is_whole) {
     struct memory *caller = memory_switch(NULL);
     buf_put(&current.lost, &key_hash, sizeof key_hash);
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct located key = {world_node(r->world, i), 0, key_hash};
         while (key.node && key.shard < key.node->shard_count && key.node->shards[key.shard] != shard) key.shard++;
         if (!key.node || key.shard == key.node->shard_count) continue;
-        if (r->verbose) printf("%10lld n%u deletes a key of shard %u as lost\n", (long long)world_now_us(r->world), i, key.shard);
+        if (r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), i, key.shard);
         if (is_member(r, i)) judge_loss(r, i, &key);
-        tell_model(r, &key);
+        if (is_whole) tell_model(r, &key);
     }
     memory_switch(caller);
 }
 
-/* The Makefile puts this in the way of shard_end_lost. Where all nodes have a limit, any key may go. */
-/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-bool __real_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
-bool __wrap_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
-bool __wrap_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
+typedef bool ending(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
+
+/* Where all nodes have a limit, any key may go. */
+static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
     struct run *r = current.run;
     bool is_lost = r && !r->swarm.caps && shard_has_ghosts(shard, key_hash) && (!sum || shard_evicted_sum(shard, key_hash) == sum);
-    if (is_lost) note_loss(r, shard, key_hash);
-    bool has_ended = __real_shard_end_lost(shard, key_hash, sum, now_ms);
+    if (is_lost) note_loss(r, shard, key_hash, is_whole);
+    bool has_ended = end(shard, key_hash, sum, now_ms);
     struct memory *caller = memory_switch(NULL);
     for (uint32_t i = 0; is_lost && i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) note_issued(r, world_node(r->world, i));
     memory_switch(caller);
     return has_ended;
+}
+
+/* The Makefile puts these in the way of the two functions. */
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+ending __real_shard_end_lost, __wrap_shard_end_lost, __real_shard_end_lost_items, __wrap_shard_end_lost_items;
+
+bool __wrap_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
+    return watch_ending(__real_shard_end_lost, true, shard, key_hash, sum, now_ms);
+}
+
+bool __wrap_shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
+    return watch_ending(__real_shard_end_lost_items, false, shard, key_hash, sum, now_ms);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
