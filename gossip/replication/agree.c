@@ -291,7 +291,9 @@ static void compare_sums(struct gossip *g, struct member *m, uint64_t vector_sum
 static int64_t grace_us(const struct gossip *g, const struct member *from) {
     if (!g->own.joined) return 0; /* clients wait for what is missing */
     if (from->near) return BEHIND_GRACE_MS * MS + round_trip_us(from);
-    return FAR_GRACE_MS * MS + round_trip_us(from) + 2 * flows_news_delay_us(g);
+    /* The queue of a full link delays the digest as much as the deltas. */
+    int64_t trip_us = from->flow && round_trip_us(from) > FAR_GRACE_MS * MS / 2 ? FAR_GRACE_MS * MS / 2 : round_trip_us(from);
+    return FAR_GRACE_MS * MS + trip_us + 2 * flows_news_delay_us(g);
 }
 
 /* Notes that everything up to digest `number` is known, if everything up to `since` was. */

@@ -57,6 +57,8 @@ struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
     struct member *m = wait->node ? member_of_node(g, wait->node) : NULL;
     if (m && m->up && member_counts(m) && !(wait->client_us && member_is_away(g, m))) {
         int64_t patience_us = PATIENCE_MS * MS + round_trip_us(m);
+        /* After a short partition, the member that is heard first would become a second sender. */
+        if (!wait->client_us && !member_is_heard(g, m) && g->now.mono_us - m->transfer.fresh_us < 2 * g->config.suspect_ms * MS) return m;
         if (wait->fill_us && !flow_is_overdue(g, m, TRAFFIC_FILL, wait->fill_us, patience_us)) return m;
         if (wait->client_us && !flow_is_overdue(g, m, TRAFFIC_WANTED, wait->client_us, patience_us)) return m;
     }
