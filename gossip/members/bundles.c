@@ -19,6 +19,7 @@
 #define LONG_BYTES (16U << 10)
 #define NEWS_BYTES_MAX (1U << 20)
 #define LONG_NEWS_BYTES_MAX (4U << 20)
+#define PACKED_PART_LEAST 16U /* text seldom shrinks more, so a bundle that is too long even then is not compressed in vain */
 #define PATCH_MS 150
 #define PATCHES_BEFORE_MS 30
 #define PULLING_BEATS 3
@@ -196,7 +197,7 @@ static bool must_pull(struct gossip *g, struct member *to) {
 
 static bool fits_whole(struct gossip *g, struct member *to, struct bytes parts, struct buf *compressed) {
     if (parts.len < LARGE_VALUE_BYTES) return !flow_queued(to, TRAFFIC_NEWS) && !flow_queued(to, TRAFFIC_LONG_NEWS);
-    if (!region_takes_values(g, to->region) || !flow_has_room(g, to, 0)) return false;
+    if (!region_takes_values(g, to->region) || !flow_has_room(g, to, parts.len / PACKED_PART_LEAST)) return false;
     if (!compressed->len) compress_bytes(parts, compressed);
     if (!flow_has_room(g, to, compressed->len)) return false;
     flow_charge(g, to, compressed->len);

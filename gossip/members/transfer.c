@@ -62,16 +62,20 @@ static void relay_part(struct gossip *g, struct bytes part) {
     if (out) buf_put_bytes(out, part);
 }
 
-/* Replaces `frame` by a part of the message. */
-static void seal_part_as(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, unsigned version, struct buf *frame) {
-    uint8_t header[PART_HEADER];
-    size_t at = (size_t)index * PART_BYTES, len = index + 1 == parcel_parts(parcel) ? parcel_len(parcel) - at : PART_BYTES;
+static void write_header(struct gossip *g, const struct parcel *parcel, uint32_t index, size_t len, enum audience audience, uint8_t *header) {
     put_big_endian(header, parcel->sender.node, 8);
     put_big_endian(header + 8, parcel->sender.incarnation, 8);
     put_big_endian(header + 16, parcel->number, 6);
     put_big_endian(header + 22, audience == TO_ONE ? 0 : window_number(g, len), 6);
     put_big_endian(header + 28, index, 2);
     put_big_endian(header + 30, parcel_parts(parcel) | (audience == TO_REGION ? STAYS : 0), 2);
+}
+
+/* Replaces `frame` by a part of the message. */
+static void seal_part_as(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, unsigned version, struct buf *frame) {
+    uint8_t header[PART_HEADER];
+    size_t at = (size_t)index * PART_BYTES, len = index + 1 == parcel_parts(parcel) ? parcel_len(parcel) - at : PART_BYTES;
+    write_header(g, parcel, index, len, audience, header);
     g->transfer.plain.len = frame->len = 0;
     buf_put(&g->transfer.plain, header, sizeof header);
     parcel_put_range(parcel, at, at + len, &g->transfer.plain);
@@ -183,10 +187,20 @@ void transfer_send_some(struct gossip *g, struct member *const *members, uint32_
     parcel_release(parcel);
 }
 
+/* A node that is alone in its region encrypts no long message for neighbours. True: the message is dealt with. */
+static bool only_relay(struct gossip *g, const struct parcel *parcel, enum audience audience) {
+    uint8_t header[PART_HEADER];
+    if (parcel_len(parcel) < LARGE_VALUE_BYTES || !g->relay.active || relays_parts(g) || has_neighbours(g)) return false;
+    write_header(g, parcel, 0, 0, audience, header);
+    if (audience == TO_ALL) relay_message(g, header, buf_bytes(&parcel->head), buf_bytes(&parcel->body));
+    return true;
+}
+
 static void broadcast(struct gossip *g, struct wire_writer *message, enum audience audience) {
     struct parcel *parcel = parcel_of(g, message);
     struct buf frame = {0};
-    for (uint32_t i = 0; parcel && i < parcel_parts(parcel); i++) {
+    uint32_t parts = !parcel || only_relay(g, parcel, audience) ? 0 : parcel_parts(parcel);
+    for (uint32_t i = 0; i < parts; i++) {
         seal_part(g, parcel, i, audience, &frame);
         g->config.transport.broadcast(g->config.transport.self, buf_bytes(&frame));
         g->stats.broadcasts_sent++;

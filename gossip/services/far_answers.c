@@ -11,8 +11,8 @@
 #define READ_MS 2000
 #define SENT_KEPT 512U
 
-struct want {
-    struct want *next;
+struct wanted_key {
+    struct wanted_key *next;
     uint64_t key_hash, number;
     uint32_t shard, dot_count;
     bool is_part;
@@ -33,7 +33,7 @@ struct sent_values {
 
 static enum traffic traffic_of(int for_client) { return for_client ? TRAFFIC_WANTED : TRAFFIC_FILL; }
 
-static void append(struct want_queue *q, struct want *want) {
+static void append(struct want_queue *q, struct wanted_key *want) {
     want->next = NULL;
     *(q->first ? &q->last->next : &q->first) = want;
     q->last = want;
@@ -41,8 +41,8 @@ static void append(struct want_queue *q, struct want *want) {
 }
 
 /* Returns NULL if the queue does not have the key. */
-static struct want *take_out(struct want_queue *q, uint64_t key_hash) {
-    struct want *before = NULL, *want = q->first;
+static struct wanted_key *take_out(struct want_queue *q, uint64_t key_hash) {
+    struct wanted_key *before = NULL, *want = q->first;
     for (; want && want->key_hash != key_hash; want = want->next) before = want;
     if (!want) return NULL;
     *(before ? &before->next : &q->first) = want->next;
@@ -51,7 +51,7 @@ static struct want *take_out(struct want_queue *q, uint64_t key_hash) {
     return want;
 }
 
-static void want_free(struct gossip *g, struct want *want) {
+static void want_free(struct gossip *g, struct wanted_key *want) {
     if (want && want->pinned_us) g->config.pin(g->config.applied.self, want->key_hash, false);
     mem_free(want);
 }
@@ -67,7 +67,7 @@ void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
 
 /* ----------------------------------------------------------------- answering */
 
-static uint64_t what_of(const struct want *want) {
+static uint64_t what_of(const struct wanted_key *want) {
     uint64_t what = want->key_hash;
     for (uint32_t i = 0; i < want->dot_count; i++) what = mix(what, want->dots[i].v);
     return what;
@@ -80,7 +80,7 @@ static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us
     return to && at_us < v->at_us + round_trip_us(to);
 }
 
-static struct sent_value *sent_to_neighbour(struct gossip *g, const struct member *m, const struct want *want) {
+static struct sent_value *sent_to_neighbour(struct gossip *g, const struct member *m, const struct wanted_key *want) {
     struct sent_values *sent = g->services->sent_values;
     uint64_t what = what_of(want);
     for (uint32_t i = 0; sent && want->dot_count && i < SENT_KEPT; i++) {
@@ -91,7 +91,7 @@ static struct sent_value *sent_to_neighbour(struct gossip *g, const struct membe
     return NULL;
 }
 
-static void note_sent(struct gossip *g, const struct member *m, enum traffic traffic, const struct want *want) {
+static void note_sent(struct gossip *g, const struct member *m, enum traffic traffic, const struct wanted_key *want) {
     struct sent_values **sent = &g->services->sent_values;
     if (!*sent) *sent = mem_zero(1, sizeof **sent);
     (*sent)->ring[(*sent)->count++ % SENT_KEPT] =
@@ -99,7 +99,7 @@ static void note_sent(struct gossip *g, const struct member *m, enum traffic tra
 }
 
 static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
-    struct want *want = q->first;
+    struct wanted_key *want = q->first;
     if (!want || !gossip_spill_memory(g)) return want;
     for (uint32_t i = 0; want && i < READ_AHEAD; i++, want = want->next) {
         if (want->pinned_us) continue;
@@ -112,7 +112,7 @@ static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
 
 static void write_key(struct gossip *g, const struct member *m, int for_client, struct wire_writer *w) {
     struct want_queue *q = &m->services->wants[for_client];
-    const struct want *want = q->first;
+    const struct wanted_key *want = q->first;
     struct sent_value *shared = sent_to_neighbour(g, m, want);
     struct shard *shard = g->config.shards[want->shard];
     if (shared) q->shared = shared;
@@ -160,14 +160,14 @@ void wants_serve(struct gossip *g, struct member *m) {
 
 /* ------------------------------------------------------------------ requests */
 
-static struct want *read_want(struct wire_reader *r, const struct want *common) {
-    struct want head = *common;
+static struct wanted_key *read_want(struct wire_reader *r, const struct wanted_key *common) {
+    struct wanted_key head = *common;
     head.key_hash = wire_read_u64(r);
     head.is_part = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     r->bad = r->bad || count > LACKED_DOTS_MAX;
     head.dot_count = r->bad ? 0 : (uint32_t)count;
-    struct want *want = mem_alloc(sizeof *want + head.dot_count * sizeof *want->dots);
+    struct wanted_key *want = mem_alloc(sizeof *want + head.dot_count * sizeof *want->dots);
     *want = head;
     for (uint32_t i = 0; i < want->dot_count; i++) want->dots[i] = wire_read_dot(r);
     qsort(want->dots, want->dot_count, sizeof *want->dots, dot_compare);
@@ -177,12 +177,12 @@ static struct want *read_want(struct wire_reader *r, const struct want *common) 
 /* A request replaces an earlier one for its key. WANT_SOONER does nothing else, since the value may be on its way. */
 void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct want_queue *queues = from->services->wants;
-    struct want head = {.number = wire_read_u64(r), .asked_us = g->now.mono_us};
+    struct wanted_key head = {.number = wire_read_u64(r), .asked_us = g->now.mono_us};
     uint64_t reason = wire_read_u64(r);
     r->bad = r->bad || reason >= WANT_REASONS;
     if (!from->up || !member_has_flow(g, from)) return;
     for (struct want_queue *q = &queues[reason != WANT_TO_FILL]; message_next_shard(g, r, &head.shard);) {
-        struct want *want = read_want(r, &head), *earlier = take_out(&queues[0], want->key_hash);
+        struct wanted_key *want = read_want(r, &head), *earlier = take_out(&queues[0], want->key_hash);
         if (!earlier) earlier = take_out(&queues[1], want->key_hash);
         if (!r->bad && q->count < WANTS_MAX && (earlier || reason != WANT_SOONER))
             append(q, want);

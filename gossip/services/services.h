@@ -20,7 +20,7 @@ struct member_services {
         int64_t at_us;
     } view;
     struct want_queue { /* far_answers.c; the second is for waiting clients */
-        struct want *first, *last;
+        struct wanted_key *first, *last;
         uint32_t count;
         struct sent_value *shared; /* it waits for this value, which goes to a neighbour; NULL: it does not */
     } wants[2];
