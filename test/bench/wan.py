@@ -93,7 +93,7 @@ def time_changes(system, keys, max_s):
             values = system.clients[system.last].ask_all([['MGET', *asked]])[0] if asked else []
             now = time.monotonic()
             took.update((key, now - pending.pop(key)) for key, value in zip(asked, values) if value != far.LOGGED_IN)
-            time.sleep(POLL_S * max(1, len(asked) / 30))
+            time.sleep(POLL_S * max(1, len(asked) / 10))
     return {key: took.get(key, math.inf) for key, _ in keys}
 
 

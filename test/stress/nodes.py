@@ -32,12 +32,14 @@ class Connection:
         self.socket.close()
 
     def send(self, commands):
-        out = bytearray()
+        out = []
         for words in commands:
             words = [w if isinstance(w, bytes) else str(w).encode() for w in words]
-            out += b'*%d\r\n' % len(words) + b''.join(b'$%d\r\n%s\r\n' % (len(w), w) for w in words)
+            out.append(b'*%d\r\n' % len(words))
+            for word in words:
+                out += b'$%d\r\n' % len(word), word, b'\r\n'
         try:
-            self.socket.sendall(out)
+            self.socket.sendall(b''.join(out))
         except OSError as e:
             raise Broken(str(e))
 
