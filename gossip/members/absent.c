@@ -156,7 +156,8 @@ void absent_tick(struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
         if (m->present) continue;
-        int64_t most_us = (m->up ? PROBE_BEATS_UP : PROBE_BEATS) * g->config.heartbeat_ms * MS;
+        bool is_patient = !m->near && m->absence.dials % 4 == 3; /* the handshake may stand in a long queue */
+        int64_t most_us = (m->up || is_patient ? PROBE_BEATS_UP : PROBE_BEATS) * g->config.heartbeat_ms * MS;
         if (m->link >= 0 && (!is_due(g, m) || g->now.mono_us - m->dialled_us >= most_us)) give_up(g, m);
         if (m->link >= 0) probes++;
         else if (is_due(g, m) && (!next || is_before(m, next))) next = m;

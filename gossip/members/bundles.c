@@ -19,7 +19,7 @@
 #define LONG_BYTES (16U << 10)
 #define NEWS_BYTES_MAX (1U << 20)
 #define LONG_NEWS_BYTES_MAX (4U << 20)
-#define PACKED_PART_LEAST 16U /* text seldom shrinks more, so a bundle that is too long even then is not compressed in vain */
+#define PACKED_PART_LEAST 8U /* text seldom shrinks more, so a bundle that is too long even then is not compressed in vain */
 #define PATCH_MS 150
 #define PATCHES_BEFORE_MS 30
 #define PULLING_BEATS 3

@@ -117,6 +117,7 @@ struct member {
     bool broadcasts;    /* also for broadcasts */
     bool owes_greeting; /* the connection came during a pause */
     int64_t dialled_us;
+    uint32_t vain_dials; /* in a row, while it was heard in another region */
     struct {
         unsigned highest; /* the highest format level that it knows; 0: it has not told this node */
         enum origin origin;
