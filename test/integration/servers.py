@@ -4,6 +4,7 @@ import contextlib
 import functools
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -228,7 +229,7 @@ class Cluster:
         options = self.options + [word for own in self.own.values() for word in own]
         if not knows_levels(SERVER) or LEVEL_UNSEEN.intersection(options):
             return
-        until(lambda: all("the format level is 3" in node.output() for node in self.nodes))
+        until(lambda: all(re.search("the format level is (3|2: stored)", node.output()) for node in self.nodes))
 
     def set_clock(self, i, seconds):
         """Of a node that runs, if it was started with a clock that may be wrong; else from its next start on."""

@@ -430,6 +430,8 @@ STORY(a_node_that_is_only_heard_through_a_relay_gets_no_bundles) {
     meet("xy", "east");
     pass(4000);
     assert_false(info_of('x').heard);
+    assert_false(info_of('x').connected); /* a silent region is dialled anew */
+    happens(GOSSIP_UP, 'x'), happens(GOSSIP_UP, 'y');
     collect('x', to_all, harmless(3));
     sends('y', bundled());
     skip_all();

@@ -250,6 +250,7 @@ STORY(a_node_waits_longer_for_deltas_from_far_away) {
         sprintf(shards, "1 0 0 [%c1]", who);
         writes(who, 0, 1);
         pass(4000); /* no neighbour was heard lately */
+        if (who == 'x') happens(GOSSIP_UP, who); /* it was dialled anew */
         tells(who, .shards = shards);
         pass(1160);
         expect(expected[i]);

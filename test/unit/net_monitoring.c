@@ -69,7 +69,7 @@ TEST(info_describes_the_process) {
     gossip_pause(a->node->gossip, true);
     assert_like(fields(a, "gossip"), "gossip_paused:1 gossip_strangers:6 gossip_strangers_ended:7 ~");
     a->host.loading = a->host.joining = true;
-    assert_like(fields(a, "persistence"), "loading:1 joining:1 joining_shards_left:0 rdb_bgsave_in_progress:0 rdb_last_save_time:1700001000 "
+    assert_like(fields(a, "persistence"), "loading:1 joining:1 joining_shards_left:0 joining_stage:peers joining_stalled_ms:0 rdb_bgsave_in_progress:0 rdb_last_save_time:1700001000 "
                 "rdb_last_bgsave_status:ok rdb_changes_since_last_save:0 rdb_saves:0 aof_enabled:0 aof_rewrite_in_progress:0 aof_last_bgrewrite_status:ok aof_last_write_status:ok "
                 "~ object_store_enabled:0 ");
     stop();
@@ -153,7 +153,7 @@ TEST(peers_are_shown_until_they_have_left) {
     start(3, "");
     a->ahead_ms = 7000;
     talk_ms(5000);
-    assert_like(fields(a, "replication"), "role:master connected_slaves:0 master_repl_offset:0 peers:2 peers_up:2 conflicts:0 refused:0 "
+    assert_like(fields(a, "replication"), "role:master connected_slaves:0 master_repl_offset:0 peers:2 peers_up:2 missing_values:0 conflicts:0 refused:0 "
                                           "format_level:3 format_level_highest:3 stranded:0 unfit:no peers_differing:0 time_from:majority clock_offset_ms:7000 "
                 "removes_expired:1 import_state:none ~ peer0:node=0000000000000002,address=n2,state=up,link=up,ack_us=#,unacked=0,missing=0,region=eu,clock_offset_ms=0 "
                 "peer1:node=0000000000000003,~,clock_offset_ms=0 ");
@@ -189,7 +189,7 @@ TEST(the_state_has_all_members_and_what_they_say) {
     talk_ms(4000);
     page("/state.json");
     talk_ms(2000);
-    assert_like(page("/state.json"), "{'now_ms':1700001011000,'at_ms':1011000,'uptime_ms':11000,'loading':false,'paused':false,'nodes':["
+    assert_like(page("/state.json"), "{'now_ms':1700001011000,'at_ms':1011000,'uptime_ms':11000,'loading':false,'paused':false,'missing_values':0,'nodes':["
         MEMBER(1, "'self','heard':true,'same':true,'behind':0,'missing':0,'lag_us':0,'silent_ms':0,'clock_offset_ms':0,"
                   "'http_port':0,'port':0,'keys':2,'memory':#,'clients':0,'commands':0,'conflicts':0") ","
         MEMBER(2, "'up','heard':true,'same':true,'behind':0,'missing':0,'lag_us':#,'silent_ms':#,'clock_offset_ms':0") ","
