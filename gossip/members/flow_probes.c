@@ -49,14 +49,16 @@ static int64_t probe_due_us(struct gossip *g, const struct member *m) {
            beat_us * (f->wants_probe || f->echoed_us < f->probed_us || flow_backoff_us(m) || relay_pings(g, m) ? 1 : IDLE_BEATS);
 }
 
-int64_t probes_tick(struct gossip *g, struct member *m) {
+void probe_send(struct gossip *g, struct member *m) {
     struct wire_writer w;
+    message_begin(g, &w, MESSAGE_PROBE);
+    probe_write(g, m->flow, &w);
+    transfer_send(g, m, &w);
+}
+
+int64_t probes_tick(struct gossip *g, struct member *m) {
     if (m->transfer.outbox.count || !m->last_message_us || !member_counts(m)) return INT64_MAX;
-    if (probe_due_us(g, m) <= g->now.mono_us) {
-        message_begin(g, &w, MESSAGE_PROBE);
-        probe_write(g, m->flow, &w);
-        transfer_send(g, m, &w);
-    }
+    if (probe_due_us(g, m) <= g->now.mono_us) probe_send(g, m);
     return probe_due_us(g, m);
 }
 

@@ -139,13 +139,11 @@ static void count_chunk(struct gossip *g, struct member *m, enum traffic traffic
     struct flow *f = m->flow;
     if (traffic == TRAFFIC_NEWS) f->news.sent += len;
     if (f->news.sent - f->probed_news >= f->news.window / CHUNKS_A_WINDOW) f->wants_probe = true;
-    if (!is_bulk(f, traffic)) return;
-    flow_charge(g, m, len);
-    f->served = f->queues[traffic].served;
-    f->queues[traffic].served += len / weight_of(traffic);
+    if (is_bulk(f, traffic)) flow_charge(g, m, len);
 }
 
-static void send_chunk(struct gossip *g, struct member *m, enum traffic traffic) {
+/* Returns its length. */
+static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffic) {
     struct flow *f = m->flow;
     struct flow_queue *q = &f->queues[traffic];
     struct wire_writer w;
@@ -165,28 +163,68 @@ static void send_chunk(struct gossip *g, struct member *m, enum traffic traffic)
     if (ends_block) q->block.len = 0;
     if (ends) pop(q);
     transfer_send(g, m, &w);
+    return len;
 }
 
 /* Returns TRAFFIC_CLASSES if there is none. */
-static enum traffic next_class(struct flow *f) {
+static enum traffic next_class(struct flow *f, uint64_t served) {
     enum traffic best = TRAFFIC_CLASSES;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) {
         struct flow_queue *q = &f->queues[t];
         if (!q->first || (t == TRAFFIC_NEWS && !congestion_room(&f->news))) continue;
         if (!q->block.len) make_block(q);
         if (!is_bulk(f, t)) return t;
-        if (q->served < f->served) q->served = f->served; /* an idle class saves nothing up */
+        if (q->served - served > BLOCK_BYTES) q->served = served; /* the class was idle, or its region has a new lead */
         if (best == TRAFFIC_CLASSES || q->served < f->queues[best].served) best = t;
     }
     return f->queues[TRAFFIC_LONG_NEWS].first && !congestion_room(&f->bulk) ? TRAFFIC_LONG_NEWS : best;
 }
 
+/* All flows to a region share one link. So their bulk also counts in the window of the flow that carries its bundles. */
+static struct member *lead_of(struct gossip *g, struct member *m) {
+    struct member *lead = relay_target(g, m);
+    return lead && lead->up && lead->flow ? lead : m;
+}
+
+static bool has_turn(const struct gossip *g, const struct member *m) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct flow *f = g->members[i]->flow;
+        if (f && g->members[i]->up && f->waits_for_turn && f->turn < m->flow->turn && strcmp(g->members[i]->region, m->region) == 0)
+            return false;
+    }
+    return true;
+}
+
+/* Returns 0 if it has sent a chunk, and else when to try again. */
+static int64_t send_bulk(struct gossip *g, struct member *m, struct member *lead, enum traffic traffic) {
+    struct flow *f = m->flow;
+    int64_t due_us = m == lead ? 0 : bulk_due_us(g, f, traffic);
+    if (due_us > g->now.mono_us) return due_us;
+    f->turn = f->queues[traffic].served;
+    due_us = bulk_due_us(g, lead->flow, traffic);
+    if (due_us <= g->now.mono_us && !has_turn(g, m)) due_us = g->now.mono_us + MS;
+    if ((f->waits_for_turn = due_us > g->now.mono_us)) return due_us;
+    size_t len = send_chunk(g, m, traffic);
+    lead->flow->served = f->turn;
+    f->queues[traffic].served += len / weight_of(traffic);
+    if (m == lead) return 0;
+    flow_charge(g, lead, len);
+    probe_send(g, lead);
+    return 0;
+}
+
 /* Returns when more may be sent; INT64_MAX: after some event. */
 static int64_t send_due(struct gossip *g, struct member *m) {
-    for (enum traffic t; m->up && !m->transfer.outbox.count && (t = next_class(m->flow)) != TRAFFIC_CLASSES;) {
-        int64_t due_us = is_bulk(m->flow, t) ? bulk_due_us(g, m->flow, t) : 0;
-        if (due_us > g->now.mono_us) return due_us;
-        send_chunk(g, m, t);
+    m->flow->waits_for_turn = false;
+    if (!flow_queued_in_all(m)) return INT64_MAX;
+    struct member *lead = lead_of(g, m);
+    for (enum traffic t; m->up && !m->transfer.outbox.count && (t = next_class(m->flow, lead->flow->served)) != TRAFFIC_CLASSES;) {
+        int64_t due_us = 0;
+        if (is_bulk(m->flow, t))
+            due_us = send_bulk(g, m, lead, t);
+        else
+            send_chunk(g, m, t);
+        if (due_us) return due_us;
     }
     return INT64_MAX;
 }

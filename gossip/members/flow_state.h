@@ -42,8 +42,10 @@ struct flow {
     uint64_t id; /* echoes for an earlier connection have another */
     struct flow_queue queues[TRAFFIC_CLASSES];
     struct congestion bulk, news;
-    uint64_t served;  /* of the class that went last */
-    int64_t paced_us; /* the bulk that was sent has left by then */
+    uint64_t served;     /* of the class that went last */
+    bool waits_for_turn; /* it has bulk, and only the window of its region holds that back */
+    uint64_t turn;       /* `served` of that bulk */
+    int64_t paced_us;    /* the bulk that was sent has left by then */
     int64_t round_trip_us;
     int64_t least_trip_us;        /* creeps up, in case the route has become longer */
     int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
@@ -57,6 +59,7 @@ struct flow {
 struct flow *flow_of(struct gossip *g, struct member *m);
 int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes); /* how long the link takes for them */
 void probe_write(struct gossip *g, struct flow *f, struct wire_writer *w);
+void probe_send(struct gossip *g, struct member *m);
 int64_t probes_tick(struct gossip *g, struct member *m); /* returns when to call again */
 
 #endif

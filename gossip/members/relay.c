@@ -104,6 +104,11 @@ void relay_heard(struct gossip *g, const struct member *m) {
     if (m->up && m->present && member_counts(m) && (r ? !r->target : g->relay.region_count < REGIONS_MAX)) relay_tick(g);
 }
 
+struct member *relay_target(struct gossip *g, const struct member *m) {
+    const struct region *r = region_of(g, m);
+    return r && r->target ? member_of_node(g, r->target) : NULL;
+}
+
 bool relay_pings(struct gossip *g, const struct member *m) {
     const struct region *r = m->near ? NULL : region_of(g, m);
     return r && (!r->target || m->id.node <= r->target);

@@ -378,6 +378,7 @@ struct buf *relay_take(struct gossip *g, size_t len);
 void relay_heard(struct gossip *g, const struct member *m); /* it has sent a message */
 int64_t relay_due(struct gossip *g); /* sends what is due, and returns when to call again */
 bool has_neighbours(const struct gossip *g); /* some member of this region is connected */
+struct member *relay_target(struct gossip *g, const struct member *m); /* the node that gets the bundles of its region; NULL: none */
 void relay_free(struct gossip *g);
 void relay_write_unreached(struct gossip *g, struct wire_writer *w); /* for digests */
 void relay_read_unreached(struct wire_reader *r, struct member *from);

@@ -35,7 +35,7 @@ static enum traffic traffic_of(int for_client) { return for_client ? TRAFFIC_WAN
 
 static void append(struct want_queue *q, struct wanted_key *want) {
     want->next = NULL;
-    *(q->first ? &q->last->next : &q->first) = want;
+    *(q->last ? &q->last->next : &q->first) = want;
     q->last = want;
     q->count++;
 }
