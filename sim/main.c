@@ -70,6 +70,7 @@ static void on_restart(void *arg, uint32_t node, enum world_change change) {
     if (r->swarm.stores) r->standings[node].behind = true;
     if (r->swarm.disks || r->swarm.stores) promises_lost(r, node, change);
     if (change != WORLD_DIED) collect(r, node);
+    else note_issued(r, world_node(r->world, node)); /* it may have copied a purge */
     voters_lost(r, node, change == WORLD_DIED);
     client_lost(r, node, change == WORLD_DIED);
 }

@@ -16,12 +16,18 @@ static void wait_us(struct run *r, int64_t us) {
         world_run(r->world, world_now_us(r->world) + 500000);
 }
 
+/* A new node is rightly unfit while its peers cannot reach it. */
+static bool is_wrongly_out_of_reach(const struct run *r, const struct node *node) {
+    return (r->is_over || !(r->swarm.cuts || r->swarm.stops)) && gossip_unfit(node->gossip) == UNFIT_ONE_WAY;
+}
+
 void fitting_look(struct run *r) {
     const struct node *guest = world_guest(r->world);
     bool is_copy = false;
     for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.copies || r->swarm.misfits); i++) {
         const struct node *node = world_node(r->world, i);
-        if (node && node->refused) run_fail(r, i, "serves no clients: it %s", unfit_text(gossip_unfit(node->gossip))->text);
+        if (node && (node->refused || is_wrongly_out_of_reach(r, node)))
+            run_fail(r, i, "serves no clients: it %s", unfit_text(gossip_unfit(node->gossip))->text);
         is_copy = is_copy || (guest && self_of(guest).node == world_node_id(r->world, i));
     }
     if (guest && !is_copy && node_write_count(guest)) run_fail(r, 0, "a node that does not fit has got data");

@@ -277,6 +277,8 @@ void node_step(struct sim_node *n, struct gossip_event event) {
     struct stepping s = {n, event, INT64_MAX};
     if (n->loading) return; /* a node that still reads the object store does not gossip yet */
     if (!node_runs(n, &w->stats.ooms_step, step, &s)) return;
+    /* Simulated clients use nodes that have not joined, to get more concurrent writes. So they also use one that its peers cannot dial. */
+    if (n->node->refused && gossip_unfit(n->node->gossip) == UNFIT_ONE_WAY) n->node->refused = false;
     if (w->ports.step && n->index < w->node_count) w->ports.step(w->ports.arg, n->index, &event);
     schedule_tick(n, s.next_us <= w->now_us ? w->now_us + 1 : s.next_us);
 }

@@ -163,7 +163,7 @@ TEST(peers_are_shown_until_they_have_left) {
         talk_ms(6000);
         assert_like(fields(a, "replication"), i ? "~ peers_up:1 ~,state=down,link=down,~" : "~ peers_up:1 ~,state=suspect,link=down,~");
         assert_like(page("/metrics"), "~# TYPE anneal_peer_up gauge\n" PEER("up", 2) "1\n" PEER("up", 3) "0\n# HELP ~"
-                                      PEER("clock_offset_seconds", 3) "0.000\n# HELP anneal_db_keys ~");
+                                      PEER("clock_offset_seconds", 3) "0.000\n# HELP anneal_region_behind_seconds ~# HELP anneal_db_keys ~");
     }
     assert_string_equal(await(b, "ANNEAL LEAVE"), "+OK\r\n");
     talk_ms(100);
