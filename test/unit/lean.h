@@ -19,7 +19,7 @@ static inline struct buf lean_delta(struct shard *from, uint64_t after, size_t l
     wire_init(&w, from->config.replicas);
     if (shard_write_delta(from, &w, after, &upto) == STATUS_OK) wire_finish(&w, &whole);
     wire_fini(&w);
-    if (wire_open(&r, buf_bytes(&whole), from->config.replicas) != STATUS_OK) return lean;
+    if (!whole.data || wire_open(&r, buf_bytes(&whole), from->config.replicas) != STATUS_OK) return lean;
     buf_put(&lean, whole.data, (size_t)(r.at - whole.data));
     bool is_copied = delta_copy_lean(from, &r, large_bytes, &lean);
     assert(is_copied && r.at == r.end);
