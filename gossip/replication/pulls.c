@@ -393,7 +393,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         g->stats.answers_late++;
         return form != ANSWER_FOLLOWS && form != ANSWER_PIECE;
     }
-    flow_answered(from, TRAFFIC_ANSWERS, v->pull.asked_us);
+    if (!v->pull.repeats) flow_answered(from, TRAFFIC_ANSWERS, v->pull.asked_us);
     int64_t took_us = g->now.mono_us - v->pull.asked_us;
     from->replication->pulls.timeout_us = 2 * took_us > PULL_TIMEOUT_MS * MS ? 2 * took_us : 0;
     if (form == ANSWER_PIECE) return read_piece(g, r, s, from);

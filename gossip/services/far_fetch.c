@@ -50,7 +50,10 @@ bool far_is_better(const struct gossip *g, const struct member *a, const struct 
 }
 
 struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client) {
-    return (struct far_wait){.node = m->id.node, .fill_us = for_client ? 0 : g->now.mono_us, .client_us = for_client ? g->now.mono_us : 0};
+    return (struct far_wait){.node = m->id.node,
+                             .number = g->services->fetches.number,
+                             .fill_us = for_client ? 0 : g->now.mono_us,
+                             .client_us = for_client ? g->now.mono_us : 0};
 }
 
 struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
@@ -66,9 +69,9 @@ struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
     return NULL;
 }
 
-/* A key that was asked for twice may have come in either class. */
-void far_wait_answered(const struct far_wait *wait, struct member *from) {
-    if (wait->node != from->id.node || (wait->fill_us && wait->client_us)) return;
+/* An answer to an earlier request for the key says nothing of the requests in between (Karn's rule). Nor does one that may be of either class. */
+void far_wait_answered(const struct far_wait *wait, struct member *from, uint64_t number) {
+    if (wait->node != from->id.node || wait->number != number || (wait->fill_us && wait->client_us)) return;
     flow_answered(from, wait->fill_us ? TRAFFIC_FILL : TRAFFIC_WANTED, wait->fill_us ? wait->fill_us : wait->client_us);
 }
 

@@ -27,12 +27,13 @@ bool far_is_better(const struct gossip *g, const struct member *a, const struct 
 
 struct far_wait {
     uint64_t node;              /* whose answer is awaited; 0: nobody's */
+    uint64_t number;            /* of the message that asked last */
     int64_t fill_us, client_us; /* when it was asked for these reasons; 0: it was not */
     bool is_outdated;           /* it has answered with another value than the missing one */
 };
 struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client);
 struct member *far_wait_member(struct gossip *g, struct far_wait *wait); /* NULL: no answer is coming, and the wait has ended */
-void far_wait_answered(const struct far_wait *wait, struct member *from);
+void far_wait_answered(const struct far_wait *wait, struct member *from, uint64_t number);
 
 /* Sends HELD on to the neighbours, with the number 0. `keys` is where the old number ends. */
 void far_pass_on(struct gossip *g, const struct wire_reader *r, const uint8_t *keys);

@@ -543,7 +543,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (r->bad) break;
         pthread_mutex_lock(&f->lock);
         struct fetch *fetch = find(f, a.key_hash);
-        if (fetch) far_wait_answered(&fetch->far, from);
+        if (fetch) far_wait_answered(&fetch->far, from, number);
         if (fetch && a.complete && !fetch->by_mail) drop(f, fetch);
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);

@@ -264,6 +264,18 @@ static void a_delayed_answer_is_not_asked_for_again(void **state) {
     assert_false(has_logged(EAST, "suspect"));
 }
 
+/* Requests are repeated once without need, as after a silence. The first answers must not count as answers to those. */
+static void repeated_requests_cause_no_further_ones(void **state) {
+    (void)state, begin(2, 5);
+    for (uint32_t key = 0; key < 200; key++) {
+        set(key, 50000);
+        if (key == 45) flow_answered(EAST->gossip->members[0], TRAFFIC_FILL, now_ms * MS);
+        if (key >= 40) pass(link_ms(2L * 50000));
+    }
+    assert_within(1000, all_have_all());
+    assert_crossed_once(200 * 50000);
+}
+
 static void a_lost_request_or_answer_is_made_up_for(void **state) {
     for (int way = 0; way < 2; way++) {
         begin(2, 5);
@@ -397,6 +409,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_region_catches_up_with_one_copy_for_all_its_nodes, end),
         cmocka_unit_test_teardown(a_value_that_all_nodes_of_a_region_want_crosses_once, end),
         cmocka_unit_test_teardown(a_delayed_answer_is_not_asked_for_again, end),
+        cmocka_unit_test_teardown(repeated_requests_cause_no_further_ones, end),
         cmocka_unit_test_teardown(a_lost_request_or_answer_is_made_up_for, end),
         cmocka_unit_test_teardown(only_the_missing_field_of_a_hash_is_fetched, end),
         cmocka_unit_test_teardown(a_hash_of_many_small_fields_holds_up_no_other_shard, end),
