@@ -18,6 +18,7 @@ struct wanted_key {
     bool is_part;
     int64_t asked_us;
     int64_t pinned_us; /* 0: it is not pinned */
+    struct dot first;  /* as its sender has listed them */
     struct dot dots[];
 };
 
@@ -67,11 +68,8 @@ void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
 
 /* ----------------------------------------------------------------- answering */
 
-static uint64_t what_of(const struct wanted_key *want) {
-    uint64_t what = want->key_hash;
-    for (uint32_t i = 0; i < want->dot_count; i++) what = mix(what, want->dots[i].v);
-    return what;
-}
+/* Two nodes that lack the same first value of a key lack mostly the same ones. The second node asks again for any others. */
+static uint64_t what_of(const struct wanted_key *want) { return mix(want->key_hash, want->first.v); }
 
 /* A request that comes more than a round trip after the value has left shows that it was not passed on. */
 static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us) {
@@ -170,6 +168,7 @@ static struct wanted_key *read_want(struct wire_reader *r, const struct wanted_k
     struct wanted_key *want = mem_alloc(sizeof *want + head.dot_count * sizeof *want->dots);
     *want = head;
     for (uint32_t i = 0; i < want->dot_count; i++) want->dots[i] = wire_read_dot(r);
+    if (want->dot_count) want->first = want->dots[0];
     qsort(want->dots, want->dot_count, sizeof *want->dots, dot_compare);
     return want;
 }

@@ -1,8 +1,16 @@
+#include <stdlib.h>
+
 #include "gossip/services/far_values.h"
 #include "lattice/replication/lean.h"
 
 #define PATIENCE_MS 20              /* besides a round trip */
 #define PASSED_BYTES_MAX (4U << 20) /* the neighbours fetch a longer value from this node */
+
+/* Nodes number the replicas differently, so counters give an order that neighbours share. */
+static int by_counter(const void *a, const void *b) {
+    uint64_t x = dot_counter(*(const struct dot *)a), y = dot_counter(*(const struct dot *)b);
+    return x != y ? (x > y) - (x < y) : dot_compare(a, b);
+}
 
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
     struct lacked lacked = {.is_known = shard_view_enter(g, shard)};
@@ -10,6 +18,7 @@ struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
     lacked.sum = shard_evicted_sum(g->config.shards[shard], key_hash);
     lacked.is_part = shard_lacked_dots(g->config.shards[shard], key_hash, LACKED_DOTS_MAX, &lacked.dots);
     shard_unlock(g->config.shards[shard]);
+    if (lacked.dots.len) qsort(lacked.dots.data, lacked.dots.len / sizeof(struct dot), sizeof(struct dot), by_counter);
     return lacked;
 }
 

@@ -408,7 +408,7 @@ static void find_lacked(struct asking *a) {
     struct lost_key key;
     struct fetch *fetch;
     for (size_t at = 0; (fetch = table_next(&f->keys, &at));)
-        if (fetch->state == FETCH_WANTED && !fetch->lacked.is_known && !fetch->by_mail)
+        if (!is_over(fetch) && !fetch->lacked.is_known && !fetch->by_mail)
             buf_put(&keys, &(struct lost_key){.hash = fetch->key_hash, .shard = fetch->shard}, sizeof key);
     for (size_t at = 0; at < keys.len; at += sizeof key) {
         memcpy(&key, keys.data + at, sizeof key);
@@ -431,7 +431,7 @@ static int64_t look(struct gossip *g, bool all) {
     struct lost_key lost;
     pthread_mutex_lock(&f->lock);
     if (f->keys.count) a.spared_bytes = spared_bytes(g);
-    if (f->wanted && g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) find_lacked(&a);
+    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) find_lacked(&a);
     look_at_all(&a, all);
     bool more = f->keys.count > 0;
     pthread_mutex_unlock(&f->lock);
@@ -543,6 +543,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (r->bad) break;
         pthread_mutex_lock(&f->lock);
         struct fetch *fetch = find(f, a.key_hash);
+        if (fetch && !number) fetch->lacked.is_known = false;
         if (fetch) far_wait_answered(&fetch->far, from, number);
         if (fetch && a.complete && !fetch->by_mail) drop(f, fetch);
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
