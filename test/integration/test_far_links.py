@@ -18,7 +18,7 @@ def make_regions(letters):
     try:
         return far.Regions(letters, mbit=10)
     except OSError as e:
-        pytest.skip(f"network namespaces need root, ip and /dev/net/tun: {e}")
+        pytest.skip(f"this machine allows no network namespaces with /dev/net/tun: {e}")
 
 
 def start_all(regions):
