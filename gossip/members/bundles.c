@@ -20,8 +20,6 @@
 #define NEWS_BYTES_MAX (1U << 20)
 #define LONG_NEWS_BYTES_MAX (4U << 20)
 #define PACKED_PART_LEAST 8U /* text seldom shrinks more, so a bundle that is too long even then is not compressed in vain */
-#define PATCH_MS 150
-#define PATCHES_BEFORE_MS 30
 #define PULLING_BEATS 3
 
 enum { SHORT, LONG, LENGTHS };
@@ -67,27 +65,14 @@ static bool region_takes_values(const struct gossip *g, const char *region) {
     return false;
 }
 
-/* A ghost in place of a patch costs the whole string later. So patches travel as long as their shard need not wait long for them. */
-static bool takes_patches(const struct sifting *s, size_t bytes) {
-    if (!region_takes_values(s->g, s->to->region) || flow_bulk_us(s->to, bytes) > PATCH_MS * MS) return false;
-    return flow_bulk_us(s->to, flow_queued(s->to, TRAFFIC_LONG_NEWS) + s->parts[LONG].len) <= PATCHES_BEFORE_MS * MS;
-}
-
-/* Returns true if the copy must go as bulk. Many values of middle size, such as the fields of one hash, are large together. */
+/* Many values of middle size, such as the fields of one hash, are large together. False: the delta is malformed. */
 static bool copy_delta(const struct sifting *s, const struct shard *shard, struct wire_reader *r, struct buf *out) {
-    struct wire_reader begun = *r, again = *r;
+    struct wire_reader again = *r;
     size_t front = out->len;
-    r->bad = !delta_copy_lean(shard, r, s->large_bytes, out);
-    size_t with_patches = out->len;
-    if (r->bad || with_patches < s->large_bytes) return false;
+    if (!delta_copy_lean(shard, r, s->large_bytes, out)) return false;
+    if (out->len < LONG_BYTES) return true;
     out->len = front;
-    r->bad = !delta_copy_leaner(shard, &again, s->large_bytes, out);
-    bool keeps_patches = out->len < with_patches && takes_patches(s, with_patches);
-    if (!keeps_patches && out->len < LONG_BYTES) return false;
-    out->len = front;
-    r->bad =
-        keeps_patches ? !delta_copy_lean(shard, &begun, s->large_bytes, out) : !delta_copy_leaner(shard, &begun, MIDDLE_VALUE_BYTES, out);
-    return keeps_patches || out->len >= LONG_BYTES;
+    return delta_copy_lean(shard, &again, MIDDLE_VALUE_BYTES, out);
 }
 
 /* Reads DELTAS behind its kind, and makes up to two lists of it. Both get the question for a receipt. */
@@ -97,9 +82,9 @@ static void split_deltas(struct sifting *s, struct wire_reader *r, struct buf li
     for (uint32_t shard; message_next_shard(s->g, r, &shard); begun = r->at) {
         delta.len = 0;
         buf_put_bytes(&delta, between(begun, r->at));
-        bool is_long = copy_delta(s, s->g->config.shards[shard], r, &delta);
+        r->bad = !copy_delta(s, s->g->config.shards[shard], r, &delta);
         s->has_ghosts = s->has_ghosts || delta.len < between(begun, r->at).len;
-        buf_put_bytes(&lists[length_of(s, shard, is_long)], buf_bytes(&delta));
+        buf_put_bytes(&lists[length_of(s, shard, delta.len >= LONG_BYTES)], buf_bytes(&delta));
     }
     buf_fini(&delta);
     if (lists[SHORT].len || !lists[LONG].len) buf_put_bytes(&lists[SHORT], between(begun, r->end));

@@ -9,7 +9,7 @@
 #define WINDOW_MOST (UINT64_C(32) << 20)
 #define SHARE_BYTES 1024U    /* each sender adds the same, so senders that share a link come to equal windows */
 #define FIRST_BYTES_A_MS 125 /* 1 Mbit/s */
-#define FIRST_US_MOST 400000
+#define FIRST_US_MOST 160000
 #define VAIN_ROUNDS_MAX 3U
 
 static int64_t less(int64_t a, int64_t b) { return a < b ? a : b; }

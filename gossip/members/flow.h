@@ -40,8 +40,7 @@ void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owe
 /* True if so many bytes of bulk could go now without delaying news. flow_charge counts them as sent, for bulk that goes as news. */
 bool flow_has_room(struct gossip *g, struct member *m, size_t bytes);
 void flow_charge(struct gossip *g, struct member *m, size_t bytes);
-int64_t flow_bulk_us(const struct member *m, uint64_t bytes); /* about how long they would take */
-int64_t flows_tick(struct gossip *g);                         /* returns when to call again */
+int64_t flows_tick(struct gossip *g); /* returns when to call again */
 void flow_free(struct member *m);
 
 /* ---------------------------------------------------------------- flow_probes.c */

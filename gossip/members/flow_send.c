@@ -77,8 +77,6 @@ int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t 
     return (int64_t)((double)(c->forth_us ? c->forth_us : f->round_trip_us) * (double)bytes / (CONGESTION_PACE * (double)c->window));
 }
 
-int64_t flow_bulk_us(const struct member *m, uint64_t bytes) { return m->flow ? flow_time_us(m->flow, &m->flow->bulk, bytes) : 0; }
-
 static int64_t paced_after(const struct gossip *g, const struct flow *f, size_t bytes) {
     return (f->paced_us > g->now.mono_us ? f->paced_us : g->now.mono_us) + flow_time_us(f, &f->bulk, bytes);
 }

@@ -10,7 +10,7 @@
  *
  * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
-#include "gossip/replication/replication.h"
+#include "gossip/replication/prefixes.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/cache/purges.h"
@@ -230,7 +230,9 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         }
         uint64_t patches = shard_paths(shard)->patches_read;
         struct wire_reader delta = *r;
+        shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
         enum status status = shard_offer_delta(shard, r, g->now.wall_ms);
+        shard_set_prefix_sink(shard, (struct prefix_sink){0});
         bool has_patches = shard_paths(shard)->patches_read != patches, keeps = has_patches || !from->near || g->replication->shards[index].early.len;
         uint64_t have = vclock_get(shard_applied(shard), from->replica);
         stable_note_resets(g, shard);

@@ -18,7 +18,8 @@ struct wanted_key {
     bool is_part;
     int64_t asked_us;
     int64_t pinned_us; /* 0: it is not pinned */
-    struct dot first;  /* as its sender has listed them */
+    struct prefix_name prefix;
+    struct dot first; /* as its sender has listed them */
     struct dot dots[];
 };
 
@@ -132,16 +133,19 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
 static void send_answer(struct gossip *g, struct member *m, int for_client) {
     struct want_queue *q = &m->services->wants[for_client];
     struct wire_writer w;
-    uint64_t number = q->first->number;
+    uint64_t number = q->first->number, key_hash = q->first->key_hash;
+    struct prefix_name prefix = q->first->prefix;
     message_begin(g, &w, MESSAGE_HELD);
     wire_u64(&w, number);
     size_t empty = w.body.len;
     do {
         write_key(g, m, for_client, &w);
         drop_first(g, q);
-    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number);
+    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number && !q->first->prefix.len);
     wire_u64(&w, 0);
-    if (w.body.len > empty + 1)
+    bool has_keys = w.body.len > empty + 1;
+    prefix_leave_out(g, &w, key_hash, &prefix);
+    if (has_keys)
         flow_send(g, m, traffic_of(for_client), &w);
     else
         wire_fini(&w);
@@ -161,6 +165,7 @@ void wants_serve(struct gossip *g, struct member *m) {
 static struct wanted_key *read_want(struct wire_reader *r, const struct wanted_key *common) {
     struct wanted_key head = *common;
     head.key_hash = wire_read_u64(r);
+    prefix_read_name(r, &head.prefix);
     head.is_part = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     r->bad = r->bad || count > LACKED_DOTS_MAX;

@@ -1,12 +1,14 @@
 /* Fetches values from another region (fetch.c), from format level 3 on.
  *
- *   WANT := number reason (shard + 1, key hash, is-part, count dot*)* 0       HELD answers
+ *   WANT := number reason (shard + 1, key hash, prefix, is-part, count dot*)* 0       HELD answers
  *
- * The dots are those of the missing values. With `is-part`, the sender has the rest of the key, and gets only these. */
+ * The dots are those of the missing values. With `is-part`, the sender has the rest of the key, and gets only these. replication/prefixes.h
+ * tells of the prefix. */
 #ifndef ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
 #define ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
 
 #include "gossip/members/bundles.h"
+#include "gossip/replication/prefixes.h"
 #include "gossip/services/services.h"
 
 #define LACKED_DOTS_MAX 4096U

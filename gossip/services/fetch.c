@@ -210,6 +210,7 @@ static void write_question(struct asking *a, struct member *m, const struct fetc
     }
     wire_u64(&a->w, fetch->shard + 1);
     wire_u64(&a->w, fetch->key_hash);
+    if (is_far) prefix_write_name(g, &a->w, fetch->key_hash);
     if (is_far) lacked_write(&a->w, &fetch->lacked);
     if (fetch->by_mail) ask_end(a);
 }
@@ -549,6 +550,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);
         complete += a.complete;
+        if (a.complete) prefix_drop(g, a.key_hash);
         if (a.complete || r->at - begun < PATCHABLE_BYTES_MIN) continue;
         outdated_keep(g, s, a.key_hash, r, begun);
         outdated++;

@@ -51,7 +51,7 @@ static bool refill_from(struct gossip *g, const struct outdated *o) {
     if (!shard_view_enter(g, o->shard)) return true;
     uint64_t lacked = shard_evicted_sum(shard, o->key_hash);
     if (lacked && wire_open_from(&r, buf_bytes(&o->key), g->config.replicas, WIRE_FOREIGN) == STATUS_OK) {
-        again = missed_patches_refill(buf_bytes(&g->replication->missed_patches), shard, r);
+        again = missed_patches_refill(buf_bytes(&g->replication->missed_patches), shard, r, (struct prefix_sink){prefix_keep, g});
         wire_close(&r);
     }
     if (shard_evicted_sum(shard, o->key_hash) != lacked) write_for_log(g, o, &message);
@@ -80,11 +80,13 @@ int64_t outdated_tick(struct gossip *g) {
     }
     if (g->services->outdated) return g->now.mono_us + RETRY_MS * MS;
     bool may_come = g->services->fetches.next_us != INT64_MAX || (g->own.stance.fills && atomic_load(&g->config.memory->ghosts));
+    if (!g->config.memory || !atomic_load(&g->config.memory->ghosts)) prefixes_drop(g);
     if (!may_come) buf_fini(&g->replication->missed_patches);
     return INT64_MAX;
 }
 
 void outdated_free(struct gossip *g) {
+    prefixes_drop(g);
     while (g->services->outdated) drop(&g->services->outdated);
     buf_fini(&g->replication->missed_patches);
 }

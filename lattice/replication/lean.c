@@ -15,9 +15,9 @@ static size_t spare_name(const struct unit *u) {
 }
 
 /* The bytes of the message that a ghost would replace. They are empty if there can be none. */
-static struct bytes value_of(const struct parsed *p, const struct unit *u, bool with_patches) {
+static struct bytes value_of(const struct parsed *p, const struct unit *u) {
     if (!(u->flags & FLAG_LIVE) || !lean_may_omit(u->key, kind_of(u->field_hash), p->payloads[u->dots_at].dot)) return (struct bytes){0};
-    return !(u->flags & FLAG_PATCH) || (with_patches && u->flags & FLAG_HASHED) ? p->last_value : (struct bytes){0};
+    return !(u->flags & FLAG_PATCH) || u->flags & FLAG_HASHED ? p->last_value : (struct bytes){0};
 }
 
 /* Writes the unit from its kind to its value. There is no dot in that part, so it fits any dictionary. */
@@ -37,7 +37,7 @@ static void write_ghost(const struct shard *shard, struct wire_writer *w, const 
     wire_u64(w, u->flags & FLAG_PATCH ? p->splices[u->patch_at].hash : ghost_hash(shard, u->key_hash, u->field_hash, value));
 }
 
-static bool copy(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, bool with_patches, struct buf *out) {
+bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) {
     struct delta d = {.parsed.is_only_copied = true};
     struct wire_writer w = {.body = *out};
     const uint8_t *copied = reader->at;
@@ -46,7 +46,7 @@ static bool copy(const struct shard *shard, struct wire_reader *reader, size_t l
         const uint8_t *begin = reader->at;
         valid = delta_read_unit(shard, reader, &d, past);
         const struct unit *u = &d.parsed.units[d.parsed.unit_count - 1];
-        struct bytes value = valid && large_bytes && !u->flush ? value_of(&d.parsed, u, with_patches) : (struct bytes){0};
+        struct bytes value = valid && large_bytes && !u->flush ? value_of(&d.parsed, u) : (struct bytes){0};
         if (!value.data || value.len + spare_name(u) < large_bytes) continue;
         buf_put(&w.body, copied, (size_t)(begin - copied));
         write_ghost(shard, &w, &d.parsed, u);
@@ -71,7 +71,9 @@ bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
                           .key = u->key};
     if (u->flags & FLAG_LIVE || !(u->flags & FLAG_NAMED) == !(u->flags & FLAG_KEYED) || kind == KIND_KEY || kind_adds(kind)) return false;
     if (!lean_may_omit(u->key, kind, ghost.dot) || u->n <= d->last_value) return false;
-    ghost.timed = wire_read_u64(r) & MARK_TIMED;
+    uint64_t clock = wire_read_u64(r);
+    ghost.timed = clock & MARK_TIMED;
+    u->was_patched = clock & MARK_PATCHABLE;
     ghost.hash = wire_read_u64(r);
     d->last_value = d->last_ghost = u->n;
     u->ghost_at = (uint32_t)d->parsed.ghost_count;
@@ -79,19 +81,20 @@ bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
     return true;
 }
 
+static void tell_replaced(struct shard *shard, const struct unit *u) {
+    const struct prefix_sink *sink = &replication_of(shard)->prefixes;
+    struct key *key = sink->keep ? shard_key_by_hash(shard, u->key_hash) : NULL;
+    struct handle handle;
+    if (!key || !handle_find(shard, key, u->key_hash, KIND_STRING, (struct bytes){0}, &handle) || !handle.element->sibling_count) return;
+    sink->keep(sink->arg, u->key_hash, bytes_of(handle.element->siblings->data, handle.element->siblings->len));
+}
+
 void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u) {
     const struct ghost *ghost = &p->ghosts[u->ghost_at];
     if (context_has(&shard->context, ghost->dot)) return;
+    if (u->was_patched) tell_replaced(shard, u);
     ghosts_learn(shard, ghost);
     ghost_arrived(shard, ghost, true);
-}
-
-bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) {
-    return copy(shard, reader, large_bytes, false, out);
-}
-
-bool delta_copy_leaner(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) {
-    return copy(shard, reader, large_bytes, true, out);
 }
 
 bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most, struct buf *dots) {

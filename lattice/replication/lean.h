@@ -5,11 +5,9 @@
 
 #include "lattice/replication/exchange.h"
 
-/* Reads a delta of any replica, and appends it to `out` with ghosts for values of `large_bytes` or more. The copy fits the dictionary of the
+/* Reads a delta of any replica, and appends it to `out` with ghosts for values and patches of `large_bytes` or more. The copy fits the dictionary of the
  * reader's message. False: the delta is malformed. Needs no lock. */
 bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) MUST_CHECK;
-/* The same, with ghosts for patches of that length too. The receiver must then fetch their strings whole. */
-bool delta_copy_leaner(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) MUST_CHECK;
 
 /* Appends a `struct dot` for each value that is missing of a key, but for `most` at most. Returns true if these are all, and some other value
  * of the key is here. Then it pays to ask for these alone. Hold the shard's lock. */

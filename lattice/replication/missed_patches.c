@@ -13,6 +13,8 @@ void shard_hash_patches(struct shard *shard, bool hashes) {
     __atomic_store_n(&replication_of(shard)->hashes_patches, hashes, __ATOMIC_RELAXED);
 }
 
+void shard_set_prefix_sink(struct shard *shard, struct prefix_sink sink) { replication_of(shard)->prefixes = sink; }
+
 static void note_unit(struct buf *missed, const struct parsed *p, const struct unit *u) {
     const struct parsed_patch *patch = &p->splices[u->patch_at];
     const struct payload *value = &p->payloads[u->dots_at];
@@ -50,7 +52,7 @@ static void roll_forward(struct bytes missed, struct parsed *p, uint64_t key_has
     }
 }
 
-bool missed_patches_refill(struct bytes missed, struct shard *shard, struct wire_reader key) {
+bool missed_patches_refill(struct bytes missed, struct shard *shard, struct wire_reader key, struct prefix_sink outdated) {
     shard_assert_held(shard);
     struct parsed p = {.is_fetched = true, .is_logged = true};
     bool good = read_wholes(shard, &key, &p, false), is_early = false;
@@ -58,7 +60,10 @@ bool missed_patches_refill(struct bytes missed, struct shard *shard, struct wire
         const struct unit *u = &p.units[i];
         for (uint32_t k = u->dots_at; k < u->dots_at + u->dots_count; k++) {
             is_early = is_early || !context_has(&shard->context, p.payloads[k].dot);
-            if (u->field_hash == KIND_STRING) roll_forward(missed, &p, u->key_hash, &p.payloads[k]);
+            if (u->field_hash != KIND_STRING) continue;
+            roll_forward(missed, &p, u->key_hash, &p.payloads[k]);
+            if (!dot_is_evicted(shard, u->key_hash, KIND_STRING, p.payloads[k].dot))
+                outdated.keep(outdated.arg, u->key_hash, p.payloads[k].value);
         }
     }
     if (good) {

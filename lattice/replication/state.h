@@ -2,6 +2,7 @@
 #ifndef ANNEAL_LATTICE_REPLICATION_STATE_H
 #define ANNEAL_LATTICE_REPLICATION_STATE_H
 
+#include "lattice/replication/missed_patches.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/records.h"
 #include "lattice/storage/remove.h"
@@ -58,9 +59,10 @@ struct planned_reset {
 struct shard_replication {
     struct shard shard;
     struct feed feed;
-    unsigned images;         /* atomic: so many are under way (image.h) */
-    unsigned fetched;        /* atomic: see shard_fetched */
-    bool hashes_patches;     /* atomic: see shard_hash_patches */
+    unsigned images;     /* atomic: so many are under way (image.h) */
+    unsigned fetched;    /* atomic: see shard_fetched */
+    bool hashes_patches; /* atomic: see shard_hash_patches */
+    struct prefix_sink prefixes;
     struct buf reserved;     /* reserved.h */
     struct records log;      /* shard_reset clears this and all that follows */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */

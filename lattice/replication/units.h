@@ -32,6 +32,7 @@ struct unit {
     uint32_t removed_at, removed_count;
     uint32_t increments_at, increments_count;
     uint32_t ghost_at;   /* with FLAG_EVICTED: in `ghosts` */
+    bool was_patched;    /* with FLAG_EVICTED: the write has changed a part of a string */
     uint32_t patch_at;   /* with FLAG_PATCH: in `splices` */
     int64_t until_ms;    /* with FLAG_UNTIL */
     struct flush *flush; /* KIND_FLUSH: owned, until it is moved to the log */

@@ -330,7 +330,7 @@ static void put_chunk(struct rumour *r, struct net *n) {
 static void put_want(struct rumour *r) {
     put_number(r);
     put(r, input_below(r->in, 4));
-    for (unsigned count = some(r); count > 0; count--) put_shard(r), put_number(r), put(r, input_below(r->in, 2)), put_vector(r);
+    for (unsigned count = some(r); count > 0; count--) put_shard(r), put_number(r), put(r, 0), put(r, input_below(r->in, 2)), put_vector(r);
     put(r, 0);
 }
 
@@ -390,6 +390,7 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_PROBE: put_number(&r), put_stamp(&r, n); break;
     case MESSAGE_ECHO: put_number(&r), put_number(&r), put_stamp(&r, n); break;
     case MESSAGE_WANT: put_want(&r); break;
+    case MESSAGE_SUFFIX: put_number(&r), put_number(&r), put_sums(&r, some(&r)), put_sums(&r, some(&r)); break;
     case MESSAGE_UNSENT: put(&r, some(&r)), put_number(&r); break;
     case MESSAGE_KINDS: break;
     }

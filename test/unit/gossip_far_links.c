@@ -352,6 +352,16 @@ static void a_string_that_is_appended_to_all_the_time_crosses_once_and_holds_up_
     }
 }
 
+static void only_the_new_end_of_a_string_is_fetched(void **state) {
+    (void)state, begin(4, 5);
+    for (size_t i = 0; i < 20; i++) {
+        write(WEST, shard_patch, 1U, 100000 * i, noise(100000));
+        pass(i < 10 ? 600 : 100);
+    }
+    assert_within(2000, all_have_all());
+    assert_crossed_once(2000000);
+}
+
 static void published_messages_keep_their_order(void **state) {
     (void)state, begin(2, 5);
     for (const char *channel = "abcd"; *channel; channel++) {
@@ -416,6 +426,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_hash_of_many_middle_fields_does_not_hold_up_its_own_shard, end),
         cmocka_unit_test_teardown(a_value_of_megabytes_does_not_hold_up_its_own_shard, end),
         cmocka_unit_test_teardown(a_string_that_is_appended_to_all_the_time_crosses_once_and_holds_up_nothing, end),
+        cmocka_unit_test_teardown(only_the_new_end_of_a_string_is_fetched, end),
         cmocka_unit_test_teardown(published_messages_keep_their_order, end),
         cmocka_unit_test_teardown(small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead, end),
         cmocka_unit_test_teardown(malformed_chunks_are_counted_and_hold_no_memory, end),
