@@ -20,6 +20,7 @@
 #define NEWS_BYTES_MAX (1U << 20)
 #define LONG_NEWS_BYTES_MAX (4U << 20)
 #define PACKED_PART_LEAST 8U /* text seldom shrinks more, so a bundle that is too long even then is not compressed in vain */
+#define FETCH_MS 100         /* until a region asks for a new ghost */
 #define PULLING_BEATS 3
 
 enum { SHORT, LONG, LENGTHS };
@@ -163,6 +164,7 @@ static void send_sifted(struct sifting *s, struct bytes parts) {
     bool overflows = s->parts[LONG].len && flow_queued(s->to, TRAFFIC_LONG_NEWS) > LONG_NEWS_BYTES_MAX;
     if (overflows) s->parts[LONG].len = 0;
     s->g->stats.bundles_dropped += overflows || !s->has_deltas;
+    if (s->has_ghosts) s->to->bundles.fetches_until_us = s->g->now.mono_us + round_trip_us(s->to) + FETCH_MS * MS;
     s->g->stats.bundles_lean += s->has_ghosts;
     for (int i = 0; i < LENGTHS; i++) {
         struct buf compressed = {0};
@@ -180,8 +182,12 @@ static bool must_pull(struct gossip *g, struct member *to) {
     return *until_us;
 }
 
+void bundles_note_patches(struct gossip *g, size_t delta_len) { g->relay.has_long_patches |= delta_len >= LARGE_VALUE_BYTES; }
+
+/* A patch of a string that is about to be fetched would cross twice. */
 static bool fits_whole(struct gossip *g, struct member *to, struct bytes parts, struct buf *compressed) {
     if (parts.len < LARGE_VALUE_BYTES) return !flow_queued(to, TRAFFIC_NEWS) && !flow_queued(to, TRAFFIC_LONG_NEWS);
+    if (g->relay.has_long_patches && g->now.mono_us < to->bundles.fetches_until_us) return false;
     if (!region_takes_values(g, to->region) || !flow_has_room(g, to, parts.len / PACKED_PART_LEAST)) return false;
     if (!compressed->len) compress_bytes(parts, compressed);
     if (!flow_has_room(g, to, compressed->len)) return false;

@@ -168,6 +168,7 @@ static void send_bundle(struct gossip *g) {
     }
     g->relay.bundle.len = 0;
     g->relay.due_us = 0;
+    g->relay.has_long_patches = false;
     g->relay.sent_us = g->now.mono_us;
 }
 

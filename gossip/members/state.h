@@ -158,6 +158,7 @@ struct member {
     struct flow *flow; /* flow.h; NULL: it has none */
     struct member_bundles {
         uint64_t *last_long;    /* for each shard: the last message of TRAFFIC_LONG_NEWS with a delta of it; NULL: there was none */
+        int64_t fetches_until_us; /* its requests for the last ghosts have come by then */
         int64_t pulls_until_us; /* its region gets no deltas; 0: it does */
     } bundles;                  /* bundles.c */
     struct stance stance;
@@ -299,6 +300,7 @@ struct gossip {
         uint32_t region_count;
         bool active;        /* this node is the relay to at least one of them */
         bool hashes_patches; /* the shards were told that other regions may have ghosts of their strings */
+        bool has_long_patches; /* in the next bundle */
         bool reading;       /* a bundle is being read */
         struct buf bundle;  /* parts that wait to be forwarded, each behind its length */
         int64_t due_us;     /* when they are sent; 0: there are none */

@@ -10,6 +10,7 @@
  *
  * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
+#include "gossip/members/bundles.h"
 #include "gossip/replication/prefixes.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/missed_patches.h"
@@ -97,8 +98,11 @@ static void add_delta(struct gossip *g, uint32_t index, struct wire_writer *w) {
     bool in_order = shard_has_untagged(shard);
     call_before_send(g, index);
     if (in_order) batch_open(g, w = &apart);
+    size_t before = w->body.len;
+    bool has_patches = shard_last_patch(shard) > g->replication->shards[index].published;
     bool made = feed_read(shard, FEED_PEERS, &g->replication->shards[index].published, w) == STATUS_OK;
     g->stats.deltas_sent += made;
+    if (has_patches) bundles_note_patches(g, w->body.len - before);
     if (in_order && made) send_after(g, index, shard_applied(shard), w);
     if (in_order) wire_fini(w);
     if (!made) send_unsent(g, index);
@@ -236,6 +240,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         bool has_patches = shard_paths(shard)->patches_read != patches, keeps = has_patches || !from->near || g->replication->shards[index].early.len;
         uint64_t have = vclock_get(shard_applied(shard), from->replica);
         stable_note_resets(g, shard);
+        if (has_patches && from->near) bundles_note_patches(g, (size_t)(r->at - begun));
         if (status == STATUS_OK && has_patches) note_patches(g, shard, delta);
         if (status == STATUS_OK && g->config.applied.arriving) g->config.applied.arriving(g->config.applied.self, index);
         shard_unlock(shard);
