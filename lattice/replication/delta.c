@@ -334,6 +334,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
         goto out;
     }
     if (applied > d.lo) refill(shard, &d.parsed);
+    lean_tell_prefixes(shard, &d.parsed);
     for (size_t i = 0; i < d.parsed.unit_count; i++) {
         if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
         apply_delta_unit(shard, &d, &d.parsed.units[i]);

@@ -89,10 +89,14 @@ static void tell_replaced(struct shard *shard, const struct unit *u) {
     sink->keep(sink->arg, u->key_hash, bytes_of(handle.element->siblings->data, handle.element->siblings->len));
 }
 
+void lean_tell_prefixes(struct shard *shard, const struct parsed *p) {
+    for (size_t i = 0; p->ghost_count && i < p->unit_count; i++)
+        if (p->units[i].was_patched) tell_replaced(shard, &p->units[i]);
+}
+
 void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u) {
     const struct ghost *ghost = &p->ghosts[u->ghost_at];
     if (context_has(&shard->context, ghost->dot)) return;
-    if (u->was_patched) tell_replaced(shard, u);
     ghosts_learn(shard, ghost);
     ghost_arrived(shard, ghost, true);
 }
