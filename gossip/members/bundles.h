@@ -1,4 +1,4 @@
-/* What a relay (relay.c) sends to a region from format level 3 on. It depends on how full the link is. */
+/* The bundles of a relay (relay.c) from format level 3 on. Their content depends on how full the link is. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_BUNDLES_H
 #define ANNEAL_GOSSIP_MEMBERS_BUNDLES_H
 

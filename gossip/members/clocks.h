@@ -1,4 +1,4 @@
-/* What the clock of each member shows, whatever its messages take (clocks.c). time.c makes one time of these clocks. */
+/* The clock of each member, however long its messages take (clocks.c). time.c makes one time of these clocks. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_CLOCKS_H
 #define ANNEAL_GOSSIP_MEMBERS_CLOCKS_H
 

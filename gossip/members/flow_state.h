@@ -1,4 +1,4 @@
-/* What the three sources of flow.h share.
+/* The state of a flow (flow.h), and its messages.
  *
  *   message ── cut ── block ── compressed ── cut ── chunk ... chunk
  *

@@ -9,6 +9,7 @@
 #define ANSWER_BYTES (64U << 10)
 #define READ_AHEAD 16U /* keys that are read from the SSD at a time */
 #define READ_MS 2000
+#define SENT_DOTS_MAX 16U /* of one key */
 #define SENT_KEPT 512U
 
 struct wanted_key {
@@ -19,16 +20,16 @@ struct wanted_key {
     int64_t asked_us;
     int64_t pinned_us; /* 0: it is not pinned */
     struct prefix_name prefix;
-    struct dot first; /* as its sender has listed them */
     struct dot dots[];
 };
 
 /* The last values that were sent. Their receiver passes them on, so its neighbours need no answer. */
 struct sent_values {
     struct sent_value {
-        uint64_t what, node, message;
+        uint64_t key_hash, node, message;
         int64_t at_us; /* when it was last seen in its queue */
         enum traffic traffic;
+        struct dot dot;
     } ring[SENT_KEPT];
     uint32_t count;
 };
@@ -69,8 +70,10 @@ void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
 
 /* ----------------------------------------------------------------- answering */
 
-/* Two nodes that lack the same first value of a key lack mostly the same ones. The second node asks again for any others. */
-static uint64_t what_of(const struct wanted_key *want) { return mix(want->key_hash, want->first.v); }
+/* One common value is enough. The second node asks again for any others. */
+static bool overlaps(const struct sent_value *v, const struct wanted_key *want) {
+    return v->key_hash == want->key_hash && bsearch(&v->dot, want->dots, want->dot_count, sizeof *want->dots, dot_compare);
+}
 
 /* A request that comes more than a round trip after the value has left shows that it was not passed on. */
 static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us) {
@@ -81,10 +84,9 @@ static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us
 
 static struct sent_value *sent_to_neighbour(struct gossip *g, const struct member *m, const struct wanted_key *want) {
     struct sent_values *sent = g->services->sent_values;
-    uint64_t what = what_of(want);
     for (uint32_t i = 0; sent && want->dot_count && i < SENT_KEPT; i++) {
         struct sent_value *v = &sent->ring[i];
-        const struct member *other = v->what == what && v->node != m->id.node ? member_of_node(g, v->node) : NULL;
+        const struct member *other = overlaps(v, want) && v->node != m->id.node ? member_of_node(g, v->node) : NULL;
         if (other && strcmp(other->region, m->region) == 0 && was_on_its_way(g, v, want->asked_us)) return v;
     }
     return NULL;
@@ -93,8 +95,9 @@ static struct sent_value *sent_to_neighbour(struct gossip *g, const struct membe
 static void note_sent(struct gossip *g, const struct member *m, enum traffic traffic, const struct wanted_key *want) {
     struct sent_values **sent = &g->services->sent_values;
     if (!*sent) *sent = mem_zero(1, sizeof **sent);
-    (*sent)->ring[(*sent)->count++ % SENT_KEPT] =
-        (struct sent_value){what_of(want), m->id.node, flow_last_queued(m, traffic) + 1, g->now.mono_us, traffic};
+    for (uint32_t i = 0; i < want->dot_count && i < SENT_DOTS_MAX; i++)
+        (*sent)->ring[(*sent)->count++ % SENT_KEPT] =
+            (struct sent_value){want->key_hash, m->id.node, flow_last_queued(m, traffic) + 1, g->now.mono_us, traffic, want->dots[i]};
 }
 
 static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
@@ -173,7 +176,6 @@ static struct wanted_key *read_want(struct wire_reader *r, const struct wanted_k
     struct wanted_key *want = mem_alloc(sizeof *want + head.dot_count * sizeof *want->dots);
     *want = head;
     for (uint32_t i = 0; i < want->dot_count; i++) want->dots[i] = wire_read_dot(r);
-    if (want->dot_count) want->first = want->dots[0];
     qsort(want->dots, want->dot_count, sizeof *want->dots, dot_compare);
     return want;
 }

@@ -58,8 +58,10 @@ bool far_is_better(const struct gossip *g, const struct member *a, const struct 
     return member_has_flow(g, a) && strcmp(a->region, b->region) == 0 ? a->id.node < b->id.node : a->ack_us < b->ack_us;
 }
 
-struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client) {
+struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, const struct lacked *lacked, bool for_client) {
     return (struct far_wait){.node = m->id.node,
+                             .sum = lacked->is_known ? lacked->sum : 0,
+                             .learned = ghosts_learned(g),
                              .number = g->services->fetches.number,
                              .fill_us = for_client ? 0 : g->now.mono_us,
                              .client_us = for_client ? g->now.mono_us : 0};

@@ -27,13 +27,16 @@ struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);
 void lacked_write(struct wire_writer *w, const struct lacked *lacked);
 bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked);
 
+static inline uint64_t ghosts_learned(const struct gossip *g) { return g->config.memory ? atomic_load(&g->config.memory->learned) : 0; }
+
 struct far_wait {
     uint64_t node;              /* whose answer is awaited; 0: nobody's */
     uint64_t number;            /* of the message that asked last */
+    uint64_t sum, learned;      /* of the key's ghosts then, or 0, and ghosts_learned */
     int64_t fill_us, client_us; /* when it was asked for these reasons; 0: it was not */
     bool is_outdated;           /* it has answered with another value than the missing one */
 };
-struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, bool for_client);
+struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, const struct lacked *lacked, bool for_client);
 struct member *far_wait_member(struct gossip *g, struct far_wait *wait); /* NULL: no answer is coming, and the wait has ended */
 void far_wait_answered(const struct far_wait *wait, struct member *from, uint64_t number);
 

@@ -219,7 +219,7 @@ static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
     struct gossip *g = a->g;
     struct asked *asked = asked_of(fetch, m->id.node);
     write_question(a, m, fetch, fetch->wanted_us ? WANT_FOR_CLIENT : WANT_TO_FILL);
-    if (member_has_flow(g, m)) fetch->far = far_wait_begin(g, m, fetch->wanted_us);
+    if (member_has_flow(g, m)) fetch->far = far_wait_begin(g, m, &fetch->lacked, fetch->wanted_us);
     if (!asked) {
         fetch->asked = mem_realloc(fetch->asked, ++fetch->count * sizeof *asked);
         asked = &fetch->asked[fetch->count - 1];
@@ -467,22 +467,24 @@ struct answer {
     bool complete;
     enum reply reply;
     uint64_t sum;
+    uint64_t sum_left, learned; /* as in struct far_wait, after the answer */
 };
 
 /* The shard is locked. False: the message is malformed. */
 static bool read_key(struct shard *shard, struct wire_reader *r, uint64_t kind, struct answer *a) {
     enum status status = kind == MESSAGE_HELD ? shard_read_held(shard, r, a->key_hash, &a->sum) : shard_read_key(shard, r);
     a->complete = !shard_lacks_key(shard, a->key_hash);
+    a->sum_left = a->complete ? 0 : shard_evicted_sum(shard, a->key_hash);
     a->reply = kind != MESSAGE_HELD ? REPLY_UNTOLD : a->sum ? REPLY_LACKS : REPLY_REMOVED;
     return status == STATUS_OK;
 }
 
 /* True if the key was written while a value crossed the link. Other members would send an outdated one, too. */
 static bool end_far_wait(struct fetch *fetch, const struct answer *a) {
-    struct lacked *asked_for = &fetch->lacked;
-    bool is_outdated = asked_for->is_known && (a->sum ? a->sum != asked_for->sum : asked_for->dots.len == sizeof(struct dot));
+    bool has_changed = a->sum_left != fetch->far.sum && a->learned != fetch->far.learned; /* and not just by this answer */
+    bool is_outdated = fetch->far.sum && (has_changed || (!a->sum && fetch->lacked.dots.len == sizeof(struct dot)));
     fetch->far = (struct far_wait){.is_outdated = is_outdated};
-    asked_for->is_known = false;
+    fetch->lacked.is_known = false;
     return is_outdated;
 }
 
@@ -535,7 +537,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     const uint8_t *keys = r->at;
     if (message_with(r)->kind == MESSAGE_HELD && !number && !takes_passed_on(g, *r)) return;
     for (uint32_t s; message_next_shard(g, r, &s); count++) {
-        struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number};
+        struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number, .learned = ghosts_learned(g)};
         if (r->bad || (!count && post_mail(f, message_with(r), a.key_hash))) break;
         if (!shard_view_enter(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
         const uint8_t *begun = r->at;

@@ -1,4 +1,4 @@
-/* What a node can tell about the holders of values where regions send each other ghosts (holders.c). Any thread, with any locks held. */
+/* Queries about the holders of values where regions send each other ghosts (holders.c). Any thread, with any locks held. */
 #ifndef ANNEAL_GOSSIP_SERVICES_HOLDERS_H
 #define ANNEAL_GOSSIP_SERVICES_HOLDERS_H
 

@@ -18,7 +18,7 @@ void written_note(struct gossip *g, struct written **list, uint32_t shard);
 /* Adds at least those writes of `from` that no earlier call has taken. Either list may be NULL. */
 void written_take(struct gossip *g, struct written **list, struct written *from);
 
-/* What a client waits for. Without a list, all values up to the marks count. */
+/* The writes that a client waits for. Without a list, all values up to the marks count. */
 struct awaited_writes {
     const struct gossip_mark *marks;
     size_t count;

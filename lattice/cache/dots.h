@@ -37,7 +37,7 @@ struct shard;
 void shard_find_had(const struct shard *shard, const struct dot_set *asked, struct dot_set *had, struct buf *keys, size_t keys_max);
 /* Takes the dots out of the set whose values this node cannot give to a peer. */
 void shard_drop_lacked(const struct shard *shard, struct dot_set *set);
-/* What this node has written since shard_mark_own. */
+/* The own writes since shard_mark_own. */
 struct dot_range shard_dots_since_mark(const struct shard *shard);
 
 /* Values that other members have, besides those of shard_set_elsewhere. The caller may change the set. */

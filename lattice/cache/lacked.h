@@ -1,4 +1,4 @@
-/* What a shard can tell of values that it has never had: a peer sent only their ghosts (replication/lean.h).
+/* Queries about values that a shard has never had: a peer sent only their ghosts (replication/lean.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_LACKED_H

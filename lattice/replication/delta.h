@@ -1,4 +1,4 @@
-/* What the readers of deltas share. */
+/* A parsed delta, for the files that read one. */
 #ifndef ANNEAL_LATTICE_REPLICATION_DELTA_H
 #define ANNEAL_LATTICE_REPLICATION_DELTA_H
 

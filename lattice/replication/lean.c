@@ -112,6 +112,7 @@ bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most
             continue;
         }
         if (!most--) return false;
+        has_other |= ghost.learned && kind_has_field(kind_of(ghost.field_hash)) && !kind_is_remark(kind_of(ghost.field_hash));
         buf_put(dots, &ghost.dot, sizeof ghost.dot);
     }
     return has_other;

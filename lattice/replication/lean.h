@@ -10,7 +10,7 @@
 bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size_t large_bytes, struct buf *out) MUST_CHECK;
 
 /* Appends a `struct dot` for each value that is missing of a key, but for `most` at most. Returns true if these are all, and some other value
- * of the key is here. Then it pays to ask for these alone. Hold the shard's lock. */
+ * of the key is here, or may come meanwhile. Then it pays to ask for these alone. Hold the shard's lock. */
 bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most, struct buf *dots);
 /* shard_write_held, but only with the elements that have one of the dots. They are sorted by dot_compare. */
 void shard_write_held_of(struct shard *shard, struct wire_writer *writer, uint64_t key_hash, const struct dot *dots, size_t count);

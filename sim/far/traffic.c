@@ -1,4 +1,4 @@
-/* What the links have to carry, and the promise that they carry little more.
+/* The bytes that the links have to carry, and the promise that they carry little more.
  *
  * A model says when a link has had room. It sends each value once, compressed, at three quarters of the link's rate. Whenever it has nothing
  * left to send, all earlier writes count as carried. At 50 % load, that is twice a partition's length after its end. */

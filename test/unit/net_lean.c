@@ -1,4 +1,4 @@
-/* What clients see of writes that have come without their values. */
+/* Clients meet writes that have come without their values. */
 #include "test/unit/lean.h"
 #include "test/unit/net_talk.h"
 
