@@ -233,9 +233,17 @@ static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
     g->stats.fetches_sent++;
 }
 
+/* The ghosts of a node with room are no sign of eviction if it has far members. Their values may just not have crossed yet. */
+static bool expects_far_values(const struct gossip *g) {
+    if (gossip_level(g) < LEVEL_FAR_LINKS || !fill_has_room(g)) return false;
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (!g->known[i]->near) return true;
+    return false;
+}
+
 static uint64_t spared_bytes(const struct gossip *g) {
     uint64_t most = room_of_self(g);
-    if (!all_evict(g)) return 0;
+    if (!all_evict(g) || expects_far_values(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (may_ask(m) && !member_is_away(g, m) && room_of(m) > most) most = room_of(m);

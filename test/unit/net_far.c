@@ -184,6 +184,21 @@ static void waits_follow_the_round_trip_unless_they_are_set(void **state) {
     takes(&a, "PUBSUB NUMSUB x", 500000 + 2 * trip_us, "[x :0]");
 }
 
+static void a_partition_deletes_no_value_that_has_yet_to_cross(void **state) {
+    (void)state;
+    struct client *clients[NODES] = {&a, &d, &e};
+    for (int i = 0; i < NODES; i++) talk(clients[i], "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru", "+OK");
+    pass_ms(3000);
+    talk(&d, "SETRANGE k 999999 x; COPY k page", ":1000000 :1");
+    pass_ms(TRIP_MS - 10);
+    assert_true(atomic_load(&p->node->memory.ghosts));
+    is_cut = true;
+    pass_ms(15000);
+    is_cut = false;
+    pass_ms(15000);
+    for (int i = NODES; i--;) talk(clients[i], "EXISTS k page; STRLEN page", ":2 :1000000");
+}
+
 /* --------------------------------------------------------------- ask-peers */
 
 static void writes_take_effect_on_a_key_that_is_on_its_way(void **state) {
@@ -274,6 +289,7 @@ int main(void) {
         FAR(writes_take_effect_on_a_key_that_is_on_its_way, "ask-peers s"),
         FAR(a_write_does_not_wait_for_a_key_that_will_not_come, "ask-peers s"),
         FAR(mget_asks_for_all_its_keys_in_one_round_trip, "ask-peers s"),
+        FAR(a_partition_deletes_no_value_that_has_yet_to_cross, ""),
         FAR(a_large_key_is_told_by_one_far_node, "ask-peers s"),
         FAR(revocations_and_purges_overtake_a_pull, "final-deletes f 99"),
         FAR(no_copy_is_written_or_repeated_on_an_idle_link, ""),
