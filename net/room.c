@@ -7,6 +7,7 @@
 #include "net/node.h"
 #include "net/reclaim.h"
 #include "net/tier/tier.h"
+#include "gossip/members/bundles.h"
 #include "persist/archive/archive.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
@@ -211,8 +212,6 @@ static bool is_pinned_or_small(void *arg, uint64_t key_hash) {
     return shard_element_bytes(s->node->shards[s->shard], key_hash) < s->bytes || is_pinned(&s->node->room, key_hash);
 }
 
-#define LARGE_BYTES 4096u /* a full link holds back values of this size */
-
 /* The larger nodes are behind a full link, and may never get some of the values. So large keys that are nowhere else are deleted, before
  * small values go that clients use, and before a write waits. */
 static void evict_behind_link(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
@@ -220,8 +219,8 @@ static void evict_behind_link(struct node *node, uint64_t most, struct eviction 
         enum evict_how how;
         unsigned spares;
         uint64_t bytes;
-    } steps[] = {{EVICT_VALUES, WARM_USES, 0}, {EVICT_VALUES, 0, LARGE_BYTES}, {EVICT_UNSHARED, WARM_USES, LARGE_BYTES},
-                 {EVICT_UNSHARED, HOT_USES, LARGE_BYTES}, {EVICT_UNSHARED, 0, LARGE_BYTES}};
+    } steps[] = {{EVICT_VALUES, WARM_USES, 0}, {EVICT_VALUES, 0, LARGE_VALUE_BYTES}, {EVICT_UNSHARED, WARM_USES, LARGE_VALUE_BYTES},
+                 {EVICT_UNSHARED, HOT_USES, LARGE_VALUE_BYTES}, {EVICT_UNSHARED, 0, LARGE_VALUE_BYTES}};
     struct by_size size = {.node = node, .shard = any_shard(node, rng)};
     uint64_t keys = 0, over;
     how.is_pinned = is_pinned_or_small;

@@ -18,7 +18,8 @@
  * it has asked them for all that it lacks (services/fill.c). Its digests have the number of that **pass** while it learns no new ghosts, and
  * its ROOM has the same number for each member that it has asked.
  *
- * Between regions new ghosts may come all the time, so passes do not count there. Such a member is asked which values it has (holdings.c). */
+ * Between regions new ghosts may come all the time, so passes do not count there.
+ * This node asks members with ghosts which values they have had (holdings.c). */
 #include "gossip/replication/holdings.h"
 
 #define ELSEWHERE_MS 1000
