@@ -2,6 +2,7 @@
 #include <assert.h>
 
 #include "lattice/cache/note.h"
+#include "lattice/cache/partial.h"
 #include "lattice/values/position.h"
 #include "lattice/cache/shortcuts.h"
 #include "lattice/patch.h"
@@ -171,7 +172,7 @@ void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes na
 /* Removes a live field of a visible key. */
 static void remove_field(struct shard *shard, struct key_ref ref, struct key *key, struct field *field, uint64_t hash, int64_t now_ms) {
     /* Removing the last element removes the key and its expiry, as in Redis. */
-    if (key_live_elements(key) == 1) {
+    if (key_live_elements(key) == 1 && !key_is_partial(shard, ref.hash)) {
         key_clear(shard, key, now_ms);
         return;
     }
@@ -184,6 +185,7 @@ static void remove_field(struct shard *shard, struct key_ref ref, struct key *ke
 }
 
 bool shard_remove_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, int64_t now_ms) {
+    if (partial_remove(shard, ref, type, name, now_ms)) return true;
     struct key *key = shard_find(shard, ref, now_ms);
     struct field *field = key ? key_field(shard, key, type, name) : NULL;
     if (!field) return false;
@@ -207,6 +209,7 @@ static void add_item(struct shard *shard, struct key_ref ref, struct key *key, u
     struct handle handle;
     handle_make_new(shard, ref, key, hash, name, &handle);
     handle.rank = rank;
+    shard->own_bytes += value.len;
     bool was_live = handle.key && key_live(handle.key);
     handle_begin_change(shard, &handle);
     handle_add(shard, &handle, dot_make(self_of(shard), n), marked_clock(shard, ref.hash), value);
@@ -273,4 +276,5 @@ void shard_remove_items(struct shard *shard, struct key_ref ref, enum key_type t
 void shard_expire(struct shard *shard, struct key_ref ref, int64_t at_ms, int64_t now_ms) {
     struct key *key = shard_find(shard, ref, now_ms);
     if (key) give_expiry(shard, ref, key, at_ms, now_ms);
+    else if (partial_is_open(shard, ref.hash, NULL)) key_write_expiry(shard, ref, at_ms, now_ms);
 }

@@ -1,6 +1,7 @@
 #include <stdlib.h>
 
 #include "gossip/services/far_values.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/replication/lean.h"
 
 #define PATIENCE_MS 20              /* besides a round trip */
@@ -16,6 +17,7 @@ struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
     struct lacked lacked = {.is_known = shard_view_enter(g, shard)};
     if (!lacked.is_known) return lacked;
     lacked.sum = shard_evicted_sum(g->config.shards[shard], key_hash);
+    lacked.was_here = shard_lacks_within(g->config.shards[shard], key_hash, &(struct vclock){0});
     lacked.is_part = shard_lacked_dots(g->config.shards[shard], key_hash, LACKED_DOTS_MAX, &lacked.dots);
     shard_unlock(g->config.shards[shard]);
     if (lacked.dots.len) qsort(lacked.dots.data, lacked.dots.len / sizeof(struct dot), sizeof(struct dot), by_counter);

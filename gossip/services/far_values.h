@@ -20,7 +20,8 @@ enum want_reason { WANT_TO_FILL, WANT_FOR_CLIENT, WANT_SOONER, WANT_REASONS };
 
 struct lacked {
     bool is_known, is_part;
-    uint64_t sum; /* shard_evicted_sum */
+    bool was_here; /* this node has evicted all of it */
+    uint64_t sum;  /* shard_evicted_sum */
     struct buf dots;
 };
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);

@@ -14,12 +14,13 @@
  * A key is **lost** if all members lack it. It is deleted then, so that it is absent for every command. Members are asked once
  * more before that, since a value may have come to them after their answer. If a member cannot be asked, the fetch was **in vain**.
  * That is remembered for a while, so that clients that ask again get their answer at once. But where all nodes evict, a value is safe
- * nowhere, and a member that is away counts as lacking it, unless it has more room than all the others.
+ * nowhere, and a member that is away counts as lacking it, unless it has more room than all the others, or the value has yet to cross from its region.
  *
  * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself.
  *
  * `lock` guards the table of fetches. It is taken last, so shards may be locked. */
 #include "gossip/services/far_values.h"
+#include "gossip/services/holders.h"
 
 #define FETCHES_MAX 4096u /* at one time */
 #define PATIENCE_MS 5     /* besides four round trips */
@@ -97,7 +98,7 @@ static void drop(struct fetches *f, struct fetch *fetch) {
 static void begin_anew(struct fetches *f, struct fetch *fetch, int64_t now_us) {
     fetch->count = fetch->far_turn = fetch->rounds = 0;
     fetch->sum = 0;
-    fetch->rechecks = fetch->has_repeated = fetch->lacked.is_known = false;
+    fetch->rechecks = fetch->has_repeated = fetch->lacked.is_known = fetch->lacked.was_here = false;
     fetch->far = (struct far_wait){0};
     set_state(f, fetch, FETCH_WANTED, now_us);
 }
@@ -127,6 +128,15 @@ bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t n
     pthread_mutex_unlock(&f->lock);
     if (runs) gossip_hurry(g);
     return runs;
+}
+
+bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash) {
+    struct fetches *f = &g->services->fetches;
+    pthread_mutex_lock(&f->lock);
+    const struct fetch *fetch = find(f, key_hash);
+    bool is_crossing = fetch && fetch->far.node && !fetch->rounds;
+    pthread_mutex_unlock(&f->lock);
+    return is_crossing;
 }
 
 uint32_t fetches_filling(struct gossip *g) {
@@ -233,17 +243,9 @@ static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
     g->stats.fetches_sent++;
 }
 
-/* The ghosts of a node with room are no sign of eviction if it has far members. Their values may just not have crossed yet. */
-static bool expects_far_values(const struct gossip *g) {
-    if (gossip_level(g) < LEVEL_FAR_LINKS || !fill_has_room(g)) return false;
-    for (uint32_t i = 0; i < g->known_count; i++)
-        if (!g->known[i]->near) return true;
-    return false;
-}
-
 static uint64_t spared_bytes(const struct gossip *g) {
     uint64_t most = room_of_self(g);
-    if (!all_evict(g) || expects_far_values(g)) return 0;
+    if (!all_evict(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (may_ask(m) && !member_is_away(g, m) && room_of(m) > most) most = room_of(m);
@@ -251,8 +253,11 @@ static uint64_t spared_bytes(const struct gossip *g) {
     return most;
 }
 
-static bool is_spared(const struct asking *a, const struct member *m) {
-    return !member_may_hold(m) || ((!m->up || member_is_away(a->g, m)) && room_of(m) <= a->spared_bytes);
+/* If a value was never here, its ghost is no sign of eviction. It may just not have crossed from another region yet. */
+static bool is_spared(const struct asking *a, const struct fetch *fetch, const struct member *m) {
+    if (!member_may_hold(m)) return true;
+    if (!m->near && gossip_level(a->g) >= LEVEL_FAR_LINKS && !fetch->lacked.was_here) return false;
+    return (!m->up || member_is_away(a->g, m)) && room_of(m) <= a->spared_bytes;
 }
 
 /* All who can be asked have been. */
@@ -267,7 +272,7 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
         const struct member *m = a->g->known[i];
         const struct asked *asked = asked_of(fetch, m->id.node);
         enum reply reply = asked ? asked->reply : REPLY_NONE;
-        if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, m))) continue;
+        if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, fetch, m))) continue;
         r.all_lack = false;
         r.silent += reply == REPLY_NONE && may_ask(m) && (m->near || !stays_near(a->g, fetch));
         r.removed += reply == REPLY_REMOVED && may_ask(m);
@@ -298,7 +303,7 @@ static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
     for (uint32_t i = 0; i < a->g->member_count; i++) {
         struct member *m = a->g->members[i];
         const struct asked *asked = may_ask(m) ? asked_of(fetch, m->id.node) : NULL;
-        bool keeps = !a->spared_bytes || room_of(m) > room_of_self(a->g);
+        bool keeps = !a->spared_bytes || (member_has_flow(a->g, m) && !fetch->lacked.was_here) || room_of(m) > room_of_self(a->g);
         if (!asked || !(rechecks ? keeps : asked->reply == REPLY_NONE || asked->reply == REPLY_REMOVED)) continue;
         if (!rechecks && is_silent_and_far(a->g, asked)) {
             if (!far_node) far_node = m->id.node;
@@ -570,7 +575,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     if (outdated) outdated_tick(g);
     if (complete + outdated && !r->bad && member_has_flow(g, from)) far_pass_on(g, r, keys);
     if (count) fill_answered(g, message_with(r)->bytes.len / count);
-    if (complete && g->config.fetched) g->config.fetched(g->config.arg);
+    if (complete + outdated && g->config.fetched) g->config.fetched(g->config.arg);
     fetches_send(g);
 }
 

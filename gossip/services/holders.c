@@ -7,7 +7,7 @@
 #define LOOK_MS 20
 #define UNLIMITED (UINT32_C(1) << 31) /* beside the index of a replica */
 
-enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, LAGGING = 8 };
+enum { BACKED = 1, ALL_EVICT = 2, ALL_FAR = 4, LAGGING = 8, CUT = 16, FILLS = 32 };
 
 static bool lags(const struct gossip *g, const struct member *m) {
     return !m->near && holdings_are_partial(g, m) && holdings_are_surveyed(m);
@@ -27,6 +27,9 @@ void holders_tick(struct gossip *g) {
         larger += room_of(m) > room_of_self(g);
         lagging += room_of(m) > room_of_self(g) && lags(g, m);
     }
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (!g->known[i]->near && member_may_hold(g->known[i]) && !member_answers(g, g->known[i])) traits |= CUT;
+    if (g->own.stance.fills && g->own.joined) traits |= FILLS;
     atomic_store(&h->count, g->member_count);
     atomic_store(&h->traits, traits | (larger && lagging == larger ? LAGGING : 0));
     h->next_us = g->now.mono_us + LOOK_MS * MS;
@@ -51,5 +54,11 @@ bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uin
     return ghosts_travel(g) && (has_trait(g, BACKED) || shard_ghosts_are_by(shard, key_hash, is_holder, g));
 }
 
+bool gossip_is_cut_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash) {
+    return has_trait(g, CUT) && !shard_ghosts_are_by(shard, key_hash, is_holder, g);
+}
+
+bool gossip_gets_ghosts(const struct gossip *g) { return ghosts_travel(g); }
+bool gossip_gets_all_values(const struct gossip *g) { return has_trait(g, FILLS); }
 bool gossip_peers_are_far(const struct gossip *g) { return has_trait(g, ALL_FAR); }
 bool gossip_holders_lag(const struct gossip *g) { return has_trait(g, LAGGING); }

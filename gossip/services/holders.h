@@ -10,6 +10,12 @@ struct shard;
 
 /* True if the missing values of a key are with members that are heard, so the key exists. Hold the shard's lock. */
 bool gossip_hears_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
+/* True if they are not, and a member of another region is not heard. */
+bool gossip_is_cut_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
+bool gossip_gets_ghosts(const struct gossip *g);     /* the cluster has several regions, and format level 3 */
+bool gossip_gets_all_values(const struct gossip *g); /* this node has room, and fetches the values of all ghosts */
+/* fetch.c: true while a member of another region is sending its first answer for the key. */
+bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash);
 /* True if no peer of this region is heard, so a write that was sent may have arrived only as a ghost. */
 bool gossip_peers_are_far(const struct gossip *g);
 /* True if all larger members that are heard are far and lack values, and have said which. Waiting for them may then never make room. */

@@ -4,9 +4,12 @@
  * that time count.
  *
  * A list that is full drops the writes that all members have had. If too many are left, it joins the closest ones of each shard. WAIT then
- * also needs the values in between. */
+ * also needs the values in between.
+ *
+ * A small node that is full could keep only the last values of a client that has written more than its maxmemory. WAIT needs just these there. */
 #include "gossip/services/written.h"
 
+#include "gossip/members/bundles.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/services.h"
 
@@ -18,9 +21,11 @@
 struct written {
     uint32_t count, cap, taken;
     bool has_earlier, has_dropped;
+    uint64_t bytes, taken_bytes; /* of all large values so far */
     struct listed {
         struct dot_range dots;
         uint32_t shard;
+        uint64_t bytes; /* of the list after the last of these writes */
     } at[];
 };
 
@@ -62,17 +67,19 @@ struct written *written_new(bool has_earlier) {
     return with_room(w, LISTED_LEAST);
 }
 
-/* Joins writes to a shard that have at most `gap` others in between. */
+/* Joins writes to a shard that have at most `gap` others in between. With a gap of 0, no large value may lie in between either. */
 static void join_close(const struct gossip *g, struct written *w, uint64_t gap) {
     uint32_t *latest = mem_zero(g->config.shard_count, sizeof *latest), kept = 0; /* 1 more than a place */
     for (uint32_t i = 0; i < w->count; i++) {
         struct listed next = w->at[i];
-        struct dot_range *before = latest[next.shard] ? &w->at[latest[next.shard] - 1].dots : NULL;
+        struct listed *last = latest[next.shard] ? &w->at[latest[next.shard] - 1] : NULL;
+        struct dot_range *before = last && (gap || last->bytes == next.bytes) ? &last->dots : NULL;
         if (before && dot_replica(before->first) != dot_replica(next.dots.first)) { /* this node has started over */
-            if (next.dots.first.v > before->first.v) *before = next.dots;
+            if (next.dots.first.v > before->first.v) *last = next;
         } else if (before && next.dots.first.v <= before->last.v + 1 + gap && before->first.v <= next.dots.last.v + 1 + gap) {
             if (next.dots.first.v < before->first.v) before->first = next.dots.first;
             if (next.dots.last.v > before->last.v) before->last = next.dots.last;
+            if (next.bytes > last->bytes) last->bytes = next.bytes;
         } else {
             w->at[kept++] = next;
             latest[next.shard] = kept;
@@ -84,10 +91,18 @@ static void join_close(const struct gossip *g, struct written *w, uint64_t gap) 
 
 static bool is_current(const struct gossip *g, const struct listed *l) { return dot_replica(l->dots.first) == g->config.self_index; }
 
-static bool all_have_had(const struct gossip *g, const struct listed *l) {
+static bool would_be_evicted(const struct member *m, const struct written *w, const struct listed *l) {
+    return w && m->stance.declines_values && w->bytes - l->bytes >= room_of(m);
+}
+
+static bool is_held(const struct gossip *g, const struct member *m, const struct written *w, const struct listed *l) {
+    return would_be_evicted(m, w, l) || holdings_cover(g, m, l->shard, l->dots);
+}
+
+static bool all_have_had(const struct gossip *g, const struct written *w, const struct listed *l) {
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (member_may_hold(m) && !(m->present && holdings_cover(g, m, l->shard, l->dots))) return false;
+        if (member_may_hold(m) && !(m->present && is_held(g, m, w, l))) return false;
     }
     return true;
 }
@@ -97,7 +112,7 @@ static void drop_confirmed(struct gossip *g, struct written *w) {
     uint32_t kept = 0;
     if (pthread_mutex_trylock(&g->lock) != 0) return;
     for (uint32_t i = 0; i < w->count; i++)
-        if (is_current(g, &w->at[i]) && !all_have_had(g, &w->at[i])) w->at[kept++] = w->at[i];
+        if (is_current(g, &w->at[i]) && !all_have_had(g, w, &w->at[i])) w->at[kept++] = w->at[i];
     w->has_dropped = w->has_dropped || kept < w->count;
     w->count = kept;
     for (uint32_t i = 0; i < g->member_count; i++)
@@ -119,14 +134,19 @@ static void add(struct gossip *g, struct written **list, struct listed next) {
 }
 
 void written_note(struct gossip *g, struct written **list, uint32_t shard) {
-    add(g, list, (struct listed){shard_dots_since_mark(g->config.shards[shard]), shard});
+    uint64_t bytes = shard_bytes_since_mark(g->config.shards[shard]);
+    if (bytes >= LARGE_VALUE_BYTES) (*list)->bytes += bytes;
+    add(g, list, (struct listed){shard_dots_since_mark(g->config.shards[shard]), shard, (*list)->bytes});
 }
 
 void written_take(struct gossip *g, struct written **list, struct written *from) {
     if (!from) return;
     if (!*list) *list = written_new(false);
     (*list)->has_earlier |= from->has_earlier;
-    for (; from->taken < from->count; from->taken++) add(g, list, from->at[from->taken]);
+    (*list)->bytes += from->bytes - from->taken_bytes;
+    from->taken_bytes = from->bytes;
+    for (; from->taken < from->count; from->taken++)
+        add(g, list, (struct listed){from->at[from->taken].dots, from->at[from->taken].shard, (*list)->bytes});
 }
 
 /* ------------------------------------------------------------------ waiting */
@@ -142,7 +162,7 @@ static bool next_awaited(const struct gossip *g, const struct awaited_writes *a,
     if ((a->list && !a->list->has_earlier) || *at == listed + a->count) return false;
     const struct gossip_mark *mark = &a->marks[(*at)++ - listed];
     bool is_less = a->list && mark->shard < l->shards && l->unlisted[mark->shard] < mark->counter;
-    *out = (struct listed){dots_after(g->config.self_index, 0, is_less ? l->unlisted[mark->shard] : mark->counter), mark->shard};
+    *out = (struct listed){dots_after(g->config.self_index, 0, is_less ? l->unlisted[mark->shard] : mark->counter), mark->shard, 0};
     return true;
 }
 
@@ -151,7 +171,7 @@ bool written_is_held(const struct gossip *g, const struct member *m, const struc
     struct listed l;
     if (!m->replication->holdings && !holdings_are_partial(g, m)) return true;
     for (size_t at = 0; next_awaited(g, writes, &at, &l);)
-        if (!holdings_cover(g, m, l.shard, l.dots)) return false;
+        if (!is_held(g, m, writes->list, &l)) return false;
     return !writes->list || !writes->list->has_dropped || m->replication->told.joined || !holdings_are_partial(g, m);
 }
 
@@ -161,7 +181,7 @@ static int64_t ask(struct gossip *g, struct member *m, const struct awaited_writ
     int64_t count = 0;
     for (size_t at = 0; next_awaited(g, writes, &at, &l);) {
         struct dot_set gaps = {0};
-        holdings_find_gaps(g, m, l.shard, l.dots, &gaps);
+        if (!would_be_evicted(m, writes->list, &l)) holdings_find_gaps(g, m, l.shard, l.dots, &gaps);
         if (gaps.count) holdings_ask(g, m, l.shard, l.dots, query);
         count += gaps.count;
         dot_set_fini(&gaps);

@@ -130,6 +130,8 @@ struct dot_range shard_dots_since_mark(const struct shard *shard) {
     return dots_after(shard->config.self, shard->own_marked, shard_own(shard));
 }
 
+uint64_t shard_bytes_since_mark(const struct shard *shard) { return shard->own_bytes; }
+
 struct dot_set *shard_dots_elsewhere(struct shard *shard) {
     shard_assert_held(shard);
     return &cache_of(shard)->dots_elsewhere;

@@ -39,6 +39,7 @@ void shard_find_had(const struct shard *shard, const struct dot_set *asked, stru
 void shard_drop_lacked(const struct shard *shard, struct dot_set *set);
 /* The own writes since shard_mark_own. */
 struct dot_range shard_dots_since_mark(const struct shard *shard);
+uint64_t shard_bytes_since_mark(const struct shard *shard); /* of their values. Short ones may be left out */
 
 /* Values that other members have, besides those of shard_set_elsewhere. The caller may change the set. */
 struct dot_set *shard_dots_elsewhere(struct shard *shard);

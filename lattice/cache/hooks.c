@@ -1,5 +1,6 @@
 /* Passes the changes that storage and merges tell (storage/hooks.h) on to the features. */
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/partial.h"
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
 
@@ -35,9 +36,14 @@ static void element_changed(struct shard *shard, const struct handle *handle, ui
         field_changed(shard, handle);
 }
 
+/* For clients, a key neither begins nor ends while some of its values are on their way. */
+static bool lives_as_ghost(const struct shard *shard, uint64_t hash, bool live) {
+    return watched_awaited(shard, hash) || (partial_is_open(shard, hash, NULL) && (live || key_is_partial(shard, hash)));
+}
+
 static void key_changed(struct shard *shard, const struct key *key, uint64_t hash, bool was_live, bool has_new_verdict) {
     bool live = key_live(key);
-    if (cache_of(shard)->watched && live != was_live && !watched_awaited(shard, hash)) watched_lives(shard, key, hash, live);
+    if (cache_of(shard)->watched && live != was_live && !lives_as_ghost(shard, hash, live)) watched_lives(shard, key, hash, live);
     if (has_new_verdict) expiry_note_due(shard, key, hash);
     if (cache_of(shard)->held.keys.count) held_changed(shard, key, hash);
     if (shard->spill && !(live && was_live)) spill_review(shard, hash);

@@ -33,15 +33,15 @@ static bool is_item(const struct ghost *ghost) {
 }
 
 /* For peers, the write also removes this node's earlier writes to the element. So it removes all of the element here. */
-static void remove_item(struct shard *shard, const struct ghost *ghost, int64_t now_ms) {
-    struct key *key = shard_key_by_hash(shard, ghost->key_hash);
+void lacked_remove(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes name, int64_t now_ms) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
     struct handle handle;
     uint64_t n = next_dot(shard, now_ms);
-    ghosts_drop_if(shard, ghost->key_hash, ghost->field_hash, see_and_remove, (const void *)&shard);
+    ghosts_drop_if(shard, key_hash, field_hash, see_and_remove, (const void *)&shard);
     bool was_live = key && key_live(key);
-    bool found = key && handle_find(shard, key, ghost->key_hash, ghost->field_hash, (struct bytes){0}, &handle);
+    bool found = key && handle_find(shard, key, key_hash, field_hash, name, &handle);
     if (found) clear_element(shard, &handle, NULL);
-    log_mutation(shard, n, ghost->key_hash, ghost->field_hash, (struct bytes){0});
+    log_mutation(shard, n, key_hash, field_hash, name);
     if (found) handle_settle(shard, &handle, was_live);
 }
 
@@ -54,7 +54,7 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
         if (!is_item(&ghost)) return false;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost); w = ghosts_of(shard, key_hash))
-        remove_item(shard, &ghost, now_ms);
+        lacked_remove(shard, key_hash, ghost.field_hash, (struct bytes){0}, now_ms);
     return true;
 }
 

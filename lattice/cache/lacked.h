@@ -18,6 +18,9 @@ enum purged shard_lacked_purged(const struct shard *shard, uint64_t key_hash);
 /* For a key that is due: true if a missing value may last longer. A node that has the values removes the key, or this one when they have come. */
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
 
+/* One write that removes an element with its ghosts. The name may be empty if it is not known. */
+void lacked_remove(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes name, int64_t now_ms);
+
 /* shard_end_lost for a node that evicts nothing. If only items, entries or members are lost that never came, it removes these and keeps
  * the rest, as if their writes had been lost. False: it has done nothing. */
 bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);

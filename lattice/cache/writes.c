@@ -3,7 +3,9 @@
 #include <math.h>
 
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/partial.h"
 #include "lattice/cache/shortcuts.h"
+#include "lattice/storage/ghosts.h"
 #include "lattice/values/score.h"
 
 void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
@@ -19,7 +21,7 @@ void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
 struct key *shard_peek(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key = shard_key_by_ref(shard, ref);
-    if (!key || !key_visible(key, now_ms) || key_is_partial(shard, ref.hash)) return NULL;
+    if (!key || !key_visible(key, now_ms) || (key_is_partial(shard, ref.hash) && !partial_is_open(shard, ref.hash, NULL))) return NULL;
     return held_may_hide(&cache_of(shard)->held, now_ms) && held_is_hidden(shard, ref.hash) ? NULL : key;
 }
 
@@ -76,7 +78,7 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     }
     if (held_may_hide(&cache_of(shard)->held, now_ms) && held_is_hidden(shard, ref.hash)) at_ms = INT64_MIN;
     bool stays = !key || at_ms > now_ms || keeps_terms || !key_has_leftovers(key) || awaits_expiry(shard, key, now_ms);
-    stays = stays && !key_lacks_values(shard, key, ref.hash);
+    if (key_lacks_values(shard, key, ref.hash)) stays = partial_is_open(shard, ref.hash, &at_ms);
     choose_marks(shard, stays ? at_ms : INT64_MIN, now_ms);
     if (stays) return key;
     if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms))
@@ -141,6 +143,8 @@ static void write_dotted(struct shard *shard, struct key_ref ref, struct key *ke
     handle_begin_change(shard, &handle);
     handle_add(shard, &handle, dot_make(self_of(shard), n), clock, value);
     handle_end_change(shard, &handle);
+    if (partial_is_open(shard, ref.hash, NULL)) ghosts_drop_if(shard, ref.hash, field_hash, see_and_remove, (const void *)&shard);
+    shard->own_bytes += patch ? patch->bytes.len : value.len;
     if (patch && patch->is_patchable) patchable_release(value, NULL);
     log_write(shard, n, ref.hash, field_hash, field, patch && patch->record.base ? &patch->record : NULL);
     if (cache_of(shard)->watched) end_watched(shard, &handle, before);

@@ -49,6 +49,7 @@ struct ghosts {
     struct sorted strings;      /* key hash, dot, hash */
     struct sorted others;       /* key hash, field hash, dot, hash */
     struct sorted partial;      /* hashes of keys that are partial; some may be so no longer */
+    struct sorted opened;       /* partial keys that a command is using (cache/partial.h) */
     uint64_t timed;             /* expiries among the ghosts */
     uint64_t learned;           /* ghosts that peers sent; read without the lock, so atomic */
     uint32_t *busy, busy_count; /* replicas with long counters (ghosts.c) */
@@ -62,6 +63,7 @@ struct shard {
     pthread_mutex_t lock;
     uint64_t last_read;                /* atomic: see shard_is_hot */
     uint64_t own_marked;               /* see shard_mark_own */
+    uint64_t own_bytes;                /* see shard_bytes_since_mark */
     struct latch latch;                /* readers.h */
     uint64_t lock_waits, shared_reads; /* read without the lock, so atomic */
 #ifdef LOCKS_CHECKED

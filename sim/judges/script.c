@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define NOT_FOUND "-ERR Function not found"
@@ -19,11 +18,9 @@
 
 void script_writes(struct run *r, uint32_t index, const char *string, const char *hash, const char *sorted, const char *number) {
     struct rng *rng = world_rng(r->world);
-    /* A server would wait in the middle of a script for a key that was not declared, which one thread cannot do. */
-    bool declares = excuse(EXCUSE_EVICTED_NOT_AWAITED, far_value_is_coming(r, index, hash));
-    if (!declares && rng_percent(rng, 20)) {
+    if (rng_percent(rng, 20)) {
         client_ask(r, index, 4, (const char *[]){"EVAL", NAMES "redis.call('DEL', z) return redis.call('DEL', h, s)", "1", string});
-    } else if (declares || rng_percent(rng, 50)) {
+    } else if (rng_percent(rng, 50)) {
         client_ask(r, index, 7, (const char *[]){"EVAL", EACH("KEYS[1]", "KEYS[2]", "KEYS[3]"), "3", string, hash, sorted, number});
     } else {
         client_ask(r, index, 5, (const char *[]){"EVAL", NAMES EACH("s", "h", "z"), "1", string, number});

@@ -1,155 +1,7 @@
-/* Clients of three nodes on the simulated clock: waits that follow the round trip, ask-peers, and revocations that overtake deltas.
- * The client a uses node 0. The clients d and e use nodes 1 and 2, which are in another region. */
+/* Clients in two regions: waits that follow the round trip, ask-peers, and revocations that overtake deltas. */
+#include "test/unit/net_far.h"
+
 #include "gossip/trips.h"
-#include "test/unit/net_talk.h"
-
-enum { NODES = 3, WAY_MS = 75, TRIP_MS = 2 * WAY_MS, FLYING_MAX = 4096 };
-
-static struct site {
-    struct place_to_be *place;
-    struct {
-        int to;
-        bool is_new, broadcasts;
-    } links[16];
-} sites[NODES];
-
-static struct flying {
-    int to;
-    int64_t at_us;
-    struct buf frame;
-} flying[FLYING_MAX];
-static size_t flying_count, far_bytes;
-static bool is_cut; /* between the regions */
-static struct client d, e;
-
-static enum status dial(void *self, int link, const char *address, bool broadcasts) {
-    struct site *site = self;
-    assert_in_range(link, 0, 15);
-    site->links[link].to = address[1] - '0';
-    site->links[link].is_new = true;
-    site->links[link].broadcasts = broadcasts;
-    return STATUS_OK;
-}
-
-static void hangup(void *self, int link) {
-    struct site *site = self;
-    site->links[link].is_new = site->links[link].broadcasts = false;
-}
-
-static enum status send_frame(void *self, int link, struct bytes frame) {
-    const struct site *site = self;
-    bool is_far = site == sites || site->links[link].to == 0;
-    if (is_far && is_cut) return STATUS_OK;
-    assert_true(flying_count < FLYING_MAX);
-    flying[flying_count] = (struct flying){.to = site->links[link].to, .at_us = mono_us + (is_far ? WAY_MS * 1000 : 0)};
-    buf_put_bytes(&flying[flying_count++].frame, frame);
-    far_bytes += is_far ? frame.len : 0;
-    return STATUS_OK;
-}
-
-static void broadcast(void *self, struct bytes frame) {
-    for (int link = 0; link < 16; link++)
-        if (((struct site *)self)->links[link].broadcasts) send_frame(self, link, frame);
-}
-
-static void wire_up(struct node_config *node, struct config *options) {
-    static const char *const addresses[NODES] = {"n0:1", "n1:1", "n2:1"};
-    size_t index = node->node_id - 1;
-    read_config_file(node, options);
-    node->gossip.transport = (struct transport_port){dial, hangup, send_frame, broadcast, &sites[index]};
-    node->gossip.address = addresses[index];
-    node->gossip.join = addresses[(index + 1) % NODES];
-    node->gossip.region = index ? "west" : "east";
-}
-
-static void step(int node, struct gossip_event event) { gossip_step(sites[node].place->node->gossip, &event, now(NULL)); }
-
-static void deliver(void) {
-    size_t kept = 0;
-    for (size_t i = 0; i < flying_count; i++) {
-        struct flying one = flying[i];
-        if (one.at_us > mono_us) {
-            flying[kept++] = one;
-            continue;
-        }
-        step(one.to, (struct gossip_event){.kind = GOSSIP_FRAME, .frame = buf_bytes(&one.frame)});
-        buf_fini(&one.frame);
-    }
-    flying_count = kept;
-}
-
-static void pass_ms(int ms) {
-    for (; ms > 0; ms--, mono_us += 1000) {
-        for (int node = 0; node < NODES; node++) {
-            for (int link = 0; link < 16; link++) {
-                if (!sites[node].links[link].is_new) continue;
-                sites[node].links[link].is_new = false;
-                step(node, (struct gossip_event){.kind = GOSSIP_UP, .link = link});
-            }
-            node_flush(sites[node].place->node);
-            step(node, (struct gossip_event){.kind = GOSSIP_TICK});
-        }
-        deliver();
-    }
-}
-
-static int begin(void **state) {
-    memset(sites, 0, sizeof sites);
-    before_place_opens = wire_up;
-    is_cut = false;
-    place_number = 1;
-    begin_talk(state);
-    sites[0].place = p;
-    for (place_number = 2; place_number <= NODES; place_number++) sites[place_number - 1].place = open_place("");
-    come(&d, &sites[1].place->worker, 4);
-    come(&e, &sites[2].place->worker, 5);
-    pass_ms(5000);
-    return 0;
-}
-
-static int end(void **state) {
-    while (flying_count) buf_fini(&flying[--flying_count].frame);
-    go(&d);
-    go(&e);
-    for (int node = 1; node < NODES; node++) close_place(sites[node].place);
-    return end_talk(state);
-}
-
-static struct gossip_stats stats_of(int node) {
-    struct gossip_stats stats;
-    gossip_stats(sites[node].place->node->gossip, &stats);
-    return stats;
-}
-
-/* The other region does not hear of these writes. Later deltas of their shards wait for a pull there. */
-static void write_unheard(struct client *who, const char *commands) {
-    is_cut = true;
-    answer(who, commands);
-    pass_ms(30);
-    is_cut = false;
-}
-
-/* Lets time pass until the client a has its reply. */
-static void replies_within(int ms, const char *command, const char *want) {
-    const char *got = answer(&a, command);
-    for (; ms > 0 && !*got; ms--) {
-        pass_ms(1);
-        got = answer(&a, "");
-    }
-    expect(command, got, want);
-}
-
-static void all_say(const char *commands, const char *want) {
-    struct client *const all[NODES] = {&a, &d, &e};
-    pass_ms(4000);
-    for (int node = 0; node < NODES; node++) {
-        atomic_bool *asks = &sites[node].place->node->asks;
-        bool asked = atomic_exchange(asks, false);
-        talk(all[node], commands, want);
-        atomic_store(asks, asked);
-        assert_int_equal(gossip_digest(sites[node].place->node->gossip, -1), gossip_digest(p->node->gossip, -1));
-    }
-}
 
 /* ------------------------------------------------------------------- waits */
 
@@ -194,6 +46,12 @@ static void a_partition_deletes_no_value_that_has_yet_to_cross(void **state) {
     assert_true(atomic_load(&p->node->memory.ghosts));
     is_cut = true;
     pass_ms(15000);
+    p->node->room.stays_empty = true; /* as a node that is full */
+    room_follow(p->node);
+    replies_within(2000, "GET page", "nil");
+    pass_ms(3000);
+    p->node->room.stays_empty = false;
+    room_follow(p->node);
     is_cut = false;
     pass_ms(15000);
     for (int i = NODES; i--;) talk(clients[i], "EXISTS k page; STRLEN page", ":2 :1000000");
@@ -280,8 +138,6 @@ static void no_copy_is_written_or_repeated_on_an_idle_link(void **state) {
     assert_int_equal(stats_of(0).express_sent, 40);
     assert_int_equal(stats_of(1).express_written + stats_of(2).express_written, 0);
 }
-
-#define FAR(test, config) cmocka_unit_test_prestate_setup_teardown(test, begin, end, (char[]){config})
 
 int main(void) {
     const struct CMUnitTest tests[] = {

@@ -154,6 +154,14 @@ TEST(wait_makes_a_full_peer_fetch_the_values_of_this_client_only) {
     close_both();
 }
 
+TEST(wait_makes_a_small_peer_fetch_no_more_than_it_can_keep) {
+    open_both("", SMALL);
+    for (int i = 0; i < 200; i++) send_ghost(page_name(i), true);
+    assert_string_equal(finish(a, "WAIT 1 50000"), ":1\r\n");
+    assert_int_equal(b->node->gossip->stats.fetches_answered, 600000 / PAGE_BYTES);
+    close_both();
+}
+
 TEST(wait_for_small_writes_between_the_ghosts_of_others_takes_one_round_trip) {
     for (int evicts = 0; evicts < 2; evicts++) {
         open_both(evicts ? LARGE : "", LARGE);
@@ -324,6 +332,7 @@ int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(wait_makes_a_full_peer_fetch_the_values_of_this_client_only),
+        cmocka_unit_test(wait_makes_a_small_peer_fetch_no_more_than_it_can_keep),
         cmocka_unit_test(wait_for_small_writes_between_the_ghosts_of_others_takes_one_round_trip),
         cmocka_unit_test(a_ghost_is_not_forgotten_among_many_later_writes),
         cmocka_unit_test(a_node_that_stops_counts_ghosts_as_unconfirmed_until_they_are_fetched),

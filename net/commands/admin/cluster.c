@@ -160,6 +160,7 @@ static void anneal_await(struct call *call) {
         return;
     }
     if (!call_deadline(call, call->argv[3], now_us, &deadline_us)) return;
+    call->session->has_awaited = true;
     bool reached = gossip_reaches(call->node->gossip, &token, deadline_us);
     if (reached || now_us >= deadline_us) resp_integer(call->out, reached);
     else call_park(call, &TOKEN, deadline_us);

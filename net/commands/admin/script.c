@@ -252,7 +252,7 @@ static struct script_job *job_new(const struct call *call) {
     j->job = (struct job){.refs = 1, .run = job_run, .free = job_free};
     j->worker.host = s->host;
     j->session = (struct session){.host = s->host, .worker = &j->worker, .id = s->id, .resp3 = s->resp3, .background = true,
-                                  .database = s->database};
+                                  .database = s->database, .has_awaited = s->has_awaited};
     login_copy(&j->session, s);
     if (s->visit) {
         j->session.visit = &j->visit;

@@ -25,6 +25,7 @@
 #include "core/bytes.h"
 #include "net/clients/counts.h"
 #include "net/commands/engine/keys.h"
+#include "net/commands/engine/partial.h"
 #include "net/node.h"
 #include "net/reply.h"
 
@@ -51,6 +52,7 @@ struct call {
     bool reads_only, is_full; /* its script may not write, or may not begin to add data */
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
     enum { LATE_HERE, LATE_COMING, LATE_FAILED } late : 8; /* see call_has_late */
+    bool has_opened;        /* partial keys (partial.c) */
     bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
     uint8_t database;       /* the stored database of its keys */
     const uint8_t *first_key; /* the text of the first key if it is stored under another name, which first_ref has; or NULL */
@@ -138,6 +140,7 @@ struct command {
     void (*describe)(const struct call *call, struct description *d); /* adds what depends on options. The arity is right; nothing else need be */
     bool (*is_secret)(const struct call *call, size_t i); /* a rule of secrets.h */
     struct event_names events;
+    struct partial_use partial;
     enum span span;
     enum split split;
     bool watches; /* WATCH */

@@ -11,7 +11,7 @@
  * member has an SSD and `noeviction`.
  *
  * A command that needs less than the value (keys.h) runs at once if a node without a limit has all values, or if the writer of a far value is heard.
- * Otherwise the key may be lost, and so absent, which only a fetch finds out.
+ * Otherwise the key may be lost, and so absent, which only a fetch finds out. partial.h has the commands that need only some elements.
  *
  * A transaction or a script waits for all keys that it declares before it begins. A key that it names later is fetched **in place**: it may have
  * written already, so it keeps its shards locked, and says that it is slow. */
@@ -24,6 +24,7 @@
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/steps.h"
+#include "net/options.h"
 #include "net/tier/tier.h"
 
 #define ROOM_LOOK_US 2000
@@ -120,6 +121,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     struct shard *shard = call->node->shards[index];
     if (!call->session && call->node->tier) tier_read_now(call->node->tier, index, ref.hash); /* no client's thread runs it */
     enum lack lack = lack_of(call, use_need(use), shard, ref);
+    if (lack != LACKS_NOTHING && partial_is_enough(call, use)) lack = LACKS_NOTHING;
     bool is_spilled = lack != LACKS_NOTHING && shard_is_spilled(shard, ref.hash), strict = is_spilled || (lack != LACKS_NOTHING && is_strict(call, use->flags));
     if (is_spilled && call->command->flags & COMMAND_READ && !shard_wants(shard, ref.hash)) tier_count_hit(call->node->tier);
     bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && node_fetch(call->node, index, ref.hash, call->mono_us);
@@ -192,6 +194,8 @@ static void say_slow(const struct call *call, bool slow) {
     if (slow && s->takes_long) s->takes_long(s->owner);
 }
 
+static bool has_written(const struct call *call) { return !call->holding || call->holding->writes; } /* a transaction may have */
+
 static int64_t mono_us(const struct node *node) { return node->clock.now(node->clock.self).mono_us; }
 
 /* Returns `has_come`. */
@@ -200,6 +204,13 @@ static bool tidy_up(const struct call *call, uint32_t index, bool has_come) {
     if (has_come && events_collected && call->session) command_notify_plainly(call);
     if (shard_has_void(shard)) shard_remove_void(shard, call->now_ms, gossip_removes_expired(call->node->gossip));
     return has_come;
+}
+
+/* A long value may take any time to cross a link, and that must not leave a script half done. */
+static bool gives_up(const struct call *call, uint64_t hash, int64_t waited_us) {
+    if (waited_us < patience_us(call, true)) return false;
+    return !has_written(call) || config_is_set(call->session->host->config, OPTION_EVICTED_WRITES_MS) ||
+           !gossip_value_is_crossing(call->node->gossip, hash);
 }
 
 /* Only a server has other threads, which can fetch meanwhile. False: the value has not come. */
@@ -216,7 +227,7 @@ static bool fetch_in_place(const struct call *call, uint32_t index, uint64_t has
     int64_t began_us = mono_us(node), now_us = began_us;
     enum fetch_news news;
     say_slow(call, true);
-    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, now_us - began_us >= patience_us(call, true))) == FETCH_COMING) {
+    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, gives_up(call, hash, now_us - began_us))) == FETCH_COMING) {
         int64_t sleep_us = IN_PLACE_US_LEAST + (now_us - began_us) / 8;
         nanosleep(&(struct timespec){.tv_nsec = 1000 * (sleep_us < IN_PLACE_US_MOST ? sleep_us : IN_PLACE_US_MOST)}, NULL);
         now_us = mono_us(node);
@@ -233,7 +244,9 @@ enum verdict evicted_prepare(struct call *call, const struct description *d) {
         uint32_t index = use_shard(call, use, &ref);
         enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
         if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
-        if (!fetch_in_place(call, index, ref.hash)) return refuse(call);
+        bool can_run = partial_effect_of(call, use) != PARTIAL_WRONG;
+        if (can_run && (!call->in_script || partial_is_enough(call, use))) continue; /* EXEC has waited for its keys */
+        if (!fetch_in_place(call, index, ref.hash) && !(can_run && has_written(call))) return refuse(call);
     }
     return GATE_RUN;
 }

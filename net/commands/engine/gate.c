@@ -176,6 +176,7 @@ enum verdict gate_admit(struct call *call) {
 
 static bool has_busy(const struct call *call) { return node_has_busy_keys(call->node, call->now_ms); }
 static bool evicts(const struct call *call) { return atomic_load_explicit(&call->node->memory.evicts, memory_order_relaxed); }
+static bool may_be_partial(const struct call *call) { return evicts(call) && call->command->partial.rule; }
 static bool asks(const struct call *call) { return atomic_load_explicit(&call->node->asks, memory_order_relaxed); }
 static bool has_revoked(const struct call *call) { return node_has_revoked(call->node); }
 static bool has_purges(const struct call *call) { return purges_heard(&call->node->purges); }
@@ -202,7 +203,8 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     X(asks, ask_prepare, true)                                                                                                             \
     X(has_revoked, revoked_prepare, true)                                                                                                  \
     X(has_purges, purged_prepare, true)                                                                                                    \
-    X(deletes_finally, final_prepare, false)
+    X(deletes_finally, final_prepare, false)                                                                                               \
+    X(may_be_partial, partial_prepare, true)
 
 static bool needs_preparing(const struct call *call) {
 #define X(is_active, prepare, spares_shared)                                                                                               \
@@ -222,6 +224,7 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
 
 /* -------------------------------------------------------- after the handler */
 
+static bool has_opened(const struct call *call) { return call->has_opened; }
 static bool has_finals(const struct call *call) { return call->finals; }
 static bool has_events(const struct call *call) { return events_collected && call->session; }
 static bool is_tracked(const struct call *call) { return call->session && call->session->tracking && call->command->flags & COMMAND_READ; }
@@ -265,6 +268,7 @@ static void report_reads(struct call *call, const struct description *d) {
 
 /* X(is_active, finish) */
 #define FINISHES(X)                                                                                                                        \
+    X(has_opened, partial_finish)                                                                                                          \
     X(has_finals, final_finish)                                                                                                            \
     X(has_events, tell_events)                                                                                                             \
     X(is_tracked, track_reads)                                                                                                             \

@@ -13,6 +13,9 @@ enum verdict revoked_prepare(struct call *call, const struct description *d);
 /* Sets call->finals if keys of the call fit the option. The handler and final_finish must follow then. */
 enum verdict final_prepare(struct call *call, const struct description *d);
 void final_finish(struct call *call, const struct description *d);
+/* Sets call->has_opened if keys of the call are partial. The handler and partial_finish must follow then. */
+enum verdict partial_prepare(struct call *call, const struct description *d);
+void partial_finish(struct call *call, const struct description *d);
 /* For a call that finds no room, with nothing locked. GATE_REFUSE appends no reply. */
 enum verdict evicted_await_room(struct call *call);
 enum verdict busy_prepare(struct call *call, const struct description *d);

@@ -63,6 +63,7 @@ bool find_pending(const struct stream *s, uint64_t group, struct stream_id id, s
 #define LOST_MS INT64_C(86400000) /* an entry that has not come for a day was lost with the nodes that had it */
 
 bool may_arrive(const struct call *call, const struct stream *s, const struct group_pending *pending) {
+    if (partial_is_open(s->place.shard, s->place.ref.hash, NULL)) return true;
     return pending->counter && call->now_ms - pending->time_ms < LOST_MS &&
            !shard_has_heard_of(s->place.shard, pending->writer, pending->counter);
 }
@@ -404,6 +405,6 @@ static const struct command rows[] = {
     {"xgroup|setid", xgroup_setid, -5, COMMAND_WRITE | COMMAND_NO_NUMBER, USES("RW update 2"), "", GROUP_ID "[ENTRIESREAD entries-read]", "5.0.0", "O(1)",
      "Let a consumer group go on behind another id", TELLS("xgroup-setid")},
     {"xack", cmd_xack, -4, COMMAND_WRITE | COMMAND_LOOKS, USES("RW update 1"), "fast", "key group id [id ...]", "5.0.0", "O(log(N)) for each id",
-     "Acknowledge entries, so that they are no longer pending"},
+     "Acknowledge entries, so that they are no longer pending", PARTIAL(KEY_STREAM, partial_exact)},
 };
 COMMAND_TABLE(group_commands, "stream", rows);

@@ -113,6 +113,7 @@ struct search {
     const struct group_position *position;
     struct stream_id last; /* what the group delivered last */
     uint64_t index;        /* of the entry that is looked at */
+    uint64_t passed;       /* the first new entry that must wait; UINT64_MAX: there was none */
     struct group_entry entry;
     uint32_t left;         /* so many more entries may be looked at that were delivered */
 };
@@ -124,7 +125,7 @@ static struct search search_from(const struct stream *s, const struct group *g, 
     struct stream_id from = shard_unread_from(s->place.shard, s->place.ref.hash, g->hash, &g->position), base = g->position.base;
     if (stream_id_compare(from, base) <= 0 && next_id(&base)) from = base;
     return (struct search){.stream = s, .position = &g->position, .last = group_last(&g->position), .index = entries_below(s, from),
-                           .left = waits ? SEARCH_MAX : UINT32_MAX};
+                           .passed = UINT64_MAX, .left = waits ? SEARCH_MAX : UINT32_MAX};
 }
 
 /* Finds the next entry, which may be the present one. Returns false if there is none, or if the search takes too long. */
@@ -132,7 +133,10 @@ static bool find_next(const struct call *call, struct search *search) {
     const struct stream *s = search->stream;
     for (; search->index < s->length; search->index++) {
         search->entry = entry_for_group(call, s, search->index);
-        if (stream_id_compare(search->entry.id, search->last) > 0 || !group_has_delivered(search->position, &search->entry)) return true;
+        bool is_new = stream_id_compare(search->entry.id, search->last) > 0 || !group_has_delivered(search->position, &search->entry);
+        if (is_new && !entry_must_wait(s, search->index)) return true;
+        if (is_new && search->passed > search->index) search->passed = search->index;
+        if (search->passed <= search->index) continue; /* the next search could not go on from here */
         if (!search->left) return false;
         search->left--;
     }
@@ -143,7 +147,8 @@ static bool find_next(const struct call *call, struct search *search) {
 static void note_search(const struct search *search, uint64_t group) {
     const struct stream *s = search->stream;
     struct stream_id from = group_last(search->position);
-    if (search->index < s->length) from = id_of(entry_at(s, search->index));
+    uint64_t index = search->passed < search->index ? search->passed : search->index;
+    if (index < s->length) from = id_of(entry_at(s, index));
     else next_id(&from);
     shard_read_up_to(s->place.shard, s->place.ref.hash, group, search->position, from);
 }
@@ -390,6 +395,6 @@ static const struct command rows[] = {
     {"xreadgroup", cmd_xreadgroup, -7, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_WAITS, USES("RO access STREAMS+4:-1,1,2"), "",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]", "5.0.0",
      "O(log(N)+M) for each stream with M entries returned, and with CLAIM O(P) for P pending entries", "Get entries that no other consumer of the group gets, or wait for some",
-     .describe = describe_streams},
+     .describe = describe_streams, PARTIAL(KEY_STREAM, partial_delayed)},
 };
 COMMAND_TABLE(group_read_commands, "stream", rows);

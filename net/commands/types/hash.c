@@ -5,6 +5,11 @@ static struct field *field_of(const struct place *place, struct bytes name) {
     return place->key ? key_field(place->shard, place->key, KEY_HASH, name) : NULL;
 }
 
+static bool has_field(const struct place *place, struct bytes name) {
+    if (field_of(place, name)) return true;
+    return partial_is_open(place->shard, place->ref.hash, NULL) && partial_lacks(place->shard, place->ref.hash, KEY_HASH, name);
+}
+
 static void reply_value(struct call *call, const struct place *place, const struct field *field) {
     struct scratch scratch;
     if (field)
@@ -26,7 +31,7 @@ static bool set_fields(struct call *call, int64_t *added) {
     *added = 0;
     for (size_t i = 2; i < call->argc; i += 2) {
         if (i > 2) call_place_again(call, &place);
-        *added += field_of(&place, call->argv[i]) == NULL;
+        *added += !has_field(&place, call->argv[i]);
         shard_set_field(place.shard, place.ref, call->argv[i], call->argv[i + 1], call->now_ms);
     }
     return true;
@@ -51,7 +56,7 @@ static void cmd_hmset(struct call *call) {
 static void cmd_hsetnx(struct call *call) {
     struct place place;
     if (!hash_at(call, &place)) return;
-    bool there = field_of(&place, call->argv[2]) != NULL;
+    bool there = has_field(&place, call->argv[2]);
     if (!there) shard_set_field(place.shard, place.ref, call->argv[2], call->argv[3], call->now_ms);
     resp_integer(call->out, !there);
 }
@@ -100,7 +105,7 @@ static void cmd_hlen(struct call *call) {
 
 static void cmd_hexists(struct call *call) {
     struct place place;
-    if (hash_at(call, &place)) resp_integer(call->out, field_of(&place, call->argv[2]) != NULL);
+    if (hash_at(call, &place)) resp_integer(call->out, has_field(&place, call->argv[2]));
 }
 
 static void cmd_hstrlen(struct call *call) {
@@ -177,25 +182,30 @@ static void cmd_hscan(struct call *call) { call_scan_fields(call, KEY_HASH); }
 
 static const struct command rows[] = {
     {"hset", cmd_hset, -4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW update 1"), "fast", "key field value [field value ...]", "2.0.0",
-     "O(N) for N fields", "Set fields of a hash"},
+     "O(N) for N fields", "Set fields of a hash", PARTIAL(KEY_HASH, partial_exact)},
     {"hmset", cmd_hmset, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast", "key field value [field value ...]", "2.0.0",
-     "O(N) for N fields", "Set fields of a hash (the old name of HSET)", .outdated = {"4.0.0", "HSET"}},
-    {"hsetnx", cmd_hsetnx, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key field value", "2.0.0", "O(1)", "Set a field unless it exists"},
-    {"hget", cmd_hget, 3, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key field", "2.0.0", "O(1)", "Get the value of a field"},
-    {"hmget", cmd_hmget, -3, COMMAND_READ, USES("RO access 1"), "fast", "key field [field ...]", "2.0.0", "O(N) for N fields", "Get the values of many fields"},
+     "O(N) for N fields", "Set fields of a hash (the old name of HSET)", .outdated = {"4.0.0", "HSET"}, PARTIAL(KEY_HASH, partial_exact)},
+    {"hsetnx", cmd_hsetnx, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key field value", "2.0.0", "O(1)", "Set a field unless it exists",
+     PARTIAL(KEY_HASH, partial_exact)},
+    {"hget", cmd_hget, 3, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key field", "2.0.0", "O(1)", "Get the value of a field",
+     PARTIAL(KEY_HASH, partial_named)},
+    {"hmget", cmd_hmget, -3, COMMAND_READ, USES("RO access 1"), "fast", "key field [field ...]", "2.0.0", "O(N) for N fields", "Get the values of many fields",
+     PARTIAL(KEY_HASH, partial_named)},
     {"hdel", cmd_hdel, -3, COMMAND_WRITE, USES("RW delete takes_named 1"), "fast", "key field [field ...]", "2.0.0", "O(N) for N fields", "Delete fields",
-     TELLS_TAKING("hdel")},
+     TELLS_TAKING("hdel"), PARTIAL(KEY_HASH, partial_exact)},
     {"hlen", cmd_hlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "2.0.0", "O(1)", "Count the fields"},
-    {"hexists", cmd_hexists, 3, COMMAND_READ | COMMAND_QUICK, USES("RO 1"), "fast", "key field", "2.0.0", "O(1)", "Check whether a field exists"},
-    {"hstrlen", cmd_hstrlen, 3, COMMAND_READ, USES("RO 1"), "fast", "key field", "3.2.0", "O(1)", "Get the length of a field's value"},
+    {"hexists", cmd_hexists, 3, COMMAND_READ | COMMAND_QUICK, USES("RO 1"), "fast", "key field", "2.0.0", "O(1)", "Check whether a field exists",
+     PARTIAL(KEY_HASH, partial_exact)},
+    {"hstrlen", cmd_hstrlen, 3, COMMAND_READ, USES("RO 1"), "fast", "key field", "3.2.0", "O(1)", "Get the length of a field's value",
+     PARTIAL(KEY_HASH, partial_named)},
     {"hgetall", cmd_hgetall, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output_order", "key", "2.0.0", "O(N) for N fields",
      "Get all fields and their values"},
     {"hkeys", cmd_hkeys, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output_order", "key", "2.0.0", "O(N) for N fields", "Get all fields"},
     {"hvals", cmd_hvals, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output_order", "key", "2.0.0", "O(N) for N fields", "Get all values"},
     {"hincrby", cmd_hincrby, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key field increment", "2.0.0", "O(1)",
-     "Add an integer to a field", TELLS("hincrby")},
+     "Add an integer to a field", TELLS("hincrby"), PARTIAL(KEY_HASH, partial_named)},
     {"hincrbyfloat", cmd_hincrbyfloat, 4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key field increment", "2.6.0",
-     "O(1)", "Add a decimal number to a field", TELLS("hincrbyfloat")},
+     "O(1)", "Add a decimal number to a field", TELLS("hincrbyfloat"), PARTIAL(KEY_HASH, partial_named)},
     {"hscan", cmd_hscan, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "2.8.0",
      "O(1) a call, O(N) for all N fields", "Get the fields and values, some at a time"},
 };

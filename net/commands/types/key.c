@@ -90,9 +90,10 @@ static void expire(struct call *call, bool seconds, bool absolute) {
         return;
     }
     struct place place = call_place(call, call->argv[1]);
-    bool allowed = place.key ? rule_allows(&rule, key_expiry(place.key), at) : call->argc == 3;
+    int64_t was;
+    bool exists = place_exists(call, &place, &was), allowed = exists ? rule_allows(&rule, was, at) : call->argc == 3;
     if (allowed && at <= from_ms && !call_may_end(call, ENDS_ANYWAY)) return;
-    if (!place.key || !allowed) {
+    if (!exists || !allowed) {
         resp_integer(call->out, 0);
         return;
     }
@@ -110,7 +111,8 @@ static void cmd_pexpireat(struct call *call) { expire(call, false, true); }
 
 static void cmd_persist(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
-    bool had = place.key && key_expiry(place.key) != EXPIRY_NEVER;
+    int64_t was;
+    bool had = place_exists(call, &place, &was) && was != EXPIRY_NEVER;
     if (had) shard_expire(place.shard, place.ref, EXPIRY_NEVER, call->now_ms);
     resp_integer(call->out, had);
 }
@@ -201,14 +203,15 @@ static const struct command rows[] = {
      "O(N) for N keys", "Count how many of the keys exist, and count that as a use of them", .split = SPLIT_SUM},
     {"type", cmd_type, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Get the type of a key", .only_looks = true},
     {"expire", cmd_expire, -3, COMMAND_WRITE | COMMAND_QUICK, USES("RW update 1"), "fast", "key seconds [NX | XX | GT | LT]", "1.0.0", "O(1)",
-     "Let a key expire after seconds", .asks = true},
+     "Let a key expire after seconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
     {"pexpire", cmd_pexpire, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)",
-     "Let a key expire after milliseconds", .asks = true},
+     "Let a key expire after milliseconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
     {"expireat", cmd_expireat, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key unix-time-seconds [NX | XX | GT | LT]", "1.2.0", "O(1)",
-     "Let a key expire at a Unix time in seconds", .asks = true},
+     "Let a key expire at a Unix time in seconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
     {"pexpireat", cmd_pexpireat, -3, COMMAND_WRITE, USES("RW update 1"), "fast", "key unix-time-milliseconds [NX | XX | GT | LT]", "2.6.0", "O(1)",
-     "Let a key expire at a Unix time in milliseconds", .asks = true},
-    {"persist", cmd_persist, 2, COMMAND_WRITE, USES("RW update 1"), "fast", "key", "2.2.0", "O(1)", "Remove the expiry of a key", .asks = true},
+     "Let a key expire at a Unix time in milliseconds", .asks = true, PARTIAL(KEY_NONE, partial_exact)},
+    {"persist", cmd_persist, 2, COMMAND_WRITE, USES("RW update 1"), "fast", "key", "2.2.0", "O(1)", "Remove the expiry of a key", .asks = true,
+     PARTIAL(KEY_NONE, partial_exact)},
     {"ttl", cmd_ttl, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access exists 1"), "fast nondeterministic_output", "key", "1.0.0", "O(1)",
      "Get the seconds until a key expires", .only_looks = true},
     {"pttl", cmd_pttl, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access exists 1"), "fast nondeterministic_output", "key", "2.6.0", "O(1)",

@@ -14,6 +14,7 @@ static bool list_at(struct call *call, size_t arg, struct place *place) {
 }
 
 static uint64_t length_of(const struct place *place) { return place->key ? key_field_count(place->key, KEY_LIST) : 0; }
+static uint64_t whole_length_of(const struct place *place) { return length_of(place) + partial_lacked_count(place->shard, place->ref.hash); }
 
 static struct bytes text_of(const struct place *place, const struct field *item, struct scratch *scratch) {
     return field_value(place->shard, KEY_LIST, item, scratch);
@@ -53,7 +54,7 @@ static const struct field *walk_next(struct walk *walk) { return walk->back ? or
 static void push(struct call *call, bool right, bool only_to_list) {
     struct place place;
     if (!list_at(call, 1, &place)) return;
-    uint64_t length = length_of(&place);
+    uint64_t length = whole_length_of(&place);
     size_t count = length || !only_to_list ? call->argc - 2 : 0;
     shard_push_items(place.shard, place.ref, right, call->argv + 2, count, call->now_ms);
     resp_integer(call->out, (int64_t)(length + count));
@@ -88,7 +89,7 @@ static void cmd_linsert(struct call *call) {
 
 static void cmd_llen(struct call *call) {
     struct place place;
-    if (list_at(call, 1, &place)) resp_integer(call->out, (int64_t)length_of(&place));
+    if (list_at(call, 1, &place)) resp_integer(call->out, (int64_t)whole_length_of(&place));
 }
 
 /* Turns an index into a rank. Negative ones count from the end. Returns false if there is no such item. */
@@ -233,7 +234,7 @@ static void cmd_lset(struct call *call) {
 }
 
 static void remove_items(struct call *call, const struct place *place, struct ranks r) {
-    if (r.to - r.from == length_of(place) && r.to > 1) {
+    if (r.to - r.from == length_of(place) && r.to > 1 && !partial_is_open(place->shard, place->ref.hash, NULL)) {
         shard_delete(place->shard, place->ref, call->now_ms);
         return;
     }
@@ -408,20 +409,39 @@ static void describe_lmove(const struct call *call, struct description *d) {
     if (bytes_is(call->argv[4], "right")) d->events.second = "rpush";
 }
 
+/* In a transaction, earlier commands may take the items that are next now. */
+static enum partial_effect pops(const struct call *call, const struct key_use *use, bool last) {
+    int64_t count = 1;
+    if (!(use->flags & USE_DELETE)) return PARTIAL_DELAYED;
+    if (call->locks || (use->flags & USE_TAKES_COUNTED && call->argc > 2 && !bytes_to_i64(call->argv[2], &count))) return PARTIAL_REORDERS;
+    struct place place = use_locate(call, use);
+    return partial_has_next_items(place.shard, place.ref, last, (uint64_t)count) ? PARTIAL_DELAYED : PARTIAL_REORDERS;
+}
+static enum partial_effect pops_first(const struct call *call, const struct key_use *use) { return pops(call, use, false); }
+static enum partial_effect pops_last(const struct call *call, const struct key_use *use) { return pops(call, use, true); }
+static enum partial_effect pops_named_end(const struct call *call, const struct key_use *use) { return pops(call, use, bytes_is(call->argv[3], "right")); }
+
+/* If it keeps some items at one end, it removes none that the whole list would keep. */
+static enum partial_effect trims(const struct call *call, const struct key_use *use) {
+    int64_t first, last;
+    if (!bytes_to_i64(call->argv[use->at + 1], &first) || !bytes_to_i64(call->argv[use->at + 2], &last)) return PARTIAL_EXACT;
+    return (first == 0 && last >= 0) || (first < 0 && last == -1) ? PARTIAL_DELAYED : PARTIAL_WRONG;
+}
+
 #define WAITS (COMMAND_WRITE | COMMAND_CLIENT | COMMAND_WAITS)
 
 static const struct command rows[] = {
     {"lpush", cmd_lpush, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key element [element ...]", "1.0.0", PUSH_COST,
-     "Add elements in front of a list", TELLS("lpush")},
+     "Add elements in front of a list", TELLS("lpush"), PARTIAL(KEY_LIST, partial_delayed)},
     {"rpush", cmd_rpush, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key element [element ...]", "1.0.0", PUSH_COST,
-     "Add elements at the end of a list", TELLS("rpush")},
+     "Add elements at the end of a list", TELLS("rpush"), PARTIAL(KEY_LIST, partial_delayed)},
     {"lpushx", cmd_lpushx, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key element [element ...]", "2.2.0", PUSH_COST,
-     "Add elements in front of a list if it exists", TELLS("lpush")},
+     "Add elements in front of a list if it exists", TELLS("lpush"), PARTIAL(KEY_LIST, partial_delayed)},
     {"rpushx", cmd_rpushx, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key element [element ...]", "2.2.0", PUSH_COST,
-     "Add elements at the end of a list if it exists", TELLS("rpush")},
+     "Add elements at the end of a list if it exists", TELLS("rpush"), PARTIAL(KEY_LIST, partial_delayed)},
     {"linsert", cmd_linsert, 5, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "", "key (BEFORE | AFTER) pivot element", "2.2.0",
      "O(N) for N elements before the pivot", "Add an element beside the first one that equals the pivot", TELLS("linsert")},
-    {"llen", cmd_llen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Count the elements"},
+    {"llen", cmd_llen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Count the elements", PARTIAL(KEY_LIST, partial_exact)},
     {"lindex", cmd_lindex, 3, COMMAND_READ, USES("RO access 1"), "", "key index", "1.0.0", "O(log(N)) for N elements", "Get an element by its index"},
     {"lrange", cmd_lrange, 4, COMMAND_READ, USES("RO access 1"), "", "key start stop", "1.0.0", "O(log(N)+M) for M of N elements", "Get a range of elements"},
     {"lpos", cmd_lpos, -3, COMMAND_READ, USES("RO access 1"), "", "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "6.0.6", SCAN_COST,
@@ -429,32 +449,34 @@ static const struct command rows[] = {
     {"lset", cmd_lset, 4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW update 1"), "", "key index element", "1.0.0", "O(log(N)) for N elements",
      "Replace an element", TELLS("lset")},
     {"ltrim", cmd_ltrim, 4, COMMAND_WRITE, USES("RW delete takes_any 1"), "", "key start stop", "1.0.0", "O(M*log(N)) for M of N elements that are removed",
-     "Remove the elements outside of a range", TELLS_TAKING("ltrim")},
+     "Remove the elements outside of a range", TELLS_TAKING("ltrim"), PARTIAL(KEY_LIST, trims)},
     {"lrem", cmd_lrem, 4, COMMAND_WRITE, USES("RW delete takes_any 1"), "", "key count element", "1.0.0", SCAN_COST, "Remove equal elements",
-     TELLS_TAKING("lrem")},
+     TELLS_TAKING("lrem"), PARTIAL(KEY_LIST, partial_reorders)},
     {"lpop", cmd_lpop, -2, COMMAND_WRITE, USES("RW access delete takes_counted 1"), "fast", "key [count]", "1.0.0", "O(M) for M elements",
-     "Take elements from the front of a list", TELLS_TAKING("lpop")},
+     "Take elements from the front of a list", TELLS_TAKING("lpop"), PARTIAL(KEY_LIST, pops_first)},
     {"rpop", cmd_rpop, -2, COMMAND_WRITE, USES("RW access delete takes_counted 1"), "fast", "key [count]", "1.0.0", "O(M) for M elements",
-     "Take elements from the end of a list", TELLS_TAKING("rpop")},
+     "Take elements from the end of a list", TELLS_TAKING("rpop"), PARTIAL(KEY_LIST, pops_last)},
     {"lmpop", cmd_lmpop, -4, COMMAND_WRITE, USES("RW access delete takes_any 1#0,1,1"), "", "numkeys key [key ...] (LEFT | RIGHT) [COUNT count]", "7.0.0",
-     "O(K+M) for K keys and M elements", "Take elements from the first list that has any", .describe = describe_lmpop, TELLS_TAKING("rpop")},
+     "O(K+M) for K keys and M elements", "Take elements from the first list that has any", .describe = describe_lmpop, TELLS_TAKING("rpop"),
+     PARTIAL(KEY_LIST, partial_reorders)},
     {"lmove", cmd_lmove, 5, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access delete takes_one 1;RW insert 2"), "",
      "source destination (LEFT | RIGHT) (LEFT | RIGHT)", "6.2.0", "O(1)", "Move an element from one end of a list to one of another",
-     .describe = describe_lmove, .events = {"rpop", "lpush", TELL_HANDS_OVER}},
+     .describe = describe_lmove, .events = {"rpop", "lpush", TELL_HANDS_OVER}, PARTIAL(KEY_LIST, pops_named_end)},
     {"rpoplpush", cmd_rpoplpush, 3, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access delete takes_one 1;RW insert 2"), "",
      "source destination", "1.2.0", "O(1)", "Move the last element of a list to the front of another", .events = {"rpop", "lpush", TELL_HANDS_OVER},
-     .outdated = {"6.2.0", "LMOVE source destination RIGHT LEFT"}},
+     .outdated = {"6.2.0", "LMOVE source destination RIGHT LEFT"}, PARTIAL(KEY_LIST, pops_last)},
     {"blpop", cmd_blpop, -3, WAITS, USES("RW access delete takes_one 1:-2,1,0"), "", "key [key ...] timeout", "2.0.0", "O(K) for K keys",
-     "Take the first element of a list, or wait for one", TELLS_TAKING("lpop")},
+     "Take the first element of a list, or wait for one", TELLS_TAKING("lpop"), PARTIAL(KEY_LIST, pops_first)},
     {"brpop", cmd_brpop, -3, WAITS, USES("RW access delete takes_one 1:-2,1,0"), "", "key [key ...] timeout", "2.0.0", "O(K) for K keys",
-     "Take the last element of a list, or wait for one", TELLS_TAKING("rpop")},
+     "Take the last element of a list, or wait for one", TELLS_TAKING("rpop"), PARTIAL(KEY_LIST, pops_last)},
     {"blmpop", cmd_blmpop, -5, WAITS, USES("RW access delete takes_any 2#0,1,1"), "", "timeout numkeys key [key ...] (LEFT | RIGHT) [COUNT count]", "7.0.0",
-     "O(K+M) for K keys and M elements", "Take elements from the first list that has any, or wait for one", .describe = describe_lmpop, TELLS_TAKING("rpop")},
+     "O(K+M) for K keys and M elements", "Take elements from the first list that has any, or wait for one", .describe = describe_lmpop, TELLS_TAKING("rpop"),
+     PARTIAL(KEY_LIST, partial_reorders)},
     {"blmove", cmd_blmove, 6, WAITS | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access delete takes_one 1;RW insert 2"), "",
      "source destination (LEFT | RIGHT) (LEFT | RIGHT) timeout", "6.2.0", "O(1)", "Move an element from one list to another, or wait for one",
-     .describe = describe_lmove, .events = {"rpop", "lpush", TELL_HANDS_OVER}},
+     .describe = describe_lmove, .events = {"rpop", "lpush", TELL_HANDS_OVER}, PARTIAL(KEY_LIST, pops_named_end)},
     {"brpoplpush", cmd_brpoplpush, 4, WAITS | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access delete takes_one 1;RW insert 2"), "",
      "source destination timeout", "2.2.0", "O(1)", "Move the last element of a list to the front of another, or wait for one",
-     .events = {"rpop", "lpush", TELL_HANDS_OVER}, .outdated = {"6.2.0", "BLMOVE source destination RIGHT LEFT"}},
+     .events = {"rpop", "lpush", TELL_HANDS_OVER}, .outdated = {"6.2.0", "BLMOVE source destination RIGHT LEFT"}, PARTIAL(KEY_LIST, pops_last)},
 };
 COMMAND_TABLE(list_commands, "list", rows);

@@ -85,13 +85,14 @@ static void cmd_sscan(struct call *call) { call_scan_fields(call, KEY_SET); }
 
 static const struct command rows[] = {
     {"sadd", cmd_sadd, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW insert 1"), "fast", "key member [member ...]", "1.0.0",
-     "O(N) for N members given", "Add members to a set"},
+     "O(N) for N members given", "Add members to a set", PARTIAL(KEY_SET, partial_named)},
     {"srem", cmd_srem, -3, COMMAND_WRITE, USES("RW delete takes_named 1"), "fast", "key member [member ...]", "1.0.0", "O(N) for N members given",
-     "Remove members", TELLS_TAKING("srem")},
+     "Remove members", TELLS_TAKING("srem"), PARTIAL(KEY_SET, partial_exact)},
     {"smembers", cmd_smembers, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output_order", "key", "1.0.0", "O(N) for N members", "Get all members"},
-    {"sismember", cmd_sismember, 3, COMMAND_READ | COMMAND_QUICK, USES("RO 1"), "fast", "key member", "1.0.0", "O(1)", "Check whether a member exists"},
+    {"sismember", cmd_sismember, 3, COMMAND_READ | COMMAND_QUICK, USES("RO 1"), "fast", "key member", "1.0.0", "O(1)", "Check whether a member exists",
+     PARTIAL(KEY_SET, partial_named)},
     {"smismember", cmd_smismember, -3, COMMAND_READ, USES("RO access 1"), "fast", "key member [member ...]", "6.2.0", "O(N) for N members given",
-     "Check which of the members exist"},
+     "Check which of the members exist", PARTIAL(KEY_SET, partial_named)},
     {"scard", cmd_scard, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Count the members"},
     {"smove", cmd_smove, 4, COMMAND_WRITE, USES("RW access delete takes_one 1;RW insert 2"), "fast", "source destination member", "1.0.0", "O(1)",
      "Move a member to another set", .events = {"srem", "sadd", TELL_TAKES | TELL_PAIR}},

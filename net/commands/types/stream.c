@@ -87,6 +87,11 @@ bool read_id(struct call *call, struct bytes text, uint64_t number, enum id_form
 
 const struct field *entry_at(const struct stream *s, uint64_t index) { return order_at(s->order, s->first + index); }
 
+bool entry_must_wait(const struct stream *s, uint64_t index) {
+    const struct place *p = &s->place;
+    return partial_is_open(p->shard, p->ref.hash, NULL) && partial_lacks_earlier(p->shard, p->ref.hash, key_field_dot(p->shard, p->key, entry_at(s, index)));
+}
+
 static void read_state(struct stream *s) {
     struct scratch scratch;
     const struct field *first = s->order->count ? order_at(s->order, 0) : NULL;
@@ -334,7 +339,7 @@ static void cmd_xadd(struct call *call) {
         return;
     }
     if (!open_stream(call, call->argv[1], &s)) return;
-    if (!s.place.key && o.must_exist) {
+    if (o.must_exist && !place_exists(call, &s.place, NULL)) {
         resp_null(call->out);
         return;
     }
@@ -426,7 +431,7 @@ static void cmd_xrevrange(struct call *call) { range(call, true); }
 
 static void cmd_xlen(struct call *call) {
     struct stream s;
-    if (open_stream(call, call->argv[1], &s)) resp_integer(call->out, (int64_t)s.length);
+    if (open_stream(call, call->argv[1], &s)) resp_integer(call->out, (int64_t)(s.length + partial_lacked_count(s.place.shard, s.place.ref.hash)));
 }
 
 /* Reads the id behind which a client wants to read. $ is the last one, and + the one in front of the last entry. */
@@ -460,6 +465,8 @@ static bool read_streams(struct call *call, const struct bytes *keys, const stru
         if (!next_id(&from) || !open_stream(call, keys[i], &p->s)) continue;
         p->first = entries_below(&p->s, from);
         p->end = most && p->s.length - p->first > (uint64_t)most ? p->first + (uint64_t)most : p->s.length;
+        for (uint64_t at = p->first; at < p->end; at++)
+            if (entry_must_wait(&p->s, at)) p->end = at;
         found += p->first < p->end;
         for (uint64_t at = p->first; at < p->end; at++) bytes += entry_reply_bytes(&p->s, at);
         fits = !call_would_exceed(call, start, bytes);
@@ -713,15 +720,16 @@ static void xinfo_stream(struct call *call) {
 static const struct command rows[] = {
     {"xadd", cmd_xadd, -5, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast nondeterministic_output",
      "key [NOMKSTREAM] " REFS_SYNTAX " [IDMPAUTO pid | IDMP pid iid] [" TRIMMING "] (* | id) field value [field value ...]", "5.0.0", "O(log(N)), and O(log(N)) for each entry that is removed",
-     "Append an entry to a stream", .events = {"xadd", "xtrim", TELL_TRIMS}},
-    {"xlen", cmd_xlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "5.0.0", "O(1)", "Get the number of entries in a stream"},
+     "Append an entry to a stream", .events = {"xadd", "xtrim", TELL_TRIMS}, PARTIAL(KEY_STREAM, partial_delayed)},
+    {"xlen", cmd_xlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "5.0.0", "O(1)", "Get the number of entries in a stream",
+     PARTIAL(KEY_STREAM, partial_exact)},
     {"xrange", cmd_xrange, -4, COMMAND_READ, USES("RO access 1"), "", "key start end [COUNT count]", "5.0.0", "O(log(N)+M) for M entries returned",
      "Get the entries with ids in a range"},
     {"xrevrange", cmd_xrevrange, -4, COMMAND_READ, USES("RO access 1"), "", "key end start [COUNT count]", "5.0.0", "O(log(N)+M) for M entries returned",
      "Get the entries with ids in a range, the last one first"},
     {"xread", cmd_xread, -4, COMMAND_READ | COMMAND_WAITS, USES("RO access STREAMS+1:-1,1,2"), "",
      "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "5.0.0", "O(log(N)+M) for each stream with M entries returned",
-     "Get the entries behind an id, from several streams, or wait for some", .describe = describe_streams},
+     "Get the entries behind an id, from several streams, or wait for some", .describe = describe_streams, PARTIAL(KEY_STREAM, partial_delayed)},
     {"xdel", cmd_xdel, -3, COMMAND_WRITE, USES("RW delete 1"), "fast", "key id [id ...]", "5.0.0", "O(log(N)) for each entry", "Remove entries from a stream",
      TELLS("xdel")},
     {"xtrim", cmd_xtrim, -4, COMMAND_WRITE, USES("RW delete 1"), "nondeterministic_output", "key " TRIMMING " " REFS_SYNTAX, "5.0.0",

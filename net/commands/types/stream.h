@@ -20,6 +20,8 @@ void open_again(const struct call *call, struct stream *s);
 void write_state(const struct call *call, const struct stream *s, const struct stream_state *state);
 /* Entries are numbered from 0 on. */
 const struct field *entry_at(const struct stream *s, uint64_t index);
+/* True if an earlier entry of its writer is still in another region. A reader that went past this one would miss that. */
+bool entry_must_wait(const struct stream *s, uint64_t index);
 struct stream_id id_of(const struct field *entry);
 uint64_t entries_below(const struct stream *s, struct stream_id id); /* how many entries have lower ids */
 bool has_entry(const struct stream *s, struct stream_id id);

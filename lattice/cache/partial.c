@@ -1,0 +1,94 @@
+#include "lattice/cache/partial.h"
+
+#include "lattice/cache/lacked.h"
+#include "lattice/cache/writes.h"
+#include "lattice/storage/ghosts.h"
+
+struct opened_key {
+    uint64_t hash;
+    int64_t expiry;
+};
+
+/* For peers, a write removes this node's earlier writes to its element. So none of these may be missing. */
+static enum key_type type_of_lacked(const struct shard *shard, uint64_t key_hash) {
+    enum key_type type = KEY_NONE;
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
+        enum kind kind = kind_of(ghost.field_hash);
+        if (!ghost.learned || !ghost_is_value(&ghost) || !kind_has_field(kind) || kind == KIND_GROUP) return KEY_NONE;
+        if (dot_is_own(ghost.dot, shard) || (type != KEY_NONE && type != type_of_kind(kind))) return KEY_NONE;
+        type = type_of_kind(kind);
+    }
+    return type;
+}
+
+enum key_type partial_type(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    int64_t expiry;
+    if (!shard_lacks_values(shard) || !shard_is_evicted(shard, ref, now_ms, &expiry) || held_find(shard, ref.hash)) return KEY_NONE;
+    enum key_type type = type_of_lacked(shard, ref.hash);
+    const struct key *key = shard_key_by_ref(shard, ref);
+    if (!key) return type;
+    if (key_has_notes(key) || key_agenda(key) || key_verdict(key)) return KEY_NONE;
+    return !key_live(key) || key_type(shard, key) == type ? type : KEY_NONE;
+}
+
+void partial_open(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+    struct opened_key key = {.hash = ref.hash};
+    shard->ghosts.opened.width = sizeof key;
+    if (shard_is_evicted(shard, ref, now_ms, &key.expiry)) sorted_add(&shard->ghosts.opened, &key, &shard->aside);
+    key_note_partial(shard, ref.hash); /* a write may add the first element that is here */
+}
+
+void partial_close_all(struct shard *shard) { sorted_fini(&shard->ghosts.opened, &shard->aside); }
+
+bool partial_is_open(const struct shard *shard, uint64_t key_hash, int64_t *expiry) {
+    const struct sorted *all = &shard->ghosts.opened;
+    const struct opened_key *key = all->count ? sorted_with(all, sorted_find(all, key_hash), key_hash) : NULL;
+    if (key && expiry) *expiry = key->expiry;
+    return key;
+}
+
+/* ---------------------------------------------------------- what is missing */
+
+bool partial_lacks(const struct shard *shard, uint64_t key_hash, enum key_type type, struct bytes name) {
+    if (!shard_lacks_values(shard) || key_is_whole(shard, key_hash)) return false;
+    uint64_t field_hash = shard_field_hash(shard, type_kind(type), name);
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == field_hash) return true;
+    return false;
+}
+
+static bool is_not_earlier(enum kind kind, struct dot dot, const void *arg) {
+    const struct dot *other = arg;
+    return (void)kind, dot_replica(dot) != dot_replica(*other) || dot.v > other->v;
+}
+
+bool partial_lacks_earlier(const struct shard *shard, uint64_t key_hash, struct dot dot) {
+    return key_is_partial(shard, key_hash) && !lacked_all(shard, key_hash, is_not_earlier, &dot);
+}
+
+uint64_t partial_lacked_count(const struct shard *shard, uint64_t key_hash) {
+    return partial_is_open(shard, key_hash, NULL) ? ghosts_summarise(shard, key_hash).lacked : 0;
+}
+
+bool partial_has_next_items(struct shard *shard, struct key_ref ref, bool last, uint64_t count) {
+    struct key *key = shard_key_by_ref(shard, ref);
+    uint64_t length = key && key_live(key) ? key_field_count(key, KEY_LIST) : 0;
+    if (!length || count > length) return false;
+    for (uint64_t i = 0; i < count; i++) {
+        const struct field *item = order_at(key_order(key, KEY_LIST), last ? length - 1 - i : i);
+        if (partial_lacks_earlier(shard, ref.hash, key_field_dot(shard, key, item))) return false;
+    }
+    return true;
+}
+
+/* ------------------------------------------------------------------ removing */
+
+bool partial_remove(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, int64_t now_ms) {
+    if (!partial_is_open(shard, ref.hash, NULL) || !partial_lacks(shard, ref.hash, type, name)) return false;
+    lacked_remove(shard, ref.hash, shard_field_hash(shard, type_kind(type), name), name, now_ms);
+    struct key *key = shard_key_by_ref(shard, ref);
+    if (key && !key_live(key) && key_is_whole(shard, ref.hash)) key_clear(shard, key, now_ms); /* its expiry */
+    return true;
+}

@@ -1,0 +1,117 @@
+/* Commands on collections whose large elements are still in another region (net/commands/engine/partial.h). */
+#include "test/unit/net_far.h"
+
+/* The client d runs a script, in which L is a value that is too long to travel with its write. */
+static void write_far(const char *script) {
+    talk(&d, text_of("EVAL \"local c, L = redis.call, string.rep('x', 1000000) %s\" 0", script), "nil");
+    pass_ms(TRIP_MS - 10);
+    assert_true(atomic_load(&p->node->memory.ghosts));
+}
+
+static void cut(void) {
+    is_cut = true;
+    pass_ms(15000);
+}
+
+static void heal(void) {
+    is_cut = false;
+    pass_ms(15000);
+}
+
+static void the_other_fields_of_a_hash_are_read_and_written_throughout_a_partition(void **state) {
+    (void)state;
+    write_far("c('HSET', 'h', 'user', 'ann', 'n', 1, 'photo', L) c('EXPIRE', 'h', 25)");
+    talk(&a, "HGET h user; HINCRBY h n 1", "ann :2");
+    cut();
+    talk(&a, "MULTI; HSET h cart 3; EXPIRE h 900 GT; EXEC", "+OK +QUEUED +QUEUED [:1 :1]");
+    talk(&a, "HMGET h user none; HEXISTS h photo; HSETNX h photo v; HDEL h user", "[ann nil] :1 :0 :1");
+    replies_within(2000, "HGETALL h", "[]");
+    replies_within(2000, "HMGET h cart photo", "[nil nil]");
+    replies_within(5000, "SADD h x", "-TRYAGAIN...");
+    heal();
+    all_say("HMGET h user n cart; HSTRLEN h photo; TTL h", "[nil 2 3] :1000000 :8...");
+}
+
+static void a_missing_field_is_replaced_or_deleted_without_its_value(void **state) {
+    (void)state;
+    write_far("for _, k in ipairs{'g', 'h', 'i', 'j'} do c('HSET', k, 'f', L) c('EXPIRE', k, 900) end");
+    cut();
+    talk(&a, "HSET g f v; HGETALL g; HDEL h f; EXISTS h; HSET h new v; PERSIST i; EXPIRE j 0", ":0 [f v] :1 :0 :1 :1 :1");
+    heal();
+    all_say("HGETALL g; HGETALL h; TTL h; TTL i; HSTRLEN i f; EXISTS j; TTL g", "[f v] [new v] :-1 :-1 :1000000 :0 :8...");
+}
+
+static void the_last_element_that_is_here_does_not_end_the_key(void **state) {
+    (void)state;
+    write_far("c('HSET', 'kh', 'a', 1, 'b', L) c('SADD', 'ks', 'a', L) c('RPUSH', 'kl', 'a', 'b', L) c('ZADD', 'kz', 1, 'a', 2, L)");
+    talk(&a, "CONFIG SET notify-keyspace-events Egn", "+OK");
+    answer(&b, "PSUBSCRIBE __keyevent*");
+    talk(&a, "HDEL kh a; SREM ks a; LPOP kl 2; ZREM kz a; EXISTS kh ks kl kz", ":1 :1 [a b] :1 :4");
+    talk(&a, "SADD ks c; ZADD kz 3 c", ":1 :1");
+    all_say("HLEN kh; SCARD ks; LLEN kl; ZCARD kz", ":1 :2 :1 :2");
+    talk(&b, "", "");
+}
+
+static void a_list_keeps_its_order_while_the_other_region_is_heard(void **state) {
+    (void)state;
+    write_far("c('RPUSH', 'l', 'first', L, 'last')");
+    talk(&a, "RPUSH l own; LLEN l; LTRIM l 0 9; BLPOP l 0; LPOP l", ":4 :4 +OK [l first]");
+    replies_within(2000, "", "xxx...");
+    all_say("LRANGE l 0 -1", "[last own]");
+}
+
+static void a_list_goes_on_in_a_partition_and_loses_no_item(void **state) {
+    (void)state;
+    write_far("c('RPUSH', 'l', L, 'last')");
+    cut();
+    talk(&a, "RPUSH l own; LMOVE l taken LEFT LEFT; BLPOP l 0; LPOP l; BLPOP l 0", ":3 last [l own] nil");
+    heal();
+    replies_within(1000, "", "[l xxx...");
+    all_say("EXISTS l", ":0");
+}
+
+static void a_client_with_a_token_pushes_behind_the_missing_item(void **state) {
+    (void)state;
+    char token[64];
+    snprintf(token, sizeof token, "%s", answer(&a, "ANNEAL TOKEN"));
+    talk(&a, text_of("ANNEAL AWAIT %s 100", token), ":1");
+    write_far("c('RPUSH', 'l', L)");
+    talk(&a, "RPUSH l own", "");
+    replies_within(2000, "", ":2");
+    all_say("LINDEX l 1", "own");
+}
+
+static void readers_of_a_stream_pass_over_no_entry(void **state) {
+    (void)state;
+    write_far("c('XGROUP', 'CREATE', 's', 'g', 0, 'MKSTREAM') for i, v in ipairs{'a', L, 'c'} do c('XADD', 's', i, 'f', v) end");
+    cut();
+    talk(&a, "XADD s 4 f d; XLEN s; XREAD STREAMS s 0", "4-0 :4 [[s [[1-0 [f a]]]]]");
+    talk(&a, "XREADGROUP GROUP g c STREAMS s >; XACK s g 1 4", "[[s [[1-0 [f a]] [4-0 [f d]]]]] :2");
+    heal();
+    talk(&a, "XREADGROUP GROUP g c COUNT 1 STREAMS s >", "[[s [[2-0 [f xxx...");
+    talk(&a, "XREADGROUP GROUP g c STREAMS s >", "[[s [[3-0 [f c]]]]]");
+}
+
+static void a_script_uses_an_undeclared_hash_in_a_partition(void **state) {
+    (void)state;
+    write_far("c('HSET', 'job', 'data', L, 'name', 'resize') c('RPUSH', 'jobs', 'job')");
+    cut();
+    talk(&a, "EVAL \"local k = redis.call('LPOP', KEYS[1]) redis.call('HSET', k, 'at', 1) return redis.call('HGET', k, 'name')\" 1 jobs",
+         "resize");
+    heal();
+    all_say("HLEN job", ":3");
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        FAR(the_other_fields_of_a_hash_are_read_and_written_throughout_a_partition, ""),
+        FAR(a_missing_field_is_replaced_or_deleted_without_its_value, ""),
+        FAR(the_last_element_that_is_here_does_not_end_the_key, "final-deletes k 99"),
+        FAR(a_list_keeps_its_order_while_the_other_region_is_heard, ""),
+        FAR(a_list_goes_on_in_a_partition_and_loses_no_item, ""),
+        FAR(a_client_with_a_token_pushes_behind_the_missing_item, ""),
+        FAR(readers_of_a_stream_pass_over_no_entry, ""),
+        FAR(a_script_uses_an_undeclared_hash_in_a_partition, ""),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
