@@ -213,7 +213,7 @@ static bool is_pinned_or_small(void *arg, uint64_t key_hash) {
 }
 
 /* The larger nodes are behind a full link, and may never get some of the values. So large keys that are nowhere else are deleted, before
- * small values go that clients use, and before a write waits. */
+ * small values go that clients use, and before a write waits. Counters stay, as always in front of a larger node. */
 static void evict_behind_link(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     static const struct {
         enum evict_how how;
@@ -226,6 +226,7 @@ static void evict_behind_link(struct node *node, uint64_t most, struct eviction 
     how.is_pinned = is_pinned_or_small;
     how.arg = &size;
     how.own_only = false;
+    how.keeps_counters = true;
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         how.how = steps[i].how;
         how.spares = steps[i].spares;

@@ -20,10 +20,11 @@
  * knows the clocks of all. */
 #include "gossip/members/state.h"
 
-#define SILENT_MS 20000                /* if a member was silent for this long, its clock is taken from others */
-#define RETURN_MS 5                    /* an answer moves an offset by so much towards this node's clock, if its bounds allow both */
-#define CALM_BEATS 4                   /* between questions about less than a second, at least */
-#define TABLE_WEIGHT 10                /* large clusters ask so many times more seldom by tables */
+#define SILENT_MS 20000 /* if a member was silent for this long, its clock is taken from others */
+#define RETURN_MS 5     /* an answer moves an offset by so much towards this node's clock, if its bounds allow both */
+#define CALM_BEATS 4    /* between questions about less than a second, at least */
+#define PAUSE_TRIPS 4   /* between questions to another region. A queue makes all clocks look behind, and they would lengthen it */
+#define TABLE_WEIGHT 10 /* large clusters ask so many times more seldom by tables */
 #define WALL_MS_MAX (INT64_C(1) << 46) /* the year 4199; the time of a write (core/hlc.h) cannot be later */
 
 static int64_t larger(int64_t a, int64_t b) { return a > b ? a : b; }
@@ -84,8 +85,8 @@ static bool is_due(const struct gossip *g, const struct member *m, int64_t about
     if (about_ms <= CLOCK_STEADY_MS) return false;
     int64_t count = g->member_count, load = by_table ? count * within(count, 1, TABLE_WEIGHT) : count;
     int64_t beats = about_ms > CLOCK_AGREE_MS || m->clock.answered_us < m->found_us ? 1 + load / 32 : larger(CALM_BEATS, load);
-    return !m->clock.asked_us || m->clock.asked_us < m->found_us ||
-           g->now.mono_us - m->clock.asked_us >= beats * g->config.heartbeat_ms * MS;
+    int64_t pause_us = larger(beats * g->config.heartbeat_ms * MS, m->near || !m->clock.known ? 0 : PAUSE_TRIPS * m->ack_us);
+    return !m->clock.asked_us || m->clock.asked_us < m->found_us || g->now.mono_us - m->clock.asked_us >= pause_us;
 }
 
 bool clocks_ask(struct gossip *g, struct member *m) {

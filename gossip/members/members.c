@@ -437,8 +437,20 @@ void members_write_probe(struct gossip *g, struct wire_writer *w) {
     write_record(w, g->config.self_index, g->config.address, "", "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
 }
 
+#define FAR_TABLE_RECORDS 32u /* a table with more goes to another region in full only after a pause: */
+#define FAR_RECORD_MS 50      /* about 1 kB/s. Requests are repeated while their answers stand in a queue */
+
+static enum named named_for(struct gossip *g, struct member *m, enum named named) {
+    if (named != NAMES_ALL || m->near || g->known_count <= FAR_TABLE_RECORDS) return named;
+    if (m->full_table.replica == m->replica && g->now.mono_us < m->full_table.next_us) return NAMES_NEWS;
+    m->full_table.replica = m->replica;
+    m->full_table.next_us = g->now.mono_us + g->known_count * FAR_RECORD_MS * MS;
+    return NAMES_ALL;
+}
+
 static void send_table(struct gossip *g, struct member *m, enum named named, bool wants_answer) {
     struct wire_writer w;
+    named = named_for(g, m, named);
     write_members(g, &w, named, (wants_answer ? ASKS_ANSWER : 0u) | (m->refused ? ASKS_REFUSES : 0u), 0, m->owed_token);
     m->owed_token = 0;
     transfer_send(g, m, &w);

@@ -128,6 +128,10 @@ struct member {
     bool misses_members; /* it asked for tables of members */
     bool had_same_past;  /* its history of retired replicas has been equal to this node's */
     uint64_t owed_token; /* the token of its join message, which must be answered; 0: none */
+    struct {
+        uint32_t replica; /* that got the last one */
+        int64_t next_us;
+    } full_table;
     bool present;       /* it has a place in g->members */
     bool refused;       /* it was heard, and there is no place for it */
 

@@ -7,7 +7,8 @@
  * would serve without the data. A node that restarts with its data goes on, as in a partition. */
 #include "gossip/replication/replication.h"
 
-#define GAP_BEATS 2 /* between the link of an address of `join`, and that of the member found there */
+#define GAP_BEATS 2            /* between the link of an address of `join`, and that of the member found there */
+#define VERDICT_MS_LEAST 10000 /* short heartbeats make no peer faster, and no round trip has been measured yet */
 #define NOTE_BEATS 5
 #define NOTE_AGAIN_MS 60000
 
@@ -72,7 +73,8 @@ static void judge_self(struct gossip *g) {
     } else if (is_cleared || g->now.mono_us - w->last_us >= gap_ms * MS) {
         w->since_us = 0;
     }
-    bool is_one_way = w->since_us && is_new(g) && w->last_us - w->since_us >= g->config.down_ms * MS;
+    int64_t silent_ms = (w->last_us - w->since_us) / MS;
+    bool is_one_way = w->since_us && is_new(g) && silent_ms >= g->config.down_ms && silent_ms >= VERDICT_MS_LEAST;
     if (is_one_way == g->misfits.is_one_way) return;
     if (is_one_way && silent) note_self(g, silent);
     g->misfits.is_one_way = is_one_way;

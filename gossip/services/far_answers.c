@@ -180,7 +180,7 @@ static struct wanted_key *read_want(struct wire_reader *r, const struct wanted_k
     return want;
 }
 
-/* A request replaces an earlier one for its key. WANT_SOONER does nothing else, since the value may be on its way. */
+/* A request replaces an earlier one for its key. WANT_SOONER and WANT_NO_MORE do nothing else, since the value may be on its way. */
 void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct want_queue *queues = from->services->wants;
     struct wanted_key head = {.number = wire_read_u64(r), .asked_us = g->now.mono_us};
@@ -190,7 +190,7 @@ void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     for (struct want_queue *q = &queues[reason != WANT_TO_FILL]; message_next_shard(g, r, &head.shard);) {
         struct wanted_key *want = read_want(r, &head), *earlier = take_out(&queues[0], want->key_hash);
         if (!earlier) earlier = take_out(&queues[1], want->key_hash);
-        if (!r->bad && q->count < WANTS_MAX && (earlier || reason != WANT_SOONER))
+        if (!r->bad && q->count < WANTS_MAX && reason != WANT_NO_MORE && (earlier || reason != WANT_SOONER))
             append(q, want);
         else
             mem_free(want);

@@ -13,8 +13,8 @@
 
 #define LACKED_DOTS_MAX 4096U
 
-/* SOONER: a client has begun to wait for a key that was asked for TO_FILL. */
-enum want_reason { WANT_TO_FILL, WANT_FOR_CLIENT, WANT_SOONER, WANT_REASONS };
+/* SOONER: a client has begun to wait for a key that was asked for TO_FILL. NO_MORE: the key has come in another way. */
+enum want_reason { WANT_TO_FILL, WANT_FOR_CLIENT, WANT_SOONER, WANT_NO_MORE, WANT_REASONS };
 
 /* ------------------------------------------------- far_fetch.c: the node that asks */
 

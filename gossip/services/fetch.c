@@ -519,6 +519,14 @@ static void note_answer(struct fetches *f, struct fetch *fetch, const struct ans
     set_state(f, fetch, FETCH_WANTED, now_us);
 }
 
+/* A request may wait in another region for long, and its value would cross a second time. */
+static void cancel_requests(struct gossip *g, const struct fetch *fetch, const struct member *except) {
+    struct asking a = {.g = g};
+    for (const struct asked *asked = fetch->asked; asked && asked < fetch->asked + fetch->count; asked++)
+        if (asked->node != except->id.node && is_silent_and_far(g, asked)) write_question(&a, member_of_node(g, asked->node), fetch, WANT_NO_MORE);
+    ask_end(&a);
+}
+
 /* True if a script waits for this key. It gets the whole message, which has no other one. */
 static bool post_mail(struct fetches *f, const struct message *message, uint64_t key_hash) {
     pthread_mutex_lock(&f->lock);
@@ -561,6 +569,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         struct fetch *fetch = find(f, a.key_hash);
         if (fetch && !number) fetch->lacked.is_known = false;
         if (fetch) far_wait_answered(&fetch->far, from, number);
+        if (fetch && a.complete) cancel_requests(g, fetch, from);
         if (fetch && a.complete && !fetch->by_mail) drop(f, fetch);
         else if (fetch) note_answer(f, fetch, &a, g->now.mono_us);
         pthread_mutex_unlock(&f->lock);

@@ -51,6 +51,7 @@ struct look {
     size_t count, elements;
     size_t beside; /* of `count`: expiries and notes */
     bool counts; /* some element has increments */
+    bool counts_some; /* the same of a large key, whose other elements go in slices */
     bool spills, has_patchable;
     uint64_t sum, sum_beside; /* if it spills: of the hashes of all ghosts, and of those in `beside` */
 };
@@ -157,6 +158,7 @@ static void look_at_large(const struct shard *shard, const struct key *key, stru
         }
     }
     l->count = elements > counting ? elements - counting : 0;
+    l->counts_some = counting;
     l->takes = elements * GHOST_OTHER_BYTES;
 }
 
@@ -228,7 +230,7 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
     else key_each(shard, key, look_at_element, l);
     if (how->replays && l->has_patchable) return FATE_STAYS;
     if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
-    if (key_live(key) && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;
+    if (key_live(key) && (deletes || (how->how == EVICT_UNSHARED && l->unshared && !(how->keeps_counters && (l->counts || l->counts_some))))) return FATE_DELETED;
     if (l->elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l->elements / ELEMENTS_A_MS);
     return FATE_STAYS;
 }
