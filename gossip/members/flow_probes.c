@@ -44,6 +44,7 @@ static int64_t probe_due_us(struct gossip *g, const struct member *m) {
     const struct flow *f = m->flow;
     int64_t beat_us = g->config.heartbeat_ms * MS, soon_us = PROBE_MS_LEAST * MS + f->round_trip_us;
     if ((f->wants_probe || flow_queued_in_all(m)) && soon_us < beat_us && member_is_heard(g, m)) return f->probed_us + soon_us;
+    if (flow_backoff_us(m) && beat_us < round_trip_us(m)) beat_us = round_trip_us(m); /* probes must not keep a queue full */
     if (!f->probed_us || g->now.mono_us < f->probed_us + beat_us) return f->probed_us ? f->probed_us + beat_us : 0;
     return f->probed_us +
            beat_us * (f->wants_probe || f->echoed_us < f->probed_us || flow_backoff_us(m) || relay_pings(g, m) ? 1 : IDLE_BEATS);

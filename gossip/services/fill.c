@@ -67,7 +67,8 @@ static bool has_long_queue(const struct gossip *g) {
 static void take_stance(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t ghosts = atomic_load(&g->config.memory->ghosts), learned = atomic_load(&g->config.memory->learned);
-    bool is_small = room_of_self(g) != UINT64_MAX && !gossip_spill_memory(g) && gossip_company(g) == COMPANY_HEARD;
+    bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
+    bool is_small = room_of_self(g) != UINT64_MAX && !gossip_spill_memory(g) && has_larger;
     if (!is_small || !ghosts || f->full_bytes != room_of_self(g)) f->full_until_us = 0;
     if (is_small && ghosts && !fill_has_room(g)) f->full_until_us = g->now.mono_us + WAS_FULL_MS * MS;
     if (ghosts != f->seen_ghosts || learned != f->seen_learned || (ghosts && has_long_queue(g))) f->changed_us = g->now.mono_us;
@@ -118,6 +119,13 @@ static void begin_pass(struct gossip *g) {
         struct member *m = g->members[i];
         m->replication->room.being_asked = member_answers(g, m) && (m->near || !f->stays_near);
     }
+}
+
+/* The node has become full. Its pass would go on whenever a write makes some room. */
+static void keep_pass_near(struct gossip *g) {
+    g->services->fill.stays_near = true;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (!g->members[i]->near) g->members[i]->replication->room.being_asked = false;
 }
 
 static void end_pass(struct gossip *g) {
@@ -211,7 +219,9 @@ int64_t fill_tick(struct gossip *g) {
     struct fill *f = &g->services->fill;
     if (!g->config.memory) return INT64_MAX;
     note_unreached(g);
+    bool declined = g->own.stance.declines_values;
     take_stance(g);
+    if (f->runs && !declined && g->own.stance.declines_values && may_stay_near(g)) keep_pass_near(g);
     bool wants = fill_has_room(g) && joining_has_writes(g);
     if (!f->runs && (!wants || !atomic_load(&g->config.memory->ghosts))) return INT64_MAX;
     if (!f->runs) {
