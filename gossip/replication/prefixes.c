@@ -4,6 +4,7 @@
 #include "lattice/values/patchable.h"
 
 #define KEPT_BYTES_MAX (UINT64_C(32) << 20)
+#define KEPT_BYTES_LEAST (UINT64_C(1) << 20)
 #define KEPT_PART 32U /* of the memory of a node with a limit */
 #define KEPT_MAX 1024U
 
@@ -36,7 +37,7 @@ void prefixes_drop(struct gossip *g) {
 void prefix_keep(void *gossip, uint64_t key_hash, struct bytes text) {
     struct gossip *g = gossip;
     uint64_t share = (gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g)) / KEPT_PART;
-    uint64_t left = share < KEPT_BYTES_MAX ? share : KEPT_BYTES_MAX;
+    uint64_t left = share < KEPT_BYTES_LEAST ? KEPT_BYTES_LEAST : share < KEPT_BYTES_MAX ? share : KEPT_BYTES_MAX;
     if (text.len < PATCHABLE_BYTES_MIN || text.len > left) return;
     prefix_drop(g, key_hash);
     struct prefix *p = mem_alloc(sizeof *p), **at = &g->replication->prefixes;

@@ -195,6 +195,20 @@ static int64_t far_patience_us(const struct gossip *g) {
     return (first->stance.catches_up && !first->unreached.len ? FAR_PATIENCE_MS_MOST : FAR_PATIENCE_MS) * MS;
 }
 
+/* A small node would send ghosts for small values too, and these would be fetched behind all large ones. */
+static bool has_larger_neighbour(const struct gossip *g, const struct member *m) {
+    for (uint32_t i = 0; i < g->known_count && room_of(m) < room_of_self(g); i++) {
+        const struct member *other = g->known[i];
+        if (member_may_hold(other) && room_of(other) > room_of(m) && strcmp(other->region, m->region) == 0) return true;
+    }
+    return false;
+}
+
+static bool is_asked_earlier(const struct gossip *g, const struct member *a, const struct member *b) {
+    bool is_small = room_of(a) < room_of_self(g);
+    return is_small != (room_of(b) < room_of_self(g)) ? !is_small : a->ack_us < b->ack_us;
+}
+
 /* Asks the members of this region first, beginning with any of them; smaller ones last, since they would send ghosts. Then those of other regions, the nearest first. */
 static void pull_from_all(struct gossip *g) {
     struct member *far[MEMBERS_MAX];
@@ -207,7 +221,7 @@ static void pull_from_all(struct gossip *g) {
             continue;
         }
         uint32_t at = count++;
-        for (; at && m->ack_us < far[at - 1]->ack_us; at--) far[at] = far[at - 1];
+        for (; at && is_asked_earlier(g, m, far[at - 1]); at--) far[at] = far[at - 1];
         far[at] = m;
     }
     for (uint32_t i = 0; i < g->member_count; i++) {
@@ -215,7 +229,7 @@ static void pull_from_all(struct gossip *g) {
         if (m->up && member_counts(m) && m->near && room_of(m) < room_of_self(g)) pull_from(g, m, 0);
     }
     int64_t patience_us = count ? far_patience_us(g) : 0;
-    for (uint32_t i = 0; i < count; i++) pull_from(g, far[i], patience_us);
+    for (uint32_t i = 0; i < count; i++) pull_from(g, far[i], patience_us + (has_larger_neighbour(g, far[i]) ? FAR_PATIENCE_MS * MS : 0));
 }
 
 int64_t pulls_tick(struct gossip *g) {

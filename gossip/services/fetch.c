@@ -55,7 +55,7 @@ struct fetch {
     uint32_t count, far_turn;
     uint64_t sum;  /* shard_evicted_sum of the ghosts that the members lack */
     bool rechecks; /* members are being asked once more */
-    bool has_repeated;
+    bool has_repeated, has_changed_sender;
     bool fills;    /* fill.c counts it */
     bool by_mail;  /* a script waits for it */
     struct buf mail;
@@ -339,10 +339,21 @@ static bool ask_more(struct asking *a, struct fetch *fetch, bool is_late) {
     return sent;
 }
 
+/* After a partition, any member of a region may be heard first. It must not stay a second sender beside the usual one. */
+static bool change_sender(struct asking *a, struct fetch *fetch, struct member *m) {
+    struct member *usual = fetch->wanted_us || fetch->has_changed_sender ? NULL : relay_target(a->g, m);
+    if (!usual || usual == m || !may_ask(usual) || !far_is_better(a->g, usual, m, fetch->shard, &fetch->lacked)) return false;
+    const struct asked *asked = asked_of(fetch, usual->id.node);
+    if (asked && asked->reply != REPLY_NONE) return false;
+    write_question(a, m, fetch, WANT_NO_MORE);
+    ask(a, usual, fetch);
+    return fetch->has_changed_sender = true;
+}
+
 /* True while a member of another region is going to answer. It is told when a client has begun to wait. */
 static bool awaits_far(struct asking *a, struct fetch *fetch) {
     struct member *m = far_wait_member(a->g, &fetch->far);
-    if (!m) return false;
+    if (!m || change_sender(a, fetch, m)) return m;
     if (fetch->wanted_us && !fetch->far.client_us) {
         write_question(a, m, fetch, WANT_SOONER);
         fetch->far.client_us = a->g->now.mono_us;

@@ -422,12 +422,32 @@ static bool all_are_whole(struct run *r) {
     return whole;
 }
 
+/* A member that is down may have the only copy of a value, so its key must wait. The operator knows that it will not come back. */
+static void forget_the_dead(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        struct gossip *gossip = world_node(r->world, i)->gossip;
+        size_t count = gossip_members(gossip, NULL, 0);
+        struct member_info *all = mem_alloc(count * sizeof *all);
+        gossip_members(gossip, all, count);
+        for (size_t k = 0; k < count; k++) {
+            char id[20];
+            snprintf(id, sizeof id, "%016llx", (unsigned long long)all[k].id.node);
+            if (!is_current(r, &all[k])) client_ask(r, i, 3, (const char *[]){"ANNEAL", "FORGET", id});
+        }
+        mem_free(all);
+    }
+}
+
 /* Runs until all nodes agree. */
 static void settle(struct run *r) {
     int64_t end = world_now_us(r->world) + SETTLE_US;
+    bool may_forget = r->swarm.regions > 1;
     do {
         world_run(r->world, world_now_us(r->world) + 500000);
         clients_retry(r);
+        if (!may_forget || world_now_us(r->world) < end - SETTLE_US / 2 || !all_agree(r) || all_are_whole(r)) continue;
+        forget_the_dead(r);
+        may_forget = false;
     } while (!r->failed && (!all_agree(r) || !all_are_whole(r)) && world_now_us(r->world) < end);
     if (!r->failed && !all_agree(r)) explain_disagreement(r);
     for (uint32_t i = 0; i < world_node_count(r->world) && !r->failed; i++)
