@@ -22,6 +22,15 @@ struct congestion congestion_new(int64_t target_us, uint64_t window, uint64_t wi
     return (struct congestion){.target_us = target_us, .window = window, .window_least = window_least};
 }
 
+struct delays congestion_least(const struct congestion *c) {
+    return least_of(c->least[0], c->least[1]);
+}
+
+void congestion_assume(struct congestion *c, struct delays least, int64_t now_us) {
+    c->least[0] = c->least[1] = least;
+    c->least_us = now_us;
+}
+
 /* The one-way delay also grows when clocks drift, and the round trip when the way back is full. Only a queue on the way there adds to both. */
 static int64_t measure_queue(struct congestion *c, struct delays d, int64_t now_us) {
     if (!c->least_us || now_us - c->least_us >= PERIOD_US) {
@@ -30,7 +39,7 @@ static int64_t measure_queue(struct congestion *c, struct delays d, int64_t now_
         c->least_us = now_us;
     }
     c->least[0] = least_of(c->least[0], d);
-    struct delays own = least_of(c->least[0], c->least[1]);
+    struct delays own = congestion_least(c);
     return less(d.round_trip_us - own.round_trip_us, d.one_way_us - own.one_way_us);
 }
 
@@ -78,7 +87,7 @@ void congestion_confirm(struct congestion *c, struct congestion_mark mark, struc
     if (mark.sent > c->sent || mark.sent < c->confirmed || mark.in_flight > mark.sent) return;
     double rate = measure_rate(c, mark, delays, now_us);
     c->confirmed = mark.sent;
-    int64_t queue_us = measure_queue(c, delays, now_us), without_queue_us = least_of(c->least[0], c->least[1]).round_trip_us;
+    int64_t queue_us = measure_queue(c, delays, now_us), without_queue_us = congestion_least(c).round_trip_us;
     uint64_t first = (uint64_t)(less(without_queue_us, FIRST_US_MOST) + c->target_us) / 1000 * FIRST_BYTES_A_MS;
     if (!c->forth_us && first > c->window) c->window = first;
     c->forth_us = without_queue_us + queue_us;

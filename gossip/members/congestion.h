@@ -36,6 +36,9 @@ struct congestion_mark {
 };
 
 struct congestion congestion_new(int64_t target_us, uint64_t window, uint64_t window_least);
+/* The link's own delays. A new connection assumes those of the last one: after a partition, its first probes stand in a queue. */
+struct delays congestion_least(const struct congestion *c);
+void congestion_assume(struct congestion *c, struct delays least, int64_t now_us);
 static inline uint64_t congestion_in_flight(const struct congestion *c) { return c->sent - c->confirmed; }
 static inline struct congestion_mark congestion_mark(const struct congestion *c) {
     return (struct congestion_mark){c->sent, congestion_in_flight(c)};

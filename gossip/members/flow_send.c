@@ -33,6 +33,7 @@ struct flow *flow_of(struct gossip *g, struct member *m) {
     f->bulk = congestion_new(BULK_QUEUE_MS * MS, BULK_WINDOW_FIRST, BULK_WINDOW_LEAST);
     f->news = congestion_new(NEWS_QUEUE_MS * MS, NEWS_WINDOW_FIRST, NEWS_WINDOW_LEAST);
     f->round_trip_us = round_trip_us(m);
+    if (m->last_flow.replica == m->replica) congestion_assume(&f->bulk, m->last_flow.least, g->now.mono_us);
     return f;
 }
 

@@ -12,6 +12,7 @@
 #include "core/mem.h"
 #include "core/rng.h"
 #include "gossip/gossip.h"
+#include "gossip/members/congestion.h"
 #include "gossip/members/clocks.h"
 #include "gossip/members/groups.h"
 #include "gossip/members/joins.h"
@@ -132,6 +133,10 @@ struct member {
         uint32_t replica; /* that got the last one */
         int64_t next_us;
     } full_table;
+    struct {
+        uint32_t replica; /* 0: nothing was measured */
+        struct delays least;
+    } last_flow;
     bool present;       /* it has a place in g->members */
     bool refused;       /* it was heard, and there is no place for it */
 
