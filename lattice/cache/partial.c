@@ -28,7 +28,7 @@ enum key_type partial_type(struct shard *shard, struct key_ref ref, int64_t now_
     enum key_type type = type_of_lacked(shard, ref.hash);
     const struct key *key = shard_key_by_ref(shard, ref);
     if (!key) return type;
-    if (key_has_notes(key) || key_agenda(key) || key_verdict(key)) return KEY_NONE;
+    if (key_agenda(key) || key_verdict(key) || shard_lacked_purged(shard, ref.hash) != PURGED_NOT) return KEY_NONE;
     return !key_live(key) || key_type(shard, key) == type ? type : KEY_NONE;
 }
 

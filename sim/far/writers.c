@@ -108,6 +108,13 @@ static uint32_t *newest_of(struct source *source, uint32_t page) {
     return (uint32_t *)(void *)source->newest.data + page;
 }
 
+/* A small field must not wait for the pages beside it. */
+static void write_title(struct scenario *s, struct write page) {
+    struct write w = {.change = CHANGE_SMALL, .writer = page.writer, .len = SMALL_BYTES, .field = "t"};
+    memcpy(w.key, page.key, sizeof w.key);
+    change_again(s, perform(s, w), CHANGE_SMALL); /* readers follow only changes */
+}
+
 static void write_page(struct scenario *s, uint32_t region) {
     const struct swarm *swarm = s->swarm;
     struct source *source = &s->writers->sources[region];
@@ -121,6 +128,7 @@ static void write_page(struct scenario *s, uint32_t region) {
     if (swarm->page_shape == SHAPE_APPENDED && *newest && write_at(s, *newest)->change == CHANGE_PAGE)
         w.appends = (write_at(s, *newest)->appends + 1) % (1 + APPENDS_MAX);
     *newest = perform(s, w);
+    if (*w.field && !w.previous && page % FIELDS == 0) write_title(s, w);
     source->next_us += 1 + (int64_t)write_at(s, *newest)->packed_len * 8000 * 100 / swarm->link_kbit / swarm->load;
     s->counts.pages++;
 }

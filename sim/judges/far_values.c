@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 
+#include "lattice/cache/lacked.h"
 #include "lattice/replication/lean.h"
 #include "net/commands/engine/command.h"
 #include "net/tier/tier.h"
@@ -131,10 +132,22 @@ bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const
 
 static bool is_member(struct run *r, uint32_t index) { return world_node(r->world, index) && !world_times_given_up(r->world, index); }
 
+static bool is_held(const struct located *key) {
+    struct shard *shard = key->node->shards[key->shard];
+    shard_lock(shard);
+    bool holds = shard_holds_whole(shard, key->hash, 0);
+    shard_unlock(shard);
+    return holds;
+}
+
+/* The dot is as `node` numbers it. */
+static bool is_writer(const struct node *other, const struct node *node, struct dot dot) {
+    return !replica_id_compare(self_of(other), replicas_id(node->replicas, dot_replica(dot)));
+}
+
 static bool has_live_writer(struct run *r, const struct node *node, struct dot dot) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
-        if (is_member(r, i) && !replica_id_compare(self_of(world_node(r->world, i)), replicas_id(node->replicas, dot_replica(dot))))
-            return true;
+        if (is_member(r, i) && is_writer(world_node(r->world, i), node, dot)) return true;
     return false;
 }
 
@@ -176,26 +189,52 @@ static void tell_model(struct run *r, const struct located *key) {
     }
 }
 
+/* Returns the index of the node that has the shard. key->node is NULL if none has. */
+static uint32_t owner_of(struct run *r, const struct shard *shard, uint64_t key_hash, struct located *key) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        for (*key = (struct located){world_node(r->world, i), 0, key_hash}; key->node && key->shard < key->node->shard_count; key->shard++)
+            if (key->node->shards[key->shard] == shard) return i;
+    *key = (struct located){0};
+    return 0;
+}
+
 static void note_loss(struct run *r, const struct shard *shard, uint64_t key_hash, bool is_whole) {
     struct memory *caller = memory_switch(NULL);
+    struct located key;
+    uint32_t index = owner_of(r, shard, key_hash, &key);
     buf_put(&current.lost, &key_hash, sizeof key_hash);
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        struct located key = {world_node(r->world, i), 0, key_hash};
-        while (key.node && key.shard < key.node->shard_count && key.node->shards[key.shard] != shard) key.shard++;
-        if (!key.node || key.shard == key.node->shard_count) continue;
-        if (r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), i, key.shard);
-        if (is_member(r, i)) judge_loss(r, i, &key);
-        if (is_whole) tell_model(r, &key);
+    if (key.node && r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), index, key.shard);
+    if (key.node && is_member(r, index)) judge_loss(r, index, &key);
+    if (key.node && is_whole) tell_model(r, &key);
+    memory_switch(caller);
+}
+
+/* Where all nodes have a limit, any key may be evicted. But none may be taken for lost while its writer in another region has it. */
+static void judge_loss_in_cache(struct run *r, struct shard *shard, uint64_t key_hash) {
+    struct memory *caller = memory_switch(NULL);
+    struct located key;
+    struct buf dots = {0};
+    uint32_t index = owner_of(r, shard, key_hash, &key);
+    shard_lacked_dots(shard, key_hash, SIZE_MAX, &dots);
+    bool is_judged =
+        key.node && is_member(r, index) && dots.len == sizeof(struct dot) && !shard_lacks_within(shard, key_hash, &(struct vclock){0});
+    for (uint32_t i = 0; is_judged && i < world_node_count(r->world); i++) {
+        struct located other = {world_node(r->world, i), key.shard, key_hash};
+        if (!is_member(r, i) || swarm_region(&r->swarm, i) == swarm_region(&r->swarm, index) || !is_held(&other)) continue;
+        if (is_writer(other.node, key.node, *(const struct dot *)(void *)dots.data) && has_writes_of(key.node, other.node, key.shard))
+            run_fail(r, index, "deletes a key as lost, and its writer n%u has it", i);
     }
+    buf_fini(&dots);
     memory_switch(caller);
 }
 
 typedef bool ending(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
 
-/* Where all nodes have a limit, any key may go. */
 static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
     struct run *r = current.run;
-    bool is_lost = r && !r->swarm.caps && shard_has_ghosts(shard, key_hash) && (!sum || shard_evicted_sum(shard, key_hash) == sum);
+    bool ends = r && shard_has_ghosts(shard, key_hash) && (!sum || shard_evicted_sum(shard, key_hash) == sum);
+    bool is_lost = ends && !r->swarm.caps;
+    if (ends && r->swarm.caps) judge_loss_in_cache(r, shard, key_hash);
     if (is_lost) note_loss(r, shard, key_hash, is_whole);
     bool has_ended = end(shard, key_hash, sum, now_ms);
     struct memory *caller = memory_switch(NULL);

@@ -105,3 +105,22 @@ def test_a_small_node_gets_only_the_pages_that_it_uses():
         page = random.randbytes(PAGE_BYTES // 2).hex()
         near.ask("SET", "wanted", page)
         until(lambda: small.ask("GET", "wanted") == page)
+
+
+def test_a_script_that_has_written_waits_for_an_undeclared_value_while_it_crosses():
+    with make_regions("ab") as regions:
+        near, distant = start_all(regions)
+        size = int(8 * regions.bytes_per_s)  # twice as long as a write waits
+        near.ask("SET", "film", random.randbytes(size))
+        until(lambda: distant.ask("EXISTS", "film"))
+        assert distant.ask("EVAL", "redis.call('INCR', KEYS[1]) return redis.call('STRLEN', 'film')", 1, "views") == size
+
+
+def test_a_worker_gets_large_jobs_in_order_while_more_come_than_the_link_carries():
+    def push(client, n):
+        client.ask("RPUSH", "jobs", f"{n}:{random.randbytes(PAGE_BYTES if n % 2 else 1).hex()}")
+
+    with make_regions("ab") as regions:
+        _, distant = start_all(regions)
+        with far.Paced(regions.connect(0), 3 * regions.bytes_per_s / PAGE_BYTES, push):
+            assert [int(distant.ask("BLPOP", "jobs", 0)[1].partition(":")[0]) for _ in range(200)] == list(range(200))

@@ -184,8 +184,9 @@ class Life:
         else:
             self.order(*nodes, 'DEBUG', 'GOSSIP', 'PAUSE')
 
-    def cut_off(self, nodes, seconds):
+    def cut_off(self, nodes, seconds, meanwhile=lambda: None):
         self.begin_cut(nodes)
+        meanwhile()
         if self.operator:
             self.operator.act_apart(nodes[0], self.others(nodes)[0])
         self.banners.purge(nodes[0])

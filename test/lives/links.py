@@ -100,6 +100,30 @@ def link_overloaded(life: Any, rng: random.Random) -> None:
         life.sync()
 
 
+@contextlib.contextmanager
+def profile_on_its_way(life: Any, rng: random.Random) -> Iterator[Callable[[], None]]:
+    """A hash has a photo that needs a second to cross. Yields a visit to its other fields, which must not depend on the photo."""
+    def expect(node: Any, commands: list[list[Any]], wanted: list[Any]) -> None:
+        if (replies := node.ask_all(commands)) != wanted:
+            raise RuntimeError(f'{node.name} answers {commands} with {replies}')
+
+    def visit() -> None:
+        for node in far_nodes(life):
+            expect(node, [['HGET', key, 'user'], ['HSET', key, node.name, 1], ['EXPIRE', key, 600]], ['ann', 1, 1])
+
+    if life.plan.has_groups or any(life.plan.limits):  # the hash could be in another group, or evicted
+        yield lambda: None
+        return
+    key, photo, writer = 'profile:ann', rng.randbytes(int(life.plan.link_bytes_per_s)), life.nodes[life.plan.far_writers[0]]
+    writer.ask('HSET', key, 'user', 'ann', 'photo', photo)
+    until(life.patience_s, lambda: all(node.ask('EXISTS', key) for node in far_nodes(life)), lambda: f'{key} does not arrive')
+    yield visit
+    life.sync()
+    for node in life.nodes:
+        expect(node, [['HLEN', key], ['HSTRLEN', key, 'photo']], [2 + len(far_nodes(life)), len(photo)])
+    writer.ask('DEL', key)
+
+
 def region_catches_up(life: Any, rng: random.Random) -> None:
     """The load goes on. The region must have all writes and values within the link's bytes of twice the partition's length, and 5 s."""
     def lacks_writes(node: Any) -> bool:
@@ -109,9 +133,9 @@ def region_catches_up(life: Any, rng: random.Random) -> None:
         waiting[:] = [node for node in waiting if lacks_writes(node) or node.lacks_values()]
         return [node.name for node in waiting]
 
-    with loaded(life, CATCH_UP_LOAD):
+    with loaded(life, CATCH_UP_LOAD), profile_on_its_way(life, rng) as visit:
         waiting, began = far_nodes(life), time.monotonic()
-        life.cut_off(waiting, rng.uniform(3, 6))
+        life.cut_off(waiting, rng.uniform(3, 6), visit)
         tokens = {node: node.ask('ANNEAL', 'TOKEN') for node in life.nodes}
         expect_within(life, (2 * (time.monotonic() - began) + 5) * life.plan.link_bytes_per_s, 'catch-up', behind)
 

@@ -24,7 +24,7 @@ static struct way_there {
     int64_t free_us, delay_ms, bytes, longest_queue_us;
     bool loses;
 } ways[2]; /* from the west, and from the east */
-static int64_t bytes_a_second;
+static int64_t bytes_a_second, heartbeat_ms;
 static struct shard *shards[SIDES][SHARDS];
 static struct mem_total totals[SIDES];
 static struct buf posts;
@@ -81,6 +81,7 @@ static void equip(struct gossip_config *config) {
     config->memory = &totals[at];
     config->transport.send = send_far;
     config->posted = on_posted;
+    if (heartbeat_ms) config->heartbeat_ms = heartbeat_ms;
 }
 
 static void begin(int nodes, int64_t mbit) {
@@ -104,6 +105,7 @@ static int end(void **state) {
     }
     land(INT64_MAX);
     buf_fini(&posts);
+    heartbeat_ms = 0;
     return (void)state, 0;
 }
 
@@ -390,6 +392,94 @@ static void small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead
     assert_in_range(ways[0].longest_queue_us, 0, 500 * MS);
 }
 
+static void a_new_connection_does_not_take_a_queue_for_the_distance(void **state) {
+    (void)state, begin(2, 1);
+    flow_free(WEST->gossip->members[0]);
+    set_pages(0, 100);
+    for (int i = 0; i < 100; i++, pass(20)) /* the traffic of others */
+        if (ways[0].free_us < (now_ms + 300) * MS) ways[0].free_us = (now_ms + 300) * MS;
+    pass(2000);
+    ways[0].longest_queue_us = 0;
+    pass(2000);
+    assert_in_range(ways[0].longest_queue_us, 0, 200 * MS);
+}
+
+static void the_node_that_was_heard_first_stops_sending_when_the_usual_one_is_back(void **state) {
+    (void)state, begin(3, 2);
+    WEST->cut_off_abroad = true;
+    pass(5000);
+    set_pages(0, 200);
+    const struct want_queue *wants = member_of_node(sides[2].gossip, 2)->services->wants;
+    assert_within(2000, wants->count > 100);
+    WEST->cut_off_abroad = false;
+    assert_within(5000, !wants->count);
+    assert_within(link_ms(200L * PAGE), all_have_all());
+    assert_crossed_once(200 * PAGE);
+}
+
+static void a_region_catches_up_from_a_large_node_although_a_small_one_is_heard_first(void **state) {
+    (void)state, begin(3, 5);
+    gossip_evicts(sides[2].gossip, 1 << 20);
+    pass(3000);
+    WEST->cut_off_abroad = sides[2].cut_off_abroad = true;
+    set(1, 10);
+    pass(5000);
+    sides[2].cut_off_abroad = false;
+    assert_within(3000, EAST->gossip->replication->shards[1].behind_since_us);
+    pass(700);
+    WEST->cut_off_abroad = false;
+    assert_within(3000, all_have_all());
+    assert_int_equal(sides[2].gossip->stats.pulls_answered, 0);
+}
+
+static void a_node_that_has_become_full_fetches_no_more_also_after_a_partition(void **state) {
+    (void)state, begin(2, 5);
+    gossip_evicts(EAST->gossip, 1 << 20);
+    gossip_fills(EAST->gossip, true);
+    pass(3000);
+    set_pages(0, 300);
+    pass(1500);
+    gossip_fills(EAST->gossip, false);
+    pass(2000);
+    ways[0].bytes = 0;
+    gossip_fills(EAST->gossip, true); /* deletes have made some room */
+    for (int i = 0; i < 3; i++, pass(6000)) EAST->cut_off_abroad = i == 1;
+    assert_in_range(ways[0].bytes, 0, 2 * PAGE);
+}
+
+static void short_heartbeats_do_not_keep_a_queue_full(void **state) {
+    heartbeat_ms = 100;
+    (void)state, begin(6, 1);
+    int64_t idle_bytes = (pass(5000), ways[0].bytes);
+    ways[0].delay_ms = ways[1].delay_ms = 1500;
+    pass(10000);
+    ways[0].bytes = 0;
+    pass(5000);
+    assert_in_range(ways[0].bytes, 0, idle_bytes / 2);
+}
+
+static void a_long_table_of_members_is_not_sent_for_each_request(void **state) {
+    struct wire_writer w;
+    struct buf table = {0};
+    (void)state, begin(2, 5);
+    wire_init(&w, WEST->replicas);
+    wire_u64(&w, 300);
+    for (uint32_t i = 0, replica; i < 300; i++) {
+        assert_int_equal(replicas_intern(WEST->replicas, (struct replica_id){100 + i, 1}, &replica), STATUS_OK);
+        wire_dot(&w, dot_make(replica, 0));
+        wire_bytes(&w, bytes_str("5"));
+        for (int field = 0; field < 3; field++) wire_u64(&w, 0);
+    }
+    wire_finish(&w, &table);
+    members_restore(WEST->gossip, buf_bytes(&table), false);
+    pass(40000);
+    ways[0].bytes = 0;
+    for (int i = 0; i < 20; i++, pass(100)) members_send(EAST->gossip, member_of_node(EAST->gossip, 1), true);
+    assert_in_range(ways[0].bytes, table.len, 5 * table.len);
+    wire_fini(&w);
+    buf_fini(&table);
+}
+
 static void malformed_chunks_are_counted_and_hold_no_memory(void **state) {
     static const uint64_t heads[][5] = {
         /* class, number, index, flags, length */
@@ -430,6 +520,12 @@ int main(void) {
         cmocka_unit_test_teardown(published_messages_keep_their_order, end),
         cmocka_unit_test_teardown(small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead, end),
         cmocka_unit_test_teardown(malformed_chunks_are_counted_and_hold_no_memory, end),
+        cmocka_unit_test_teardown(a_new_connection_does_not_take_a_queue_for_the_distance, end),
+        cmocka_unit_test_teardown(the_node_that_was_heard_first_stops_sending_when_the_usual_one_is_back, end),
+        cmocka_unit_test_teardown(a_region_catches_up_from_a_large_node_although_a_small_one_is_heard_first, end),
+        cmocka_unit_test_teardown(a_node_that_has_become_full_fetches_no_more_also_after_a_partition, end),
+        cmocka_unit_test_teardown(short_heartbeats_do_not_keep_a_queue_full, end),
+        cmocka_unit_test_teardown(a_long_table_of_members_is_not_sent_for_each_request, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

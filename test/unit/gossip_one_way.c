@@ -4,12 +4,13 @@
 #include "test/unit/gossip_sides.h"
 
 static const char *contact, *advertised;
-static int64_t patience_ms;
+static int64_t patience_ms, down_ms;
 
 static void give_options(struct gossip_config *config) {
     config->home = config->self.node;
     config->join = contact;
     if (advertised) config->address = advertised;
+    if (down_ms) config->down_ms = down_ms;
     if (patience_ms) config->join_patience_ms = patience_ms;
     config->join_follows_progress = !patience_ms;
 }
@@ -23,7 +24,7 @@ static void start_at(int at, const char *join, const char *address) {
 static int begin(void **state) {
     (void)state;
     now_ms = 1000;
-    patience_ms = 0;
+    patience_ms = down_ms = 0;
     adjust = give_options;
     return 0;
 }
@@ -114,6 +115,16 @@ static void a_time_that_the_user_has_set_ends_the_wait(void **state) {
     assert_true(serves(1));
 }
 
+static void a_short_down_time_does_not_make_a_slow_peer_look_like_a_firewall(void **state) {
+    (void)state;
+    start_at(0, "", NULL);
+    down_ms = 4000;
+    start_at(1, "0", NULL);
+    sides[1].deaf = true;
+    run(8000);
+    assert_false(serves(1) || has_logged(&sides[1], "correct gossip-advertise"));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void) {
@@ -124,6 +135,7 @@ int main(void) {
         CASE(new_nodes_that_hear_only_each_other_are_not_ready),
         CASE(a_node_serves_alone_only_if_its_peer_stays_down),
         CASE(a_time_that_the_user_has_set_ends_the_wait),
+        CASE(a_short_down_time_does_not_make_a_slow_peer_look_like_a_firewall),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

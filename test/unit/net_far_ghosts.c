@@ -328,6 +328,15 @@ TEST(a_small_writer_on_a_full_link_never_waits_for_room_and_keeps_no_ghost_of_a_
     close_both();
 }
 
+TEST(a_full_writer_deletes_no_counter_with_a_page) {
+    open_both(SMALL, LARGE);
+    ask(a, "EVAL \"local t = {} for i = 1, 5000 do t[i] = math.random() end redis.call('HSET', 'cart', 'photo', table.concat(t))\" 0");
+    ask(a, "HINCRBY cart items 3");
+    for (int i = 0; i < 400; i++) send_ghost(page_name(i), false), ask(a, "STRLEN %s", page_name(i));
+    assert_string_equal(ask(a, "HINCRBY cart items 1"), ":4\r\n");
+    close_both();
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -345,6 +354,7 @@ int main(void) {
         cmocka_unit_test(wait_ends_on_a_full_link),
         cmocka_unit_test(a_node_leaves_with_its_values_handed_over_while_the_other_one_writes_pages),
         cmocka_unit_test(a_small_writer_on_a_full_link_never_waits_for_room_and_keeps_no_ghost_of_a_lost_value),
+        cmocka_unit_test(a_full_writer_deletes_no_counter_with_a_page),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -102,6 +102,25 @@ static void a_script_uses_an_undeclared_hash_in_a_partition(void **state) {
     all_say("HLEN job", ":3");
 }
 
+static void a_tagged_hash_is_written_and_then_purged_as_a_whole(void **state) {
+    (void)state;
+    write_far("c('HSET', 'h', 'photo', L) c('TAG', 'h', 'ann')");
+    cut();
+    talk(&a, "HSET h cart 1; HGET h cart; PURGE ann; HGET h cart", ":1 1 +OK nil");
+    heal();
+    all_say("EXISTS h", ":0");
+}
+
+static void a_logout_in_the_other_region_ends_a_hash_that_was_written_here(void **state) {
+    (void)state;
+    write_far("c('HSET', 'h', 'user', 'ann', 'photo', L)");
+    cut();
+    talk(&d, "REVOKE h EX 999", ":1");
+    talk(&a, "HSET h cart 1; EXPIRE h 999", ":1 :1");
+    heal();
+    all_say("EXISTS h", ":0");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         FAR(the_other_fields_of_a_hash_are_read_and_written_throughout_a_partition, ""),
@@ -112,6 +131,8 @@ int main(void) {
         FAR(a_client_with_a_token_pushes_behind_the_missing_item, ""),
         FAR(readers_of_a_stream_pass_over_no_entry, ""),
         FAR(a_script_uses_an_undeclared_hash_in_a_partition, ""),
+        FAR(a_tagged_hash_is_written_and_then_purged_as_a_whole, ""),
+        FAR(a_logout_in_the_other_region_ends_a_hash_that_was_written_here, ""),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
