@@ -7,6 +7,7 @@
 
 #define WANTS_MAX 8192U /* in a queue. Further ones are asked for again */
 #define ANSWER_BYTES (64U << 10)
+#define FEW_DOTS 4U    /* a key that lacks more is answered in pieces */
 #define READ_AHEAD 16U /* keys that are read from the SSD at a time */
 #define READ_MS 2000
 #define SENT_DOTS_MAX 16U /* of one key */
@@ -132,6 +133,30 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
     if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, traffic_of(for_client), want);
 }
 
+static bool has_pieces(const struct wanted_key *want) { return want->is_part && want->dot_count > FEW_DOTS; }
+
+/* The oldest elements go first, so that workers can take them from a queue while the rest travels. A piece has the number 0, since it does not
+ * end the request. False: the rest fits one answer. */
+static bool send_piece(struct gossip *g, struct member *m, int for_client) {
+    struct wanted_key *want = m->services->wants[for_client].first;
+    struct shard *shard = g->config.shards[want->shard];
+    struct wire_writer w;
+    if (!has_pieces(want) || sent_to_neighbour(g, m, want) || !shard_view_enter(g, want->shard)) return false;
+    uint32_t count = (uint32_t)shard_dots_that_fit(shard, want->key_hash, want->dots, want->dot_count, ANSWER_BYTES);
+    uint32_t rest = want->dot_count - count;
+    shard_unlock(shard);
+    if (!rest) return false;
+    message_begin(g, &w, MESSAGE_HELD);
+    wire_u64(&w, 0);
+    want->dot_count = count;
+    write_key(g, m, for_client, &w);
+    wire_u64(&w, 0);
+    memmove(want->dots, want->dots + count, rest * sizeof *want->dots);
+    want->dot_count = rest;
+    flow_send(g, m, traffic_of(for_client), &w);
+    return true;
+}
+
 /* A client's value travels alone, so that it waits for no other. */
 static void send_answer(struct gossip *g, struct member *m, int for_client) {
     struct want_queue *q = &m->services->wants[for_client];
@@ -144,7 +169,8 @@ static void send_answer(struct gossip *g, struct member *m, int for_client) {
     do {
         write_key(g, m, for_client, &w);
         drop_first(g, q);
-    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number && !q->first->prefix.len);
+    } while (!for_client && w.body.len < ANSWER_BYTES && first_is_in_memory(g, q) && q->first->number == number && !q->first->prefix.len &&
+             !has_pieces(q->first));
     wire_u64(&w, 0);
     bool has_keys = w.body.len > empty + 1;
     prefix_leave_out(g, &w, key_hash, &prefix);
@@ -157,7 +183,8 @@ static void send_answer(struct gossip *g, struct member *m, int for_client) {
 void wants_serve(struct gossip *g, struct member *m) {
     for (int for_client = 1; for_client >= 0; for_client--) {
         struct want_queue *q = &m->services->wants[for_client];
-        while (m->up && !flow_queued(m, traffic_of(for_client)) && first_is_in_memory(g, q)) send_answer(g, m, for_client);
+        while (m->up && !flow_queued(m, traffic_of(for_client)) && first_is_in_memory(g, q))
+            if (!send_piece(g, m, for_client)) send_answer(g, m, for_client);
         if (q->shared && !was_on_its_way(g, q->shared, g->now.mono_us)) q->shared = NULL;
         flow_owe(g, m, traffic_of(for_client), q->first || q->shared);
     }

@@ -551,7 +551,7 @@ static bool post_mail(struct fetches *f, const struct message *message, uint64_t
     return by_mail;
 }
 
-/* A neighbour has passed on values from another region. A full node takes only those that it is fetching. */
+/* The values are a piece of an answer, or a neighbour has passed them on. A full node takes only those that it is fetching. */
 static bool takes_passed_on(struct gossip *g, struct wire_reader ahead) {
     struct fetches *f = &g->services->fetches;
     if (g->own.stance.fills) return true;

@@ -1,9 +1,12 @@
 #include "lattice/replication/lean.h"
 
+#include <stdlib.h>
+
 #include "lattice/replication/delta.h"
 #include "lattice/storage/ghosts.h"
 
 #define HASH_BYTES 8U
+#define BYTES_A_LOOK 16U /* each piece takes a pass over its key, so a key of many elements has long pieces */
 
 bool lean_may_omit(struct bytes key, enum kind kind, struct dot dot) {
     return kind != KIND_EXPIRY && kind != KIND_GROUP && !kind_is_remark(kind) && ghost_takes_dot(dot) && database_of(key) < DATABASES_MAX;
@@ -116,6 +119,33 @@ bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most
         buf_put(dots, &ghost.dot, sizeof ghost.dot);
     }
     return has_other;
+}
+
+struct sizes {
+    const struct dot *dots;
+    size_t count, *bytes;
+};
+
+static void note_size(struct shard *shard, struct handle *handle, void *arg) {
+    const struct sizes *s = arg;
+    (void)shard;
+    for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
+        const struct sibling *value = &handle->element->siblings[i];
+        const struct dot *dot = bsearch(&value->dot, s->dots, s->count, sizeof *dot, dot_compare);
+        if (dot) s->bytes[dot - s->dots] = value->len + (handle->field ? field_name(handle->field).len : 0);
+    }
+}
+
+size_t shard_dots_that_fit(struct shard *shard, uint64_t key_hash, const struct dot *dots, size_t count, size_t bytes) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    if (!key) return count;
+    struct sizes s = {dots, count, mem_zero(count, sizeof *s.bytes)};
+    size_t fit = 0;
+    key_each(shard, key, note_size, &s);
+    bytes += key_live_elements(key) * BYTES_A_LOOK;
+    for (size_t sum = 0; fit < count && sum < bytes; fit++) sum += s.bytes[fit];
+    mem_free(s.bytes);
+    return fit;
 }
 
 void lean_write_hash(const struct shard *shard, struct wire_writer *w, const struct handle *handle, const struct sibling *value) {

@@ -14,6 +14,8 @@ bool delta_copy_lean(const struct shard *shard, struct wire_reader *reader, size
 bool shard_lacked_dots(const struct shard *shard, uint64_t key_hash, size_t most, struct buf *dots);
 /* shard_write_held, but only with the elements that have one of the dots. They are sorted by dot_compare. */
 void shard_write_held_of(struct shard *shard, struct wire_writer *writer, uint64_t key_hash, const struct dot *dots, size_t count);
+/* How many of these dots, from the first on, have values of about `bytes`. At least one. */
+size_t shard_dots_that_fit(struct shard *shard, uint64_t key_hash, const struct dot *dots, size_t count, size_t bytes);
 
 /* Says which values fetches have brought since shard_forget_fetched. NEW: one that was never here. Both need no lock. */
 enum { FETCHED_AGAIN = 1, FETCHED_NEW = 2 };

@@ -329,10 +329,10 @@ TEST(a_small_writer_on_a_full_link_never_waits_for_room_and_keeps_no_ghost_of_a_
 }
 
 TEST(a_full_writer_deletes_no_counter_with_a_page) {
-    open_both(SMALL, LARGE);
+    open_both(SMALL "maxmemory-policy allkeys-random\n", LARGE);
     ask(a, "EVAL \"local t = {} for i = 1, 5000 do t[i] = math.random() end redis.call('HSET', 'cart', 'photo', table.concat(t))\" 0");
     ask(a, "HINCRBY cart items 3");
-    for (int i = 0; i < 400; i++) send_ghost(page_name(i), false), ask(a, "STRLEN %s", page_name(i));
+    for (int i = 0; i < 400; i++) send_ghost(page_name(i), false);
     assert_string_equal(ask(a, "HINCRBY cart items 1"), ":4\r\n");
     close_both();
 }
