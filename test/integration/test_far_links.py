@@ -124,3 +124,14 @@ def test_a_worker_gets_large_jobs_in_order_while_more_come_than_the_link_carries
         _, distant = start_all(regions)
         with far.Paced(regions.connect(0), 3 * regions.bytes_per_s / PAGE_BYTES, push):
             assert [int(distant.ask("BLPOP", "jobs", 0)[1].partition(":")[0]) for _ in range(200)] == list(range(200))
+
+
+@pytest.mark.xfail(strict=True, reason="a known failure: test/hunt/known-failures.md")
+def test_a_script_is_not_left_half_done_by_an_undeclared_value_beyond_a_partition():
+    with make_regions("ab") as regions:
+        near, distant = start_all(regions)
+        near.ask("SET", "film", random.randbytes(int(8 * regions.bytes_per_s)))
+        until(lambda: distant.ask("EXISTS", "film"))
+        regions.set_links(cut_off="b")
+        distant.ask("EVAL", "redis.call('INCR', KEYS[1]) redis.call('GET', 'film') redis.call('INCR', KEYS[2])", 2, "begun", "ended")
+        assert distant.ask("GET", "begun") == distant.ask("GET", "ended")
