@@ -53,9 +53,12 @@ static int likelihood(const struct gossip *g, const struct member *m, uint32_t s
     return 2 * has_had + keeps;
 }
 
-/* Of one region, the first node is asked, which is also its relay. Several senders would each fill the link's queue. */
-bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked) {
+/* Of one region, the first node is asked, which is also its relay. Several senders would each fill the link's queue.
+ * If no client waits, a value takes the link from its writer's region. Else the shortest link would have to carry the writes of all regions. */
+bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked,
+                   bool fills) {
     int by = likelihood(g, a, shard, lacked) - likelihood(g, b, shard, lacked);
+    if (!by && fills && lacked->dots.len) by = is_beside_writer(g, a, *dots_of(lacked)) - is_beside_writer(g, b, *dots_of(lacked));
     if (by) return by > 0;
     return member_has_flow(g, a) && strcmp(a->region, b->region) == 0 ? a->id.node < b->id.node : a->ack_us < b->ack_us;
 }
@@ -71,7 +74,7 @@ struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, c
 
 struct member *far_wait_member(struct gossip *g, struct far_wait *wait) {
     struct member *m = wait->node ? member_of_node(g, wait->node) : NULL;
-    if (m && m->up && member_counts(m) && !(wait->client_us && member_is_away(g, m))) {
+    if (m && m->present && m->up && member_counts(m) && !(wait->client_us && member_is_away(g, m))) {
         int64_t patience_us = PATIENCE_MS * MS + round_trip_us(m);
         /* After a short partition, the member that is heard first would become a second sender. */
         if (!wait->client_us && !member_is_heard(g, m) && g->now.mono_us - m->transfer.fresh_us < 2 * g->config.suspect_ms * MS) return m;

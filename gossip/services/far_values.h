@@ -26,7 +26,8 @@ struct lacked {
 };
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);
 void lacked_write(struct wire_writer *w, const struct lacked *lacked);
-bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked);
+bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked,
+                   bool fills); /* both must be present */
 
 static inline uint64_t ghosts_learned(const struct gossip *g) { return g->config.memory ? atomic_load(&g->config.memory->learned) : 0; }
 

@@ -169,7 +169,7 @@ static bool stays_near(const struct gossip *g, const struct fetch *fetch) { retu
 
 static bool is_better(const struct gossip *g, const struct fetch *fetch, const struct member *a, const struct member *b) {
     if (a->near != b->near) return a->near;
-    return a->near ? a->ack_us < b->ack_us : far_is_better(g, a, b, fetch->shard, &fetch->lacked);
+    return a->near ? a->ack_us < b->ack_us : far_is_better(g, a, b, fetch->shard, &fetch->lacked, !fetch->wanted_us);
 }
 
 static struct member *next_member(const struct gossip *g, const struct fetch *fetch) {
@@ -342,7 +342,7 @@ static bool ask_more(struct asking *a, struct fetch *fetch, bool is_late) {
 /* After a partition, any member of a region may be heard first. It must not stay a second sender beside the usual one. */
 static bool change_sender(struct asking *a, struct fetch *fetch, struct member *m) {
     struct member *usual = fetch->wanted_us || fetch->has_changed_sender ? NULL : relay_target(a->g, m);
-    if (!usual || usual == m || !may_ask(usual) || !far_is_better(a->g, usual, m, fetch->shard, &fetch->lacked)) return false;
+    if (!usual || usual == m || !usual->present || !may_ask(usual) || !is_better(a->g, fetch, usual, m)) return false;
     const struct asked *asked = asked_of(fetch, usual->id.node);
     if (asked && asked->reply != REPLY_NONE) return false;
     write_question(a, m, fetch, WANT_NO_MORE);
