@@ -60,6 +60,16 @@ static void note_self(struct gossip *g, const char *silent) {
                 theirs, own);
 }
 
+/* While more and more members are heard, the silent one may just be slow. */
+static bool hears_more(struct gossip *g) {
+    struct one_way *w = &g->replication->one_way;
+    uint32_t heard = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) heard += g->members[i]->beat_us != 0;
+    if (heard > w->heard) w->heard_us = g->now.mono_us;
+    w->heard = heard;
+    return w->heard_us && g->now.mono_us - w->heard_us < VERDICT_MS_LEAST * MS;
+}
+
 /* An unfit node stays so while its peer restarts. */
 static void judge_self(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
@@ -75,6 +85,7 @@ static void judge_self(struct gossip *g) {
     }
     int64_t silent_ms = (w->last_us - w->since_us) / MS;
     bool is_one_way = w->since_us && is_new(g) && silent_ms >= g->config.down_ms && silent_ms >= VERDICT_MS_LEAST;
+    if (w->since_us && !g->misfits.is_one_way && hears_more(g)) return;
     if (is_one_way == g->misfits.is_one_way) return;
     if (is_one_way && silent) note_self(g, silent);
     g->misfits.is_one_way = is_one_way;

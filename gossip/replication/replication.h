@@ -182,6 +182,8 @@ struct replication {
     } copying;
     struct one_way {               /* one_way.c */
         int64_t since_us, last_us; /* a connection has brought no digest during this time; since_us 0: there is none */
+        uint32_t heard;            /* members that have sent a digest, */
+        int64_t heard_us;          /* and when one more did */
         bool is_over;
         uint64_t heartbeat; /* at which members were last looked at */
     } one_way;

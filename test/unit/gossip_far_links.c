@@ -417,6 +417,29 @@ static void the_node_that_was_heard_first_stops_sending_when_the_usual_one_is_ba
     assert_crossed_once(200 * PAGE);
 }
 
+static void no_answer_is_awaited_from_a_member_that_is_absent_and_still_connected(void **state) {
+    (void)state, begin(2, 5);
+    struct member *m = EAST->gossip->members[0];
+    struct far_wait wait = far_wait_begin(EAST->gossip, m, &(struct lacked){0}, false);
+    assert_ptr_equal(far_wait_member(EAST->gossip, &wait), m);
+    member_make_absent(EAST->gossip, m);
+    m->up = true;
+    assert_null(far_wait_member(EAST->gossip, &wait));
+    m->up = false;
+}
+
+static void values_come_from_the_region_of_their_writer_unless_a_client_waits(void **state) {
+    (void)state, begin(3, 5);
+    start_in(3, 4, "next door");
+    set(1, 10);
+    pass(15000);
+    const struct member *writer = member_of_node(EAST->gossip, 1), *nearer = member_of_node(EAST->gossip, 4);
+    struct dot dot = dot_make(writer->replica, 1);
+    struct lacked lacked = {.dots = {.data = (uint8_t *)&dot, .len = sizeof dot}};
+    assert_true(far_is_better(EAST->gossip, writer, nearer, 1, &lacked, true));
+    assert_true(far_is_better(EAST->gossip, nearer, writer, 1, &lacked, false));
+}
+
 static void a_region_catches_up_from_a_large_node_although_a_small_one_is_heard_first(void **state) {
     (void)state, begin(3, 5);
     gossip_evicts(sides[2].gossip, 1 << 20);
@@ -526,6 +549,8 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_has_become_full_fetches_no_more_also_after_a_partition, end),
         cmocka_unit_test_teardown(short_heartbeats_do_not_keep_a_queue_full, end),
         cmocka_unit_test_teardown(a_long_table_of_members_is_not_sent_for_each_request, end),
+        cmocka_unit_test_teardown(no_answer_is_awaited_from_a_member_that_is_absent_and_still_connected, end),
+        cmocka_unit_test_teardown(values_come_from_the_region_of_their_writer_unless_a_client_waits, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -84,7 +84,10 @@ static void new_nodes_that_hear_only_each_other_are_not_ready(void **state) {
     start_at(0, "", NULL);
     sides[0].deaf = true;
     start_at(1, "0,2", NULL);
+    run(6000);
     start_at(2, "0,1", NULL);
+    run(8000);
+    assert_false(serves(1) || has_logged(&sides[1], "correct gossip-advertise")); /* it has just heard one more */
     run(100000);
     assert_unfit(1);
     assert_unfit(2);
