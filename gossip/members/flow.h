@@ -35,6 +35,7 @@ uint64_t flow_queued_in_all(const struct member *m);
 /* The messages of a class are numbered. These are the last that was queued, and the last that has left. */
 uint64_t flow_last_queued(const struct member *m, enum traffic traffic);
 uint64_t flow_last_sent(const struct member *m, enum traffic traffic);
+int64_t flow_sent_us(const struct member *m, enum traffic traffic, uint64_t message); /* 0: not yet, or long ago */
 /* Says whether requests of the member wait for the class to become empty. MEMBER_HAS_ROOM is told while they do. */
 void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owes);
 /* True if so many bytes of bulk could go now without delaying news. flow_charge counts them as sent, for bulk that goes as news. */

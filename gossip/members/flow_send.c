@@ -61,6 +61,10 @@ uint64_t flow_queued(const struct member *m, enum traffic traffic) { return m->f
 uint64_t flow_last_queued(const struct member *m, enum traffic traffic) { return m->flow ? m->flow->queues[traffic].last_queued : 0; }
 uint64_t flow_last_sent(const struct member *m, enum traffic traffic) { return m->flow ? m->flow->queues[traffic].last_sent : 0; }
 
+int64_t flow_sent_us(const struct member *m, enum traffic traffic, uint64_t message) {
+    return m->flow && flow_last_sent(m, traffic) - message < SENT_TIMES ? m->flow->queues[traffic].sent_us[message % SENT_TIMES] : 0;
+}
+
 uint64_t flow_queued_in_all(const struct member *m) {
     uint64_t bytes = 0;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) bytes += flow_queued(m, t);
@@ -161,6 +165,7 @@ static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffi
     q->block_sent += len;
     if (ends_block) q->block.len = 0;
     if (ends) pop(q);
+    if (ends) q->sent_us[q->last_sent % SENT_TIMES] = g->now.mono_us;
     transfer_send(g, m, &w);
     return len;
 }

@@ -13,6 +13,7 @@
 #include "gossip/members/flow.h"
 
 #define BLOCK_BYTES (256U << 10)
+#define SENT_TIMES 16U
 
 enum { CHUNK_COMPRESSED = 1, CHUNK_ENDS_BLOCK = 2, CHUNK_ENDS_MESSAGE = 4, CHUNK_FLAGS = 7 };
 
@@ -24,11 +25,12 @@ struct flow_queue {
     } * first, *last;
     uint64_t bytes;
     uint64_t last_queued, last_sent;
-    uint64_t served;  /* bytes, divided by the weight of the class. The class with the least goes next */
-    size_t at;        /* the first message is cut into blocks up to here */
-    uint64_t chunks;  /* that were sent of it */
-    struct buf block; /* empty: the next one is not made yet */
-    size_t block_len; /* before it was compressed */
+    int64_t sent_us[SENT_TIMES]; /* of the last messages, by their numbers */
+    uint64_t served;             /* bytes, divided by the weight of the class. The class with the least goes next */
+    size_t at;                   /* the first message is cut into blocks up to here */
+    uint64_t chunks;             /* that were sent of it */
+    struct buf block;            /* empty: the next one is not made yet */
+    size_t block_len;            /* before it was compressed */
     size_t block_sent;
     bool owes;
 };

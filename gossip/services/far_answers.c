@@ -80,6 +80,7 @@ static bool overlaps(const struct sent_value *v, const struct wanted_key *want) 
 static bool was_on_its_way(struct gossip *g, struct sent_value *v, int64_t at_us) {
     const struct member *to = member_of_node(g, v->node);
     if (to && flow_last_sent(to, v->traffic) + 1 == v->message && flow_queued(to, v->traffic)) v->at_us = g->now.mono_us;
+    if (to && flow_sent_us(to, v->traffic, v->message) > v->at_us) v->at_us = flow_sent_us(to, v->traffic, v->message);
     return to && at_us < v->at_us + to->ack_us;
 }
 

@@ -255,6 +255,16 @@ static void a_value_that_all_nodes_of_a_region_want_crosses_once(void **state) {
     assert_crossed_once(1000000);
 }
 
+static void a_value_is_not_sent_again_to_a_neighbour_that_asks_while_its_end_travels(void **state) {
+    (void)state, begin(4, 5);
+    set(1, 500000);
+    assert_within(2000, ways[0].bytes > 500000);
+    assert_false(holds(&sides[3], 1));
+    assert_within(1000, client_gets(&sides[3], 1));
+    pass(2000);
+    assert_crossed_once(500000);
+}
+
 static void a_delayed_answer_is_not_asked_for_again(void **state) {
     (void)state, begin(2, 5);
     set_pages(0, 150);
@@ -531,6 +541,7 @@ int main(void) {
         cmocka_unit_test_teardown(values_that_are_replaced_while_they_wait_never_travel, end),
         cmocka_unit_test_teardown(a_region_catches_up_with_one_copy_for_all_its_nodes, end),
         cmocka_unit_test_teardown(a_value_that_all_nodes_of_a_region_want_crosses_once, end),
+        cmocka_unit_test_teardown(a_value_is_not_sent_again_to_a_neighbour_that_asks_while_its_end_travels, end),
         cmocka_unit_test_teardown(a_delayed_answer_is_not_asked_for_again, end),
         cmocka_unit_test_teardown(repeated_requests_cause_no_further_ones, end),
         cmocka_unit_test_teardown(a_lost_request_or_answer_is_made_up_for, end),
