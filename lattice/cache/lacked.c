@@ -16,6 +16,28 @@ static bool has_dot(enum kind kind, struct dot dot, const void *other) { return 
 
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except) { return !lacked_all(shard, key_hash, has_dot, &except); }
 
+bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == field_hash) return true;
+    return false;
+}
+
+uint64_t lacked_count(const struct shard *shard, uint64_t key_hash) { return ghosts_summarise(shard, key_hash).lacked; }
+
+/* For peers, a write removes this node's earlier writes to its element. So none of these may be missing. */
+enum key_type lacked_type(const struct shard *shard, uint64_t key_hash) {
+    enum key_type type = KEY_NONE;
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
+        enum kind kind = kind_of(ghost.field_hash);
+        if (!ghost.learned || !ghost_is_value(&ghost) || !kind_has_field(kind) || kind == KIND_GROUP) return KEY_NONE;
+        if (dot_is_own(ghost.dot, shard) || (type != KEY_NONE && type != type_of_kind(kind))) return KEY_NONE;
+        type = type_of_kind(kind);
+    }
+    return type;
+}
+
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
     if (shard_level(shard) < LEVEL_FAR_LINKS || !shard_lacks_values(shard) || !key || !key_has_expiry(key)) return false;
@@ -32,12 +54,16 @@ static bool is_item(const struct ghost *ghost) {
     return ghost->learned && (kind == KIND_ITEM || kind == KIND_ENTRY || kind == KIND_MEMBER || kind == KIND_SCORED);
 }
 
+void lacked_drop(struct shard *shard, uint64_t key_hash, uint64_t field_hash) {
+    ghosts_drop_if(shard, key_hash, field_hash, see_and_remove, (const void *)&shard);
+}
+
 /* For peers, the write also removes this node's earlier writes to the element. So it removes all of the element here. */
 void lacked_remove(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes name, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, key_hash);
     struct handle handle;
     uint64_t n = next_dot(shard, now_ms);
-    ghosts_drop_if(shard, key_hash, field_hash, see_and_remove, (const void *)&shard);
+    lacked_drop(shard, key_hash, field_hash);
     bool was_live = key && key_live(key);
     bool found = key && handle_find(shard, key, key_hash, field_hash, name, &handle);
     if (found) clear_element(shard, &handle, NULL);

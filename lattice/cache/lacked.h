@@ -10,6 +10,10 @@
 bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum kind kind, struct dot dot, const void *arg),
                 const void *arg);
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except); /* `except` may be {0} */
+bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash);
+uint64_t lacked_count(const struct shard *shard, uint64_t key_hash);
+/* KEY_NONE, unless all that is missing are elements of one type, which other replicas wrote and which were never here. */
+enum key_type lacked_type(const struct shard *shard, uint64_t key_hash);
 
 /* note.c: what the notes that are here say of a key with ghosts. PERHAPS: it depends on the missing values. */
 enum purged { PURGED_NOT, PURGED_PERHAPS, PURGED_SURELY };
@@ -18,6 +22,8 @@ enum purged shard_lacked_purged(const struct shard *shard, uint64_t key_hash);
 /* For a key that is due: true if a missing value may last longer. A node that has the values removes the key, or this one when they have come. */
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
 
+/* The current write replaces the ghosts of an element. */
+void lacked_drop(struct shard *shard, uint64_t key_hash, uint64_t field_hash);
 /* One write that removes an element with its ghosts. The name may be empty if it is not known. */
 void lacked_remove(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes name, int64_t now_ms);
 

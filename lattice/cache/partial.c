@@ -2,30 +2,16 @@
 
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
-#include "lattice/storage/ghosts.h"
 
 struct opened_key {
     uint64_t hash;
-    int64_t expiry;
+    int64_t end_ms;
 };
-
-/* For peers, a write removes this node's earlier writes to its element. So none of these may be missing. */
-static enum key_type type_of_lacked(const struct shard *shard, uint64_t key_hash) {
-    enum key_type type = KEY_NONE;
-    struct ghost ghost;
-    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
-        enum kind kind = kind_of(ghost.field_hash);
-        if (!ghost.learned || !ghost_is_value(&ghost) || !kind_has_field(kind) || kind == KIND_GROUP) return KEY_NONE;
-        if (dot_is_own(ghost.dot, shard) || (type != KEY_NONE && type != type_of_kind(kind))) return KEY_NONE;
-        type = type_of_kind(kind);
-    }
-    return type;
-}
 
 enum key_type partial_type(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     int64_t expiry;
     if (!shard_lacks_values(shard) || !shard_is_evicted(shard, ref, now_ms, &expiry) || held_find(shard, ref.hash)) return KEY_NONE;
-    enum key_type type = type_of_lacked(shard, ref.hash);
+    enum key_type type = lacked_type(shard, ref.hash);
     const struct key *key = shard_key_by_ref(shard, ref);
     if (!key) return type;
     if (key_agenda(key) || key_verdict(key) || shard_lacked_purged(shard, ref.hash) != PURGED_NOT) return KEY_NONE;
@@ -34,29 +20,24 @@ enum key_type partial_type(struct shard *shard, struct key_ref ref, int64_t now_
 
 void partial_open(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct opened_key key = {.hash = ref.hash};
-    shard->ghosts.opened.width = sizeof key;
-    if (shard_is_evicted(shard, ref, now_ms, &key.expiry)) sorted_add(&shard->ghosts.opened, &key, &shard->aside);
+    cache_of(shard)->opened.width = sizeof key;
+    if (shard_is_evicted(shard, ref, now_ms, &key.end_ms)) sorted_add(&cache_of(shard)->opened, &key, &shard->aside);
     key_note_partial(shard, ref.hash); /* a write may add the first element that is here */
 }
 
-void partial_close_all(struct shard *shard) { sorted_fini(&shard->ghosts.opened, &shard->aside); }
+void partial_close_all(struct shard *shard) { sorted_fini(&cache_of(shard)->opened, &shard->aside); }
 
 bool partial_is_open(const struct shard *shard, uint64_t key_hash, int64_t *expiry) {
-    const struct sorted *all = &shard->ghosts.opened;
+    const struct sorted *all = &cache_of(shard)->opened;
     const struct opened_key *key = all->count ? sorted_with(all, sorted_find(all, key_hash), key_hash) : NULL;
-    if (key && expiry) *expiry = key->expiry;
+    if (key && expiry) *expiry = key->end_ms;
     return key;
 }
 
 /* ---------------------------------------------------------- what is missing */
 
 bool partial_lacks(const struct shard *shard, uint64_t key_hash, enum key_type type, struct bytes name) {
-    if (!shard_lacks_values(shard) || key_is_whole(shard, key_hash)) return false;
-    uint64_t field_hash = shard_field_hash(shard, type_kind(type), name);
-    struct ghost ghost;
-    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
-        if (ghost.field_hash == field_hash) return true;
-    return false;
+    return shard_lacks_values(shard) && lacked_element(shard, key_hash, shard_field_hash(shard, type_kind(type), name));
 }
 
 static bool is_not_earlier(enum kind kind, struct dot dot, const void *arg) {
@@ -69,7 +50,7 @@ bool partial_lacks_earlier(const struct shard *shard, uint64_t key_hash, struct 
 }
 
 uint64_t partial_lacked_count(const struct shard *shard, uint64_t key_hash) {
-    return partial_is_open(shard, key_hash, NULL) ? ghosts_summarise(shard, key_hash).lacked : 0;
+    return partial_is_open(shard, key_hash, NULL) ? lacked_count(shard, key_hash) : 0;
 }
 
 bool partial_has_next_items(struct shard *shard, struct key_ref ref, bool last, uint64_t count) {

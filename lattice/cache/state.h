@@ -50,6 +50,7 @@ struct shard_cache {
     struct buf filled;             /* hashes of keys that may be being filled: filling.c */
     struct vclock elsewhere;       /* for each replica, up to which counter another member has its writes */
     struct dot_set dots_elsewhere; /* and further writes that another member has */
+    struct sorted opened;          /* partial keys that a command is using (partial.h) */
     struct buf position;           /* of the item of a list that is being written */
     uint64_t writer;               /* position_writer_id of this node; 0: not computed yet */
 };

@@ -3,9 +3,9 @@
 #include <math.h>
 
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/shortcuts.h"
-#include "lattice/storage/ghosts.h"
 #include "lattice/values/score.h"
 
 void note_written(struct shard *shard, struct key_ref ref, bool only_if_new) {
@@ -143,7 +143,7 @@ static void write_dotted(struct shard *shard, struct key_ref ref, struct key *ke
     handle_begin_change(shard, &handle);
     handle_add(shard, &handle, dot_make(self_of(shard), n), clock, value);
     handle_end_change(shard, &handle);
-    if (partial_is_open(shard, ref.hash, NULL)) ghosts_drop_if(shard, ref.hash, field_hash, see_and_remove, (const void *)&shard);
+    if (partial_is_open(shard, ref.hash, NULL)) lacked_drop(shard, ref.hash, field_hash);
     shard->own_bytes += patch ? patch->bytes.len : value.len;
     if (patch && patch->is_patchable) patchable_release(value, NULL);
     log_write(shard, n, ref.hash, field_hash, field, patch && patch->record.base ? &patch->record : NULL);

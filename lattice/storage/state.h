@@ -49,7 +49,6 @@ struct ghosts {
     struct sorted strings;      /* key hash, dot, hash */
     struct sorted others;       /* key hash, field hash, dot, hash */
     struct sorted partial;      /* hashes of keys that are partial; some may be so no longer */
-    struct sorted opened;       /* partial keys that a command is using (cache/partial.h) */
     uint64_t timed;             /* expiries among the ghosts */
     uint64_t learned;           /* ghosts that peers sent; read without the lock, so atomic */
     uint32_t *busy, busy_count; /* replicas with long counters (ghosts.c) */

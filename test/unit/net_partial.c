@@ -106,6 +106,7 @@ static void a_tagged_hash_is_written_and_then_purged_as_a_whole(void **state) {
     (void)state;
     write_far("c('HSET', 'h', 'photo', L) c('TAG', 'h', 'ann')");
     cut();
+    talk(&a, "PURGE bob; EXPIRE h 900", "+OK :1");
     talk(&a, "HSET h cart 1; HGET h cart; PURGE ann; HGET h cart", ":1 1 +OK nil");
     heal();
     all_say("EXISTS h", ":0");
