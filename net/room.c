@@ -204,41 +204,57 @@ static uint32_t evict_until(struct node *node, uint64_t most, struct eviction ho
 struct by_size {
     struct node *node;
     uint32_t shard;
-    uint64_t bytes;
+    uint64_t bytes, evicted;
+    uint64_t seen, small_bytes; /* keys that were looked at, and the memory of those that were too small */
 };
 
 static bool is_pinned_or_small(void *arg, uint64_t key_hash) {
-    const struct by_size *s = arg;
-    return shard_element_bytes(s->node->shards[s->shard], key_hash) < s->bytes || is_pinned(&s->node->room, key_hash);
+    struct by_size *s = arg;
+    uint64_t elements, bytes = shard_key_bytes(s->node->shards[s->shard], key_hash, &elements);
+    bool is_small = bytes / elements < s->bytes;
+    s->seen++;
+    s->small_bytes += is_small ? bytes : 0;
+    return is_small || is_pinned(&s->node->room, key_hash);
 }
 
-/* The larger nodes are behind a full link, and may never get some of the values. So large keys that are nowhere else are deleted, before
- * small values go that clients use, and before a write waits. Counters stay, as always in front of a larger node. */
-static void evict_behind_link(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
-    static const struct {
-        enum evict_how how;
-        unsigned spares;
-        uint64_t bytes;
-    } steps[] = {{EVICT_VALUES, WARM_USES, 0}, {EVICT_VALUES, 0, LARGE_VALUE_BYTES}, {EVICT_UNSHARED, WARM_USES, LARGE_VALUE_BYTES},
-                 {EVICT_UNSHARED, HOT_USES, LARGE_VALUE_BYTES}, {EVICT_UNSHARED, 0, LARGE_VALUE_BYTES}};
-    struct by_size size = {.node = node, .shard = any_shard(node, rng)};
-    uint64_t keys = 0, over;
+static void evict_by_size(struct by_size *size, uint64_t most, struct eviction how, unsigned spares, uint64_t bytes, struct rng *rng) {
+    struct node *node = size->node;
+    uint64_t over;
     how.is_pinned = is_pinned_or_small;
-    how.arg = &size;
+    how.arg = size;
+    how.spares = spares;
+    size->bytes = bytes;
+    size->seen = size->small_bytes = 0;
+    for (uint32_t vain = 0; vain < (spares ? VAIN_MOST : VAIN_MOST + node->shard_count) && (over = bytes_over(node, most));) {
+        if ((size->evicted >= ROUND_KEYS && leave_for_later(&node->room, most, over)) || node_reclaim(node, true)) continue;
+        size->shard = (size->shard + 1) % node->shard_count;
+        size_t evicted = evict_from(node, size->shard, &how, rng, AT_ONCE_BYTES);
+        size->evicted += evicted;
+        vain = evicted ? 0 : vain + 1;
+    }
+}
+
+/* Estimates the memory of all small keys from those that the last search has seen. */
+static uint64_t all_small_bytes(const struct by_size *size) {
+    uint64_t keys = 0;
+    if (!size->seen) return 0;
+    for (uint32_t i = 0; i < size->node->shard_count; i++) keys += shard_resident_count(size->node->shards[i]);
+    return size->small_bytes / size->seen * keys;
+}
+
+/* The larger nodes are behind a link that may be full, and may never get some of the values. So large keys that are nowhere else are deleted before a
+ * write waits. Small values that clients use keep a third of the memory. The rest is for values on their way, so that a link with room loses none.
+ * Counters stay, as always in front of a larger node. */
+static void evict_behind_link(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    static const unsigned spares[] = {WARM_USES, HOT_USES, 0};
+    struct by_size size = {.node = node, .shard = any_shard(node, rng)};
     how.own_only = false;
     how.keeps_counters = true;
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
-        how.how = steps[i].how;
-        how.spares = steps[i].spares;
-        size.bytes = steps[i].bytes;
-        for (uint32_t vain = 0; vain < (how.spares ? VAIN_MOST : VAIN_MOST + node->shard_count) && (over = bytes_over(node, most));) {
-            if ((keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) || node_reclaim(node, true)) continue;
-            size.shard = (size.shard + 1) % node->shard_count;
-            size_t evicted = evict_from(node, size.shard, &how, rng, AT_ONCE_BYTES);
-            keys += evicted;
-            vain = evicted ? 0 : vain + 1;
-        }
-    }
+    evict_by_size(&size, most, how, WARM_USES, 0, rng);
+    evict_by_size(&size, most, how, 0, LARGE_VALUE_BYTES, rng);
+    if (all_small_bytes(&size) > most / 3) evict_by_size(&size, most, how, 0, 0, rng);
+    how.how = EVICT_UNSHARED;
+    for (size_t i = 0; i < sizeof spares / sizeof *spares; i++) evict_by_size(&size, most, how, spares[i], LARGE_VALUE_BYTES, rng);
 }
 
 #define GHOST_BYTES 32u /* about */

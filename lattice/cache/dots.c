@@ -170,8 +170,9 @@ bool shard_values_are_by(struct shard *shard, uint64_t key_hash, writer_test *te
     return t.all;
 }
 
-uint64_t shard_element_bytes(const struct shard *shard, uint64_t key_hash) {
+uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash, uint64_t *elements) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    uint64_t elements = key && key_has_fields(key) ? key_live_elements(key) : 1;
-    return key && elements ? key_mem_bytes(key, 8) / elements : 0;
+    uint64_t live = key && key_has_fields(key) ? key_live_elements(key) : 1;
+    *elements = live ? live : 1;
+    return key && live ? key_mem_bytes(key, 8) : 0;
 }

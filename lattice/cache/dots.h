@@ -49,7 +49,7 @@ bool dot_is_elsewhere(const struct shard *shard, struct dot dot); /* by either o
 typedef bool writer_test(const void *arg, uint32_t replica, bool is_learned);
 bool shard_ghosts_are_by(const struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg);
 bool shard_values_are_by(struct shard *shard, uint64_t key_hash, writer_test *test, const void *arg);
-/* About how much memory an element of the key takes; 0: the key is not in memory. */
-uint64_t shard_element_bytes(const struct shard *shard, uint64_t key_hash);
+/* About how much memory the key takes; 0: it is not in memory. *elements is at least 1. */
+uint64_t shard_key_bytes(const struct shard *shard, uint64_t key_hash, uint64_t *elements);
 
 #endif

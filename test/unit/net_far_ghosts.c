@@ -268,6 +268,20 @@ TEST(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes) {
     }
 }
 
+TEST(a_writer_that_is_full_of_hot_small_values_deletes_no_page_that_is_on_its_way) {
+    open_both(SMALL "evicted-reads-ms 0\n", LARGE);
+    int count = 0;
+    send_ghost(page_name(0), false);
+    for (; info(a, "used_memory") < 590000; live_ms(20)) ask(a, "SET small%d %0900d", count++, 0);
+    for (int round = 0; round < 60; round++, live_ms(100))
+        for (int i = 0; i < count; i++) ask(a, "STRLEN small%d", i);
+    for (int i = 1; i < 12; i++) send_ghost(page_name(i), false);
+    live_ms(1000);
+    for (int i = 0; i < 12; i++) assert_string_equal(ask(a, "STRLEN %s", page_name(i)), ":10000\r\n");
+    assert_true(ghosts(a) > 50);
+    close_both();
+}
+
 TEST(a_command_that_needs_no_value_fetches_none_while_its_writer_is_heard) {
     open_both("", "");
     send_ghost("page", false);
@@ -349,6 +363,7 @@ int main(void) {
         cmocka_unit_test(a_node_evicts_the_values_that_the_far_node_has_and_no_others),
         cmocka_unit_test(values_of_retired_replicas_are_told_apart_too),
         cmocka_unit_test(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes),
+        cmocka_unit_test(a_writer_that_is_full_of_hot_small_values_deletes_no_page_that_is_on_its_way),
         cmocka_unit_test(a_command_that_needs_no_value_fetches_none_while_its_writer_is_heard),
         cmocka_unit_test(a_token_never_shows_the_value_that_a_ghost_has_replaced),
         cmocka_unit_test(wait_ends_on_a_full_link),
