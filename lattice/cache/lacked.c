@@ -25,6 +25,13 @@ bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field
 
 uint64_t lacked_count(const struct shard *shard, uint64_t key_hash) { return ghosts_summarise(shard, key_hash).lacked; }
 
+bool lacked_are_timed(const struct shard *shard, uint64_t key_hash) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (!ghost.learned || !ghost_is_value(&ghost) || !ghost.timed) return false;
+    return true;
+}
+
 /* For peers, a write removes this node's earlier writes to its element. So none of these may be missing. */
 enum key_type lacked_type(const struct shard *shard, uint64_t key_hash) {
     enum key_type type = KEY_NONE;
@@ -38,10 +45,33 @@ enum key_type lacked_type(const struct shard *shard, uint64_t key_hash) {
     return type;
 }
 
+static bool is_no_begin_from(struct write w, void *ms) { return !(w.clock & MARK_FIRST) || clock_ms(w.clock) < *(const int64_t *)ms; }
+
+static bool has_surely_seen(const struct element *expiry, struct dot dot) {
+    for (uint32_t i = 0; i < expiry->sibling_count; i++)
+        if (dot_replica(expiry->siblings[i].dot) == dot_replica(dot) && expiry->siblings[i].dot.v > dot.v) return true;
+    return false;
+}
+
+bool lacked_may_be_new(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    const struct key *key = shard_level(shard) >= LEVEL_FAR_LINKS && shard_lacks_values(shard) ? shard_key_by_hash(shard, key_hash) : NULL;
+    if (!key || !key_has_expiry(key) || key_expiry(key) > now_ms) return false;
+    int64_t end_ms = key_expiry(key);
+    struct view view;
+    struct ghost ghost;
+    bool lacks = false;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
+        if (!ghost.learned || !ghost_is_value(&ghost)) continue;
+        if (!ghost.timed && !has_surely_seen(key_expiry_element(key, &view), ghost.dot)) return true;
+        lacks = true;
+    }
+    return lacks && !each_write(key, is_no_begin_from, &end_ms);
+}
+
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
     if (shard_level(shard) < LEVEL_FAR_LINKS || !shard_lacks_values(shard) || !key || !key_has_expiry(key)) return false;
-    bool has_later = lifetime_end(key, VERDICT_LATEST) > now_ms, may_last = false;
+    bool has_later = lifetime_end(key, VERDICT_LATEST) > now_ms, may_last = lacked_may_be_new(shard, key_hash, now_ms);
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); !may_last && ghosts_next(shard, &w, &ghost);)
         may_last = ghost.learned && ghost_is_value(&ghost) && (has_later || (ghost.field_hash == KIND_STRING && !ghost.timed));

@@ -12,6 +12,8 @@ bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except); /* `except` may be {0} */
 bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash);
 uint64_t lacked_count(const struct shard *shard, uint64_t key_hash);
+/* True if all that is missing are values that were written under an expiry, and were never here. */
+bool lacked_are_timed(const struct shard *shard, uint64_t key_hash);
 /* KEY_NONE, unless all that is missing are elements of one type, which other replicas wrote and which were never here. */
 enum key_type lacked_type(const struct shard *shard, uint64_t key_hash);
 
@@ -19,6 +21,8 @@ enum key_type lacked_type(const struct shard *shard, uint64_t key_hash);
 enum purged { PURGED_NOT, PURGED_PERHAPS, PURGED_SURELY };
 enum purged shard_lacked_purged(const struct shard *shard, uint64_t key_hash);
 
+/* True if the key's expiry has passed, but may be of an earlier life. mend.c can tell that only from all values. */
+bool lacked_may_be_new(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
 /* For a key that is due: true if a missing value may last longer. A node that has the values removes the key, or this one when they have come. */
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
 

@@ -1,5 +1,6 @@
 #include "lattice/cache/mend.h"
 
+#include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
 
@@ -318,10 +319,16 @@ static void key_clear_expired_part(struct shard *shard, struct key *key, int64_t
 
 /* -------------------------------------------------------------------- mending */
 
-/* NULL if the key is not live, or not whole. A node that has all of it mends it. */
+/* NULL if the key is not live, or not whole. Only a node that has all of it may remove something. */
 static struct key *whole_key(struct shard *shard, uint64_t hash) {
     struct key *key = shard_key_by_hash(shard, hash);
     return key && key_live(key) && key_is_whole(shard, hash) ? key : NULL;
+}
+
+void mend_lacks_less(struct shard *shard, uint64_t key_hash) {
+    const struct key *key = shard_level(shard) >= LEVEL_FAR_LINKS ? whole_key(shard, key_hash) : NULL;
+    if (key && key_has_expiry(key) && (any_has_passed_at(key, clock_ms(shard->clock)) || expiries_are_left_over(key)))
+        doubt(&cache_of(shard)->doubts, key_hash)->lives_meet = true;
 }
 
 /* False if the key has a weak expiry that lasts as long. Also if this node has written a loser's expiry, which its next one would
@@ -339,23 +346,34 @@ static bool may_write_weak(const struct shard *shard, const struct key *key, int
 /* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
 static bool begins_in_future(const struct key *key, int64_t now_ms) { return begin_of(key) > now_ms + CLOCKS_AGREE_MS; }
 
+/* False if the key does not need the lost expiry. */
+static bool restore_lost(struct shard *shard, struct key *key, const struct doubt *one, int64_t now_ms) {
+    uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
+    if (each_write(key, is_later, &survivor)) return false;
+    bool covers = !lifetime_lacks_expiry(shard, key);
+    if (covers ? !was_covered(shard, key, one) : !may_write_weak(shard, key, one->lost_ms)) return false;
+    uint64_t clock = lifetime_weak_clock(shard, key, covers ? clock_ms(one->lost_clock) : now_ms, covers);
+    key_restore_expiry(shard, key, one->lost_ms, clock, now_ms);
+    return true;
+}
+
+/* Each region may lack a large value of another one, so there may be no node with the whole key. */
+static void mend_partial(struct shard *shard, const struct doubt *one, int64_t now_ms) {
+    struct key *key = shard_key_by_hash(shard, one->key_hash);
+    if (key && key_live(key) && one->lost_ms > now_ms && lacked_are_timed(shard, one->key_hash)) restore_lost(shard, key, one, now_ms);
+}
+
 static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     struct key *key = whole_key(shard, one->key_hash);
+    if (!key) mend_partial(shard, one, now_ms);
     bool was_ahead = one->lost_dot.v && clock_ms(one->lost_clock) >= one->lost_ms && marks_of(one->lost_clock) != MARK_WEAK;
     int64_t end_ms = key && !was_ahead ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
     if (end_ms != NO_TIME && begins_in_future(key, now_ms)) end_ms = NO_TIME;
     if (end_ms != NO_TIME) key_clear_expired_part(shard, key, end_ms, now_ms);
     key = whole_key(shard, one->key_hash);
     if (!key) return;
-    uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
-    bool lost = one->lost_ms > end_ms && !each_write(key, is_later, &survivor); /* it was not the old life's */
-    bool weak = lost && lifetime_lacks_expiry(shard, key);
-    if (weak && may_write_weak(shard, key, one->lost_ms))
-        key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, now_ms, false), now_ms);
-    else if (lost && !weak && was_covered(shard, key, one))
-        key_restore_expiry(shard, key, one->lost_ms, lifetime_weak_clock(shard, key, clock_ms(one->lost_clock), true), now_ms);
-    else if (expiries_are_left_over(key) && !begins_in_future(key, now_ms))
-        key_clear_expiry(shard, key, now_ms);
+    bool restored = one->lost_ms > end_ms && restore_lost(shard, key, one, now_ms); /* unless it was the old life's */
+    if (!restored && expiries_are_left_over(key) && !begins_in_future(key, now_ms)) key_clear_expiry(shard, key, now_ms);
     key = whole_key(shard, one->key_hash);
     if (key) key_renew_verdict(shard, key, one->key_hash);
 }

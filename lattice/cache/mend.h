@@ -6,6 +6,8 @@
  *   a key that was begun anew, beside writes that had expired   it removes those writes, and their expiry
  *   a key that was begun anew, beside an EXPIRE of the old one  it removes that expiry
  *
+ * The last two wait until the key is whole here. lacked_may_be_new keeps it from being removed meanwhile.
+ *
  * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. shard_mend writes.
  *
  * Threads: hold the shard's lock. */
@@ -40,6 +42,7 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
 void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
 void mend_joined(struct shard *shard, const struct handle *handle);
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
+void mend_lacks_less(struct shard *shard, uint64_t key_hash); /* values have come for its ghosts, or these were removed */
 void mend_merge_ends(struct shard *shard);
 
 void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* by a write. The key may be freed */

@@ -270,7 +270,7 @@ static bool is_dropped(const struct ghost *ghost, void *arg) {
 static size_t drop(struct shard *shard, uint64_t key_hash, struct dropping *d) {
     d->kind = KIND_KEY;
     size_t count = ghosts_take_if(shard, key_hash, is_dropped, d);
-    if (count && (shard->spill || shard->tells_all)) shard->hooks->ghosts_removed(shard, key_hash, d->kind);
+    if (count) shard->hooks->ghosts_removed(shard, key_hash, d->kind);
     return count;
 }
 

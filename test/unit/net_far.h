@@ -2,12 +2,14 @@
 #ifndef ANNEAL_TEST_NET_FAR_H
 #define ANNEAL_TEST_NET_FAR_H
 
+#include "net/expire.h"
 #include "test/unit/net_talk.h"
 
 enum { NODES = 3, WAY_MS = 75, TRIP_MS = 2 * WAY_MS, FLYING_MAX = 4096 };
 
 static struct site {
     struct place_to_be *place;
+    int late_ms; /* so much longer take its frames */
     struct {
         int to;
         bool is_new, broadcasts;
@@ -42,7 +44,8 @@ static inline enum status send_frame(void *self, int link, struct bytes frame) {
     bool is_far = site == sites || site->links[link].to == 0;
     if (is_far && is_cut) return STATUS_OK;
     assert_true(flying_count < FLYING_MAX);
-    flying[flying_count] = (struct flying){.to = site->links[link].to, .at_us = mono_us + (is_far ? WAY_MS * 1000 : 0)};
+    int64_t way_ms = (is_far ? WAY_MS : 0) + site->late_ms;
+    flying[flying_count] = (struct flying){.to = site->links[link].to, .at_us = mono_us + way_ms * 1000};
     buf_put_bytes(&flying[flying_count++].frame, frame);
     far_bytes += is_far ? frame.len : 0;
     return STATUS_OK;
@@ -87,6 +90,7 @@ static inline void pass_ms(int ms) {
                 sites[node].links[link].is_new = false;
                 step(node, (struct gossip_event){.kind = GOSSIP_UP, .link = link});
             }
+            if (mono_us / 1000 % 50 == 0) node_expire(sites[node].place->node, 0, 1);
             node_flush(sites[node].place->node);
             step(node, (struct gossip_event){.kind = GOSSIP_TICK});
         }

@@ -122,6 +122,39 @@ static void a_logout_in_the_other_region_ends_a_hash_that_was_written_here(void 
     all_say("EXISTS h", ":0");
 }
 
+#define PUSH_LARGE "EVAL \"redis.call('RPUSH', 'l', string.rep('x', 1000000))\" 0"
+
+/* Each node lacks an item when it hears of the DEL, so none can leave the expiry to a node with the whole key. */
+static void items_that_survive_a_del_keep_their_expiry_although_no_node_has_all(void **state) {
+    (void)state;
+    talk(&a, "RPUSH l old; PEXPIREAT l 4000000000000", ":1 :1");
+    pass_ms(1000);
+    talk(&a, PUSH_LARGE, "nil");
+    pass_ms(WAY_MS - 10);
+    sites[2].late_ms = WAY_MS;
+    talk(&e, "DEL l", ":1");
+    pass_ms(30);
+    talk(&d, PUSH_LARGE, "nil");
+    all_say("LLEN l; PEXPIRETIME l", ":2 :4000000000000");
+}
+
+/* Each region lacks an item of the other one. The new key begins with a small item, and then with the large one. */
+static void a_key_that_is_begun_anew_loses_only_its_expired_items_although_no_node_had_all(void **state) {
+    (void)state;
+    for (int begins_large = 0; begins_large < 2; begins_large++) {
+        cut();
+        talk(&a, "RPUSH l old; PEXPIRE l 500; " PUSH_LARGE, ":1 :1 nil");
+        pass_ms(3000);
+        answer(&d, begins_large ? PUSH_LARGE "; LPUSH l new" : "RPUSH l new; " PUSH_LARGE);
+        for (is_cut = false; !atomic_load(&p->node->memory.ghosts);) pass_ms(1);
+        pass_ms(WAY_MS - 10);
+        replies_within(2000, "RPUSH l last", ":3");
+        all_say("LLEN l; LINDEX l 0; TTL l", ":3 new :-1");
+        talk(&a, "DEL l", ":1");
+        pass_ms(1000);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         FAR(the_other_fields_of_a_hash_are_read_and_written_throughout_a_partition, ""),
@@ -134,6 +167,8 @@ int main(void) {
         FAR(a_script_uses_an_undeclared_hash_in_a_partition, ""),
         FAR(a_tagged_hash_is_written_and_then_purged_as_a_whole, ""),
         FAR(a_logout_in_the_other_region_ends_a_hash_that_was_written_here, ""),
+        FAR(items_that_survive_a_del_keep_their_expiry_although_no_node_has_all, ""),
+        FAR(a_key_that_is_begun_anew_loses_only_its_expired_items_although_no_node_had_all, ""),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -44,7 +44,8 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     if (!shard_has_ghosts(shard, ref.hash) || shard_lacked_purged(shard, ref.hash) == PURGED_SURELY) return LACKS_NOTHING;
     bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
-    if ((need == NEEDS_VALUE || call->command->flags & COMMAND_READ) && shard_expiry_is_unsure(shard, ref)) return LACKS_VALUE;
+    bool needs_expiry = need == NEEDS_VALUE || call->command->flags & COMMAND_READ;
+    if (needs_expiry && (shard_expiry_is_unsure(shard, ref) || lacked_may_be_new(shard, ref.hash, call->now_ms))) return LACKS_VALUE;
     if (evicted && gossip_hears_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;
     return evicted && may_be_lost(call->node) && shard_lacks_key(shard, ref.hash) ? LACKS_PROOF : LACKS_NOTHING;
 }
