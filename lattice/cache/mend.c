@@ -109,9 +109,10 @@ void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms) {
     if (at_ms > one->lost_ms) *one = (struct doubt){.key_hash = key_hash, .lost_ms = at_ms, .lives_meet = one->lives_meet};
 }
 
-/* The low bits of the clock of a tied or weak expiry are no time. */
+/* The low bits of the clock of a tied or weak expiry are no time. A weak one has covered all writes of its millisecond. */
 static uint64_t written_at(uint64_t clock) {
-    return marks_of(clock) == MARK_TIED || marks_of(clock) == MARK_WEAK ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
+    if (marks_of(clock) == MARK_WEAK) return clock_of(clock) | UINT16_MAX;
+    return marks_of(clock) == MARK_TIED ? (uint64_t)clock_ms(clock) << 16 : clock_of(clock);
 }
 
 void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
@@ -123,6 +124,7 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
     mend_expiry_missed(shard, key_hash, expiry_time(expiry->data));
     struct doubt *one = doubt(&cache_of(shard)->doubts, key_hash);
     if (one->lost_ms != expiry_time(expiry->data) || (key && key_verdict(key) == VERDICT_NEVER)) return;
+    if (is_weak && one->lost_dot.v && key && !lifetime_would_count(shard, key, expiry)) return; /* the one before it may cover more */
     one->lost_dot = expiry->dot;
     one->lost_clock = expiry->clock;
     one->covered = written_at(expiry->clock);

@@ -245,6 +245,24 @@ static void a_write_wins_over_two_dels_that_arrive_together_and_keeps_its_expiry
     lives_until(END);
 }
 
+/* B has missed the first DEL. The second one removes several weak expiries there, of which only B's covers the first writes. */
+static void a_key_keeps_its_expiry_on_a_node_that_hears_only_the_second_del(void) {
+    make_key_on_all();
+    del(D, "k");
+    for (int at = A; at <= C; at += C - A) {
+        write_more(at);
+        carry(D, at);
+        carry(at, B);
+    }
+    carry(A, C);
+    carry(B, C);
+    del(C, "k");
+    carry(C, B);
+    check(!exists(B, "k") || key_expiry(stored(B, "k")) == END, B, "the key has lost its expiry");
+    meet();
+    is_gone_for_good();
+}
+
 static void a_write_wins_over_flushall_and_keeps_its_expiry(void) {
     make_key_on_all();
     write_more(B);
@@ -705,6 +723,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         STORY(a_write_wins_over_del_and_keeps_its_expiry),
         STORY(a_write_wins_over_two_dels_that_arrive_together_and_keeps_its_expiry),
+        STORY(a_key_keeps_its_expiry_on_a_node_that_hears_only_the_second_del),
         STORY(a_write_wins_over_flushall_and_keeps_its_expiry),
         STORY(a_write_that_has_survived_can_be_prolonged),
         STORY(a_write_beside_the_removal_of_its_key_ends_too),
