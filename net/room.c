@@ -250,6 +250,7 @@ static void evict_behind_link(struct node *node, uint64_t most, struct eviction 
     struct by_size size = {.node = node, .shard = any_shard(node, rng)};
     how.own_only = false;
     how.keeps_counters = true;
+    how.unshared_bytes = LARGE_VALUE_BYTES / 2; /* small writes cross soon */
     evict_by_size(&size, most, how, WARM_USES, 0, rng);
     evict_by_size(&size, most, how, 0, LARGE_VALUE_BYTES, rng);
     if (all_small_bytes(&size) > most / 3) evict_by_size(&size, most, how, 0, 0, rng);

@@ -43,6 +43,7 @@ struct look {
     bool sent_is_enough; /* see `heard` in struct eviction */
     bool own_only;       /* likewise */
     const struct vclock *stored; /* likewise */
+    uint32_t unshared_bytes;     /* likewise */
     bool unshared;       /* no other node is known to have some write that a client made */
     bool unconfirmed;    /* or some value that would become a ghost */
     bool unfit;          /* a ghost has no room for some dot or time */
@@ -81,12 +82,13 @@ static void look_at_element(struct shard *shard, struct handle *handle, void *ar
         if (increment_live(i) && counts_for(shard, l, i->replica) && !is_elsewhere(shard, l, dot_make(i->replica, i->n))) l->unshared = true;
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
         bool there = is_elsewhere(shard, l, s->dot);
-        l->unshared = l->unshared || (!there && counts_for(shard, l, dot_replica(s->dot)) && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
+        size_t bytes = s->len + (handle->field ? field_name(handle->field).len : 0);
+        l->unshared = l->unshared || (!there && bytes >= l->unshared_bytes && counts_for(shard, l, dot_replica(s->dot)) && !(is_expiry && marks_of(s->clock) == MARK_WEAK));
         if (e->increment_count) continue;
         l->unconfirmed = l->unconfirmed || !there;
         l->unfit = l->unfit || !ghost_takes_dot(s->dot) || (is_expiry && !ghost_takes_time(expiry_time(s->data)));
         l->beside += is_beside(handle);
-        l->frees += is_beside(handle) ? GHOST_OTHER_BYTES : s->len + (handle->field ? field_name(handle->field).len : 0);
+        l->frees += is_beside(handle) ? GHOST_OTHER_BYTES : bytes;
         l->takes += handle->field_hash == KIND_STRING ? GHOST_STRING_BYTES : GHOST_OTHER_BYTES;
         l->count++;
         l->has_patchable = l->has_patchable || s->clock & MARK_PATCHABLE;
@@ -300,7 +302,8 @@ size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64
 
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
-    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard, .own_only = how->own_only, .stored = how->stored};
+    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard, .own_only = how->own_only, .stored = how->stored,
+                        .unshared_bytes = how->unshared_bytes};
     if (eviction_spares(shard, how, hash) || shard_is_filling(shard, hash, now_ms)) return false;
     if (how->how == EVICT_SPILL) return spill(shard, how, key, hash, now_ms);
     if (end_lease(shard, how, key, hash, now_ms)) return true;

@@ -59,13 +59,14 @@ struct spill_news {
 struct eviction {
     enum evict_by by;
     enum evict_how how;
-    bool expiring;       /* only keys that expire */
-    bool all_sizes;      /* also keys that take less memory than their ghosts, for tests */
-    unsigned spares;     /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
-    bool own_only;       /* for EVICT_UNSHARED: only writes of this node count */
-    bool keeps_counters; /* for EVICT_UNSHARED: keys with increments stay */
-    bool heard;          /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
-    bool replays;        /* a log or the object store is being read, so nothing may be written */
+    bool expiring;           /* only keys that expire */
+    bool all_sizes;          /* also keys that take less memory than their ghosts, for tests */
+    unsigned spares;         /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
+    bool own_only;           /* for EVICT_UNSHARED: only writes of this node count */
+    bool keeps_counters;     /* for EVICT_UNSHARED: keys with increments stay */
+    uint32_t unshared_bytes; /* for EVICT_UNSHARED: a shorter write is no reason to delete its key */
+    bool heard;              /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
+    bool replays;            /* a log or the object store is being read, so nothing may be written */
     const struct vclock
         *stored;    /* if not NULL, these writes count as held elsewhere, and no others. No client waits, so large keys go at once */
     unsigned culls; /* spilled keys go before keys in memory that were used so often; 0: they stay */

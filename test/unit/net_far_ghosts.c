@@ -351,6 +351,16 @@ TEST(a_full_writer_deletes_no_counter_with_a_page) {
     close_both();
 }
 
+TEST(a_full_writer_deletes_no_page_of_which_only_the_expiry_has_not_crossed) {
+    open_both(SMALL "maxmemory-policy allkeys-random\n", LARGE);
+    set_page(b, "session", false);
+    for (int i = 0; i < 30; i++) send_ghost(page_name(i), false);
+    assert_string_equal(ask(a, "STRLEN session\nEXPIRE session 900"), ":10000\r\n:1\r\n");
+    for (int i = 30; i < 900; i++) set_page(a, page_name(i), false);
+    assert_string_equal(ask(a, "TTL session"), ":900\r\n");
+    close_both();
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -370,6 +380,7 @@ int main(void) {
         cmocka_unit_test(a_node_leaves_with_its_values_handed_over_while_the_other_one_writes_pages),
         cmocka_unit_test(a_small_writer_on_a_full_link_never_waits_for_room_and_keeps_no_ghost_of_a_lost_value),
         cmocka_unit_test(a_full_writer_deletes_no_counter_with_a_page),
+        cmocka_unit_test(a_full_writer_deletes_no_page_of_which_only_the_expiry_has_not_crossed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
