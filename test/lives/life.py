@@ -87,6 +87,7 @@ class Machine(Node):
         start = self.start_
         self.note_outage('stop')
         super().stop(may_lose_writes=bool(left_at))
+        self.cluster.tally.count('stop-reports-lost-writes', bool(left_at and start.exit_code))
         if servers.knows_levels(self.program) and (left_at or not self.policy):  # a node with a log may keep its writes there
             start.handed_over_until = left_at or math.inf
 

@@ -1,7 +1,7 @@
 """A small node that does Maelstrom's workloads right, unless told to break: broken.py WORKLOAD [FAULT].
 
 It exists so that the judges can be judged. Its state is a lattice that is sent whole, again and
-again: a set, a counter for each node, registers under Lamport clocks."""
+again: a set, a counter for each node, registers under hybrid clocks."""
 import json
 import os
 import select
@@ -18,7 +18,7 @@ FAULTS = {
     'pn-counter': [('keeps-what-it-takes', 'sum'), ('answers-in-text', 'schema')],
     'lww-register': [('last-to-arrive-wins', 'stale'), ('trusts-its-clock', 'stale'), ('does-cas', 'schema')],
     'txn-rw-register': [('writes-twice', 'G1b'), ('does-half', 'G1a'), ('mixes', 'G0'), ('reads-late', 'G1c'),
-                        ('reads-before-it-writes', 'internal'), ('keeps-to-itself', 'disagree')],
+                        ('reads-before-it-writes', 'internal'), ('keeps-to-itself', 'disagree'), ('has-no-clock', 'earlier')],
     'lin-kv': [('asks-nobody', 'order')],  # as the node always does
     'txn-rw-register-strict': [('asks-nobody', 'order')],
 }
@@ -152,8 +152,11 @@ class Node:
         else:
             self.reply(message, type='error', code=20, text='no such key')
 
+    def tick(self):
+        self.clock = max(self.clock + 1, 0 if FAULT in ('has-no-clock', 'mixes') else int(time.monotonic() * 1000))
+
     def on_write(self, message):
-        self.clock += 1
+        self.tick()
         self.put(message['body']['key'], message['body']['value'], self.clock)
         self.reply(message, type='write_ok')
 
@@ -165,7 +168,7 @@ class Node:
 
     def on_txn(self, message):
         ops, mine = message['body']['txn'], {}
-        self.clock += 1
+        self.tick()
         if FAULT == 'reads-late':
             for f, key, value in ops:
                 if f == 'w':

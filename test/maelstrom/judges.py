@@ -4,6 +4,8 @@ A history is a list of Op in the order in which they were asked. Every node has 
 one thing at a time: what a node has shown or acknowledged before an operation is asked, it must know."""
 import json
 
+TIMES_APART_S = 0.02 # a node follows its clock in steps of 10 ms
+
 
 class Op:
     def __init__(self, node, request, asked, final=False):
@@ -159,7 +161,15 @@ def registers(history):
                 faults.append(('stale', f'{node} shows {value} for {key} again, which it had seen overwritten'))
         elif op.request['type'] == 'read' and op.body and (node, key) in versions.now:
             faults.append(('forgotten', f'{node} has no {key} any more'))
-    return faults + registers_final(history, versions)
+    finals = {(op.request['key'], op.body['value']) for op in history if op.final and op.ok and isinstance(op.body['value'], int)}
+    return faults + registers_final(history, versions) + last_writer_wins(written, finals)
+
+
+def last_writer_wins(written, finals):
+    """`written` has the operation of each (key, value), and `finals` are those that stay. All nodes have one clock."""
+    return [('earlier', f'{winner.request} has won over {op.request}, which came {op.asked - winner.answered:.3f} s later')
+            for key, value in finals if (winner := written.get((key, value))) and winner.ok
+            for (other, _), op in written.items() if other == key and op.ok and op.asked > winner.answered + TIMES_APART_S]
 
 
 def registers_final(history, versions):
@@ -250,6 +260,8 @@ class Txns:
         self.order_by_finals()
         finals = {op.node: canonical(op.body['txn']) for op in self.txns if op.final and op.ok}
         self.faults += disagreements(finals, 'registers in the end')
+        self.faults += last_writer_wins({pair: self.txns[i] for pair, i in self.writer.items()},
+                                        {(key, value) for op in self.txns if op.final and op.ok for _, key, value in op.body['txn']})
         for kind, cycle in (('G0', find_cycle([self.ww])), ('G1c', self.circular_read())):
             if cycle:
                 self.fault(kind, ' -> '.join(str(self.txns[i].request['txn']) for i in cycle)[:600])

@@ -1,12 +1,14 @@
 """Clients beside a node, one thread each: they ask at random and write down what came of it."""
 import os
 import random
+import select
 import threading
 import time
 
-from judge import Error, Op, refused
+from judge import Copy, Error, Op, refused
 from nodes import Broken, Connection
 
+HANGS_S = 60  # a node that takes longer for a reply has failed
 REGISTERS_CHANGE_S = 2.0  # how long a register is written: the judge compares all writes of one with all reads
 
 
@@ -52,7 +54,7 @@ class Client(threading.Thread):
     def connect(self):
         life = self.node.start_
         try:
-            connection = Connection(self.node.port, self.timeout_s)
+            connection = Connection(self.node.port, HANGS_S)
         except Broken:
             self.stopping.wait(0.05)
             return
@@ -79,12 +81,24 @@ class Client(threading.Thread):
         for op in batch:
             op.sent = now
         self.ops += batch
-        connection.send([words(op) for op in batch])
-        replies = [connection.reply() for _ in batch]
+        try:
+            connection.send([words(op) for op in batch])
+            self.await_reply(connection, now + HANGS_S)
+            replies = [connection.reply() for _ in batch]
+        except Broken:
+            for op in batch:
+                op.broke = time.monotonic()
+            raise
         now = time.monotonic()
         for op, reply in zip(batch, replies):
             op.reply, op.done = meaning(op, reply), now
         return not any(refused(op) for op in batch)
+
+    def await_reply(self, connection, deadline):
+        """Gives up early on a frozen node, which then runs requests whose client is gone."""
+        while not select.select([connection.socket], [], [], self.timeout_s)[0]:
+            if self.node.paused or time.monotonic() > deadline:
+                raise Broken('no reply')
 
     def op(self, life, kind, name, value=None):
         return Op(self.name_, (self.name_, self.connections), life, kind, name, value, 0)
@@ -113,3 +127,32 @@ class Client(threading.Thread):
             return self.op(life, 'put', *self.mine[-1])
         name, member = self.rng.choice(self.mine)
         return self.op(life, 'put' if kind == 'again' else kind, name, member)
+
+
+class Witness(threading.Thread):
+    """Notes in `copies` of each process of one node when other processes have confirmed its data."""
+
+    def __init__(self, node):
+        super().__init__(daemon=True)
+        self.node, self.stopping, self.ops, self.failure = node, threading.Event(), [], None
+        self.start()
+
+    def run(self):
+        try:
+            while not self.stopping.wait(0.5):
+                for other in self.node.cluster.nodes:
+                    self.confirm(other)
+        except Exception as e:
+            self.failure = repr(e)
+            raise
+
+    def confirm(self, other):
+        source, target, sent = self.node.start_, other.start_, time.monotonic()
+        if not source or not target or source is target:
+            return
+        try:
+            has_it = other.ask('ANNEAL', 'AWAIT', self.node.ask('ANNEAL', 'TOKEN', timeout_s=1), 300, timeout_s=1) == 1
+        except Broken:
+            return
+        if has_it and source is self.node.start_ and target is other.start_:
+            source.copies.append(Copy(sent, time.monotonic(), target))

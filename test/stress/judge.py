@@ -5,15 +5,22 @@ answered (Start) and of the nodes after everything was healed (Node). Nothing he
 
 What must be there in the end is what *certainly survives* (`survives`): it was acknowledged, and
 - its process still runs, or has a log (kill -9 takes nothing from a log, whatever appendfsync is), or
-- WAIT, asked later by the same connection, counted more nodes than there were that could lose it again.
+- WAIT, asked later by the same connection, counted more nodes than there were that could lose it again, or
+- ANNEAL AWAIT has confirmed it on a process whose data `lasts`, or
+- its process had no log, and stopped with the exit code 0, and the data of all others `lasts`.
 A delete that found nothing wrote nothing that a log or WAIT could keep. It shows what its process had applied, of anybody: that is
 there as long as the process is, and in the end if the process `keeps` it.
 What was not answered may have happened, or may yet happen, until the end. What was refused did not happen."""
 import bisect
-from collections import defaultdict
+import itertools
+import math
+from collections import defaultdict, namedtuple
 
 SETTLE_S = 5.0  # what a node pulled from its peers is in its log within a second of its own time; it may have been stopped
 TIMES_APART_S = 0.02  # a node follows its clock in steps of 10 ms, so two nodes on one clock may differ by twice that
+
+# By `done`, the process `target` had all that another one had at `sent`.
+Copy = namedtuple('Copy', 'sent done target')
 
 
 class Start:
@@ -22,6 +29,8 @@ class Start:
     def __init__(self, node, number, log, began):
         self.node, self.number, self.log, self.began = node, number, log, began
         self.ended, self.how, self.wiped = None, None, False
+        self.ending = math.inf  # when it was sent the signal that ended it
+        self.exit_code, self.pauses, self.copies = None, [], []
 
     def __repr__(self):
         return f'{self.node}.{self.number}'
@@ -31,11 +40,12 @@ class Op:
     """One request. Kinds: add and sum (counters), put, cut and has (sets), set, del and get (registers), wait.
 
     What one client asks is listed in its order; requests of one pipeline have the same times."""
-    __slots__ = ('client', 'conn', 'start', 'kind', 'name', 'value', 'sent', 'done', 'reply')
+    __slots__ = ('client', 'conn', 'start', 'kind', 'name', 'value', 'sent', 'done', 'reply', 'broke')
 
     def __init__(self, client, conn, start, kind, name, value, sent, done=None, reply=None):
         self.client, self.conn, self.start, self.kind, self.name, self.value = client, conn, start, kind, name, value
         self.sent, self.done, self.reply = sent, done, reply
+        self.broke = math.inf  # when its connection ended without a reply
 
     def __repr__(self):
         when = f'{self.sent:.3f}..' + (f'{self.done:.3f}' if self.done is not None else '?')
@@ -76,7 +86,8 @@ def keeps(start, since):
     """Whether what this process had applied at that time is there in the end, whatever others do."""
     if start.wiped or start.ended is None:
         return not start.wiped
-    return start.log and (start.how == 'stop' or start.ended > since + SETTLE_S)
+    frozen_s = sum(ended - max(began, since) for began, ended in start.pauses if ended > since)
+    return start.log and (start.how == 'stop' or start.ended > since + frozen_s + SETTLE_S)
 
 
 def sees(later, earlier):
@@ -95,9 +106,30 @@ def frail_nodes(history, start, since, until):
                 (s.ended is None or s.ended >= since) and not keeps(s, until)})
 
 
+def lasts(start, since, passed_on):
+    return keeps(start, since) or since <= passed_on[start]
+
+
+def passed_on_until(history):
+    """For each process, the moment until which all that it had has reached a process that keeps it, perhaps by way of others."""
+    passed_on = dict.fromkeys(history.starts, -math.inf)
+    for start, copy in sorted(((s, copy) for s in history.starts for copy in s.copies), key=lambda pair: -pair[1].sent):
+        if lasts(copy.target, copy.done, passed_on):
+            passed_on[start] = max(passed_on[start], copy.sent)
+    return passed_on
+
+
+def is_handed_over(history, op, passed_on):
+    """The exit code 0 says that some other process has the write, if the node knew any. It does not say which one."""
+    start = op.start
+    return not start.log and start.exit_code == 0 and bool(start.copies) and all(
+        lasts(s, start.ended, passed_on) for s in history.starts
+        if s.node != start.node and s.began <= start.ended and op.sent <= (s.ended or math.inf))
+
+
 def survivors(history):
     """What was acknowledged, and must hold in the end."""
-    sure, waits = set(), defaultdict(list)
+    sure, waits, passed_on = set(), defaultdict(list), passed_on_until(history)
     for op in history.ops:
         if op.kind == 'wait' and acknowledged(op):
             waits[op.conn].append(op)
@@ -109,6 +141,7 @@ def survivors(history):
                 sure.add(op)
             continue
         alive = not op.start.wiped and (op.start.ended is None or op.start.log)
+        alive = alive or op.done <= passed_on[op.start] or is_handed_over(history, op, passed_on)
         if alive or any(w.sent >= op.done and w.reply > frail_nodes(history, op.start, op.sent, w.done) for w in waits[op.conn]):
             sure.add(op)
     return sure
@@ -124,11 +157,32 @@ def final_counter(ops, sure, value):
     return []
 
 
+def sum_by(pairs):
+    """A function that adds the amounts of (moment, amount) up to a moment."""
+    pairs = sorted(pairs)
+    moments, sums = [when for when, _ in pairs], [0, *itertools.accumulate(amount for _, amount in pairs)]
+    return lambda moment: sums[bisect.bisect_right(moments, moment)]
+
+
+def counter_bounds(name, adds, reads):
+    """A process shows all that it has acknowledged or has in its log, and any of the other changes that were asked for."""
+    faults, adds = [], [op for op in adds if not refused(op)]
+    asked_up, asked_down = (sum_by((op.sent, pick(op.value, 0)) for op in adds) for pick in (max, min))
+    for start, ops in by(lambda op: op.start, filter(acknowledged, adds + reads)):
+        own = [op for op in adds if acknowledged(op) and sees(start, op.start)]
+        own_up, own_down = (sum_by((op.done, pick(op.value, 0)) for op in own) for pick in (max, min))
+        for op in ops:
+            least, most = own_up(op.sent) + asked_down(op.done), own_down(op.sent) + asked_up(op.done)
+            if not least <= op.reply <= most:
+                faults.append(('sum', f'{name} is not in [{least}, {most}]: {op}'))
+    return faults
+
+
 def counter_reads(name, adds, reads):
     """Of a counter that only grows, a process shows no less than it has shown or acknowledged, and nobody
     shows more than was asked for."""
     if any(op.value < 0 for op in adds):
-        return []
+        return counter_bounds(name, adds, reads)
     faults, asked, total = [], [], [0]
     for op in sorted(adds, key=lambda op: op.sent):
         asked.append(op.sent)
@@ -254,9 +308,18 @@ def nodes_agree(history):
     return faults
 
 
+def requests_served(start, ops):
+    """A process answers LOADING only until it has served a request. It fails to answer only while it is frozen, or once it is ended."""
+    serves_since = min((op.done for op in ops if acknowledged(op)), default=math.inf)
+    faults = [('error', str(op)) for op in ops if refused(op) and (op.sent > serves_since or not op.reply.startswith('LOADING'))]
+    away = start.pauses + [(start.ending, math.inf)]
+    return faults + [('unanswered', str(op)) for op in ops
+                     if op.done is None and not any(began <= op.broke and op.sent <= ended for began, ended in away)]
+
+
 def judge(history, sure=None):
     faults = nodes_agree(history) + [('log', line) for line in history.complaints]
-    faults += [('error', str(op)) for op in history.ops if refused(op) and not op.reply.startswith('LOADING')]
+    faults += [fault for start, ops in by(lambda op: op.start, history.ops) for fault in requests_served(start, ops)]
     sure = survivors(history) if sure is None else sure
     for name, ops in by(lambda op: op.name, [op for op in history.ops if op.kind != 'wait']):
         kinds = by(lambda op: op.kind, ops)

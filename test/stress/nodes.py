@@ -1,4 +1,5 @@
 """Nodes of a cluster as processes that come and go; every life of one is a judge.Start."""
+import math
 import os
 import shutil
 import signal
@@ -114,26 +115,28 @@ class Node:
         os.kill(self.server.pid(), number)
 
     def pause(self):
+        self.start_.pauses.append([time.monotonic(), math.inf])
         self.paused = True
         self.signal(signal.SIGSTOP)
 
     def resume(self):
         self.paused = False
         self.signal(signal.SIGCONT)
+        self.start_.pauses[-1][1] = time.monotonic()
 
     def kill(self):
         life, self.start_, self.paused = self.start_, None, False
+        life.ending = time.monotonic()
         self.server.kill()
         life.ended, life.how = time.monotonic(), 'kill'
 
     def stop(self, may_lose_writes=False):
         life, self.start_ = self.start_, None
-        code = self.server.stop()
+        life.ending = time.monotonic()
+        life.exit_code = code = self.server.stop()
         life.ended, life.how = time.monotonic(), 'stop'
         if code and not (may_lose_writes and code == servers.LOST_WRITES):
             self.cluster.complaints.append(f'{life} stopped with exit code {code}')
-        elif code:
-            self.cluster.tally.count('stop-reports-lost-writes')
 
     def wipe(self):
         """While it is down: what it had is gone."""

@@ -16,7 +16,7 @@ import traceback
 
 import excused
 import judge
-from clients import Client
+from clients import Client, Witness
 from network import Loopback, Rule, make_network
 from nodes import Broken, Cluster, digests, info, until
 from tally import Tally
@@ -34,6 +34,7 @@ class Nemesis:
         self.cluster, self.rng = cluster, rng
         self.due, self.count = [], 0
         self.busy = set()  # nodes whose process has been harmed, and 'network'
+        self.healed = collections.defaultdict(float)  # when each of these was last left alone again
         self.done = collections.Counter()
         self.rules({})
 
@@ -70,7 +71,19 @@ class Nemesis:
             undo = getattr(self, kind)(node)
             self.done[kind] += 1
             self.busy |= targets
-            self.later(seconds, lambda: (undo(), self.busy.difference_update(targets)))
+            self.later(seconds, lambda: (undo(), self.note_healed(targets)))
+
+    def note_healed(self, targets):
+        self.busy -= targets
+        self.healed.update(dict.fromkeys(targets, time.monotonic()))
+
+    def has_peer(self, node):
+        """Whether a peer has confirmed the node's writes, and no harm has met the two or the network since."""
+        def is_spared(target, since):
+            return target not in self.busy and self.healed[target] < since
+
+        return any(copy.target is peer.start_ and all(is_spared(target, copy.sent) for target in (node, peer, 'network'))
+                   for copy in node.start_.copies for peer in self.cluster.nodes)
 
     def later(self, seconds, what):
         self.count += 1
@@ -89,7 +102,7 @@ class Nemesis:
 
     def stop(self, node):
         """Other harm may cut it off. Without a log it then has nowhere to leave its writes, and says so by its exit code."""
-        node.stop(may_lose_writes=node.policy is None)
+        node.stop(may_lose_writes=node.policy is None and not self.has_peer(node))
         return node.start
 
     def leave(self, node):
@@ -184,6 +197,7 @@ def harm_and_heal(cluster, args, rng, clients):
         node.start()
     per_node = max(1, args.clients // len(cluster.nodes))
     clients += [Client(i, cluster.nodes[i % len(cluster.nodes)], args.seed, 8 if SLOW else 2) for i in range(per_node * len(cluster.nodes))]
+    clients += [Witness(node) for node in cluster.nodes]
     nemesis = Nemesis(cluster, rng)
     nemesis.run(time.monotonic() + args.seconds)
     for client in clients:
@@ -205,12 +219,12 @@ def gather(cluster, clients):
         nodes[node.name] = judge.Node(digest[node.name], values[node.name], int(said['gossip_audit_mismatches']),
                                       int(said['used_memory_rss']), rss_max(ops))
     starts = [life for life in cluster.starts()]
-    ended = [(life, life.ended, life.how) for life in starts]
+    ended = [(life, life.ended, life.how, life.exit_code) for life in starts]
     for node in cluster.nodes:  # sanitizers speak at the end
         node.stop()
         cluster.complaints += node.taints()
-    for life, when, how in ended:
-        life.ended, life.how = when, how
+    for life, when, how, code in ended:
+        life.ended, life.how, life.exit_code = when, how, code
     return judge.History(ops, starts, nodes, cluster.complaints)
 
 

@@ -6,7 +6,7 @@ import pytest
 
 sys.dont_write_bytecode = True
 import excused  # noqa: E402
-from judge import Error, History, Node, Op, Start, judge
+from judge import Copy, Error, History, Node, Op, Start, judge
 from tally import Tally  # noqa: E402
 
 
@@ -341,6 +341,47 @@ def test_one_node_that_differs_though_digests_are_equal(tale):
     assert [kind for kind, _ in judge(History(tale.ops, tale.starts, nodes))] == ['sum']
 
 
+@pytest.mark.parametrize('shown, faults', [(3, set()), (12, set()), (2, {'sum'}), (13, {'sum'})])
+def test_a_counter_with_decrements_shows_its_own_changes(tale, shown, faults):
+    count(tale)
+    tale.ask('a', 'sum', 'n', reply=shown)
+    assert tale.judge(n=10) == faults
+
+
+@pytest.mark.parametrize('passed_on_at, faults', [(4, {'sum'}), (2, set())])
+def test_a_write_survives_by_a_chain_of_copies(tale, passed_on_at, faults):
+    tale.ask('b', 'add', 'n', 5, reply=5)
+    tale.life['b'].copies.append(Copy(2, 3, tale.life['c']))
+    tale.life['c'].copies.append(Copy(passed_on_at, 5, tale.life['a']))
+    tale.now = 9
+    tale.restart('b')
+    tale.restart('c')
+    assert tale.judge() == faults
+
+
+@pytest.mark.parametrize('exit_code, killed, faults', [(0, '', {'sum'}), (2, '', set()), (0, 'c', set())])
+def test_a_stop_loses_no_write_without_saying_so(tale, exit_code, killed, faults):
+    tale.life['b'].copies.append(Copy(0, 0, tale.life['a']))
+    tale.ask('b', 'add', 'n', 5, reply=5).start.exit_code = exit_code
+    tale.restart('b', 'stop')
+    for node in killed:
+        tale.restart(node)
+    assert tale.judge() == faults
+
+
+@pytest.mark.parametrize('ending, pauses, faults', [(1.5, [], set()), (9, [(0, 3)], set()), (9, [(3, 4)], {'unanswered'})])
+def test_a_healthy_process_answers(tale, ending, pauses, faults):
+    op = tale.ask('a', 'sum', 'n', answered=False)
+    op.broke, op.start.ending, op.start.pauses = 2, ending, pauses
+    assert tale.judge() == faults
+
+
+def test_a_process_that_has_served_does_not_load_again(tale):
+    tale.ask('a', 'sum', 'n', reply=0)
+    tale.ask('a', 'sum', 'n', reply=Error('LOADING'))
+    assert tale.judge() == {'error'}
+
+
 def test_errors(tale):
     tale.ask('a', 'add', 'n', 5, reply=Error('LOADING Redis is loading the dataset in memory'))
     assert not tale.judge()
@@ -368,7 +409,7 @@ def excuses(tale, **finals):
 
 
 @pytest.mark.parametrize('node, how, wiped, name', [
-    ('b', 'kill', False, 'write-lost-by-kill'), ('b', 'stop', False, 'write-lost-by-stop'), ('a', 'stop', True, 'write-lost-with-disk')])
+    ('b', 'kill', False, 'write-lost-by-kill'), ('a', 'stop', True, 'write-lost-with-disk')])
 def test_a_write_that_may_be_lost_counts_only_if_it_is_lost(tale, node, how, wiped, name):
     tale.ask(node, 'add', 'n', 5, reply=5)
     tale.ask(node, 'put', 's', 'm')
@@ -388,16 +429,14 @@ def test_an_earlier_set_that_wins_is_a_fault_unless_both_were_close(tale):
     assert excuses(tale, r='a1') == {'earlier-set-wins': 1}
 
 
-def test_replies_that_are_not_judged_are_counted(tale):
+def test_a_counter_that_falls_after_a_restart_is_counted(tale):
     count(tale)
-    tale.ask('a', 'sum', 'n', reply=99)
     tale.ask('a', 'add', 'up', 5, reply=5)
     tale.ask('a', 'sum', 'up', answered=False)
     tale.restart('a')
     tale.ask('a', 'sum', 'up', reply=Error('LOADING'))
     tale.ask('a', 'sum', 'up', reply=0)
-    assert excuses(tale, n=10, up=5) == {
-        'counter-read-unchecked': 1, 'request-unanswered': 1, 'loading': 1, 'counter-falls-after-restart': 1}
+    assert excuses(tale, n=10, up=5) == {'counter-falls-after-restart': 1}
 
 
 def test_a_fault_that_two_excuses_hide_counts_once():
