@@ -78,6 +78,14 @@ def send_plan(life: Any, rng: random.Random, at_once: bool) -> bool:
     return isinstance(reply, int)
 
 
+def rebalance(life: Any) -> None:
+    """The last plan may have left a group without keys."""
+    life.moves.append([time.monotonic(), math.inf])
+    life.repeat(lambda: isinstance(life.nodes[0].ask('ANNEAL', 'REBALANCE'), int), lambda: 'ANNEAL REBALANCE is refused')
+    settle(life)
+    life.moves[-1][1] = time.monotonic()
+
+
 @contextlib.contextmanager
 def moving(life: Any, rng: random.Random, again: bool = True) -> Iterator[None]:
     """Slots move, again and again. Afterwards the last move must end by itself."""

@@ -147,7 +147,7 @@ def new_machine(life, rng):
     else:
         node_id, other = info(node)['node_id'], rng.choice(life.others([node]))
         node.kill()
-        life.repeat(lambda: other.ask('ANNEAL', 'FORGET', node_id) == 'OK', lambda: f'{other.name} does not forget {node.name}')
+        life.forget(other, node_id)
     node.wipe()
     life.go_on(rng.uniform(0, 1))
     node.start()
@@ -221,6 +221,8 @@ def upgrade(life, rng):
     node = rng.choice(life.nodes)
     life.repeat(lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
     life.expect_level(info(node)['format_level_highest'])
+    life.newest_since = time.monotonic()
+    life.share_users()
     if life.plan.begins_at_level_1:
         life.expiry_since = time.monotonic()
         life.set_limits()

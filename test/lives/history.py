@@ -10,12 +10,14 @@ import math
 
 import excuses
 from limits import Limits
-from shared import Error, Tally, sees
+from shared import Error, Tally, by, sees
 
 FOR_EVER = math.inf
 SLACK_S = 1.0  # clocks that differ by less than a second agree (net/docs/cluster.md)
 ROUNDING_S = 0.01  # nodes count in milliseconds
 ARTICLE_BYTES = 40_000
+BULK = ('ballast:', 'upload:', 'edition:')  # the value of such an Op is its bytes
+WITHOUT_EXPIRY = ('ledger:', 'journal:', 'record:')  # a volatile- policy must keep these keys
 
 # A key that was found: its value, and the seconds that it has left. None: the reply does not tell.
 Seen = collections.namedtuple('Seen', 'value left_s')
@@ -25,6 +27,11 @@ Sync = collections.namedtuple('Sync', 'sent done starts')
 
 def is_grouped(start):
     return getattr(start, 'is_grouped', False)
+
+
+def has_all_of(start, sync):
+    """A new process answers LOADING until it has what its `sources` had: the peers that ran when it began."""
+    return start in sync.starts or (sync.done <= start.began and any(has_all_of(peer, sync) for peer in getattr(start, 'sources', ())))
 
 
 class Op:
@@ -46,6 +53,10 @@ class Op:
         return self.done is not None and not self.refused
 
     @property
+    def over(self):
+        return self.broke if self.done is None else self.done
+
+    @property
     def ran_by(self):
         """The latest moment at which it may have run. A request that was passed on to another group outlives its process."""
         return next(t for t in (self.done, None if is_grouped(self.start) else self.start.ended, FOR_EVER) if t is not None)
@@ -58,16 +69,18 @@ class Op:
 
 
 class History:
-    """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade."""
+    """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade.
+    `newest_since`: the same for the promises of the highest format level. `voters` has the names of the nodes that vote."""
 
-    waived = ()  # promises that need not be tried
-
-    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), has_voters=False):
+    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), voters=(), newest_since=-math.inf):
         self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
-        self.has_voters, self.tally = has_voters, Tally(excuses.NAMES)
+        self.voters, self.newest_since, self.tally = set(voters), newest_since, Tally(excuses.NAMES)
         self.syncs_sent = [sync.sent for sync in syncs]
+        decided = [op for op in ops if op.answered and op.key.startswith(('jobs:', 'lock:'))]
+        self.decided_served = {start: sorted(op.sent for op in served) for start, served in by(lambda op: op.start, decided)}
+        self.builds = [op for op in ops if op.kind == 'build']
         articles = [(op.sent, ARTICLE_BYTES) for op in ops if op.key.startswith('article:') and op.kind == 'set']
-        bulk = sorted([(op.sent, op.value) for op in ops if op.key.startswith(('ballast:', 'upload:')) and op.value] + articles)
+        bulk = sorted([(op.sent, op.value) for op in ops if op.key.startswith(BULK) and op.value] + articles)
         self.articles_sent = sorted(sent for sent, _ in articles)
         self.bulk_sent, self.bulk_sums = [sent for sent, _ in bulk], [0, *itertools.accumulate(size for _, size in bulk)]
 
@@ -100,11 +113,24 @@ class History:
         return first.start is second.start
 
     def has_reached(self, read, sync):
-        return read.start in sync.starts
+        return has_all_of(read.start, sync)
+
+    def is_moving(self, since, until):
+        return False
+
+    def synced_after(self, moment):
+        """When all nodes had all that any had at that moment."""
+        at = bisect.bisect_left(self.syncs_sent, moment)
+        return self.syncs[at].done if at < len(self.syncs) else FOR_EVER
+
+    def safe_since(self, write, outage):
+        """When all nodes had a write, as far as that matters for this outage."""
+        at = self.spread_by(write) if write.answered else None
+        return FOR_EVER if at is None else self.syncs[at].done
 
     def excuse_for(self, op):
         """The excuse that the state of the cluster gives a request for an error, or for no reply. None if there is none."""
-        return 'tryagain-when-full' if self.limits.may_refuse(op) else None
+        return None
 
     def knows(self, read, write):
         """Whether the process of a read had a write for certain, or should have had it."""
@@ -117,26 +143,25 @@ class History:
             return False
         if any(sync.done <= read.sent and self.has_reached(read, sync) for sync in self.syncs[at:]):
             return True
-        was_there = self.syncs[at].done <= read.sent or (sees(read.start, write.start) and not is_grouped(read.start))
-        return was_there and not self.allows('stale-read-after-restart')
+        return sees(read.start, write.start) and not is_grouped(read.start)
 
     def keeps(self, read, writes):
         """Whether a key must have outlasted eviction until a read, however cold it is. `writes` are all that went to the key."""
-        def spread(write):
-            at = self.spread_by(write) if write.answered else None
-            return FOR_EVER if at is None else self.syncs[at].done
-
         limits = self.limits
-        if not limits.hold_for(read):
+        if not limits.hold_for(read) or (limits.is_volatile and not limits.large and read.key.startswith(WITHOUT_EXPIRY)):
             return True
         outages = [outage for outage in limits.outages if outage.began <= read.done]
-        dangers = (limits.danger(outage, op, spread(op)) for outage in outages for op in writes if op.sent <= read.done)
+        dangers = (limits.danger(outage, op, self.safe_since(op, outage)) for outage in outages for op in writes if op.sent <= read.done)
         excuse = next(filter(None, dangers), None) if limits.large else 'evicted-without-large-node'
-        is_found = getattr(read.reply, 'parts', read.reply)
-        return not self.allows('part-of-key-left' if excuse and is_found else excuse)
+        return not self.allows(excuse)
+
+    def keeps_whole(self, read, writes):
+        """Whether eviction must leave all of a key, if it leaves any."""
+        is_new = all(op.sent >= self.newest_since for op in writes)
+        return is_new or self.keeps(read, writes) or not self.allows('features-after-upgrade')
 
     def bulk_bytes(self, since, until):
-        """How much ballast, uploads and articles were sent to all nodes between two moments."""
+        """How much ballast, uploads, editions and articles were sent to all nodes between two moments."""
         return self.bulk_sums[bisect.bisect_right(self.bulk_sent, until)] - self.bulk_sums[bisect.bisect_left(self.bulk_sent, since)]
 
     def article_bytes(self, since=-FOR_EVER, until=FOR_EVER):

@@ -8,11 +8,12 @@ from history import ARTICLE_BYTES, FOR_EVER, Verdict
 from shared import by
 
 # What a node says in the end. `data_bytes` is how much used_memory_dataset and ssd_live_bytes have grown since the cluster was empty.
-End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evicted mismatches group', defaults=[None])
+End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evicted mismatches group expired_held', defaults=[None, 0])
 
 KEY_BYTES = 1500  # for each key that was ever used: it may be there, or revoked, and tables do not shrink at once
 SPARE_BYTES = 500_000
 PROCESS_BYTES = 64 << 20  # a process without data, its buffers and its log of deltas
+BOUND_TIMES, BOUND_BYTES = 1.25, 32 << 20  # of a process with maxmemory
 APPLICATIONS = {app.prefix: app for app in apps.ALL}
 
 
@@ -21,9 +22,13 @@ def judge_key(history, key, ops, verdict):
     return verdict
 
 
+def is_due(history, op):
+    """Whether a request has ended as promised. A connection ends with its process."""
+    is_cut_short = op.done is None and op.start.ended is not None and op.start.ending <= op.broke
+    return op.answered or is_cut_short or APPLICATIONS[op.key.split(':')[0]].may_fail(history, op)
+
+
 def excuse_for(history, op):
-    if op.done is None and op.start.ended is not None:
-        return 'request-unanswered'
     return APPLICATIONS[op.key.split(':')[0]].excuse_for(history, op)
 
 
@@ -32,7 +37,7 @@ def judge_requests(history):
     for key, ops in by(lambda op: op.key, history.ops):
         judge_key(history, key, ops, verdict)
     for op in history.ops:  # the balancer sends nothing to a node that is loading, so LOADING is a fault too
-        verdict.check('a request is taken', op.answered or history.allows(excuse_for(history, op)), 'request not taken', op)
+        verdict.check('a request is taken', is_due(history, op) or history.allows(excuse_for(history, op)), 'request not taken', op)
     return verdict
 
 
@@ -41,7 +46,7 @@ def count_excuses(history):
     for key, ops in by(lambda op: op.key, history.ops):
         history.tally.count_needed(lambda: judge_key(history, key, ops, Verdict()).faults)
     for op in history.ops:
-        if not op.answered and (excuse := excuse_for(history, op)):
+        if not is_due(history, op) and (excuse := excuse_for(history, op)):
             history.tally.count(excuse)
     return +history.tally.counts
 
@@ -55,7 +60,7 @@ def data_bytes_max(history):
 
 
 def photo_bytes(history):
-    """Photos stay to the end. Some are in memory and on the SSD, and the allocator rounds up."""
+    """Some photos are in memory and on the SSD, and the allocator rounds up."""
     return 2 * PHOTO_BYTES * len({op.key for op in history.ops if op.key.startswith('photo:')})
 
 
@@ -68,14 +73,26 @@ def untried(history, verdict):
     """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
     limits = history.limits
     prefixes = {op.key.split(':')[0] for op in history.ops}
-    later = apps.WITH_SSDS + (() if limits else apps.WITH_LEVEL_2 + apps.WITH_ROOMY_SSDS)
+    later = apps.WITH_SSDS + apps.WITH_LEVEL_2 + (() if limits else apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
-    working = (apps.WITH_LIMITS if limits else apps.ALWAYS) + begun + apps.WITH_VOTERS * history.has_voters
+    working = apps.ALWAYS + apps.WITH_LIMITS * bool(limits) + begun + apps.WITH_VOTERS * bool(history.voters)
     working += apps.WITH_LINKS * ('article' in prefixes)
     due = [promise for app in working for promise in app.promised(limits)]
-    missing = [promise for promise in due if not verdict.tried[promise] and promise not in history.waived]
-    stays_full = limits or 'photo' in prefixes
-    return missing + ['memory comes back'] * (not stays_full and uploaded_bytes(history) < 2 * data_bytes_max(history))
+    missing = [promise for promise in due if not verdict.tried[promise]]
+    freed_bytes = uploaded_bytes(history) + photo_bytes(history) // 2 + sum(op.value for op in history.ops if op.kind == 'load')
+    return missing + ['memory comes back'] * (freed_bytes < 2 * data_bytes_max(history))
+
+
+def judge_process(start, verdict):
+    """`peak` is the most resident memory that the process had, and its maxmemory. `refusals` are errors that PING got."""
+    peak_bytes, maxmemory = getattr(start, 'peak', (0, 0))
+    if maxmemory:
+        bound = BOUND_TIMES * maxmemory + BOUND_BYTES
+        verdict.check('a process keeps its bound', peak_bytes <= bound, 'bound exceeded', start, 'took', peak_bytes, 'of', bound)
+    for sent, reply in getattr(start, 'refusals', ()):
+        is_loading = reply.startswith('LOADING') and sent <= start.serves_since
+        verdict.check('a node loads only at its start', is_loading, 'health check fails', f'{sent:.2f}', start, reply)
+    return verdict
 
 
 def judge_nodes(history, ends, verdict):
@@ -88,14 +105,14 @@ def judge_nodes(history, ends, verdict):
         rss_max = PROCESS_BYTES + (0 if small else 4 * held_bulk_bytes(history) + 2 * photo_bytes(history))
         verdict.check('memory is bounded', end.rss_bytes <= rss_max, 'memory unbounded', end.name, 'takes', end.rss_bytes, 'of', rss_max)
         verdict.check('nothing is evicted', small or not end.evicted, 'evicted with room to spare', end.name, 'evicted', end.evicted)
-        if not history.limits:  # ballast stays
-            judge_memory_left(history, end, verdict)
+        judge_memory_left(history, end, verdict)
     return verdict
 
 
 def judge_memory_left(history, end, verdict):
     found = len({op.key for op in history.ops if op.last and op.reply and (end.group or op.start.node == end.name)})
-    data_max = data_bytes_max(history) + photo_bytes(history)
+    data_max = data_bytes_max(history)
+    verdict.check('memory comes back', not end.expired_held, 'memory kept', end.name, 'holds', end.expired_held, 'expired keys')
     verdict.check('memory comes back', end.keys <= found, 'memory kept', end.name, 'has', end.keys, 'keys, and shows', found)
     verdict.check('memory comes back', end.data_bytes <= data_max, 'memory kept', end.name, 'has', end.data_bytes, 'of', data_max)
 

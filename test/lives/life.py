@@ -3,15 +3,19 @@
 The seed decides on options and happenings, but not when threads and processes run. So a seed finds its fault again often, not always."""
 import concurrent.futures
 import contextlib
+import itertools
 import math
 import os
 import random
+import re
 import shutil
 import time
 
+import absences
 import apps
 import grouping
 import judges
+from apps.ballast import DATABASES
 from apps.sessions import TTL_S
 from banners import Banners
 from guests import is_ready
@@ -20,13 +24,16 @@ from limits import Limits, Outage
 from rights import Operator
 from routes import GroupedHistory
 from seats import Seats
+from stalls import StallWatch
 from users import Agenda, Client, Worker
 from network import Link, Loopback, Rule, make_network
 from nodes import Broken, Cluster, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
+MORE_ROUNDS = 12  # of work, while a promise has not been tried
 VALUES_S = 5  # see await_values
 SERVICE = 'anneal.test'  # lists all nodes, and two addresses where none is
+BALLAST = ('ballast:*', 'favourite:*', 'photo:*')  # these keys are deleted in the end, and their memory must come back
 
 
 class Machine(Node):
@@ -42,13 +49,15 @@ class Machine(Node):
 
     def command(self):
         words = super().command()[1:]
-        at = words.index('--join-patience-ms')
+        for name in self.plan.left_at_default():
+            del words[words.index(name):words.index(name) + 2]
         ports = ['--memcached-port', str(self.memcached_port), '--http-port', str(self.http_port)]
         ssd = self.plan.ssd_options(self.i, self.cluster.dir, self.data) if self.may_have_ssd else []
-        words = [self.program, *words[:at], *words[at + 2:], *ports, *ssd, *self.options]
+        words = [self.program, *words, *ports, *ssd, *self.options]
         if not servers.knows_levels(self.program):
             return words
-        words += ['--gossip-replaced-ms', '1000', *self.plan.voter_options(self.i)]
+        words += ['--gossip-replaced-ms', '1000'] * (not self.plan.has_defaults) + self.plan.voter_options(self.i)
+        words += ['--acl-replicate', 'yes'] * self.plan.shares_users
         words += ['--group', self.group, '--groups', str(len(set(self.plan.founders)) or 1)] * bool(self.group)
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
         if not self.joins_by_name:
@@ -67,7 +76,18 @@ class Machine(Node):
     def new_start(self):
         start = super().new_start()
         start.is_grouped, start.looks = bool(self.group), []
+        start.serves_since, start.refusals = math.inf, []
+        start.sources = [node.start_ for node in self.cluster.nodes if node.start_ and node.group == self.group]
         return start
+
+    def note_peak(self):
+        """Call it before the process ends. Earlier releases have no bound."""
+        with open(f'/proc/{self.server.pid()}/status') as f:
+            peak_bytes = int(re.search(r'VmHWM:\s*(\d+)', f.read())[1]) << 10
+        words = self.command()
+        limits = [int(value) for name, value in zip(words, words[1:]) if name == '--maxmemory']
+        if limits and self.program == self.cluster.program:
+            self.start_.peak = peak_bytes // (10 if os.environ.get('SAN') else 1), limits[-1]
 
     def member_states(self):
         return [dict(zip(member[::2], member[1::2]))['state'] for member in self.ask('ANNEAL', 'NODES')]
@@ -86,6 +106,7 @@ class Machine(Node):
         """`left_at`: when it was sent ANNEAL LEAVE. Peers confirm no later writes, so the exit code may tell of these."""
         start = self.start_
         self.note_outage('stop')
+        self.note_peak()
         super().stop(may_lose_writes=bool(left_at))
         self.cluster.tally.count('stop-reports-lost-writes', bool(left_at and start.exit_code))
         if servers.knows_levels(self.program) and (left_at or not self.policy):  # a node with a log may keep its writes there
@@ -93,6 +114,7 @@ class Machine(Node):
 
     def kill(self):
         self.note_outage('kill')
+        self.note_peak()
         super().kill()
 
     def pause(self):
@@ -116,6 +138,7 @@ class Life:
         machines = plan.nodes + grouping.ADDED * plan.has_groups
         network = Loopback(machines, plan.seed) if loopback else make_network(machines, plan.seed)[0]
         self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions, tally)
+        self.cluster.program, self.stalls, self.overloads = program, [], []
         self.nodes, self.outages, self.limits_since = self.cluster.nodes, [], math.inf
         self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages, plan)
                        for i, log in enumerate(plan.logs)]
@@ -126,9 +149,10 @@ class Life:
         self.agenda, self.workers = Agenda(), []
         self.applications, self.seats, self.decided_agenda = {}, None, Agenda()
         self.banners, self.moves = Banners(self), []
-        self.operator = Operator(self) if plan.shares_users else None
+        self.operator = None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
         self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
+        self.newest_since = math.inf if plan.upgrade else -math.inf
 
     # ------------------------------------------------------- for happenings
 
@@ -170,6 +194,20 @@ class Life:
         for node in self.nodes:
             node.has_users = node in nodes
 
+    def rest_users(self):
+        """Sends the users away, and waits for their last requests."""
+        self.send_users_to([])
+        since = time.monotonic()
+        until(self.patience_s, lambda: all(worker.rested > since for worker in self.workers), lambda: 'a request does not end')
+
+    def forget(self, node, node_id):
+        self.repeat(lambda: node.ask('ANNEAL', 'FORGET', node_id) == 'OK', lambda: f'{node.name} does not forget {node_id}')
+
+    def share_users(self):
+        if self.plan.shares_users and not self.operator:
+            self.operator = Operator(self)
+            self.operator.make_users()
+
     def go_on(self, seconds):
         """Lets time pass. Users must get work done meanwhile, whatever is wrong with other nodes."""
         before = sum(worker.jobs_done for worker in self.workers)
@@ -205,11 +243,14 @@ class Life:
         self.limits_since = time.monotonic()
         self.outages.clear()  # no value was evicted during them
         for node in self.nodes:
-            for name, value in self.plan.limit_options(node.i).items():
-                node.options += [f'--{name}', str(value)]
-                if node.start_:
-                    self.order(node, 'CONFIG', 'SET', name, value)
+            self.set_limit(node)
         self.begin_applications(apps.WITH_LIMITS)
+
+    def set_limit(self, node):
+        for name, value in self.plan.limit_options(node.i).items():
+            node.options += [f'--{name}', str(value)]
+            if node.start_:
+                self.order(node, 'CONFIG', 'SET', name, value)
 
     def use_level_2(self):
         """Begins the applications that need it, unless the nodes run a release without their commands."""
@@ -241,6 +282,7 @@ class Life:
                  for n in range(count)]
         for node in added:
             node.group = name
+            self.set_limit(node)
         self.nodes += added
         if self.cluster.network.apart:
             self.cluster.set_rules({})
@@ -297,6 +339,8 @@ class Life:
             until(self.patience_s, lambda: all(node.is_ready() for node in self.nodes), lambda: 'not all nodes are ready')
         for outage in self.outages:
             outage.ended = min(outage.ended, time.monotonic())
+        for overload in self.overloads:
+            overload[1] = min(overload[1], time.monotonic())
         self.note('all nodes have all writes')
 
     # ------------------------------------------------------------- its course
@@ -311,8 +355,10 @@ class Life:
 
     def history(self):
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
-        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages)
-        history = History(list(self.ops), self.syncs, self.expiry_since, limits, bool(self.plan.voters))
+        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages, self.stalls + self.overloads,
+                        self.members().values(), self.plan.reads_wait_s)
+        voters = [node.name for node in self.nodes[:self.plan.voters]]
+        history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since)
         return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves) if self.members() else history
 
     def begin_applications(self, kinds, agenda=None):
@@ -373,18 +419,34 @@ class Life:
         self.workers += [Worker(node, self.agenda, self.ops, self.plan.seed) for node in self.nodes]
         if self.plan.has_links:
             self.use_links()
-        if self.operator:
-            self.operator.make_users()
+        if not self.plan.begins_at_level_1:
+            self.share_users()
         self.go_on(2)
         self.sync()
         if self.operator:  # no token stands for the users in other groups
             self.operator.judge()
 
+    def untried(self):
+        """Users pause meanwhile, or a slow judge would give itself more to judge."""
+        self.send_users_to([])
+        history = self.history()
+        untried = judges.untried(history, judges.judge_requests(history))
+        self.send_users_to(self.nodes)
+        return untried
+
     def work_until_all_is_tried(self):
         """A slow machine gives the judges less to go by in the same time."""
-        deadline = time.monotonic() + self.patience_s
-        while judges.untried(history := self.history(), judges.judge_requests(history)) and time.monotonic() < deadline:
-            self.go_on(2)
+        limits = self.history().limits
+        for _ in range(MORE_ROUNDS):
+            if not (untried := self.untried()):
+                return
+            self.note(f'not tried yet: {untried}')
+            if self.members() and not all(row['slots'] for row in grouping.overview(self.nodes[0]).values()):
+                grouping.rebalance(self)
+            for app, node in itertools.product(self.applications.values(), self.nodes):
+                if set(app.promised(limits)) & set(untried):
+                    absences.visit(self, node, app.try_harder)
+            self.go_on(5)
             self.heal()
 
     def stop_users(self):
@@ -407,7 +469,15 @@ class Life:
         return [judges.End(node.name, digest[node.name], self.count_keys(node),
                            int(of['used_memory_dataset']) + int(of.get('ssd_live_bytes', 0)) - self.empty_bytes,
                            int(of['used_memory_rss']) // (10 if os.environ.get('SAN') else 1), int(of['evicted_keys']),
-                           int(of['gossip_audit_mismatches']), node.group) for node, of in said.items()]
+                           int(of['gossip_audit_mismatches']), node.group, int(of.get('expired_keys_held', 0)))
+                for node, of in said.items()]
+
+    def delete_ballast(self):
+        """A node lists only the keys that it holds."""
+        for node, db, pattern in itertools.product(self.nodes, DATABASES, BALLAST):
+            keys = node.ask_all([['SELECT', db], ['KEYS', pattern]])[1]
+            if isinstance(keys, list):
+                node.ask_all([['SELECT', db]] + [['DEL', *keys[at:at + 500]] for at in range(0, len(keys), 500)])
 
     def come_to_rest(self):
         """What the nodes say when they have removed what has expired, or when they have had far more than enough time for it."""
@@ -422,16 +492,10 @@ class Life:
         self.read_everywhere(sorted({op.key for op in self.ops}), last=True)
         deadline, history = time.monotonic() + self.patience_s, self.history()
         while judges.judge_nodes(history, ends := self.ends(), judges.Verdict()).faults and time.monotonic() < deadline:
+            if self.plan.has_small_nodes:
+                self.delete_ballast()
             time.sleep(0.5)
         return ends
-
-    def count_excuses(self, verdict):
-        """Call it while the nodes run: the end of a process excuses its requests."""
-        history = self.history()
-        self.tally.counts += judges.count_excuses(history)
-        promises = {promise for app in self.applications.values() for promise in app.promised(history.limits)}
-        waived = promises - set(judges.untried(history, verdict))
-        self.tally.count('promise-untried', sum(not verdict.tried[promise] for promise in waived))
 
     def live(self):
         self.begin()
@@ -446,17 +510,21 @@ class Life:
         ends = self.come_to_rest()
         verdict = judges.judge(self.history(), ends)
         if self.counts_checks:
-            self.count_excuses(verdict)
+            self.tally.counts += judges.count_excuses(self.history())
         self.tally.count('diskless-nodes-stop-first', len({bool(node.policy or node.has_ssd) for node in self.nodes}) > 1)
         # Sanitizers speak at the end. The order is the manual's: removing what has expired is a write, which the last node must keep.
         for node in sorted(self.nodes, key=lambda node: bool(node.policy or node.has_ssd)):
             node.stop()
             self.cluster.complaints += node.taints()
+        for start in self.cluster.starts():
+            judges.judge_process(start, verdict)
         verdict.faults += [('log', line) for line in self.cluster.complaints]
         return verdict
 
     def run(self):
         """The Verdict. No process is left afterwards."""
+        watch = StallWatch(self.cluster.dir, self.stalls)
+        watch.start()
         try:
             return self.live()
         except (RuntimeError, Broken, OSError) as e:
@@ -464,6 +532,7 @@ class Life:
             verdict.faults.append(('life cut short', f'{type(e).__name__}: {e}'))
             return verdict
         finally:
+            watch.stopping.set()
             for worker in self.workers:
                 worker.stopping.set()
             self.cluster.end()
@@ -474,6 +543,7 @@ class Life:
     def write_history(self, path):
         """All happenings and requests, in the order of time."""
         lines = [(when, f'== {when:.2f} {text}') for when, text in self.notes] + [(op.sent, repr(op)) for op in self.ops]
+        lines += [(began, f'== {began:.2f} the machine stalls until {ended:.2f}') for began, ended in self.stalls]
         for start in self.cluster.starts():
             lines += [(when, f'== {when:.2f} {start}: {what}') for when, what in ((start.began, 'start'), (start.ended, start.how)) if when]
         with open(path, 'w') as f:

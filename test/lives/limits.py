@@ -3,13 +3,16 @@
 A *large* node has no limit, and a *small* node has one. A value is safe once a large node has it. Without a large node, any cold key
 may vanish."""
 import math
+import re
 
 READS_WAIT_S = 0.5  # evicted-reads-ms
+DEFAULT_READS_WAIT_S, WRITES_WAIT_S = 0.02, 3  # the least defaults of evicted-reads-ms and evicted-writes-ms
+LOGGED_S = 5  # a peer's write is in the log within a second of the node's own time
 RECOVERY_S = 2  # a node remembers for a while that it asked for a value in vain
 
 
 class Outage:
-    """Some nodes are away. `how`: stop, kill, wipe, freeze or cut. `ended`: when all nodes had all writes again.
+    """Some nodes are away. `how`: stop, kill, wipe, damage, freeze or cut. `ended`: when all nodes had all writes again.
 
     `divides_users`: both sides of a cut have users. `logged`: the node that is away keeps a log."""
 
@@ -22,12 +25,16 @@ class Outage:
 
 
 class Limits:
-    """`maxmemory` has the bytes of each node by its name, 0 for a large one. The limits hold from the moment `since`."""
+    """`maxmemory` has the bytes of each node by its name, 0 for a large one. The limits hold from the moment `since`.
 
-    def __init__(self, maxmemory=(), policy=None, since=-math.inf, outages=()):
+    `delays` has (began, ended) for each stall of the machine and each overload of a link. `groups` has sets of names."""
+
+    def __init__(self, maxmemory=(), policy=None, since=-math.inf, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S):
         self.maxmemory, self.policy, self.since, self.outages = dict(maxmemory), policy, since, list(outages)
         self.small = {name for name, limit in self.maxmemory.items() if limit}
         self.large = set(self.maxmemory) - self.small
+        self.delays, self.groups, self.reads_wait_s = list(delays), list(groups) or [set(self.maxmemory)], reads_wait_s
+        self.is_volatile = bool(self.small) and policy.startswith('volatile')
 
     def __bool__(self):
         return bool(self.small)
@@ -35,9 +42,15 @@ class Limits:
     def hold_for(self, op):
         return bool(self) and op.ran_by >= self.since
 
-    def may_refuse(self, op):
-        """TRYAGAIN is the only error that a full cache may give."""
-        return op.refused and 'TRYAGAIN' in op.reply and self.hold_for(op)
+    def was_delayed(self, since, until):
+        return any(began <= until and since <= ended + RECOVERY_S for began, ended in self.delays)
+
+    def waited_in_vain(self, op):
+        """Whether TRYAGAIN is the due answer: a node that may have the value was away, or was held up."""
+        if not op.refused or not re.search('TRYAGAIN the (old )?value', op.reply):
+            return False
+        has_cause = self.was_delayed(op.sent, op.done) or any(outage.overlaps(op.sent, op.done) for outage in self.outages)
+        return has_cause and (self.hold_for(op) or op.done - op.sent >= WRITES_WAIT_S)  # a node that evicts remembers a vain request
 
     def miss_excuse(self, read):
         """Why a plain read may find nothing although a large node has the value: that node was away, or too slow. Else None."""
@@ -46,29 +59,22 @@ class Limits:
         hiding = [outage for outage in self.outages if outage.how in ('cut', 'freeze') or outage.away & self.large]
         if any(outage.overlaps(read.sent, read.done) for outage in hiding):
             return 'miss-during-outage'
-        return 'miss-after-wait' if read.done - read.sent >= READS_WAIT_S else None
-
-    def joins_sides(self, op, syncs):
-        """Whether two full sides may be merging. The counters that are deleted meanwhile take memory until a node has caught up."""
-        def catches_up(outage):
-            over = min((sync.done for sync in syncs if sync.sent >= outage.ended), default=outage.ended)
-            return outage.how in ('cut', 'freeze') and outage.ended <= op.done and op.sent <= over
-
-        return not self.large and any(catches_up(o) or (o.divides_users and o.overlaps(op.sent, op.done)) for o in self.outages)
+        return 'miss-after-wait' if read.done - read.sent >= self.reads_wait_s else None
 
     def strands_small_nodes(self, outage):
         """Whether some small node reaches no large one. It deletes cold keys then that no large node has."""
         sides = [set(self.maxmemory) - outage.away] + [outage.away] * (outage.how in ('cut', 'freeze'))
-        return any(side and not side & self.large for side in sides)
+        return any(side & group and not side & group & self.large for side in sides for group in self.groups)
 
     def danger(self, outage, write, spread):
         """The excuse by which an outage may cost the key of a write, or None. `spread` is the moment by which all nodes had the write."""
         if write.sent > outage.ended:
             return None
-        if outage.away == self.large and outage.how in ('stop', 'kill', 'wipe') and not (outage.how == 'stop' and outage.logged):
+        is_in_log = outage.logged and (outage.how == 'stop' or (outage.how == 'kill' and spread + LOGGED_S <= outage.began))
+        if outage.how in ('stop', 'kill', 'wipe') and not is_in_log and any(outage.away == self.large & group for group in self.groups):
             return 'lost-with-large-node'
         if spread <= outage.began:
             return None
         if self.strands_small_nodes(outage):
             return 'evicted-while-stranded'
-        return 'evicted-before-replicated' if outage.how in ('kill', 'wipe') and write.sent <= outage.began else None
+        return 'evicted-before-replicated' if outage.how in ('kill', 'wipe', 'damage') and write.sent <= outage.began else None

@@ -3,6 +3,7 @@
 Progress is measured in the bytes that the link has carried. The count is read before a node is asked, and is held against the node only if
 that is still behind. So a slow test makes no node look late."""
 import contextlib
+import math
 import random
 import re
 import time
@@ -29,6 +30,7 @@ def draw(rng: random.Random) -> list[Happening]:
 def loaded(life: Any, load: float) -> Iterator[Any]:
     articles = life.applications['article']
     articles.load = load
+    life.overloads += [[time.monotonic(), math.inf]] * (load >= 1)
     try:
         yield articles
     finally:

@@ -2,18 +2,19 @@
 import os
 import random
 
+import absences
 import grouping
 import happenings
 import links
 import ssds
 from apps import WITH_VOTERS
 from apps.sessions import REVOKED_S
-from limits import READS_WAIT_S
+from limits import DEFAULT_READS_WAIT_S, READS_WAIT_S
 
 OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
 LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they have regions
 ROOMY_SSD, SMALL_SSD = '256mb', '4mb'
-SSD_WAIT_MS = 30000  # for a value, where none may be missed: longer than a node is frozen
+AMPLE_BYTES = 512 << 20
 
 
 class Plan:
@@ -36,24 +37,34 @@ class Plan:
         self.shards = self.draw('shards', 4, 32, 256)
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
         self.happenings = happenings.draw(random.Random(f'{seed} happenings'), self.upgrade)
-        self.shares_users = self.draw('users', False, True) and may_upgrade and not self.upgrade  # earlier releases have none
+        self.shares_users = self.draw('users', False, True) and may_upgrade  # earlier releases have none
         self.by_name = self.draw('join', False, True) and not is_old
+        self.has_defaults = self.draw('defaults', False, False, False, True)
         self.retire_after_ms = None if is_old else self.draw('retire', None, None, 100, 1000)
         if not is_old:
             self.happenings += happenings.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
             self.happenings += [happenings.cluster_key_changes] * self.draw('new key', 0, 0, 1)
         self.voters = self.draw('voters', 0, 0, 3, 5 if self.nodes == 5 else 3) if may_decide and self.nodes > 2 else 0
         has_ssds = self.draw('ssd', False, False, True) if ssd is None else ssd
-        may_limit = may_limit and not self.has_groups and not (has_ssds and self.draw('roomy', False, True))
+        may_limit = may_limit and not (self.has_groups and self.draw('ample groups', False, True))
+        may_limit = may_limit and not (has_ssds and self.draw('roomy', False, True))
         self.limits = self.draw_limits() if may_limit else [0] * self.nodes
+        self.is_volatile = any(self.limits) and self.draw('volatile', False, False, False, True)
         if any(self.limits):
             self.maxmemory_policy = self.draw('eviction', 'allkeys-lru', 'allkeys-lru', 'allkeys-lfu', 'allkeys-random')
             self.happenings += [happenings.large_nodes_restart_in_turn] * (self.limits.count(0) > 1)
+        if self.is_volatile:  # keys without an expiry need room
+            self.maxmemory_policy = 'volatile-' + self.draw('volatile policy', 'lru', 'lfu', 'ttl', 'random')
+            self.limits = [limit and limit + (3 << 20) for limit in self.limits]
         if self.has_groups:
             self.draw_groups()
         self.ssds, self.ssds_have_room = [bool(has_ssds and limit) for limit in self.limits], has_ssds and not any(self.limits)
         if self.ssds_have_room:
             self.draw_roomy_ssds()
+        elif any(self.ssds):
+            self.happenings += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
+        if not is_old:
+            self.happenings += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
         self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE
         self.has_links = bool(self.regions) and has_network and not is_old
         if self.has_links:
@@ -67,8 +78,7 @@ class Plan:
         self.one_way_s = rng.choice((0.005, 0.02) if self.has_groups else (0.02, 0.075))  # between the first two regions
         others = [i for i in range(self.nodes) if i % self.regions != self.far_region]
         self.far_writers = rng.sample(others, min(len(others), rng.choice((1, 2))))
-        at = len(self.happenings) - (ssds.files_damaged in self.happenings)
-        self.happenings[at:at] = links.draw(rng)
+        self.happenings += links.draw(rng)
 
     def draw_roomy_ssds(self):
         """All nodes get one, or some. Their happenings take the place of others, so that the life is no longer."""
@@ -82,7 +92,8 @@ class Plan:
         """Other happenings take the place of the first ones, so that the life is no longer. Each shard of a move takes some round trips."""
         rng = random.Random(f'{self.seed} moves')
         self.shards = 4 if self.regions else self.draw('few shards', 2, 4, 8)
-        self.limits += [0] * grouping.ADDED
+        pair = [min(filter(None, self.limits), default=0), min(self.limits) and max(self.limits)]  # each group has a large node, or none
+        self.limits = (2 * pair if self.founders else self.limits) + pair
         growth, faults = grouping.draw(rng, bool(self.founders), all(self.logs))
         faults += rng.sample(self.happenings[3 if self.upgrade else 4:], 1 + bool(self.founders))
         faults = [grouping.while_slots_move(fault) if not n or rng.random() < 0.6 else fault for n, fault in enumerate(faults)]
@@ -94,8 +105,6 @@ class Plan:
         others = self.draw('limits', None, None, None, (), (), (2 * small,), (0,), (0, 0), (0, 0))
         if others is None:
             return [0] * self.nodes
-        if self.store:  # a node that starts holds all of the store for a moment, which is too much in front of a larger node
-            others = ()
         limits = [small, *others, *[small] * self.nodes][:self.nodes]
         random.Random(f'{self.seed} small nodes').shuffle(limits)
         return limits
@@ -113,8 +122,17 @@ class Plan:
         return any(self.limits) or any(self.ssds)
 
     @property
-    def has_endless_ballast(self):
-        return len(set(self.limits)) == 1 and not self.store and not any(self.ssds)
+    def has_many_counters(self):
+        return len(set(self.limits)) == 1 and not self.has_groups and not any(self.ssds)
+
+    @property
+    def reads_wait_s(self):
+        return DEFAULT_READS_WAIT_S if self.has_defaults else READS_WAIT_S
+
+    def left_at_default(self):
+        """Options that the nodes of test/stress set, and those of this life do not."""
+        names = ['--gossip-log-bytes', '--auto-aof-rewrite-min-size'] + ['--shards'] * (not self.has_groups)
+        return ['--join-patience-ms'] + (names + ['--threads'] * ('ANNEAL_THREADS' not in os.environ)) * self.has_defaults
 
     def features(self):
         """Whether the life has each feature that users know."""
@@ -125,22 +143,20 @@ class Plan:
                 'voters': bool(self.voters), 'upgrade': self.upgrade, 'regions': bool(self.regions), 'shared-users': self.shares_users,
                 'final-deletes': self.final_deletes, 'join-by-name': self.by_name, 'early-retirement': bool(self.retire_after_ms),
                 'key-rotation': 'cluster_key_changes' in names, 'fault-during-overload': 'overload' in names,
+                'volatile-policy': self.is_volatile, 'default-options': self.has_defaults, 'store-away': 'store_away' in names,
+                'member-forgotten': 'member_forgotten' in names,
                 'upgrade-from-level-2': self.upgrade and not self.begins_at_level_1}
 
     def excuses(self):
         """Whether the life has each of the excuses that skip a check, or make the load gentler."""
-        return {'memory-return-unchecked': self.has_small_nodes, 'no-large-renames': self.has_small_nodes,
-                'ballast-names-repeat': any(self.limits) and not self.has_endless_ballast, 'gentler-with-groups': self.has_groups,
-                'long-ssd-waits': self.ssds_have_room, 'ssd-damage-last': ssds.files_damaged in self.happenings,
-                'features-after-upgrade': self.upgrade}
+        return {'gentler-with-groups': self.has_groups, 'features-after-upgrade': self.upgrade}
 
     def server_options(self, directory):
         """Beside those that every node of test/stress has."""
         words = ['--object-store', 'file://' + os.path.join(directory, 'store')] * self.store
         words += ['--final-deletes', f'sess: {REVOKED_S}'] * self.final_deletes
-        words += ['--acl-replicate', 'yes'] * self.shares_users
         with_room_to_spare = bool(self.maxmemory_policy) and not any(self.limits)
-        return words + ['--maxmemory', '512mb', '--maxmemory-policy', self.maxmemory_policy] * with_room_to_spare
+        return words + ['--maxmemory', str(AMPLE_BYTES), '--maxmemory-policy', self.maxmemory_policy] * with_room_to_spare
 
     def voter_options(self, i):
         """For a program that knows them. The first nodes vote."""
@@ -150,17 +166,16 @@ class Plan:
 
     def ssd_options(self, i, directory, data):
         """For a program that knows them. Options that follow may lower maxmemory."""
-        memory = '3mb' if self.ssds_have_room else '512mb'
+        memory = str(3 << 20 if self.ssds_have_room else AMPLE_BYTES)
         words = ['--ssd-dir', os.path.join(data, ssds.FOLDER), '--maxmemory', memory]
         words += ['--ssd-max-size', ROOMY_SSD if self.ssds_have_room else SMALL_SSD]
         words += ['--ssd-key-file', os.path.join(directory, 'ssd-key')] * self.draw('SSD key', False, True)
-        waits = ['--evicted-reads-ms', str(SSD_WAIT_MS), '--evicted-writes-ms', str(SSD_WAIT_MS)]
-        return words * self.ssds[i] + waits * self.ssds_have_room
+        return words * self.ssds[i]
 
     def limit_options(self, i):
         """The options that node i gets once the cluster has the highest format level, by their names."""
         limit = {'maxmemory-policy': self.maxmemory_policy, 'maxmemory': self.limits[i]} if self.limits[i] else {}
-        return {**limit, 'evicted-reads-ms': int(READS_WAIT_S * 1000)}
+        return limit if self.has_defaults or not any(self.limits) else {**limit, 'evicted-reads-ms': int(READS_WAIT_S * 1000)}
 
     def __str__(self):
         parts = [f'{self.nodes} nodes', self.founders and f'groups {self.founders}',
@@ -168,6 +183,7 @@ class Plan:
                  self.upgrade and f'from {self.first_release}', any(self.logs) and 'logs', self.store and 'store',
                  self.final_deletes and 'final deletes', self.by_name and 'join by name', self.shares_users and 'users',
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',
+                 self.has_defaults and 'defaults',
                  self.maxmemory_policy, any(self.ssds) and 'SSD ' + '/'.join('s' if has else '-' for has in self.ssds),
                  any(self.limits) and 'MB ' + '/'.join(str(limit >> 20 or '-') for limit in self.limits)]
         return ', '.join(filter(None, parts)) + ': ' + ', '.join(happening.__name__ for happening in self.happenings)

@@ -6,33 +6,29 @@ import bisect
 import re
 from typing import Any
 
-from history import FOR_EVER, History, is_grouped
+from history import FOR_EVER, History, has_all_of, is_grouped
 from limits import Outage
 
 STALL_S = 1.5  # half of the silence after which nodes give each other up
 
 
 class GroupedHistory(History):
-    waived = ('a purged page is gone',)  # no token stands for a purge in other groups, so banners.py judges these
-
     def __init__(self, base: History, starts: list[Any], members: dict[str, set[str]], moves: list[list[float]]) -> None:
         """`members` has the nodes of each group, and `moves` when slots began and ceased to move."""
-        super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.has_voters)
+        super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.voters, base.newest_since)
         self.starts, self.members, self.moves = starts, members, moves
         self.looks = {start: sorted(getattr(start, 'looks', ())) for start in starts}
         self.running: dict[Any, list[Any]] = {}
         self.is_kept: dict[Any, bool] = {}
-        self.outages = self.limits.outages + [self.stall(op) for op in self.ops if self.has_stalled(op)]
+        waits = [op for op in self.ops if STALL_S <= op.over - op.sent < FOR_EVER and self.limits.was_delayed(op.sent, op.over)]
+        self.outages = self.limits.outages + [Outage('freeze', [op.start.node], op.sent, op.over) for op in waits]
 
-    def has_stalled(self, op: Any) -> bool:
-        """On a slow machine, nodes can lose each other at any time. A request then waits, although nothing is cut or frozen."""
-        end = op.done or op.broke
-        is_held = any(o.how in ('cut', 'freeze') and o.began <= end and op.sent <= o.ended for o in self.limits.outages)
-        return bool(STALL_S <= end - op.sent < FOR_EVER) and not is_held
+    def is_moving(self, since: float, until: float) -> bool:
+        return any(began <= until and since <= ended for began, ended in self.moves)
 
-    @staticmethod
-    def stall(op: Any) -> Outage:
-        return Outage('cut', [op.start.node], op.sent, op.done or op.broke)
+    def safe_since(self, write: Any, outage: Outage) -> float:
+        """A move writes a key again, in its new group."""
+        return max([super().safe_since(write, outage)] + [ended for began, ended in self.moves if began <= outage.ended])
 
     def running_during(self, op: Any) -> list[Any]:
         if op not in self.running:
@@ -52,33 +48,33 @@ class GroupedHistory(History):
         end, looks = second.done or FOR_EVER, self.looks[first.start]
         before, after = bisect.bisect_left(looks, (first.sent,)) - 1, bisect.bisect_left(looks, (end,))
         has_kept = before >= 0 and after < len(looks) and looks[before][1] == looks[after][1]
-        if any(began <= end and first.sent <= ended for began, ended in self.moves):
+        if self.is_moving(first.sent, end):
             return not self.allows('stale-read-after-move')
         return has_kept or not self.allows('stale-read-after-rerouting')
 
     def has_reached(self, read: Any, sync: Any) -> bool:
         if not is_grouped(read.start):
             return super().has_reached(read, sync)
-        return read.done is not None and all(start in sync.starts for start in self.running_during(read))
+        return read.done is not None and all(has_all_of(start, sync) for start in self.running_during(read))
 
     def knows(self, read: Any, write: Any) -> bool:
-        return not (write.kind == 'purge' and is_grouped(read.start) and self.allows('purge-late-in-groups')) and super().knows(read, write)
+        """A purge reaches other groups before the later commands of its own node. banners.py judges that it reaches all nodes."""
+        is_elsewhere = write.kind == 'purge' and is_grouped(read.start) and not self.is_steady(write, read)
+        return not is_elsewhere and super().knows(read, write)
 
     def excuse_for(self, op: Any) -> str | None:
         if not self.explain(self.outages, op):
             return None
-        if not self.explain(self.limits.outages, op):
-            return 'error-after-stall'
         if not op.refused:
             return 'forwarded-request-unanswered'
         return 'clusterdown' if op.reply.startswith('CLUSTERDOWN') else 'tryagain-while-moving'
 
     def explain(self, outages: list[Outage], op: Any) -> bool:
-        outages = [outage for outage in outages if outage.overlaps(op.sent, op.done or op.broke)]
+        outages = [outage for outage in outages if outage.overlaps(op.sent, op.over)]
         if not is_grouped(op.start) or not outages:
             return False
         if not op.refused:  # a node that stops tells which commands have not run
-            return any(outage.how != 'stop' for outage in outages)
+            return any(outage.how not in ('stop', 'damage') for outage in outages)
         everybody, hidden = set().union(*self.members.values()), set()
         for outage in outages:
             hidden |= everybody - outage.away if outage.how in ('cut', 'freeze') and op.start.node in outage.away else outage.away

@@ -1,4 +1,4 @@
-"""What happens to nodes whose SSDs have room for all values. The promises are those of net/docs/ssd.md."""
+"""What happens to nodes with SSDs. The promises are those of net/docs/ssd.md."""
 import contextlib
 import pathlib
 import random
@@ -8,7 +8,7 @@ from nodes import info, until
 
 FOLDER = 'ssd'  # in a node's dir
 DAMAGE_EVERY_BYTES = 5000
-FETCHED_AT_MOST = 10  # keys, or a tenth of those found: some writes are on their way when the users leave
+TOUCH = "return #(redis.call('DUMP', KEYS[1]) or '')"
 
 
 def with_ssd(life: Any) -> list[Any]:
@@ -22,7 +22,7 @@ def files(node: Any) -> list[pathlib.Path]:
 def warm_restart(life: Any, rng: random.Random) -> None:
     """Nothing is written while the node is away. So it must find its values in its files, and not fetch them."""
     node = rng.choice(with_ssd(life))
-    life.send_users_to([])
+    life.rest_users()
     life.sync()
     node.ask('DEBUG', 'EVICT')
     node.stop()
@@ -31,14 +31,15 @@ def warm_restart(life: Any, rng: random.Random) -> None:
     until(life.patience_s, lambda: info(node)['ssd_state'] == 'ok', lambda: f'the SSD of {node.name} is {info(node)["ssd_state"]}')
     found, fetched = (int(info(node)[name]) for name in ('ssd_found_keys', 'gossip_fetches_answered'))
     life.note(f'{node.name} has found {found} keys in its files, and fetched {fetched}')
-    if fetched > max(FETCHED_AT_MOST, found // 10):
+    if fetched:
         raise RuntimeError(f'the restart is cold: {life.notes[-1][1]}')
-    life.tally.count('warm-restart-fetches', fetched)
 
 
 def files_damaged(life: Any, rng: random.Random) -> None:
     """Under a node that runs. With an object store it may meet all nodes at once."""
-    for node in with_ssd(life) if life.plan.store and rng.random() < 0.7 else [rng.choice(with_ssd(life))]:
+    nodes = with_ssd(life) if life.plan.store and life.plan.ssds_have_room and rng.random() < 0.7 else [rng.choice(with_ssd(life))]
+    for node in nodes:
+        node.note_outage('damage')
         life.note(f'the files of {node.name} are damaged')
         for path in files(node):
             with contextlib.suppress(FileNotFoundError), path.open('r+b') as f:
@@ -46,12 +47,28 @@ def files_damaged(life: Any, rng: random.Random) -> None:
                     f.seek(at)
                     f.write(rng.randbytes(8))
     life.go_on(2)
+    for node in nodes:
+        scrub(life, node)
+
+
+def scrub(life: Any, node: Any) -> None:
+    """Damage is noticed when a record is read. So the operator reads all keys, before a further fault takes the last good copy."""
+    def is_done() -> bool:
+        commands = [words for db, key in left for words in (['SELECT', db], ['EVAL', TOUCH, 1, key])]
+        left[:] = [place for place, reply in zip(left, node.ask_all(commands)[1::2]) if not isinstance(reply, int)]
+        return not left
+
+    keys = {op.key for op in life.ops}
+    left = sorted((int(key.split(':')[1]) if key.startswith(('record:', 'article:')) else 0, key) for key in keys)
+    node.ask('DEBUG', 'EVICT')
+    until(life.patience_s, is_done, lambda: f'{node.name} cannot read {left[:5]}')
 
 
 def files_removed(life: Any, rng: random.Random) -> None:
     """While the node is down, all or about half of them. Its dir stays."""
     node, share = rng.choice(with_ssd(life)), rng.choice((0.5, 1))
     rng.choice((node.stop, node.kill))()
+    node.note_outage('damage')
     for path in files(node):
         if rng.random() < share:
             path.unlink()
@@ -59,5 +76,4 @@ def files_removed(life: Any, rng: random.Random) -> None:
 
 
 def draw(rng: random.Random) -> list[Any]:
-    """They end a life: damage stays unnoticed until a record is read, so no other node may lose its data afterwards."""
-    return [rng.choice((warm_restart, files_removed)), files_damaged] if rng.random() < 0.6 else [warm_restart, files_removed]
+    return rng.sample((warm_restart, files_removed, files_damaged), 2)

@@ -1,5 +1,6 @@
 """The judges, judged: histories that are allowed, and histories with one thing wrong, which they must refuse."""
 import contextlib
+import functools
 import math
 import sys
 import types
@@ -12,6 +13,7 @@ import judges  # noqa: E402
 import links  # noqa: E402
 from apps.articles import Versions  # noqa: E402
 from apps.ballast import Memory  # noqa: E402
+from apps.journals import LINE_BYTES, line_of  # noqa: E402
 from apps.photos import content, number  # noqa: E402
 from apps.records import Found  # noqa: E402
 from apps.tiers import Usage  # noqa: E402
@@ -23,11 +25,13 @@ from routes import GroupedHistory  # noqa: E402
 from shared import Error, Start  # noqa: E402
 
 SESSION, MEMBERS = 'sess:hash:1', ('role', 'user')
+NO_VALUE, NO_LEADER = Error('TRYAGAIN the old value was evicted here'), Error('TRYAGAIN decided keys need a majority')
 WHOLE, FOUND = Seen(MEMBERS, 4), Seen(None, None)
 
 
 class Tale:
     """Two nodes: `a` keeps a log, `b` does not. A request takes 10 ms."""
+    voters = ()
 
     def __init__(self):
         self.ops, self.syncs, self.expiry_since, self.limits = [], [], -math.inf, Limits()
@@ -42,18 +46,18 @@ class Tale:
 
     def kill(self, at, node):
         old = self.running[node]
-        old.ended, old.how = at, 'kill'
+        old.ending, old.ended, old.how = at, at, 'kill'
         self.running[node] = Start(node, old.number + 1, old.log, at)
 
     def login(self):
         self.ask(0, 'a', 'login', SESSION, WHOLE, MEMBERS, 4)
         self.sync(0.5)
 
-    def limit(self, maxmemory, *outages, policy='allkeys-lru'):
-        self.limits = Limits(maxmemory, policy, outages=outages)
+    def limit(self, maxmemory, *outages, policy='allkeys-lru', **more):
+        self.limits = Limits(maxmemory, policy, outages=outages, **more)
 
     def history(self):
-        return History(self.ops, self.syncs, self.expiry_since, self.limits)
+        return History(self.ops, self.syncs, self.expiry_since, self.limits, self.voters)
 
     def faults(self):
         return {kind for kind, _ in judges.judge_requests(self.history()).faults}
@@ -294,7 +298,7 @@ def store_record(tale):
     (Found(1, [0]), {'record lost', 'record not whole'}, {'record not whole'}),
     (Found(1, [0, 1, 2]), {'record invented'}, {'record invented'}), (Found(1, [0, 1, 1]), {'record invented'}, {'record invented'}),
     (Found(1, []), {'record lost', 'record there and absent'}, {'record there and absent'}),
-    (Error('TRYAGAIN'), set(), set()), (Error('OOM'), {'request not taken'}, {'request not taken'})])
+    (Error('OOM'), {'request not taken'}, {'request not taken'})])
 def test_a_cold_record_may_vanish_only_as_a_whole_and_only_without_a_large_node(tale, reply, with_large, without):
     store_record(tale)
     tale.ask(9, 'b', 'script', RECORD, reply, ())
@@ -303,9 +307,9 @@ def test_a_cold_record_may_vanish_only_as_a_whole_and_only_without_a_large_node(
         assert tale.faults() == faults
 
 
-@pytest.mark.parametrize('found, maxmemory, faults', [(ABSENT, ALL_SMALL, set()), (Found(1, [0, 1]), ALL_SMALL, set()),
+@pytest.mark.parametrize('found, maxmemory, faults', [(ABSENT, ALL_SMALL, set()), (Found(1, [0, 1]), ALL_SMALL, {'record not whole'}),
                                                       (Found(1, [0, 1]), ONE_LARGE, {'record lost', 'record not whole'})])
-def test_a_new_part_stands_alone_only_where_the_record_may_vanish(tale, found, maxmemory, faults):
+def test_a_new_part_stands_alone_only_if_the_record_had_vanished(tale, found, maxmemory, faults):
     tale.limit(maxmemory)
     store_record(tale)
     tale.ask(5, 'b', 'script', RECORD, found, (2,))
@@ -314,9 +318,9 @@ def test_a_new_part_stands_alone_only_where_the_record_may_vanish(tale, found, m
 
 
 def test_a_write_that_gets_tryagain_must_change_nothing(tale):
-    tale.limit(ONE_LARGE)
+    tale.limit(ONE_LARGE, Outage('cut', 'a', 4, 6))
     store_record(tale)
-    tale.ask(5, 'b', 'script', RECORD, Error('TRYAGAIN'), (2,))
+    tale.ask(5, 'b', 'script', RECORD, NO_VALUE, (2,))
     tale.ask(9, 'b', 'script', RECORD, Found(1, [0, 1, 2]), ())
     assert tale.faults() == {'record invented'}
 
@@ -335,6 +339,7 @@ def test_only_a_plain_read_may_miss_and_only_while_the_large_node_is_away(tale, 
     (ONE_LARGE, Outage('freeze', 'a', 0, 3), True), (ONE_LARGE, Outage('freeze', 'a', 5, 8), False),
     (TWO_LARGE, Outage('wipe', 'a', 5, 8), False), (TWO_LARGE, Outage('kill', 'a', 2, 3), True),
     (TWO_LARGE, Outage('stop', 'a', 2, 3), False), (TWO_LARGE, Outage('cut', 'a', 0, 3), False),
+    (ONE_LARGE, Outage('kill', 'a', 4, 8, logged=True), True), (ONE_LARGE, Outage('kill', 'a', 9, 12, logged=True), False),
     (TWO_LARGE, Outage('cut', 'b', 0, 3), True)])
 def test_a_key_may_be_lost_only_if_no_large_node_could_keep_it(tale, maxmemory, outage, excused):
     tale.limit(maxmemory, outage)
@@ -345,10 +350,10 @@ def test_a_key_may_be_lost_only_if_no_large_node_could_keep_it(tale, maxmemory, 
     assert tale.faults() == (set() if excused else {'record lost', 'write lost'})
 
 
-@pytest.mark.parametrize('reply, faults', [(8, set()), (1, {'favourite evicted'}), (Error('TRYAGAIN'), {'favourite evicted'})])
+@pytest.mark.parametrize('reply, faults', [(8, set()), (1, {'favourite evicted'}), (NO_VALUE, {'favourite evicted'})])
 def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
+    tale.limit = functools.partial(tale.limit, delays=[(2, 3)])
     tale.limit(ALL_SMALL)
-    tale.sync(1.5)
     for at, count in (1, 6), (2, 7), (3, reply):
         tale.ask(at, 'b', 'use', 'favourite:tally:b', count)
     assert tale.faults() == faults
@@ -361,8 +366,8 @@ def test_a_favourite_must_stay_while_it_is_hot(tale, reply, faults):
     assert not tale.faults()
 
 
-@pytest.mark.parametrize('used, faults', [((0.1, 1, 0.8), set()), ((1, 1.3, 1), set()), ((1, 1.3, 1.3), {'limit exceeded'}),
-                                          ((1, 2.1), {'limit exceeded'}), ((1, 0.1), {'cache wiped'})])
+@pytest.mark.parametrize('used, faults', [((0.1, 1, 0.8), set()), ((1, 3) * 20, set()), ((1.3,) * 20, {'limit exceeded'}),
+                                          ((1, 0.1), {'cache wiped'})])
 def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     tale.limit(ALL_SMALL)
     for at, part in enumerate(used):
@@ -370,20 +375,19 @@ def test_a_full_node_must_stay_near_its_limit(tale, used, faults):
     assert tale.faults() == faults
 
 
-@pytest.mark.parametrize('caught_up, faults', [(5, set()), (1.5, {'limit exceeded'})])
-def test_a_node_may_exceed_its_limit_until_it_has_caught_up(tale, caught_up, faults):
-    tale.limit(ALL_SMALL, Outage('freeze', 'a', 0, 1))
-    tale.sync(caught_up)
-    for at in 2, 3, 4:
-        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(1.5 * MB, 0))
-    assert tale.faults() == faults
+@pytest.mark.parametrize('peak, faults', [((37 * MB, 4 * MB), []), ((37 * MB + 1, 4 * MB), ['bound exceeded']), ((99 * MB, 0), [])])
+def test_a_process_must_keep_its_bound(peak, faults):
+    assert [kind for kind, _ in judges.judge_process(types.SimpleNamespace(peak=peak), Verdict()).faults] == faults
 
 
-def test_a_node_that_was_declared_gone_may_be_empty(tale):
+def test_a_node_that_was_declared_gone_must_fill_up_again(tale):
     tale.limit(ALL_SMALL)
     for at, memory in enumerate([Memory(MB, 0), Memory(0, 1)]):
         tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', memory)
     assert not tale.faults()
+    tale.sync(2)
+    tale.ask(3, 'a', 'measure', 'ballast:memory:a.0', Memory(0, 1))
+    assert tale.faults() == {'cache wiped'}
 
 
 def test_limits_are_drawn_for_all_nodes_some_or_none_and_change_nothing_else():
@@ -411,7 +415,8 @@ def test_a_photo_is_the_newest_one_and_whole(tale, reply, faults):
 @pytest.mark.parametrize('wrong, faults', [
     ({}, set()), ({'used_memory': 3 * MB}, {'limit exceeded'}), ({'ssd_used_bytes': 5 * MB}, {'limit exceeded'})])
 def test_a_node_with_an_ssd_keeps_both_limits(tale, wrong, faults):
-    tale.ask(0, 'a', 'measure', 'tier:a.0', Usage(MB, MB, 4 * MB, 4 * MB, 1, 0)._replace(**wrong))
+    for at in range(20):
+        tale.ask(at, 'a', 'measure', 'tier:a.0', Usage(MB, MB, 4 * MB, 4 * MB, 1, 0)._replace(**wrong))
     assert tale.faults() == faults
 
 
@@ -441,12 +446,14 @@ def test_a_request_may_stay_without_a_reply_only_if_its_process_ends(tale):
     assert tale.faults() == {'request not taken'}
     tale.kill(1, 'a')
     assert not tale.faults()
+    tale.ops[0].broke = 0.5
+    assert tale.faults() == {'request not taken'}
 
 
 @pytest.mark.parametrize('wrong, faults', [
     ({}, set()), ({'digest': 'e'}, {'nodes differ'}), ({'mismatches': 1}, {'nodes differ'}), ({'keys': 2}, {'memory kept'}),
     ({'data_bytes': 2 << 20}, {'memory kept'}), ({'rss_bytes': 1 << 30}, {'memory unbounded'}),
-    ({'evicted': 1}, {'evicted with room to spare'})])
+    ({'expired_held': 1}, {'memory kept'}), ({'evicted': 1}, {'evicted with room to spare'})])
 def test_nodes_in_the_end(tale, wrong, faults):
     for node in 'ab':
         tale.ask(9, node, 'read', 'setting:1', Seen('chosen', FOR_EVER), last=True)
@@ -482,13 +489,13 @@ def test_jobs_are_taken_once_and_in_order(tale, taken, left, faults):
 def test_a_take_without_a_reply_may_cost_one_job(tale, left, faults):
     push(tale, *'xyz')
     tale.ask(5, 'b', 'take', 'jobs:waiting', None).done = None
-    tale.ask(6, 'b', 'take', 'jobs:waiting', Error('TRYAGAIN'))
+    tale.ask(6, 'b', 'take', 'jobs:waiting', NO_LEADER)
     tale.ask(9, 'b', 'read', 'jobs:waiting', list(left))
     assert tale.faults() == faults
 
 
 @pytest.mark.parametrize('reply, left, faults', [
-    (None, 'x', set()), (None, '', set()), (Error('TRYAGAIN'), '', set()), (Error('TRYAGAIN'), 'x', {'job invented'}),
+    (None, 'x', set()), (None, '', set()), (NO_LEADER, '', set()), (NO_LEADER, 'x', {'job invented'}),
     (Error('OOM'), '', {'request not taken'})])
 def test_a_push_that_is_refused_has_not_run_and_one_without_a_reply_may_have(tale, reply, left, faults):
     op, = push(tale, 'x')
@@ -510,7 +517,7 @@ def test_a_lock_has_one_holder_until_it_is_released_or_its_time_is_over(tale, at
 
 
 def test_a_life_with_voters_must_try_the_queue_and_the_lock():
-    assert {'no job is lost', 'a lock has one holder'} <= set(judges.untried(History([], [], has_voters=True), Verdict()))
+    assert {'no job is lost', 'a lock has one holder'} <= set(judges.untried(History([], [], voters='abc'), Verdict()))
     plans = [Plan(seed) for seed in range(100)]
     assert any(plan.voters and plan.upgrade for plan in plans) and any(plan.voters and any(plan.limits) for plan in plans)
     assert not any(Plan(seed, may_decide=False).voters for seed in range(100))
@@ -581,6 +588,112 @@ def test_each_life_with_groups_has_a_move_under_a_fault():
     assert not any('group' in str(Plan(seed, groups=False)) for seed in range(50))
 
 
+def test_with_groups_a_purge_holds_on_its_own_node_at_once():
+    tale = GroupedTale()
+    tale.ask(1, 'a', 'set', 'page:1:0', 'OK', 'v1', 4)
+    tale.ask(2, 'c', 'purge', 'page:1:0', 'OK')
+    tale.ask(3, 'c', 'read', 'page:1:0', Seen('v1', 2))
+    assert tale.faults() == {'purged page shown'}
+
+
+@pytest.mark.parametrize('delays, faults', [([], {'request not taken'}), ([(2, 3)], set())])
+def test_a_group_may_fall_silent_only_while_the_machine_stalls(delays, faults):
+    tale = GroupedTale()
+    tale.limit({}, delays=delays)
+    tale.ask(1, 'c', 'count', 'ledger:count:0', Error("CLUSTERDOWN the group 'g'")).done = 4
+    assert tale.faults() == faults
+
+
+# ------------------------------------------------- the conditions of promises
+
+@pytest.mark.parametrize('key, kind, reply', [('jobs:waiting', 'take', NO_LEADER), (RECORD, 'script', NO_VALUE)])
+@pytest.mark.parametrize('outages, delays, passes', [
+    ([], [], False), ([Outage('cut', 'a', 0, 1)], [(0, 1)], False), ([Outage('cut', 'a', 8, 10)], [], True), ([], [(8, 9)], True)])
+def test_tryagain_needs_a_cause(tale, key, kind, reply, outages, delays, passes):
+    tale.voters = 'a'
+    tale.limit(ONE_LARGE, *outages, delays=delays)
+    tale.ask(7, 'b', 'take', 'jobs:waiting', None)
+    tale.ask(9, 'b', kind, key, reply)
+    assert tale.faults() == (set() if passes else {'request not taken'})
+
+
+@pytest.mark.parametrize('sent, reply, passes', [(1, 'LOADING', True), (3, 'LOADING', False), (1, 'MISCONF', False)])
+def test_a_node_loads_only_at_its_start(sent, reply, passes):
+    start = types.SimpleNamespace(serves_since=2, refusals=[(sent, reply)])
+    assert bool(judges.judge_process(start, Verdict()).faults) != passes
+
+
+@pytest.mark.parametrize('writer, restarted, peers, faults', [
+    ('a', 'b', 'a', {'write lost'}), ('a', 'a', '', {'write lost'}), ('b', 'a', '', set())])
+def test_a_new_process_has_its_log_and_what_its_peers_had(tale, writer, restarted, peers, faults):
+    tale.ask(1, writer, 'count', 'ledger:count:0', 1)
+    tale.sync(2)
+    tale.kill(3, restarted)
+    tale.running[restarted].sources = [tale.running[peer] for peer in peers]
+    tale.ask(4, restarted, 'read', 'ledger:count:0', None)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('lines, faults', [
+    ((0, 1), set()), ((0, 2), set()), ((0,), {'write lost'}), ((), {'write lost'}), ((2,), {'write lost', 'line moved'})])
+def test_a_line_may_be_lost_only_to_a_concurrent_one(tale, lines, faults):
+    tale.ask(0, 'a', 'append', 'journal:0', LINE_BYTES, 0)
+    tale.sync(1)
+    for n, node in enumerate('ab', 1):
+        tale.ask(2, node, 'append', 'journal:0', 2 * LINE_BYTES, n)
+    tale.sync(3)
+    tale.ask(4, 'a', 'read', 'journal:0', Seen(''.join(map(line_of, lines)), FOR_EVER))
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('node, at, faults', [('a', 1, {'hot page missed'}), ('b', 1, set()), ('b', 3, {'hot page missed'})])
+def test_a_page_that_is_stored_after_a_purge_hits(tale, node, at, faults):
+    tale.ask(0.5, 'a', 'purge', 'page:1:0', 'OK')
+    tale.ask(at, node, 'set', 'page:1:0', 'OK', 'v1', 4)
+    tale.ask(at + 1, node, 'read', 'page:1:0', None)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('at, faults', [(8, set()), (20, {'lock without a holder'})])
+def test_a_lock_whose_reply_was_lost_ends(tale, at, faults):
+    lost = tale.ask(0, 'a', 'acquire', 'lock:door', None, 'first', 4)
+    lost.done, lost.broke = None, 1
+    tale.sync(5)
+    tale.ask(at, 'b', 'acquire', 'lock:door', None, 'second', 4)
+    assert tale.faults() == faults
+
+
+@pytest.mark.parametrize('reply, faults', [(None, set()), (Seen(['item'], 3), {'session not whole'})])
+def test_a_session_in_a_full_cache_is_whole_or_absent(tale, reply, faults):
+    tale.limit(ALL_SMALL)
+    tale.login()
+    tale.ask(1, 'b', 'add', SESSION, Seen(MEMBERS + ('item',), 4), ('item',), 4)
+    tale.ask(2, 'b', 'read', SESSION, reply)
+    assert tale.faults() == faults
+
+
+def test_a_volatile_policy_keeps_keys_without_an_expiry(tale):
+    tale.limit(ALL_SMALL, policy='volatile-lru')
+    store_record(tale)
+    tale.ask(9, 'b', 'script', RECORD, ABSENT, ())
+    assert tale.faults() == {'record lost'}
+
+
+@pytest.mark.parametrize('kinds, fields, faults', [
+    ('prolong add', 'user book pen', set()), ('prolong add', 'pen', {'write lost'}), ('add', 'pen', set()),
+    ('add', 'user book pen', {'delete undone'}), ('delete', '', set()), ('delete', 'user book', {'delete undone'}),
+    ('swap', 'user pen', set()), ('swap', 'user book', {'write lost', 'delete undone'})])
+def test_a_basket_has_the_changes_of_both_sides(tale, kinds, fields, faults):
+    steps = {'prolong': (2, 'a', FOUND, 3600), 'add': (9, 'b', None, 3600), 'delete': (2, 'b', FOUND, None), 'swap': (2, 'b', FOUND, None)}
+    tale.ask(0, 'a', 'fill', 'basket:1', None, ttl_s=4 if 'add' in kinds else None)
+    for kind in kinds.split():
+        at, node, reply, ttl_s = steps[kind]
+        tale.ask(at, node, kind, 'basket:1', reply, ttl_s=ttl_s)
+    tale.sync(10)
+    tale.ask(11, 'a', 'read', 'basket:1', Seen(fields.split(), None))
+    assert tale.faults() == faults
+
+
 # ----------------------------------------------------------------- excuses
 
 @pytest.mark.parametrize('maxmemory, outages, kind, reply, name', [
@@ -589,8 +702,7 @@ def test_each_life_with_groups_has_a_move_under_a_fault():
     (ONE_LARGE, [Outage('cut', 'a', 8, 10)], 'plain', ABSENT, 'miss-during-outage'),
     (ONE_LARGE, [Outage('wipe', 'a', 5, 8)], 'script', ABSENT, 'lost-with-large-node'),
     (TWO_LARGE, [Outage('cut', 'b', 0, 3)], 'script', ABSENT, 'evicted-while-stranded'),
-    (TWO_LARGE, [Outage('kill', 'a', 2, 3)], 'script', ABSENT, 'evicted-before-replicated'),
-    (ONE_LARGE, [], 'script', Error('TRYAGAIN'), 'tryagain-when-full')])
+    (TWO_LARGE, [Outage('kill', 'a', 2, 3)], 'script', ABSENT, 'evicted-before-replicated')])
 def test_an_excuse_counts_only_if_a_check_needs_it(tale, maxmemory, outages, kind, reply, name):
     tale.limit(maxmemory, *outages)
     store_record(tale)
@@ -627,13 +739,6 @@ def test_a_read_that_lacks_its_own_write_is_counted(turns, moves, name):
     tale.ask(1, 'c', 'count', 'ledger:count:0', 1)
     tale.ask(2, 'c', 'read', 'ledger:count:0', None)
     assert tale.excused() == {name: 1}
-
-
-def test_memory_over_the_limit_is_counted_unless_it_is_a_fault(tale):
-    tale.limit(ALL_SMALL)
-    for at, part in enumerate((1, 1.1, 1.2, 1.5, 1.5, 1, 3)):
-        tale.ask(at, 'a', 'measure', 'ballast:memory:a.0', Memory(part * MB, 0))
-    assert judges.count_excuses(tale.history()) == {'memory-slightly-over': 2, 'memory-spike': 1}
 
 
 def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():
@@ -684,7 +789,7 @@ def test_links_only_add_happenings():
     for seed in range(100):
         names, without = ([happening.__name__ for happening in Plan(seed, has_network=has).happenings] for has in (True, False))
         assert [name for name in names if 'overload' not in name and name != 'region_catches_up'] == without
-        assert ('link_overloaded' in names) == bool(Plan(seed).regions) and 'files_damaged' not in names[:-1]
+        assert ('link_overloaded' in names) == bool(Plan(seed).regions)
 
 
 @pytest.mark.parametrize('at, faults', [(3, set()), (9, {'cache wiped'})])

@@ -77,6 +77,15 @@ class Client:
         for connection in filter(None, (self.connection, self.memcached_connection)):
             connection.close()
 
+    def is_healthy(self):
+        """The balancer's health check."""
+        sent, reply = time.monotonic(), self.connection.ask('PING')
+        if reply == 'PONG':
+            self.start.serves_since = min(self.start.serves_since, time.monotonic())
+        else:
+            self.start.refusals.append((sent, reply))
+        return reply == 'PONG'
+
     def look(self):
         """Notes the lag of the node's clock, and how often it has turned to another node of a group."""
         self.looked, said = time.monotonic(), self.connection.ask('INFO', 'replication', 'groups')
@@ -138,7 +147,7 @@ class Worker(threading.Thread):
         super().__init__(daemon=True)
         self.node, self.agenda, self.ops, self.rng = node, agenda, ops, random.Random(f'{seed} {node.name}')
         self.stopping, self.failure, self.jobs_done = threading.Event(), None, 0
-        self.habits_due = {}
+        self.habits_due, self.rested = {}, -FOR_EVER
         self.start()
 
     def run(self):
@@ -155,14 +164,13 @@ class Worker(threading.Thread):
     def work(self, client):
         try:
             while not self.stopping.wait(self.rng.random() * PAUSE_S) and client.start is self.node.start_:
-                if client.connection.ask('PING') != 'PONG':  # the balancer's health check
-                    self.node.cluster.tally.count('health-check-fails')
-                    continue
-                self.keep_habits(client)
-                while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take()):
-                    due[0](client, *due[1])
-                    self.jobs_done += 1
+                if client.is_healthy():
                     self.keep_habits(client)
+                    while self.node.has_users and not self.stopping.is_set() and (due := self.agenda.take()):
+                        due[0](client, *due[1])
+                        self.jobs_done += 1
+                        self.keep_habits(client)
+                self.rested = time.monotonic()
         finally:
             client.close()
 

@@ -1,6 +1,7 @@
 """The applications that work on a cluster during its life. To add one, write a subclass of Application, and list it here."""
 from apps.articles import Articles
 from apps.ballast import Ballast
+from apps.baskets import Baskets
 from apps.devices import Devices
 from apps.editions import Editions
 from apps.favourites import Favourites
@@ -17,7 +18,7 @@ from apps.settings import Settings
 from apps.tiers import Tiers
 from apps.uploads import Uploads
 
-ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals)
+ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets)
 WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
 WITH_LEVEL_2 = (Devices, Editions)  # they begin when the cluster has that format level
 WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of their own, since these may wait for a leader

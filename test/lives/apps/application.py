@@ -1,10 +1,12 @@
 """What an application gives a life: work, a way to read its keys, and a judge."""
+import bisect
 import random
 
 
 class Application:
     prefix = ''  # of its keys, up to the first colon
     promises = ()  # a life goes on until the judge has tried each of them
+    unless_evicted = ()  # further promises, for lives in which some node keeps all keys
 
     def __init__(self, plan, agenda):
         self.plan, self.agenda = plan, agenda
@@ -13,7 +15,7 @@ class Application:
     @classmethod
     def promised(cls, limits):
         """The promises that a life with these Limits must try."""
-        return cls.promises
+        return cls.promises + cls.unless_evicted * bool(limits.large or not limits)
 
     def begin(self):
         """Puts the first jobs on the agenda."""
@@ -23,9 +25,17 @@ class Application:
         """Reads a key, and changes nothing. In the end each key is read on each node."""
         return client.read(key)
 
+    def try_harder(self, client):
+        """Is called for each node, again and again, if the happenings are over and a promise has not been tried."""
+
     def watched(self):
         """The keys to read on each node after each happening."""
         return []
+
+    @staticmethod
+    def may_fail(history, op):
+        """Whether the manual names this error, or a closed connection, for the state that the cluster was in."""
+        return history.limits.waited_in_vain(op)
 
     @staticmethod
     def excuse_for(history, op):
@@ -48,10 +58,20 @@ class Application:
 class Decided(Application):
     """Its keys are decided. Without a leader, a request gets TRYAGAIN and has not run, or loses its connection and may have run.
 
-    A slow machine can cost the leader at any time, so the judges allow both. But each node must serve again after each happening."""
+    A node may lack a leader from its start, or from a fault that meets it or a voter, until it serves a request again.
+    It must do so after each happening."""
+
+    @staticmethod
+    def may_fail(history, op):
+        if not (op.reply.startswith('TRYAGAIN decided keys') if op.refused else op.kind != 'read'):
+            return False
+        served = history.decided_served.get(op.start, [])
+        at = bisect.bisect_left(served, op.sent)
+        if not at:
+            return True
+        needed, since, limits = history.voters | {op.start.node}, served[at - 1], history.limits
+        return limits.was_delayed(since, op.over) or any(o.away & needed and o.overlaps(since, op.over) for o in limits.outages)
 
     @staticmethod
     def excuse_for(history, op):
-        if op.refused:
-            return 'tryagain-for-decided-key' if op.reply.startswith('TRYAGAIN') else None
-        return 'decided-write-unanswered' if op.kind != 'read' else None
+        return None

@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 from apps.application import Application
-from apps.ballast import DATABASES
+from apps.ballast import BEYOND_LIFE_S, DATABASES
 from history import ARTICLE_BYTES
 
 NAMES, WATCHED, PIPELINE = 48, 8, 16
@@ -81,7 +81,8 @@ class Articles(Application):
 
     def store(self, key: str) -> list[Any]:
         version, ttl_s, db = next(self.versions), self.rng.choice((None, None, TTL_S)), database(key)
-        value, mark = [content(version)] + ['EX', ttl_s] * bool(ttl_s), ['SET', key + ':marker', version]
+        expiry_s = ttl_s or BEYOND_LIFE_S * self.plan.is_volatile
+        value, mark = [content(version)] + ['EX', expiry_s] * bool(expiry_s), ['SET', key + ':marker', version]
         ways = {'script': [['EVAL', STORE, 2, key, key + ':marker', version, *value]], 'transaction': [['SET', key, *value], mark]}
         if not self.plan.has_groups:  # two requests might be passed on to two nodes
             ways['plain'] = [['SET', key, *value]]

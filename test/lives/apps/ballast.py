@@ -1,22 +1,21 @@
 """Ballast keeps the cache full: counters and pages that are written in bulk, in several databases, and never read.
 
-Nodes with equal limits get new counters without end. A small node in front of a larger one evicts no increments and keeps a ghost of each
-key, so there the names repeat. They also do beside an object store, where each evicted counter takes memory while a member is away,
-and with SSDs: five such nodes whose memory is all counters need more than two processors."""
+Each has a new name. Counters come more slowly beside SSDs, groups or larger nodes, where each costs more CPU time."""
 import collections
 import re
 
 from apps.application import Application
+from history import FOR_EVER
 
 DATABASES = (0, 1, 5)
 LOAD_EVERY_S, MEASURE_EVERY_S = 0.1, 0.5
 COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
-COUNTER_NAMES, PAGE_NAMES = 500, 1000  # in each database, where they repeat
+BEYOND_LIFE_S = 3600
 FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
 REFILL_S = 4  # ballast fills half of a small node in this time
-MOST_FOR_A_MOMENT = 2  # deleted counters take memory until peers have confirmed that, and a busy machine delays them
+LASTING = 20  # measurements in a row
 
-# A node that was declared gone starts over, empty. `starts_over` is how often it has done so.
+# A node that was declared gone resyncs, and must then have what its peers have. `starts_over` is how often it has done so.
 Memory = collections.namedtuple('Memory', 'used starts_over')
 
 
@@ -24,14 +23,18 @@ def memory(info):
     return Memory(*(int(re.search(rf'^{name}:(\d+)', info, re.M)[1]) for name in ('used_memory', 'gossip_resets')))
 
 
-def excess_excuse(history, op, limit, was_over):
-    if op.reply.used <= MOST * limit:
-        return 'memory-slightly-over'
-    if op.reply.used > MOST_FOR_A_MOMENT * limit:
-        return None
-    if not was_over:
-        return 'memory-spike'
-    return 'memory-over-after-partition' if history.limits.joins_sides(op, history.syncs) else None
+def judge_growth(shares, verdict):
+    """`shares` has (measurement, used_memory / maxmemory). The bound of the process has 32 MB to spare, which would hide a leak here."""
+    in_a_row = 0
+    for op, share in shares:
+        in_a_row = (in_a_row + 1) * (share > MOST)
+        verdict.check('a node keeps its limit', in_a_row < LASTING, 'limit exceeded', op, f'is {share:.2f} times maxmemory')
+
+
+def least_bytes(history, op, limit):
+    """An edition and its draft push other keys out, and leave their room when they expire."""
+    return LEAST * limit - sum(2 * build.value for build in history.builds if build.sent <= op.done and
+                               op.sent <= build.over + build.ttl_s + 2 * REFILL_S)
 
 
 def lacks_articles(history, op, limit):
@@ -49,15 +52,13 @@ class Ballast(Application):
         self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
 
     def load(self, client, n):
-        endless = self.plan.has_endless_ballast
-        counters, pages = (300, 4) if endless else (20, 10)
+        counters, pages = (300, 4) if self.plan.has_many_counters else (10, 10)
         turn, db = divmod(n, len(DATABASES))
-
-        def names(kind, count, repeat):
-            return [f'ballast:{kind}:{i if endless else i % repeat}' for i in range(turn * count, (turn + 1) * count)]
-
-        commands = [['INCR', name] for name in names('counter', counters, COUNTER_NAMES)]
-        commands += [['SET', name, self.page] + ['EX', 3600] * (turn % 2) for name in names('page', pages, PAGE_NAMES)]
+        name = f'ballast:{{{turn}}}' if self.plan.has_groups else f'ballast:{turn}'
+        expiry = ['EX', BEYOND_LIFE_S] * (turn % 2 or self.plan.is_volatile)
+        commands = [['INCR', f'{name}:counter:{i}'] for i in range(counters)]
+        commands += [['EXPIRE', key, BEYOND_LIFE_S] for _, key in commands] * self.plan.is_volatile
+        commands += [['SET', f'{name}:page:{i}', self.page, *expiry] for i in range(pages)]
         client.ask('load', 'ballast:load', commands, lambda *_: 'OK', counters * COUNTER_BYTES + pages * PAGE_BYTES, db=DATABASES[db])
 
     def measure(self, client):
@@ -69,15 +70,22 @@ class Ballast(Application):
 
     @staticmethod
     def judge(history, ops, verdict):
-        full_at_start, was_over = None, False
-        for op in ops:
-            if op.kind == 'measure' and op.answered:
-                limit = history.limits.maxmemory[op.start.node]
-                kept = op.reply.used <= limit or history.allows(excess_excuse(history, op, limit, was_over))
-                verdict.check('a node keeps its limit', kept, 'limit exceeded', op, 'of', limit)
-                was_over = op.reply.used > MOST * limit
-                if full_at_start == op.reply.starts_over or (full_at_start is not None and not history.allows('cache-empty-after-resync')):
-                    is_full = op.reply.used >= LEAST * limit or lacks_articles(history, op, limit)
-                    verdict.check('a full node stays full', is_full, 'cache wiped', op, 'of', limit)
-                if op.reply.used >= FULL * limit:
-                    full_at_start = op.reply.starts_over
+        measures = [op for op in ops if op.kind == 'measure' and op.answered]
+        if not measures:
+            return
+        limits = history.limits
+        limit = level = limits.maxmemory[measures[0].start.node]
+        promised = [op for op in measures if op.sent >= history.newest_since or not history.allows('features-after-upgrade')]
+        judge_growth([(op, op.reply.used / limit) for op in promised], verdict)
+        full_from = FOR_EVER
+        for before, op in zip(measures[:1] + measures, measures):
+            if history.is_moving(before.sent - REFILL_S, op.done):  # its group may have given all keys away
+                full_from = FOR_EVER
+                continue
+            if op.reply.starts_over != before.reply.starts_over and full_from < FOR_EVER:
+                full_from, level = history.synced_after(op.done), min(limits.maxmemory[name] for name in limits.small)
+            if op.sent >= full_from:
+                is_full = op.reply.used >= least_bytes(history, op, level) or lacks_articles(history, op, limit)
+                verdict.check('a full node stays full', is_full, 'cache wiped', op, 'of', limit)
+            elif op.reply.used >= FULL * limit and full_from == FOR_EVER:
+                full_from, level = op.done, limit

@@ -12,7 +12,8 @@ DEVICES = 4  # of one user
 
 class Devices(Application):
     prefix = 'devices'
-    promises = ('a prolonged field is there', 'a field ends')
+    promises = ('a field ends',)
+    unless_evicted = ('a prolonged field is there',)
 
     def begin(self):
         self.keys = []

@@ -1,12 +1,15 @@
 """Favourites are small keys that clients use all the time. Each node's clients have some of their own, and share some with all others.
 
-A full cache must keep them. A favourite that is missed is stored again."""
+A full cache must keep them. A favourite that is missed is stored again. After a pause, a node's clients take new ones."""
 import collections
+import time
 
 from apps.application import Application
+from history import FOR_EVER, is_grouped
 from shared import by
 
-USE_EVERY_S = 0.3
+USE_EVERY_S, PAUSE_S = 0.3, 2
+COPY_S = 1  # with groups, a node may answer from its copy for so long, and the key's group sees no use
 COLD_AFTER = 0.25  # a key is cold if this part of the least maxmemory is written between two uses
 
 # use(key) and store(key) are commands. The reply to a use is a number that never falls, or nothing.
@@ -28,12 +31,16 @@ class Favourites(Application):
         return ('a favourite stays',) * (limits.policy != 'allkeys-random')
 
     def begin(self):
+        self.used, self.pauses = collections.defaultdict(float), collections.Counter()
         self.agenda.on_each_node(USE_EVERY_S, self.use_all)
 
     def use_all(self, client):
         if not client.node.has_users:
             return
-        for key in [f'favourite:{kind}:{client.node.name}' for kind in KINDS] + [f'favourite:{kind}:shared' for kind in SHARED]:
+        name = client.node.name
+        self.pauses[name] += time.monotonic() > self.used[client.start] + PAUSE_S
+        self.used[client.start] = time.monotonic()
+        for key in [f'favourite:{kind}:{name}.{self.pauses[name]}' for kind in KINDS] + [f'favourite:{kind}:shared' for kind in SHARED]:
             kind = KINDS[key.split(':')[1]]
             if not client.ask('use', key, [kind.use(key)], lambda reply: int(reply or 0), db=kind.db).reply:
                 client.ask('store', key, [kind.store(key)], db=kind.db)
@@ -47,18 +54,17 @@ class Favourites(Application):
         if not cls.promised(history.limits) and history.allows('hot-key-evicted-at-random'):
             return
         for _, uses in by(lambda op: op.start, [op for op in ops if op.kind == 'use' and op.done is not None]):
-            hot_since = None
+            is_own = not uses[0].key.endswith(':shared')
+            cold_until = -FOR_EVER if is_own else uses[0].sent
             for before, use in zip(uses, uses[1:]):
-                if not (before.answered and before.reply and stays_hot(history, before, use)):
-                    hot_since = None
-                    continue
-                hot_since = before.sent if hot_since is None else hot_since
-                # A node may have deleted the key while it was cold. Only a Sync shows that no such delete is on its way.
-                is_settled = any(hot_since <= sync.sent and sync.done <= before.sent for sync in history.syncs)
-                if is_settled or not may_evict(history, 'hot-key-evicted-early'):
+                is_out_of_reach = use.refused and history.excuse_for(use)
+                if is_out_of_reach or not (before.answered and history.is_steady(before, use) and stays_hot(history, before, use)):
+                    cold_until = use.sent
+                # A key that was cold may have been deleted. A Sync shows that no such delete is on its way.
+                elif before.reply and (cold_until == -FOR_EVER or history.synced_after(cold_until) <= before.sent):
                     kept = use.answered and use.reply >= before.reply
                     verdict.check('a favourite stays', kept, 'favourite evicted', use, 'after', before)
-                    hot_since = hot_since if kept else None
+                    cold_until = cold_until if kept else use.sent
 
 
 def stays_hot(history, before, use):
@@ -67,7 +73,8 @@ def stays_hot(history, before, use):
     unseen = not use.key.endswith(':shared') and any(o.divides_users and o.overlaps(before.sent, use.done) for o in limits.outages)
     if unseen and not limits.large and may_evict(history, 'hot-key-evicted-in-partition'):
         return False
-    is_calm = history.bulk_bytes(before.sent, use.done) <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
+    since = before.sent - COPY_S * is_grouped(use.start)
+    is_calm = history.bulk_bytes(since, use.done) <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
     return is_calm or not may_evict(history, 'hot-key-evicted-in-burst')
 
 

@@ -1,4 +1,5 @@
 """A queue on a decided key. The client of each node pushes jobs and takes jobs, also while that node is cut off."""
+import bisect
 import itertools
 
 from apps.application import Decided
@@ -39,6 +40,7 @@ class Jobs(Decided):
             verdict.check('a job is taken once', take.reply not in takers, 'job taken twice', takers.get(take.reply), take)
             takers.setdefault(take.reply, take)
         unanswered = [op for op in ops if op.kind == 'take' and not op.answered]
+        waiting = sorted((push for push in pushes.values() if push.answered), key=lambda push: push.done)
         for look in (op for op in ops if op.kind != 'push' and op.answered):
             shown = look.reply if look.kind == 'read' else [look.reply] * bool(look.reply)
             invented = [job for job in shown if job not in pushes or pushes[job].sent > look.done]
@@ -47,15 +49,17 @@ class Jobs(Decided):
                 back = [takers[job] for job in shown if job in takers and takers[job].done < look.sent]
                 verdict.check('a taken job is gone', not back, 'job is back', back[:3], 'by', look)
             if not invented:
-                judge_passed(history, look, set(shown), pushes, takers, sum(op.sent <= look.done for op in unanswered), verdict)
+                due = bisect.bisect_left(waiting, look.sent, key=lambda push: push.done)
+                waiting[:due] = [push for push in waiting[:due] if push.value not in takers or takers[push.value].sent >= look.sent]
+                judge_passed(history, look, set(shown), pushes, waiting, takers, sum(op.sent <= look.done for op in unanswered), verdict)
 
 
-def judge_passed(history, look, shown, pushes, takers, unanswered, verdict):
+def judge_passed(history, look, shown, pushes, waiting, takers, unanswered, verdict):
     """A job that a request should have met first must have gone to another worker. Each take without a reply may have cost one job."""
     before = pushes[look.reply].sent if look.kind == 'take' and look.reply else look.sent
-    passed = [push for job, push in pushes.items() if push.answered and push.done < before and job not in shown]
+    passed = [push for push in itertools.takewhile(lambda push: push.done < before, waiting) if push.value not in shown]
     lost = [push for push in passed if (takers[push.value].sent if push.value in takers else FOR_EVER) > look.done]
-    if passed:
+    if takers or passed:
         # Each later request lacks the job too, so only the last reads count the excuse.
         kept = not lost or (len(lost) <= unanswered and (not look.last or history.allows('job-lost-with-its-take')))
         verdict.check('no job is lost', kept, 'job lost or overtaken', lost[:unanswered + 3], 'by', look)

@@ -14,7 +14,7 @@ def line_of(n: int) -> str:
 
 class Journals(Application):
     prefix = 'journal'
-    promises = ('a journal has its lines',)
+    unless_evicted = ('a journal has its lines',)
 
     def begin(self) -> None:
         self.counts: collections.Counter[Any] = collections.Counter()
@@ -44,6 +44,10 @@ class Journals(Application):
             is_sound = lines == in_order if is_chain else sorted(lines) == sorted(in_order)
             verdict.check('no line is invented', is_sound, 'write invented', [line[:8] for line in lines], 'by', read)
             known = [op for op in asked if history.knows(read, op)]
-            if known and (is_chain or not history.allows('append-lost')) and history.keeps(read, asked):
-                lost = [op for op in known if line_of(op.value) not in lines]
+            shown = [op for op in asked if line_of(op.value) in lines]
+            for op in shown:
+                is_in_place = not op.answered or op.reply == (lines.index(line_of(op.value)) + 1) * LINE_BYTES
+                verdict.check('a line keeps its place', is_in_place, 'line moved', op, 'by', read)
+            if known and history.keeps(read, asked):
+                lost = [op for op in known if op not in shown and all(history.knows(op, s) or history.knows(s, op) for s in shown)]
                 verdict.check('a journal has its lines', not lost, 'write lost', lost[:3], 'by', read)

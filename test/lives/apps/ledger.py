@@ -1,23 +1,26 @@
 """A ledger without expiries: each order is counted, and added to a set. No write may be lost, at any format level."""
 from apps.application import Application
 
-ORDER_EVERY_S, BOOKS = 0.2, 3
+ORDER_EVERY_S, BOOKS, NEW_BOOK_EVERY = 0.2, 3, 50
 
 
 class Ledger(Application):
     prefix = 'ledger'
-    promises = ('an order is counted', 'an order is listed')
+    unless_evicted = ('an order is counted', 'an order is listed')
 
     def begin(self):
+        self.books = list(range(BOOKS))
         self.agenda.every(ORDER_EVERY_S, self.order)
 
     def order(self, client, n):
-        count, orders = f'ledger:count:{n % BOOKS}', f'ledger:orders:{n % BOOKS}'
+        """The last book is replaced now and then, since a fault may leave nothing to judge in the old ones."""
+        self.books[-1] = BOOKS + n // NEW_BOOK_EVERY
+        count, orders = (f'ledger:{kind}:{self.books[n % BOOKS]}' for kind in ('count', 'orders'))
         client.ask('count', count, [['INCR', count]])
         client.ask('list', orders, [['SADD', orders, n]], value=str(n))
 
     def watched(self):
-        return [f'ledger:{kind}:{book}' for kind in ('count', 'orders') for book in range(BOOKS)]
+        return [f'ledger:{kind}:{book}' for kind in ('count', 'orders') for book in self.books]
 
     def read(self, client, key):
         return client.read(key, 'GET' if ':count:' in key else 'SMEMBERS')
@@ -29,7 +32,7 @@ class Ledger(Application):
             if read.kind != 'read' or not read.answered:
                 continue
             known, asked = [op for op in writes if history.knows(read, op)], [op for op in writes if op.sent <= read.done]
-            known = known if history.keeps(read, asked) else []
+            known = known if history.keeps(read, asked) else since_last_eviction(history, read, known)
             if ':count:' in read.key:
                 count = int(read.reply.value) if read.reply else 0
                 least, most = len(known), len(asked)
@@ -42,3 +45,9 @@ class Ledger(Application):
                 if known:
                     verdict.check('an order is listed', not lost, 'write lost', lost[:3], 'by', read)
                 verdict.check('no order is invented', not invented, 'write invented', sorted(invented), 'by', read)
+
+
+def since_last_eviction(history, read, known):
+    """A set that still has an order must have each later one that was added beside it."""
+    first = next((op for op in known if read.reply and op.kind == 'list' and op.value in read.reply.value), None)
+    return [op for op in known if history.knows(op, first)] if first and history.keeps_whole(read, [first]) else []

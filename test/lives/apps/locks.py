@@ -6,6 +6,7 @@ from apps.application import Decided
 from history import FOR_EVER
 
 KEY, TURN_S, TTL_S, HOLDS_S = 'lock:door', 0.1, 4, (0, 0, 0.3, 1)
+IN_FLIGHT_S = 3  # decided-timeout-ms
 RELEASE = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('DEL', KEYS[1])"
 
 
@@ -42,9 +43,9 @@ class Locks(Decided):
             return min(grant.sent + grant.ttl_s - slack_s, releases[grant.value].sent if grant.value in releases else FOR_EVER)
 
         def free_from(op):
-            """For certain. A request without a reply may run at any later time."""
+            """For certain. A request without a reply may be on its way until all nodes have met again."""
             if not op.answered:
-                return FOR_EVER if history.allows('lock-without-holder') else op.broke + op.ttl_s + 2 * slack_s
+                return history.synced_after(op.broke) + IN_FLIGHT_S + op.ttl_s + 2 * slack_s
             release = releases.get(op.value)
             released = release.done if release and release.answered else FOR_EVER
             return min(op.done + op.ttl_s + 2 * slack_s, released)

@@ -2,13 +2,14 @@
 from apps.application import Application
 from history import lives_until, outlives
 
-TTL_S = 4
+TTL_S, PURGE_AHEAD_S = 4, 1
 VIEW_EVERY_S, VIEWS_OF_ARTICLE, ARTICLES_HOT, PAGES_OF_ARTICLE = 0.06, 30, 4, 2
 
 
 class Pages(Application):
     prefix = 'page'
-    promises = ('a hot page hits', 'a purged page is gone')
+    promises = ('a purged page is gone',)
+    unless_evicted = ('a hot page hits',)
 
     def begin(self):
         self.agenda.every(VIEW_EVERY_S, self.view)
@@ -47,10 +48,14 @@ class Pages(Application):
                 before = [op for op in sets if op.sent < read.sent][-1:]
                 verdict.check('a page ends', not read.reply, 'page outlives its time', read, 'after', before)
             fresh = [op for op in sets if ends[op] > read.done and history.knows(read, op)]
-            if expiry and fresh and history.keeps(read, sets) and not may_be_purged(history, read, fresh[-1], purges):
+            if expiry and fresh and history.keeps(read, sets) and not may_be_purged(history, read, fresh[-1], sets, purges):
                 verdict.check('a hot page hits', read.reply, 'hot page missed', read, 'after', fresh[-1])
 
 
-def may_be_purged(history, read, write, purges):
-    before = [op for op in purges if op.sent <= read.done]
-    return bool(before) and (history.allows('miss-after-purge') or not all(history.knows(write, op) for op in before))
+def may_be_purged(history, read, write, sets, purges):
+    """A purge also ends values that are written shortly after it, where it is not known yet. Their concurrent values go with them."""
+    def escapes(op, purge):
+        return history.knows(op, purge) or op.sent - op.lag_s > purge.ran_by + purge.lag_s + PURGE_AHEAD_S + history.slack_s
+
+    left = [op for op in sets if op.sent <= read.done and not history.knows(write, op)]
+    return not all(escapes(op, purge) for purge in purges if purge.sent <= read.done for op in left)

@@ -9,6 +9,7 @@ from apps.ballast import DATABASES
 
 RECORD_EVERY_S, PAUSES_S, VISITS = 0.12, (1, 20), (0, 1, 2, 3)
 FIRST = (0, 1, 2)  # the parts of a new record
+LATE = 9  # the part that no visit adds
 PART_BYTES, WATCHED = 300, 30
 
 
@@ -60,10 +61,11 @@ class Records(Application):
 
     @classmethod
     def promised(cls, limits):
-        return ('a record is whole', 'a cold record is there' if limits.large or not limits else 'a vanished record is written again')
+        are_kept = limits.large or limits.is_volatile or not limits
+        return ('a record is whole', 'a cold record is there' if are_kept else 'a vanished record is written again')
 
     def begin(self):
-        self.keys = []
+        self.keys, self.written_late = [], set()
         self.agenda.every(RECORD_EVERY_S * (4 if self.plan.has_groups else 1), self.create)  # reads cross the network there
 
     def watched(self):
@@ -71,6 +73,13 @@ class Records(Application):
 
     def read(self, client, key):
         return self.ask(client, key, 'transaction', ())
+
+    def try_harder(self, client):
+        """Visits come within 20 s, and a node with an SSD may keep a record for longer."""
+        for key in self.watched():
+            if key not in self.written_late and self.read(client, key).reply == Found(0, []):
+                self.written_late.add(key)
+                self.ask(client, key, 'transaction', (LATE,))
 
     def create(self, client, n):
         name = self.rng.choice(['counter'] * 3 + list(TYPES))
@@ -138,10 +147,10 @@ def judge_string(history, read, known, earlier, verdict):
 
 
 def judge_parts(history, read, known, earlier, verdict):
-    """Parts that one visit has written can only vanish together. So can those that it has seen, unless an eviction may have met it."""
+    """The parts that one visit has seen and written can only vanish together."""
     parts, due = set(read.reply.parts), {part for op in known for part in op.value}
     judge_presence(history, read, earlier, due <= parts, verdict)
     for op in earlier:
-        together = set(op.value) | set(op.reply.parts if op.reply and history.keeps(read, earlier) else ())
+        together = set(op.value) | set(op.reply.parts if op.reply and history.keeps_whole(read, earlier) else ())
         if parts & together and (op in known or parts & set(op.value)):
             verdict.check('a record is whole', together & due <= parts, 'record not whole', read, 'after', earlier)

@@ -29,7 +29,8 @@ def type_of(key):
 
 class Sessions(Application):
     prefix = 'sess'
-    promises = ('a prolonged session is there', 'a session is whole', 'a session ends', 'a logout stays')
+    promises = ('a session is whole', 'a session ends', 'a logout stays')
+    unless_evicted = ('a prolonged session is there',)
 
     def begin(self):
         self.keys = []
@@ -110,10 +111,8 @@ class Sessions(Application):
                 judge_end(history, read, writes, verdict)
             if expiry and not any(op.sent <= read.done for op in logouts):
                 known = [op for op in writes if history.knows(read, op)]
-                if history.keeps(read, writes):
+                if (history.keeps_whole if read.reply else history.keeps)(read, writes):
                     judge_life(read, known, ends, verdict)
-                elif read.reply and read.reply.value is not None:
-                    judge_rest(read, known, verdict)
 
 
 def judge_end(history, read, writes, verdict, what='session'):
@@ -123,14 +122,6 @@ def judge_end(history, read, writes, verdict, what='session'):
     elif read.last and read.reply:
         asked_s = max(op.ttl_s for op in writes)
         verdict.check(f'a {what} will end', ends_within(history, read, asked_s), f'{what} outlives its time', read, 'after', before)
-
-
-def judge_rest(read, known, verdict):
-    """A write that meets the eviction of its session is left alone, as if it had come just after it. Members of one write go together."""
-    left = set(read.reply.value)
-    for op in known:
-        lacks = set(op.value or ()) - left
-        verdict.check('a session is whole', not lacks or lacks == set(op.value), 'session not whole', read, 'lacks', sorted(lacks))
 
 
 def judge_life(read, known, ends, verdict):

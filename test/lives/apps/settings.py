@@ -8,7 +8,7 @@ KEY_EVERY_S, GAPS_S = 0.4, (0, 0.05, 1.5, 1.5)
 
 class Settings(Application):
     prefix = 'setting'
-    promises = ('a setting stays',)
+    unless_evicted = ('a setting stays',)
 
     def begin(self):
         self.agenda.every(KEY_EVERY_S, self.change)

@@ -7,7 +7,7 @@ import re
 from typing import Any
 
 from apps.application import Application
-from apps.ballast import MOST_FOR_A_MOMENT
+from apps.ballast import judge_growth
 
 MEASURE_EVERY_S, MOVE_EVERY_S = 1, 2.5
 
@@ -36,16 +36,19 @@ class Tiers(Application):
         if client.node.has_ssd:
             client.ask('move', f'tier:{client.start}', [['DEBUG', 'EVICT']])
 
+    def try_harder(self, client: Any) -> None:
+        """A node whose group has few keys does not fill up."""
+        self.move_all(client)
+
     def read(self, client: Any, key: str) -> None:
         return None
 
     @staticmethod
     def judge(history: Any, ops: list[Any], verdict: Any) -> None:
+        judge_growth([(op, op.reply.used_memory / op.reply.maxmemory) for op in ops if op.kind == 'measure' and op.answered], verdict)
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 said = op.reply
                 verdict.check('the files keep their limit', said.ssd_used_bytes <= said.ssd_limit_bytes, 'limit exceeded', op)
-                most = MOST_FOR_A_MOMENT if history.allows('memory-over-with-ssd') else 1
-                verdict.check('a node keeps its limit', said.used_memory <= most * said.maxmemory, 'limit exceeded', op)
                 verdict.tried['values come back from the SSD'] += said.ssd_reads > 0
                 verdict.tried['damaged records are met'] += said.ssd_damaged > 0

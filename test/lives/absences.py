@@ -1,0 +1,83 @@
+"""A member with users is away for long, or the object store is. The promises need format level 3."""
+import contextlib
+import os
+import pathlib
+import tempfile
+import time
+
+from apps.baskets import TTL_S
+from history import SLACK_S
+from nodes import Broken, info, until
+from users import Client
+
+EXPELLED_S = 15  # a member is down after 10 s, and full nodes may give it up then
+
+
+def draw(rng, is_full, has_store):
+    apart = rng.choice((member_apart, member_forgotten, *[member_outstays_full_nodes] * is_full))
+    return [apart] + [store_away] * (has_store and rng.random() < 0.7)
+
+
+def visit(life, node, job):
+    """The history has a request whose connection broke, and the judges decide on it."""
+    with contextlib.suppress(Broken), contextlib.closing(Client(node, life.ops)) as client:
+        job(client)
+
+
+def two_fellows(life, rng):
+    return rng.sample(life.fellows(rng.choice(life.nodes)), 2)
+
+
+def keep_apart(life, home, far, seconds=0, operate=lambda: None):
+    """Both sides have users."""
+    def meanwhile():
+        visit(life, home, baskets.prolong)
+        life.go_on(TTL_S + 2 * SLACK_S)
+        visit(life, far, baskets.use_far)
+        operate()
+
+    baskets = life.applications['basket']
+    visit(life, home, baskets.fill)
+    life.sync()
+    life.cut_off([far], max(0.5, seconds - TTL_S - 2 * SLACK_S), meanwhile)
+
+
+def member_apart(life, rng):
+    keep_apart(life, *two_fellows(life, rng))
+
+
+def member_outstays_full_nodes(life, rng):
+    keep_apart(life, *two_fellows(life, rng), EXPELLED_S)
+
+
+def member_forgotten(life, rng):
+    """The operator takes it for lost. It comes back, and must bring its writes and deletes."""
+    home, far = two_fellows(life, rng)
+    node_id = info(far)['node_id']
+    keep_apart(life, home, far, operate=lambda: life.forget(home, node_id))
+
+
+def refuse_writes(temporary, aside):
+    """Each object begins as a file in this folder. A link to nowhere takes its place, before a node can make it anew."""
+    while True:
+        with contextlib.suppress(FileNotFoundError):
+            temporary.rename(tempfile.mkdtemp(dir=aside))
+        with contextlib.suppress(FileExistsError):
+            return temporary.symlink_to('nowhere')
+
+
+def store_away(life, rng):
+    """It takes no writes for as long as ballast needs to fill a small node. INFO must tell of that, and it must catch up afterwards."""
+    def behind_s():
+        return {node.name: int(info(node)['object_store_behind_ms']) / 1000 for node in life.nodes}
+
+    folders = [pathlib.Path(folder, '.tmp') for folder, names, _ in os.walk(os.path.join(life.cluster.dir, 'store')) if '.tmp' in names]
+    for folder in folders:
+        refuse_writes(folder, life.cluster.dir)
+    life.go_on(rng.uniform(6, 12))
+    until(life.patience_s, lambda: max(behind_s().values()) > 2, lambda: f'no node misses the store: {behind_s()}')
+    for folder in folders:
+        folder.unlink()
+    back = time.monotonic()
+    until(life.patience_s, lambda: life.check() or time.monotonic() - back > max(behind_s().values()),
+          lambda: f'the store does not catch up: {behind_s()}')
