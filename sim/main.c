@@ -67,6 +67,7 @@ static void on_restart(void *arg, uint32_t node, enum world_change change) {
         if (r->swarm.stores) stored_checked(r, node);
         return;
     }
+    journal_note_end(node);
     if (r->swarm.stores) r->standings[node].behind = true;
     if (r->swarm.disks || r->swarm.stores) promises_lost(r, node, change);
     if (change != WORLD_DIED) collect(r, node);
@@ -89,10 +90,20 @@ static int64_t on_part(void *arg, uint32_t node, unsigned part) { return voters_
 
 static bool may_lose(void *arg, uint32_t node) { return reseating_allows_loss(arg, node); }
 
+static void on_mutation(void *arg, const struct node *node, const struct mutation *m) {
+    struct run *r = arg;
+    if (r->verbose && r->watch && m->key == journal_key(node, 0, r->watch))
+        printf("%10lld n%u %s %s, as mutation %llu, for %s\n", (long long)world_now_us(r->world), m->node, m->deletes ? "deletes" : "writes", r->watch,
+               (unsigned long long)m->counter, (const char *[]){"upkeep", "a command", "eviction"}[m->cause]);
+    if (m->cause != CAUSE_COMMAND) note_issued(r, node);
+    removals_note(r, node, m);
+}
+
 static void run_seed(struct run *r) {
     struct world_ports ports = {on_restart, on_kept, on_loads, on_stored, on_stopped, r->watch ? on_step : NULL, on_part, may_lose, r};
     r->world = world_new(r->seed, &r->swarm, &ports);
     r->model = model_new();
+    journal_open(r->world, on_mutation, r);
     far_values_open(r);
     apps_open(r);
     voters_open(r);
@@ -124,6 +135,7 @@ static void run_seed(struct run *r) {
 static void run_free(struct run *r) {
     for (int i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&r->watched[i]);
     buf_fini(&r->whole);
+    journal_close();
     far_values_close();
     apps_close(r);
     voters_close(r);

@@ -167,6 +167,15 @@ static bool makes_promises(const struct node *node) {
     return true;
 }
 
+/* No time passes during a visit, so its client first waits for room and for the value. False: the node has ended meanwhile. */
+static bool await_key(struct run *r, uint32_t index, const struct story *s) {
+    if (!r->swarm.patience) return true;
+    if (swarm_limit(&r->swarm, index) && was_lost(client_may_await(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"}))) return false;
+    if (world_node(r->world, index) && client_lacks(r, index, s->key)) client_may_await(r, index, 2, (const char *[]){"DUMP", s->key});
+    apps_tick(r);
+    return world_node(r->world, index) && makes_promises(world_node(r->world, index));
+}
+
 void apps_act(struct run *r, uint32_t index) {
     struct apps *a = r->apps;
     struct rng *rng = world_rng(r->world);
@@ -180,7 +189,7 @@ void apps_act(struct run *r, uint32_t index) {
     }
     struct story **open = &a->open[app][rng_below(rng, OPEN_STORIES)];
     if (!*open || (*open)->closed || (*open)->count >= DEEDS_MAX - 5) *open = a->count < STORIES_MAX ? story_new(r, index, app) : NULL;
-    if (!*open || !visit_begin(r, index, *open, &v)) return;
+    if (!*open || !await_key(r, index, *open) || !visit_begin(r, index, *open, &v)) return;
     APP_TABLE[app].judge(&v);
     if (r->failed || !world_node(r->world, index)) return;
     uint32_t before = v.story->count;
@@ -218,11 +227,9 @@ static int64_t sweep_ms(const struct run *r) {
     return 10000 + 16 * (r->swarm.latency_us + (r->swarm.regions ? r->swarm.far_us : 0)) / 1000;
 }
 
-/* A node that lacks evicted values of a hash leaves its fields to the others. */
-static bool field_is_overdue(const struct run *r, const struct shard *shard, const struct key *key, int64_t before_ms) {
+static bool field_is_overdue(const struct shard *shard, const struct key *key, int64_t before_ms) {
     const struct field *field = key_has_field_expiries(key) ? key_field(shard, key, KEY_HASH, bytes_str(STORY_FIELD)) : NULL;
-    return field && field_expiry(shard, key, field) < before_ms &&
-           !excuse(EXCUSE_FIELD_NOT_FREED, !clocks_are_right(r) || r->swarm.rooms || r->swarm.caps);
+    return field && field_expiry(shard, key, field) < before_ms;
 }
 
 /* Reads the shard as of long ago, which also shows the keys that have expired since. */
@@ -232,7 +239,7 @@ static void check_swept(struct run *r, uint32_t index, uint32_t s) {
     struct keys_at at = {0};
     shard_lock(shard);
     for (const struct key *key; (key = shard_key_next(shard, &at, -1));)
-        if (key_expiry(key) < before_ms || field_is_overdue(r, shard, key, before_ms))
+        if (key_expiry(key) < before_ms || field_is_overdue(shard, key, before_ms))
             run_fail(r, index, "%.*s has expired, and still takes memory after all members were heard for %d s", (int)key_name(key).len,
                      key_name(key).data, (int)(sweep_ms(r) / 1000));
     shard_unlock(shard);

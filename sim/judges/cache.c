@@ -46,13 +46,16 @@ static void visit(void *arg) {
     struct visit *v = arg;
     struct client *c = &v->r->clients[v->index];
     struct buf *copy = &c->copies[v->key];
-    char line[32];
+    char line[32], key[16];
+    name_key(key, sizeof key, 'm', v->key);
     client_up(v->r, v->index);
     if (!c->tracks) ask(c, "HELLO 3\r\nCLIENT TRACKING ON\r\n", &c->cache_reply);
     c->tracks = true;
     snprintf(line, sizeof line, "GET m%u\r\n", v->key);
     client_hears(c);
     ask(c, line, &c->cache_reply);
+    client_hurries(world_node(v->r->world, v->index), c->cacher, &c->cache_reply);
+    if (client_lacks(v->r, v->index, key) && (v->r->swarm.rooms || v->r->swarm.caps)) return; /* the copy is compared when the value is back */
     v->differs = copy->len && !bytes_equal(buf_bytes(copy), buf_bytes(&c->cache_reply));
     copy->len = 0;
     buf_put_bytes(copy, buf_bytes(&c->cache_reply));

@@ -108,19 +108,20 @@ static bool reply_is_allowed(const struct run *r, const struct model_cut *cut, u
     uint32_t fields;
     int64_t values[MODEL_FIELDS];
     if (!strcmp(type, "none")) return model_allows_absent(r->model, cut, key);
+    enum model_type of = !strcmp(type, "string") ? MODEL_STRING : !strcmp(type, "set") ? MODEL_MEMBERS : !strcmp(type, "hash") ? MODEL_HASH : MODEL_ZSET;
+    if (!model_allows_type(r->model, cut, key, of)) return false;
     if (!strcmp(type, "string")) return next_text(&reply, text, sizeof text) && model_allows_string(r->model, cut, key, atoll(text));
     if (!strcmp(type, "set")) return read_set(reply, &fields) && model_allows_set(r->model, cut, key, fields);
-    enum model_type of = !strcmp(type, "hash") ? MODEL_HASH : MODEL_ZSET;
     return read_pairs(reply, &fields, values) && model_allows_values(r->model, cut, key, of, fields, values);
 }
 
 static void count_model_excuse(const struct run *r, struct model_cut cut, uint32_t key, const char *type, struct bytes reply) {
     static const enum excuse refused_at[] = {
-        [MODEL_NO_ANY_VALUE] = EXCUSE_COUNTER_ANY_VALUE,     [MODEL_NO_BEHIND] = EXCUSE_RESET_AFTER_DATA_LOSS,
+        [MODEL_NO_BEHIND] = EXCUSE_RESET_AFTER_DATA_LOSS,
         [MODEL_NO_FORGETFUL] = EXCUSE_RESET_FORGOTTEN,       [MODEL_NO_LOST_RESET] = EXCUSE_RESET_LOST,
-        [MODEL_NO_OVERWRITTEN] = EXCUSE_OVERWRITTEN_MISSING, [MODEL_NO_EARLIER_SET] = EXCUSE_ANY_SET_WINS};
+        [MODEL_NO_OVERWRITTEN] = EXCUSE_OVERWRITTEN_MISSING};
     enum excuse needed = EXCUSE_NONE;
-    for (cut.rigour = MODEL_NO_EARLIER_SET; cut.rigour != MODEL_LENIENT && !reply_is_allowed(r, &cut, key, type, reply); cut.rigour--)
+    for (cut.rigour = MODEL_RIGOURS - 1; cut.rigour != MODEL_LENIENT && !reply_is_allowed(r, &cut, key, type, reply); cut.rigour--)
         needed = refused_at[cut.rigour];
     excuse(needed, needed != EXCUSE_NONE);
 }
@@ -140,10 +141,12 @@ static bool key_is_allowed(struct run *r, uint32_t index, const struct model_cut
 }
 
 void check_key(struct run *r, uint32_t index, uint32_t key) {
-    struct node *node = world_node(r->world, index);
     struct model_seen seen[ORIGINS_MAX];
     char name[16];
     name_key(name, sizeof name, 'm', key);
+    if (r->swarm.patience && client_lacks(r, index, name)) client_may_await(r, index, 2, (const char *[]){"DUMP", name});
+    struct node *node = world_node(r->world, index);
+    if (!node) return;
     uint32_t shard = node_shard_of(node, bytes_str(name)), count = vector_of(node, shard, seen);
     struct model_cut cut = model_cut(r->model, shard, seen, count);
     cut.node = self_of(node).node;
@@ -219,8 +222,7 @@ static void check_context(struct run *r, uint32_t index, uint32_t shard) {
     VCLOCK_EACH(e, &c->applied) right = right && was_issued(r, node, shard, dot_make(e->replica, e->counter));
     VCLOCK_EACH(e, &c->prefix) right = right && was_issued(r, node, shard, dot_make(e->replica, e->counter));
     for (uint32_t i = 0; i < c->extra_count; i++) right = right && was_issued(r, node, shard, c->extra[i]);
-    if (!right && !excuse(EXCUSE_FULL_UNKNOWN_DOTS, r->swarm.caps)) /* such a node may evict keys and start over between two looks */
-        run_fail(r, index, "shard %u claims to have seen writes that were never made", shard);
+    if (!right) run_fail(r, index, "shard %u claims to have seen writes that were never made", shard);
     if (!r->failed && (c->extra_count || c->prefix.count)) check_ahead(r, index, shard, c);
     shard_summary_fini(&now);
 }
@@ -414,7 +416,7 @@ static bool all_are_whole(struct run *r) {
     bool whole = true;
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         if (!evicted_on(r, i)) continue;
-        if (r->swarm.caps) client_limit(r, i, 0); /* it may have started just now */
+        if (swarm_deletes(&r->swarm)) client_limit(r, i, 0); /* it may have started just now */
         world_read_ssd(r->world, i);
         client_expires(r, i);
         whole = false;
@@ -423,7 +425,7 @@ static bool all_are_whole(struct run *r) {
 }
 
 /* A member that is down may have the only copy of a value, so its key must wait. The operator knows that it will not come back. */
-static void forget_the_dead(struct run *r) {
+void forget_the_dead(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct gossip *gossip = world_node(r->world, i)->gossip;
         size_t count = gossip_members(gossip, NULL, 0);
@@ -441,10 +443,11 @@ static void forget_the_dead(struct run *r) {
 /* Runs until all nodes agree. */
 static void settle(struct run *r) {
     int64_t end = world_now_us(r->world) + SETTLE_US;
-    bool may_forget = r->swarm.regions > 1;
+    bool may_forget = r->swarm.regions > 1 || swarm_deletes(&r->swarm);
     do {
         world_run(r->world, world_now_us(r->world) + 500000);
         clients_retry(r);
+        if (swarm_deletes(&r->swarm)) levels_finish(r); /* at the first level, no value is found to be lost */
         if (!may_forget || world_now_us(r->world) < end - SETTLE_US / 2 || !all_agree(r) || all_are_whole(r)) continue;
         forget_the_dead(r);
         may_forget = false;
@@ -494,8 +497,11 @@ void check_settled(struct run *r) {
         apps_judge(r);
     }
     if (r->swarm.users && !r->failed) users_judge(r, settle);
-    bool drained = !r->failed && jobs_drain(r);
-    if (drained) settle(r);
+    bool drained = false;
+    for (uint32_t missing = UINT32_MAX; !r->failed && missing != jobs_missing(r);) { /* the store may bring last writes of a dead node */
+        missing = jobs_missing(r);
+        if ((drained = jobs_drain(r))) settle(r);
+    }
     for (uint32_t i = 0; i < nodes && !r->failed; i++) {
         if (drained) jobs_check(r, i);
         for (uint32_t key = 0; key < r->swarm.keys; key++) check_key(r, i, key);

@@ -21,6 +21,7 @@ struct request {
     uint32_t index; /* of the node */
     bool waiter;    /* use the session that sends WAIT */
     bool settles;   /* commit the log after the command, as the server does before it sends replies */
+    bool waits;     /* see client_await */
     bool promised;  /* result: the commit succeeded, so the node must keep its writes */
 };
 
@@ -33,13 +34,20 @@ static void set_option(struct config *config, const char *name, const char *valu
 
 void client_sets(struct client *c, const char *name, const char *value) { set_option(c->config, name, value); }
 
-static void limit(struct config *config, int64_t bytes, uint64_t policy) {
-    static const char *const policies[] = {"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl"};
+static enum room_policy policy_of(const struct run *r, uint32_t index) {
+    static const enum room_policy usual[] = {ROOM_ALLKEYS_LRU, ROOM_ALLKEYS_LFU, ROOM_ALLKEYS_RANDOM, ROOM_VOLATILE_TTL};
+    return r->swarm.policy ? (enum room_policy)(r->swarm.policy - 1) : usual[r->swarm.caps ? r->seed % 3 : (r->seed + index) % 4];
+}
+
+static void limit(struct config *config, int64_t bytes, enum room_policy policy) {
+    static const char *const policies[] = {"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru", "allkeys-lfu", "allkeys-random"};
     char text[24];
     snprintf(text, sizeof text, "%lld", (long long)bytes);
     set_option(config, "maxmemory", text);
-    set_option(config, "maxmemory-policy", policies[policy % 4]);
+    set_option(config, "maxmemory-policy", policies[policy]);
 }
+
+static bool may_lack_values(const struct run *r) { return r->swarm.rooms || r->swarm.caps || r->swarm.regions > 1; }
 
 static void open_clients(void *arg) {
     const struct request *q = arg;
@@ -53,13 +61,13 @@ static void make_deletes_final(struct config *config) {
     set_option(config, "final-deletes", text);
 }
 
-bool client_goes_by_use(const struct run *r) { return r->seed % 3 < 2; }
+bool client_goes_by_use(const struct run *r) { return policy_of(r, 0) == ROOM_ALLKEYS_LRU || policy_of(r, 0) == ROOM_ALLKEYS_LFU; }
 
 void client_limit(struct run *r, uint32_t index, int64_t bytes) {
     struct client *c = &r->clients[index];
     struct request q = {.r = r, .index = index};
     if (!world_enter(r->world, index, open_clients, &q)) return;
-    limit(c->config, bytes, r->swarm.caps ? r->seed % 3 : r->seed + index);
+    limit(c->config, bytes, policy_of(r, index));
     host_set_room(&c->host);
 }
 
@@ -67,7 +75,7 @@ void client_limit(struct run *r, uint32_t index, int64_t bytes) {
 static void limit_soon(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
     struct member_info info[16];
-    if (r->checking || c->limited || !c->session || r->swarm.caps) return;
+    if (r->checking || c->limited || !c->session || swarm_deletes(&r->swarm)) return;
     size_t count = world_members(r->world, index, info, 16), large = 1;
     while (large < count && large < 16 && info[large].id.node != 1) large++;
     if (excuse(EXCUSE_LIMIT_PUT_OFF, large >= count || large == 16 || !*info[large].address)) return; /* one that is known only from the store counts as away */
@@ -94,9 +102,9 @@ void client_up(struct run *r, uint32_t index) {
     if (c->session) return;
     c->config = config_new(option_table, OPTION_COUNT);
     set_option(c->config, "shutdown-timeout", "0"); /* ANNEAL LEAVE does not wait, which is the harder case for the others */
-    world_node(r->world, index)->room.all_sizes = r->seed % 2;
-    if (r->swarm.rooms || r->swarm.caps || r->swarm.regions > 1) set_option(c->config, "evicted-reads-ms", "0");
-    if (r->swarm.caps && !r->is_over) limit(c->config, r->swarm.caps, r->seed % 3);
+    world_node(r->world, index)->room.all_sizes = r->seed % 2 && !r->swarm.defaults;
+    if (may_lack_values(r)) set_option(c->config, "evicted-reads-ms", "0");
+    if (swarm_deletes(&r->swarm) && swarm_limit(&r->swarm, index) && !r->is_over) limit(c->config, swarm_limit(&r->swarm, index), policy_of(r, index));
     if (r->swarm.users) share_users(c->config);
     voters_configure(r, index, c->config);
     host_init(&c->host, world_node(r->world, index), c->config, NULL);
@@ -195,18 +203,32 @@ static bool settle(struct node *node, struct worker *w) {
     return (w->unsettled ? worker_commit(w) : keeper_commit(node->keeper)) == STATUS_OK;
 }
 
-/* The judges need each reply at once. So the SSD answers at once, and a client that would wait for a peer, or for room, gives up. */
-static void await_ssd(struct node *node, struct session *s, struct buf *reply) {
+/* For a client that does not wait: the SSD answers at once, and the client gives up if it would wait for a peer, or for room. */
+void client_hurries(struct node *node, struct session *s, struct buf *reply) {
     struct ssd_buffers buffers = {0};
-    while (s->wait.parked && tier_read(node->tier, &buffers))
+    while (s->wait.parked && node->tier && tier_read(node->tier, &buffers))
         if (request_retry(s, reply)) break;
     ssd_buffers_fini(&buffers);
     if (s->wait.parked && (!s->wait.begun || strcmp(s->wait.reason->name, "keys") == 0)) {
+        const char *error = strcmp(s->wait.reason->name, "room") == 0 ? "OOM no room yet" : "TRYAGAIN evicted";
         wait_end(s);
+        if (transaction_is_open(s->transaction)) s->transaction->refused = true;
         if (s->transaction && s->last && s->last->flags & COMMAND_EXECUTES) transaction_discard(s);
         excuse(EXCUSE_EVICTED_NOT_AWAITED, true);
-        resp_error(reply, "TRYAGAIN evicted");
+        resp_error(reply, error);
     }
+}
+
+/* A transaction is discarded for the error of an earlier command, unless EXEC names its own. */
+static void note_refusal(struct run *r, uint32_t index, struct bytes reply) {
+    static const char discarded[] = "-EXECABORT Transaction discarded because of:";
+    const struct node *node = world_node(r->world, index);
+    uint64_t most = atomic_load(&node->room.most);
+    size_t code = reply_begins(reply, discarded) ? sizeof discarded : 1;
+    struct bytes error = bytes_of(reply.data + code, reply.len - code);
+    if (reply_begins(error, "EXECABORT")) return;
+    r->refusal_has_cause = reply_begins(error, "OOM") ? most && node_mem_about(node) > most
+                                                      : reply_begins(error, "MISCONF") && node->keeper && keeper_failure(node->keeper) != STATUS_OK;
 }
 
 static void serve(void *arg) {
@@ -217,11 +239,18 @@ static void serve(void *arg) {
     struct buf *query = q->waiter ? &c->wait_query : &c->query, *reply = q->waiter ? &c->wait_reply : &c->reply;
     reply->len = 0;
     c->session->wait.hurries = true; /* its judges need each reply at once, so it does not work in slices */
-    feed(q->r, resp, query, buf_bytes(&q->r->whole), reply);
+    if (q->waits) set_option(c->config, "evicted-reads-ms", "auto");
+    q->r->attempt = journal_count();
+    journal_set_cause(CAUSE_COMMAND);
+    if (q->waits && c->session->wait.parked) request_retry(c->session, reply);
+    else feed(q->r, resp, query, buf_bytes(&q->r->whole), reply);
     struct node *node = world_node(q->r->world, q->index);
-    if (node->tier) await_ssd(node, q->waiter ? c->waiter : c->session, reply);
+    if (node->tier && !q->waits) client_hurries(node, q->waiter ? c->waiter : c->session, reply);
+    journal_set_cause(CAUSE_UPKEEP);
+    if (q->waits) set_option(c->config, "evicted-reads-ms", "0");
     if (q->r->swarm.pads) padding_strip(reply, (size_t)q->r->swarm.pad_bytes);
     if (q->settles) q->promised = settle(node, &c->worker);
+    if (reply->len && reply->data[0] == '-') note_refusal(q->r, q->index, buf_bytes(reply));
     if (q->r->swarm.writers) worker_flush(&c->worker);
 }
 
@@ -236,16 +265,47 @@ static void say(const struct request *q, int argc, const char *const *argv, bool
     printf("\n");
 }
 
+#define TICK_US 100000
+#define ANSWER_US 120000000
+
+static void tick_all(struct run *r) {
+    apps_tick(r);
+    for (uint32_t i = 0; i < world_node_count(r->world) && !r->apps; i++)
+        if (world_node(r->world, i) && !world_stands_still(r->world, i)) client_expires(r, i);
+}
+
+/* Runs the world until the parked command has its reply. False: its process has ended. */
+static bool await_reply(struct request *q) {
+    struct run *r = q->r;
+    const struct client *c = &r->clients[q->index];
+    r->counts.waited++;
+    for (int64_t step_us = 1000, served_us = 0; c->session->wait.parked; step_us = 2 * step_us < TICK_US ? 2 * step_us : TICK_US) {
+        if (step_us == TICK_US) tick_all(r);
+        world_run(r->world, world_now_us(r->world) + step_us);
+        r->waited_us += step_us;
+        r->attempt = journal_count();
+        if (!c->session || !c->session->wait.parked) return false;
+        if (world_stands_still(r->world, q->index)) continue;
+        if ((served_us += step_us) > ANSWER_US) {
+            run_fail(r, q->index, "keeps a client waiting for %s without end", c->session->wait.reason->name);
+            abort();
+        }
+        client_touches(r, q->index);
+        if (!world_enter(r->world, q->index, serve, q)) return false;
+    }
+    return true;
+}
+
 /* False: the node is down, or died while it handled the command. */
 static bool request(struct request q, int argc, const char *const *argv) {
     struct run *r = q.r;
-    const struct node *node = world_node(r->world, q.index);
-    if (!node) return false;
+    if (!world_node(r->world, q.index)) return false;
     far_values_put_command(r, argc, argv);
     bool served = world_enter(r->world, q.index, serve, &q);
+    if (served && q.waits && r->clients[q.index].session->wait.parked) served = await_reply(&q);
     if (r->verbose && !r->checking) say(&q, argc, argv, served);
     if (served && q.promised) promise_made(r, q.index);
-    note_issued(r, node);
+    if (world_process(r->world, q.index)) note_issued(r, world_process(r->world, q.index));
     return served;
 }
 
@@ -294,20 +354,66 @@ static bool misses(struct run *r, uint32_t index, int argc, const char *const *a
     return any;
 }
 
-struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv) {
+static struct bytes missed(struct run *r) {
+    excuse(EXCUSE_EVICTED_NOT_AWAITED, true);
+    r->counts.missed++;
+    return bytes_str("-TRYAGAIN evicted\r\n");
+}
+
+static bool only_reads(const char *command) {
+    struct bytes name = bytes_str(command);
+    const struct command *c = command_find(&name, 1);
+    return c && c->flags & COMMAND_READ;
+}
+
+/* In a transaction the server refuses EXEC itself if a value is missing. */
+static struct bytes ask(struct run *r, uint32_t index, int argc, const char *const *argv, bool waits) {
+    const struct session *session = world_node(r->world, index) ? r->clients[index].session : NULL;
+    bool may_miss = (r->swarm.rooms || r->swarm.caps) && !(session && transaction_is_open(session->transaction)) && strcmp(argv[0], "WATCH") != 0;
     if (swarm_limit(&r->swarm, index) && world_node(r->world, index)) limit_soon(r, index);
-    if ((r->swarm.rooms || r->swarm.caps) && misses(r, index, argc, argv)) {
-        excuse(EXCUSE_EVICTED_NOT_AWAITED, true);
-        r->counts.missed++;
-        return bytes_str("-TRYAGAIN evicted\r\n");
-    }
-    bool served = request((struct request){r, index, .settles = true}, argc, argv);
+    r->attempt = journal_count();
+    if (may_miss && !waits && misses(r, index, argc, argv)) return missed(r);
+    bool served = request((struct request){r, index, .settles = true, .waits = waits}, argc, argv);
+    if (may_miss && waits && served && only_reads(argv[0]) && misses(r, index, argc, argv)) return missed(r);
     struct bytes reply = served ? buf_bytes(&r->clients[index].reply) : bytes_str("-LOST\r\n");
     assert(reply.len > 0);
     if (r->swarm.users) users_note(r, index, argv[0]);
     world_trace_add(r->world, reply);
     *(r->checking ? &r->counts.questions : &r->counts.commands) += served;
     return far_value_missed(r, index, argc, argv, reply) ? bytes_str("-TRYAGAIN on its way\r\n") : reply;
+}
+
+struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv) { return ask(r, index, argc, argv, false); }
+
+struct bytes client_await(struct run *r, uint32_t index, int argc, const char *const *argv) {
+    return ask(r, index, argc, argv, may_lack_values(r));
+}
+
+struct bytes client_may_await(struct run *r, uint32_t index, int argc, const char *const *argv) {
+    bool has_time = !r->is_over && 100 * r->waited_us < r->swarm.patience * world_now_us(r->world);
+    return ask(r, index, argc, argv, may_lack_values(r) && has_time);
+}
+
+const struct mutation *client_wrote(const struct run *r, uint64_t key) {
+    for (uint32_t number = journal_count(); number > r->attempt; number--)
+        if (journal_at(number)->cause == CAUSE_COMMAND && (!key || journal_at(number)->key == key)) return journal_at(number);
+    return NULL;
+}
+
+bool client_evicted(const struct run *r, uint64_t key) {
+    const struct mutation *last = journal_last(key);
+    return last && (last->cause == CAUSE_EVICTION ? last->number : last->earlier_eviction) > r->attempt;
+}
+
+unsigned client_database(const struct run *r, uint32_t index) { return r->clients[index].session ? session_database(r->clients[index].session) : 0; }
+
+bool client_lacks(struct run *r, uint32_t index, const char *key) {
+    const struct node *node = world_node(r->world, index);
+    struct shard *shard = node->shards[node_shard_of(node, bytes_str(key))];
+    shard_lock(shard);
+    bool lacks = shard_has_ghosts(shard, journal_key(node, 0, key));
+    shard_unlock(shard);
+    return lacks;
 }
 
 static void expire(void *arg) {
@@ -319,7 +425,7 @@ static void expire(void *arg) {
 
 void client_expires(struct run *r, uint32_t index) {
     const struct node *node = world_node(r->world, index);
-    struct request q = {r, index, false, false, false};
+    struct request q = {.r = r, .index = index};
     lifetimes_left_to(r, index);
     world_enter(r->world, index, expire, &q);
     note_issued(r, node);
@@ -341,26 +447,22 @@ void client_touches(struct run *r, uint32_t index) {
 
 /* -------------------------------------------------------------------- WAIT */
 
-static bool has_marked(const struct client *c, const struct node *node) {
-    for (uint32_t s = 0; s < node->shard_count; s++)
-        if (applied_of(node, s, c->wait_self) < c->wait_marks[s]) return false;
+static bool has_marked(const struct run *r, const struct client *c, uint32_t peer) {
+    for (uint32_t s = 0; s < r->swarm.shards; s++)
+        if (c->wait_marks[s] && journal_ever_applied(peer, s, c->wait_self) < c->wait_marks[s]) return false;
     return true;
 }
 
-/* WAIT may count a peer that has applied the write, or that has restarted since and may have had it. A node that came back under another id
+/* WAIT may count a peer of which some process has applied the write. A node that came back under another id
  * may be counted twice for a while: as itself, and as the member that it was. */
 static void judge_wait(struct run *r, uint32_t index, uint32_t claimed) {
     struct client *c = &r->clients[index];
-    uint32_t could = 0, have = 0, former = 0;
+    uint32_t could = 0, former = 0;
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        struct node *node = world_node(r->world, i);
-        bool same = node && gossip_self(node->gossip).incarnation == c->wait_others[i];
-        if (i != index) could += !same || has_marked(c, node);
-        if (i != index) have += node && has_marked(c, node);
+        if (i != index) could += has_marked(r, c, i);
         former += world_others_before(r->world, i);
     }
     r->counts.waits++;
-    excuse(EXCUSE_WAIT_RESTARTED_PEER, claimed > have && claimed <= could);
     if (claimed > could && !excuse(EXCUSE_WAIT_COUNTS_TWICE, claimed <= could + former))
         run_fail(r, index, "WAIT counts %u peers, but only %u can have applied the write", claimed, could + former);
 }
@@ -386,7 +488,7 @@ static void answered(struct run *r, uint32_t index) {
 }
 
 /* The marks of earlier WAITs stay, since each WAIT is about all writes of its client. They end when the node starts over. */
-static void take_marks(struct run *r, struct client *c, struct node *node) {
+static void take_marks(struct client *c, struct node *node) {
     struct replica_id self = gossip_self(node->gossip);
     if (!c->wait_marks || replica_id_compare(self, c->wait_self) != 0) {
         mem_free(c->wait_marks);
@@ -395,10 +497,6 @@ static void take_marks(struct run *r, struct client *c, struct node *node) {
     c->wait_self = self;
     for (uint32_t s = 0; s < node->shard_count; s++)
         if (c->waiter->wrote && c->waiter->wrote[s / 64] >> (s % 64) & 1) c->wait_marks[s] = shard_own(node->shards[s]);
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        struct node *other = world_node(r->world, i);
-        c->wait_others[i] = other ? gossip_self(other->gossip).incarnation : 0;
-    }
 }
 
 static void be_up(void *arg) {
@@ -417,7 +515,7 @@ void client_wait(struct run *r, uint32_t index) {
     snprintf(timeout, sizeof timeout, "%u", 1 + (unsigned)rng_below(rng, 3000));
     if (!request(q, 3, (const char *[]){"SET", key, "1"})) return;
     if (c->wait_reply.data[0] != '+') return; /* WAIT would be about an earlier write, and peers that had it may have restarted since */
-    take_marks(r, c, world_node(r->world, index));
+    take_marks(c, world_node(r->world, index));
     q.settles = false;
     if (!request(q, 3, (const char *[]){"WAIT", peers, timeout})) return;
     r->counts.parked += c->waiter->wait.parked;

@@ -2,8 +2,8 @@
  *
  *   1 and 2   All values begin with the number of the database, and so must all that is read there. FLUSHDB empties these databases, and must
  *             leave database 0 as the model knows it.
- *   3         Keys are only ever written. A node that has shown one must go on showing it, whatever else is flushed. This is checked in runs
- *             without FLUSHALL.
+ *   3         Keys are only ever written. A node that has shown one must go on showing it, whatever else is flushed, until FLUSHALL or
+ *             eviction removes it.
  *   4 and 5   SWAPDB exchanges them, MOVE and COPY write to them. Nodes must agree on them in the end. */
 #include <stdio.h>
 
@@ -57,7 +57,7 @@ static void use_kept(struct run *r, uint32_t index) {
     if (replica_id_compare(kept->self, self) != 0) *kept = (struct kept){.self = self};
     bool shown = reply.data[1] == '1', had = kept->keys >> number & 1;
     r->counts.kept_keys += shown && had;
-    if (!shown && had && !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes) && !far_value_was_lost(r, index, key))
+    if (!shown && had && !key_may_be_absent(r, index, key) && !far_value_was_lost(r, index, key))
         run_fail(r, index, "%s of database 3 is gone, though nobody has removed it", key);
     if (shown) kept->keys |= 1u << number;
 }

@@ -15,11 +15,11 @@
 
 /* The wrapper of shard_end_lost has no other way to its run. */
 static struct {
-    struct run *run; /* NULL: it has no regions */
+    struct run *run; /* NULL: no value can be far or lost */
     struct buf lost; /* hashes of keys */
 } current;
 
-void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 ? r : NULL; }
+void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 || swarm_deletes(&r->swarm) ? r : NULL; }
 
 void far_values_close(void) {
     current.run = NULL;
@@ -92,7 +92,7 @@ static bool is_lacked(const struct located *key) {
 
 bool far_value_is_coming(struct run *r, uint32_t index, const char *key) {
     struct located at;
-    return excuse(EXCUSE_FAR_VALUE_COMING, locate(r, index, key, &at) && is_lacked(&at));
+    return excuse(EXCUSE_FAR_VALUE_COMING, r->swarm.regions > 1 && locate(r, index, key, &at) && is_lacked(&at));
 }
 
 bool far_value_was_lost(struct run *r, uint32_t index, const char *key) {
@@ -158,6 +158,15 @@ static bool has_writes_of(const struct node *node, const struct node *other, uin
     return true;
 }
 
+/* A small writer drops its values, so the end of any node may lose them. */
+static bool may_lose_evicted(struct run *r) {
+    struct world_stats stats;
+    world_stats(r->world, &stats);
+    bool has_lost = stats.crashes || stats.ssd_rots || world_deaths(r->world);
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) has_lost |= !is_member(r, i);
+    return swarm_deletes(&r->swarm) && has_lost;
+}
+
 static void judge_loss(struct run *r, uint32_t index, const struct located *key) {
     const struct shard *shard = key->node->shards[key->shard];
     struct buf dots = {0};
@@ -166,7 +175,7 @@ static void judge_loss(struct run *r, uint32_t index, const struct located *key)
     for (size_t i = 0; i < dots.len / sizeof(struct dot); i++)
         has_dead_writer |= !has_live_writer(r, key->node, ((const struct dot *)(void *)dots.data)[i]);
     buf_fini(&dots);
-    if (!has_dead_writer) run_fail(r, index, "deletes a key as lost, and the writers of its values run");
+    if (!has_dead_writer && !may_lose_evicted(r)) run_fail(r, index, "deletes a key as lost, and the writers of its values run");
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct located other = {world_node(r->world, i), key->shard, key->hash};
         if (i == index || !is_member(r, i) || is_lacked(&other)) continue;
@@ -205,7 +214,7 @@ static void note_loss(struct run *r, const struct shard *shard, uint64_t key_has
     buf_put(&current.lost, &key_hash, sizeof key_hash);
     if (key.node && r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), index, key.shard);
     if (key.node && is_member(r, index)) judge_loss(r, index, &key);
-    if (key.node && is_whole) tell_model(r, &key);
+    if (key.node && is_whole && !swarm_deletes(&r->swarm)) tell_model(r, &key);
     memory_switch(caller);
 }
 
@@ -236,11 +245,9 @@ static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64
     bool is_lost = ends && !r->swarm.caps;
     if (ends && r->swarm.caps) judge_loss_in_cache(r, shard, key_hash);
     if (is_lost) note_loss(r, shard, key_hash, is_whole);
+    enum cause before = journal_set_cause(CAUSE_EVICTION);
     bool has_ended = end(shard, key_hash, sum, now_ms);
-    struct memory *caller = memory_switch(NULL);
-    for (uint32_t i = 0; is_lost && i < world_node_count(r->world); i++)
-        if (world_node(r->world, i)) note_issued(r, world_node(r->world, i));
-    memory_switch(caller);
+    journal_set_cause(before);
     return has_ended;
 }
 

@@ -68,6 +68,7 @@ static bool has_only_the_living(struct run *r) {
 static void check_replacing(struct run *r) {
     uint32_t index = any_node(r);
     uint64_t killed = world_node_id(r->world, index);
+    if (world_has_ssd(r->world, index)) return; /* that is a disk */
     int64_t calm_us = 30 * r->swarm.heartbeat_ms * 1000;
     wait_us(r, calm_us);
     if (excuse(EXCUSE_REPLACEMENT_UNJUDGED, !has_only_the_living(r))) return;

@@ -1,19 +1,23 @@
 /* Clients of a full cache, and what they may expect of it.
  *
  *   page:7, cart:7, hits:7   a long string, a hash with a counter in it, and a counter; in database 0 and in another one. Their values tell
- *                            their names. A read shows the right value or none. While a node without a limit is there, a key that a node has
- *                            shown stays.
+ *                            their names. A key is whole, or else absent because eviction or a flush has removed it. With --fresh, ever
+ *                            new counters are made. Under a volatile policy, all but a few keys have an expiry.
  *   hot:0 ...                one of each kind, which only the clients of node 0 read, all the time. They stay, if the policy goes by use and
  *                            nothing goes wrong.
  *
  * Where all nodes have a limit, a client that tries again for some seconds gets its write through. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define OTHER_DATABASE 6U
 #define PAGE_BYTES 600U
+#define LASTING_EVERY 64U
+#define LIFE_S "10000000" /* beyond any wrong clock */
 #define REFUSED_US_MAX 10000000
 #define REFUSED_TIMES_MAX 10U
 
@@ -33,22 +37,58 @@ static void describe(struct cached *c, const char *prefix) {
     c->text[len] = 0;
 }
 
+/* A cart gets its text when it is made, and later writes only count. */
+static const char *const SCRIPTS[SHAPES] = {
+    [CART] = "local is_new = redis.call('hlen', KEYS[1]) == 0 "
+             "redis.call('hincrby', KEYS[1], 'count', 1) "
+             "if is_new then redis.call('hset', KEYS[1], 'text', ARGV[1]) end "
+             "if is_new and ARGV[2] then redis.call('expire', KEYS[1], ARGV[2]) end return 1",
+    [HITS] = "if redis.call('incr', KEYS[1]) == 1 then redis.call('expire', KEYS[1], ARGV[2]) end return 1"};
+
+static bool has_expiry(const struct run *r, const struct cached *c) { return swarm_is_volatile(&r->swarm) && c->number % LASTING_EVERY; }
+
+/* A node that refuses writes is judged by clients that wait. */
 static struct bytes write_one(struct run *r, uint32_t index, const struct cached *c) {
-    if (c->shape == PAGE) return client_ask(r, index, 3, (const char *[]){"SET", c->key, c->text});
-    if (c->shape == HITS) return client_ask(r, index, 2, (const char *[]){"INCR", c->key});
-    struct bytes reply = client_ask(r, index, 4, (const char *[]){"HSET", c->key, "text", c->text});
-    return reply.data[0] == '-' ? reply : client_ask(r, index, 4, (const char *[]){"HINCRBY", c->key, "count", "1"});
+    bool expires = has_expiry(r, c);
+    const char *set[] = {"SET", c->key, c->text, "EX", LIFE_S}, *eval[] = {"EVAL", SCRIPTS[c->shape], "1", c->key, c->text, LIFE_S};
+    __typeof__(client_ask) *ask = r->swarm.caps ? client_await : client_may_await;
+    if (c->shape == PAGE) return ask(r, index, expires ? 5 : 3, set);
+    if (c->shape == HITS && !expires) return ask(r, index, 2, (const char *[]){"INCR", c->key});
+    return ask(r, index, expires ? 6 : 5, eval);
+}
+
+/* Each increment counts once, unless it was removed. */
+static void judge_hits(struct run *r, uint32_t index, const struct cached *c, long long shown) {
+    uint32_t removed = key_removed(r, index, c->key);
+    long long least = 0, most = 0;
+    JOURNAL_EACH (m, key_of(r, index, c->key)) {
+        most += m->cause == CAUSE_COMMAND && m->increments;
+        least += m->cause == CAUSE_COMMAND && m->increments && m->number > removed && journal_is_applied(m, world_node(r->world, index));
+    }
+    if (has_expiry(r, c) && !journal_has_all(world_node(r->world, index), key_of(r, index, c->key))) least = 0; /* they wait for their expiry */
+    if (shown < 1 || shown < least || shown > most)
+        run_fail(r, index, "%s of database %u is %lld, and not %lld to %lld", c->key, c->database, shown, least, most);
+}
+
+/* Writes of different nodes arrive in any order, and one that is concurrent with a flush stays. */
+static void judge_part(struct run *r, uint32_t index, const struct cached *c) {
+    uint64_t key = key_of(r, index, c->key);
+    if (!journal_has_all(world_node(r->world, index), key) || journal_flushed(key, c->database)) return;
+    if (!excuse(EXCUSE_FULL_PARTIAL_KEY, journal_evicted(key))) run_fail(r, index, "%s of database %u is not whole", c->key, c->database);
 }
 
 static void read_one(struct run *r, uint32_t index, const struct cached *c) {
     char text[PAGE_BYTES + 2];
-    struct bytes reply = c->shape == CART ? client_ask(r, index, 3, (const char *[]){"HGET", c->key, "text"})
-                                          : client_ask(r, index, 2, (const char *[]){"GET", c->key});
-    excuse(EXCUSE_FULL_PARTIAL_KEY, reply.data[0] == '$' && c->shape != PAGE);
-    if (reply.data[0] != '$' || !next_text(&reply, text, sizeof text)) return;
-    r->counts.cached++;
-    bool is_right = c->shape == HITS ? text[0] >= '1' && text[0] <= '9' : strcmp(text, c->text) == 0;
-    if (!is_right) run_fail(r, index, "%s of database %u shows %.40s", c->key, c->database, text);
+    unsigned parts = 0;
+    struct bytes reply = client_may_await(r, index, 2, (const char *[]){c->shape == CART ? "HVALS" : "GET", c->key});
+    if (reply.data[0] == '-') return;
+    for (; next_text(&reply, text, sizeof text); parts++) {
+        bool is_count = c->shape != PAGE && text[0] >= '1' && text[0] <= '9';
+        if (c->shape == HITS) judge_hits(r, index, c, strtoll(text, NULL, 10));
+        if (!is_count && strcmp(text, c->text) != 0) run_fail(r, index, "%s of database %u shows %.40s", c->key, c->database, text);
+    }
+    r->counts.cached += parts > 0;
+    if (c->shape == CART && parts == 1) judge_part(r, index, c);
 }
 
 /* -1: the node has not answered. */
@@ -62,7 +102,8 @@ static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
     const struct node *node = world_node(r->world, index);
     int64_t now_us = world_now_us(r->world);
     bool keeps_resets = r->swarm.store_fails || r->swarm.store_outs; /* they wait for the store, and may fill the node */
-    if (!node || reply.data[0] != '-' || reply.data[1] != 'O' || excuse(EXCUSE_OOM_BESIDE_LARGE_NODE, !r->swarm.caps) ||
+    if (swarm_is_volatile(&r->swarm)) return; /* keys without an expiry may fill the node, as in Redis */
+    if (!node || reply.data[0] != '-' || reply.data[1] != 'O' || excuse(EXCUSE_OOM_BESIDE_LARGE_NODE, r->swarm.rooms) ||
         excuse(EXCUSE_OOM_WITH_STORE_FAULTS, keeps_resets)) {
         if (reply.data[0] != '-') *f = (struct refusals){0};
         return;
@@ -73,18 +114,26 @@ static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
         run_fail(r, index, "has answered OOM to %u writes in a row, for %lld s", f->times, (long long)(now_us - f->since_us) / 1000000);
 }
 
-/* An overwritten page may be missing for a moment (test/hunt/excuses.md), so only keys with counters are judged. */
+/* A write under an expiry is hidden until that expiry has arrived. */
 static void judge_kept(struct run *r, uint32_t index, const struct cached *c) {
-    bool *shown = &r->full.shown[index][c->database != 0][c->shape][c->number];
-    bool is_judged = r->swarm.rooms && !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes) && !excuse(EXCUSE_PAGE_UNJUDGED, c->shape == PAGE);
-    int is_there = is_judged ? exists(r, index, c) : -1;
-    if (*shown && !is_there) run_fail(r, index, "%s of database %u is gone, and a node without a limit is there", c->key, c->database);
-    *shown = *shown || is_there > 0;
+    if (exists(r, index, c)) return;
+    const struct node *node = world_node(r->world, index);
+    bool has_any = false, has_all = journal_has_all(node, key_of(r, index, c->key));
+    JOURNAL_EACH (m, key_of(r, index, c->key)) has_any |= m->cause == CAUSE_COMMAND && journal_is_applied(m, node);
+    if (!has_any || (has_expiry(r, c) && !has_all) || key_may_be_absent(r, index, c->key) || far_value_was_lost(r, index, c->key)) return;
+    if (!excuse(EXCUSE_PAGE_UNJUDGED, c->shape == PAGE && !has_all))
+        run_fail(r, index, "%s of database %u is gone, and was neither evicted nor flushed", c->key, c->database);
+}
+
+/* Counters get no ghosts, so they are never deleted because their value is lost. */
+static void judge_policy(struct run *r, uint32_t index, const struct cached *c) {
+    if (!swarm_is_volatile(&r->swarm) || has_expiry(r, c) || c->shape != HITS || !world_node(r->world, index)) return;
+    if (key_evicted(r, index, c->key)) run_fail(r, index, "%s of database %u has no expiry, and a volatile policy has evicted it", c->key, c->database);
 }
 
 static bool is_calm(const struct swarm *s) {
     return !(s->cuts || s->crashes || s->crashes_all || s->stops || s->slows || s->leaves || s->forgets || s->ooms || s->loss ||
-             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big) &&
+             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big || s->terms || s->dead) &&
            s->latency_us < s->pause_us;
 }
 
@@ -115,12 +164,15 @@ void full_acts(struct run *r, uint32_t index) {
     struct cached c = {.shape = (enum shape)rng_below(rng, SHAPES + 1), .database = rng_percent(rng, 30) ? OTHER_DATABASE : 0};
     if (c.shape == SHAPES) c.shape = HITS;
     c.number = (unsigned)rng_below(rng, r->swarm.caps ? FULL_KEYS : FULL_KEYS / 50);
+    if (c.shape == HITS && r->swarm.fresh && rng_percent(rng, (unsigned)r->swarm.fresh)) c.number = FULL_KEYS + r->full.fresh_names++;
     describe(&c, prefixes[c.shape]);
     if (!select_database(r, index, c.database)) return;
     if (rng_percent(rng, 70))
         judge_refusal(r, index, write_one(r, index, &c));
     else
         read_one(r, index, &c);
+    if (client_database(r, index) != c.database) return; /* the node has restarted meanwhile */
     judge_kept(r, index, &c);
+    judge_policy(r, index, &c);
     if (world_node(r->world, index)) select_database(r, index, 0);
 }

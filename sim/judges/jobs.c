@@ -1,14 +1,15 @@
 /* Checks job queues: streams that consumer groups read on all nodes.
  *
  * Each job has a number of its own. Clients add jobs, take them with XREADGROUP or XAUTOCLAIM, and acknowledge most of those that they got.
- * The promise: every job that is still in its stream when all faults are over has been delivered to a client, or is delivered now. And once
+ * The promise: when all faults are over, every job that the nodes have applied is in its stream. It has been delivered to a client, or is delivered now. And once
  * all are acknowledged, none is pending on any node.
  *
- * FLUSHALL removes groups while others still read them, and a flipped bit on a disk may lose any write. After those, no job is checked. */
+ * A queue that was flushed or evicted gives way to a new one. A flipped bit on a disk may lose any write, so no job is checked after that. */
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
 #define QUEUES 2u
@@ -30,6 +31,13 @@ static bool next_job(struct bytes *reply, struct got *out) {
         memcpy(before, text, sizeof text);
     }
     return false;
+}
+
+static void name_queue(struct run *r, uint32_t index, uint64_t queue, char key[16]) {
+    for (;; r->jobs.removed[queue]++) {
+        name_key(key, 16, 'j', queue + (uint64_t)QUEUES * r->jobs.removed[queue]);
+        if (!key_removed(r, index, key)) return;
+    }
 }
 
 static struct bytes create(struct run *r, uint32_t index, const char *key) {
@@ -65,13 +73,15 @@ static void add_job(struct run *r, uint32_t index, const char *key) {
     if (r->jobs.count == JOBS_MAX) return;
     snprintf(number, sizeof number, "%u", r->jobs.count++);
     client_ask(r, index, 5, (const char *[]){"XADD", key, "*", "n", number});
+    const struct mutation *added = client_wrote(r, key_of(r, index, key));
+    r->jobs.added[r->jobs.count - 1] = added ? added->number : 0;
 }
 
 void jobs_act(struct run *r, uint32_t index) {
     struct rng *rng = world_rng(r->world);
     uint64_t what = rng_below(rng, 100);
     char key[16], consumer[16], count[16];
-    name_key(key, sizeof key, 'j', rng_below(rng, QUEUES));
+    name_queue(r, index, rng_below(rng, QUEUES), key);
     name_key(consumer, sizeof consumer, 'c', index);
     snprintf(count, sizeof count, "%u", 1 + (unsigned)rng_below(rng, 5));
     if (what < 45) {
@@ -95,7 +105,7 @@ static void drain(struct run *r, const char *key) {
     while (receive(r, 0, key, client_ask(r, 0, 8, claim), 100)) {}
 }
 
-/* Acknowledges the jobs that were lost with all nodes that had them. No worker can claim them any more. */
+/* A delivery may have reached the nodes without its job, which no worker can claim then. check_delivered demands all other jobs. */
 static void acknowledge_lost(struct run *r, const char *key) {
     struct buf copy = {0};
     char id[48], rest[48], found[48];
@@ -104,7 +114,7 @@ static void acknowledge_lost(struct run *r, const char *key) {
         for (int i = 0; i < 3; i++) next_text(&reply, rest, sizeof rest); /* the consumer, and two numbers */
         struct bytes entry = client_ask(r, 0, 4, (const char *[]){"XRANGE", key, id, id});
         bool exists = next_text(&entry, found, sizeof found);
-        if (excuse(EXCUSE_JOB_LOST, !exists)) client_ask(r, 0, 4, (const char *[]){"XACK", key, "workers", id});
+        if (!exists) client_ask(r, 0, 4, (const char *[]){"XACK", key, "workers", id});
     }
     buf_fini(&copy);
 }
@@ -112,17 +122,33 @@ static void acknowledge_lost(struct run *r, const char *key) {
 static void check_delivered(struct run *r, const char *key) {
     struct buf copy = {0};
     struct got got;
+    bool is_there[JOBS_MAX] = {0};
     buf_put_bytes(&copy, client_ask(r, 0, 4, (const char *[]){"XRANGE", key, "-", "+"}));
-    for (struct bytes rest = buf_bytes(&copy); next_job(&rest, &got);)
+    for (struct bytes rest = buf_bytes(&copy); next_job(&rest, &got); is_there[got.number] = true)
         if (!r->jobs.delivered[got.number]) run_fail(r, 0, "job %u in %s, with id %s, was delivered to nobody", got.number, key, got.id);
     buf_fini(&copy);
+    for (uint32_t job = 0; job < r->jobs.count; job++) {
+        const struct mutation *added = journal_at(r->jobs.added[job]);
+        if (is_there[job] || !added || added->key != key_of(r, 0, key) || !journal_is_applied(added, world_node(r->world, 0))) continue;
+        if (!far_value_was_lost(r, 0, key)) run_fail(r, 0, "job %u is missing in %s", job, key);
+    }
+}
+
+uint32_t jobs_missing(struct run *r) {
+    char key[16];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < QUEUES; i++) {
+        name_queue(r, 0, i, key);
+        JOURNAL_EACH (m, key_of(r, 0, key)) count += !journal_is_applied(m, world_node(r->world, 0));
+    }
+    return count;
 }
 
 bool jobs_drain(struct run *r) {
     char key[16];
-    if (!r->jobs.count || excuse(EXCUSE_RUN_WITH_FLUSH, r->counts.flushes) || excuse(EXCUSE_BIT_FLIP, r->swarm.rots)) return false;
+    if (!r->jobs.count || excuse(EXCUSE_BIT_FLIP, r->swarm.rots)) return false;
     for (uint32_t i = 0; i < QUEUES && !r->failed; i++) {
-        name_key(key, sizeof key, 'j', i);
+        name_queue(r, 0, i, key);
         drain(r, key);
         acknowledge_lost(r, key);
         check_delivered(r, key);
@@ -133,7 +159,7 @@ bool jobs_drain(struct run *r) {
 void jobs_check(struct run *r, uint32_t index) {
     char key[16], pending[48] = "";
     for (uint32_t i = 0; i < QUEUES; i++) {
-        name_key(key, sizeof key, 'j', i);
+        name_queue(r, 0, i, key);
         struct bytes reply = client_ask(r, index, 3, (const char *[]){"XPENDING", key, "workers"});
         next_text(&reply, pending, sizeof pending);
         if (strcmp(pending, "0") != 0) run_fail(r, index, "%s has pending entries after all were acknowledged: %s", key, pending);

@@ -34,6 +34,10 @@ void levels_act(struct run *r, int64_t op) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++) look(r, i);
 }
 
+void levels_finish(struct run *r) {
+    if (r->swarm.upgrade && world_node(r->world, 0) && level_of(r, 0) != LEVEL_HIGHEST) upgrade(r);
+}
+
 void levels_restarted(struct run *r, uint32_t index) {
     const struct swarm *s = &r->swarm;
     bool keeps = s->disks && !s->disk_fails && !s->fulls && !s->leaves && !s->disks_lost && !world_has_rotted(r->world, index);

@@ -30,8 +30,10 @@ static struct bytes write_key(struct run *r, uint32_t index, const char *key, in
     switch (rng_below(world_rng(r->world), 3)) {
     case 0: return client_ask(r, index, 5, (const char *[]){"SET", key, "v", "PX", ms});
     case 1: return client_ask(r, index, 5, (const char *[]){"SET", key, "v", "PXAT", at});
-    default: client_ask(r, index, 3, (const char *[]){"SET", key, "v"}); return client_ask(r, index, 3, (const char *[]){"PEXPIRE", key, ms});
+    default: break;
     }
+    struct bytes reply = client_ask(r, index, 3, (const char *[]){"SET", key, "v"});
+    return reply.data[0] == '-' ? reply : client_ask(r, index, 3, (const char *[]){"PEXPIRE", key, ms});
 }
 
 static void begin(struct run *r, uint32_t index) {
@@ -62,7 +64,7 @@ static void judge(struct run *r, uint32_t index, const struct lifetime *l) {
     struct bytes reply = client_ask(r, index, 2, (const char *[]){"GET", key});
     if (reply.data[0] != '$') return;
     bool shown = reply.data[1] != '-', exact = l->exact && from == TIME_MAJORITY;
-    if (!shown && left_us > tolerance_us && !far_value_was_lost(r, index, key)) run_fail(r, index, "%s is gone %lld ms before its end", key, (long long)left_us / 1000);
+    if (!shown && left_us > tolerance_us && !key_evicted(r, index, key) && !far_value_was_lost(r, index, key)) run_fail(r, index, "%s is gone %lld ms before its end", key, (long long)left_us / 1000);
     if (shown && -left_us > tolerance_us + l->lead_us && !excuse(EXCUSE_TTL_NO_MAJORITY, !exact))
         run_fail(r, index, "%s is shown %lld ms after its end", key, (long long)-left_us / 1000);
     excuse(EXCUSE_CLOCK_TOLERANCE, shown ? -left_us > 1000 && -left_us <= tolerance_us + l->lead_us : left_us > 1000 && left_us <= tolerance_us);

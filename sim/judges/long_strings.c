@@ -39,14 +39,6 @@ static bool is_at(const struct node *node, const struct long_key *key, const str
     return applied_of(node, node_shard_of(node, bytes_str(key->name)), write->by) >= write->counter;
 }
 
-static bool is_evicted(const struct node *node, const struct long_key *key) {
-    struct shard *shard = node->shards[node_shard_of(node, bytes_str(key->name))];
-    shard_lock(shard);
-    bool evicted = shard_has_ghosts(shard, shard_ref(shard, bytes_str(key->name)).hash);
-    shard_unlock(shard);
-    return evicted;
-}
-
 static void judge(struct run *r, uint32_t index, const struct long_key *key, const struct text *shown) {
     uint64_t hash = hash_of(shown);
     uint32_t at = key->count;
@@ -55,20 +47,20 @@ static void judge(struct run *r, uint32_t index, const struct long_key *key, con
     r->counts.long_read += shown->len > 0;
     if (!key->count) return;
     const struct long_write *last = &key->writes[key->count - 1];
-    bool may_be_gone = !shown->len && r->counts.flushes > 0;
+    bool may_be_gone = !shown->len && key_may_be_absent(r, index, key->name);
     if (!last->saw_all || !is_at(world_node(r->world, index), key, last)) return;
     for (uint32_t i = 0; i < key->count; i++)
         if (!is_at(world_node(r->world, index), key, &key->writes[i])) return;
     if (hash != last->hash && !shown->len && far_value_was_lost(r, index, key->name)) return;
-    if (hash != last->hash && !excuse(EXCUSE_RUN_WITH_FLUSH, may_be_gone) && !excuse(EXCUSE_STRING_WRONG_CLOCK, !clocks_are_right(r)))
+    if (hash != last->hash && !may_be_gone)
         run_fail(r, index, "%s is not what its last write has left", key->name);
-    r->counts.long_last += clocks_are_right(r) && !may_be_gone;
+    r->counts.long_last += !may_be_gone;
 }
 
 /* False: the node does not say. */
 static bool read_text(struct run *r, uint32_t index, const struct long_key *key, struct text *out) {
-    struct bytes reply = client_ask(r, index, 2, (const char *[]){"GET", key->name});
-    if (reply.data[0] != '$' || !world_node(r->world, index) || is_evicted(world_node(r->world, index), key)) return false;
+    struct bytes reply = client_may_await(r, index, 2, (const char *[]){"GET", key->name});
+    if (reply.data[0] != '$' || !world_node(r->world, index) || client_lacks(r, index, key->name)) return false;
     const uint8_t *value = (const uint8_t *)memchr(reply.data, '\n', reply.len) + 1;
     out->len = reply.data[1] == '-' ? 0 : reply.len - (size_t)(value - reply.data) - 2;
     if (out->len > sizeof out->data) run_fail(r, index, "%s is longer than any client has made it", key->name);
@@ -84,12 +76,19 @@ static void put(struct text *text, size_t at, struct bytes part) {
     if (at + part.len > text->len) text->len = at + part.len;
 }
 
+/* Eviction may delete the key to make room for this very command. */
+static void send_change(struct run *r, uint32_t index, int argc, const char *const *argv, struct text *text) {
+    client_ask(r, index, argc, argv);
+    if (client_evicted(r, key_of(r, index, argv[1]))) text->len = 0;
+}
+
+static uint8_t byte_at(const struct text *text, size_t at) { return at < text->len ? text->data[at] : 0; }
+
 /* Sends a command, and changes `text` as Redis would. */
 static void change(struct run *r, uint32_t index, const char *name, struct text *text) {
     struct rng *rng = world_rng(r->world);
     uint64_t what = rng_below(rng, 100);
     size_t at = rng_below(rng, text->len + 20);
-    uint8_t byte = at < text->len ? text->data[at] : 0;
     size_t first_bytes = r->swarm.pads ? FIRST_BYTES_PADDED : FIRST_BYTES;
     char part[FIRST_BYTES_PADDED + 1], offset[24];
     (void)snprintf(part, sizeof part, "%u", (unsigned)rng_below(rng, 256));
@@ -103,22 +102,22 @@ static void change(struct run *r, uint32_t index, const char *name, struct text 
         text->len = 0;
         client_ask(r, index, 2, (const char *[]){"DEL", name});
     } else if (what < 40) {
+        send_change(r, index, 3, (const char *[]){"APPEND", name, part}, text);
         put(text, text->len, bytes_str(part));
-        client_ask(r, index, 3, (const char *[]){"APPEND", name, part});
     } else if (what < 65) {
         (void)snprintf(offset, sizeof offset, "%zu", at);
+        send_change(r, index, 4, (const char *[]){"SETRANGE", name, offset, part}, text);
         put(text, at, bytes_str(part));
-        client_ask(r, index, 4, (const char *[]){"SETRANGE", name, offset, part});
     } else if (what < 85) {
+        bool bit = !(byte_at(text, at) & 1);
         (void)snprintf(offset, sizeof offset, "%zu", 8 * at + 7);
-        byte ^= 1;
-        put(text, at, bytes_of(&byte, 1));
-        client_ask(r, index, 4, (const char *[]){"SETBIT", name, offset, byte & 1 ? "1" : "0"});
+        send_change(r, index, 4, (const char *[]){"SETBIT", name, offset, bit ? "1" : "0"}, text);
+        put(text, at, bytes_of(&(uint8_t){(uint8_t)((byte_at(text, at) & ~1) | bit)}, 1));
     } else {
         at %= text->len;
         (void)snprintf(offset, sizeof offset, "#%zu", at);
-        text->data[at] += 7;
-        client_ask(r, index, 6, (const char *[]){"BITFIELD", name, "INCRBY", "u8", offset, "7"});
+        send_change(r, index, 6, (const char *[]){"BITFIELD", name, "INCRBY", "u8", offset, "7"}, text);
+        put(text, at, bytes_of(&(uint8_t){(uint8_t)(byte_at(text, at) + 7)}, 1));
     }
 }
 
@@ -126,12 +125,11 @@ static void write_key(struct run *r, uint32_t index, struct long_key *key, struc
     const struct node *node = world_node(r->world, index);
     const struct shard *shard = node->shards[node_shard_of(node, bytes_str(key->name))];
     struct long_write write = {.by = self_of(node), .saw_all = true};
-    uint64_t before = shard_own(shard);
     for (uint32_t i = 0; i < key->count; i++) write.saw_all = write.saw_all && is_at(node, key, &key->writes[i]);
     change(r, index, key->name, text);
     write.counter = shard_own(shard);
     write.hash = hash_of(text);
-    if (write.counter != before) key->writes[key->count++] = write;
+    if (client_wrote(r, key_of(r, index, key->name))) key->writes[key->count++] = write;
 }
 
 void long_strings_act(struct run *r, uint32_t index) {

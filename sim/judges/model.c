@@ -1,6 +1,7 @@
 #include "sim/judges/model.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "core/mem.h"
 
@@ -24,6 +25,7 @@ struct model {
     /* By write: another write that removed it in an earlier question. It is tried first, since the answer is often the same. 0: none. */
     uint32_t *gone_by;
     size_t count, cap;
+    struct numbers evictions[MODEL_KEYS];
     struct numbers of_key[MODEL_KEYS + 1]; /* by key: the writes to it, and all FLUSHALLs. The last list has all writes */
 };
 
@@ -36,6 +38,7 @@ void model_free(struct model *m) {
         mem_free(m->ops[i].dead);
     }
     for (size_t k = 0; k <= MODEL_KEYS; k++) mem_free(m->of_key[k].at);
+    for (size_t k = 0; k < MODEL_KEYS; k++) mem_free(m->evictions[k].at);
     mem_free(m->origins);
     mem_free(m->ops);
     mem_free(m->gone_by);
@@ -187,6 +190,12 @@ static bool is_gone_by(const struct model *m, const struct model_cut *cut, const
     return !took_dead(b, number) || !(behind || forgetful || (cut->rigour < MODEL_NO_LOST_RESET && lacks_reset(m, cut, b, number)));
 }
 
+static bool races_eviction(const struct model *m, const struct model_op *a) {
+    for (size_t k = 0; a->key < MODEL_KEYS && k < m->evictions[a->key].count; k++)
+        if (!had(a, &m->ops[m->evictions[a->key].at[k].number])) return true;
+    return false;
+}
+
 static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {
     const struct model_op *a = &m->ops[number];
     enum life life = LIVES;
@@ -207,7 +216,7 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
         if (took(b, number)) life = OPEN;
         if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;
     }
-    return life;
+    return life == LIVES && races_eviction(m, a) ? OPEN : life;
 }
 
 static struct model_cut before_of(const struct model_op *b) { return (struct model_cut){.shard = b->shard, .upto = b->had, .count = b->had_count}; }
@@ -253,6 +262,7 @@ void model_add(struct model *m, struct model_op op) {
     struct numbered write = {(uint32_t)m->count, slot_of(op.kind, op.field), slots_taken(&op)};
     for (uint32_t k = 0; k <= MODEL_KEYS; k++)
         if (op.key == MODEL_KEYS || op.key == k || k == MODEL_KEYS) numbers_add(&m->of_key[k], write);
+    if (op.evicts) numbers_add(&m->evictions[op.key], write);
     m->ops[m->count++] = op;
 }
 
@@ -277,7 +287,7 @@ static bool was_removed(const struct model *m, size_t number) {
         const struct model_op *b = &m->ops[later->at[k].number];
         if (b->shard == a->shard && removes(b, a) && had(b, a)) return true;
     }
-    return false;
+    return races_eviction(m, a);
 }
 
 const struct model_op *model_unfounded(struct model *m, const struct model_cut *cut, const struct model_seen *claims, uint32_t count,
@@ -290,19 +300,21 @@ const struct model_op *model_unfounded(struct model *m, const struct model_cut *
     return NULL;
 }
 
-#define OPEN_MAX 10 /* with more open increments, any value is allowed */
-
-/* The values that a string, a field or a score may have: one of `bases`, plus `sum`, plus any of the `open` increments. */
+/* The writes that a string, a field or a score may have. Its value is one of `bases`, plus `sum`, plus any of the `open` increments. */
 struct known {
-    int64_t bases[64], open[64], sum;
-    uint32_t base_count, open_count;
+    struct numbers bases, open;
+    const struct model_op *winner; /* of the bases that must be there; NULL: there is none */
+    int64_t sum;
     bool has, must; /* it may be there; it must be there */
 };
+
+static bool is_later(const struct model_op *a, const struct model_op *b) {
+    return a->timestamp != b->timestamp ? a->timestamp > b->timestamp : a->at.node > b->at.node;
+}
 
 static struct known known_of(const struct model *m, const struct model_cut *cut, uint32_t key, enum model_kind set,
                              enum model_kind incr, uint32_t field) {
     struct known k = {0};
-    bool base_must = false;
     for (size_t n = 0; n < m->of_key[key].count; n++) {
         if (m->of_key[key].at[n].slot != slot_of(set, field)) continue;
         size_t i = m->of_key[key].at[n].number;
@@ -312,30 +324,59 @@ static struct known known_of(const struct model *m, const struct model_cut *cut,
         if (l == GONE) continue;
         k.has = true;
         k.must = k.must || l == LIVES;
-        if (a->kind == set) {
-            base_must = base_must || l == LIVES;
-            if (l == LIVES && cut->rigour >= MODEL_NO_EARLIER_SET) k.base_count = 0;
-            if (k.base_count < 64) k.bases[k.base_count++] = a->value;
-        } else if (l == LIVES) {
-            k.sum += a->value;
-        } else if (k.open_count < 64) {
-            k.open[k.open_count++] = a->value;
-        }
+        if (a->kind == set && l == LIVES && (!k.winner || is_later(a, k.winner))) k.winner = a;
+        if (a->kind == incr && l == LIVES) k.sum += a->value;
+        else numbers_add(a->kind == set ? &k.bases : &k.open, m->of_key[key].at[n]);
     }
-    if (!base_must) k.bases[k.base_count < 64 ? k.base_count++ : 63] = 0;
     return k;
 }
 
-static bool is_value(const struct known *k, const struct model_cut *cut, int64_t value) {
-    if (k->open_count > OPEN_MAX) return cut->rigour < MODEL_NO_ANY_VALUE;
-    for (uint32_t subset = 0; subset < 1u << k->open_count; subset++) {
-        int64_t sum = k->sum;
-        for (uint32_t i = 0; i < k->open_count; i++)
-            if (subset >> i & 1) sum += k->open[i];
-        for (uint32_t i = 0; i < k->base_count; i++)
-            if (k->bases[i] + sum == value) return true;
+/* The sums of all subsets of some increments. Bit 0 stands for the least one. */
+struct sums {
+    int64_t least, span;
+    uint64_t *bits;
+};
+
+static struct sums sums_of(const struct model *m, const struct numbers *increments) {
+    struct sums s = {0};
+    for (size_t i = 0; i < increments->count; i++) s.span += llabs(m->ops[increments->at[i].number].value);
+    size_t words = (size_t)s.span / 64 + 1;
+    s.bits = mem_zero(words + 1, sizeof *s.bits);
+    s.bits[0] = 1;
+    for (size_t i = 0; i < increments->count; i++) {
+        int64_t value = m->ops[increments->at[i].number].value;
+        size_t far = (size_t)llabs(value) / 64, shift = (size_t)llabs(value) % 64;
+        if (value < 0) s.least += value;
+        for (size_t w = words - far; w--;) {
+            s.bits[w + far + 1] |= shift ? s.bits[w] >> (64 - shift) : 0;
+            s.bits[w + far] |= s.bits[w] << shift;
+        }
     }
-    return false;
+    return s;
+}
+
+static bool sums_have(const struct sums *s, int64_t sum) {
+    int64_t at = sum - s->least;
+    return at >= 0 && at <= s->span && s->bits[at / 64] >> at % 64 & 1;
+}
+
+static bool is_value(const struct model *m, const struct known *k, int64_t value) {
+    struct sums open = sums_of(m, &k->open);
+    bool is = !k->winner && sums_have(&open, value - k->sum);
+    for (size_t i = 0; i < k->bases.count && !is; i++) {
+        const struct model_op *base = &m->ops[k->bases.at[i].number];
+        is = !(k->winner && is_later(k->winner, base)) && sums_have(&open, value - k->sum - base->value);
+    }
+    mem_free(open.bits);
+    return is;
+}
+
+/* Frees k. `value` is NULL if the node shows none. */
+static bool allows(const struct model *m, struct known k, const int64_t *value) {
+    bool is_allowed = value ? k.has && is_value(m, &k, *value) : !k.must;
+    mem_free(k.bases.at);
+    mem_free(k.open.at);
+    return is_allowed;
 }
 
 static enum life life_of_member(const struct model *m, const struct model_cut *cut, uint32_t key, uint32_t field) {
@@ -359,9 +400,31 @@ bool model_allows_absent(const struct model *m, const struct model_cut *cut, uin
     return true;
 }
 
+/* The increments of one replica to one counter share the timestamp of the first. */
+static bool has_own_timestamp(const struct model *m, const struct numbers *writes, size_t place) {
+    const struct model_op *a = &m->ops[writes->at[place].number];
+    for (size_t n = 0; n < place && KINDS[a->kind].adds_up; n++) {
+        const struct model_op *b = &m->ops[writes->at[n].number];
+        if (b->kind == a->kind && b->field == a->field && b->origin == a->origin) return false;
+    }
+    return true;
+}
+
+bool model_allows_type(const struct model *m, const struct model_cut *cut, uint32_t key, enum model_type type) {
+    uint64_t own = 0, other = 0;
+    for (size_t n = m->of_key[key].count; n--;) {
+        size_t i = m->of_key[key].at[n].number;
+        const struct model_op *a = &m->ops[i];
+        if (KINDS[a->kind].takes_away || a->timestamp <= own) continue;
+        if (KINDS[a->kind].type == type && life(m, cut, i) != GONE) own = a->timestamp;
+        if (KINDS[a->kind].type != type && a->timestamp > other && life(m, cut, i) == LIVES && has_own_timestamp(m, &m->of_key[key], n))
+            other = a->timestamp;
+    }
+    return own >= other;
+}
+
 bool model_allows_string(const struct model *m, const struct model_cut *cut, uint32_t key, int64_t value) {
-    struct known k = known_of(m, cut, key, MODEL_SET, MODEL_INCR, 0);
-    return k.has && is_value(&k, cut, value);
+    return allows(m, known_of(m, cut, key, MODEL_SET, MODEL_INCR, 0), &value);
 }
 
 bool model_allows_set(const struct model *m, const struct model_cut *cut, uint32_t key, uint32_t members) {
@@ -377,8 +440,7 @@ bool model_allows_values(const struct model *m, const struct model_cut *cut, uin
     bool hash = type == MODEL_HASH;
     for (uint32_t f = 0; f < MODEL_FIELDS; f++) {
         struct known k = known_of(m, cut, key, hash ? MODEL_HSET : MODEL_ZADD, hash ? MODEL_HINCR : MODEL_ZINCR, f);
-        bool shown = fields >> f & 1;
-        if (shown ? !k.has || !is_value(&k, cut, values[f]) : k.must) return false;
+        if (!allows(m, k, fields >> f & 1 ? &values[f] : NULL)) return false;
     }
     return fields != 0;
 }
@@ -388,12 +450,12 @@ void model_explain(const struct model *m, const struct model_cut *cut, uint32_t 
         const struct model_op *a = &m->ops[i];
         if ((a->key != key && a->key != MODEL_KEYS) || !in_cut(a, cut)) continue;
         printf("  %s%s key %u field %u value %lld by n%llu/%llx:%llu having seen", (const char *[]){"  ", "? ", "* "}[life(m, cut, i)],
-               KINDS[a->kind].name, a->key, a->field, (long long)a->value, (unsigned long long)a->at.node - 1,
+               a->evicts ? "eviction" : KINDS[a->kind].name, a->key, a->field, (long long)a->value, (unsigned long long)a->at.node - 1,
                (unsigned long long)a->at.incarnation >> 48, (unsigned long long)a->at.counter);
         for (uint32_t k = 0; k < a->had_count; k++)
             if (a->had[k])
                 printf(" n%llu/%llx:%llu", (unsigned long long)m->origins[k].node - 1, (unsigned long long)m->origins[k].incarnation >> 48,
                        (unsigned long long)a->had[k]);
-        printf("\n");
+        printf(", timestamp %llx\n", (unsigned long long)a->timestamp);
     }
 }

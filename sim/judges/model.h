@@ -7,7 +7,7 @@
  *   - All other writes in the cut are there.
  *
  * For example, n0 sets a key, and n1 deletes it before it has seen that SET. Then the key is there on all nodes in the end. If several
- * concurrent SETs are there, clocks choose one of them. The model allows any.
+ * concurrent SETs are there, the one with the latest timestamp wins. Eviction is a DEL that may also remove concurrent writes.
  *
  * A write is "open" if the model allows both that it is there and that it is not. There are two reasons:
  *
@@ -58,6 +58,8 @@ struct model_op {
     struct model_seen at;          /* its replica, and the last counter that it took */
     const struct model_seen *seen; /* the writes that its node had applied before */
     uint32_t seen_count;
+    uint64_t timestamp;
+    bool evicts; /* a DEL by eviction */
     /* Filled in by the model: */
     uint32_t origin;   /* the model's number for this replica */
     uint64_t *had;     /* the same as `seen`, by origin */
@@ -84,12 +86,11 @@ void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_
  * only tell which excuse a read has needed. */
 enum model_rigour {
     MODEL_LENIENT,
-    MODEL_NO_ANY_VALUE,
     MODEL_NO_BEHIND,
     MODEL_NO_FORGETFUL,
     MODEL_NO_LOST_RESET,
     MODEL_NO_OVERWRITTEN,
-    MODEL_NO_EARLIER_SET
+    MODEL_RIGOURS
 };
 
 /* The writes to one shard that a node has applied. */
@@ -106,6 +107,7 @@ struct model_cut {
 struct model_cut model_cut(struct model *m, uint32_t shard, const struct model_seen *seen, uint32_t count);
 void model_cut_fini(struct model_cut *cut);
 bool model_allows_absent(const struct model *m, const struct model_cut *cut, uint32_t key);
+bool model_allows_type(const struct model *m, const struct model_cut *cut, uint32_t key, enum model_type type); /* the one written last */
 bool model_allows_string(const struct model *m, const struct model_cut *cut, uint32_t key, int64_t value);
 /* `members` has one bit for each member that the node shows. */
 bool model_allows_set(const struct model *m, const struct model_cut *cut, uint32_t key, uint32_t members);

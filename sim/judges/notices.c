@@ -109,10 +109,8 @@ static void write_key(struct run *r, struct notices *n, uint32_t index, int64_t 
 
 void notices_act(struct run *r, struct notices *n, uint32_t index, int64_t life_ms) {
     struct rng *rng = world_rng(r->world);
-    /* Events are collected in a variable of the thread, which all nodes share here. A node must not end while it has some there. */
-    if (excuse(EXCUSE_EVENTS_UNJUDGED, r->swarm.ooms || r->swarm.blackouts)) return;
     if (excuse(EXCUSE_TTL_OWN_CLOCK, !knows_the_time(r, index))) return;
-    if (excuse(EXCUSE_EVENTS_UNJUDGED, swarm_limit(&r->swarm, index))) return; /* a read of an evicted value would wait */
+    if (excuse(EXCUSE_EVENTS_UNJUDGED, swarm_limit(&r->swarm, index))) return;
     if (n->last < 3 || rng_percent(rng, 25)) {
         write_key(r, n, index, life_ms);
     } else {
@@ -132,7 +130,10 @@ void notices_judge(struct run *r, struct notices *n, uint32_t index) {
         if (reading->events && late_ms < 0 && !excuse(EXCUSE_CLOCK_TOLERANCE, late_ms >= -2 * CLOCKS_AGREE_MS))
             run_fail(r, index, "a subscriber has heard early that note:%llu has expired", number);
         if (reading->judged || late_ms < PATIENCE_MS) continue;
-        if (!reading->events || !reading->invalidations)
+        char key[32];
+        (void)snprintf(key, sizeof key, "note:%llu", number);
+        bool was_evicted = journal_evicted(journal_key(world_node(r->world, index), 0, key));
+        if ((!reading->events && !was_evicted) || !reading->invalidations)
             run_fail(r, index, "note:%llu expired %lld ms ago, and a %s has not heard of it", number, (long long)late_ms,
                      reading->events ? "tracking client" : "subscriber");
         reading->judged = true;

@@ -61,13 +61,12 @@ static void revoke(struct run *r, uint32_t index, unsigned key, const char *name
     uint32_t shard = node_shard_of(node, bytes_str(name));
     bool exact = is_exact(r, node, shard), final = rng_percent(world_rng(r->world), 40);
     int64_t now_us = world_now_us(r->world), lasts_ms = 1000 + (int64_t)rng_below(world_rng(r->world), rng_percent(world_rng(r->world), 50) ? 3000 : 30000);
-    uint64_t before = shard_own(node->shards[shard]);
     char ms[24];
     snprintf(ms, sizeof ms, "%lld", (long long)lasts_ms);
     if (final) lasts_ms = SIM_FINAL_SECONDS * 1000;
     if (final && !end_key(r, index, name)) return;
     if (!final) client_ask(r, index, 4, (const char *[]){"REVOKE", name, "PX", ms});
-    if (shard_own(node->shards[shard]) == before) return; /* refused, or revoked for longer already */
+    if (!client_wrote(r, 0)) return; /* refused, or revoked for longer already */
     r->revoked[r->revoked_next++ % REVOKED_KEYS] = (struct revoked_key){.key = key, .shard = shard, .by = self_of(node), .exact = exact,
                                                                         .counter = shard_own(node->shards[shard]), .end_us = now_us + lasts_ms * 1000};
     r->counts.revoked++;

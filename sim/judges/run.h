@@ -6,6 +6,7 @@
 #include "net/clients/session.h"
 #include "net/resp/client.h"
 #include "sim/judges/apps.h"
+#include "sim/judges/journal.h"
 #include "sim/judges/model.h"
 #include "sim/judges/editions.h"
 #include "sim/judges/users.h"
@@ -23,6 +24,8 @@
     X(copies, "copies compared with their originals")                                                  \
     X(far_misses, "reads that missed a large value on its way from another region")                    \
     X(missed, "commands that could not be done, because values were evicted")                          \
+    X(waited, "commands that waited for an evicted value or for room")                                 \
+    X(evictions, "keys that eviction deleted")                                                         \
     X(cached, "values that clients of a full cache read")                                              \
     X(hot_keys, "keys that stayed because they were used all the time")                                \
     X(expired, "keys removed because they expired")                                                    \
@@ -123,7 +126,6 @@ struct client {
     struct publisher publisher;
     struct replica_id wait_self; /* the node's replica id when the WAIT was sent */
     uint64_t *wait_marks;        /* by shard: the mutation that peers must have applied; NULL: no WAIT yet */
-    uint64_t wait_others[WORLD_NODES_MAX]; /* by node: its incarnation when the WAIT was sent; 0: it was down */
 };
 
 /* How many mutations a replica has made. No node may claim to have seen more. */
@@ -195,6 +197,8 @@ struct tags {
 #define JOBS_MAX 4096u
 struct jobs {
     uint32_t count;
+    uint32_t removed[2]; /* how often each queue was flushed or evicted; it then gets a new name */
+    uint32_t added[JOBS_MAX]; /* the number of the job's mutation in the journal; 0: it was refused */
     bool delivered[JOBS_MAX];
 };
 
@@ -202,6 +206,7 @@ struct jobs {
 struct traveller {
     char token[100];      /* of the node where it was last; empty: it has not been anywhere */
     uint64_t key;         /* the number of the key that it writes */
+    uint64_t counter;     /* and of the counter that it reads */
     int64_t writes, value; /* how often it has written that, and what is there now; 0: it has deleted the key */
     int64_t count, next_count; /* what it had read of the counter when it took its token, and since */
     bool waits, reads;    /* for this node: for ANNEAL AWAIT, or to read the key that it has deleted */
@@ -217,7 +222,7 @@ struct full {
         int64_t since_us;
         unsigned times;
     } refusals[WORLD_NODES_MAX];
-    bool shown[WORLD_NODES_MAX][2][3][FULL_KEYS]; /* by node, database, shape and number */
+    unsigned fresh_names;
     bool has_hot[3];
 };
 
@@ -228,6 +233,10 @@ struct run {
     struct model *model;
     struct client clients[WORLD_NODES_MAX];
     struct buf whole; /* the command that is being sent */
+    uint32_t attempt; /* journal_count() when that command was last tried */
+    bool refusal_has_cause; /* the last error was MISCONF of a node whose log fails, or OOM of one that is full */
+    int64_t waited_us; /* by all clients, for values and for room */
+    uint32_t first_triple; /* see transaction.c */
     struct issued issued[ORIGINS_MAX];
     uint32_t issued_count;
     struct seen_before {
@@ -287,6 +296,17 @@ bool was_in_doubt(struct bytes reply); /* refused because the disk failed; the c
 bool was_missing(struct bytes reply);  /* not done, because values are evicted on the node */
 bool was_lost(struct bytes reply);     /* no reply, because the node died; the command may have been done */
 struct bytes client_ask(struct run *r, uint32_t index, int argc, const char *const *argv);
+/* Like client_ask, but the client waits for evicted values and for room as long as the default options say. The world runs meanwhile, so
+ * pointers into nodes may be invalid afterwards, unless the command has written or was answered. */
+struct bytes client_await(struct run *r, uint32_t index, int argc, const char *const *argv);
+/* client_await while the run has time for that (--patience), else client_ask. */
+struct bytes client_may_await(struct run *r, uint32_t index, int argc, const char *const *argv);
+/* The last mutation that the last command made to a key, or to any (0). NULL: it made none. */
+const struct mutation *client_wrote(const struct run *r, uint64_t key);
+bool client_evicted(const struct run *r, uint64_t key); /* eviction deleted the key to make room for that command */
+unsigned client_database(const struct run *r, uint32_t index);
+bool client_lacks(struct run *r, uint32_t index, const char *key); /* the node has ghosts of this key of database 0 */
+void client_hurries(struct node *node, struct session *s, struct buf *reply); /* ends a wait for values; inside world_enter */
 /* Lets the node remove expired keys. */
 void client_expires(struct run *r, uint32_t index);
 /* Lets the node make the writes of its own that it makes when a client uses a shard, such as mending an expiry after a merge. */
@@ -308,6 +328,14 @@ void name_key(char *out, size_t size, char space, uint64_t number);
  * if the type is "none". */
 int words_to_read(const char *type, const char *key, const char *argv[5]);
 
+/* removals.c. Keys are in the database that the node's client has selected. */
+void removals_note(struct run *r, const struct node *node, const struct mutation *m);
+uint64_t key_of(const struct run *r, uint32_t index, const char *name); /* for the journal */
+/* The number of the key's last mutation that eviction may have removed; or eviction or a flush. 0: there is none. */
+uint32_t key_evicted(const struct run *r, uint32_t index, const char *name);
+uint32_t key_removed(const struct run *r, uint32_t index, const char *name);
+bool key_may_be_absent(const struct run *r, uint32_t index, const char *name); /* that holds for the last write that the node has */
+
 /* workload.c */
 void client_acts(struct run *r);
 int words_of_any_command(struct rng *rng, char texts[7][32], const char *argv[7]); /* one that the model does not know; returns argc */
@@ -328,10 +356,12 @@ void check_key(struct run *r, uint32_t index, uint32_t key);
 void check_state(struct run *r, uint32_t index); /* checks each shard's counts and context, and that nothing applied was forgotten */
 void levels_act(struct run *r, int64_t op);      /* levels.c: before each command of a client */
 void levels_restarted(struct run *r, uint32_t index);
+void levels_finish(struct run *r);               /* the faults are over: the operator tries the upgrade again */
 void levels_agree(struct run *r);
 void check_ended(struct run *r);                 /* no stream in the object store was closed while its node was a member */
 void check_settled(struct run *r);               /* ends all faults, waits until all nodes agree, and checks what they show */
 void check_comes_back(struct run *r);            /* loses all machines with their disks; the object store must bring everything back */
+void forget_the_dead(struct run *r);             /* as an operator who knows that they will not come back */
 void checks_fini(struct run *r);
 /* A hash of all that a node shows of a key. */
 uint64_t dump_key(struct run *r, uint32_t index, const char *key);
@@ -380,6 +410,7 @@ void jobs_act(struct run *r, uint32_t index); /* adds jobs to a stream, or takes
 void jobs_hear(struct run *r, struct bytes reply); /* a client that waited has got this reply: its jobs are delivered, and stay pending */
 /* All faults are over, and all nodes agree. Takes all jobs that are left, and checks that each has been delivered. False: they are not checked. */
 bool jobs_drain(struct run *r);
+uint32_t jobs_missing(struct run *r); /* writes to the queues that node 0 lacks */
 void jobs_check(struct run *r, uint32_t index); /* all nodes agree again: none may be pending */
 
 /* lifetime.c */

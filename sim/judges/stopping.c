@@ -1,7 +1,6 @@
 /* An operator stops a node as SIGTERM does, while faults go on. The node waits for its peers, and leaves if it has no disk.
  *
- * The promise: if it reports that no write is unconfirmed, other nodes have all that it has written. That is checked in runs where nodes lose their
- * data in no other way. */
+ * The promise: if it reports that no write is unconfirmed, other nodes have applied all that it has written. */
 #include "sim/judges/stopping.h"
 
 #include "gossip/services/parting.h"
@@ -31,18 +30,12 @@ static void leave(void *arg) {
     gossip_leave(node->gossip, node_now(node));
 }
 
-static bool loses_data(const struct swarm *s) {
-    return s->crashes || s->crashes_all || s->ooms || s->blackouts || s->disks_lost || s->rots || s->disk_fails || s->fulls || s->leaves ||
-           s->forgets || s->budget || s->caps || s->copies || s->pods || s->gone_ms < 1000000;
-}
-
 static void check_handed_on(struct run *r, uint32_t index) {
     const struct node *node = world_node(r->world, index);
     for (uint32_t s = 0; s < node->shard_count; s++) {
         uint64_t most = 0;
         for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-            if (excuse(EXCUSE_STOP_UNJUDGED, !world_node(r->world, i))) return; /* its disk may have them */
-            uint64_t has = i == index ? 0 : applied_of(world_node(r->world, i), s, self_of(node));
+            uint64_t has = i == index ? 0 : journal_ever_applied(i, s, self_of(node));
             if (has > most) most = has;
         }
         if (most < shard_own(node->shards[s]))
@@ -69,7 +62,7 @@ void stopping_acts(struct run *r) {
     if (!r->swarm.terms || (int64_t)rng_below(rng, 1000) >= r->swarm.terms) return;
     uint32_t index = (uint32_t)rng_below(rng, world_node_count(r->world));
     if (!world_node(r->world, index) || !wait_for_peers(r, index, &l)) return;
-    if (!l.news.unconfirmed && l.has_peer && !excuse(EXCUSE_STOP_UNJUDGED, loses_data(&r->swarm))) check_handed_on(r, index);
+    if (!l.news.unconfirmed && l.has_peer) check_handed_on(r, index);
     if (!r->swarm.disks) {
         world_gives_up(r->world, index);
         if (!world_enter(r->world, index, leave, l.node)) return;

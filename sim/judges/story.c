@@ -51,13 +51,14 @@ struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
     for (uint32_t i = 0; i < s->count; i++)
         if (deed_is_at(r, s, &s->deeds[i], index)) v.here |= deed_bit(i);
     if (!s->excused && far_value_was_lost(r, index, s->key)) s->excused = EXCUSE_FAR_VALUE_LOST;
-    v.informed = !s->excused && v.here == deed_bit(s->count) - 1;
+    v.evicted = swarm_deletes(&r->swarm) && journal_evicted(journal_key(node, 0, s->key));
+    v.informed = !s->excused && !v.evicted && v.here == deed_bit(s->count) - 1;
     return v;
 }
 
 bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *out) {
     char text[24];
-    if (!world_node(r->world, index) || excuse(EXCUSE_TTL_OWN_CLOCK, !knows_the_time(r, index))) return false;
+    if (s->is_replaced || !world_node(r->world, index) || excuse(EXCUSE_TTL_OWN_CLOCK, !knows_the_time(r, index))) return false;
     bool of_field = s->app == APP_FIELD;
     const char *words[] = {of_field ? "HPEXPIRETIME" : "PEXPIRETIME", s->key, "FIELDS", "1", STORY_FIELD};
     struct bytes reply = client_ask(r, index, of_field ? 5 : 2, words);
@@ -66,6 +67,7 @@ bool visit_begin(struct run *r, uint32_t index, struct story *s, struct visit *o
     *out = visit_of(r, index, s);
     excuse(s->excused, s->excused && out->here == deed_bit(s->count) - 1);
     out->until_ms = until_ms == -2 ? ABSENT : until_ms == -1 ? NEVER : until_ms;
+    if (out->evicted && out->until_ms == ABSENT) s->closed = true;
     return true;
 }
 
@@ -75,10 +77,9 @@ bool visit_is_after(const struct visit *v, int64_t until_ms) {
 
 /* A node takes writes whatever happens to the others. Only its own disk or memory, or a value that it lacks, is a reason not to. */
 static bool may_refuse(const struct visit *v, struct bytes reply) {
-    const struct swarm *s = &v->r->swarm;
-    if (was_missing(reply) && far_value_is_coming(v->r, v->index, v->story->key)) return true;
-    return was_lost(reply) || excuse(EXCUSE_APP_REFUSED_DISK, s->disks && (s->fulls || s->disk_fails)) ||
-           excuse(EXCUSE_APP_REFUSED_MEMORY, swarm_limit(s, v->index) || (s->rooms && was_missing(reply)));
+    if (!world_node(v->r->world, v->index)) return true;
+    if (was_missing(reply)) return far_value_is_coming(v->r, v->index, v->story->key) || client_lacks(v->r, v->index, v->story->key);
+    return v->r->refusal_has_cause;
 }
 
 bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms) {
@@ -86,15 +87,16 @@ bool visit_wrote(const struct visit *v, enum deed_kind kind, int64_t until_ms) {
     struct story *s = v->story;
     const struct node *node = v->node;
     uint64_t own = shard_own(node->shards[s->shard]);
-    if (own == v->own) return false;
-    if (s->count == DEEDS_MAX) { /* only a flush comes so late */
-        s->excused = EXCUSE_APP_HISTORY_UNKNOWN;
-        return true;
-    }
+    uint64_t key = journal_key(node, 0, s->key), saw = v->here;
+    if (own == v->own || !client_wrote(r, kind == DEED_DELETE ? 0 : key)) return false;
+    if (kind == DEED_CHANGE && client_evicted(r, key)) s->is_replaced = s->closed = true;
+    /* Only flushes come so late. One that removes nothing new is left out, and the last place stands for all further ones. */
+    if (s->count >= DEEDS_MAX - 5 && !(saw & ~deeds_of(s, DEED_DELETE) & ~seen_by(s, deeds_of(s, DEED_DELETE)))) return true;
+    if (s->count == DEEDS_MAX + FLUSHES_MAX) saw |= s->deeds[--s->count].saw;
     s->deeds[s->count++] = (struct deed){.kind = kind,
                                          .until_ms = until_ms,
                                          .at_ms = world_time_ms(r->world),
-                                         .saw = v->here,
+                                         .saw = saw,
                                          .node = v->index,
                                          .by = self_of(node),
                                          .counter = own};
@@ -105,7 +107,6 @@ void visit_did(const struct visit *v, enum deed_kind kind, int64_t until_ms, str
     bool refused = reply.data[0] == '-', wrote = visit_wrote(v, kind, until_ms);
     if (refused && !may_refuse(v, reply))
         run_fail(v->r, v->index, "a write to %s was refused: %.*s", v->story->key, (int)reply.len, reply.data);
-    if (refused && wrote) v->story->excused = EXCUSE_APP_HISTORY_UNKNOWN; /* it may have been done in part */
     v->r->app_counts.taken += wrote && !refused;
 }
 

@@ -7,6 +7,7 @@
 
 #include "sim/judges/run.h"
 
+#define FLUSHES_MAX 3u /* that a full story has room for */
 #define DEEDS_MAX 60u /* sets of deeds are bits, and a counter adds up one bit for each */
 #define NEVER INT64_MAX
 #define ABSENT INT64_MIN
@@ -43,10 +44,11 @@ struct story {
     int64_t life_ms;
     /* The manual allows that something of the key is lost. It must still end, but need not be there before. */
     enum excuse excused;
+    bool is_replaced; /* eviction deleted the key between a read and a write, which made another key of that name */
     bool closed;      /* its clients have gone */
     bool was_overdue; /* a node showed it while another one only knew of an expiry that had passed */
     uint32_t count;
-    struct deed deeds[DEEDS_MAX];
+    struct deed deeds[DEEDS_MAX + FLUSHES_MAX];
 };
 
 /* A client's visit to a key on one node. No time passes meanwhile. */
@@ -57,6 +59,7 @@ struct visit {
     struct story *story;
     uint64_t here;    /* the deeds that the node has applied */
     bool informed;    /* these are all, and the story is not excused */
+    bool evicted;     /* eviction has deleted the key on some node */
     bool healed;      /* all faults are over, and all nodes agree */
     int64_t now_ms;   /* the node's time */
     int64_t from_ms;  /* the time from which it counts a time to live */

@@ -11,6 +11,7 @@
 #include "sim/judges/run.h"
 
 #define KEYS 8u
+#define NO_TAG 2u /* of a value that has made its key anew, just after eviction deleted that */
 #define TOLERANCE_US 50000 /* nodes leave their time as it is while it is wrong by a few milliseconds */
 
 enum shape { STRING, SET, LIST, HASH };
@@ -80,7 +81,7 @@ static struct bytes add(struct run *r, uint32_t index, enum shape shape, const c
 static bool is_tagged(struct run *r, uint32_t index, unsigned key, const char *name) {
     char text[32];
     for (struct bytes reply = read_whole(r, index, key); next_text(&reply, text, sizeof text);)
-        if (atoi(text)) return true;
+        if (atoi(text) && r->tags.values[atoi(text)].tag != NO_TAG) return true;
     return world_node(r->world, index) && add(r, index, shape_of(key), name, "0").data[0] == ':' &&
            bytes_equal(client_ask(r, index, 3, (const char *[]){"TAG", name, TAGS[tag_of(key)]}), bytes_str(":1\r\n"));
 }
@@ -92,7 +93,8 @@ static void write_value(struct run *r, uint32_t index, unsigned key, const char 
     snprintf(value, sizeof value, "%u", r->tags.value_count);
     struct bytes reply = shape_of(key) == STRING ? client_ask(r, index, 5, (const char *[]){"SET", name, value, "TAG", TAGS[tag_of(key)]})
                                                  : add(r, index, shape_of(key), name, value);
-    if (reply.data[0] == '-' || excuse(EXCUSE_TAGGED_WRITE_UNREAD, r->swarm.rooms) || !(reply = read_whole(r, index, key)).len) return;
+    if (shape_of(key) != STRING && client_evicted(r, key_of(r, index, name))) r->tags.values[r->tags.value_count].tag = NO_TAG;
+    if (reply.data[0] == '-' || !(reply = read_whole(r, index, key)).len) return;
     while (next_text(&reply, text, sizeof text))
         if (!strcmp(text, value)) return;
     run_fail(r, index, "%s does not show %s, which was written just now", name, value);

@@ -23,7 +23,7 @@ struct triple {
 
 static struct triple pick_triple(struct run *r) {
     struct triple t;
-    unsigned number = (unsigned)rng_below(world_rng(r->world), TRIPLES);
+    unsigned number = r->first_triple + (unsigned)rng_below(world_rng(r->world), TRIPLES);
     snprintf(t.string, sizeof t.string, "{x%u}s", number);
     snprintf(t.hash, sizeof t.hash, "{x%u}h", number);
     snprintf(t.sorted, sizeof t.sorted, "{x%u}z", number);
@@ -67,6 +67,10 @@ static bool read_triple(struct run *r, uint32_t index, struct bytes reply, const
         if (missing) rest = bytes_of(at + 5, rest.len - 5);
         else next_text(&rest, texts[i], sizeof texts[i]);
         at = (const char *)rest.data;
+    }
+    if (key_evicted(r, index, t->string) || key_evicted(r, index, t->hash) || key_evicted(r, index, t->sorted)) {
+        r->first_triple++; /* eviction deletes single keys, so clients go on to new triples */
+        return false;
     }
     bool has_lost = (strcmp(texts[0], texts[2]) != 0 && far_value_was_lost(r, index, t->string)) ||
                     (strcmp(texts[1], texts[2]) != 0 && far_value_was_lost(r, index, t->hash));

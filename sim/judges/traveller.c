@@ -15,12 +15,18 @@
 
 #define PATIENCE 6 /* answers of 0 in a row */
 
-static void begin_anew(struct traveller *t) { *t = (struct traveller){.key = t->key + 1}; }
+static void begin_anew(struct traveller *t) { *t = (struct traveller){.key = t->key + 1, .counter = t->counter}; }
 
-/* Nothing is known of what was deleted or damaged. */
-static bool is_strict(const struct run *r) {
-    return !excuse(EXCUSE_RUN_WITH_FLUSH, r->swarm.flushes) && !excuse(EXCUSE_TOKEN_WITH_EVICTION, r->swarm.rooms) &&
-           !excuse(EXCUSE_BIT_FLIP, r->swarm.rots);
+/* Nothing is known of what was damaged. */
+static bool is_strict(const struct run *r) { return !excuse(EXCUSE_BIT_FLIP, r->swarm.rots); }
+
+/* A counter that was flushed or evicted gives way to a new one. */
+static const char *counter_name(struct run *r, uint32_t index, char name[24]) {
+    struct traveller *t = &r->traveller;
+    for (;; t->counter++, t->count = t->next_count = 0) {
+        name_key(name, 24, 'c', t->counter);
+        if (!key_removed(r, index, name)) return name;
+    }
 }
 
 static void let_ask(struct run *r, uint32_t index, bool asks) {
@@ -45,10 +51,11 @@ static bool read_number(struct run *r, uint32_t index, const char *key, int64_t 
 static void check(struct run *r, uint32_t index, const char *key) {
     struct traveller *t = &r->traveller;
     int64_t value, count;
+    char name[24];
     if (!read_number(r, index, key, &value)) return;
-    if (value != t->value && (value || (is_strict(r) && !far_value_was_lost(r, index, key))))
+    if (value != t->value && (value || (!key_may_be_absent(r, index, key) && is_strict(r) && !far_value_was_lost(r, index, key))))
         run_fail(r, index, "ANNEAL AWAIT answered 1, and %s is %lld, not %lld as its client left it", key, (long long)value, (long long)t->value);
-    if (!read_number(r, index, "travels", &count)) return;
+    if (!read_number(r, index, counter_name(r, index, name), &count) || key_removed(r, index, name)) return;
     if (count < t->count && is_strict(r))
         run_fail(r, index, "ANNEAL AWAIT answered 1, and a counter is %lld after its client had read %lld", (long long)count, (long long)t->count);
     t->next_count = count;
@@ -116,7 +123,7 @@ void traveller_acts(struct run *r, uint32_t index) {
     struct rng *rng = world_rng(r->world);
     char key[24], timeout[16];
     if (rng_percent(rng, 30)) {
-        client_ask(r, index, 2, (const char *[]){"INCR", "travels"});
+        client_ask(r, index, 2, (const char *[]){"INCR", counter_name(r, index, key)});
         return;
     }
     if (!r->clients[t->at].travels) t->waits = t->reads = false; /* that node has died */

@@ -17,12 +17,23 @@ static void put_texts(struct node *node, int argc, const char *const *words, str
     buf_fini(&reply);
 }
 
+/* On a node with a limit, a read would count as a use of the key. */
+static void put_presence(struct run *r, uint32_t index, struct buf *out) {
+    struct node *node = world_node(r->world, index);
+    struct key_ref ref;
+    struct shard *shard = node->shards[node_locate(node, bytes_str(r->watch), &ref)];
+    shard_lock(shard);
+    buf_printf(out, " %s%s", shard_peek(shard, ref, node_now(node).wall_ms) ? "there" : "none", shard_has_ghosts(shard, ref.hash) ? ", ghosts" : "");
+    shard_unlock(shard);
+}
+
 void watch(struct run *r, uint32_t index, const struct gossip_event *event) {
     static const char *const kinds[] = {"tick", "frame", "up", "down", "sent"};
     struct node *node = world_node(r->world, index);
     struct model_seen seen[ORIGINS_MAX];
     struct buf line = {0};
-    put_texts(node, 2, (const char *[]){"TYPE", r->watch}, &line);
+    if (swarm_limit(&r->swarm, index)) put_presence(r, index, &line);
+    else put_texts(node, 2, (const char *[]){"TYPE", r->watch}, &line);
     char type[16] = "";
     const char *argv[5];
     if (line.len) snprintf(type, sizeof type, "%.*s", (int)line.len - 1, (char *)line.data + 1);

@@ -65,12 +65,10 @@ static enum model_kind pick_kind(struct run *r, uint32_t key) {
 }
 
 /* A write that was done must have taken a dot. Without one, a concurrent removal would delete what it wrote. A write that was refused
- * must not have taken any. But in runs with tags, a purged key is removed when it is read back from an SSD, which takes a dot as well. */
+ * must not have taken any. */
 static void judge_dot(struct run *r, uint32_t index, const struct model_op *op, struct bytes reply, bool took) {
     bool wrote = model_takes_away(op->kind) ? reply.data[1] != '0' : true;
-    bool may_clear = r->swarm.tags && world_node(r->world, index) && world_node(r->world, index)->tier;
-    if (reply.data[0] == '-' && took && !was_lost(reply) && !excuse(EXCUSE_MISCONF_WROTE, was_in_doubt(reply)) &&
-        !excuse(EXCUSE_REFUSED_TOOK_DOT, may_clear))
+    if (reply.data[0] == '-' && took && !was_lost(reply) && !excuse(EXCUSE_MISCONF_WROTE, was_in_doubt(reply)))
         run_fail(r, index, "%s was refused and took a dot", MODEL_COMMANDS[op->kind]);
     if (reply.data[0] != '-' && wrote && !took) run_fail(r, index, "%s was done and took no dot", MODEL_COMMANDS[op->kind]);
 }
@@ -104,14 +102,16 @@ static void model_write(struct run *r, uint32_t index) {
 
     struct model_seen seen[ORIGINS_MAX];
     op.shard = node_shard_of(node, bytes_str(key));
-    uint32_t count = vector_of(node, op.shard, seen);
-    uint64_t before = shard_own(node->shards[op.shard]);
-    struct bytes reply = client_ask(r, index, argc, argv);
-    judge_dot(r, index, &op, reply, shard_own(node->shards[op.shard]) != before);
-    bool wrote = shard_own(node->shards[op.shard]) != before;
-    r->counts.in_doubt += was_in_doubt(reply) && wrote;
-    r->counts.unanswered += was_lost(reply) && wrote;
-    if (reply.data[0] != '-' || was_in_doubt(reply) || was_lost(reply)) record_op(r, node, op, before, shard_own(node->shards[op.shard]), seen, count);
+    uint64_t hash = key_of(r, index, key);
+    struct bytes reply = client_may_await(r, index, argc, argv);
+    const struct mutation *wrote = client_wrote(r, hash);
+    judge_dot(r, index, &op, reply, wrote);
+    if (!wrote) return;
+    r->counts.in_doubt += was_in_doubt(reply);
+    r->counts.unanswered += was_lost(reply);
+    op.timestamp = wrote->timestamp;
+    if (!was_lost(reply) && (int64_t)(op.timestamp >> 16) < node_now(node).wall_ms) run_fail(r, index, "%s has a timestamp from the past", argv[0]);
+    record_op(r, node, op, 0, wrote->counter, seen, vector_of(node, op.shard, seen));
 }
 
 /* The keys of the model that the node shows, as bits. */
@@ -121,7 +121,8 @@ static uint32_t shown_keys(struct run *r, uint32_t index) {
     r->checking = true;
     for (uint32_t i = 0; i < r->swarm.keys; i++) {
         name_key(key, sizeof key, 'm', i);
-        shown |= (uint32_t)(client_ask(r, index, 2, (const char *[]){"EXISTS", key}).data[1] == '1') << i;
+        bool is_evicted = world_node(r->world, index) && client_lacks(r, index, key);
+        shown |= (uint32_t)(client_ask(r, index, 2, (const char *[]){"EXISTS", key}).data[1] == '1' || is_evicted) << i;
     }
     r->checking = false;
     return shown;
@@ -183,6 +184,7 @@ static void flush_some(struct run *r, uint32_t index) {
     if (!world_node(r->world, index)) return;
     apps_flush_begins(r, index);
     flush(r, index, one ? "FLUSHDB" : "FLUSHALL", shown);
+    if (client_wrote(r, 0)) journal_note_flush(world_process(r->world, index), !one);
     apps_flush_ends(r);
 }
 
@@ -296,26 +298,25 @@ int words_of_any_command(struct rng *rng, char texts[7][32], const char *argv[7]
     return fill_in(rng, &tables[table].forms[rng_below(rng, tables[table].count)], texts, argv);
 }
 
-static uint64_t own_mutations(const struct node *node) {
-    uint64_t sum = 0;
-    for (uint32_t s = 0; s < node->shard_count; s++) sum += shard_own(node->shards[s]);
-    return sum;
+/* A node with a limit also tidies up other keys while it makes room for a command. */
+static bool has_written(struct run *r, uint32_t index, int argc, const char *const *argv) {
+    for (int i = 1; i < argc; i++)
+        if (client_wrote(r, swarm_limit(&r->swarm, index) ? key_of(r, index, argv[i]) : 0)) return true;
+    return false;
 }
 
 static void other_write(struct run *r, uint32_t index, const struct other *form) {
-    const struct node *node = world_node(r->world, index);
     char texts[7][32];
     const char *argv[7];
     int argc = fill_in(world_rng(r->world), form, texts, argv);
     bool copies = form->flags & COPIES;
-    uint64_t from = copies ? dump_key(r, index, argv[1]) : 0, before = own_mutations(node);
-    struct bytes reply = client_ask(r, index, argc, argv);
+    uint64_t from = copies ? dump_key(r, index, argv[1]) : 0;
+    struct bytes reply = (copies ? client_ask : client_may_await)(r, index, argc, argv);
     bool nothing = reply.data[0] == ':' ? reply.data[1] == '0' : reply.data[0] == '$' ? reply.data[1] == '-' : reply.data[0] == '*' && reply.data[1] <= '0';
     bool refused = reply.data[0] == '-' || (form->flags & IF && nothing);
     r->counts.unmodelled++;
     r->counts.refused += refused;
-    if ((refused || copies) && excuse(EXCUSE_FULL_UNJUDGED, r->swarm.caps)) return; /* the node may have deleted any key to make room */
-    if (refused && !was_lost(reply) && own_mutations(node) != before && !excuse(EXCUSE_MISCONF_WROTE, was_in_doubt(reply)))
+    if (refused && !was_lost(reply) && has_written(r, index, argc, argv) && !excuse(EXCUSE_MISCONF_WROTE, was_in_doubt(reply)))
         run_fail(r, index, "%s %s was refused and wrote", argv[0], argv[1]);
     if (refused || !copies) return;
     r->counts.copies++;
@@ -407,8 +408,6 @@ void client_acts(struct run *r) {
     if (s->revokes || rng_percent(rng, 6)) client_expires(r, index);
     client_touches(r, index);
     if (!world_node(r->world, index)) return;
-    /* Likewise, a full node makes room before a write, and removes tags whose values are gone. */
-    if (s->rooms && s->tags) client_ask(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"});
     if (rng_percent(rng, 2)) check_state(r, index);
     if (s->users) users_tick(r, index);
     if (s->users && rng_percent(rng, (unsigned)s->users)) users_act(r, index);

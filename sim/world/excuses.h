@@ -6,29 +6,20 @@
 #include <stdbool.h>
 
 #define EXCUSES(X)                                                                                                                         \
-    X(ANY_SET_WINS)                                                                                                                        \
     X(OVERWRITTEN_MISSING)                                                                                                                 \
     X(RESET_LOST)                                                                                                                          \
     X(RESET_FORGOTTEN)                                                                                                                     \
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
-    X(COUNTER_ANY_VALUE)                                                                                                                   \
     X(NODES_DIFFER_BRIEFLY)                                                                                                                \
     X(MISCONF_WROTE)                                                                                                                       \
-    X(REFUSED_TOOK_DOT)                                                                                                                    \
-    X(RUN_WITH_FLUSH)                                                                                                                      \
     X(RENAME_WITH_FLUSH)                                                                                                                   \
-    X(STRING_WRONG_CLOCK)                                                                                                                  \
-    X(WAIT_RESTARTED_PEER)                                                                                                                 \
     X(WAIT_COUNTS_TWICE)                                                                                                                   \
-    X(TOKEN_WITH_EVICTION)                                                                                                                 \
     X(MESSAGE_LOST)                                                                                                                        \
-    X(JOB_LOST)                                                                                                                            \
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \
     X(LOG_DISCARDED)                                                                                                                       \
     X(STORE_LISTS_LATE)                                                                                                                    \
     X(RESTORE_DIFFERS)                                                                                                                     \
-    X(STOP_UNJUDGED)                                                                                                                       \
     X(LEVEL_FALLS)                                                                                                                         \
     X(GONE_FOR_NEWCOMER)                                                                                                                   \
     X(GONE_FOR_MEMORY)                                                                                                                     \
@@ -41,8 +32,6 @@
     X(FAR_VALUE_LOST)                                                                                                                      \
     X(LIMIT_PUT_OFF)                                                                                                                       \
     X(BUDGET_NOT_DRAWN)                                                                                                                    \
-    X(FULL_UNJUDGED)                                                                                                                       \
-    X(FULL_UNKNOWN_DOTS)                                                                                                                   \
     X(FULL_PARTIAL_KEY)                                                                                                                    \
     X(PAGE_UNJUDGED)                                                                                                                       \
     X(OOM_BRIEF)                                                                                                                           \
@@ -55,9 +44,6 @@
     X(TTL_NO_MAJORITY)                                                                                                                     \
     X(APP_WRITE_LOST)                                                                                                                      \
     X(APP_WRITER_GONE)                                                                                                                     \
-    X(APP_HISTORY_UNKNOWN)                                                                                                                 \
-    X(APP_REFUSED_DISK)                                                                                                                    \
-    X(APP_REFUSED_MEMORY)                                                                                                                  \
     X(APP_AFTER_DEL)                                                                                                                       \
     X(APP_EARLIEST_EXPIRY)                                                                                                                 \
     X(SESSION_OUTLIVES)                                                                                                                    \
@@ -65,7 +51,6 @@
     X(SET_LOST_TO_DELETED)                                                                                                                 \
     X(FIELD_BACK)                                                                                                                          \
     X(FIELD_OUTLIVES)                                                                                                                      \
-    X(FIELD_NOT_FREED)                                                                                                                     \
     X(SWEEP_MEMBER_AWAY)                                                                                                                   \
     X(SWEEP_LATE_STORE)                                                                                                                    \
     X(EVENTS_UNJUDGED)                                                                                                                     \
@@ -74,7 +59,6 @@
     X(REVOKE_REPLACED)                                                                                                                     \
     X(PURGE_WRONG_CLOCK)                                                                                                                   \
     X(PURGE_REPLACED)                                                                                                                      \
-    X(TAGGED_WRITE_UNREAD)                                                                                                                 \
     X(LOCK_WRONG_CLOCK)                                                                                                                    \
     X(VOTER_LOG_FLIP)                                                                                                                      \
     X(RECOVERY_TWO_LEADERS)                                                                                                                \

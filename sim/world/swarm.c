@@ -1,6 +1,7 @@
 #include "sim/world/swarm.h"
 
 #include "core/rng.h"
+#include "gossip/gossip.h"
 #include "sim/world/excuses.h"
 
 const struct swarm_field swarm_table[] = {
@@ -313,28 +314,53 @@ static void pick_apps(uint64_t seed, struct swarm *s) {
     s->apps = rng_percent(&rng, APPS_PERCENT) ? 20 + upto(&rng, 60) : 0;
 }
 
-/* Values that are evicted on some nodes are lost with the memory of the others. What a node shows of keys whose values it has evicted depends on
- * the moment, so the checks that need a reply at once are left out. A node that knows only dead members takes itself for cut off: it deletes for
- * good what does not fit, and the model does not know. */
+/* No node ends or is given up, so eviction must lose no key. A node that knows only dead members would take itself for cut off. */
 static void keep_values(struct swarm *s) {
     s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->disks_lost = s->pods = s->dead = s->late = s->terms = 0;
-    s->lives = s->transactions = s->caches = s->ssd_rots = 0;
-    if (s->revokes) s->skew_ms = s->jumps = s->drift = 0; /* without `lives`, all clocks would be wrong */
+    s->ssd_rots = 0;
     s->gone_ms = INT64_C(86400000);
 }
 
-/* Eviction deletes keys that the model and most judges would miss. A member that never comes back might have the values of any ghost, so all do.
- * At the first format level, no key is found to be lost. */
-static void expect_deletes(struct swarm *s) {
-    s->lives = s->transactions = s->caches = s->apps = s->revokes = s->tags = s->jobs = s->travels = s->databases = s->waits = 0;
-    s->rooms = s->pods = s->dead = s->ooms = s->rots = s->upgrade = s->terms = 0;
-    s->others = 100;
+static void pick_eviction(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0xe71c7);
+    s->strands = rng_percent(&rng, 60);
+    s->policy = maybe(&rng, 50, 7);
+    s->patience = 10 + upto(&rng, 40);
+    s->fresh = maybe(&rng, 50, 100);
+    if (s->rooms && s->strands && rng_percent(&rng, 70)) s->rooms += 8000, s->pages += 20;
+    if (s->caps && rng_percent(&rng, 50)) s->pages /= 2;
+    if (s->caps && rng_percent(&rng, 20) && given->caps == SWARM_UNSET) s->rooms = s->caps, s->caps += s->caps / 2;
+}
+
+/* The tables of 256 shards alone would fill a node with a limit. */
+static void shape_defaults(struct swarm *s) {
+    const struct gossip_config usual = {GOSSIP_CONFIG_DEFAULT};
+    if (!s->rooms && !s->caps) s->shards = 256;
+    s->log_bytes = (64 << 20) / s->shards;
+    s->heartbeat_ms = usual.heartbeat_ms;
+    s->gone_ms = usual.gone_ms;
+    s->batch_us = usual.batch_us;
+    s->piece_bytes = (int64_t)usual.piece_bytes;
+    s->replaced_ms = usual.replaced_ms;
+    s->retire_ms = usual.retire.after_ms;
+    s->rewrite_bytes = 64 << 20;
+    s->segment_ms = 500;
+    s->defaults = s->writers = s->sync = s->strands = 1;
+    s->large = s->budget = 0;
+}
+
+static void pick_defaults(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0xdefa);
+    bool is_drawn = rng_percent(&rng, s->rooms || s->caps ? 20 : 2) && given->nodes == SWARM_UNSET && given->groups <= 0;
+    if (given->defaults != SWARM_UNSET ? given->defaults : is_drawn) shape_defaults(s);
 }
 
 /* Nothing goes wrong, so keys that are used all the time must stay. */
 static void shape_calm(struct swarm *s) {
     s->cuts = s->crashes = s->crashes_all = s->stops = s->slows = s->leaves = s->forgets = s->loss = s->corrupts = s->flushes = 0;
-    s->late = s->upgrade = s->regions = s->disks = s->big = s->names = 0;
+    s->late = s->upgrade = s->regions = s->disks = s->big = s->names = s->ooms = s->terms = s->dead = s->databases = 0;
     s->latency_us = 500;
     s->pause_us = 100000;
 }
@@ -602,10 +628,13 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     else if (shape < 15) shape_late_deltas(out);
     else if (shape < 45 && (given->caps != SWARM_UNSET ? given->caps : out->caps)) shape_calm(out);
     if (given->rooms > 0) out->caps = 0;
+    if (given->caps > 0) out->rooms = 0;
+    if (given->nodes == SWARM_UNSET && given->groups <= 0) pick_eviction(seed, given, out);
     pick_voters(seed, given, out);
     out->groups = out->plans = out->ambushes = out->measures = 0;
     if (given->groups > 0) pick_groups(seed, given->groups, out);
     pick_ssds(seed, given, out);
+    pick_defaults(seed, given, out);
     pick_links(seed, given, out);
     if (given->groups > 0 && given->measures > 0) shape_measured(out);
     take_given(given, out);
@@ -615,17 +644,16 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->groups) out->voters = out->caps = out->misfits = out->copies = 0;
     if (out->groups && out->ssds) out->rooms = 0;
     if (out->voters) expect_voters(out);
-    if (out->caps) expect_deletes(out);
-    if (out->caps) out->patches = 0; /* a key may be deleted between a read and the change of what was read */
+    if (out->caps) out->strands = 1;
     excuse(EXCUSE_USER_CHANGE_TORN, out->users && !out->rooms && (out->ooms || ((out->disks || out->voters) && (out->blackouts || out->rots))));
     if (out->users) out->ooms = out->blackouts = out->rots = 0; /* they may leave a part of a change, of which nothing is promised */
-    if (out->budget && excuse(EXCUSE_BUDGET_NOT_DRAWN, out->apps || out->rooms)) out->budget = 0; /* expired keys would be removed early, and members be given up */
+    if (out->budget && excuse(EXCUSE_BUDGET_NOT_DRAWN, out->apps || (out->rooms && !out->strands))) out->budget = 0; /* expired keys would be removed early, and members be given up */
     if (!out->apps) out->fields = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
     if (out->apps) out->upgrade = 0; /* the promises of lifetimes hold only for writes of the highest format level */
-    if (out->rooms) keep_values(out);
-    if (out->apps && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
+    if (out->rooms && !out->strands) keep_values(out);
+    if ((out->apps || (out->rooms && out->revokes)) && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
     if (!out->disks && !out->voters) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
     if (!out->stores) out->store_fails = out->store_outs = out->list_lag_ms = 0;
     if (!out->stores && !out->voters) out->disks_lost = 0;

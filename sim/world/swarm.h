@@ -96,9 +96,9 @@
     X(far_us, 0, 10000000, "time that a frame takes between the two regions that are the farthest apart")                           \
     X(dead, 0, 1000, "dead members that the first node knows when it starts")                                                       \
     X(pods, 0, 100, "percent of restarts with a new id and address, without disk and store")                                        \
-    X(rooms, 0, 1 << 30, "maxmemory of all nodes but the large ones; they evict values. No node then loses its memory. 0: no limit")       \
+    X(rooms, 0, 1 << 30, "maxmemory of all nodes but the large ones; they evict values. 0: no limit")       \
     X(larges, 1, 9, "the first so many nodes have no limit in such a run")                                                                 \
-    X(caps, 0, 1 << 30, "maxmemory of all nodes; they delete keys, so only the checks that expect that are made. 0: no limit")             \
+    X(caps, 0, 1 << 30, "maxmemory of all nodes, with --rooms of the large ones; they delete keys. 0: no limit")             \
     X(pages, 0, 100, "percent of commands of clients of a full cache")                                                                     \
     X(budget, 0, 1 << 30, "the least budget for bookkeeping of nodes without a limit; 0: the usual one")                                   \
     X(apps, 0, 100, "percent of commands of applications: sessions, rate limiters, settings; then at most one clock is wrong")      \
@@ -151,6 +151,11 @@
     X(small_bytes, 0, 1 << 30, "with --load, maxmemory of the last node; 0: no limit")                                              \
     X(cut_ms, 0, 3600000, "with --load, the last region is cut off once for this time")                                             \
     X(cut_breaks, 0, 1, "1: its connections break; 0: they lose all frames")                                                        \
+    X(strands, 0, 1, "with --rooms, 1: small nodes may lose the large ones, and then delete keys; 0: no node ends")                 \
+    X(policy, 0, 7, "1 to 4: volatile-lru, -lfu, -random, -ttl; 5 to 7: allkeys-lru, -lfu, -random; 0: by seed and node")           \
+    X(patience, 0, 100, "percent of the time that clients may spend waiting for evicted values and for room")                       \
+    X(fresh, 0, 100, "percent of the counters of a full cache that have a new name")                                                \
+    X(defaults, 0, 1, "1: nodes have the default options of the server")                                                            \
     X(measures, 0, 1, "1: a run with groups or --load has the server's settings and only the given faults, and prints figures")
 
 struct swarm {
@@ -166,7 +171,10 @@ static inline uint32_t swarm_region(const struct swarm *s, uint32_t index) { ret
 /* The one-way delay between the regions of two nodes. */
 int64_t swarm_far_us(const struct swarm *s, uint32_t a, uint32_t b);
 /* The maxmemory of a node; 0: it has none. */
-static inline int64_t swarm_limit(const struct swarm *s, uint32_t index) { return s->caps ? s->caps : index >= s->larges ? s->rooms : 0; }
+static inline int64_t swarm_limit(const struct swarm *s, uint32_t index) { return s->rooms && index >= s->larges ? s->rooms : s->caps; }
+/* Eviction may have to delete keys. */
+static inline bool swarm_deletes(const struct swarm *s) { return s->caps || (s->rooms && s->strands); }
+static inline bool swarm_is_volatile(const struct swarm *s) { return s->policy >= 1 && s->policy <= 4; }
 /* Makes all settings SWARM_UNSET. */
 void swarm_unset(struct swarm *s);
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "net/clients/events.h"
 #include "net/mesh.h"
 #include "sim/world/world_state.h"
 
@@ -103,6 +104,8 @@ static void remember_past(struct sim_node *n) {
 static bool runs(struct sim_node *n, uint64_t *ends, void (*code)(void *arg), void *arg) {
     if (n->memory) memory_spare(n->memory, n->only && n->only != ends);
     if (memory_run(n->memory, code, arg)) return true;
+    n->world->deaths++;
+    events_take(); /* they are in a variable of the thread, which all nodes share here */
     bool dark = node_is_dark(n);
     ++*(dark ? &n->world->stats.blackouts : ends);
     if (n->world->verbose && dark) printf("%10lld n%u ends during a disk operation%s\n", (long long)n->world->now_us, n->index, n->dark_power ? ", with its machine" : "");
@@ -144,8 +147,8 @@ static void start(void *arg) {
     n->node = node_new(s->config);
     ssd_open(n);
     const struct swarm *swarm = n->world->swarm; /* with a store, the large nodes may still load, and in the end all must hold what it has */
-    bool is_limited_later = swarm->groups || (swarm->stores && (swarm->rooms || !n->world->hostile));
-    if (!is_limited_later && swarm_limit(n->world->swarm, n->index)) room_set(n->node, (uint64_t)swarm_limit(n->world->swarm, n->index), ROOM_ALLKEYS_LRU);
+    bool is_limited_later = swarm->groups || (n->world->now_us && !n->world->hostile) || (swarm->stores && ((swarm->rooms && !swarm->strands) || !n->world->hostile));
+    if (!is_limited_later && swarm_limit(n->world->swarm, n->index)) room_set(n->node, (uint64_t)swarm_limit(n->world->swarm, n->index), swarm->policy ? (enum room_policy)(swarm->policy - 1) : ROOM_ALLKEYS_LRU);
     if (n->world->swarm->budget) n->node->budget.least_bytes = (uint64_t)n->world->swarm->budget;
     name_is_asked(n);
     remember_past(n);
@@ -205,8 +208,9 @@ struct node_config node_config_of(struct sim_node *n) {
     config.gossip.flushed_by_writers = s->writers;
     config.gossip.heartbeat_ms = s->heartbeat_ms;
     config.gossip.suspect_ms = s->heartbeat_ms * 7 / 2;
-    config.gossip.away_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 3 / 2;
-    config.gossip.down_ms = s->rooms ? s->gone_ms / 2 : s->heartbeat_ms * 10; /* a node that is cut off for long deletes keys to make room */
+    bool is_backed = s->rooms && !s->strands;
+    config.gossip.away_ms = is_backed ? s->gone_ms / 2 : s->heartbeat_ms * 3 / 2;
+    config.gossip.down_ms = is_backed ? s->gone_ms / 2 : s->heartbeat_ms * 10; /* a node that is cut off for long deletes keys to make room */
     config.gossip.gone_ms = s->gone_ms;
     config.gossip.replaced_ms = s->replaced_ms;
     config.gossip.retire.after_ms = s->retire_ms;
@@ -509,6 +513,9 @@ void world_free(struct world *w) {
 }
 
 struct node *world_node(struct world *w, uint32_t index) { return w->nodes[index].dead || w->nodes[index].loading ? NULL : w->nodes[index].node; }
+
+const struct node *world_process(const struct world *w, uint32_t index) { return w->nodes[index].node; }
+uint64_t world_deaths(const struct world *w) { return w->deaths; }
 
 size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max) {
     struct memory *caller = memory_switch(w->nodes[index].memory);

@@ -129,6 +129,8 @@ void world_free(struct world *w);
 
 /* NULL while the node is down, or still reads the object store. */
 struct node *world_node(struct world *w, uint32_t index);
+const struct node *world_process(const struct world *w, uint32_t index); /* also while it loads, or has just died */
+uint64_t world_deaths(const struct world *w); /* processes that have ended inside their code */
 /* Calls gossip_members for a node. Memory that the call allocates belongs to that node, so it is freed if the node runs out of memory. */
 size_t world_members(struct world *w, uint32_t index, struct member_info *out, size_t max);
 /* Runs code of a node's process. False: the node is down, or its process ended inside that code, for example because memory ran out.

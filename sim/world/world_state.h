@@ -95,6 +95,7 @@ struct world {
         uint32_t contact, original;
     } guest;
     uint32_t node_count, dead_count;
+    uint64_t deaths;
     uint32_t wrong_clock; /* if lifetimes of keys are checked: the only node whose clock is wrong */
     bool cut[WORLD_NODES_MAX][WORLD_NODES_MAX]; /* [from][to] */
     struct far_link {

@@ -89,16 +89,18 @@ void node_open_archive(struct sim_node *n) {
     config.shard_count = n->node->shard_count;
     config.replicas = n->node->replicas;
     config.values = node_stored_values(n->node);
-    n->node->room.loading_spare = 0;
+    if (!s->defaults) n->node->room.loading_spare = 0;
     config.self = gossip_self(n->node->gossip);
     config.before = gossip_previous_process(n->node->gossip);
     config.place = n->address;
     config.settings.segment_us = s->segment_ms * 1000;
-    config.segment_bytes = 4000;
-    config.waiting_bytes = (uint64_t)s->waiting_bytes;
-    config.part_bytes = 3000;
-    config.series_us = 5000000;
-    config.poll_us = 2000000;
+    if (!s->defaults) {
+        config.segment_bytes = 4000;
+        config.waiting_bytes = (uint64_t)s->waiting_bytes;
+        config.part_bytes = 3000;
+        config.series_us = 5000000;
+        config.poll_us = 2000000;
+    }
     config.idle_us = 12 * config.poll_us;
     config.settings.rewrite_bytes_min = (uint64_t)s->rewrite_bytes;
     keyring_cluster(&config.keys, bytes_str("sim"), config.shard_count);

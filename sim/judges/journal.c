@@ -1,0 +1,213 @@
+#include "sim/judges/journal.h"
+
+#include <assert.h>
+
+#include "lattice/replication/state.h"
+#include "sim/devices/memory.h"
+#include "sim/judges/retired.h"
+
+#define NAME_BYTES_MAX 64U
+#define REPLICAS_MOST 1024U
+
+/* All but the hash are numbers of mutations. */
+struct key_entry {
+    uint64_t hash;
+    uint32_t last, last_eviction;
+    uint32_t evicted, flushed_by_any, flushed_by_all;
+};
+
+struct once_applied {
+    uint32_t shard;
+    struct model_seen seen;
+};
+
+static struct journal {
+    struct world *world; /* NULL: it is closed */
+    journal_listener *listener;
+    void *arg;
+    enum cause cause;
+    uint64_t deaths; /* when the cause was set */
+    struct buf mutations, once_applied[WORLD_NODES_MAX];
+    struct sorted keys;
+    struct mem_account account;
+} journal;
+
+void journal_open(struct world *w, journal_listener *listener, void *arg) {
+    journal = (struct journal){w, listener, arg, .keys.width = sizeof(struct key_entry)};
+}
+
+void journal_close(void) {
+    buf_fini(&journal.mutations);
+    for (size_t i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&journal.once_applied[i]);
+    sorted_fini(&journal.keys, &journal.account);
+    journal.world = NULL;
+}
+
+/* A process that dies in its code does not set the cause back. */
+static enum cause present_cause(void) { return journal.deaths == world_deaths(journal.world) ? journal.cause : CAUSE_UPKEEP; }
+
+enum cause journal_set_cause(enum cause cause) {
+    if (!journal.world) return CAUSE_UPKEEP;
+    enum cause before = present_cause();
+    journal.cause = cause;
+    journal.deaths = world_deaths(journal.world);
+    return before;
+}
+
+/* ---------------------------------------------------------------- mutations */
+
+uint64_t journal_key(const struct node *node, unsigned database, const char *name) {
+    uint8_t stored[DATABASE_HEAD_BYTES + NAME_BYTES_MAX];
+    struct key_ref ref;
+    assert(strlen(name) <= NAME_BYTES_MAX);
+    node_locate(node, database ? database_store(database, bytes_str(name), stored) : bytes_str(name), &ref);
+    return ref.hash;
+}
+
+static struct key_entry *entry_of(uint64_t key) { return sorted_with(&journal.keys, sorted_find(&journal.keys, key), key); }
+
+uint32_t journal_count(void) { return (uint32_t)(journal.mutations.len / sizeof(struct mutation)); }
+
+const struct mutation *journal_at(uint32_t number) {
+    return number ? (const struct mutation *)(void *)journal.mutations.data + number - 1 : NULL;
+}
+
+const struct mutation *journal_last(uint64_t key) { return entry_of(key) ? journal_at(entry_of(key)->last) : NULL; }
+
+static uint64_t applied_on(const struct node *node, uint32_t shard, struct replica_id by) {
+    return retired_counter(node->replicas, shard, shard_applied(node->shards[shard]), by);
+}
+
+bool journal_is_applied(const struct mutation *m, const struct node *node) { return applied_on(node, m->shard, m->by) >= m->counter; }
+
+bool journal_has_all(const struct node *node, uint64_t key) {
+    JOURNAL_EACH (m, key)
+        if (!journal_is_applied(m, node)) return false;
+    return true;
+}
+
+static bool lacks_eviction(const struct node *node, const struct key_entry *key) {
+    for (const struct mutation *m = journal_at(key->last_eviction); m; m = journal_at(m->earlier_eviction))
+        if (!journal_is_applied(m, node)) return true;
+    return false;
+}
+
+static void add(const struct node *node, struct mutation m) {
+    if (!entry_of(m.key)) sorted_add(&journal.keys, &(struct key_entry){.hash = m.key}, &journal.account);
+    struct key_entry *key = entry_of(m.key);
+    m.earlier = key->last;
+    m.earlier_eviction = key->last_eviction;
+    key->last = m.number = journal_count() + 1;
+    if (m.cause == CAUSE_EVICTION || lacks_eviction(node, key)) key->evicted = m.number;
+    if (m.cause == CAUSE_EVICTION) key->last_eviction = m.number;
+    buf_put(&journal.mutations, &m, sizeof m);
+    journal.listener(journal.arg, node, &m);
+}
+
+void journal_note_flush(const struct node *node, bool of_all) {
+    struct sorted_at at = {0};
+    for (struct key_entry *key; (key = sorted_next(&journal.keys, &at)); at.at++) {
+        const struct mutation *m = journal_at(key->last);
+        while (m && !journal_is_applied(m, node)) m = journal_at(m->earlier);
+        if (m && m->number > key->flushed_by_any) key->flushed_by_any = m->number;
+        if (m && m->number > key->flushed_by_all && of_all) key->flushed_by_all = m->number;
+    }
+}
+
+uint32_t journal_flushed(uint64_t key, unsigned database) {
+    const struct key_entry *entry = entry_of(key);
+    return !entry ? 0 : database ? entry->flushed_by_all : entry->flushed_by_any;
+}
+
+uint32_t journal_evicted(uint64_t key) { return entry_of(key) ? entry_of(key)->evicted : 0; }
+
+/* -------------------------------------------------------- earlier processes */
+
+static void note_applied(uint32_t index, const struct shard *shard) {
+    struct model_seen seen[REPLICAS_MOST];
+    for (uint32_t i = retired_expand(shard->config.replicas, shard->index, shard_applied(shard), seen, REPLICAS_MOST); i--;)
+        buf_put(&journal.once_applied[index], &(struct once_applied){shard->index, seen[i]}, sizeof(struct once_applied));
+}
+
+void journal_note_end(uint32_t index) {
+    const struct node *node = world_process(journal.world, index);
+    for (uint32_t s = 0; s < node->shard_count; s++) note_applied(index, node->shards[s]);
+}
+
+uint64_t journal_ever_applied(uint32_t index, uint32_t shard, struct replica_id by) {
+    const struct node *node = world_process(journal.world, index);
+    const struct once_applied *all = (void *)journal.once_applied[index].data;
+    uint64_t most = node ? applied_on(node, shard, by) : 0;
+    for (size_t i = 0; i < journal.once_applied[index].len / sizeof *all; i++) {
+        struct model_seen seen = all[i].seen;
+        if (all[i].shard == shard && seen.node == by.node && seen.incarnation == by.incarnation && seen.counter > most) most = seen.counter;
+    }
+    return most;
+}
+
+/* ----------------------------------------------------------------- wrappers */
+
+/* NULL for a shard of a guest, of a mesh, or of decided keys. */
+static const struct node *owner_of(const struct shard *shard, uint32_t *index) {
+    for (*index = 0; journal.world && *index < world_node_count(journal.world); ++*index) {
+        const struct node *node = world_process(journal.world, *index);
+        if (node && shard->index < node->shard_count && node->shards[shard->index] == shard) return node;
+    }
+    return NULL;
+}
+
+static void note_record(const struct shard *shard, const struct record *record) {
+    struct mutation m = {.shard = shard->index, .counter = dot_counter(record->dot), .key = record->key_hash, .timestamp = shard->clock};
+    const struct node *node = owner_of(shard, &m.node);
+    if (!node) return;
+    m.by = replicas_id(node->replicas, dot_replica(record->dot));
+    m.cause = present_cause();
+    m.deletes = record->field_hash == KIND_KEY;
+    m.increments = record->field_hash == KIND_STRING_INC;
+    struct memory *caller = memory_switch(NULL);
+    add(node, m);
+    memory_switch(caller);
+}
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+#define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
+WRAPPED(records_add);
+WRAPPED(shard_reset);
+WRAPPED(shard_evict);
+WRAPPED(shard_cull_record);
+WRAPPED(shard_expire_early);
+
+void __wrap_records_add(struct records *log, const struct record *record, uint32_t self) {
+    if (dot_replica(record->dot) == self) note_record((void *)((char *)log - offsetof(struct shard_replication, log)), record);
+    __real_records_add(log, record, self);
+}
+
+void __wrap_shard_reset(struct shard *shard, uint32_t self) {
+    uint32_t index;
+    struct memory *caller = memory_switch(NULL);
+    if (owner_of(shard, &index)) note_applied(index, shard);
+    memory_switch(caller);
+    __real_shard_reset(shard, self);
+}
+
+size_t __wrap_shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms) {
+    enum cause before = journal_set_cause(CAUSE_EVICTION);
+    size_t count = __real_shard_evict(shard, how, rng, bytes, now_ms);
+    journal_set_cause(before);
+    return count;
+}
+
+bool __wrap_shard_cull_record(struct shard *shard, struct spilled_key key, const struct eviction *how, int64_t now_ms) {
+    enum cause before = journal_set_cause(CAUSE_EVICTION);
+    bool is_culled = __real_shard_cull_record(shard, key, how, now_ms);
+    journal_set_cause(before);
+    return is_culled;
+}
+
+size_t __wrap_shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed) {
+    enum cause before = journal_set_cause(CAUSE_EVICTION);
+    size_t count = __real_shard_expire_early(shard, bytes, now_ms, unconfirmed);
+    journal_set_cause(before);
+    return count;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
