@@ -460,6 +460,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
     memcpy(out->region, m->region, sizeof out->region);
     memcpy(out->group, m->group, sizeof out->group);
     out->level_highest = m->levels.highest;
+    out->not_durable = m->replication->digests.not_durable;
     out->too_small = mono_us < m->replication->room.too_small_until_us;
     time_info(g, m, out);
     settings_info(g, m, out);

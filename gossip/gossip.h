@@ -99,7 +99,7 @@ struct gossip_config {
     /* Threads that call gossip_dirty call gossip_flush soon after, so gossip_dirty need not wake the gossip thread. */
     bool flushed_by_writers;
 
-    /* The next ten functions may be NULL. They are called with the lock of gossip held, and get applied.self. */
+    /* The next functions may be NULL. They are called with the lock of gossip held, and get applied.self. */
 
     /* This node's writes to a shard are about to be sent to peers. Called with the shard's lock as well. The object store copies them
      * now, since a peer may overwrite them as soon as it has them. */
@@ -111,6 +111,8 @@ struct gossip_config {
     /* Returns how many of this node's writes to a shard are in the object store; UINT64_MAX: there is no store. Peers remember a reset
      * until it is stored. Otherwise the store could have later writes, but not the reset. */
     uint64_t (*stored)(void *self, uint32_t shard);
+    /* See archive_may_forget in persist/archive/archive.h. Called with the shard's lock as well. */
+    bool (*may_forget)(void *self, uint32_t shard, const struct vclock *unstored, bool insists);
     /* Returns true if the object store gets no more writes from a process, and this node has all that are there. Until then, resets are
      * remembered for it. Called again and again. close and for_good: see archive_is_closed in persist/archive/archive.h. */
     bool (*stream_closed)(void *self, struct replica_id id, bool close, bool for_good);
@@ -262,8 +264,8 @@ enum {
     PRESS_GIVE_UP = 8, /* members that are down are declared gone */
 };
 void gossip_press(struct gossip *g, unsigned press);
-/* Which resets wait for a member that is away: none, those of its own increments, or all, since an object store must have them first. */
-enum resets_wait { RESETS_WAIT_NOT, RESETS_WAIT_OWN, RESETS_WAIT_ALL };
+/* Which resets wait for a member that is away: none, or those of its own increments. */
+enum resets_wait { RESETS_WAIT_NOT, RESETS_WAIT_OWN };
 enum resets_wait gossip_resets_wait(const struct gossip *g);
 /* This node evicts values when it has no room for more than so many bytes; 0: it does not. So its shards must know which values other nodes have
  * (shard_set_elsewhere). Any thread. */
@@ -411,6 +413,7 @@ struct member_info {
     uint64_t outbox_bytes; /* bytes that wait to be sent to it */
     bool clock_known;
     int64_t clock_offset_ms; /* by how much its clock is ahead of the cluster's time */
+    bool not_durable; /* see is_durable in gossip_config */
     bool too_small; /* see gossip_too_small */
     unsigned level_highest; /* the highest format level that it knows; 0: it has not told this node */
     char differs[96];       /* the options that it has with other values than this node, separated by commas */

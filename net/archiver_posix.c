@@ -12,6 +12,9 @@
 #include "persist/store/open.h"
 #include "persist/store/options.h"
 
+#define BUFFER_BYTES (6u << 20) /* the store's buffers take so much, and such a part of maxmemory */
+#define BUFFER_PART 16u
+
 struct archiver {
     struct host *host;
     struct store store, past; /* `past` is that of restore-from; its submit is NULL if there is none */
@@ -190,12 +193,14 @@ bool archiver_restores(const struct archiver *r) { return r->past.submit != NULL
 
 void archiver_follow_options(struct archiver *r) {
     const struct config *config = r->host->config;
+    uint64_t most = atomic_load(&r->host->node->room.most);
     struct archive_settings settings = {
         .segment_us = config_integer(config, OPTION_SEGMENT_INTERVAL_MS) * 1000,
         .rewrite_percent = (uint64_t)config_integer(config, OPTION_REWRITE_PERCENTAGE),
         .rewrite_bytes_min = (uint64_t)config_integer(config, OPTION_REWRITE_MIN_SIZE),
         .checkpoints = (uint32_t)config_integer(config, OPTION_OBJECT_STORE_CHECKPOINTS),
-        .keep_ms = config_integer(config, OPTION_OBJECT_STORE_KEEP) * 1000};
+        .keep_ms = config_integer(config, OPTION_OBJECT_STORE_KEEP) * 1000,
+        .memory_bytes = most ? BUFFER_BYTES + most / BUFFER_PART : 0};
     archive_set(r->archive, &settings);
     unsigned reloads = atomic_load(&r->host->reloads);
     if (reloads != r->reloads) reread_keys(r);

@@ -30,7 +30,7 @@ static struct shares shares_of(const struct node *node) {
                        .revoked = load(&m->revoked_bytes),
                        .ended = load(&m->ended_bytes)};
     enum resets_wait wait = gossip_resets_wait(node->gossip);
-    s.stuck = wait == RESETS_WAIT_ALL ? s.resets : wait == RESETS_WAIT_OWN ? load(&m->stuck_bytes) : 0;
+    s.stuck = wait == RESETS_WAIT_OWN ? load(&m->stuck_bytes) : 0;
     return s;
 }
 

@@ -115,6 +115,8 @@
 #define OBJECT_STORE(X)                                                                                                    \
     X(object_store_state, TEXT, NONE, "what the node does with the store: streaming, when all is well")                    \
     X(object_store_behind_ms, GAUGE, MILLISECONDS, "age of the oldest write of this node that is not stored yet, or for how long the store cannot be read") \
+    X(object_store_shards_behind, GAUGE, COUNT, "shards whose writes reach the store only with the whole shard, or with a checkpoint") \
+    X(object_store_buffer_bytes, GAUGE, BYTES, "memory of writes that wait for the store, and of objects on their way")    \
     X(object_store_manifest, GAUGE, NUMBER, "the number of the newest manifest, which says what a checkpoint consists of") \
     X(object_store_to_read, GAUGE, COUNT, "objects still to be read, as far as known")                                     \
     X(object_store_checkpoint_in_progress, GAUGE, YES, "whether this node is storing a checkpoint")                        \
@@ -339,6 +341,8 @@ static void take_object_store(struct host *h, struct snapshot *s) {
     archive_status(archive, node_now(h->node).mono_us, &s->archive);
     set_text(s->object_store_state, "%s%s", archive_phase_text(s->archive.phase), s->archive.unreadable ? " but the store cannot be read" : "");
     s->object_store_behind_ms = (s->archive.behind_us + 999) / 1000;
+    s->object_store_shards_behind = s->archive.shards_behind;
+    s->object_store_buffer_bytes = (int64_t)s->archive.buffer_bytes;
     s->object_store_manifest = (int64_t)s->archive.manifest;
     s->object_store_to_read = (int64_t)s->archive.to_read;
     s->object_store_checkpoint_in_progress = s->archive.checkpointing;

@@ -62,6 +62,10 @@ static uint64_t stored(void *self, uint32_t shard) {
     struct archive *archive = ((struct node *)self)->archive;
     return archive ? archive_stored(archive, shard) : UINT64_MAX;
 }
+static bool may_forget(void *self, uint32_t shard, const struct vclock *unstored, bool insists) {
+    struct archive *archive = ((struct node *)self)->archive;
+    return archive ? archive_may_forget(archive, shard, unstored, insists) : insists;
+}
 static bool is_closed(void *self, struct replica_id id, bool close, bool for_good) {
     struct archive *archive = ((struct node *)self)->archive;
     return !archive || archive_is_closed(archive, id, close, for_good);
@@ -184,11 +188,14 @@ void node_judged(void *self) {
 
 void node_tell_alive(struct node *node) {
     struct member_info members[GOSSIP_LINKS];
-    struct replica_id up[GOSSIP_LINKS];
-    size_t count = gossip_members(node->gossip, members, GOSSIP_LINKS), ups = 0;
+    struct replica_id up[GOSSIP_LINKS], doubted[GOSSIP_LINKS];
+    size_t count = gossip_members(node->gossip, members, GOSSIP_LINKS), ups = 0, doubts = 0;
     for (size_t i = 0; i < count && i < GOSSIP_LINKS; i++)
         if (members[i].status == MEMBER_UP || members[i].status == MEMBER_SUSPECT) up[ups++] = members[i].id;
+    for (size_t i = 1; i < count && i < GOSSIP_LINKS; i++)
+        if (members[i].status == MEMBER_UP && members[i].not_durable) doubted[doubts++] = members[i].id;
     if (node->archive) archive_alive(node->archive, up, ups);
+    if (node->archive) archive_doubt(node->archive, doubted, doubts);
 }
 
 void node_reads_shard(void *self, uint32_t shard) {
@@ -224,6 +231,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.is_durable = is_sure;
     gossip.has_disk = has_disk;
     gossip.stored = stored;
+    gossip.may_forget = may_forget;
     gossip.applied.arriving = keep_arriving;
     gossip.applied.deltas = keep_deltas;
     gossip.applied.changed = keep_changed;

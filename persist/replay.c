@@ -81,6 +81,7 @@ static bool add_spilled(struct shard *shard, struct replay_slices *s) {
         if (!is_whole) shard_want(shard, next->key_hash, true);
         shard_unlock(shard);
         s->has_ghosts = s->has_ghosts || !is_whole;
+        s->has_unread = s->has_unread || !is_whole;
     }
     buf_fini(&message);
     return !spilled_rest_ahead(&s->rest, 0);
@@ -114,7 +115,7 @@ void replay_slices_fini(struct replay_slices *s) {
     if (s->holds) s->holds->hold(s->holds->self, false);
     spilled_rest_fini(&s->rest);
     wire_fini(&s->wire);
-    *s = (struct replay_slices){.has_ghosts = s->has_ghosts};
+    *s = (struct replay_slices){.has_ghosts = s->has_ghosts, .has_unread = s->has_unread};
 }
 
 void replay_pieces_fini(struct replay_pieces *p) {

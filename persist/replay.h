@@ -49,6 +49,7 @@ struct replay_slices {
     const struct replay_values *holds; /* not NULL while spilled values may follow */
     struct spilled_rest rest;
     bool is_begun;
+    bool has_unread; /* a spilled value could not be read */
     bool has_ghosts; /* after the last slice: `applied` covers a ghost. It ends before values that are yet to come from peers */
 };
 #define REPLAY_SLICE_ELEMENTS 4096U /* take about 2 ms */

@@ -424,6 +424,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
     if (v->pull.received || v->pull.asked.has_cells) long_hold_begin(shard, v->pull.received ? g->config.piece_bytes : 0);
     enum status status = shard_read_last_piece(shard, r, &v->pull.asked, v->pull.received, g->now.wall_ms);
     if (status == STATUS_OK && g->config.applied.changed) g->config.applied.changed(g->config.applied.self, s);
+    if (status == STATUS_OK) stable_pulled(g, s, from);
     if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);
     long_hold_unlock(shard);
     pull_end(g, v);

@@ -79,6 +79,7 @@ struct member_replication {
         bool lacks_values;      /* it has applied writes whose values it never got */
         uint64_t pass;          /* and it has asked for them in this pass (elsewhere.c); 0: not for all */
         bool stores;            /* it streams to an object store */
+        int64_t away_us;        /* when it was last away (stable.c) */
         int64_t lags_until_us;  /* resets that press do not wait for it until then (stable.c) */
         uint64_t durable_heartbeat, lacking_heartbeat; /* when it last said whether these two are so */
     } digests;
@@ -169,6 +170,7 @@ struct replication {
         int64_t many_until_us; /* resets press until then, since a shard has got many */
         _Atomic enum resets_wait wait;
         bool stores; /* this node or a member streams to an object store */
+        bool others_need_resets; /* needs_resets, for another reason than that this node is not durable */
         int64_t next_us, last_us;
     } stable;
     struct {                   /* points.c */
@@ -296,6 +298,7 @@ bool applied_is_durable(const struct gossip *g); /* the writes that are applied 
 bool stable_is_finished(struct gossip *g, uint32_t replica);              /* none of its writes can turn up from the object store */
 bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms); /* so long ago this was first asked of it */
 void stable_forget_now(struct gossip *g);                                 /* for a node without members: forgets all resets */
+void stable_pulled(struct gossip *g, uint32_t shard, const struct member *from); /* the shard is locked, and has merged an answer */
 member_listener stable_missed;
 node_listener stable_start_over;
 

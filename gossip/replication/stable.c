@@ -3,8 +3,8 @@
  * Resets that take too much memory **press** (gossip_press). The node then does more and more about them:
  *
  *   1. It asks for digests all the time, so resets are forgotten within some milliseconds.
- *   2. It waits for prompt members only, and forgets only the increments of these (lattice/replication/forget.c). Not so beside an object
- *      store: it could get a later write, but not the reset.
+ *   2. It waits for prompt members only, and forgets only the increments of these (lattice/replication/forget.c). An object store that
+ *      is not prompt gets an image of the shard, since it must not get a later write without the reset.
  *   3. With a majority, it declares the members gone that are down. */
 #include "gossip/replication/replication.h"
 
@@ -12,6 +12,8 @@
 #define PRESSED_MS 3  /* for each member, between two requests for digests */
 #define PROMPT_MS 200 /* besides two round trips */
 #define AT_ONCE_MS 15
+#define STORE_TIMES 10   /* the object store is waited for so many times as long as a member */
+#define RETURN_MS 30000  /* so long a node may catch up with a member that was away */
 #define LAGGING_TIMES 10 /* a member that was waited for in vain is not waited for so many times as long */
 
 static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close, bool for_good) {
@@ -65,7 +67,7 @@ bool applied_is_durable(const struct gossip *g) { return !g->config.is_durable |
  * its writes may be read from the object store later, with increments that were reset meanwhile. */
 bool members_need_resets(struct gossip *g) {
     struct vclock known = {0};
-    g->replication->stable.needs_resets = !applied_is_durable(g) || twins_need_resets(g);
+    g->replication->stable.needs_resets = twins_need_resets(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         member_look(g, g->known[i]);
         if (!g->known[i]->present && member_needs_resets(g->known[i])) g->replication->stable.needs_resets = true;
@@ -77,6 +79,8 @@ bool members_need_resets(struct gossip *g) {
     VCLOCK_EACH(e, &known)
     if (!stable_is_finished(g, e->replica)) g->replication->stable.needs_resets = true;
     vclock_fini(&known);
+    g->replication->stable.others_need_resets = g->replication->stable.needs_resets;
+    g->replication->stable.needs_resets |= !applied_is_durable(g);
     return g->replication->stable.needs_resets;
 }
 
@@ -149,9 +153,45 @@ static bool uses_store(const struct gossip *g) {
     return g->config.stored && g->config.stored(g->config.applied.self, 0) != UINT64_MAX;
 }
 
+/* True if the store has the awaited writes, or will get no later ones without them. */
+static bool store_lets_forget(struct gossip *g, uint32_t s, const struct vclock *awaited, bool insists) {
+    struct vclock unstored = {0};
+    if (!g->replication->stable.stores) return true;
+    VCLOCK_EACH(e, awaited) {
+        const struct member *m = member_of_node(g, replicas_id(g->config.replicas, e->replica).node);
+        uint64_t stored = m && m->present && m->replica == e->replica ? m->replication->digests.stored[s] : 0;
+        if (e->replica == g->config.self_index) stored = g->config.stored ? g->config.stored(g->config.applied.self, s) : UINT64_MAX;
+        if (e->counter > stored) vclock_raise(&unstored, e->replica, e->counter);
+    }
+    bool lets = !unstored.count || (g->config.may_forget ? g->config.may_forget(g->config.applied.self, s, &unstored, insists) : insists);
+    vclock_fini(&unstored);
+    return lets;
+}
+
+/* The member may have forgotten resets meanwhile that the store lacks. Then this node has never had them. */
+void stable_pulled(struct gossip *g, uint32_t shard, const struct member *from) {
+    const struct member_digests *d = &from->replication->digests;
+    bool is_back = g->now.mono_us - (d->away_us > from->found_us ? d->away_us : from->found_us) < RETURN_MS * MS;
+    if (is_back && d->not_durable && g->config.may_forget) g->config.may_forget(g->config.applied.self, shard, NULL, true);
+}
+
+/* No member is durable while the store is away. What it has applied counts all the same, by the rule of accept_vector. */
+static bool has_confirmed(struct gossip *g, struct member *m, uint32_t s, const struct vclock *awaited) {
+    const struct member_digests *d = &m->replication->digests;
+    accept_vector(g, m, s);
+    bool has_arrived = vclock_get(&d->latest[s], m->replica) <= vclock_get(&g->replication->shards[s].applied, m->replica);
+    return vclock_covers(has_arrived ? &d->latest[s] : &d->accepted[s], awaited);
+}
+
+static bool is_among_all(const struct gossip *g, const struct vclock *among) {
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_needs_resets(g->known[i]) && !vclock_get(among, g->known[i]->replica)) return false;
+    return !g->replication->stable.others_need_resets;
+}
+
 static bool is_prompt(const struct gossip *g, const struct member *m) {
     const struct member_digests *d = &m->replication->digests;
-    return m->up && member_counts(m) && !d->not_durable && g->now.mono_us >= d->lags_until_us;
+    return m->up && member_counts(m) && (!d->not_durable || g->replication->stable.stores) && g->now.mono_us >= d->lags_until_us;
 }
 
 /* The shard is locked. A peer that gets a reset as a delta needs its floors, so own resets are remembered until they are sent. */
@@ -166,8 +206,7 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
     for (uint32_t i = 0; awaited && i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (!is_prompt(g, m)) continue;
-        accept_vector(g, m, s);
-        if (vclock_covers(&m->replication->digests.accepted[s], awaited))
+        if (has_confirmed(g, m, s, awaited))
             vclock_raise(&among, m->replica, 1);
         else if (g->now.mono_us - v->resets_us < patience_us + (press & PRESS_AT_ONCE ? 0 : 2 * round_trip_us(m)))
             waits = true;
@@ -175,8 +214,9 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
             m->replication->digests.lags_until_us = g->now.mono_us + LAGGING_TIMES * patience_us;
     }
     vclock_raise(&among, g->config.self_index, 1);
+    if (awaited && !store_lets_forget(g, s, awaited, g->now.mono_us - v->resets_us >= STORE_TIMES * patience_us)) waits = true;
     if (!waits) v->resets_us = 0;
-    if (awaited && !waits) shard_forget_among(shard, &among);
+    if (awaited && !waits) shard_forget_among(shard, g->replication->stable.stores && is_among_all(g, &among) ? NULL : &among);
     vclock_fini(&among);
 }
 
@@ -199,7 +239,7 @@ static int64_t pause_us(const struct gossip *g, unsigned press) {
 }
 
 static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned press) {
-    bool early = press & PRESS_FORGET && !g->replication->stable.stores;
+    bool early = press & PRESS_FORGET;
     struct vclock stable = {0};
     if (!early) g->replication->shards[s].resets_us = 0;
     if (!(all_there || early) || !remembers(g, s)) return;
@@ -254,9 +294,9 @@ void stable_tick(struct gossip *g) {
     g->replication->stable.last_us = g->now.mono_us;
     g->replication->stable.next_us = g->now.mono_us + pause_us(g, press);
     g->replication->stable.stores = uses_store(g);
-    atomic_store(&g->replication->stable.wait, !misses_member(g)               ? RESETS_WAIT_NOT
-                                               : g->replication->stable.stores ? RESETS_WAIT_ALL
-                                                                               : RESETS_WAIT_OWN);
+    atomic_store(&g->replication->stable.wait, misses_member(g) ? RESETS_WAIT_OWN : RESETS_WAIT_NOT);
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (member_is_away(g, g->known[i])) g->known[i]->replication->digests.away_us = g->now.mono_us;
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
     if (press & PRESS_GIVE_UP && !atomic_load(&g->paused)) give_up_members(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);

@@ -57,11 +57,11 @@ struct look {
     uint64_t sum, sum_beside; /* if it spills: of the hashes of all ghosts, and of those in `beside` */
 };
 
-/* An own write must also have reached the disk log and the object store. */
+/* An own write must also have reached the disk log and the object store's queue, unless that is full. */
 static bool is_elsewhere(const struct shard *shard, const struct look *l, struct dot dot) {
     uint64_t counter = dot_counter(dot);
     bool own = dot_replica(dot) == self_of(shard);
-    bool unsent = own && (counter > (l->spills ? feed_read_as_deltas(shard) : feed_read_by_all(shard)) || (l->sent_is_enough && counter > feed_sent(shard)));
+    bool unsent = own && (counter > feed_read_by_all(shard) || (l->sent_is_enough && counter > feed_sent(shard)));
     return !unsent && (l->sent_is_enough || (l->stored ? counter <= vclock_get(l->stored, dot_replica(dot)) : dot_is_elsewhere(shard, dot)));
 }
 

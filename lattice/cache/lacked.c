@@ -128,6 +128,13 @@ bool shard_cut_to_values(const struct shard *shard, struct vclock *applied) {
     return true;
 }
 
+bool shard_lacks_own_beyond(const struct shard *shard, uint64_t counter) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); shard_lacked_count(shard) && ghosts_next(shard, &w, &ghost);)
+        if ((ghost.learned || !shard->spill) && dot_is_own(ghost.dot, shard) && dot_counter(ghost.dot) > counter) return true;
+    return false;
+}
+
 bool shard_lacks_within(const struct shard *shard, uint64_t key_hash, const struct vclock *applied) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)

@@ -38,6 +38,8 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
 /* Lowers a copy of shard_applied until it covers no write whose value is missing. False, and no change: the shard has evicted values
  * itself, or lacks one of a retired replica, which a vector cannot leave out. `applied` may be NULL. */
 bool shard_cut_to_values(const struct shard *shard, struct vclock *applied);
+/* True if an own write after `counter` has its value neither in memory nor on the SSD. */
+bool shard_lacks_own_beyond(const struct shard *shard, uint64_t counter);
 /* True if the vector covers all values of the key that were never here. */
 bool shard_lacks_within(const struct shard *shard, uint64_t key_hash, const struct vclock *applied);
 

@@ -79,16 +79,13 @@ void feed_owe(struct shard *shard, enum feed_reader reader) {
     replication_of(shard)->feed.readers[reader].is_owed = true;
 }
 
-static uint64_t least_read(const struct shard *shard, bool with_owed) {
+uint64_t feed_read_by_all(const struct shard *shard) {
     const struct feed_place *readers = replication_of(shard)->feed.readers;
     uint64_t least = UINT64_MAX;
     for (int i = 0; i < FEED_READERS; i++)
-        if (readers[i].holds && (with_owed || !readers[i].is_owed) && readers[i].position < least) least = readers[i].position;
+        if (readers[i].holds && !readers[i].is_owed && readers[i].position < least) least = readers[i].position;
     return least;
 }
-
-uint64_t feed_read_by_all(const struct shard *shard) { return least_read(shard, true); }
-uint64_t feed_read_as_deltas(const struct shard *shard) { return least_read(shard, false); }
 
 void feed_reset(struct shard *shard) {
     wire_part_empty(&replication_of(shard)->feed.delta, 0);

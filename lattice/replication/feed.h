@@ -42,7 +42,7 @@ void feed_skip(struct shard *shard, enum feed_reader reader);
  * reader that never calls this may get
  * STATUS_ERR_GAP. The peers never do. */
 void feed_hold(struct shard *shard, enum feed_reader reader, uint64_t position);
-/* Until its next feed_hold, the reader waits for an image, which gets spilled values from their files. So own writes may spill meanwhile. */
+/* Until its next feed_hold, the reader waits for an image. The shard keeps no records, resets or values for it meanwhile. */
 void feed_owe(struct shard *shard, enum feed_reader reader);
 
 #endif

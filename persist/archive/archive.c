@@ -159,6 +159,7 @@ struct archive *archive_new(const struct archive_config *config) {
     a->stream.series.after = mem_zero(config->shard_count, sizeof *a->stream.series.after);
     a->stream.sending = mem_zero(config->shard_count, sizeof *a->stream.sending);
     a->stream.stored = mem_zero(config->shard_count, sizeof *a->stream.stored);
+    a->stream.imaged = mem_zero(config->shard_count, sizeof *a->stream.imaged);
     a->reader.stored = mem_zero(config->shard_count, sizeof *a->reader.stored);
     pthread_mutex_init(&a->lock, NULL);
     pthread_mutex_init(&a->stream.lock, NULL);
@@ -197,6 +198,7 @@ void archive_free(struct archive *a) {
     compact_fini(a);
     tail_fini(a);
     refill_fini(a);
+    wanted_fini(a);
     store_request_fini(&a->probe.request);
     listing_fini(&a->claim.listing);
     fetch_fini(&a->claim.fetch);
@@ -205,7 +207,8 @@ void archive_free(struct archive *a) {
     creation_fini(&a->idle.creation);
     creation_fini(&a->stream.creation);
     fetch_fini(&a->stream.fetch);
-    wire_fini(&a->stream.pending.wire);
+    stream_drop_waiting(a);
+    archive_free_vectors(a, a->stream.imaged);
     buf_fini(&a->stream.body);
     pthread_mutex_destroy(&a->stream.lock);
     mem_free(a->stream.owed);
@@ -258,7 +261,7 @@ void archive_reset(struct archive *a, struct replica_id self) {
     series_end(&a->stream.series, a->stream.flushed, a->config.shard_count);
     memset(a->stream.owed, 0, (a->config.shard_count + 63) / 64 * sizeof *a->stream.owed);
     atomic_store(&a->stream.any_owed, false);
-    wire_fini(&a->stream.pending.wire); /* drops the writes that were captured as the old replica */
+    stream_drop_waiting(a); /* these writes were captured as the old replica */
     replay_deltas_begin(&a->stream.pending, &a->shards);
     pthread_mutex_unlock(&a->stream.lock);
 }
@@ -271,7 +274,7 @@ uint64_t archive_stored(struct archive *a, uint32_t shard) {
 bool archive_owes(struct archive *a) {
     enum archive_phase phase = archive_phase(a);
     if (phase != ARCHIVE_STREAMING) return phase != ARCHIVE_STOPPED;
-    return atomic_load(&a->stream.any_owed) || atomic_load(&a->stream.sending_owed);
+    return atomic_load(&a->stream.any_owed) || atomic_load(&a->stream.sending_owed) || atomic_load(&a->wanted.own_us);
 }
 
 void archive_owe(struct archive *a, uint32_t shard) { stream_owe(a, shard); }
@@ -297,6 +300,7 @@ void archive_set(struct archive *a, const struct archive_settings *settings) {
     atomic_store(&a->rewrite_bytes_min, settings->rewrite_bytes_min);
     atomic_store(&a->checkpoints, settings->checkpoints);
     atomic_store(&a->keep_ms, settings->keep_ms);
+    atomic_store(&a->memory_bytes, settings->memory_bytes);
 }
 
 enum keyring_change archive_set_keys(struct archive *a, const struct keyring *keys) { return keyring_take(&a->config.keys, keys); }
@@ -316,7 +320,11 @@ void archive_status(struct archive *a, int64_t now_us, struct archive_status *ou
     *out = a->status;
     pthread_mutex_unlock(&a->lock);
     out->phase = archive_phase(a);
-    int64_t since_us = out_us ? out_us : dirty_us;
+    uint32_t owed = stream_owed_shards(a), wanted = atomic_load(&a->wanted.shards);
+    out->shards_behind = owed > wanted ? owed : wanted;
+    out->buffer_bytes = atomic_load(&a->buffer_bytes);
+    int64_t since_us = out_us ? out_us : dirty_us, lacked_us = atomic_load(&a->wanted.own_us);
+    if (lacked_us && (!since_us || lacked_us < since_us)) since_us = lacked_us;
     bool waits = since_us || atomic_load(&a->any_dirty) || atomic_load(&a->stream.any_owed);
     if (waits) out->behind_us = since_us && now_us > since_us ? now_us - since_us : 1;
     int64_t unreadable_us = atomic_load(&a->unreadable_us), lasted_us = now_us > unreadable_us ? now_us - unreadable_us : 1;
@@ -341,6 +349,7 @@ static void adopt_new_identity(struct archive *a) {
     a->stream.number = a->stream.images_before = a->stream.bytes = 0;
     a->stream.closed = a->stream.force_next = a->stream.shows_series = false;
     a->reader.is_void = true;
+    wanted_start_over(a);
     a->compactor.was_stored = 0;
     a->stream.stale = a->stream.in_flight;
     /* Writes since archive_reset may not have marked their shards. */
@@ -441,5 +450,7 @@ int64_t archive_step(struct archive *a, struct now now) {
         case ARCHIVE_STOPPED: break;
         }
     } while (a->progress);
+    stream_relieve_logs(a);
+    archive_count_buffers(a);
     return a->due_us > now.mono_us ? a->due_us - now.mono_us : 0;
 }

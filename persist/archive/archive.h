@@ -47,6 +47,7 @@ struct archive_settings {
     uint64_t rewrite_percent, rewrite_bytes_min;
     uint32_t checkpoints; /* how many to keep, at least 1. With 2, any single object may be damaged without loss */
     int64_t keep_ms;      /* keeps manifests that are younger than this, and the one before them */
+    uint64_t memory_bytes; /* for all buffers together (memory.c); 0: only the sizes of archive_config apply */
 };
 
 struct archive_config {
@@ -137,6 +138,14 @@ void archive_dirty(struct archive *a, uint32_t shard);
  * Example: this node writes x, and a peer that hears of it overwrites it with y. If x were copied after that, the
  * store would get neither x nor, if the peer dies, y. Call with the shard's lock. */
 void archive_capture(struct archive *a, uint32_t shard);
+/* True if the shard may forget resets, although the store may lack the writes `unstored`. A later SET says nothing of forgotten increments, so
+ * the store must not get it without the reset. If the caller `insists`, the next writes are therefore stored as an image, which needs no
+ * resets. Else the next segment is sent at once. `unstored` NULL: any write. Call with the shard's lock. */
+bool archive_may_forget(struct archive *a, uint32_t shard, const struct vclock *unstored, bool insists);
+/* True if the store has ghosts whose values it will only get with a checkpoint (wanted.c). */
+bool archive_lacks_values(struct archive *a);
+/* These living processes say that they are not durable, so the store may lack their values. */
+void archive_doubt(struct archive *a, const struct replica_id *ids, size_t count);
 /* Looks for the values of the ghosts that these shards lack. Call it only while archive_refills is false, which it is again when that is over. */
 void archive_refill(struct archive *a, const bool *shards);
 bool archive_refills(struct archive *a);
@@ -160,7 +169,7 @@ void archive_alive(struct archive *a, const struct replica_id *ids, size_t count
 bool archive_is_closed(struct archive *a, struct replica_id id, bool close, bool for_good);
 /* This node's writes to the shard up to this counter are in the store. */
 uint64_t archive_stored(struct archive *a, uint32_t shard);
-/* True if this node has writes of other nodes that the store may lack, and is about to store them. */
+/* True if this node has writes of other nodes that the store may lack, and is about to store them; or if its own wait for an image or a checkpoint. */
 bool archive_owes(struct archive *a);
 /* Makes a checkpoint soon, no matter how little has changed. */
 void archive_save(struct archive *a);
@@ -205,6 +214,8 @@ struct archive_status {
     bool unreadable;        /* lists or reads keep failing. behind_us is then at least the time since they began to */
     uint64_t invalid_lists; /* times that a page which had failed before was invalid, or made no progress */
     uint64_t gaps_left;     /* of the last reading: those of read_gaps whose writes no other object has brought */
+    uint64_t buffer_bytes;
+    uint32_t shards_behind; /* whose writes wait for an image or a checkpoint */
     bool checkpointing;
     ARCHIVE_COUNTS(METRIC_FIELD)
 };

@@ -152,11 +152,11 @@ static bool has_most_values(struct archive *a, bool is_overdue) {
  * so that not all nodes begin at once. */
 static void decide(struct archive *a) {
     struct compactor *c = &a->compactor;
-    bool save = atomic_load(&a->save);
-    if (!save && !has_grown(a, 1)) {
+    bool save = atomic_load(&a->save), is_wanted = wanted_is_due(a);
+    if (!save && !is_wanted && !has_grown(a, 1)) {
         a->idle.has_no_work = true;
         compact_idle(a);
-    } else if (!has_most_values(a, save || has_grown(a, 2))) {
+    } else if (!is_wanted && !has_most_values(a, save || has_grown(a, 2))) {
         a->idle.has_no_work = true;
         atomic_store(&a->save, false);
         compact_idle(a);
@@ -186,6 +186,7 @@ static void begin_checkpoint(struct archive *a) {
     struct compactor *c = &a->compactor;
     free_own_parts(c);
     atomic_store(&a->save, false);
+    wanted_attempt(a);
     c->began_at = manifests_newest(&c->manifests);
     c->began_us = a->now.mono_us;
     c->began_ms = a->now.wall_ms > c->last_began_ms ? a->now.wall_ms : c->last_began_ms + 1;
@@ -211,7 +212,7 @@ static void begin_part(struct archive *a) {
 static bool fill_part(struct archive *a) {
     struct compactor *c = &a->compactor;
     struct manifest_part *part = &c->mine.parts[c->mine.part_count - 1];
-    while (c->shard < a->config.shard_count && c->body.len < a->config.part_bytes) {
+    while (c->shard < a->config.shard_count && c->body.len < archive_part_bytes(a)) {
         size_t before = c->body.len, begun = object_record_begin(&c->body, OBJECT_IMAGE);
         struct vclock *applied = &part->applied[part->count];
         if (!replay_write_slice(&a->shards, c->shard, &c->slices, REPLAY_SLICE_ELEMENTS, &c->body, applied)) {
@@ -255,6 +256,7 @@ static bool store_parts(struct archive *a) {
         }
         archive_count(a, checkpoint_bytes, c->creation.object.len);
         c->creation.state = CREATION_IDLE;
+        buf_fini(&c->creation.object);
     }
     if (c->shard == a->config.shard_count) return true;
     if (!c->has_part) begin_part(a);
@@ -390,6 +392,7 @@ static bool read_fetched_manifest(struct archive *a) {
     struct compactor *c = &a->compactor;
     forget_newest(c);
     c->has_newest = archive_open_manifest(a, &c->fetch, &c->newest_text, &c->newest);
+    if (c->has_newest) wanted_saw_manifest(a, &c->newest);
     return c->has_newest;
 }
 
@@ -438,6 +441,7 @@ static void after_naming(struct archive *a) {
         return;
     }
     archive_count(a, checkpoints, 1);
+    wanted_saw_manifest(a, &c->mine);
     garbage_begin(a);
 }
 

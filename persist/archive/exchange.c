@@ -137,7 +137,7 @@ void creation_begin(struct archive *a, struct creation *c, const char *key, enum
     snprintf(c->key, sizeof c->key, "%s", key);
     for (int i = 0; i < 2; i++) nonce[i] = a->config.clock.entropy(a->config.clock.self);
     memcpy(c->nonce, nonce, sizeof c->nonce);
-    buf_empty(&c->object, KEPT_SEGMENTS * a->config.segment_bytes);
+    buf_empty(&c->object, KEPT_SEGMENTS * archive_segment_bytes(a));
     object_write(atomic_load(&a->level), kind, c->nonce, head, plain, &a->config.keys, &c->object);
     check_name(a, c);
 }

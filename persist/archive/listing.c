@@ -191,12 +191,19 @@ void listing_fini(struct listing *l) {
 
 void sweep_begin(struct sweep *s) { s->items.count = s->asked = s->visited = 0; }
 
+uint64_t sweep_bytes(const struct sweep *s) {
+    uint64_t bytes = 0;
+    for (size_t i = s->visited; i < s->asked; i++) bytes += s->items.keys[i].size;
+    return bytes;
+}
+
 bool sweep_over(struct archive *a, struct sweep *s, const struct store *store, enum store_op op,
                 void (*visit)(struct archive *a, const struct listed *item, struct fetch *f)) {
     for (; s->visited < s->items.count; s->visited++) {
         for (; s->asked < s->items.count && s->asked < s->visited + AT_ONCE; s->asked++) {
             const struct listed *item = &s->items.keys[s->asked];
             struct fetch *f = &s->slots[s->asked % AT_ONCE];
+            if (op == STORE_GET && s->asked > s->visited && sweep_bytes(s) + item->size > archive_ahead_bytes(a)) break;
             if (op == STORE_GET) fetch_get(a, f, store, item->key, 0, 0, item->size);
             else fetch_begin(a, f, store, op, item->key);
         }

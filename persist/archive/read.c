@@ -131,6 +131,7 @@ static void streams_were_read(struct archive *a) {
 static void store_has_segment(struct archive *a, const struct segment_head *head) {
     uint32_t writer;
     if (replicas_intern(a->config.replicas, head->writer, &writer) != STATUS_OK) return;
+    wanted_saw_head(a, head);
     if (head->closed) note_end(&a->reader, head);
     for (uint32_t s = 0; s < a->config.shard_count; s++) vclock_raise(&a->reader.stored[s], writer, head->upto[s]);
     for (uint32_t i = 0; i < head->image_count; i++) vclock_join(&a->reader.stored[head->images[i].shard], &head->images[i].applied);
@@ -175,6 +176,7 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     const struct archive_source *source = &a->config.source;
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
     manifest_learn(m, buf_bytes(&r->text), a->config.replicas);
+    if (!r->used) wanted_saw_manifest(a, m);
     for (uint32_t i = 0; i < m->part_count; i++)
         if (!is_known_part(a, &m->parts[i])) listing_add(&r->sweep.items, m->parts[i].key, m->parts[i].bytes);
     pass_on_members(a, m->members);
@@ -365,6 +367,9 @@ static void owe_rest(struct archive *a) {
         bool owed = !vclock_covers(other_store ? &nothing : &a->reader.stored[s], applied);
         shard_unlock(shard);
         if (owed) stream_owe(a, s);
+        pthread_mutex_lock(&a->stream.lock);
+        if (!other_store) vclock_join(&a->stream.imaged[s], &a->reader.stored[s]);
+        pthread_mutex_unlock(&a->stream.lock);
     }
 }
 

@@ -5,10 +5,12 @@
  *              ---> stream.c     store this node's writes as segments
  *              ---> tail.c       take care of the last writes of processes that died
  *              ---> compact.c    make checkpoints and manifests, then delete garbage (garbage.c)
+ *              ---> wanted.c     know which values the store lacks until the next checkpoint
  *              ---> idle.c       send few requests while nothing happens
  *
  *   all use    ---> exchange.c   one request, repeated until the store has answered it
  *                   listing.c    many objects
+ *                   memory.c     the sizes of buffers
  *                   search.c     how much of a stream is contained in a checkpoint */
 #ifndef ANNEAL_PERSIST_ARCHIVE_STATE_H
 #define ANNEAL_PERSIST_ARCHIVE_STATE_H
@@ -104,6 +106,7 @@ void sweep_begin(struct sweep *s);
 #define SWEEP_MISSING UINT64_MAX
 bool sweep_over(struct archive *a, struct sweep *s, const struct store *store, enum store_op op,
                 void (*visit)(struct archive *a, const struct listed *item, struct fetch *f));
+uint64_t sweep_bytes(const struct sweep *s); /* of the objects that were asked for and not visited yet */
 void sweep_fini(struct sweep *s);
 
 /* ---- search.c: how much of each stream is contained in vectors ---- */
@@ -222,10 +225,18 @@ struct stream {
     uint64_t *sending;        /* by shard: own writes up to here are in the segment that is being uploaded */
     _Atomic uint64_t *stored; /* by shard: own writes up to here are stored */
     atomic_bool sending_owed;       /* the segment that is being uploaded has owed images */
-    int64_t next_us;
+    int64_t next_us, relieved_us, told_us;
+    uint32_t next_dirty, next_owed; /* the shards with which the next segment begins, so that each gets its turn */
+    atomic_bool overflowed;   /* writes have found no room to wait, and the log has not said so yet */
     atomic_bool any_owed;
     pthread_mutex_t lock; /* guards what follows; taken while a shard is locked, never the other way round */
     struct replay_deltas pending; /* own writes that were captured and not sent yet */
+    struct batch {                /* earlier ones, oldest first. Each fills a segment, since a small node could not read a larger one */
+        struct replay_deltas deltas;
+        uint64_t *upto;
+    } *batches;
+    size_t batch_count, batch_bytes;
+    struct vclock *imaged; /* by shard: the store has these writes before it gets any that is captured from now on */
     uint64_t *flushed; /* by shard: own writes up to here were captured, into `pending` or an image */
     struct series series;
     uint64_t *owed;    /* one bit for each shard: its whole image must be sent */
@@ -237,6 +248,35 @@ uint64_t stream_shorten_end(struct archive *a);
 bool stream_has_stored(struct archive *a, uint64_t segments);
 void stream_owe(struct archive *a, uint32_t shard);
 bool stream_is_idle(struct archive *a);
+size_t stream_waiting_bytes(struct archive *a);
+uint32_t stream_owed_shards(struct archive *a);
+void stream_relieve_logs(struct archive *a);
+void stream_drop_waiting(struct archive *a); /* call with the stream's lock */
+
+/* ---- memory.c ---- */
+
+uint64_t archive_waiting_bytes(const struct archive *a);
+uint64_t archive_segment_bytes(const struct archive *a);
+uint64_t archive_part_bytes(const struct archive *a);
+uint64_t archive_ahead_bytes(const struct archive *a); /* of the objects that a sweep asks for at the same time */
+void archive_count_buffers(struct archive *a);
+
+/* ---- wanted.c ---- */
+
+struct wanted {
+    struct vclock *writes, *covered; /* by shard, or NULL. `covered`: by the manifests that were seen */
+    _Atomic uint32_t shards;         /* that have any */
+    _Atomic int64_t own_us;          /* since when some are of this process; 0: none is */
+    int64_t again_us;
+    unsigned attempts;
+};
+void wanted_add(struct archive *a, uint32_t shard, uint32_t writer, uint64_t counter);
+void wanted_saw_head(struct archive *a, const struct segment_head *head);
+void wanted_saw_manifest(struct archive *a, const struct manifest *m); /* which is in the store */
+bool wanted_is_due(struct archive *a);  /* a checkpoint of this node would bring some */
+void wanted_attempt(struct archive *a); /* a checkpoint begins */
+void wanted_start_over(struct archive *a);
+void wanted_fini(struct archive *a);
 
 /* ---- tail.c ---- */
 
@@ -263,6 +303,7 @@ struct tails {
     struct fetch fetch;
     struct replica_id *alive; /* guarded by the archive's lock, like alive_count */
     size_t alive_count;
+    struct buf doubted;       /* the ids of archive_doubt; guarded by the archive's lock */
     struct vclock sums;       /* by replica: how many of its writes were here at the last check at which it was alive */
     int64_t look_at_us;
     /* Streams that gossip asks about, sorted by replica; guarded by the archive's lock, like asked_count
@@ -430,6 +471,7 @@ struct archive {
     struct compactor compactor;
     struct refill refill;
     struct idle idle;
+    struct wanted wanted;
     uint32_t failing_reads;         /* requests that a restore would need too, and that keep failing */
     _Atomic int64_t unreadable_us; /* since when there are any; 0: there are none */
     int64_t noted_us; /* when a failure was last logged */
@@ -446,7 +488,7 @@ struct archive {
     _Atomic int64_t dirty_us, out_us; /* since when a shard has been dirty, or a segment on its way; 0: none */
     _Atomic int64_t segment_us, keep_ms;
     _Atomic uint32_t checkpoints;
-    _Atomic uint64_t rewrite_percent, rewrite_bytes_min;
+    _Atomic uint64_t rewrite_percent, rewrite_bytes_min, memory_bytes, buffer_bytes;
 
     pthread_mutex_t lock; /* guards what follows */
     struct buf members;

@@ -9,21 +9,27 @@
  *
  * If the segment's place is taken by another object, either the cluster has given up this node and closed its stream,
  * or a second copy of this process is running. */
+#include "lattice/cache/lacked.h"
 #include "persist/archive/state.h"
 
+#define RELIEVE_US 100000
+#define TELL_US 60000000
 #define LAST_BYTES_MAX 65536u /* a larger last segment is followed by an empty one, so that it can be deleted */
 
 static uint64_t bit_of(uint32_t shard) { return UINT64_C(1) << (shard % 64); }
 
-static size_t pending_bytes(struct archive *a) {
+static size_t waiting_bytes(const struct stream *s) { return s->batch_bytes + s->pending.wire.body.len - s->pending.empty; }
+
+size_t stream_waiting_bytes(struct archive *a) {
     pthread_mutex_lock(&a->stream.lock);
-    size_t bytes = a->stream.pending.wire.body.len - a->stream.pending.empty;
+    size_t bytes = waiting_bytes(&a->stream);
     pthread_mutex_unlock(&a->stream.lock);
     return bytes;
 }
 
 bool stream_is_idle(struct archive *a) {
-    return !a->stream.in_flight && !a->stream.closed && !atomic_load(&a->stream.any_owed) && !atomic_load(&a->any_dirty) && !pending_bytes(a);
+    return !a->stream.in_flight && !a->stream.closed && !atomic_load(&a->stream.any_owed) && !atomic_load(&a->any_dirty) && !stream_waiting_bytes(a) &&
+           !atomic_load(&a->wanted.own_us);
 }
 
 static void owe(struct stream *s, uint32_t shard) {
@@ -37,14 +43,47 @@ void stream_owe(struct archive *a, uint32_t shard) {
     pthread_mutex_unlock(&a->stream.lock);
 }
 
+uint32_t stream_owed_shards(struct archive *a) {
+    uint32_t count = 0;
+    pthread_mutex_lock(&a->stream.lock);
+    for (uint32_t at = 0; at < a->config.shard_count; at += 64) count += (uint32_t)__builtin_popcountll(a->stream.owed[at / 64]);
+    pthread_mutex_unlock(&a->stream.lock);
+    return count;
+}
+
+/* Makes a batch of `pending`. Call with the stream's lock. */
+static void end_batch(struct archive *a) {
+    struct stream *s = &a->stream;
+    size_t bytes = a->config.shard_count * sizeof *s->flushed;
+    s->batches = mem_realloc(s->batches, (s->batch_count + 1) * sizeof *s->batches);
+    s->batches[s->batch_count++] = (struct batch){s->pending, memcpy(mem_alloc(bytes), s->flushed, bytes)};
+    s->batch_bytes += s->pending.wire.body.len;
+    replay_deltas_begin(&s->pending, &a->shards);
+}
+
+void stream_drop_waiting(struct archive *a) {
+    struct stream *s = &a->stream;
+    for (size_t i = 0; i < s->batch_count; i++) {
+        wire_fini(&s->batches[i].deltas.wire);
+        mem_free(s->batches[i].upto);
+    }
+    mem_free(s->batches);
+    s->batches = NULL;
+    s->batch_count = s->batch_bytes = 0;
+    wire_fini(&s->pending.wire);
+}
+
 /* Copies the shard's own writes since the last time into `pending`. If the shard's log no longer has them, or too
  * much is waiting, the shard is marked as owed, which costs no memory. Call with the shard's lock. */
 static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
     struct stream *s = &a->stream;
     pthread_mutex_lock(&s->lock);
     uint64_t after = s->flushed[shard];
-    bool owed = s->owed[shard / 64] & bit_of(shard), full = s->pending.wire.body.len >= a->config.waiting_bytes;
+    size_t before = waiting_bytes(s);
+    bool owed = s->owed[shard / 64] & bit_of(shard), full = before + s->pending.empty >= archive_waiting_bytes(a);
     if (!owed && after < shard_own(a->config.shards[shard])) {
+        if (s->pending.wire.body.len - s->pending.empty >= a->config.segment_bytes) end_batch(a);
+        if (full && !even_if_full && !atomic_load(&s->any_owed)) atomic_store(&s->overflowed, true);
         feed_set_series(a->config.shards[shard], s->series.after[shard]);
         bool reached = (!full || even_if_full) && replay_deltas_add_locked(&s->pending, &a->shards, shard, FEED_STORE, &after);
         s->series.base_bytes += feed_take_base_bytes(a->config.shards[shard]);
@@ -52,36 +91,66 @@ static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
         else owe(s, shard);
     }
     if (s->owed[shard / 64] & bit_of(shard)) feed_owe(a->config.shards[shard], FEED_STORE);
+    bool fills = before < archive_segment_bytes(a) && waiting_bytes(s) >= archive_segment_bytes(a);
     pthread_mutex_unlock(&s->lock);
+    if (fills && a->config.wake) a->config.wake(a->config.wake_arg);
 }
 
 void archive_capture(struct archive *a, uint32_t shard) { capture(a, shard, false); }
 
+bool archive_may_forget(struct archive *a, uint32_t shard, const struct vclock *unstored, bool insists) {
+    struct stream *s = &a->stream;
+    pthread_mutex_lock(&s->lock);
+    bool may = s->owed[shard / 64] & bit_of(shard) || (unstored && vclock_covers(&s->imaged[shard], unstored));
+    if (!may && insists) owe(s, shard);
+    if (s->owed[shard / 64] & bit_of(shard)) feed_owe(a->config.shards[shard], FEED_STORE);
+    pthread_mutex_unlock(&s->lock);
+    if (!may && !insists && !atomic_load(&a->hurries)) archive_hurry(a);
+    return may || insists;
+}
+
+/* A shard's log keeps each write until it is captured. On a node without peers only segments capture, and these may wait for long. */
+void stream_relieve_logs(struct archive *a) {
+    if (!atomic_load(&a->memory_bytes) || !atomic_load(&a->any_dirty) || a->now.mono_us - a->stream.relieved_us < RELIEVE_US) return;
+    a->stream.relieved_us = a->now.mono_us;
+    for (uint32_t i = 0; i < a->config.shard_count; i++) {
+        if (!shard_try_lock(a->config.shards[i])) continue;
+        if (shard_log_bytes(a->config.shards[i]) > archive_segment_bytes(a) / a->config.shard_count) capture(a, i, false);
+        shard_unlock(a->config.shards[i]);
+    }
+}
+
 /* Captures the writes of dirty shards until there are enough for a segment. The other shards stay dirty since
- * since_us. */
-static void gather(struct archive *a, int64_t since_us) {
+ * since_us. True if there are any. */
+static bool gather(struct archive *a, int64_t since_us) {
+    uint32_t count = a->config.shard_count, first = a->stream.next_dirty;
+    uint64_t *marks = mem_alloc((count + 63) / 64 * sizeof *marks);
     size_t bytes = 0;
     bool rest = false;
     atomic_store(&a->dirty_us, 0); /* in this order: archive_dirty sets both if any_dirty is false */
     atomic_store(&a->any_dirty, false);
-    for (uint32_t at = 0; at < a->config.shard_count; at += 64)
-        for (uint64_t bits = lanes_take_marks(&a->dirty, at / 64); bits; bits &= bits - 1) {
-            uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
-            if (bytes >= a->config.segment_bytes) {
-                archive_dirty(a, index);
-                rest = true;
-                continue;
-            }
-            shard_lock(a->config.shards[index]);
-            capture(a, index, true);
-            shard_unlock(a->config.shards[index]);
-            bytes = pending_bytes(a);
+    for (uint32_t at = 0; at < count; at += 64) marks[at / 64] = lanes_take_marks(&a->dirty, at / 64);
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t index = (first + i) % count;
+        if (!(marks[index / 64] & bit_of(index))) continue;
+        if (bytes >= archive_segment_bytes(a)) {
+            archive_dirty(a, index);
+            if (!rest) a->stream.next_dirty = index;
+            rest = true;
+            continue;
         }
+        shard_lock(a->config.shards[index]);
+        capture(a, index, true);
+        shard_unlock(a->config.shards[index]);
+        bytes = stream_waiting_bytes(a);
+    }
     if (rest) atomic_store(&a->dirty_us, since_us);
+    mem_free(marks);
+    return rest;
 }
 
-/* Moves `pending` into the segment. False: the node has started over, so the segment belongs to the old replica. */
-static bool take_pending(struct archive *a, struct segment_head *head, struct buf *body) {
+/* Moves the oldest waiting writes into the segment. False: the node has started over, so the segment belongs to the old replica. */
+static bool take_pending(struct archive *a, struct segment_head *head, struct buf *body, bool *is_all) {
     struct stream *s = &a->stream;
     size_t before = body->len;
     pthread_mutex_lock(&s->lock);
@@ -89,15 +158,18 @@ static bool take_pending(struct archive *a, struct segment_head *head, struct bu
         pthread_mutex_unlock(&s->lock);
         return false;
     }
-    struct replay_deltas pending = s->pending;
-    replay_deltas_begin(&s->pending, &a->shards);
-    buf_reserve(&s->pending.wire.body, pending.wire.body.len); /* the next segment will probably have the same size */
-    memcpy(head->upto, s->flushed, a->config.shard_count * sizeof *head->upto);
-    head->series = series_add(&s->series, head->number, pending.wire.body.len, a->now.mono_us);
-    if (series_is_over(&s->series, a->config.series_us, a->now.mono_us)) series_end(&s->series, s->flushed, a->config.shard_count);
+    if ((*is_all = !s->batch_count)) end_batch(a);
+    struct batch batch = s->batches[0];
+    size_t bytes = batch.deltas.wire.body.len;
+    memmove(s->batches, s->batches + 1, --s->batch_count * sizeof *s->batches);
+    s->batch_bytes -= bytes;
+    if (*is_all) buf_reserve(&s->pending.wire.body, bytes); /* the next segment will probably have the same size */
+    head->series = series_add(&s->series, head->number, bytes, a->now.mono_us);
+    if (*is_all && series_is_over(&s->series, a->config.series_us, a->now.mono_us)) series_end(&s->series, s->flushed, a->config.shard_count);
     pthread_mutex_unlock(&s->lock);
+    head->upto = batch.upto;
     size_t begun = object_record_begin(body, OBJECT_DELTAS);
-    if (replay_deltas_end(&pending, body)) object_record_end(body, begun);
+    if (replay_deltas_end(&batch.deltas, body)) object_record_end(body, begun);
     else body->len = before;
     return true;
 }
@@ -122,11 +194,14 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     struct replay_slices slices;
     shard_lock(a->config.shards[shard]);
     replay_begin_locked_image(&a->shards, shard, &slices, &one->applied);
+    bool lacks_own = shard_lacks_own_beyond(a->config.shards[shard], head->upto[shard]);
     pthread_mutex_lock(&s->lock);
     bool ours = !atomic_load(&a->reset);
     if (ours) {
         s->owed[shard / 64] &= ~bit_of(shard);
         s->flushed[shard] = s->series.after[shard] = shard_own(a->config.shards[shard]);
+        for (size_t i = 0; i < s->batch_count; i++) s->batches[i].upto[shard] = s->flushed[shard];
+        vclock_join(&s->imaged[shard], shard_applied(a->config.shards[shard]));
     }
     pthread_mutex_unlock(&s->lock);
     if (ours) feed_hold(a->config.shards[shard], FEED_STORE, shard_own(a->config.shards[shard]));
@@ -134,9 +209,13 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     while (!replay_write_slice(&a->shards, shard, &slices, 0, body, NULL)) continue;
     archive_end_image(a, body, begun, shard, &one->applied);
     uint64_t own = vclock_get(&one->applied, a->self_index); /* 0 if the image was too large */
-    if (slices.has_ghosts) { /* own writes keep their values until the store has them, and those of others may not */
+    lacks_own = lacks_own || slices.has_unread;
+    if (ours && lacks_own) wanted_add(a, shard, a->self_index, own);
+    VCLOCK_EACH(e, &one->applied)
+        if (ours && slices.has_unread) wanted_add(a, shard, e->replica, e->counter);
+    if (slices.has_ghosts) { /* the writers of other values answer for them */
         vclock_fini(&one->applied);
-        if (own) vclock_raise(&one->applied, a->self_index, own);
+        if (own && !lacks_own) vclock_raise(&one->applied, a->self_index, own);
     }
     if (ours && own) head->upto[shard] = own;
     return ours;
@@ -152,9 +231,14 @@ static bool is_owed(struct stream *s, uint32_t shard) {
 static void gather_owed(struct archive *a, struct segment_head *head, struct buf *body) {
     struct stream *s = &a->stream;
     atomic_store(&s->any_owed, false);
-    for (uint32_t shard = 0; shard < a->config.shard_count; shard++) {
+    uint32_t first = s->next_owed;
+    size_t least = body->len + archive_segment_bytes(a) / 2; /* images have room however many writes there are */
+    s->next_owed = 0;
+    for (uint32_t i = 0; i < a->config.shard_count; i++) {
+        uint32_t shard = (first + i) % a->config.shard_count;
         if (!is_owed(s, shard)) continue;
-        if (body->len >= a->config.segment_bytes) {
+        if (body->len >= archive_segment_bytes(a) && body->len >= least) {
+            s->next_owed = shard;
             atomic_store(&s->any_owed, true);
             return;
         }
@@ -191,8 +275,9 @@ static bool may_send_owed(struct archive *a) {
 
 /* Collects what the segment will contain. True: there is something to send. */
 static bool fill_segment(struct archive *a, struct segment_head *head, struct buf *body, struct buf *members) {
-    if (!take_pending(a, head, body)) return false;
-    if (may_send_owed(a)) {
+    bool is_all;
+    if (!take_pending(a, head, body, &is_all)) return false;
+    if (is_all && may_send_owed(a)) {
         atomic_store(&a->stream.sending_owed, true);
         gather_owed(a, head, body);
     }
@@ -213,7 +298,8 @@ static void end_sending(struct archive *a) {
     atomic_store(&a->stream.sending_owed, false);
 }
 
-static void send_segment(struct archive *a) {
+/* True if it has left dirty shards for the next one. */
+static bool send_segment(struct archive *a) {
     struct stream *s = &a->stream;
     struct segment_head head = {.writer = a->config.self, .number = s->number, .made_ms = a->now.wall_ms, .shard_count = a->config.shard_count,
                                 .images_before = s->images_before};
@@ -222,8 +308,7 @@ static void send_segment(struct archive *a) {
     if (!since_us) since_us = atomic_load(&a->dirty_us);
     if (!since_us) since_us = a->now.mono_us;
     atomic_store(&a->out_us, since_us);
-    head.upto = mem_alloc(a->config.shard_count * sizeof *head.upto);
-    gather(a, since_us);
+    bool has_rest = gather(a, since_us);
     if (fill_segment(a, &head, body, &members)) {
         create_segment(a, &head, buf_bytes(body));
         memcpy(s->sending, head.upto, a->config.shard_count * sizeof *s->sending);
@@ -238,7 +323,8 @@ static void send_segment(struct archive *a) {
     head.members = (struct bytes){0};
     segment_head_fini(&head);
     buf_fini(&members);
-    buf_empty(body, KEPT_SEGMENTS * a->config.segment_bytes);
+    buf_empty(body, KEPT_SEGMENTS * archive_segment_bytes(a));
+    return has_rest;
 }
 
 /* Garbage is kept while the last segment belongs to a series. So a stream that falls silent ends its series with empty segments. */
@@ -261,9 +347,9 @@ static bool is_due(struct archive *a) {
     s->force_next = s->force_next || must_show_end(a);
     if (s->force_next) return true;
     bool hurries = atomic_exchange(&a->hurries, false);
-    size_t pending = pending_bytes(a);
+    size_t pending = stream_waiting_bytes(a);
     if (!any && !pending && !atomic_load(&a->any_dirty) && !may_send_owed(a)) return false;
-    if (a->now.mono_us < s->next_us && !hurries && !atomic_load(&a->flushing) && pending < a->config.segment_bytes) {
+    if (a->now.mono_us < s->next_us && !hurries && !atomic_load(&a->flushing) && pending < archive_segment_bytes(a)) {
         archive_wake_by(a, s->next_us);
         return false;
     }
@@ -313,17 +399,25 @@ static bool has_arrived(struct archive *a) {
         s->bytes = s->creation.object.len;
     }
     s->in_flight = s->stale = false;
+    buf_empty(&s->creation.object, KEPT_SEGMENTS * archive_segment_bytes(a));
     end_sending(a);
     atomic_store(&a->out_us, 0);
     return true;
 }
 
+static void tell_overflow(struct archive *a) {
+    struct stream *s = &a->stream;
+    if (!atomic_exchange(&s->overflowed, false) || (s->told_us && a->now.mono_us - s->told_us < TELL_US)) return;
+    s->told_us = a->now.mono_us;
+    if (a->config.note) a->config.note(a->config.arg, "more writes wait than fit into memory: the store will catch up by whole shards");
+}
+
 void stream_step(struct archive *a) {
     struct stream *s = &a->stream;
+    tell_overflow(a);
     if ((s->in_flight && !has_arrived(a)) || s->closed || !claim_is_fresh(a) || !is_due(a)) return;
     int64_t interval_us = atomic_load(&a->segment_us);
-    send_segment(a);
-    bool more = may_send_owed(a) || s->creation.object.len >= a->config.segment_bytes;
+    bool more = send_segment(a) || may_send_owed(a) || s->creation.object.len >= archive_segment_bytes(a);
     s->next_us = a->now.mono_us + (more ? 0 : interval_us);
     a->progress = true;
 }

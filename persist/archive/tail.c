@@ -28,6 +28,13 @@ void archive_alive(struct archive *a, const struct replica_id *ids, size_t count
     pthread_mutex_unlock(&a->lock);
 }
 
+void archive_doubt(struct archive *a, const struct replica_id *ids, size_t count) {
+    pthread_mutex_lock(&a->lock);
+    a->tails.doubted.len = 0;
+    if (count) buf_put(&a->tails.doubted, ids, count * sizeof *ids);
+    pthread_mutex_unlock(&a->lock);
+}
+
 static bool is_in(const struct replica_id *ids, size_t count, struct replica_id id) {
     for (size_t i = 0; i < count; i++)
         if (replica_id_compare(ids[i], id) == 0) return true;
@@ -199,11 +206,24 @@ static bool take_asked(struct archive *a, struct replica_id *id, struct asked *o
     return any;
 }
 
+/* Their heads say whether a checkpoint is wanted (wanted.c). */
+static void find_doubted(struct archive *a) {
+    struct tails *t = &a->tails;
+    struct replica_id id;
+    pthread_mutex_lock(&a->lock);
+    for (size_t at = 0; at < t->doubted.len; at += sizeof id) {
+        memcpy(&id, t->doubted.data + at, sizeof id);
+        lose(t, (struct lost){id, a->now.mono_us, false});
+    }
+    pthread_mutex_unlock(&a->lock);
+}
+
 /* Takes the next dead process that is due. */
 static bool take_lost(struct archive *a, struct lost *out) {
     struct tails *t = &a->tails;
     if (a->now.mono_us >= t->look_at_us) {
         t->look_at_us = a->now.mono_us + LOOK_US;
+        find_doubted(a);
         find_new_dead(a);
     }
     archive_wake_by(a, t->lost_count && t->lost[0].at_us < t->look_at_us ? t->lost[0].at_us : t->look_at_us);
@@ -263,6 +283,7 @@ static void saw_head(struct archive *a, const struct segment_head *head) {
         a->tails.images_before = segment_images_before(head);
     }
     for (uint32_t s = 0; s < head->shard_count; s++) store_has(a, s, head->upto[s]);
+    wanted_saw_head(a, head);
 }
 
 static void visit_segment(struct archive *a, const struct listed *item, struct fetch *f) { read_segment(a, item, f, saw_head); }
@@ -524,6 +545,7 @@ void tail_fini(struct archive *a) {
     sweep_fini(&t->sweep);
     creation_fini(&t->creation);
     mem_free(t->alive);
+    buf_fini(&t->doubted);
     mem_free(t->asked);
     mem_free(t->lost);
     mem_free(t->stored);

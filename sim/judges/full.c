@@ -101,10 +101,8 @@ static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
     struct refusals *f = &r->full.refusals[index];
     const struct node *node = world_node(r->world, index);
     int64_t now_us = world_now_us(r->world);
-    bool keeps_resets = r->swarm.store_fails || r->swarm.store_outs; /* they wait for the store, and may fill the node */
     if (swarm_is_volatile(&r->swarm)) return; /* keys without an expiry may fill the node, as in Redis */
-    if (!node || reply.data[0] != '-' || reply.data[1] != 'O' || excuse(EXCUSE_OOM_BESIDE_LARGE_NODE, r->swarm.rooms) ||
-        excuse(EXCUSE_OOM_WITH_STORE_FAULTS, keeps_resets)) {
+    if (!node || reply.data[0] != '-' || reply.data[1] != 'O' || excuse(EXCUSE_OOM_BESIDE_LARGE_NODE, r->swarm.rooms)) {
         if (reply.data[0] != '-') *f = (struct refusals){0};
         return;
     }

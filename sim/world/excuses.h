@@ -35,7 +35,6 @@
     X(FULL_PARTIAL_KEY)                                                                                                                    \
     X(PAGE_UNJUDGED)                                                                                                                       \
     X(OOM_BRIEF)                                                                                                                           \
-    X(OOM_WITH_STORE_FAULTS)                                                                                                               \
     X(OOM_BESIDE_LARGE_NODE)                                                                                                               \
     X(HOT_KEYS_SSD_OR_STORE)                                                                                                               \
     X(HOT_KEYS_WITH_FAULTS)                                                                                                                \

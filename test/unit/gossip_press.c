@@ -75,24 +75,30 @@ static void a_reset_is_not_forgotten_before_it_is_sent(void **state) {
     mem_free((void *)(uintptr_t)large.data);
 }
 
-static uint64_t stores_all(void *self, uint32_t shard) { return (void)self, (void)shard, 2; }
+static uint64_t stored_writes;
+static bool gets_image;
+static uint64_t stored(void *self, uint32_t shard) { return (void)self, (void)shard, stored_writes; }
+static bool may_forget(void *self, uint32_t shard, const struct vclock *unstored, bool insists) {
+    (void)self, (void)shard, (void)unstored;
+    gets_image |= insists;
+    return gets_image;
+}
 
-static void no_reset_is_forgotten_early_beside_an_object_store(void **state) {
+static void a_store_that_lacks_a_reset_gets_an_image_before_that_is_forgotten(void **state) {
     (void)state;
-    enum { NO_STORE, OWN_STORE, STORE_OF_MEMBER };
-    for (int store = NO_STORE; store <= STORE_OF_MEMBER; store++) {
-        if (store) begin_anew();
-        if (store == OWN_STORE) config.stored = stores_all;
+    for (stored_writes = 1; stored_writes <= 2; stored_writes++) {
+        if (stored_writes > 1) begin_anew();
+        config.stored = stored, config.may_forget = may_forget, gets_image = false;
         start_with_reset(2);
         confirms(1);
-        if (store == STORE_OF_MEMBER) say(1, MESSAGE_DIGEST, "3 0 0 0 1 1 1 1 1 0 %" PRId64 " 0 ' 0 1", true_ms()); /* one write waits */
-        run(200);
-        assert_int_equal(gossip_resets_wait(g), RESETS_WAIT_NOT);
         puppets.talks[2] = false;
         gossip_press(g, PRESS_ASK | PRESS_FORGET | PRESS_AT_ONCE);
+        run(100);
+        assert_int_equal(remembers_reset(), stored_writes == 1);
         run(2000);
-        assert_int_equal(remembers_reset(), store != NO_STORE);
-        assert_int_equal(gossip_resets_wait(g), store ? RESETS_WAIT_ALL : RESETS_WAIT_OWN);
+        assert_false(remembers_reset());
+        assert_int_equal(gets_image, stored_writes == 1);
+        assert_int_equal(gossip_resets_wait(g), RESETS_WAIT_OWN);
     }
 }
 
@@ -127,7 +133,7 @@ int main(void) {
         puppet_test(members_are_asked_often_what_they_have_applied),
         puppet_test(a_member_that_lags_is_waited_for_less_the_more_resets_press),
         puppet_test(a_reset_is_not_forgotten_before_it_is_sent),
-        puppet_test(no_reset_is_forgotten_early_beside_an_object_store),
+        puppet_test(a_store_that_lacks_a_reset_gets_an_image_before_that_is_forgotten),
         puppet_test(only_a_majority_gives_up_a_member_and_never_a_larger_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

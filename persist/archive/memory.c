@@ -1,0 +1,26 @@
+/* Divides the memory of a node with a limit among the archive's buffers, and counts them.
+ *
+ *   1/4   writes that wait for the next segment
+ *   1/2   the segment that is being stored: these writes and some images, before and after compression
+ *   1/4   an object of a checkpoint, twice; or objects that are read ahead
+ *
+ * An image of a shard is never divided, so one that is larger exceeds its share. */
+#include "persist/archive/state.h"
+
+static uint64_t share(const struct archive *a, uint64_t most, unsigned part) {
+    uint64_t all = atomic_load_explicit(&a->memory_bytes, memory_order_relaxed);
+    return all && all / part < most ? all / part : most;
+}
+
+uint64_t archive_waiting_bytes(const struct archive *a) { return share(a, a->config.waiting_bytes, 4); }
+uint64_t archive_segment_bytes(const struct archive *a) { return share(a, a->config.segment_bytes, 10); }
+uint64_t archive_part_bytes(const struct archive *a) { return share(a, a->config.part_bytes, 10); }
+uint64_t archive_ahead_bytes(const struct archive *a) { return share(a, UINT64_MAX, 4); }
+
+void archive_count_buffers(struct archive *a) {
+    const struct compactor *c = &a->compactor;
+    uint64_t bytes = stream_waiting_bytes(a) + a->stream.creation.object.len;
+    bytes += c->body.len + c->slices.wire.body.len + c->creation.object.len;
+    bytes += sweep_bytes(&a->reader.sweep) + sweep_bytes(&a->tails.sweep) + sweep_bytes(&a->refill.sweep);
+    atomic_store(&a->buffer_bytes, bytes);
+}
