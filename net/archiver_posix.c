@@ -9,16 +9,19 @@
 #include "core/os_posix.h"
 #include "net/options.h"
 #include "net/tier/tier.h"
+#include "net/tier/watchdog_posix.h"
 #include "persist/store/open.h"
 #include "persist/store/options.h"
 
 #define BUFFER_BYTES (6u << 20) /* the store's buffers take so much, and such a part of maxmemory */
 #define BUFFER_PART 16u
+#define SSD_PATIENCE_US 2000000
 
 struct archiver {
     struct host *host;
     struct store store, past; /* `past` is that of restore-from; its submit is NULL if there is none */
     struct archive *archive;
+    struct watchdog *watchdog; /* NULL: there is no SSD */
     struct buf place;
     unsigned reloads; /* host.reloads, when the keys were read */
 };
@@ -135,6 +138,7 @@ static void free_archiver(struct archiver *r) {
     if (r->store.submit) store_close(&r->store);
     if (r->past.submit) store_close(&r->past);
     if (r->archive) archive_free(r->archive);
+    if (r->watchdog) watchdog_close(r->watchdog);
     buf_fini(&r->place);
     mem_free(r);
 }
@@ -159,6 +163,11 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
         free_archiver(r);
         return NULL;
     }
+    if (node->tier && !(r->watchdog = watchdog_open(node_stored_values(node), &node->room.replays, SSD_PATIENCE_US))) {
+        buf_put_str(error, "cannot start a thread");
+        free_archiver(r);
+        return NULL;
+    }
     config.store = r->store;
     config.wake = waker.ring;
     config.wake_arg = waker.arg;
@@ -166,7 +175,7 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     config.shards = node->shards;
     config.shard_count = node->shard_count;
     config.replicas = node->replicas;
-    config.values = node_stored_values(node);
+    config.values = r->watchdog ? watchdog_values(r->watchdog) : node_stored_values(node);
     config.self = gossip_self(node->gossip);
     config.before = gossip_previous_process(node->gossip);
     if (strcmp(cluster, CLUSTER_NAME_DEFAULT) != 0) config.cluster = cluster;

@@ -8,6 +8,7 @@
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
 #include "net/express.h"
+#include "net/room_loading.h"
 #include "net/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
@@ -261,6 +262,7 @@ static struct node *make(const struct node_config *config) {
     node->memory.step = MEM_STEP;
     node->budget.least_bytes = config->log_bytes_max > BUDGET_LEAST_BYTES ? config->log_bytes_max : BUDGET_LEAST_BYTES;
     room_init(&node->room);
+    node->room.loading = loading_new(node);
     node->replicas = replicas_new();
     /* Fresh at every start: a dot that repeats would read as seen and removed. */
     struct replica_id self = {config->node_id, node->clock.entropy(node->clock.self)};
@@ -312,6 +314,7 @@ static void unmake(struct node *node) {
     mem_free((void *)node->writes_seen);
     conflicts_free(node->conflicts);
     purges_fini(&node->purges);
+    loading_free(node->room.loading);
     room_fini(&node->room);
     replicas_free(node->replicas);
     pthread_mutex_destroy(&node->growing);

@@ -6,6 +6,7 @@
 #include "lattice/cache/lacked.h"
 #include "net/node.h"
 #include "net/reclaim.h"
+#include "net/room_loading.h"
 #include "net/tier/tier.h"
 #include "gossip/members/bundles.h"
 #include "persist/archive/archive.h"
@@ -15,7 +16,7 @@
 #define SHRINK_AT_ONCE_BYTES (1u << 20) /* if it was lowered by no more than this, there are no steps */
 #define ROUND_KEYS 2048u /* after so many, the rest is left for such steps */
 #define SLACK_PART 32u   /* writes are taken up to this part beyond maxmemory, while the rest waits, or a peer has not said what it has */
-#define LOADING_SPARE (64u << 20) /* the default of auto-aof-rewrite-min-size */
+#define LOADING_SPARE (2u << 20)
 #define SPARE_ALL (UINT64_MAX / 4)
 #define WARM_USES 4u
 #define HOT_USES (HEAT_COUNT_MAX / 2) /* the hottest keys have so many just after the counts were halved */
@@ -82,7 +83,10 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     if (in_steps) atomic_store(&node->room.spare, spare_for(node, most));
 }
 
-void room_end_replay(struct room *room) { atomic_store(&room->replays, false); }
+void room_end_replay(struct room *room) {
+    atomic_store(&room->replays, false);
+    loading_end(room->loading);
+}
 
 bool room_evicts(const struct node *node) { return atomic_load(&node->room.most) && atomic_load(&node->room.policy) != ROOM_NOEVICTION; }
 

@@ -55,8 +55,8 @@ struct room {
     atomic_bool stays_empty;  /* no value is fetched without a client, for tests */
     int64_t warned_us;        /* see room_warns */
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
-    uint64_t loading_spare;   /* so much beyond twice maxmemory may be read from the object store. The simulator lowers it */
-    struct replay_values stored_values;
+    uint64_t loading_spare;   /* so much beyond maxmemory may be loaded (room_loading.h). The simulator lowers it */
+    struct loading *loading;
     struct {                  /* hashes of keys that stay, since clients wait for them. `lock` is taken last */
         pthread_mutex_t lock;
         struct sorted hashes;
@@ -78,7 +78,6 @@ bool room_make(struct node *node);
 enum room_spill { ROOM_SPILL_DONE, ROOM_SPILL_REFUSED, ROOM_SPILL_SHORT };
 enum room_spill room_spill(struct node *node);
 void room_spill_key(struct node *node, uint32_t shard, uint64_t key_hash); /* if it was only read back. The shard is locked */
-const struct replay_values *room_stored_values(struct node *node); /* for the object store of a node without an SSD */
 struct eviction room_eviction(struct node *node); /* what the policy does to cold keys now */
 /* A node that must evict many keys, as after maxmemory was lowered, does so in steps, since clients would wait otherwise. room_shrink allows the next one, which
  * room_make then takes in a few milliseconds. */

@@ -1,37 +1,177 @@
-/* Keeps a node that evicts from taking all of a large object store into memory. Nothing can be deleted while the store is read, so
- * values that it has become ghosts. */
+/* Nothing can be deleted while a node loads: the rest of the log may need the key, and a larger node may have room for it. So values
+ * become ghosts, if their writes are **droppable**:
+ *
+ *   from the store   all, since the store keeps them
+ *   from the disk    the writes of other nodes first, then the node's own, oldest first. Only the newest may be on no other node */
+#include "net/room_loading.h"
+
+#include "lattice/values/past.h"
 #include "net/node.h"
 
-/* Segments that are as large as their checkpoint may come before the deletes that they need. A store that fits the node must not
- * cost it values, since it does not know yet which are hot. */
-static bool is_far_beyond(const struct node *node) {
-    uint64_t most = atomic_load(&node->room.most);
-    return most && node_mem_about(node) > 2 * most + node->room.loading_spare;
+#define SPARE_PART 32U /* a full node's own files may have a little more than its limit */
+#define AGE_PART 8U    /* such a part of the remaining writes becomes droppable at a time */
+#define AT_ONCE_BYTES 8192U
+
+struct loading {
+    struct node *node;
+    struct keeper_values kept;
+    struct replay_values stored;
+    struct vclock *droppable; /* by shard, guarded by its lock */
+    atomic_bool is_over;
+    pthread_mutex_t lock; /* guards what follows; taken before a shard's */
+    uint32_t next;        /* shard */
+    uint64_t vain_bytes;  /* nothing could go at this size */
+    uint64_t kept_log, kept_resets; /* bytes that had to stay */
+    bool has_dropped;
+};
+
+static uint64_t limit_of(const struct node *node) { return atomic_load(&node->room.most); }
+
+static bool is_beyond(const struct node *node) {
+    return node_mem_about(node) > limit_of(node) + limit_of(node) / SPARE_PART + node->room.loading_spare;
 }
 
-static void drop_stored_values(void *self, struct shard *shard, const struct vclock *before) {
-    struct node *node = self;
-    uint32_t policy = atomic_load(&node->room.policy);
-    if (policy == ROOM_NOEVICTION || !is_far_beyond(node)) return;
-    const struct vclock *applied = shard_applied(shard);
-    struct vclock stored = {.heirs = applied->heirs}; /* other writes may be from the disk, and nowhere else */
-    VCLOCK_EACH(entry, applied) {
-        if (entry->counter > vclock_get(before, entry->replica)) vclock_raise(&stored, entry->replica, entry->counter);
+static uint64_t node_of(const struct node *node, uint32_t replica) { return replicas_id(node->replicas, replica).node; }
+
+/* ------------------------------------------------------------------- resets */
+
+/* False if the shard has writes of several nodes. */
+static bool find_only_writer(const struct node *node, const struct shard *shard, struct vclock *replicas) {
+    VCLOCK_EACH(e, shard_applied(shard)) {
+        if (replica_is_past(node->replicas, e->replica)) continue;
+        if (replicas->count && node_of(node, replicas->at->replica) != node_of(node, e->replica)) return false;
+        vclock_raise(replicas, e->replica, 1);
     }
+    return true;
+}
+
+/* A reset may go when the node that counted has seen it (lattice/replication/forget.c). Without peers, that is only known if that node made it. */
+static void forget_resets(struct loading *l) {
+    struct node *node = l->node;
+    if (atomic_load(&node->memory.reset_bytes) < l->kept_resets + limit_of(node) / SPARE_PART) return;
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        struct vclock among = {0};
+        shard_lock(node->shards[s]);
+        bool may_forget = find_only_writer(node, node->shards[s], &among);
+        for (int pass = 0; may_forget && pass < 2; pass++) shard_forget_among(node->shards[s], &among); /* the first one lists them */
+        shard_unlock(node->shards[s]);
+        vclock_fini(&among);
+    }
+    l->kept_resets = atomic_load(&node->memory.reset_bytes);
+}
+
+/* ------------------------------------------------------------------- values */
+
+static size_t drop_in(struct loading *l, uint32_t s, struct rng *rng) {
+    struct node *node = l->node;
     struct eviction how = {.by = EVICT_RANDOM,
                            .how = EVICT_VALUES,
-                           .expiring = policy <= ROOM_VOLATILE_TTL,
+                           .expiring = atomic_load(&node->room.policy) <= ROOM_VOLATILE_TTL,
                            .all_sizes = node->room.all_sizes,
                            .replays = true,
-                           .stored = &stored};
-    struct rng rng;
-    rng_seed(&rng, atomic_fetch_add(&node->room.rounds, 1));
-    for (size_t some = 1; some && is_far_beyond(node); atomic_fetch_add(&node->room.evicted, some))
-        some = shard_evict(shard, &how, &rng, MEM_STEP, node_now(node).wall_ms);
-    vclock_fini(&stored);
+                           .stored = &l->droppable[s]};
+    shard_lock(node->shards[s]);
+    size_t keys = how.stored->count ? shard_evict(node->shards[s], &how, rng, AT_ONCE_BYTES, node_now(node).wall_ms) : 0;
+    shard_unlock(node->shards[s]);
+    atomic_fetch_add(&node->room.evicted, keys);
+    l->has_dropped |= keys > 0;
+    return keys;
 }
 
-const struct replay_values *room_stored_values(struct node *node) {
-    node->room.stored_values = (struct replay_values){.has_read = drop_stored_values, .self = node};
-    return &node->room.stored_values;
+/* False: the node is still too large. */
+static bool drop_values(struct loading *l) {
+    struct rng rng;
+    rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
+    for (uint32_t vain = 0; is_beyond(l->node); l->next = (l->next + 1) % l->node->shard_count) {
+        if (vain == l->node->shard_count) return false;
+        vain = drop_in(l, l->next, &rng) ? 0 : vain + 1;
+    }
+    return true;
 }
+
+/* Makes the next writes droppable, of this node or of the others. False: all were. */
+static bool allow_more(struct loading *l, bool own) {
+    const struct node *node = l->node;
+    bool any = false;
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        shard_lock(node->shards[s]);
+        l->droppable[s].heirs = shard_applied(node->shards[s])->heirs;
+        VCLOCK_EACH(e, shard_applied(node->shards[s])) {
+            uint64_t upto = vclock_get(&l->droppable[s], e->replica);
+            if (upto >= e->counter || own != (node_of(node, e->replica) == node_of(node, shard_self(node->shards[s])))) continue;
+            vclock_raise(&l->droppable[s], e->replica, upto + (e->counter - upto + AGE_PART - 1) / AGE_PART);
+            any = true;
+        }
+        shard_unlock(node->shards[s]);
+    }
+    return any;
+}
+
+static void trim_logs(const struct node *node) {
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        shard_lock(node->shards[s]);
+        shard_trim_log(node->shards[s], 0);
+        shard_unlock(node->shards[s]);
+    }
+}
+
+static void make_room(struct loading *l, bool reads_disk) {
+    struct node *node = l->node;
+    if (!limit_of(node) || !is_beyond(node) || (atomic_load(&l->is_over) && room_make(node))) return;
+    pthread_mutex_lock(&l->lock);
+    if (atomic_load(&node->memory.log_bytes) > l->kept_log + limit_of(node) / SPARE_PART) {
+        trim_logs(node);
+        l->kept_log = atomic_load(&node->memory.log_bytes);
+    }
+    if (!atomic_load(&l->is_over)) forget_resets(l);
+    if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + limit_of(node) / SPARE_PART) {
+        bool fits = drop_values(l);
+        while (!fits && reads_disk && (allow_more(l, false) || allow_more(l, true))) fits = drop_values(l);
+        l->vain_bytes = fits ? 0 : node_mem_about(node);
+    }
+    pthread_mutex_unlock(&l->lock);
+}
+
+static void make_room_for_disk(void *self) { make_room(self, true); }
+static void make_room_for_store(void *self) { make_room(self, false); }
+
+static void note_stored(void *self, uint32_t shard, const struct vclock *before) {
+    struct loading *l = self;
+    const struct vclock *applied = shard_applied(l->node->shards[shard]);
+    l->droppable[shard].heirs = applied->heirs;
+    VCLOCK_EACH(e, applied) {
+        if (e->counter > vclock_get(before, e->replica)) vclock_raise(&l->droppable[shard], e->replica, e->counter);
+    }
+}
+
+/* Streams are read one after the other, so one node's values may come long before another node's deletes. */
+static bool wants_dropped(void *self) {
+    struct loading *l = self;
+    pthread_mutex_lock(&l->lock);
+    bool wants = l->has_dropped && node_mem_about(l->node) <= limit_of(l->node);
+    pthread_mutex_unlock(&l->lock);
+    return wants;
+}
+
+/* --------------------------------------------------------------- life cycle */
+
+struct loading *loading_new(struct node *node) {
+    struct loading *l = mem_zero(1, sizeof *l);
+    l->node = node;
+    l->kept.replay = (struct replay_values){.make_room = make_room_for_disk, .self = l};
+    l->stored = (struct replay_values){.make_room = make_room_for_store, .has_read = note_stored, .wants_dropped = wants_dropped, .self = l};
+    l->droppable = mem_zero(node->shard_count, sizeof *l->droppable);
+    pthread_mutex_init(&l->lock, NULL);
+    return l;
+}
+
+void loading_free(struct loading *l) {
+    for (uint32_t s = 0; s < l->node->shard_count; s++) vclock_fini(&l->droppable[s]);
+    mem_free(l->droppable);
+    pthread_mutex_destroy(&l->lock);
+    mem_free(l);
+}
+
+const struct keeper_values *loading_kept_values(struct loading *l) { return &l->kept; }
+const struct replay_values *loading_stored_values(struct loading *l) { return &l->stored; }
+void loading_end(struct loading *l) { atomic_store(&l->is_over, true); }

@@ -36,9 +36,6 @@ void replay_write_locked_image(const struct replay *r, uint32_t index, struct bu
     wire_fini(&w);
 }
 
-#define EXPECTED_KEYS 128u /* records that the disk reads at the same time */
-#define SLICE_KEYS 512u
-
 static void begin_slices(const struct replay *r, uint32_t index, struct replay_slices *s) {
     *s = (struct replay_slices){.is_begun = true, .holds = r->values && r->values->read ? r->values : NULL};
     if (s->holds) s->holds->hold(s->holds->self, true);
@@ -70,15 +67,16 @@ static bool add_spilled(struct shard *shard, struct replay_slices *s) {
     struct buf message = {0};
     const struct spilled_key *next;
     if (!s->rest.done) spilled_rest_sort(&s->rest);
-    for (size_t i = 0; !s->rest.done && i < EXPECTED_KEYS && (next = spilled_rest_ahead(&s->rest, i)); i++) s->holds->expect(s->holds->self, next->place);
-    for (size_t i = 0; i < SLICE_KEYS && (next = spilled_rest_ahead(&s->rest, 0)); i++) {
-        const struct spilled_key *later = spilled_rest_ahead(&s->rest, EXPECTED_KEYS);
-        if (later) s->holds->expect(s->holds->self, later->place);
+    struct spilled_key keys[REPLAY_SLICE_KEYS];
+    size_t count = 0;
+    while (count < REPLAY_SLICE_KEYS && (next = spilled_rest_ahead(&s->rest, count))) keys[count++] = *next;
+    if (count) s->holds->expect(s->holds->self, keys, count);
+    for (next = keys; next < keys + count; next++) {
         message.len = 0;
         bool is_read = s->holds->read(s->holds->self, *next, &message);
         shard_lock(shard);
         bool is_whole = spilled_rest_add(&s->rest, shard, is_read ? &(struct spill_record){.message = buf_bytes(&message)} : NULL, &s->wire);
-        if (!is_whole) shard_want(shard, next->key_hash, true);
+        if (!is_whole && !replay_hangs(s->holds)) shard_want(shard, next->key_hash, true);
         shard_unlock(shard);
         s->has_ghosts = s->has_ghosts || !is_whole;
         s->has_unread = s->has_unread || !is_whole;
@@ -202,7 +200,7 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
                                : shard_read_delta_of_series(shard, reader, s->bases, s->now_ms);
     bool news = (s->changed || s->changing) && !vclock_covers(&before, shard_applied(shard));
     if (news && s->changing) s->changing(s->arg, (uint32_t)(number - 1));
-    if (news && s->to.values && s->to.values->has_read) s->to.values->has_read(s->to.values->self, shard, &before);
+    if (news && s->to.values && s->to.values->has_read) s->to.values->has_read(s->to.values->self, (uint32_t)(number - 1), &before);
     shard_unlock(shard);
     vclock_fini(&before);
     if (news && s->changed) s->changed(s->arg, (uint32_t)(number - 1));

@@ -23,12 +23,16 @@ struct replay_values {
     void (*make_room)(void *self); /* is called after each image and delta that was read */
     /* With these, images that are written in slices get the spilled values. If they are NULL, images have their ghosts. */
     void (*hold)(void *self, bool holds); /* no record goes meanwhile */
-    void (*expect)(void *self, uint64_t place);
+    void (*expect)(void *self, const struct spilled_key *keys, size_t count); /* these are read next, in this order */
     bool (*read)(void *self, struct spilled_key key, struct buf *message);
     void *self;
     /* Is called with the lock of a shard that has got news. `before`: what it had applied without them. */
-    void (*has_read)(void *self, struct shard *shard, const struct vclock *before);
+    void (*has_read)(void *self, uint32_t shard, const struct vclock *before);
+    bool (*wants_dropped)(void *self); /* make_room has dropped values for which there is room now */
+    bool (*hangs)(void *self);         /* reads fail because the disk does not answer */
 };
+#define REPLAY_SLICE_KEYS 512U /* most keys that are expected at a time */
+static inline bool replay_hangs(const struct replay_values *v) { return v && v->hangs && v->hangs(v->self); }
 
 struct replay {
     struct shard *const *shards;

@@ -145,6 +145,13 @@ groups:
         annotations:
           summary: "Writes of {{ $labels.instance }} are not in the object store yet, since {{ $value }} s"
           description: They are lost if all nodes are lost now. INFO persistence shows the last failure.
+      - alert: AnnealObjectStoreNeedsCheckpoint
+        expr: anneal_object_store_shards_behind > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The object store must catch up on {{ $value }} shards of {{ $labels.instance }}"
+          description: More writes waited than fit into memory. A restore lacks the keys that they changed until a node with all values has stored them.
       - alert: AnnealClockWrong
         expr: abs(anneal_clock_offset_seconds) > 1
         for: 5m

@@ -1,4 +1,5 @@
 /* The tier beside the disk log and the object store. */
+#include "net/room_loading.h"
 #include "net/tier/state.h"
 #include "persist/archive/archive.h"
 
@@ -67,7 +68,10 @@ bool outside_may_forget(struct tier *t) {
 /* ---------------------------------------------------------------- the store */
 
 static void hold_files(void *tier, bool holds) { ssd_hold(((struct tier *)tier)->ssd, holds); }
-static void expect_record(void *tier, uint64_t place) { ssd_expect(((struct tier *)tier)->ssd, place); }
+
+static void expect_record(void *tier, const struct spilled_key *keys, size_t count) {
+    for (size_t i = 0; i < count; i++) ssd_expect(((struct tier *)tier)->ssd, keys[i].place);
+}
 
 static bool read_for_image(void *tier, struct spilled_key key, struct buf *message) {
     struct ssd_buffers buffers = {0};
@@ -127,7 +131,9 @@ void outside_init(struct tier *t) {
         (struct replay_values){.make_room = tier_make_room, .hold = hold_files, .expect = expect_record, .read = read_for_image, .self = t};
 }
 
-const struct keeper_values *node_kept_values(const struct node *node) { return node->tier ? &node->tier->kept_values : NULL; }
+const struct keeper_values *node_kept_values(const struct node *node) {
+    return node->tier ? &node->tier->kept_values : loading_kept_values(node->room.loading);
+}
 const struct replay_values *node_stored_values(struct node *node) {
-    return node->tier ? &node->tier->stored_values : room_stored_values(node);
+    return node->tier ? &node->tier->stored_values : loading_stored_values(node->room.loading);
 }

@@ -418,7 +418,7 @@ static void read_back(struct archive *a) {
 
 static void update_status(struct archive *a) {
     pthread_mutex_lock(&a->lock);
-    a->status.checkpointing = a->compactor.step >= COMPACT_PARTS && a->compactor.step <= COMPACT_NAMING;
+    a->status.checkpointing = a->compactor.is_put_off || (a->compactor.step >= COMPACT_PARTS && a->compactor.step <= COMPACT_NAMING);
     pthread_mutex_unlock(&a->lock);
 }
 

@@ -152,13 +152,17 @@ static bool has_most_values(struct archive *a, bool is_overdue) {
  * so that not all nodes begin at once. */
 static void decide(struct archive *a) {
     struct compactor *c = &a->compactor;
-    bool save = atomic_load(&a->save), is_wanted = wanted_is_due(a);
-    if (!save && !is_wanted && !has_grown(a, 1)) {
+    bool save = atomic_load(&a->save) || c->is_put_off, is_wanted = wanted_is_due(a);
+    if (replay_hangs(a->config.values)) {
+        c->is_put_off |= atomic_exchange(&a->save, false);
+        compact_idle(a);
+    } else if (!save && !is_wanted && !has_grown(a, 1)) {
         a->idle.has_no_work = true;
         compact_idle(a);
     } else if (!is_wanted && !has_most_values(a, save || has_grown(a, 2))) {
         a->idle.has_no_work = true;
         atomic_store(&a->save, false);
+        c->is_put_off = false;
         compact_idle(a);
     } else if (save || c->second_look) {
         mark_streams(c);
@@ -187,6 +191,7 @@ static void begin_checkpoint(struct archive *a) {
     free_own_parts(c);
     atomic_store(&a->save, false);
     wanted_attempt(a);
+    c->is_put_off = false;
     c->began_at = manifests_newest(&c->manifests);
     c->began_us = a->now.mono_us;
     c->began_ms = a->now.wall_ms > c->last_began_ms ? a->now.wall_ms : c->last_began_ms + 1;
@@ -215,7 +220,7 @@ static bool fill_part(struct archive *a) {
     while (c->shard < a->config.shard_count && c->body.len < archive_part_bytes(a)) {
         size_t before = c->body.len, begun = object_record_begin(&c->body, OBJECT_IMAGE);
         struct vclock *applied = &part->applied[part->count];
-        if (!replay_write_slice(&a->shards, c->shard, &c->slices, REPLAY_SLICE_ELEMENTS, &c->body, applied)) {
+        if (!replay_write_slice(&a->shards, c->shard, &c->slices, REPLAY_SLICE_ELEMENTS, &c->body, applied) || replay_hangs(a->config.values)) {
             c->body.len = before;
             return false;
         }
@@ -243,6 +248,13 @@ static void end_part(struct archive *a) {
     c->has_part = false;
 }
 
+static void put_off(struct archive *a) {
+    archive_log(a, "the checkpoint is put off, since the SSD does not answer. Writes are still stored");
+    a->compactor.is_put_off = true;
+    free_own_parts(&a->compactor);
+    compact_idle(a);
+}
+
 /* True once all parts are stored. */
 static bool store_parts(struct archive *a) {
     struct compactor *c = &a->compactor;
@@ -260,7 +272,9 @@ static bool store_parts(struct archive *a) {
     }
     if (c->shard == a->config.shard_count) return true;
     if (!c->has_part) begin_part(a);
-    if (fill_part(a)) end_part(a);
+    bool is_filled = fill_part(a);
+    if (replay_hangs(a->config.values)) put_off(a);
+    else if (is_filled) end_part(a);
     else archive_wake_by(a, a->now.mono_us + REPLAY_PAUSE_US);
     return false;
 }

@@ -189,8 +189,8 @@ static void note_applied(struct archive *a) {
     bool any = false;
     archive_free_vectors(a, r->had);
     r->had = archive_applied(a);
-    for (uint32_t s = 0; r->again && s < a->config.shard_count; s++) /* an image with ghosts may have come before their values */
-        if (shard_lacks_values(a->config.shards[s])) vclock_fini(&r->had[s]);
+    for (uint32_t s = 0; (r->again || r->refills) && s < a->config.shard_count; s++) /* an image with ghosts may have come before their values */
+        if (r->refills || shard_lacks_values(a->config.shards[s])) vclock_fini(&r->had[s]);
     for (uint32_t s = 0; s < a->config.shard_count; s++) any = any || r->had[s].count;
     if (any) return;
     archive_free_vectors(a, r->had);
@@ -383,6 +383,13 @@ static bool end(struct archive *a) {
     if (r->vanished && (!r->again || r->used > r->again_from)) {
         r->again = true;
         r->again_from = r->used;
+        archive_count(a, read_again, 1);
+        begin(a);
+        return false;
+    }
+    const struct replay_values *values = a->config.values;
+    if (!r->refills && values && values->wants_dropped && values->wants_dropped(values->self)) {
+        r->refills = true;
         archive_count(a, read_again, 1);
         begin(a);
         return false;

@@ -192,6 +192,7 @@ struct reader {
     bool judged;              /* the data from the disk was checked: see disk_data_checked */
     bool again;               /* reading has started again; again_from was the newest readable manifest then */
     uint64_t again_from;
+    bool refills;             /* it reads again for values that the node had no room for at first */
     struct vclock *stored;    /* by shard: the writes that the store has */
     /* Closing segments that were read. If one is the last of its stream, the stream counts as closed once everything
      * is read. */
@@ -359,6 +360,7 @@ struct compactor {
     struct creation creation;
     struct sweep sweep;
     bool second_look;
+    bool is_put_off;          /* a checkpoint is due when the SSD answers again */
     size_t look;              /* index: manifests before it are not read yet */
     uint64_t was_stored;      /* how many segments our stream had at the last check */
     uint64_t known;           /* number of the newest manifest that was read; then the bytes of its objects, and its marks */

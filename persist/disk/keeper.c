@@ -104,6 +104,8 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     if (!config->slice_elements) k->config.slice_elements = REPLAY_SLICE_ELEMENTS;
     if (!config->image_bytes_max) k->config.image_bytes_max = IMAGE_BYTES;
     k->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values ? &config->values->replay : NULL};
+    if (config->values && !config->values->begin) k->config.values = NULL;
+    if (!config->batch_bytes || config->batch_bytes > BATCH_BYTES) k->config.batch_bytes = BATCH_BYTES;
     k->log = journal_new(&config->disk);
     k->next_number = 1;
     k->level = shard_level(config->shards[0]);
@@ -707,12 +709,12 @@ static void read_waiting(struct recovering *r) {
 
 /* Collects images, which several threads then read together. Any other record is applied after all images before it. */
 static void apply_image(struct recovering *r, struct bytes payload) {
-    if (r->waiting.len + payload.len > BATCH_BYTES) read_waiting(r);
-    if (r->k->config.threads < 2 || payload.len > BATCH_BYTES) {
+    if (r->waiting.len + payload.len > r->k->config.batch_bytes) read_waiting(r);
+    if (r->k->config.threads < 2 || payload.len > r->k->config.batch_bytes) {
         replay_read_image(&r->sink, payload);
         return;
     }
-    if (!r->waiting.cap) buf_reserve(&r->waiting, BATCH_BYTES); /* reserved at once, because the batch points into it */
+    if (!r->waiting.cap) buf_reserve(&r->waiting, r->k->config.batch_bytes); /* reserved at once, because the batch points into it */
     size_t at = r->waiting.len;
     buf_put_bytes(&r->waiting, payload);
     replay_batch_add(&r->batch, bytes_of(r->waiting.data + at, payload.len));

@@ -39,7 +39,7 @@ enum keeper_sync { SYNC_NO, SYNC_EVERYSEC, SYNC_ALWAYS };
 /* For shards that spill. Their images have ghosts, so a checkpoint is complete only when the records of these are safe. */
 struct keeper_values {
     struct replay_values replay;
-    void (*begin)(void *self);        /* a checkpoint begins */
+    void (*begin)(void *self);        /* a checkpoint begins. NULL: no shard spills, and only `replay` is used */
     enum status (*secure)(void *self); /* its images are written. ERR_BUSY: ask again. ERR_STALE: write them again */
 };
 
@@ -52,6 +52,7 @@ struct keeper_config {
     bool logs;           /* false: write no logs, only the checkpoints that are asked for */
     enum keeper_sync sync;
     uint32_t threads;    /* threads that read images at the start; 0 means 1 */
+    uint64_t batch_bytes; /* of the images that they read together; 0: 32 MiB, which is also the most */
     uint64_t image_bytes_max; /* a larger image is written in several records; 0: 1 GiB */
     size_t slice_elements;    /* a checkpoint reads so many while a shard is locked once; 0: REPLAY_SLICE_ELEMENTS */
     uint64_t rewrite_percent;  /* makes a checkpoint when the log is this much larger than the last one; 0: never */

@@ -118,6 +118,8 @@ def ssd(**changed):
     (groups(have_slots="0x30"), {"AnnealNoSlots": "a"}),
     (ssd(failed="0x17 1 0x10", full="0x18 1 0x10"), {}),
     (ssd(failed="1 0 " * 15), {"AnnealSsdFails": "a"}),
+    ({**WELL, 'anneal_object_store_shards_behind{instance="a"}': "0x15 256x15"}, {"AnnealObjectStoreNeedsCheckpoint": "a"}),
+    ({**WELL, 'anneal_object_store_shards_behind{instance="a"}': "0x19 256 0x10"}, {}),
     (ssd(full="1x30"), {"AnnealSsdFull": "a"}),
     (ssd(damaged_total="2x15 3x15"), {"AnnealSsdDamaged": "a"}),
     ({**WELL, "anneal_region_behind_seconds" + REGION: "0x10 0+60x20"}, {"AnnealRegionBehind": "a"}),
@@ -125,7 +127,8 @@ def ssd(**changed):
     ({**WELL, 'anneal_missing_values{instance="a"}': "900x30"}, {"AnnealValuesMissing": "a"}),
 ], ids=["well", "never scraped", "another job", "restart", "another program", "no targets", "cut off", "silent",
         "voters", "voters restart", "no leader", "voter down", "voter lags", "options of voters",
-        "groups restart", "group down", "no slots", "ssd recovers", "ssd fails", "ssd full", "ssd damaged",
+        "groups restart", "group down", "no slots", "ssd recovers", "ssd fails",
+        "store needs checkpoint", "store catches up", "ssd full", "ssd damaged",
         "region behind", "region catches up", "values missing"])
 def test_the_right_alerts_fire(promtool, tmp_path, series, firing):
     expected = [{"labels": f'{{alertname="{name}", instance="{at}"}}' if at else f'{{alertname="{name}"}}', "value": 1}

@@ -93,6 +93,7 @@ static void a_store_that_lacks_a_reset_gets_an_image_before_that_is_forgotten(vo
         confirms(1);
         puppets.talks[2] = false;
         gossip_press(g, PRESS_ASK | PRESS_FORGET | PRESS_AT_ONCE);
+        tick();
         run(100);
         assert_int_equal(remembers_reset(), stored_writes == 1);
         run(2000);

@@ -806,7 +806,8 @@ STORY(writes_that_cannot_wait_in_memory_are_stored_as_an_image) {
     write_and_pass(1, 3 * SECOND);
     start_over();
     write_and_pass(1, 3 * SECOND);
-    EXPECT("CREATE segment/1-9/0 (1 1 1, image 1); @2.5; CREATE segment/1-9/1 (2 1 1, images in 0); @5; CREATE segment/1-9/2 (2 2 1, images in 0); @7.5; "
+    EXPECT("log 'more writes wait than fit into memory: the store will catch up by whole shards'; "
+           "CREATE segment/1-9/0 (1 1 1, image 1); @2.5; CREATE segment/1-9/1 (2 1 1, images in 0); @5; CREATE segment/1-9/2 (2 2 1, images in 0); @7.5; "
            "CREATE segment/1-11/0 (0 1 0); segments+4; segment_images+1");
 }
 
@@ -895,7 +896,8 @@ STORY(a_node_that_starts_over_drops_all_that_waited) {
     assert_int_equal(archive_stored(me->archive, 0), 0);
     pass(3 * SECOND);
     assert_int_equal(archive_stored(me->archive, 0), 0);
-    EXPECT("CREATE segment/1-9/0 (1 0 0); @2.5; CREATE segment/1-9/1 (2 0 0); segments+1");
+    EXPECT("CREATE segment/1-9/0 (1 0 0); @2.5; CREATE segment/1-9/1 (2 0 0); "
+           "log 'more writes wait than fit into memory: the store will catch up by whole shards'; segments+1");
     write_key(me, 0, "v");
     write_and_pass(2, 3 * SECOND);
     EXPECT("@7.5; CREATE segment/1-11/0 (1 0 1); segments+1");
