@@ -54,11 +54,16 @@ struct spot {
     bool is_near;   /* its slot moves, from or to this group */
 };
 struct spot atlas_spot_of_moving(const struct atlas *a, uint32_t word, unsigned stored_database, struct bytes key);
-static inline struct spot atlas_spot(const struct atlas *a, unsigned slot, unsigned stored_database, struct bytes key) {
-    uint32_t word = atomic_load_explicit(&a->words[slot], memory_order_acquire);
+static inline uint32_t atlas_word(const struct atlas *a, unsigned slot) {
+    return atomic_load_explicit(&a->words[slot], memory_order_acquire);
+}
+static inline struct spot atlas_spot_by(const struct atlas *a, uint32_t word, unsigned stored_database, struct bytes key) {
     uint8_t owner = (uint8_t)word;
     return owner == (uint8_t)(word >> 8) ? (struct spot){.group = owner, .owner = owner}
                                          : atlas_spot_of_moving(a, word, stored_database, key);
+}
+static inline struct spot atlas_spot(const struct atlas *a, unsigned slot, unsigned stored_database, struct bytes key) {
+    return atlas_spot_by(a, atlas_word(a, slot), stored_database, key);
 }
 /* True if clients see a key of this node. Others are copies that a move is making, or has not removed yet. `a` may be NULL. */
 bool atlas_shows(const struct atlas *a, struct bytes stored_name);

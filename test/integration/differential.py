@@ -100,7 +100,8 @@ def without_times(command, reply):
     if name == b"XPENDING" and len(command) > 3:
         return [[entry[0], entry[1], int(entry[2][1:]) > 1000000, entry[3]] for entry in reply]
     if name == b"XINFO" and what == b"CONSUMERS":
-        return [consumer[:5] for consumer in reply]
+        return [[consumer[2 * consumer[::2].index(field) + 1] for field in (b"name", b"pending")] + [b"idle" in consumer[::2]]
+                for consumer in reply]  # in a script, fields come in the order of a Lua table
     if name == b"XINFO" and what == b"STREAM" and b"entries" in reply:
         groups = reply.index(b"groups") + 1  # the last field, but in a script fields come in the order of a Lua table
         return reply[:groups] + [[full_group(dict(zip(group[::2], group[1::2]))) for group in reply[groups]]] + reply[groups + 1:]

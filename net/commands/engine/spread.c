@@ -6,13 +6,15 @@
 
 void spread_add(struct spread *s, unsigned stored_database, struct bytes key) {
     unsigned slot = slot_of(key);
-    struct spot spot = atlas_spot(s->atlas, slot, stored_database, key);
+    uint32_t word = s->has_keys && slot == s->slot ? s->word : atlas_word(s->atlas, slot);
+    struct spot spot = atlas_spot_by(s->atlas, word, stored_database, key);
     uint8_t group = spot.is_coming || !spot.group ? GROUP_OWN : spot.group;
     if (!s->has_keys) {
         s->has_keys = true;
         s->group = group;
         s->owner = spot.owner;
         s->slot = slot;
+        s->word = word;
         s->first = key;
     }
     if (group != s->group && !s->is_apart) s->other = key;

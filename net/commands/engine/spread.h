@@ -17,6 +17,7 @@ struct spread {
     bool has_keys;
     uint8_t group, owner; /* of the first key, */
     unsigned slot;        /* and its slot */
+    uint32_t word;        /* of that slot. It is read once, or a move could come between two keys of one tag */
     bool is_apart, has_other_slots;
     bool is_frozen, is_coming, is_near; /* true for any of the keys */
     bool has_wild_pattern;              /* as of SORT BY, whose keys may be in any slot */
