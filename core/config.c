@@ -200,6 +200,19 @@ static bool read_schedule(struct bytes text, int64_t *out) {
 
 static bool is_auto(const struct config_option *o, struct bytes text) { return config_may_be_auto(o) && bytes_is(text, "auto"); }
 
+static bool takes_percent(const struct config_option *o) { return o->flags & (CONFIG_PERCENT_OF_MEMORY | CONFIG_PERCENT_OF_LIMIT); }
+
+static bool read_bytes(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
+    if (config_read_size(text, out)) return is_within(o, *out, error);
+    if (!takes_percent(o) || !text.len || !bytes_to_i64(take_digits(&text), out) || !bytes_is(text, "%")) {
+        buf_printf(error, "argument must be a memory%s value", o->flags & CONFIG_PERCENT_OF_LIMIT ? " or percent" : "");
+        return false;
+    }
+    if (*out > 100) buf_put_str(error, "percentage argument must be less or equal to 100");
+    *out = -*out;
+    return *out >= -100;
+}
+
 /* The errors are worded as Redis words them. */
 bool config_parse(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error) {
     *out = 0;
@@ -216,10 +229,7 @@ bool config_parse(const struct config_option *o, struct bytes text, int64_t *out
         if (bytes_to_i64(is_auto(o, text) ? bytes_str(o->initial) : text, out)) return is_within(o, *out, error);
         buf_put_str(error, "argument couldn't be parsed into an integer");
         return false;
-    case CONFIG_BYTES:
-        if (config_read_size(text, out)) return is_within(o, *out, error);
-        buf_put_str(error, "argument must be a memory value");
-        return false;
+    case CONFIG_BYTES: return read_bytes(o, text, out, error);
     case CONFIG_BUFFER_LIMIT: {
         struct limits limits;
         return read_limits(o, text, &limits, error);
@@ -273,10 +283,37 @@ static bool has_text(const struct config_option *o) {
     return o->kind == CONFIG_STRING || o->kind == CONFIG_KEYS || o->kind == CONFIG_NUMBERS || o->kind == CONFIG_SCHEDULE;
 }
 
+#define SHARE_BYTES_MIN (128 << 10) /* as in Redis: with less, no client could raise the limit again */
+
+static int64_t share_of(int64_t whole, int64_t percent) {
+    int64_t share = whole / 100 * percent + whole % 100 * percent / 100;
+    return whole && share < SHARE_BYTES_MIN ? SHARE_BYTES_MIN : share;
+}
+
+/* Options come in any order, so all shares of the limit are computed anew. */
+static void assign_share(struct config *c, size_t option, int64_t number) {
+    int64_t limit = 0;
+    c->values[option].percent = number < 0 ? -number : 0;
+    if (number >= 0)
+        c->values[option].number = number;
+    else if (c->table[option].flags & CONFIG_PERCENT_OF_MEMORY)
+        c->values[option].number = share_of(c->memory_bytes ? (int64_t)c->memory_bytes() : 0, -number);
+    for (size_t i = 0; i < c->count; i++)
+        if (c->table[i].flags & CONFIG_PERCENT_OF_MEMORY) limit = c->values[i].number;
+    for (size_t i = 0; i < c->count; i++)
+        if (c->table[i].flags & CONFIG_PERCENT_OF_LIMIT && c->values[i].percent)
+            c->values[i].number = share_of(limit, c->values[i].percent);
+}
+
+void config_know_memory(struct config *c, uint64_t (*bytes)(void)) { c->memory_bytes = bytes; }
+
 void config_assign(struct config *c, size_t option, struct bytes text, int64_t number, enum config_origin origin) {
     struct config_value *v = &c->values[option];
     unsigned changed = 1;
-    atomic_store(&v->number, number);
+    if (takes_percent(&c->table[option]))
+        assign_share(c, option, number);
+    else
+        atomic_store(&v->number, number);
     atomic_store(&v->is_set, origin != CONFIG_FROM_TABLE && !is_auto(&c->table[option], text));
     if (c->table[option].kind == CONFIG_BUFFER_LIMIT) changed = assign_limits(c, option, text);
     if (c->table[option].kind == CONFIG_KEYS) assign_matcher(c, option, text);
@@ -447,7 +484,7 @@ int64_t config_changes_due(const struct config *c, int option, int64_t seconds) 
 
 void config_text(const struct config *c, int option, struct buf *out) {
     const struct config_option *o = &c->table[option];
-    int64_t number = config_integer(c, option);
+    int64_t number = config_integer(c, option), percent = o->flags & CONFIG_PERCENT_OF_LIMIT ? c->values[option].percent : 0;
     switch (o->kind) {
     case CONFIG_STRING:
     case CONFIG_SCHEDULE:
@@ -456,7 +493,7 @@ void config_text(const struct config *c, int option, struct buf *out) {
     case CONFIG_BOOL: buf_put_str(out, number ? "yes" : "no"); break;
     case CONFIG_CHOICE: buf_put_bytes(out, choice_at(o->choices, number)); break;
     case CONFIG_INTEGER:
-    case CONFIG_BYTES: buf_printf(out, "%lld", (long long)number); break;
+    case CONFIG_BYTES: buf_printf(out, "%lld%s", (long long)(percent ? percent : number), percent ? "%" : ""); break;
     case CONFIG_BUFFER_LIMIT:
         for (enum config_class class = 0; class < CONFIG_CLASSES; class++) {
             if (class) buf_put_byte(out, ' ');

@@ -50,6 +50,11 @@ enum config_flag {
     /* The program chooses the number unless the user does. A CONFIG_INTEGER may be "auto": it then has its default, and is not set
      * (config_is_set). A rule of CONFIG_KEYS may lack its number (matcher_new_auto). */
     CONFIG_AUTO = 64,
+    /* A CONFIG_BYTES may be "75%", of what config_know_memory tells. Only a rewritten file shows the percentage: tools that read the
+     * option by CONFIG GET expect a number. One option of a table may have this flag. */
+    CONFIG_PERCENT_OF_MEMORY = 128,
+    /* A CONFIG_BYTES may be "10%", of the option above. config_integer returns the bytes, and config_text the percentage. */
+    CONFIG_PERCENT_OF_LIMIT = 256,
 };
 
 /* The classes of clients that have limits of their own. */
@@ -91,6 +96,8 @@ void config_free(struct config *config);
 
 /* Call this before options are loaded. The table must outlive the config. */
 void config_know_foreign(struct config *config, const struct config_foreign *table, size_t count);
+/* `bytes` returns how much memory the process may use. It is asked whenever a percentage of that is set, which is 0 without it. */
+void config_know_memory(struct config *config, uint64_t (*bytes)(void));
 /* How included files and secrets are read. Without this, they are errors. */
 struct config_files {
     enum status (*read)(const char *path, struct buf *out, struct buf *error);

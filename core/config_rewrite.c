@@ -50,6 +50,8 @@ static void put_lines(struct rewriting *r, size_t option, struct bytes comment) 
 static void put_text(const struct config *c, size_t option, struct buf *out) {
     if (config_may_be_auto(&c->table[option]) && !config_is_set(c, (int)option))
         buf_put_str(out, "auto");
+    else if (c->values[option].percent)
+        buf_printf(out, "%lld%%", (long long)c->values[option].percent);
     else
         config_text(c, (int)option, out);
 }

@@ -13,6 +13,7 @@ enum config_origin { CONFIG_FROM_TABLE, CONFIG_FROM_FILE, CONFIG_FROM_ENVIRONMEN
 
 struct config_value {
     _Atomic int64_t number;
+    _Atomic int64_t percent;                   /* from which `number` follows; 0: it was given as it is */
     struct buf text;                           /* guarded by `lock` */
     struct matcher *_Atomic matcher;           /* for CONFIG_KEYS; replaced under `lock` */
     _Atomic int64_t limits[CONFIG_CLASSES][3]; /* for CONFIG_BUFFER_LIMIT */
@@ -30,6 +31,7 @@ struct config {
     const struct config_foreign *foreign;
     size_t foreign_count;
     const struct config_files *files; /* NULL: no files can be read */
+    uint64_t (*memory_bytes)(void);   /* see config_know_memory */
     struct buf ignored, doubts;       /* see config_ignored and config_doubts */
     pthread_mutex_t lock;             /* guards the texts; held only while one is copied */
     pthread_mutex_t setting;          /* held while options are set or rewritten */
@@ -40,7 +42,7 @@ static inline bool config_is_list(const struct config_option *o) { return o->fla
 
 bool config_find(const struct config *c, struct bytes name, size_t *out);
 bool config_read_choice(const char *choices, struct bytes text, int64_t *out);
-/* Checks a value, and stores the number of one that is not a CONFIG_STRING in *out. */
+/* Checks a value, and stores the number of one that is not a CONFIG_STRING in *out. That of "75%" is -75. */
 bool config_parse(const struct config_option *o, struct bytes text, int64_t *out, struct buf *error);
 /* `text` and `number` have passed config_parse. */
 void config_assign(struct config *c, size_t option, struct bytes text, int64_t number, enum config_origin origin);

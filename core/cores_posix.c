@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define CORES_MAX 8192 /* that Linux can have */
 
@@ -19,56 +20,79 @@ static void read_numbers(const char *mount, const char *group, const char *name,
     for (int i = 0; i < 2; i++) out[i] = strtoll(rest, &rest, 10);
 }
 
-static unsigned quota_of(const char *mount, const char *group, bool is_v2) {
+static uint64_t cores_of(const char *mount, const char *group, bool is_v2) {
     long long quota[2], period[2];
     read_numbers(mount, group, is_v2 ? "cpu.max" : "cpu.cfs_quota_us", quota);
     if (!is_v2) read_numbers(mount, group, "cpu.cfs_period_us", period);
     long long period_us = is_v2 ? quota[1] : period[0];
-    if (quota[0] <= 0 || period_us <= 0 || quota[0] / period_us >= CORES_MAX) return UINT_MAX;
-    return (unsigned)((quota[0] - 1) / period_us + 1);
+    if (quota[0] <= 0 || period_us <= 0 || quota[0] / period_us >= CORES_MAX) return UINT64_MAX;
+    return (uint64_t)((quota[0] - 1) / period_us + 1);
 }
 
-static unsigned fewer(unsigned a, unsigned b) { return a < b ? a : b; }
+static uint64_t least(uint64_t a, uint64_t b) { return a < b ? a : b; }
+
+static uint64_t bytes_in(const char *mount, const char *group, const char *name) {
+    long long limit[2];
+    read_numbers(mount, group, name, limit);
+    return limit[0] > 0 ? (uint64_t)limit[0] : UINT64_MAX;
+}
+
+/* Beyond memory.high the kernel all but stops a process that cannot swap. */
+static uint64_t memory_of(const char *mount, const char *group, bool is_v2) {
+    if (!is_v2) return bytes_in(mount, group, "memory.limit_in_bytes");
+    return least(bytes_in(mount, group, "memory.max"), bytes_in(mount, group, "memory.high"));
+}
+
+struct controller {
+    const char *name;
+    uint64_t (*quota_of)(const char *mount, const char *group, bool is_v2); /* UINT64_MAX: the group has none */
+};
 
 /* In a container the group's folder is often mounted as the top one, so folders that do not exist are passed over. */
-static unsigned quota_upwards(const char *mount, char *group, bool is_v2) {
-    unsigned cores = quota_of(mount, group, is_v2);
+static uint64_t quota_upwards(struct controller c, const char *mount, char *group, bool is_v2) {
+    uint64_t quota = c.quota_of(mount, group, is_v2);
     for (char *slash; (slash = strrchr(group, '/'));) {
         *slash = 0;
-        cores = fewer(cores, quota_of(mount, group, is_v2));
+        quota = least(quota, c.quota_of(mount, group, is_v2));
     }
-    return cores;
+    return quota;
 }
 
-static bool has_cpu(const char *controllers) {
-    for (const char *at = controllers; (at = strstr(at, "cpu")); at++)
-        if ((at == controllers || at[-1] == ',') && (at[3] == ',' || !at[3])) return true;
+static bool is_among(const char *name, const char *controllers) {
+    size_t len = strlen(name);
+    for (const char *at = controllers; (at = strstr(at, name)); at++)
+        if ((at == controllers || at[-1] == ',') && (at[len] == ',' || !at[len])) return true;
     return false;
 }
 
 /* A line is "0::/group" in v2, and "4:cpu,cpuacct:/group" in v1. */
-static unsigned quota_of_line(const char *root, char *line) {
+static uint64_t quota_of_line(struct controller c, const char *root, char *line) {
     char mount[PATH_MAX], *controllers = strchr(line, ':'), *group = controllers ? strchr(++controllers, ':') : NULL;
-    if (!group) return UINT_MAX;
+    if (!group) return UINT64_MAX;
     *group++ = 0;
     group[strcspn(group, "\n")] = 0;
-    if (*controllers && !has_cpu(controllers)) return UINT_MAX;
-    snprintf(mount, sizeof mount, "%s/sys/fs/cgroup%s", root, *controllers ? "/cpu" : "");
-    return quota_upwards(mount, group, !*controllers);
+    if (*controllers && !is_among(c.name, controllers)) return UINT64_MAX;
+    snprintf(mount, sizeof mount, "%s/sys/fs/cgroup/%s", root, *controllers ? c.name : "");
+    return quota_upwards(c, mount, group, !*controllers);
 }
 
-unsigned os_quota_cores(const char *root) {
+static uint64_t least_quota(struct controller c, const char *root) {
     char line[PATH_MAX];
-    unsigned cores = UINT_MAX;
+    uint64_t quota = UINT64_MAX;
     snprintf(line, sizeof line, "%s/proc/self/cgroup", root);
     FILE *file = fopen(line, "re");
-    while (file && fgets(line, sizeof line, file)) cores = fewer(cores, quota_of_line(root, line));
+    while (file && fgets(line, sizeof line, file)) quota = least(quota, quota_of_line(c, root, line));
     if (file) fclose(file);
-    return cores;
+    return quota;
 }
+
+unsigned os_quota_cores(const char *root) { return (unsigned)least(UINT_MAX, least_quota((struct controller){"cpu", cores_of}, root)); }
+uint64_t os_quota_bytes(const char *root) { return least_quota((struct controller){"memory", memory_of}, root); }
+
+uint64_t os_memory_bytes(void) { return least((uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE), os_quota_bytes("")); }
 
 unsigned os_cores(void) {
     cpu_set_t sets[CORES_MAX / CPU_SETSIZE];
     int allowed = sched_getaffinity(0, sizeof sets, sets) == 0 ? CPU_COUNT_S(sizeof sets, sets) : 1;
-    return fewer((unsigned)allowed, os_quota_cores(""));
+    return (unsigned)least((unsigned)allowed, os_quota_cores(""));
 }

@@ -35,7 +35,7 @@ struct ranked {
     uint64_t width : 8;
     uint64_t height : 8;
 };
-/* Only for ranked.c and its test. */
+/* Only for ranked.c, relocate.c and their tests. */
 struct ranked_child {
     struct ranked node;
     double key;

@@ -132,6 +132,7 @@ bool doors_open(struct app *a) {
                                                                 .backlog = (int)config_integer(a->config, OPTION_TCP_BACKLOG)};
         buf_printf(&named, "%sunixsocket %s", named.len ? " or " : "", path);
     }
+    options.quota = &a->host.quota;
     read_limits(a->config, &options);
     enum status status = tcp_is_host(bind, &why) ? clients_open(&a->host, &options, &a->clients) : STATUS_ERR_INVALID;
     if (why.len)

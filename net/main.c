@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "core/config_posix.h"
+#include "core/cores_posix.h"
 #include "core/daemon_posix.h"
 #include "core/os_posix.h"
 #include "core/text.h"
@@ -18,6 +19,7 @@
 #include "net/clients/user_files.h"
 #include "net/commands/engine/command.h"
 #include "net/common_posix.h"
+#include "net/defrag.h"
 #include "net/doors_posix.h"
 #include "net/durable_posix.h"
 #include "net/groups/common.h"
@@ -330,6 +332,7 @@ int main(int argc, char **argv) {
     if (argc == 2 && !strcmp(argv[1], "--commands")) return print_list(&a, command_list_markdown);
     if (argc == 2 && !strcmp(argv[1], "--metrics")) return print_list(&a, metrics_list_markdown);
     if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return print_list(&a, put_version);
+    config_know_memory(a.config, os_memory_bytes);
     if (!load_options(&a, argc, argv)) return complain(&a);
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
     if (!open_log(&a)) return complain(&a);
@@ -346,6 +349,7 @@ int main(int argc, char **argv) {
     if (a.tls) tls_close(a.tls);
     importer_free(a.importer);
     host_fini(&a.host);
+    defrag_free(a.node->defrag);
     node_free(a.node);
     tiering_free(&a);
     replicator_close(a.replicator);

@@ -19,6 +19,7 @@
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
+#include "net/defrag.h"
 #include "net/group_metrics.h"
 #include "net/mesh.h"
 #include "net/options.h"
@@ -79,6 +80,12 @@
     X(used_memory_overhead, GAUGE, BYTES, "used_memory - used_memory_dataset") \
     X(mem_idle_times, GAUGE, BYTES, "memory for the times at which keys were used; no part of used_memory") \
     X(mem_clients_normal, GAUGE, BYTES, "memory for requests and replies")                        \
+    X(allocator_allocated, GAUGE, BYTES, "all allocations of the process; 0 without jemalloc, as are the next four") \
+    X(allocator_active, GAUGE, BYTES, "the pages that hold allocations") \
+    X(allocator_resident, GAUGE, BYTES, "all pages of the allocator, with free ones and its own tables") \
+    X(allocator_frag_ratio, TEXT, NONE, "1 + allocator_frag_bytes / allocator_allocated") \
+    X(allocator_frag_bytes, GAUGE, BYTES, "free memory between allocations, which activedefrag wins back") \
+    X(active_defrag_running, GAUGE, COUNT, "percent of a thread's time that defragmentation gets in the background; 0: it rests") \
     X(maxmemory, GAUGE, BYTES, "how large used_memory may be; 0: there is no limit")              \
     X(maxmemory_human, TEXT, NONE, "the same, for people to read")                                \
     X(maxmemory_policy, TEXT, NONE, "what happens when there is no room")                         \
@@ -139,6 +146,9 @@
     X(keyspace_misses, COUNTER, COUNT, "keys that clients wanted to read, and that did not exist")
 
 #define CONNECTIONS(X)                                                                            \
+    X(active_defrag_hits, COUNTER, COUNT, "allocations that defragmentation has moved") \
+    X(active_defrag_misses, COUNTER, COUNT, "allocations that defragmentation has left where they were") \
+    X(total_active_defrag_time, COUNTER, MILLISECONDS, "time that defragmentation has worked") \
     X(evicted_keys, COUNTER, COUNT, "keys that went because the data took more than maxmemory")        \
     X(evicted_keys_lost, COUNTER, COUNT, "evicted keys that were deleted when they were asked for, since no node had their values") \
     X(expired_keys_held, GAUGE, COUNT, "expired keys that are hidden, and wait until no member can have prolonged them") \
@@ -304,6 +314,16 @@ static void take_human(char text[METRIC_TEXT_BYTES], int64_t bytes) {
     snprintf(text, METRIC_TEXT_BYTES, unit ? "%.2f%c" : "%.0f%c", value, units[unit]);
 }
 
+static void take_allocator(const struct defrag *defrag, struct snapshot *s) {
+    struct heap_usage heap = defrag ? heap_usage() : (struct heap_usage){0};
+    s->allocator_allocated = (int64_t)heap.allocated;
+    s->allocator_active = (int64_t)heap.active;
+    s->allocator_resident = (int64_t)heap.resident;
+    s->allocator_frag_bytes = (int64_t)heap.holes;
+    set_text(s->allocator_frag_ratio, "%.2f", heap.allocated ? 1 + (double)heap.holes / (double)heap.allocated : 0);
+    s->active_defrag_running = (int64_t)defrag_stats(defrag).percent;
+}
+
 static void take_memory(struct host *h, struct snapshot *s) {
     uint64_t logs, bytes = node_mem_bytes(h->node, &logs), most = node_mem_most(h->node);
     struct buf policy = {0};
@@ -317,6 +337,7 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->used_memory_overhead = (int64_t)logs;
     s->mem_idle_times = (int64_t)atomic_load(&h->key_uses.bytes);
     s->mem_clients_normal = (int64_t)s->usage.client_buffer_bytes;
+    take_allocator(h->node->defrag, s);
     s->maxmemory = config_integer(h->config, OPTION_MAXMEMORY);
     s->maxmemory_short = room_is_short(h->node);
     s->bookkeeping_budget_bytes = (int64_t)budget_bytes(h->node);
@@ -400,6 +421,10 @@ static void take_stats(struct host *h, struct snapshot *s) {
 #define X(name, ...) s->name = atomic_load(&h->name);
     HOST_COUNTERS(X)
 #undef X
+    struct defrag_stats defrag = defrag_stats(h->node->defrag);
+    s->active_defrag_hits = defrag.hits;
+    s->active_defrag_misses = defrag.misses;
+    s->total_active_defrag_time = defrag.total_us / 1000;
     s->evicted_keys = atomic_load(&h->node->room.evicted);
     s->expired_keys_held = (int64_t)atomic_load(&h->node->memory.held_keys);
     s->expired_keys_held_bytes = (int64_t)atomic_load(&h->node->memory.held_bytes);

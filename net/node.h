@@ -67,6 +67,7 @@ struct node {
     struct gossip *gossip;
     struct node *mesh; /* has no keys, and gossips with the nodes of all groups; NULL: this node is in no group */
     struct tier *tier; /* values on the SSD; NULL: it has none */
+    struct defrag *defrag; /* the server sets it; NULL: allocations stay where they are */
     struct conflicts *conflicts; /* the last concurrent writes that met */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */
     struct archive *_Atomic archive; /* the object store; NULL: there is none, or it is not open yet */

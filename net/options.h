@@ -53,15 +53,28 @@
       "normal 1gb 0 0 pubsub 32mb 8mb 60", 1 << 20, INT64_MAX, "",                                                                                   \
       "how many bytes may wait for a client to read them, by class, normal or pubsub: hard limit, soft limit, and for how many seconds a client "    \
       "may exceed that; 0: as many as maxmemory-clients")                                                                                            \
-    X("maxmemory-clients", MAXMEMORY_CLIENTS, CONFIG_BYTES, CONFIG_LIVE, "4gb", 0, INT64_MAX, "",                                                              \
-      "how much memory the requests and replies of all clients may take together; when they take more, the clients that use most are "               \
-      "disconnected; 0: no limit")                                                                                                                   \
-    X("maxmemory", MAXMEMORY, CONFIG_BYTES, CONFIG_LIVE, "0", 0, INT64_MAX, "",                                                                      \
-      "how much memory the data may take; 0: no limit")                                                                                              \
+    X("maxmemory-clients", MAXMEMORY_CLIENTS, CONFIG_BYTES, CONFIG_LIVE | CONFIG_PERCENT_OF_LIMIT, "4gb", 0, INT64_MAX, "",                          \
+      "how much memory the requests and replies of all clients may take together, or a share of maxmemory such as 10%; a reply that does not fit "   \
+      "is refused, and the clients that use most are disconnected; 0: no limit")                                                                     \
+    X("maxmemory", MAXMEMORY, CONFIG_BYTES, CONFIG_LIVE | CONFIG_PERCENT_OF_MEMORY, "0", 0, INT64_MAX, "",                                           \
+      "how much memory the data may take, or a share such as 70% of the container's limit, else of the machine's memory; the process takes up "      \
+      "to 1.25 times as much and 32 MB, beside maxmemory-clients; 0: no limit")                                                                      \
     X("maxmemory-policy", MAXMEMORY_POLICY, CONFIG_CHOICE, CONFIG_LIVE, "noeviction", 0, 0,                                                          \
       "volatile-lru|volatile-lfu|volatile-random|volatile-ttl|allkeys-lru|allkeys-lfu|allkeys-random|noeviction",                                    \
       "what goes when the data take more than maxmemory: of all keys or of those that expire, the ones that are used least (lru and lfu are the "    \
       "same), any, or those that expire first; noeviction: writes that need memory are errors")                                                      \
+    X("activedefrag", ACTIVEDEFRAG, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 1, "",                                                                       \
+      "move values to win back the free memory between them; near maxmemory this is done as fast as writes need it, whatever the next options say")  \
+    X("active-defrag-ignore-bytes", ACTIVE_DEFRAG_IGNORE_BYTES, CONFIG_BYTES, CONFIG_LIVE, "100mb", 0, INT64_MAX, "",                                \
+      "how much free memory between values starts defragmentation in the background, if active-defrag-threshold-lower is reached too")               \
+    X("active-defrag-threshold-lower", ACTIVE_DEFRAG_THRESHOLD_LOWER, CONFIG_INTEGER, CONFIG_LIVE, "10", 0, 1000, "",                                \
+      "the fragmentation, in percent of the allocated memory, from which defragmentation gets active-defrag-cycle-min")                              \
+    X("active-defrag-threshold-upper", ACTIVE_DEFRAG_THRESHOLD_UPPER, CONFIG_INTEGER, CONFIG_LIVE, "100", 0, 1000, "",                               \
+      "the fragmentation, in percent of the allocated memory, from which defragmentation gets active-defrag-cycle-max")                              \
+    X("active-defrag-cycle-min", ACTIVE_DEFRAG_CYCLE_MIN, CONFIG_INTEGER, CONFIG_LIVE, "1", 1, 99, "",                                               \
+      "the least CPU time for defragmentation in the background, in percent of one thread")                                                          \
+    X("active-defrag-cycle-max", ACTIVE_DEFRAG_CYCLE_MAX, CONFIG_INTEGER, CONFIG_LIVE, "25", 1, 99, "",                                              \
+      "the most CPU time for defragmentation in the background, in percent of one thread")                                                           \
     X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "20", 0, 60000, "",                                           \
       "how long a read waits for a value that this node has evicted; auto: 20, and more if other nodes are far; 0: no command waits")                \
     X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "3000", 0, 60000, "",                                       \

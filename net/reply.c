@@ -4,9 +4,28 @@
 static _Thread_local bool resp3;
 void resp_speak(bool is_resp3) { resp3 = is_resp3; }
 
+_Thread_local struct resp_guard resp_guard;
+
+bool resp_grow(struct buf *out, size_t more) {
+    if (out == resp_guard.out && out->len + more > resp_guard.start + RESP_SHORT_BYTES) return !resp_guard.is_refused && resp_guard.grow(out, more);
+    buf_grow(out, more);
+    return true;
+}
+
+void resp_take_over(struct buf *out, struct buf *from) {
+    struct buf was = *out;
+    if (was.len || from->len <= RESP_SHORT_BYTES) {
+        buf_put_bytes(out, buf_bytes(from));
+    } else {
+        *out = *from;
+        *from = was;
+    }
+    from->len = 0;
+}
+
 /* Writes a number with its type, such as ":12\r\n". */
 static void head(struct buf *out, char type, int64_t value) {
-    buf_reserve(out, 32);
+    if (!resp_reserve(out, 32)) return;
     char *at = (char *)out->data + out->len;
     size_t digits = 1;
     at[0] = type;
@@ -19,7 +38,7 @@ static void head(struct buf *out, char type, int64_t value) {
 
 static void line(struct buf *out, char type, const char *text) {
     size_t len = strlen(text);
-    buf_reserve(out, len + 3);
+    if (!resp_reserve(out, len + 3)) return;
     uint8_t *at = out->data + out->len;
     *at++ = (uint8_t)type;
     for (size_t i = 0; i < len; i++) *at++ = (uint8_t)(text[i] == '\r' || text[i] == '\n' ? ' ' : text[i]);
@@ -46,14 +65,14 @@ void resp_name(struct buf *out, struct bytes name) {
 }
 
 static void put_null(struct buf *out, const char *resp2) {
-    if (resp3) buf_put(out, "_\r\n", 3);
-    else buf_put(out, resp2, 5);
+    if (resp3) resp_put(out, bytes_of("_\r\n", 3));
+    else resp_put(out, bytes_of(resp2, 5));
 }
 void resp_null(struct buf *out) { put_null(out, "$-1\r\n"); }
 void resp_null_array(struct buf *out) { put_null(out, "*-1\r\n"); }
 
 void resp_bulk(struct buf *out, struct bytes bytes) {
-    buf_reserve(out, bytes.len + 34);
+    if (!resp_reserve(out, bytes.len + 34)) return;
     head(out, '$', (int64_t)bytes.len);
     uint8_t *at = out->data + out->len;
     if (bytes.len) memcpy(at, bytes.data, bytes.len);
@@ -71,6 +90,7 @@ void resp_double(struct buf *out, struct bytes digits) {
         resp_bulk(out, digits);
         return;
     }
+    if (!resp_reserve(out, digits.len + 3)) return;
     buf_put_byte(out, ',');
     buf_put_bytes(out, digits);
     buf_put(out, "\r\n", 2);
@@ -81,6 +101,7 @@ void resp_verbatim(struct buf *out, const char *format, struct bytes text) {
         resp_bulk(out, text);
         return;
     }
+    if (!resp_reserve(out, text.len + 40)) return;
     head(out, '=', (int64_t)text.len + 4);
     buf_printf(out, "%-3.3s:", format);
     buf_put_bytes(out, text);
@@ -90,7 +111,7 @@ void resp_verbatim(struct buf *out, const char *format, struct bytes text) {
 void resp_text(struct buf *out, struct bytes lines) { resp_verbatim(out, "txt", lines); }
 
 void resp_boolean(struct buf *out, bool is) {
-    if (resp3) buf_put(out, is ? "#t\r\n" : "#f\r\n", 4);
+    if (resp3) resp_put(out, bytes_of(is ? "#t\r\n" : "#f\r\n", 4));
     else resp_integer(out, is);
 }
 

@@ -22,6 +22,27 @@
 /* Sets the protocol for the replies that this thread writes from now on. request.c calls it before the commands of each client. Threads begin with RESP2. */
 void resp_speak(bool resp3);
 
+/* Limits one buffer of this thread. Once `grow` has refused, the functions below may leave out anything, so the reply must be replaced.
+ * Its first RESP_SHORT_BYTES always fit. commands/engine/fitting.h uses this. */
+struct resp_guard {
+    struct buf *out; /* NULL: none is limited */
+    size_t start;    /* of the reply */
+    bool (*grow)(struct buf *out, size_t more);
+    void *arg;
+    size_t claimed; /* bytes that `grow` has counted */
+    bool is_refused;
+    bool writes; /* the reply is that of a transaction or script that writes */
+};
+#define RESP_SHORT_BYTES (16u << 10)
+extern _Thread_local struct resp_guard resp_guard;
+bool resp_grow(struct buf *out, size_t more);
+/* buf_reserve and buf_put_bytes under that limit, for parts of a reply that may be long. */
+static inline bool resp_reserve(struct buf *out, size_t more) { return out->cap - out->len >= more || resp_grow(out, more); }
+static inline void resp_put(struct buf *out, struct bytes bytes) {
+    if (resp_reserve(out, bytes.len)) buf_put_bytes(out, bytes);
+}
+void resp_take_over(struct buf *out, struct buf *from); /* appends a reply and empties *from; a long one is not copied if out is empty */
+
 /* CR and LF in texts of statuses and errors become spaces, since they would end the reply. */
 void resp_status(struct buf *out, const char *text);
 void resp_error(struct buf *out, const char *text); /* begins with a code: "ERR no such key" */

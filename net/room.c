@@ -4,6 +4,7 @@
 #include "lattice/cache/dots.h"
 #include "lattice/cache/heat.h"
 #include "lattice/cache/lacked.h"
+#include "net/defrag.h"
 #include "net/node.h"
 #include "net/reclaim.h"
 #include "net/room_loading.h"
@@ -405,6 +406,7 @@ enum room_spill room_spill(struct node *node) {
 bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
     if (most) mem_share_arena();
+    if (most) defrag_keep_up(node->defrag);
     if (!most || node_mem_about(node) <= most) return true;
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     while (node_mem_about(node) > most && node_reclaim(node, true)) continue;

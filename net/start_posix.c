@@ -7,6 +7,7 @@
 #include "core/cores_posix.h"
 #include "core/log.h"
 #include "core/os_posix.h"
+#include "net/defrag.h"
 
 char *option_text(const struct app *a, int option) {
     struct buf text = {0};
@@ -136,5 +137,6 @@ bool make_node(struct app *a) {
     config.threads = thread_count(a);
     lanes_plan(config.threads);
     a->node = node_new(&config);
+    a->node->defrag = defrag_new(a->node, a->config);
     return true;
 }

@@ -35,7 +35,7 @@ net/users: core
 net/script: core lattice/ net/reply.h
 net/voters: core lattice/ gossip/ persist/disk persist/decided net/options.h
 net/groups: core lattice/ gossip/ net/voters/mailbox.h net/node.h net/options.h
-net/clients: core lattice/ gossip/ persist/disk persist/decided net/voters net/groups net/users net/script net/node.h net/options.h net/reclaim.h net/reply.h
+net/clients: core lattice/ gossip/ persist/disk persist/decided net/voters net/groups net/users net/script net/defrag.h net/node.h net/options.h net/reclaim.h net/reply.h
 
 net/commands/engine: core lattice/ gossip/ persist/disk net/tier net/voters net/groups net/users net/script net/clients net/node.h net/options.h net/reply.h
 net/commands/rdb: core lattice/ persist/rdb net/commands/engine
@@ -43,7 +43,7 @@ net/commands/types: core lattice/ gossip/ persist/rdb net/tier net/groups net/sc
 net/commands/admin: core lattice/ gossip/ persist/ net/tier net/voters net/groups net/users net/script net/clients net/commands/engine net/commands/rdb net/mesh.h net/metrics.h net/options.h
 net/commands: net/commands/engine
 
-net/server: core lattice/readers.h gossip/services/written.h net/tier persist/decided net/voters net/clients net/commands/engine
+net/server: core lattice/readers.h gossip/services/written.h net/tier persist/decided net/voters net/clients net/commands/engine net/defrag.h
 net/movers: core lattice/ gossip/ persist/ net/tier net/groups net/clients net/commands/ net/server net/node.h net/options.h
 net/decider: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/node.h net/options.h net/reply.h
 net/tls: core net/clients net/server net/options.h

@@ -86,7 +86,8 @@ struct visiting {
     struct session *listener; /* in a group: it tracks keys for the visitor's node; may be NULL */
     uint64_t lasts_ms;
     struct buf posts, reads;
-    bool must_be_undone; /* its script was stopped after it had written */
+    size_t waiting_bytes; /* of earlier replies to the visitor's node */
+    bool must_be_undone;  /* its script was stopped after it had written */
 };
 
 /* At the serving end: notices for all asking nodes, until their batch is committed. */

@@ -165,6 +165,7 @@ static void put_refusal(const struct host *h, struct buf *out) {
 static void drop_first(struct session *s) {
     struct errand *e = s->forwarding->first;
     s->forwarding->first = e->next;
+    if (e->counted) atomic_fetch_sub(&s->host->quota.bytes, e->counted);
     errands_give_back(&s->worker->spares, e);
 }
 

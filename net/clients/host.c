@@ -11,6 +11,7 @@
 #include "net/clients/slowlog.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
+#include "net/defrag.h"
 #include "net/groups/common.h"
 #include "net/options.h"
 
@@ -118,6 +119,7 @@ uint32_t host_threads(const struct host *h) {
 
 void host_reset_stats(struct host *h) {
     atomic_store(&h->node->room.evicted, 0);
+    defrag_reset_stats(h->node->defrag);
 #define X(name, ...) atomic_store(&h->name, 0);
     HOST_COUNTERS(X)
 #undef X

@@ -16,6 +16,7 @@
 #include "net/clients/limits.h"
 #include "net/clients/monitors.h"
 #include "net/clients/key_uses.h"
+#include "net/clients/quota.h"
 #include "net/node.h"
 #include "net/voters/voter.h"
 
@@ -67,6 +68,7 @@ struct host_ports {
     X(protected_mode_refused, COUNTER, COUNT, "connections refused because of protected-mode")                                   \
     X(client_output_buffer_limit_disconnections, COUNTER, COUNT, "clients disconnected because they did not read their replies") \
     X(evicted_clients, COUNTER, COUNT, "clients disconnected because all clients together took too much memory")                 \
+    X(replies_refused, COUNTER, COUNT, "replies that were replaced by an error, since they did not fit into maxmemory-clients")  \
     X(pubsub_messages_dropped, COUNTER, COUNT, "messages of PUBLISH that other nodes did not get, since too many waited for them")  \
     X(expired_keys, COUNTER, COUNT, "keys removed because their time to live had ended")
 
@@ -103,6 +105,7 @@ struct host {
         _Atomic int64_t soft_ms;
     } out_limits[2];
     atomic_uint limited;
+    struct quota quota;
     atomic_uint reloads; /* counts SIGHUP */
     struct now started;
     atomic_bool no_last_save; /* SHUTDOWN NOSAVE */

@@ -9,6 +9,7 @@
 #include "net/clients/tracking.h"
 #include "net/groups/common.h"
 #include "net/options.h"
+#include "net/reply.h"
 #include "net/voters/board.h"
 
 #define MS INT64_C(1000)
@@ -322,6 +323,21 @@ static void track(struct customer *c, struct unpacker reads) {
     }
 }
 
+/* A reply may have to wait for those of other places. A read can still be refused then. */
+static void keep_reply(struct host *h, struct errand *e, struct bytes reply) {
+    size_t most = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
+    e->bytes.len = 0;
+    if (reply.len > RESP_SHORT_BYTES && most && !e->writes && h->quota.bytes + reply.len > most + QUOTA_OVERDRAFT_BYTES &&
+        !e->customer->session->no_evict) {
+        resp_error(&e->bytes, QUOTA_REFUSAL);
+        atomic_fetch_add(&h->replies_refused, 1);
+        atomic_fetch_add(&h->quota.shortages, reply.len <= most);
+        return;
+    }
+    if (reply.len > RESP_SHORT_BYTES) atomic_fetch_add(&h->quota.bytes, e->counted = reply.len);
+    buf_put_bytes(&e->bytes, reply);
+}
+
 static void take_reply(struct route *r, struct unpacker u) {
     uint64_t visitor = unpack_number(&u), number = unpack_number(&u);
     unsigned database = (unsigned)unpack_at_most(&u, (uint64_t)config_integer(r->host->config, OPTION_DATABASES) - 1);
@@ -331,14 +347,13 @@ static void take_reply(struct route *r, struct unpacker u) {
     publish(r, (struct unpacker){posts, false});
     if (!c || !c->open || c->open->number != number) return;
     track(c, (struct unpacker){reads, false});
-    c->open->bytes.len = 0;
-    buf_put_bytes(&c->open->bytes, reply);
+    keep_reply(r->host, c->open, reply);
     c->open->database = database;
     c->open->flags = flags;
     c->open->lasts_ms = unpack_number(&u);
     if (c->open->writes) c->wrote_on = r->line;
     end_errand(r, c, u.bad ? ERRAND_UNKNOWN : ERRAND_REPLIED);
-    if (!c->open || c->open->blocks || flags & REPLY_CLOSES) worker_add_ready(c->worker, c->session);
+    if (!c->open || c->open->blocks || reply.len > RESP_SHORT_BYTES || flags & REPLY_CLOSES) worker_add_ready(c->worker, c->session);
 }
 
 static bool has_tracked_errand(const struct route *r) {

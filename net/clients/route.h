@@ -29,6 +29,7 @@ struct errand {
     bool writes, blocks, tracks;
     bool is_logged;   /* it writes, or a later one of its pipeline does */
     struct buf bytes; /* the errand, and then the reply */
+    size_t counted;   /* of a long reply, in the quota of clients (quota.h) */
     struct brought brought;
     uint64_t ticket;   /* for a hot copy of the reply (copies.h); 0: none */
     unsigned database; /* that the client has selected after it */

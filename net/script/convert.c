@@ -251,7 +251,7 @@ void put_value(struct vm *vm, struct buf *out) {
     lua_State *L = vm->lua;
     int type = lua_type(L, -1);
     size_t len = 0;
-    vm->too_long = vm->too_long || out->len - vm->reply_from > vm->run->reply_bytes_max;
+    vm->too_long = vm->too_long || resp_guard.is_refused || out->len - vm->reply_from > vm->run->reply_bytes_max;
     if (vm->too_long) {
     } else if (!lua_checkstack(L, 6)) {
         resp_error(out, "ERR reached lua stack limit");

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <sched.h>
 
+#include "net/defrag.h"
 #include "net/server/deadlines.h"
 #include "net/server/hints.h"
 #include "net/server/request.h"
@@ -194,6 +195,7 @@ static void on_close(void *session, enum connection_end why) {
 static bool retry(struct client *client) {
     bool replied = request_retry(client->session, connection_out(client->connection)), was_aside = client->aside;
     if (was_aside) come_back(client);
+    connection_count(client->connection);
     if (replied) {
         if (client->parked_at) list_drop(client);
         connection_resume(client->connection);
@@ -238,6 +240,7 @@ static void end_waiting(struct thread *t) {
 
 static void on_message(void *session, struct bytes message) {
     struct client *client = ((struct session *)session)->owner;
+    if (connection_is_lost(client->connection)) return;
     client->protocol->message(client->protocol_client, message, connection_out(client->connection));
     connection_check(client->connection);
 }
@@ -278,6 +281,7 @@ static void on_tick(void *app, int thread) {
         worker_expire(&t->worker);
     }
     if (worker_is_behind(&t->worker)) server_tick_within(t->clients->server, thread, BEHIND_MS);
+    if (thread == 0) server_tick_within(t->clients->server, thread, defrag_tick(t->clients->host->node->defrag));
     end_waiting(t);
     retry_parked(t);
 }

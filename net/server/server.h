@@ -20,12 +20,14 @@
  * sent meanwhile. So 300 kB of requests never turn into 1 GB of replies. Its requests are still read, because many clients send a whole
  * pipeline before they read the first reply. A connection is *full* when out_bytes_max of replies wait (a single reply may be that
  * long), or query_bytes_max of requests. A full connection is not read, and is closed if its client reads nothing for linger_ms. The
- * buffers of all connections together have a limit, too. Beyond it, the connections that use most are closed. */
+ * buffers of all connections together have a limit, too. Beyond it, the connections that use most are closed.
+ * Near that limit, steps 4 and 5 come at once for a long reply, so that those of one batch do not add up. */
 #ifndef ANNEAL_NET_SERVER_SERVER_H
 #define ANNEAL_NET_SERVER_SERVER_H
 
 #include "core/bytes.h"
 #include "core/status.h"
+#include "net/clients/quota.h"
 #include "net/server/listener.h"
 
 struct server;
@@ -68,6 +70,7 @@ struct server_options {
     _Atomic size_t query_bytes_max;
     size_t out_bytes_max;    /* replies that wait for one client */
     _Atomic size_t buffer_bytes_max; /* requests and replies that wait, of all clients together; 0: no limit */
+    struct quota *quota;     /* where they are counted; NULL: the server has its own */
     int64_t linger_ms;       /* how long to wait for a client that reads nothing, before its connection is closed; 0: 5000 */
     bool greets_apart;       /* handshakes run in a thread of their own, not in thread 0 */
 };
@@ -137,6 +140,8 @@ void connection_resume(struct connection *c);
 void connection_close_after_reply(struct connection *c);
 /* Closes the connection if more bytes wait for the client than its limit allows. Call it after appending a message that is no reply. */
 void connection_check(struct connection *c);
+/* Counts the replies at once if they are long, and may send them, or close connections. Call it after appending some outside of ops.data. */
+void connection_count(struct connection *c);
 /* Closes the connection at once, with the reason CONNECTION_UNREAD. */
 void connection_cut(struct connection *c);
 

@@ -48,6 +48,8 @@
 #define POOL_BYTES_MAX (64u << 10)
 #define TICK_MS 100
 #define LINGER_MS 5000
+#define STALLED_MS 1000
+#define UNCOUNTED_BYTES (8u << 10) /* of a connection's replies, until the end of the batch */
 #define ASIDE_MAX 16u /* of each thread */
 
 struct list {
@@ -72,7 +74,7 @@ struct connection {
     size_t out_max, soft_max; /* see connection_limit_replies */
     int64_t soft_ms, over_ms; /* over_ms: when more than soft_max began to wait; 0: less does */
     size_t kept;      /* bytes that the session keeps; see connection_keeps */
-    struct connection_bytes counted; /* `memory` is this connection's part of server.buffer_bytes */
+    struct connection_bytes counted; /* `memory` is this connection's part of the quota */
     enum connection_end why;
     int unacked; /* for lingering connections: bytes that the client's side had not acknowledged at the last check */
     uint32_t interest;
@@ -98,6 +100,7 @@ struct thread {
     int index, epoll, wake;
     struct list live, lingering;
     unsigned over; /* connections for which more waits than their soft limit allows */
+    unsigned shortages; /* of the quota, at the last check */
     struct connection *dirty, *resumed, *resuming; /* resuming: the resumed ones whose turn has come */
     unsigned aside; /* connections that have stepped aside */
     bool came_back; /* the events of this wake are out of date */
@@ -133,7 +136,7 @@ struct server {
     _Atomic uint64_t sequence;
     atomic_size_t clients;
     _Atomic uint64_t rejected;
-    atomic_size_t buffer_bytes;
+    struct quota own_quota;
     struct thread threads[];
 };
 
@@ -221,11 +224,11 @@ static void unlist_resumed(struct connection *c) {
 static void destroy(struct connection *c) {
     struct server *s = c->thread->server;
     if (s->ops.close) s->ops.close(c->session, c->why);
-    atomic_fetch_sub(&s->buffer_bytes, c->counted.memory);
+    atomic_fetch_sub(&s->options.quota->bytes, c->counted.memory);
     if (c->resumed) unlist_resumed(c);
     list_remove(c);
     if (c->over_ms) c->thread->over--;
-    c->kind->close(&c->link, c->sent < c->out.len);
+    c->kind->close(&c->link, c->sent < c->out.len || c->why == CONNECTION_EVICTED);
     buf_fini(&c->query);
     buf_fini(&c->out);
     mem_free(c);
@@ -344,6 +347,7 @@ static void handle(struct connection *c, struct buf *query) {
     if (is_one && left.len > s->options.query_bytes_max) doom(c);
     if (is_one && left.len >= c->bytes_max) c->closing = true;
     keep_query(c, query, left);
+    connection_count(c);
 }
 
 /* The client has closed its side. The connection closes after the replies, once no request is left. */
@@ -411,7 +415,7 @@ static void count_buffers(struct connection *c) {
     struct connection_bytes now = {.requests = c->query.len - c->handled, .requests_free = c->query.cap - c->query.len,
                                    .replies = unsent(c), .memory = c->query.cap + c->out.cap + c->kept};
     if (memcmp(&now, &c->counted, sizeof now) == 0) return;
-    if (now.memory != c->counted.memory) atomic_fetch_add(&s->buffer_bytes, now.memory - c->counted.memory); /* unsigned: may go down */
+    if (now.memory != c->counted.memory) atomic_fetch_add(&s->options.quota->bytes, now.memory - c->counted.memory); /* unsigned: may go down */
     c->counted = now;
     if (s->ops.counted) s->ops.counted(c->session, &now);
 }
@@ -560,19 +564,52 @@ static struct connection *largest(const struct list *list, struct connection *th
     return than;
 }
 
+/* Its replies are freed at once, so ops.batch_end must be done with them. */
+static void evict_one(struct connection *c) {
+    c->why = CONNECTION_EVICTED;
+    doom(c);
+    buf_fini(&c->out);
+    atomic_fetch_sub(&c->thread->server->options.quota->bytes, c->counted.memory);
+    c->sent = c->counted.memory = 0;
+}
+
 /* While the buffers of all connections take too much memory, closes the connection of this thread that uses most. If it uses less than its
  * share (buffer_bytes_max / clients_max), another thread has a larger one to close. */
-static void evict(struct thread *t) {
+static void evict(struct thread *t, size_t overdraft) {
     struct server *s = t->server;
     size_t most = s->options.buffer_bytes_max, share = most / s->options.clients_max;
-    while (most && atomic_load(&s->buffer_bytes) > most) {
+    while (most && atomic_load(&s->options.quota->bytes) > most + overdraft) {
         struct connection *c = largest(&t->lingering, largest(&t->live, NULL));
         if (!c || c->counted.memory <= share) return;
-        c->why = CONNECTION_EVICTED;
-        c->doomed = true;
-        make_dirty(c);
-        flush(t);
+        evict_one(c);
     }
+}
+
+/* A client that reads nothing must not keep the room for which replies to others are refused. */
+static void evict_stalled(struct thread *t, int64_t at_ms) {
+    const struct list *lists[] = {&t->live, &t->lingering};
+    unsigned shortages = atomic_load(&t->server->options.quota->shortages);
+    for (int i = 0; i < 2 && shortages != t->shortages; i++)
+        for (struct connection *c = lists[i]->first; c && at_ms - c->active_ms > STALLED_MS; c = c->next)
+            if (unsent(c) > SERVER_TURN_BYTES && !c->never_evicted && !c->doomed) evict_one(c);
+    t->shortages = shortages;
+}
+
+static void count_early(struct connection *c) {
+    struct server *s = c->thread->server;
+    size_t most = s->options.buffer_bytes_max;
+    if (!most || c->doomed) return;
+    count_buffers(c);
+    if (atomic_load(&s->options.quota->bytes) <= most / 2) return;
+    if (s->ops.batch_end) s->ops.batch_end(s->app, c->thread->index);
+    if (unsent(c)) send_some(c);
+    if (!unsent(c)) recycle_out(c);
+    count_buffers(c);
+    evict(c->thread, QUOTA_OVERDRAFT_BYTES / 2);
+}
+
+void connection_count(struct connection *c) {
+    if (unsent(c) > UNCOUNTED_BYTES) count_early(c);
 }
 
 /* For thread 0, unless the greeter has a thread of its own. */
@@ -669,13 +706,15 @@ static void *run(void *arg) {
         if (s->ops.batch_end) s->ops.batch_end(s->app, t->index);
         t->now_ms = mono_ms(); /* a batch may have taken long, and its clients were not idle meanwhile */
         flush(t);
-        evict(t);
+        evict(t, 0);
+        flush(t);
         if (s->ops.batch_done) s->ops.batch_done(s->app, t->index);
         checks_due = checks_due || ticks;
         if (checks_due && n < EVENTS) { /* with n == EVENTS, some clients have sent something that was not read yet */
             close_idle(t, woken_ms);
             close_unread(t, woken_ms);
             close_over(t);
+            evict_stalled(t, woken_ms);
             checks_due = false;
         }
         if (atomic_load(&s->stopping) && drain(t)) return leave(t, true);
@@ -804,6 +843,7 @@ enum status server_open(const struct server_options *options, const struct serve
     if (options->threads < 1 || options->threads > SERVER_THREADS_MAX || !options->listener_count) return STATUS_ERR_INVALID;
     struct server *s = mem_zero(1, sizeof *s + (size_t)options->threads * sizeof s->threads[0]);
     s->options = *options;
+    if (!options->quota) s->options.quota = &s->own_quota;
     s->ops = *ops;
     s->app = app;
     *out = s;
@@ -832,7 +872,7 @@ size_t server_clients(const struct server *s) { return atomic_load(&((struct ser
 
 uint64_t server_rejected(const struct server *s) { return atomic_load(&((struct server *)(uintptr_t)s)->rejected); }
 
-size_t server_buffer_bytes(const struct server *s) { return atomic_load(&((struct server *)(uintptr_t)s)->buffer_bytes); }
+size_t server_buffer_bytes(const struct server *s) { return atomic_load(&s->options.quota->bytes); }
 
 struct server_traffic server_traffic(const struct server *s) {
     struct server_traffic sum = {0};
@@ -928,6 +968,7 @@ void connection_close_after_reply(struct connection *c) {
 
 void connection_check(struct connection *c) {
     if (unsent(c) > out_bytes_max(c)) connection_cut(c);
+    else if (c->query.cap + c->out.cap + c->kept > c->counted.memory + 256) count_early(c); /* one message may go to all clients */
 }
 
 void connection_cut(struct connection *c) {

@@ -152,6 +152,7 @@ static void put_reply(struct doors *doors, struct visitor *v, const struct task 
     pack_number(packed, v->visit.lasts_ms);
     pack_number(&v->door->out, ITEM_REPLY);
     pack_text(&v->door->out, bytes_of(packed->data + at, packed->len - at));
+    v->door->is_loaded |= doors->reply.len > RESP_SHORT_BYTES;
     if (v->door->wants && is_passed_on) drop_copies(v);
     if (v->visit.hops && t->is_logged && s->wrote && !s->host->front) note_detour(&v->door->detours, s);
     owe_commit(s);
@@ -160,6 +161,13 @@ static void put_reply(struct doors *doors, struct visitor *v, const struct task 
     buf_empty(packed, KEPT_BYTES);
     buf_empty(&doors->reply, KEPT_BYTES);
     end_visit(&v->visit);
+}
+
+static size_t waiting_bytes(struct door *door, const struct host *h) {
+    if (!door->is_loaded) return 0;
+    size_t bytes = door->out.len + gossip_line_backlog(node_wide(h->front ? h->front->node : h->node), door->line);
+    door->is_loaded = bytes > RESP_SHORT_BYTES;
+    return bytes;
 }
 
 static void prepare(struct visitor *v, struct task *t) {
@@ -173,6 +181,7 @@ static void prepare(struct visitor *v, struct task *t) {
     v->visit.is_part = t->flags & ERRAND_PART;
     v->visit.hops = t->flags / ERRAND_HOP;
     v->visit.lasts_ms = 0;
+    v->visit.waiting_bytes = waiting_bytes(v->door, s->host);
     v->passed_on = count_passed_on(s);
     v->parked_us = 0;
     v->visit.brought = t->brought;

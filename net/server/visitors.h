@@ -37,6 +37,7 @@ struct door {
     int64_t since_us;         /* GREETED, or LEAVING */
     struct session *listener; /* tracks keys for its node; may be NULL */
     bool has_failed;          /* its owner must close it, and send nothing more */
+    bool is_loaded;           /* long replies may still be on their way */
     struct detours detours;
     struct table visitors, codes;
     struct mem_account account;

@@ -1,10 +1,12 @@
 #include "sim/devices/memory.h"
 
 #include <assert.h>
+#include <malloc.h>
 #include <setjmp.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "core/mem.h"
 
@@ -115,6 +117,16 @@ static void *resize(void *old, size_t size) {
 static void release(void *old) {
     if (old) disown(old);
     free(old);
+}
+
+void *memory_move(void *unused, void *piece) {
+    size_t size = malloc_usable_size(piece);
+    void *fresh = memcpy(must(malloc(size)), piece, size);
+    (void)unused;
+    own(fresh, disown(piece));
+    explicit_bzero(piece, size);
+    free(piece);
+    return fresh;
 }
 
 struct memory *memory_new(void) {

@@ -30,6 +30,8 @@ void memory_spare(struct memory *m, bool spared); /* while spared, allocations a
 /* Ends the process whose code is running, as if an allocation were refused. */
 _Noreturn void memory_end(void);
 uint64_t memory_pieces(const struct memory *m); /* how many allocations the process has not freed */
+/* A function for struct relocator that moves every piece, and overwrites its old place. It is never refused, and the owner stays. */
+void *memory_move(void *unused, void *piece);
 /* Frees all that the process has. */
 void memory_give_back(struct memory *m);
 

@@ -11,6 +11,7 @@
 #include "net/tier/tier.h"
 #include "persist/disk/keeper.h"
 #include "sim/connection/padding.h"
+#include "sim/devices/memory.h"
 #include "sim/judges/decided.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
@@ -416,11 +417,23 @@ bool client_lacks(struct run *r, uint32_t index, const char *key) {
     return lacks;
 }
 
+/* Moves a few allocations, as activedefrag does. That must change nothing, so it draws no random number. */
+static void defragment(struct client *c, struct node *node, uint64_t seed) {
+    struct relocator all = {.move = memory_move, .left = 1 + (int64_t)(seed % 61)};
+    for (uint32_t i = 0; i < node->shard_count && i < 8 && all.left > 0; i++) {
+        struct shard *shard = node->shards[c->defrag_shard % node->shard_count];
+        shard_lock(shard);
+        c->defrag_shard += shard_defrag(shard, &all, &c->defrag);
+        shard_unlock(shard);
+    }
+}
+
 static void expire(void *arg) {
     struct request *q = arg;
     struct client *c = &q->r->clients[q->index]; /* before its first command there is no worker */
     while (node_reclaim(world_node(q->r->world, q->index), q->r->seed % 2) && rng_percent(world_rng(q->r->world), 95)) continue;
     q->r->counts.expired += c->session ? worker_expire(&c->worker) : node_expire(world_node(q->r->world, q->index), 0, 1);
+    defragment(c, world_node(q->r->world, q->index), q->r->seed);
 }
 
 void client_expires(struct run *r, uint32_t index) {

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_SIM_RUN_H
 #define ANNEAL_SIM_RUN_H
 
+#include "lattice/defrag.h"
 #include "lattice/recount.h"
 #include "net/clients/session.h"
 #include "net/resp/client.h"
@@ -110,6 +111,8 @@ struct client {
     struct resp_client *session_resp, *waiter_resp, *cache_resp, *listener_resp;
     struct buf query, reply, wait_query, wait_reply;
     bool limited; /* the node has a maxmemory */
+    struct defrag_cursor defrag; /* in this shard: */
+    uint32_t defrag_shard;
     bool pops; /* the waiter waits for an item, not in WAIT, */
     bool travels; /* or for traveller.c */
     struct buf cache_reply, copies[MODEL_KEYS]; /* by key: what GET returned; empty: no copy */

@@ -156,7 +156,8 @@ def test_a_client_that_asks_for_it_is_not_evicted():
         evicted = lambda: b"evicted_clients:1\r\n" in watcher.ask(b"INFO", b"stats")
         watcher.ask(b"SET", b"k", b"x" * 1000000)
         assert keeps.ask(b"CLIENT", b"NO-EVICT", b"ON") == b"+OK"
-        ask_later(keeps, b"MGET", *[b"k"] * 16)
         ask_later(other, b"MGET", *[b"k"] * 15)  # less than the other client, which is spared
+        until(lambda: b"cmdstat_mget" in watcher.ask(b"INFO", b"commandstats"))
+        ask_later(keeps, b"MGET", *[b"k"] * 16)
         until(evicted)
         assert len(keeps.reply()) == 16

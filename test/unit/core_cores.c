@@ -1,4 +1,4 @@
-/* The CPU quota of control groups, in made-up trees of /proc and /sys. */
+/* The CPU quota and the memory limit of control groups, in made-up trees of /proc and /sys. */
 #define _GNU_SOURCE /* nftw */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -69,11 +69,28 @@ static void malformed_files_limit_nothing(void **state) {
     }
 }
 
+static void the_least_memory_limit_of_a_group_and_its_parents_counts(void **state) {
+    (void)state;
+    put("proc/self/cgroup", "0::/pods/one\n");
+    put("sys/fs/cgroup/pods/one/memory.max", "max\n");
+    assert_int_equal(os_quota_bytes(root), UINT64_MAX);
+    put("sys/fs/cgroup/pods/memory.max", "8589934592\n");
+    assert_int_equal(os_quota_bytes(root), 8589934592);
+    put("sys/fs/cgroup/pods/one/memory.high", "4096\n");
+    assert_int_equal(os_quota_bytes(root), 4096);
+    put("proc/self/cgroup", "4:cpu:/other\n3:memory:/docker/abc\n0::/\n");
+    put("sys/fs/cgroup/memory/other/memory.limit_in_bytes", "1\n");
+    put("sys/fs/cgroup/memory/docker/memory.limit_in_bytes", "9223372036854771712\n");
+    put("sys/fs/cgroup/memory/memory.limit_in_bytes", "536870912\n");
+    assert_int_equal(os_quota_bytes(root), 536870912);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(the_least_quota_of_a_group_and_its_parents_counts, make_root, remove_root),
         cmocka_unit_test_setup_teardown(a_container_of_v1_has_its_group_at_the_top, make_root, remove_root),
         cmocka_unit_test_setup_teardown(malformed_files_limit_nothing, make_root, remove_root),
+        cmocka_unit_test_setup_teardown(the_least_memory_limit_of_a_group_and_its_parents_counts, make_root, remove_root),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

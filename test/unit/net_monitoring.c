@@ -89,7 +89,7 @@ TEST(info_describes_memory) {
     assert_int_equal(info(a, "used_memory_rss"), 3 * bytes);
     assert_in_range(info(a, "used_memory_peak"), 100000, 300000);
     assert_like(fields(a, "memory"), "~_human:#.#K ~_peak_human:#.#K ~_rss_human:#.#K ~ mem_fragmentation_ratio:3.00 mem_fragmentation_bytes:# "
-                                     "used_memory_overhead:# mem_idle_times:0 mem_clients_normal:5 maxmemory:0 ~");
+                                     "used_memory_overhead:# mem_idle_times:0 mem_clients_normal:5 ~allocator_frag_bytes:0 active_defrag_running:0 maxmemory:0 ~");
     for (size_t i = 0; i < COUNT(sizes); i++) {
         ask(a, "CONFIG SET maxmemory %s", sizes[i][0]);
         assert_like(fields(a, "memory"), sizes[i][1]);
@@ -105,7 +105,8 @@ TEST(info_counts_what_clients_do) {
     clock_us += 2000000;
     host_sample(&a->host);
     assert_like(fields(a, "stats"), "~ instantaneous_ops_per_sec:5 total_net_input_bytes:2048 total_net_output_bytes:5120 total_reads_processed:3 "
-                "total_writes_processed:4 instantaneous_input_kbps:1.00 instantaneous_output_kbps:2.50 keyspace_hits:1 keyspace_misses:3 evicted_keys:0 "
+                "total_writes_processed:4 instantaneous_input_kbps:1.00 instantaneous_output_kbps:2.50 keyspace_hits:1 keyspace_misses:3 "
+                "active_defrag_hits:0 active_defrag_misses:0 total_active_defrag_time:0 evicted_keys:0 "
                 "evicted_keys_lost:0 expired_keys_held:0 expired_keys_held_bytes:0 expired_keys_budget_bytes:67108864 expired_keys_early:0 "
                 "pubsub_channels:1 pubsub_patterns:2 pubsubshard_channels:3 tracking_total_keys:4 rejected_connections:4 ");
     assert_like(fields(a, "keyspace"), "db0:keys=1,expires=0 db99:keys=2,expires=1 ");

@@ -89,7 +89,7 @@ static void memory_doctor(struct call *call) {
             buf_printf(&text, "* Peak: the node once held %.1f times as much as now, so the process may still be larger than it has to be. "
                               "MEMORY PURGE gives back what is free.\n", (double)u.most / (double)u.data);
         if (u.rss > u.data + u.clients + u.data * 2 / 5)
-            buf_printf(&text, "* Fragmentation: the process is %.1f times as large as its data. Free memory between keys will be used for new ones.\n",
+            buf_printf(&text, "* Fragmentation: the process is %.1f times as large as its data. activedefrag wins back the free memory between keys.\n",
                        (double)u.rss / (double)u.data);
         if (u.clients > u.data / 2)
             buf_printf(&text, "* Clients: their requests and replies take %llu MB. CLIENT LIST shows whose.\n", (unsigned long long)(u.clients >> 20));

@@ -8,6 +8,7 @@
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/engine/gate.h"
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/permit.h"
@@ -56,7 +57,12 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     if (e->held == HELD) {
         resp_speak(resp3);
         if (s->timing.is_seen) command_ran_in_script(&call);
+        struct resp_guard outer = resp_guard;
+        fitting_begin(&call);
         gate_run_locked(&call);
+        fitting_end(&call);
+        resp_guard = outer;
+        resp_guard.writes |= e->holding.writes;
         resp_speak(s->resp3);
     }
     names_forget(&s->names, names);
@@ -240,7 +246,9 @@ static void job_run(struct job *job) {
     struct interpreter *i = j->worker.interpreter = interpreter_borrow(h->scripts);
     j->session.counts = interpreter_counts(i, h);
     resp_speak(j->session.resp3);
+    fitting_begin(&j->call);
     j->call.command->handler(&j->call);
+    fitting_end(&j->call);
     interpreter_give_back(h->scripts, i);
     node_flush(h->node);
 }
@@ -252,7 +260,7 @@ static struct script_job *job_new(const struct call *call) {
     j->job = (struct job){.refs = 1, .run = job_run, .free = job_free};
     j->worker.host = s->host;
     j->session = (struct session){.host = s->host, .worker = &j->worker, .id = s->id, .resp3 = s->resp3, .background = true,
-                                  .database = s->database, .has_awaited = s->has_awaited};
+                                  .database = s->database, .has_awaited = s->has_awaited, .no_evict = s->no_evict};
     login_copy(&j->session, s);
     if (s->visit) {
         j->session.visit = &j->visit;
@@ -307,7 +315,8 @@ bool call_collects(struct call *call) {
         place_script(call, j->goes_to ? j->goes_to : GROUP_OWN);
         return true;
     }
-    buf_put_bytes(call->out, buf_bytes(&j->out));
+    resp_take_over(call->out, &j->out);
+    s->closing |= j->session.closing;
     call->passes_secret = j->call.passes_secret;
     s->script_lines.len = 0;
     buf_put_bytes(&s->script_lines, buf_bytes(&j->session.script_lines));

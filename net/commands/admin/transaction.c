@@ -70,7 +70,8 @@ struct execution {
     struct bytes *watched; /* its arguments, as stored names */
     struct buf *out;
     size_t start;  /* where the replies begin in `out` */
-    bool too_long; /* the replies exceed client-output-buffer-limit */
+    bool too_long; /* the replies exceed client-output-buffer-limit, */
+    bool lacks_room; /* or maxmemory-clients (fitting.h) */
 };
 
 static struct call call_for(const struct call *exec, const struct command *command, const struct bytes *argv, size_t argc) {
@@ -122,12 +123,21 @@ static bool is_swapped(const struct execution *e) {
     return false;
 }
 
+/* The next command must not take the refusal for its own. */
+static void take_refusal(struct execution *e) {
+    e->lacks_room |= resp_guard.is_refused;
+    e->too_long |= e->lacks_room;
+    resp_guard.is_refused = false;
+}
+
 /* Once the replies are too long, the commands still run, but their replies are dropped. */
 static void run_one(struct execution *e, struct call *call) {
     size_t before = e->out->len;
     bool runs = login_is_free(&call->session->login) || permit_queued(call) == GATE_RUN;
     if (runs) command_timed(call->session, call, before, gate_run_locked);
-    if (e->out->data[before] == '-') command_erred(call->session, call->command, bytes_of(e->out->data + before, e->out->len - before), runs);
+    take_refusal(e);
+    if (e->out->len > before && e->out->data[before] == '-')
+        command_erred(call->session, call->command, bytes_of(e->out->data + before, e->out->len - before), runs);
     e->too_long = e->too_long || e->out->len - e->start > call->session->host->out_bytes_max;
     if (e->too_long) e->out->len = e->start;
 }
@@ -137,7 +147,8 @@ static bool is_alone(const struct call *call) { return call->command->flags & CO
 /* Runs the commands that could not run before, and puts their replies between the others. ends[i] is where the reply of call i ends. */
 static void run_others(struct execution *e, const size_t *ends) {
     struct buf replies = {0};
-    buf_put(&replies, e->out->data + e->start, e->out->len - e->start);
+    if (!resp_reserve(e->out, e->out->len - e->start)) take_refusal(e); /* the copy must fit, too */
+    if (!e->too_long) buf_put(&replies, e->out->data + e->start, e->out->len - e->start);
     e->out->len = e->start;
     for (size_t i = 1; i <= e->count; i++) {
         if (is_alone(&e->calls[i])) run_one(e, &e->calls[i]);
@@ -197,6 +208,7 @@ static bool execute(struct call *exec, struct transaction *t) {
     if (broken) resp_null_array(e.out);
     else resp_array(e.out, e.count);
     e.start = e.out->len;
+    resp_guard.writes = t->writes;
     if (ends) ends[0] = e.start;
     for (size_t i = 1; i <= e.count && !broken; i++) {
         look_at_database(&e.calls[i]);
@@ -205,7 +217,8 @@ static bool execute(struct call *exec, struct transaction *t) {
     }
     command_unlock(e.calls, &locks);
     if (ends && !broken) run_others(&e, ends);
-    if (e.too_long) refuse_replies(&e, exec->session, before);
+    resp_guard.is_refused = e.lacks_room;
+    if (e.too_long && !e.lacks_room) refuse_replies(&e, exec->session, before);
     mem_free(ends);
     mem_free(e.watched);
     mem_free(e.calls);

@@ -10,6 +10,7 @@
 
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/fitting.h"
 #include "net/options.h"
 #include "net/commands/engine/sharing.h"
 
@@ -184,7 +185,10 @@ bool call_fits(struct call *call, uint64_t bytes) {
 
 bool call_would_exceed(struct call *call, size_t start, uint64_t more) {
     size_t most = call->session ? call->session->host->out_bytes_max : REPLY_BYTES_MAX;
-    if (more <= most && call->out->len - start <= most - more) return false;
+    bool is_within = more <= most && call->out->len - start <= most - more;
+    /* A transaction is done as a whole, whatever becomes of its replies. */
+    if (is_within && more > RESP_SHORT_BYTES && !call->in_transaction && more > fitting_room(call)) fitting_refuse(call, more);
+    if (is_within && !(call->session && resp_guard.is_refused)) return false;
     call->out->len = start;
     resp_error(call->out, "ERR the reply would exceed client-output-buffer-limit");
     return true;

@@ -8,6 +8,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/place.h"
@@ -327,7 +328,12 @@ static inline void run(struct call *call, void (*go)(struct call *call)) {
     call->description = NULL;
 }
 
-void gate_run(struct call *call) { run(call, lock_and_pass); }
+void gate_run(struct call *call) {
+    if (call->session) fitting_begin(call);
+    run(call, lock_and_pass);
+    if (call->session) fitting_end(call);
+}
+
 void gate_run_locked(struct call *call) { run(call, pass); }
 
 /* Replies as a client that has not said HELLO 3 would get them. */

@@ -11,6 +11,7 @@
 #include "lattice/cache/unread.h"
 #include "net/clients/session.h"
 #include "net/clients/waiters.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/types/group.h"
 #include "net/commands/types/take.h"
 
@@ -44,6 +45,8 @@ static bool read_options(struct call *call, struct reading *r) {
     size_t i = 1;
     *r = (struct reading){.deadline_us = call->mono_us, .bytes_max = REPLY_BYTES_MAX};
     if (call->session && call->session->host->out_bytes_max / 2 < r->bytes_max) r->bytes_max = call->session->host->out_bytes_max / 2;
+    size_t room = fitting_room(call) / 4; /* the entries are copied once, and have heads */
+    if (room < r->bytes_max) r->bytes_max = room;
     for (; i < call->argc && !r->first_key; i++) {
         struct bytes word = call->argv[i];
         size_t more = call->argc - i - 1;

@@ -229,6 +229,7 @@ static void reply_value(struct call *call, const struct place *place, uint32_t f
     if (version) buf_put_byte(out, ' ');
     if (version) memcached_put_number(out, *version);
     buf_put(out, "\r\n", 2);
+    if (!resp_reserve(out, value.len + 2)) return;
     buf_put_bytes(out, value);
     buf_put(out, "\r\n", 2);
 }

@@ -61,7 +61,7 @@ void packet_put(struct buf *out, uint64_t tag, const struct packet_reply *reply)
     buf_put(out, header, sizeof header);
     buf_put_bytes(out, reply->extras);
     buf_put_bytes(out, reply->key);
-    buf_put_bytes(out, reply->value);
+    resp_put(out, reply->value);
 }
 
 void packet_put_failure(struct buf *out, uint64_t tag, enum packet_status status) {

@@ -151,7 +151,7 @@ static void reply_item(const struct request *r, const struct cached *item, const
     put_flags(r, (struct facts){letters, item_cas(item), item->note.flags, value.len, item_expiry(item), usage});
     memcached_line(out, marks);
     if (!has(r, 'v')) return;
-    buf_put_bytes(out, value);
+    resp_put(out, value);
     buf_put(out, "\r\n", 2);
 }
 

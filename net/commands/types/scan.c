@@ -9,6 +9,7 @@
 #include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/types/scan_spilled.h"
 #include "core/glob.h"
 
@@ -74,6 +75,7 @@ struct found {
     enum key_type type;
     struct buf replies;
     size_t count, seen;
+    size_t refused_bytes; /* the replies would have taken so many, and lack something; 0: they are whole */
 };
 
 static bool matches(const struct scan_options *o, struct bytes name) { return !o->has_match || glob_match(o->match, name, false); }
@@ -82,12 +84,24 @@ static bool is_shown(const struct call *call, const struct key *key) {
     return !call->session || grouped_shows(call->session->host->grouped, key_name(key));
 }
 
+/* The replies are copied once their number is known, so they must fit twice. */
+static void add_found(struct found *f, struct bytes text) {
+    size_t bytes = 2 * (f->replies.len + text.len);
+    if (bytes > 2 * RESP_SHORT_BYTES && bytes > fitting_room(f->call)) f->refused_bytes = bytes;
+    if (!f->refused_bytes) resp_bulk(&f->replies, text);
+}
+
+static void put_found(struct call *call, const struct found *f) {
+    if (f->refused_bytes) fitting_refuse(call, f->refused_bytes);
+    resp_put(call->out, buf_bytes(&f->replies));
+}
+
 static void list_key(struct shard *shard, struct key *key, void *arg) {
     struct found *f = arg;
     struct bytes name = database_shown(key_name(key));
     if (!matches(f->options, name) || !is_shown(f->call, key)) return;
     if (f->options->has_type && !bytes_is(f->options->type, type_table[key_type(shard, key)].name)) return;
-    resp_bulk(&f->replies, name);
+    add_found(f, name);
     f->count++;
 }
 
@@ -100,11 +114,11 @@ static void visit_field(struct field *field, void *arg) {
     struct found *f = arg;
     f->seen++;
     if (!matches(f->options, field_name(field))) return;
-    resp_bulk(&f->replies, field_name(field));
+    add_found(f, field_name(field));
     f->count++;
     if (!type_table[f->type].read || f->options->names_only) return;
     struct scratch scratch;
-    resp_bulk(&f->replies, field_text(f->shard, f->type, field, &scratch));
+    add_found(f, field_text(f->shard, f->type, field, &scratch));
     f->count++;
 }
 
@@ -113,7 +127,7 @@ static void reply_found(struct call *call, struct found *f, uint64_t cursor) {
     resp_array(call->out, 2);
     resp_bulk(call->out, bytes_of(digits, bytes_from_i64((int64_t)cursor, digits)));
     resp_array(call->out, f->count);
-    buf_put_bytes(call->out, buf_bytes(&f->replies));
+    put_found(call, f);
     buf_fini(&f->replies);
 }
 
@@ -217,7 +231,7 @@ static void cmd_keys(struct call *call) {
         return;
     }
     resp_array(call->out, scan.found.count);
-    buf_put_bytes(call->out, buf_bytes(&scan.found.replies));
+    put_found(call, &scan.found);
     buf_fini(&scan.found.replies);
 }
 
@@ -259,7 +273,7 @@ static void cmd_randomkey(struct call *call) {
         if (!scan.found.count) draw_once(call, &draw);
     } while (met_keys_wait(&scan.met));
     if (!scan.found.count) resp_null(call->out);
-    buf_put_bytes(call->out, buf_bytes(&scan.found.replies));
+    put_found(call, &scan.found);
     buf_fini(&scan.found.replies);
 }
 

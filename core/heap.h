@@ -1,0 +1,28 @@
+/* Asks jemalloc how much memory it wastes, and moves allocations so that it wastes less.
+ *
+ * jemalloc cuts a slab of a few pages into pieces of one size, and one piece in use keeps the whole slab. If 19 of 20 values of 500 bytes
+ * give way to values of 5,000, the free pieces serve nobody. Moving the rest into few slabs frees the others for any size.
+ *
+ * Threads: any, after heap_init. */
+#ifndef ANNEAL_CORE_HEAP_H
+#define ANNEAL_CORE_HEAP_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* Call it while there is one thread. False: the allocator is another one, and nothing below may be called. */
+bool heap_init(void);
+
+struct heap_usage {
+    uint64_t allocated, active, resident; /* bytes, as jemalloc names them */
+    uint64_t holes;                       /* free pieces in slabs */
+    uint64_t dirty;                       /* free pages that the operating system has not got back: see mem_purge */
+};
+struct heap_usage heap_usage(void); /* takes some tens of microseconds for each arena */
+/* Points to the sum of all allocations of the calling thread, which jemalloc keeps up to date. */
+const volatile uint64_t *heap_thread_bytes(void);
+/* Moves an allocation if that helps to empty a slab. Returns its address, and its size in *bytes. */
+void *heap_move(void *piece, size_t *bytes);
+
+#endif

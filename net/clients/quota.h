@@ -1,0 +1,19 @@
+/* The memory of all clients of a node, which maxmemory-clients limits. Connections count their buffers here (net/server/server.h), and
+ * commands a long reply while they make it (net/commands/engine/fitting.h). Starts as {0}. Any thread. */
+#ifndef ANNEAL_NET_CLIENTS_QUOTA_H
+#define ANNEAL_NET_CLIENTS_QUOTA_H
+
+#include "core/lanes.h"
+
+/* So much beyond the limit is lent until the largest clients are disconnected. Without it, one of them would shut out all others. */
+#define QUOTA_OVERDRAFT_BYTES (2U << 20)
+#define QUOTA_REFUSAL "ERR the reply would exceed maxmemory-clients"
+
+struct quota {
+    LINE_GAP(before);
+    atomic_size_t bytes;
+    atomic_uint shortages; /* counts replies that were refused only because of other clients */
+    LINE_GAP(behind);
+};
+
+#endif

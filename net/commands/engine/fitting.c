@@ -1,0 +1,89 @@
+#include "net/commands/engine/fitting.h"
+
+#include "net/clients/session.h"
+#include "net/options.h"
+
+#define UNLIMITED (SIZE_MAX / 4)
+#define FORWARDED_COPIES 4U /* of a reply for another node: itself, its item, the message, and the line's */
+
+static size_t beyond(size_t a, size_t b) { return a > b ? a - b : 0; }
+static size_t least(size_t a, size_t b) { return a < b ? a : b; }
+
+static struct host *front_of(const struct call *call) {
+    struct host *h = call->session->host;
+    return h->front ? h->front : h;
+}
+
+static size_t limit_of(const struct call *call) {
+    const struct session *s = call->session;
+    if (!s || s->imports || (s->no_evict && !call->in_script)) return UNLIMITED;
+    size_t most = (size_t)config_integer(s->host->config, call->in_script ? OPTION_SCRIPT_MEMORY_MAX : OPTION_MAXMEMORY_CLIENTS);
+    return most ? least(most, UNLIMITED) : UNLIMITED;
+}
+
+/* The reply of LPOP is the only copy of its item. So a write does not yield to other clients: they are disconnected afterwards. */
+static size_t room_beside(const struct call *call, size_t others) {
+    size_t most = limit_of(call);
+    if (most == UNLIMITED || call->in_script) return most;
+    const struct visiting *visit = call->session->visit;
+    bool writes = resp_guard.writes || call->command->flags & COMMAND_WRITE;
+    if (visit) others += FORWARDED_COPIES * visit->waiting_bytes;
+    size_t room = least(most, beyond(most + QUOTA_OVERDRAFT_BYTES + (writes ? most : 0), others));
+    return visit ? room / FORWARDED_COPIES : room;
+}
+
+size_t fitting_room(const struct call *call) {
+    if (!call->session || !resp_guard.out) return UNLIMITED;
+    size_t room = room_beside(call, beyond(front_of(call)->quota.bytes, resp_guard.claimed));
+    return room > RESP_SHORT_BYTES ? room : RESP_SHORT_BYTES;
+}
+
+void fitting_refuse(const struct call *call, uint64_t bytes) {
+    resp_guard.is_refused = true;
+    if (bytes <= room_beside(call, 0)) atomic_fetch_add(&front_of(call)->quota.shortages, 1);
+}
+
+/* A buffer that moves is there twice for a moment. So it moves for the last time at a third of its room: pages that are not written
+ * take no memory. */
+bool fitting_grow(struct buf *out, size_t more) {
+    const struct call *call = resp_guard.arg;
+    atomic_size_t *total = &front_of(call)->quota.bytes;
+    size_t need = out->len + more, seen = *total, room, cap;
+    do {
+        room = resp_guard.start + room_beside(call, beyond(seen, resp_guard.claimed));
+        if (need > room) {
+            fitting_refuse(call, need - resp_guard.start);
+            return false;
+        }
+        cap = least(room, need + out->len / 2 + 64);
+    } while (!call->in_script && !atomic_compare_exchange_weak(total, &seen, seen + cap - out->cap));
+    if (!call->in_script) resp_guard.claimed += cap - out->cap;
+    out->data = mem_realloc(out->data, cap > room / 3 ? room : cap);
+    out->cap = cap;
+    return true;
+}
+
+static void put_refusal(struct call *call) {
+    struct session *s = call->session;
+    if (call->in_script) {
+        resp_error(call->out, "ERR the reply would exceed script-memory-max");
+        return;
+    }
+    bool is_exec = call->command->flags & COMMAND_EXECUTES;
+    atomic_fetch_add(&front_of(call)->replies_refused, 1);
+    s->closing |= is_exec || s->unsettled.writes; /* an error alone would suggest that nothing was done */
+    resp_error(call->out, is_exec               ? "ERR the transaction was done, but its replies exceed maxmemory-clients"
+                          : s->unsettled.writes ? "ERR the command was done, but its reply exceeds maxmemory-clients"
+                                                : QUOTA_REFUSAL);
+}
+
+/* From now on the connection counts the buffer, by its capacity. */
+void fitting_settle(struct call *call) {
+    struct buf *out = call->out;
+    if (resp_guard.is_refused) out->len = resp_guard.start;
+    if (resp_guard.is_refused && !call->session->wait.parked) put_refusal(call);
+    if (out->cap > out->len + QUOTA_OVERDRAFT_BYTES / 8 && (resp_guard.is_refused || out->len > 2 * resp_guard.start))
+        out->data = mem_realloc(out->data, out->cap = out->len + 64);
+    atomic_fetch_sub(&front_of(call)->quota.bytes, resp_guard.claimed);
+    resp_guard = (struct resp_guard){0};
+}

@@ -1,0 +1,26 @@
+/* Holds a reply to maxmemory-clients while it is made, or to script-memory-max if a script gets it.
+ *
+ * The reply's buffer asks before it grows (struct resp_guard), so handlers need not know. A command whose reply does not fit still runs to
+ * its end, and the reply is then replaced by an error. If it has written, the error says so, and the connection closes. */
+#ifndef ANNEAL_NET_COMMANDS_FITTING_H
+#define ANNEAL_NET_COMMANDS_FITTING_H
+
+#include "net/commands/engine/command.h"
+
+bool fitting_grow(struct buf *out, size_t more);
+void fitting_settle(struct call *call);
+
+/* A call with a session runs between these two. */
+static inline void fitting_begin(struct call *call) {
+    resp_guard = (struct resp_guard){.out = call->out, .start = call->out->len, .grow = fitting_grow, .arg = call};
+}
+static inline void fitting_end(struct call *call) {
+    resp_guard.out = NULL;
+    if (resp_guard.claimed || resp_guard.is_refused) fitting_settle(call);
+}
+
+/* How long the call's reply may be, for commands that measure it first or collect it elsewhere. */
+size_t fitting_room(const struct call *call);
+void fitting_refuse(const struct call *call, uint64_t bytes); /* since it would be so long */
+
+#endif

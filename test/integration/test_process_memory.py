@@ -1,0 +1,102 @@
+"""The process stays within 1.25 x maxmemory + 32 MB, and maxmemory-clients: when sizes of values shift, and when clients ask for much."""
+import contextlib
+import os
+import pathlib
+import socket
+
+import pytest
+import redis
+
+from groups import grouped
+from servers import Cluster, until
+
+MB = 1 << 20
+WRITE = "local v = ('x'):rep(ARGV[3]) for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. ':' .. i, v) end"
+ONE_NODE = 1, "--threads", "2"
+
+
+def client_of(cluster):
+    return redis.Redis("127.0.0.1", cluster.ports[0])
+
+
+def has_jemalloc(c):
+    return c.info("memory")["allocator_allocated"] > 0
+
+
+def assert_peak(c, most_mb):
+    status = pathlib.Path(f"/proc/{c.info('server')['process_id']}/status").read_text()
+    assert int(status.split("VmHWM:")[1].split()[0]) / 1024 <= most_mb or not has_jemalloc(c)
+
+
+@contextlib.contextmanager
+def silent_clients(port, count, request):
+    """Each sends the request, and reads nothing."""
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_connection(("127.0.0.1", port), 60)) for _ in range(count)]
+        for s in sockets:
+            s.sendall(request)
+        yield sockets
+
+
+@pytest.mark.long
+def test_a_full_cache_whose_values_grow_stays_within_the_bound():
+    with Cluster(*ONE_NODE, "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-random") as cluster:
+        c = client_of(cluster)
+        for size in 600, 1500, 5000, 40000:
+            for turn in range(128):
+                c.eval(WRITE, 0, f"{size}:{turn}", MB // 2 // size, size)
+        assert_peak(c, 64 * 1.25 + 32)
+
+
+@pytest.mark.long
+def test_holes_are_won_back_in_the_background():
+    with Cluster(*ONE_NODE, "--activedefrag", "no", "--active-defrag-ignore-bytes", "2mb") as cluster:
+        c = client_of(cluster)
+        if not has_jemalloc(c):
+            pytest.skip("needs jemalloc")
+        c.eval(WRITE, 0, "k", 40000, 600)
+        c.delete(*(f"k:{i}" for i in range(40000) if i % 10))
+        assert c.info()["allocator_frag_bytes"] > 16 * MB and c.info()["active_defrag_hits"] == 0
+        c.config_set("activedefrag", "yes")
+        until(lambda: c.info()["allocator_frag_bytes"] < 6 * MB and not c.info()["active_defrag_running"])
+        assert set(c.mget(f"k:{i}" for i in range(10, 40000, 10))) == {b"x" * 600}
+
+
+@pytest.mark.long
+def test_many_clients_that_do_not_read_stay_within_their_limit():
+    with Cluster(*ONE_NODE, "--maxmemory-clients", "16mb") as cluster:
+        c = client_of(cluster)
+        c.set("page", "x" * MB)
+        with silent_clients(cluster.ports[0], 40, b"MGET" + b" page" * 12 + b"\r\n"):
+            until(lambda: c.info("commandstats").get("cmdstat_mget", {}).get("calls") == 40)
+            until(lambda: isinstance(c.pipeline(False).mget(["page"] * 12).execute(raise_on_error=False)[0], list))
+        c.execute_command("CLIENT", "NO-EVICT", "ON")  # its requests are as long as the messages
+        with silent_clients(cluster.ports[0], 60, b"SUBSCRIBE news\r\n"):
+            until(lambda: c.pubsub_numsub("news")[0][1] == 60)
+            until(lambda: c.publish("news", "x" * 2 * MB) < 10)
+        assert_peak(c, 16 + 32 + 2)
+
+
+def test_a_memcached_client_is_told_that_a_value_does_not_fit():
+    with Cluster(1, "--maxmemory", "50%", "--maxmemory-clients", "1mb", memcached=True) as cluster:
+        c = client_of(cluster)
+        assert 0 < c.info("memory")["maxmemory"] <= os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") / 2
+        c.setrange("page", 2 * MB, "x")
+        with silent_clients(cluster.memcached[0], 1, b"get page\r\nmg page v\r\nmn\r\n") as (s,), s.makefile("rb") as lines:
+            assert [lines.readline() for _ in range(3)] == [b"SERVER_ERROR ERR the reply would exceed maxmemory-clients\r\n"] * 2 + [b"MN\r\n"]
+
+
+@pytest.mark.long
+def test_forwarded_replies_stay_within_the_limit_on_both_nodes():
+    with grouped("ab", "--maxmemory-clients", "16mb", "--threads", "1") as (cluster, _):
+        nodes = [redis.Redis("127.0.0.1", port) for port in cluster.ports]
+        nodes[0].set("a", "x" * MB)  # in the second half of the slots
+        with pytest.raises(redis.ResponseError, match="maxmemory-clients"):
+            nodes[0].mget(["a"] * 200)
+        pipeline = nodes[0].pipeline(False)
+        for _ in range(200):
+            pipeline.get("a")
+        replies = pipeline.execute(raise_on_error=False)
+        assert len(replies[0]) == MB and all(reply == replies[0] or "maxmemory-clients" in str(reply) for reply in replies)
+        for c in nodes:
+            assert_peak(c, 16 + 32 + 2)
