@@ -111,7 +111,9 @@ def test_the_package_takes_the_version_of_the_release(kube, version, tmp_path):
 @pytest.mark.parametrize("limit, size", [("512Mi", 512 << 20), ("1.5Gi", 3 << 29), ("2G", 2 * 10**9), (3 * 10**9, 3 * 10**9)])
 def test_maxmemory_follows_the_limit(render, limit, size):
     options = options_of(render({"resources": {"limits": {"memory": limit}, "requests": {"memory": limit}}}))
-    assert (int(options["maxmemory"]), int(options["maxmemory-clients"])) == (size * 4 // 10, size // 10)
+    assert 1.25 * int(options["maxmemory"]) + (32 << 20) == pytest.approx(size * 0.85) and int(options["maxmemory-clients"]) == size // 10
+    assert int(options_of(render({"resources": {"limits": {"memory": limit}, "requests": {"memory": limit}},
+                                  "maxmemoryPercent": 40}))["maxmemory"]) == size * 4 // 10
 
 
 def test_options_arrive_as_the_server_reads_them(render):

@@ -19,9 +19,10 @@ voters: 0
 resources:
   requests: {cpu: 250m, memory: 1Gi}
   limits: {memory: 1Gi}
-# maxmemory, in percent of resources.limits.memory; 0: no maxmemory. A full node that catches up may take twice its
-# maxmemory for some seconds. The buffers of clients (maxmemory-clients) get another 10 percent.
-maxmemoryPercent: 40
+# maxmemory, in percent of resources.limits.memory; 0: no maxmemory. The process takes up to 1.25 x maxmemory + 32 MB.
+# auto fits that into 85 percent of the limit: 670 MB of 1Gi. Clients (maxmemory-clients) get 10 percent, and 5 are left for
+# scripts and the kernel. Give a number if scripts need more, or if the pods are voters with many decided keys.
+maxmemoryPercent: auto
 
 # Any option of `anneal-server --help`, such as maxmemory-policy: allkeys-lru. Secrets do not belong here.
 # With ssd-max-size, cold values move to /data/ssd on the node's volume: add that much to persistence.size.

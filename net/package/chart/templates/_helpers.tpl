@@ -152,8 +152,13 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- with ($v.resources | default dict | dig "limits" "memory" "") }}
 {{- $limit := include "anneal.bytes" . | int64 }}
 {{- $percent := int $v.maxmemoryPercent }}
-{{- if or (lt $percent 0) (gt $percent 90) }}{{ fail "maxmemoryPercent must be from 0 to 90" }}{{ end }}
-{{- $_ := set $options "maxmemory" (div (mul $limit $percent) 100) }}
+{{- if or (lt $percent 0) (gt $percent 90) }}{{ fail "maxmemoryPercent must be auto, or from 0 to 90" }}{{ end }}
+{{- $most := div (mul $limit $percent) 100 }}
+{{- if eq (toString $v.maxmemoryPercent) "auto" }}
+{{- if lt $limit 67108864 }}{{ fail "resources.limits.memory must be at least 64Mi" }}{{ end }}
+{{- $most = div (mul (sub (div (mul $limit 85) 100) 33554432) 4) 5 }}
+{{- end }}
+{{- $_ := set $options "maxmemory" $most }}
 {{- $_ := set $options "maxmemory-clients" (div $limit 10) }}
 {{- end }}
 {{- if get $v.options "ssd-max-size" }}{{ $_ := set $options "ssd-dir" "/data/ssd" }}{{ end }}
