@@ -71,7 +71,7 @@ LUA_LIBS = $(or $(call in_system,liblua5.1.a),$(call libs,$(LUA)))
 LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
 
 # nng >= 1.10 has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. The static library is
-# preferred, since only with that --wrap has an effect: net/peers/peer_nng.c and endings_nng.c explain it.
+# preferred, since only with that --wrap has an effect: net/peers/peer_nng.c, endings_nng.c and pub_limit_nng.c explain it.
 NNG     ?= build/nng
 NNG_ROOT = $(patsubst %/include/nng/nng.h,%,$(firstword $(wildcard $(NNG)/include/nng/nng.h $(NNG)/usr/include/nng/nng.h)))
 beside_nng = $(if $(NNG_ROOT),$(firstword $(wildcard $(addprefix $(NNG_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
@@ -83,7 +83,7 @@ RAFT    ?= $(NNG)
 RAFT_ROOT = $(patsubst %/include/raft.h,%,$(firstword $(wildcard $(RAFT)/include/raft.h $(RAFT)/usr/include/raft.h)))
 beside_raft = $(if $(RAFT_ROOT),$(firstword $(wildcard $(addprefix $(RAFT_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
 RAFT_FILE = $(call once,RAFT_FILE,$(or $(call beside_raft,libraft.a),$(call beside_raft,libraft.so)))
-NNG_LIBS = $(NNG_FILE) -Wl,--wrap=nni_task_abort,--wrap=nni_task_prep,--wrap=nni_task_dispatch,--wrap=nng_tls_engine_init_mbed,--wrap=nng_tls_engine_fini_mbed
+NNG_LIBS = $(NNG_FILE) -Wl,--wrap=nni_task_abort,--wrap=nni_task_prep,--wrap=nni_task_dispatch,--wrap=nni_lmq_put,--wrap=nng_tls_engine_init_mbed,--wrap=nng_tls_engine_fini_mbed
 NNG_LDFLAGS = $(if $(and $(NNG_ROOT),$(NNG_SHARED)),-Wl$(comma)-rpath$(comma)$(abspath $(dir $(NNG_FILE))))
 
 obj     = $(patsubst %.c,$(BUILD)/obj/%.o,$(1))
@@ -418,8 +418,8 @@ bench-groups: $(if $(BINARY),,$(BUILD)/anneal-server) ## what groups save, and w
 bench-across: $(BUILD)/anneal-server ## how long a message, an item of a queue and an evicted value take from one node to another
 	@$(PYTHON) -B test/bench/across.py
 
-bench-full: $(if $(BINARY),,$(BUILD)/anneal-server) ## hits, memory and speed of full nodes, beside Redis; ONLY=mixed,join,writes MB=16 TIME=30 BINARY=...
-	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B test/bench/full.py $(TIME) $(if $(ONLY),--only $(ONLY)) $(if $(MB),--mb $(MB)) $(FULL_ARGS)
+bench-full: $(if $(BINARY),,$(BUILD)/anneal-server) ## hits, memory and speed of full nodes, beside Redis; ONLY=mixed,join,writes,peaks SITUATIONS=frozen,log MB=16 TIME=30 BINARY=...
+	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B test/bench/full.py $(TIME) $(if $(ONLY),--only $(ONLY)) $(if $(MB),--mb $(MB)) $(if $(SITUATIONS),--situations $(SITUATIONS)) $(FULL_ARGS)
 
 bench-ssd: $(if $(BINARY),,$(BUILD)/anneal-server) $(BUILD)/test/bench/cold ## values on an SSD: memory, restart, reads beside memcached's extstore, bytes written; ONLY=large,zipf,wear SIZE=10 (GB) ROUNDS=3 SSD_DIR=build BINARY=...
 	@sh test/deps/packages.sh memcached

@@ -116,6 +116,8 @@ void gossip_free(struct gossip *g) {
     mem_free(g);
 }
 
+struct queues *gossip_queues(const struct gossip *g) { return g->config.queues; }
+
 static void take_event(struct gossip *g, const struct gossip_event *event) {
     switch (event->kind) {
     case GOSSIP_TICK: break;
@@ -227,6 +229,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     expired_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g);
     next = earlier(next, lines_tick(g));
+    next = earlier(next, queued_tick(g));
     if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
     g->pace.planned_us = next;
     posts_follow_members(g);
@@ -383,7 +386,7 @@ void gossip_leave(struct gossip *g, struct now now) {
     g->now = gossip_now(g, now);
     if (!atomic_load(&g->paused)) {
         publish_hold_nothing(g);
-        send_new(g);
+        for (uint32_t s = 0; s <= g->config.shard_count && atomic_load(&g->pace.any_dirty); s++) send_new(g); /* whatever the window */
         g->own.leaving = g->own.members_changed = true;
         members_save(g);
         for (uint32_t i = 0; i < g->member_count; i++)

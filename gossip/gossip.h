@@ -23,6 +23,7 @@
 
 #include "core/metric.h"
 #include "core/port.h"
+#include "core/queues.h"
 #include "gossip/members/seal.h"
 #include "gossip/replication/retire.h"
 #include "lattice/storage/level.h"
@@ -68,6 +69,7 @@ struct gossip_config {
     struct replicas *replicas;
     struct shard **shards; /* must outlive it */
     const struct mem_total *memory; /* that of the shards; NULL: no value is ever fetched without a client */
+    struct queues *queues;          /* may be NULL */
     uint32_t shard_count;
     struct replica_id self; /* the replica as which this process writes */
     uint32_t self_index;    /* its index in replicas */
@@ -160,6 +162,7 @@ struct gossip_config {
 struct gossip;
 struct gossip *gossip_new(const struct gossip_config *config);
 void gossip_free(struct gossip *g);
+struct queues *gossip_queues(const struct gossip *g); /* any thread */
 
 enum gossip_event_kind {
     GOSSIP_TICK,  /* only time has passed, or `wake` was called */

@@ -23,6 +23,7 @@ struct line_user {
     void (*message)(void *arg, uint64_t line, uint64_t node, struct bytes message);
     void (*closed)(void *arg, uint64_t line);
     void *arg;
+    bool (*is_full)(void *arg); /* true: its lines take no bytes now, and their senders repeat them. May be NULL */
 };
 
 /* Takes the lines that others open to a port. NULL refuses them. No shard may be locked. */

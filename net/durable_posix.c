@@ -250,7 +250,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
         .disk = disk_port(disk), .shards = host->node->shards, .shard_count = host->node->shard_count,
         .replicas = host->node->replicas, .cluster = cluster, .logs = config_bool(host->config, OPTION_APPENDONLY),
         .batch_bytes = atomic_load(&host->node->room.most) / 16,
-        .threads = host->node->threads, .values = node_kept_values(host->node), .note = say};
+        .threads = host->node->threads, .values = node_kept_values(host->node), .queues = &host->node->queues, .note = say};
     d->keeper = keeper_new(&config);
     bell_init(&d->bell);
     follow_options(d);

@@ -350,6 +350,7 @@ int main(int argc, char **argv) {
     importer_free(a.importer);
     host_fini(&a.host);
     defrag_free(a.node->defrag);
+    replicator_count_in(a.replicator, NULL);
     node_free(a.node);
     tiering_free(&a);
     replicator_close(a.replicator);

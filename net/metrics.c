@@ -218,6 +218,7 @@ struct snapshot {
     TLS(METRIC_FIELD)
     CLIENTS(METRIC_FIELD)
     MEMORY(METRIC_FIELD)
+    struct queue_stats queues;
     PERSISTENCE(METRIC_FIELD)
     DISK_LOG(METRIC_FIELD)
     OBJECT_STORE_SWITCH(METRIC_FIELD)
@@ -339,6 +340,7 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->mem_clients_normal = (int64_t)s->usage.client_buffer_bytes;
     take_allocator(h->node->defrag, s);
     s->maxmemory = config_integer(h->config, OPTION_MAXMEMORY);
+    queues_stats(&h->node->queues, &s->queues);
     s->maxmemory_short = room_is_short(h->node);
     s->bookkeeping_budget_bytes = (int64_t)budget_bytes(h->node);
     s->bookkeeping_log_bytes = (int64_t)logs;
@@ -635,7 +637,7 @@ static const struct section {
 } sections[] = {
     {"Server", take_server, .sources = {{LOOKED_UP(SERVER)}, {LOOKED_UP(TLS)}}},
     {"Clients", take_clients, .sources = {{LOOKED_UP(CLIENTS)}}},
-    {"Memory", take_memory, .sources = {{LOOKED_UP(MEMORY)}}},
+    {"Memory", take_memory, .sources = {{LOOKED_UP(MEMORY)}, {COUNTED(queues, queue_metrics)}}},
     {"SSD", take_ssd, .sources = {
         {LOOKED_UP(SSD_SWITCH)},
         {LOOKED_UP(SSD), .is_there = has_ssd},

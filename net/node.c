@@ -219,6 +219,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.shards = node->shards;
     gossip.shard_count = node->shard_count;
     gossip.memory = &node->memory;
+    if (!gossip.queues) gossip.queues = &node->queues;
     gossip.lost = end_lost;
     gossip.write_copy = node_write_copy;
     gossip.pin = pin;
@@ -260,6 +261,7 @@ static struct node *make(const struct node_config *config) {
     node->seed = cluster_seed(bytes_str(config->cluster_name));
     node->shard_count = config->shards;
     node->memory.step = MEM_STEP;
+    node->queues.memory = &node->memory;
     node->budget.least_bytes = config->log_bytes_max > BUDGET_LEAST_BYTES ? config->log_bytes_max : BUDGET_LEAST_BYTES;
     room_init(&node->room);
     node->room.loading = loading_new(node);
@@ -286,10 +288,11 @@ static struct node *make(const struct node_config *config) {
 }
 
 /* The mesh has no data, so it retires no replicas, and leaves it to each group to declare members gone. */
-static struct node *make_mesh(const struct node_config *of_group) {
+static struct node *make_mesh(const struct node_config *of_group, struct queues *queues) {
     struct node_config config = *of_group;
     config.shards = config.threads = 1;
     config.gossip.is_mesh = true;
+    config.gossip.queues = queues;
     config.gossip.transport = of_group->mesh_transport;
     config.gossip.keys.tag = gossip_mesh_tag(config.cluster_name, of_group->shards);
     if (config.gossip.level < LEVEL_LIFETIMES) config.gossip.level = LEVEL_LIFETIMES; /* no release has a mesh at the first level */
@@ -301,7 +304,7 @@ static struct node *make_mesh(const struct node_config *of_group) {
 
 struct node *node_new(const struct node_config *config) {
     struct node *node = make(config);
-    if (config->gossip.group && *config->gossip.group) node->mesh = make_mesh(config);
+    if (config->gossip.group && *config->gossip.group) node->mesh = make_mesh(config, &node->queues);
     return node;
 }
 
@@ -378,7 +381,7 @@ void node_set_beside(struct node *node, uint64_t bytes) {
 }
 
 uint64_t node_mem_bytes(const struct node *node, uint64_t *logs) {
-    uint64_t bytes = atomic_load(&node->beside_bytes);
+    uint64_t bytes = atomic_load(&node->beside_bytes) + atomic_load(&node->queues.excess);
     if (logs) *logs = 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (!lock_unless_slow(node, i)) {

@@ -63,6 +63,7 @@ struct node {
     _Atomic uint64_t beside_bytes; /* the part of it that decided keys take */
     struct room room;
     struct budget budget;
+    struct queues queues; /* also those of its mesh */
     struct expire expire;
     struct gossip *gossip;
     struct node *mesh; /* has no keys, and gossips with the nodes of all groups; NULL: this node is in no group */

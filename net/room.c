@@ -70,6 +70,7 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->memory.is_rough, !most);
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
+    queues_set_maxmemory(&node->queues, most);
     purges_limit(&node->purges, policy == ROOM_NOEVICTION ? 0 : most / 8);
     say_whether_it_fills(node, most);
     budget_set(node, policy != ROOM_NOEVICTION);

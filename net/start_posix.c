@@ -138,5 +138,6 @@ bool make_node(struct app *a) {
     lanes_plan(config.threads);
     a->node = node_new(&config);
     a->node->defrag = defrag_new(a->node, a->config);
+    replicator_count_in(a->replicator, &a->node->queues);
     return true;
 }

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "core/buf_taken.h"
 #include "core/mem.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/replication/image.h"
@@ -13,6 +14,14 @@
 static const struct shard_summary NOTHING; /* the answer to a peer that has nothing contains everything */
 
 /* ----------------------------------------------------------------- writing */
+
+/* wire_finish that takes the writer's body, so that a long message is not in memory twice. */
+static void finish(struct wire_writer *w, struct buf *out) {
+    struct buf body = w->body;
+    w->body = (struct buf){0};
+    wire_finish(w, out);
+    buf_put_taken(out, &body);
+}
 
 void replay_write_image(const struct replay *r, uint32_t index, struct buf *out, struct vclock *applied) {
     shard_lock(r->shards[index]);
@@ -32,7 +41,7 @@ void replay_write_locked_image(const struct replay *r, uint32_t index, struct bu
     }
     assert(status == STATUS_OK);
     (void)status;
-    wire_finish(&w, out);
+    finish(&w, out);
     wire_fini(&w);
 }
 
@@ -102,7 +111,7 @@ bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_sl
         s->image = NULL;
     }
     if (s->holds && !add_spilled(shard, s)) return false;
-    wire_finish(&s->wire, out);
+    finish(&s->wire, out);
     replay_slices_fini(s);
     return true;
 }
@@ -133,7 +142,7 @@ void replay_write_locked_piece(const struct replay *r, uint32_t index, struct re
     enum status status = shard_write_piece(r->shards[index], &w, &NOTHING, &p->rest, bytes_max);
     assert(status == STATUS_OK);
     (void)status;
-    wire_finish(&w, out);
+    finish(&w, out);
     wire_fini(&w);
     if (first && !p->rest.len) return;
     for (unsigned i = 0; i < LINK_BYTES; i++) buf_put_byte(out, (uint8_t)(p->link >> (8 * i)));
@@ -165,7 +174,7 @@ bool replay_deltas_end(struct replay_deltas *d, struct buf *out) {
     bool any = d->wire.body.len > d->empty;
     if (any) {
         wire_u64(&d->wire, 0);
-        wire_finish(&d->wire, out);
+        finish(&d->wire, out);
     }
     wire_fini(&d->wire);
     return any;

@@ -233,10 +233,9 @@ static int64_t send_due(struct gossip *g, struct member *m) {
     return INT64_MAX;
 }
 
-/* An empty queue takes a message of any size, as an outbox does. */
 static void push(struct gossip *g, struct member *m, enum traffic traffic, struct parcel *parcel) {
     struct flow_queue *q = &flow_of(g, m)->queues[traffic];
-    if (q->first && q->bytes + parcel_len(parcel) > OUTBOX_BYTES_MAX) {
+    if (!transfer_has_room(g, m, q->bytes, parcel_len(parcel))) {
         g->stats.outbox_dropped++;
         return;
     }

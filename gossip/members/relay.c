@@ -21,6 +21,7 @@
 #include "lattice/replication/missed_patches.h"
 
 #define BUNDLE_BYTES (192u << 10)    /* a bundle is sent at once when it has so many */
+#define KEPT_BYTES (512u << 10)     /* of a buffer that is empty */
 #define BUNDLE_BYTES_MAX (16u << 20) /* longer ones are refused */
 #define LENGTH_BYTES BUNDLE_LENGTH_BYTES
 
@@ -166,7 +167,7 @@ static void send_bundle(struct gossip *g) {
         transfer_send_some(g, targets, count, &w);
         g->stats.bundles_sent += count;
     }
-    g->relay.bundle.len = 0;
+    buf_empty(&g->relay.bundle, KEPT_BYTES);
     g->relay.due_us = 0;
     g->relay.has_long_patches = false;
     g->relay.sent_us = g->now.mono_us;
@@ -238,4 +239,5 @@ void bundle_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     g->relay.reading = true;
     r->bad = !read_parts(g, bytes_of(plain->data, size));
     g->relay.reading = false;
+    buf_empty(plain, KEPT_BYTES);
 }

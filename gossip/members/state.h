@@ -352,6 +352,9 @@ void parcel_put_range(const struct parcel *parcel, size_t at, size_t end, struct
 void parcel_release(struct parcel *parcel);
 void transfer_take(struct gossip *g, struct bytes bytes, struct replica_id sender); /* reads a whole message */
 uint64_t transfer_queued(const struct member *m);                                   /* bytes that wait to be sent */
+uint64_t transfer_queued_for_all(const struct gossip *g);
+/* True if a queue for the member, in which `queued` bytes wait, takes a message of `len` bytes. */
+bool transfer_has_room(const struct gossip *g, const struct member *m, uint64_t queued, size_t len);
 void transfer_send(struct gossip *g, struct member *m, struct wire_writer *message);
 /* Sends it to every peer with a connection, at once. The message has at most MESSAGE_FRAMES_MAX frames. */
 void transfer_broadcast(struct gossip *g, struct wire_writer *message);

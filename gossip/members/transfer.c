@@ -15,6 +15,7 @@
 #include "gossip/members/bundles.h"
 
 #define PARTS_A_TURN 8u /* of a long message; then new writes are sent, however fast the link is */
+#define SHORT_BYTES 4096u /* such messages, as confirmations and requests, are not dropped for the sake of maxmemory */
 #define PART_BYTES (GOSSIP_FRAME_BYTES_MAX - SEAL_OVERHEAD_BYTES - PART_HEADER)
 
 /* ---------------------------------------------------------------- parcels */
@@ -122,10 +123,26 @@ static void outbox_pop(struct outbox *o) {
     parcel_release(parcel);
 }
 
-/* An empty outbox takes a message of any size, since a large one could never be sent otherwise. */
-static bool outbox_push(struct outbox *o, struct parcel *parcel) {
+uint64_t transfer_queued_for_all(const struct gossip *g) {
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) bytes += transfer_queued(g->members[i]);
+    return bytes;
+}
+
+/* An empty queue takes a message of any size, since a large one could never be sent otherwise. All members share one limit. Each is sure of
+ * an equal part of it, so that frozen members leave room for the others. */
+bool transfer_has_room(const struct gossip *g, const struct member *m, uint64_t queued, size_t len) {
+    if (!queued) return true;
+    if (queued + len > OUTBOX_BYTES_MAX) return false;
+    uint64_t most = queues_limit(g->config.queues, QUEUE_OUTBOXES, UINT64_MAX);
+    return (queued + len) * g->member_count <= most || transfer_queued_for_all(g) - transfer_queued(m) + queued + len <= most;
+}
+
+static bool outbox_push(const struct gossip *g, struct member *m, struct parcel *parcel) {
+    struct outbox *o = &m->transfer.outbox;
+    size_t len = parcel_len(parcel);
     if (o->count == OUTBOX_PARCELS) return false;
-    if (o->count && o->bytes + parcel_len(parcel) > OUTBOX_BYTES_MAX) return false;
+    if (len <= SHORT_BYTES ? o->bytes + len > OUTBOX_BYTES_MAX : !transfer_has_room(g, m, o->bytes, len)) return false;
     o->parcels[(o->head + o->count++) % OUTBOX_PARCELS] = parcel;
     o->bytes += parcel_len(parcel);
     parcel->refs++;
@@ -169,7 +186,7 @@ int64_t transfers_tick(struct gossip *g) {
 
 static void send_parcel(struct gossip *g, struct member *m, struct parcel *parcel) {
     if (!parcel || !m->up || flow_takes(g, m, parcel)) return;
-    if (outbox_push(&m->transfer.outbox, parcel))
+    if (outbox_push(g, m, parcel))
         transfer_flush(g, m);
     else
         g->stats.outbox_dropped++;

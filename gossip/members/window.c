@@ -15,6 +15,7 @@
 #include "gossip/members/state.h"
 
 #define WINDOW_BYTES (UINT64_C(8) << 20)
+#define CONFIRM_BYTES (UINT64_C(1) << 20) /* half of the least window */
 #define PATIENCE_MS_LEAST 20
 #define PATIENCE_MS_MOST 1000
 
@@ -28,11 +29,16 @@ uint64_t window_number(struct gossip *g, size_t len) {
     return g->broadcasts.count;
 }
 
+/* Half of the transport's queue, since a whole message may follow. Earlier releases confirm only each half of WINDOW_BYTES. */
+static uint64_t window_bytes_max(const struct gossip *g, const struct member *m) {
+    return m->levels.highest < LEVEL_FAR_LINKS ? WINDOW_BYTES : queues_limit(g->config.queues, QUEUE_BROADCASTS, 2 * WINDOW_BYTES) / 2;
+}
+
 /* How full the window is for this peer: 0 is empty, 1 or more is full. */
 static double fill_of(const struct gossip *g, const struct member *m) {
     uint64_t frames = g->broadcasts.count - m->window.taken;
     if (frames >= WINDOW_FRAMES) return 1;
-    double by_bytes = (double)(bytes_upto(g, g->broadcasts.count) - bytes_upto(g, m->window.taken)) / WINDOW_BYTES;
+    double by_bytes = (double)(bytes_upto(g, g->broadcasts.count) - bytes_upto(g, m->window.taken)) / (double)window_bytes_max(g, m);
     double by_frames = (double)frames / (WINDOW_FRAMES - MESSAGE_FRAMES_MAX);
     return by_bytes > by_frames ? by_bytes : by_frames;
 }
@@ -106,7 +112,7 @@ bool window_heard(struct gossip *g, struct member *from, uint64_t number, size_t
     else h->confirmed = number - 1;
     h->number = number;
     h->bytes += len;
-    if (number - h->confirmed >= WINDOW_FRAMES / 2 || h->bytes >= WINDOW_BYTES / 2) confirm(g, from);
+    if (number - h->confirmed >= WINDOW_FRAMES / 2 || h->bytes >= CONFIRM_BYTES) confirm(g, from);
     return true;
 }
 

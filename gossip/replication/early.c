@@ -23,9 +23,9 @@ void early_drop(struct gossip *g, uint32_t shard) {
 void early_keep(struct gossip *g, uint32_t shard, const struct member *from, struct bytes front, struct bytes delta) {
     struct buf *early = &g->replication->shards[shard].early;
     struct early_head head = {from->id, front.len + delta.len + 1};
-    size_t bytes = sizeof head + head.len;
-    if (g->replication->pulls.early_bytes + bytes > EARLY_BYTES_MAX) early_drop(g, shard);
-    if (g->replication->pulls.early_bytes + bytes > EARLY_BYTES_MAX) return;
+    size_t bytes = sizeof head + head.len, most = queues_limit(g->config.queues, QUEUE_EARLY, EARLY_BYTES_MAX);
+    if (g->replication->pulls.early_bytes + bytes > most) early_drop(g, shard);
+    if (g->replication->pulls.early_bytes + bytes > most) return;
     buf_put(early, &head, sizeof head);
     buf_put_bytes(early, front);
     buf_put_bytes(early, delta);

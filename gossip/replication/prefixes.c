@@ -34,6 +34,12 @@ void prefixes_drop(struct gossip *g) {
     while (g->replication->prefixes) drop(&g->replication->prefixes);
 }
 
+uint64_t prefixes_bytes(const struct gossip *g) {
+    uint64_t bytes = 0;
+    for (const struct prefix *p = g->replication->prefixes; p; p = p->next) bytes += p->text.len;
+    return bytes;
+}
+
 void prefix_keep(void *gossip, uint64_t key_hash, struct bytes text) {
     struct gossip *g = gossip;
     uint64_t share = (gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g)) / KEPT_PART;

@@ -16,6 +16,7 @@ struct prefix_name {
 void prefix_keep(void *gossip, uint64_t key_hash, struct bytes text);
 void prefix_drop(struct gossip *g, uint64_t key_hash);
 node_listener prefixes_drop;
+uint64_t prefixes_bytes(const struct gossip *g);
 
 void prefix_write_name(struct gossip *g, struct wire_writer *w, uint64_t key_hash);
 void prefix_read_name(struct wire_reader *r, struct prefix_name *out);

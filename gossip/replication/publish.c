@@ -169,6 +169,12 @@ void publish_hold_nothing(struct gossip *g) {
     publish_held(g);
 }
 
+static void put_off(struct gossip *g, uint32_t index) {
+    lanes_mark(&g->replication->publish.dirty, index);
+    atomic_store(&g->pace.any_dirty, DIRTY_NEW);
+}
+
+/* A pass over the shards stops when the window is full, and the next call goes on from there. */
 uint64_t publish_dirty(struct gossip *g) {
     uint64_t mutations = 0;
     if (!atomic_exchange(&g->pace.any_dirty, DIRTY_NOT)) return 0;
@@ -176,10 +182,16 @@ uint64_t publish_dirty(struct gossip *g) {
     struct wire_writer w;
     if (heard) batch_open(g, &w);
     size_t empty = heard ? w.body.len : 0;
+    uint32_t first = g->replication->publish.turn;
+    g->replication->publish.turn = 0;
     for (uint32_t at = 0; at < g->config.shard_count; at += 64) {
         uint64_t bits = lanes_take_marks(&g->replication->publish.dirty, at / 64);
         for (; bits; bits &= bits - 1) {
             uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
+            if (index < first || g->replication->publish.turn) {
+                put_off(g, index);
+                continue;
+            }
             if (!are_small(g, index) && hold(g, &g->replication->shards[index])) continue;
             size_t before = heard ? w.body.len : 0;
             mutations += publish_shard(g, index, heard ? &w : NULL);
@@ -188,6 +200,7 @@ uint64_t publish_dirty(struct gossip *g) {
             if (heard && w.body.len >= BATCH_BYTES) {
                 batch_send(g, &w);
                 batch_open(g, &w);
+                if (window_opens_us(g)) g->replication->publish.turn = index + 1;
             }
         }
     }
@@ -214,7 +227,7 @@ static void leave_out(struct sifted *s, const uint8_t *from, const uint8_t *to) 
 
 static void note_patches(struct gossip *g, const struct shard *shard, struct wire_reader delta) {
     struct buf *missed = &g->replication->missed_patches;
-    if (missed->len > MISSED_BYTES_MAX) missed->len = 0;
+    if (missed->len > queues_limit(g->config.queues, QUEUE_EARLY, MISSED_BYTES_MAX)) missed->len = 0;
     if (shard_lacks_values(shard)) missed_patches_note(missed, shard, delta);
 }
 

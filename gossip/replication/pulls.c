@@ -247,6 +247,13 @@ int64_t pulls_tick(struct gossip *g) {
     return g->replication->pulls.next_us;
 }
 
+uint64_t pulls_piece_bytes(const struct gossip *g) {
+    uint64_t bytes = 0;
+    for (uint32_t s = 0; g->replication->pulls.running && s < g->config.shard_count; s++)
+        if (g->replication->shards[s].pull.received) bytes += shard_mem_bytes(g->replication->shards[s].pull.received);
+    return bytes;
+}
+
 /* ------------------------------------------------------- answering pulls */
 
 void pull_request_fini(struct pull_request *request) {
@@ -306,8 +313,14 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 /* The forms of an answer: see the top of this file. */
 enum { ANSWER_NEEDS_CELLS, ANSWER_FOLLOWS, ANSWER_NEEDS_FINER, ANSWER_PIECE, ANSWER_FORMS };
 
+/* A piece must fit into the queues of both nodes. */
+static uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) {
+    uint64_t memory = m->replication->room.spill_memory ? m->replication->room.spill_memory : room_of(m);
+    return queues_limit_with(memory, QUEUE_PIECES, queues_limit(g->config.queues, QUEUE_PIECES, g->config.piece_bytes));
+}
+
 /* Returns true if it has written the end of an answer that the log did not reach back for. */
-static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request) {
+static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request, uint64_t piece_bytes) {
     struct shard *shard = g->config.shards[request->shard];
     if (!shard_view_enter(g, request->shard)) return false; /* the peer asks again when it has waited long enough */
     bool is_long = request->rest.len || request->summary.has_cells || !request->summary.context.applied.count;
@@ -320,7 +333,7 @@ static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
     if (is_long) long_hold_begin(shard, 0);
     bool needs_finer = !request->rest.len && shard_wants_finer(shard, &request->summary, &finer);
     wire_u64(w, needs_finer ? ANSWER_NEEDS_FINER : ANSWER_FOLLOWS);
-    if (!needs_finer) status = shard_write_piece(shard, w, &request->summary, &request->rest, g->config.piece_bytes);
+    if (!needs_finer) status = shard_write_piece(shard, w, &request->summary, &request->rest, piece_bytes);
     long_hold_unlock(shard);
     if (request->rest.len) {
         w->body.data[before] = ANSWER_PIECE; /* a form is one byte */
@@ -335,15 +348,20 @@ static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
     return is_long && !needs_finer && status == STATUS_OK && !request->rest.len;
 }
 
+static bool has_room_for_answer(const struct gossip *g, const struct member *m) {
+    uint64_t queued = m->transfer.outbox.bytes;
+    return queued < REQUESTS_OUTBOX_BYTES && !flow_queued(m, TRAFFIC_ANSWERS) && transfer_has_room(g, m, queued, piece_bytes_for(g, m) * 3 / 2);
+}
+
 void requests_serve(struct gossip *g, struct member *m) {
     struct member_pulls *p = &m->replication->pulls;
     uint32_t served = 0;
-    while (served < p->request_count && m->up && m->transfer.outbox.bytes < REQUESTS_OUTBOX_BYTES && !flow_queued(m, TRAFFIC_ANSWERS)) {
+    while (served < p->request_count && m->up && has_room_for_answer(g, m)) {
         struct wire_writer w;
         uint32_t caught_up[REQUESTS_MAX], count = 0;
         message_begin(g, &w, MESSAGE_ANSWER);
         for (; served < p->request_count && w.body.len < ANSWERS_BYTES; served++) {
-            if (write_answer(g, &w, &p->requests[served])) caught_up[count++] = p->requests[served].shard;
+            if (write_answer(g, &w, &p->requests[served], piece_bytes_for(g, m))) caught_up[count++] = p->requests[served].shard;
             pull_request_fini(&p->requests[served]);
         }
         wire_u64(&w, 0);

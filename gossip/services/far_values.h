@@ -53,6 +53,7 @@ void far_copy(struct wire_writer *w, const struct wire_reader *r, const uint8_t 
 void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const struct wire_reader *r,
                    const uint8_t *begun); /* up to r->at */
 int64_t outdated_tick(struct gossip *g);  /* returns when to call again */
+uint64_t outdated_bytes(const struct gossip *g);
 node_listener outdated_free;
 
 /* -------------------------------------------- far_answers.c: the node that answers */

@@ -1,5 +1,5 @@
 /* Answers FETCH and SEEK (fetch.c). If some of the values are in files (lattice/cache/spill.h), the answer is **owed** until they are read back.
- * The keys are pinned meanwhile. */
+ * The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
 #include "gossip/services/services.h"
 
 #define ANSWER_BYTES (64U << 10) /* short keys are sent together, in messages of about this size */
@@ -20,6 +20,7 @@ struct owed_answer {
     int64_t since_us;
     struct buf keys;
     size_t read; /* so many of the keys are in memory */
+    size_t sent; /* and so many were answered */
 };
 
 static const struct asked_key *keys_of(const struct owed_answer *a) { return (const struct asked_key *)(const void *)a->keys.data; }
@@ -31,11 +32,16 @@ bool fetch_can_tell(const struct gossip *g, uint32_t shard, uint64_t key_hash) {
     return !g->config.seeks || !shard_lacks_key(g->config.shards[shard], key_hash) || !g->config.seeks(g->config.applied.self, shard);
 }
 
-static void send_answer(struct gossip *g, const struct owed_answer *a, struct member *to) {
+static bool has_room(const struct gossip *g, const struct member *to) {
+    const struct outbox *o = &to->transfer.outbox;
+    return o->count < OUTBOX_PARCELS / 2 && transfer_has_room(g, to, o->bytes, OUTBOX_BYTES_MAX / 2);
+}
+
+static void send_answer(struct gossip *g, struct owed_answer *a, struct member *to) {
     struct wire_writer w;
     bool is_open = false;
-    for (size_t i = 0; i < count_of(a); i++) {
-        struct asked_key key = keys_of(a)[i];
+    while (a->sent < count_of(a) && (is_open || has_room(g, to))) {
+        struct asked_key key = keys_of(a)[a->sent++];
         struct shard *shard = g->config.shards[key.shard];
         if (!shard_view_enter(g, key.shard)) continue; /* a slow script has it; the sender asks again */
         if (fetch_can_tell(g, key.shard, key.hash)) {
@@ -67,35 +73,38 @@ bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash) {
 static bool want(struct gossip *g, struct asked_key key) { return fetch_reads_back(g, key.shard, key.hash); }
 
 static void set_pins(struct gossip *g, const struct owed_answer *a, bool pins) {
-    for (size_t i = 0; i < count_of(a); i++) g->config.pin(g->config.applied.self, keys_of(a)[i].hash, pins);
+    for (size_t i = 0; gossip_spill_memory(g) && i < count_of(a); i++) g->config.pin(g->config.applied.self, keys_of(a)[i].hash, pins);
     g->services->owed_keys += pins ? count_of(a) : 0 - count_of(a);
 }
 
-/* Returns true if it has taken the answer. */
-static bool owe(struct gossip *g, const struct owed_answer *a) {
+/* True if some of the values are being read back. */
+static bool want_all(struct gossip *g, const struct owed_answer *a) {
     bool waits = false;
-    if (!gossip_spill_memory(g) || g->services->owed_keys >= OWED_KEYS_MAX) return false;
-    set_pins(g, a, true);
-    for (size_t i = 0; i < count_of(a); i++) waits |= want(g, keys_of(a)[i]);
-    if (!waits) return false;
-    struct owed_answer *kept = mem_alloc(sizeof *kept);
-    *kept = *a;
-    kept->next = g->services->owed;
-    g->services->owed = kept;
-    return true;
+    for (size_t i = 0; gossip_spill_memory(g) && i < count_of(a); i++) waits |= want(g, keys_of(a)[i]);
+    return waits;
+}
+
+static void owe(struct gossip *g, const struct owed_answer *a) {
+    struct owed_answer **end = &g->services->owed;
+    while (*end) end = &(*end)->next;
+    *end = memcpy(mem_alloc(sizeof *a), a, sizeof *a);
 }
 
 void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct owed_answer a = {.to = from->id, .tells_held = message_with(r)->kind == MESSAGE_SEEK, .since_us = g->now.mono_us};
-    size_t pinned = g->services->owed_keys;
+    bool may_owe = g->services->owed_keys < OWED_KEYS_MAX;
     if (a.tells_held) a.number = wire_read_u64(r);
     for (struct asked_key key; message_next_shard(g, r, &key.shard);) {
         key.hash = wire_read_u64(r);
         if (!r->bad) buf_put(&a.keys, &key, sizeof key);
     }
-    if (owe(g, &a)) return;
-    send_answer(g, &a, from);
-    if (g->services->owed_keys != pinned) set_pins(g, &a, false);
+    set_pins(g, &a, true);
+    if (!may_owe || !want_all(g, &a)) send_answer(g, &a, from);
+    if (may_owe && a.sent < count_of(&a)) {
+        owe(g, &a);
+        return;
+    }
+    set_pins(g, &a, false);
     buf_fini(&a.keys);
 }
 
@@ -109,12 +118,13 @@ static void drop(struct owed_answer **at) {
 int64_t fetch_answers_tick(struct gossip *g) {
     for (struct owed_answer **at = &g->services->owed, *a; (a = *at);) {
         while (a->read < count_of(a) && !want(g, keys_of(a)[a->read])) a->read++;
-        if (a->read < count_of(a) && g->now.mono_us - a->since_us < OWED_MS * MS) {
+        struct member *to = member_known(g, a->to);
+        bool is_late = g->now.mono_us - a->since_us >= OWED_MS * MS;
+        if (to && to->up && (a->read == count_of(a) || is_late)) send_answer(g, a, to);
+        if (a->sent < count_of(a) && !is_late) {
             at = &a->next;
             continue;
         }
-        struct member *to = member_known(g, a->to);
-        if (to && to->up) send_answer(g, a, to);
         set_pins(g, a, false);
         drop(at);
     }

@@ -200,7 +200,7 @@ static size_t deliver(const struct line *l, struct bytes stream) {
 }
 
 static void take_bytes(struct gossip *g, struct line *l, const struct segment *s) {
-    if (!s->bytes.len) return;
+    if (!s->bytes.len || (l->user && l->user->is_full && l->user->is_full(l->user->arg))) return;
     bool fits = s->offset <= l->received && s->offset + s->bytes.len > l->received;
     l->lacks = s->offset > l->received;
     if (!l->confirm_us) l->confirm_us = g->now.mono_us + CONFIRM_MS * MS;
@@ -378,6 +378,15 @@ int64_t lines_tick(struct gossip *g) {
         }
     }
     return all->next_us;
+}
+
+uint64_t lines_bytes(struct gossip *g) {
+    struct lines *all = lines_of(g);
+    uint64_t bytes = 0;
+    pthread_mutex_lock(&all->lock);
+    for (const struct line *l = all->first; l; l = l->next) bytes += l->out.len + l->in.len;
+    pthread_mutex_unlock(&all->lock);
+    return bytes;
 }
 
 void lines_init(struct gossip *g) {

@@ -15,11 +15,16 @@ struct outdated {
     struct buf key; /* a message with nothing else */
 };
 
+uint64_t outdated_bytes(const struct gossip *g) {
+    uint64_t bytes = 0;
+    for (const struct outdated *o = g->services->outdated; o; o = o->next) bytes += sizeof *o + o->key.len;
+    return bytes;
+}
+
 void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const struct wire_reader *r, const uint8_t *begun) {
     struct wire_writer w;
-    size_t bytes = 0;
-    for (const struct outdated *o = g->services->outdated; o; o = o->next) bytes += sizeof *o + o->key.len;
-    if (bytes > KEPT_BYTES_MAX || !g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS) return;
+    if (outdated_bytes(g) > queues_limit(g->config.queues, QUEUE_EARLY, KEPT_BYTES_MAX)) return;
+    if (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS) return;
     struct outdated *o = mem_alloc(sizeof *o);
     *o = (struct outdated){.next = g->services->outdated, .shard = shard, .key_hash = key_hash, .since_us = g->now.mono_us};
     wire_init(&w, g->config.replicas);

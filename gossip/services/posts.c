@@ -49,11 +49,12 @@ enum status gossip_post(struct gossip *g, const struct post *post) {
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
     if (atomic_load_explicit(&p->unheard, memory_order_relaxed)) return STATUS_OK;
     pthread_mutex_lock(&p->lock);
-    bool fits = p->bytes + weight(post) <= WAITING_BYTES_MAX;
+    bool fits = !p->first || p->bytes + weight(post) <= queues_limit(g->config.queues, QUEUE_PUBSUB, WAITING_BYTES_MAX);
     if (fits) {
         *p->end = copy_of(post);
         p->end = &(*p->end)->next;
         p->bytes += weight(post);
+        queues_count(g->config.queues, QUEUE_PUBSUB, &p->counted, p->bytes);
         atomic_store(&p->waiting, true);
     }
     pthread_mutex_unlock(&p->lock);
@@ -83,6 +84,7 @@ static uint64_t write_batch(struct gossip *g, struct wire_writer *w) {
         wire_bytes(w, p->first->post.channel);
         wire_bytes(w, p->first->post.text);
     }
+    queues_count(g->config.queues, QUEUE_PUBSUB, &p->counted, p->bytes);
     atomic_store(&p->waiting, p->first != NULL);
     pthread_mutex_unlock(&p->lock);
     wire_u64(w, 0);

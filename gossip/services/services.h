@@ -5,6 +5,7 @@
 #include "gossip/replication/replication.h"
 #include "gossip/services/express.h"
 #include "gossip/services/lines.h"
+#include "gossip/services/queued.h"
 
 struct member_services {
     struct heard_posts { /* the last batch of published messages that came from it (posts.c) */
@@ -54,6 +55,7 @@ struct posts {
     pthread_mutex_t lock;
     struct waiting_post *first, **end;
     uint64_t bytes;      /* their memory */
+    uint64_t counted;    /* see queues_count */
     atomic_bool waiting; /* there are any */
     uint64_t number;     /* batches sent so far; guarded by the lock of gossip */
 };
@@ -112,6 +114,7 @@ struct services {
     struct awaited awaited;
     struct posts posts;
     struct lines lines;
+    struct queued queued;
     struct fetches fetches;
     struct owed_answer *owed; /* fetch_answers.c */
     size_t owed_keys;

@@ -3,6 +3,7 @@
 #include "lattice/replication/state.h"
 
 #define LOG_SHARE 4u    /* a delta is kept for other readers if it takes at most this part of the log's limit */
+#define LIMITED_BYTES 4096u /* and at most this on a node with maxmemory, which does not count it */
 #define KEPT_BYTES 512u /* memory that is kept for the next delta */
 
 /* True if a reader is at this position and will ask for the writes after it. */
@@ -17,6 +18,12 @@ static bool take_shared(struct shard *shard, enum feed_reader reader, uint64_t a
     if (!f->delta.bytes.len || f->after != after || f->upto != shard_own(shard)) return false;
     if ((reader == FEED_STORE && f->has_patchables) || !wire_has_room(w, f->delta.bytes.len)) return false;
     return wire_put_part(w, &f->delta);
+}
+
+static bool may_keep(const struct shard *shard, size_t len) {
+    const struct mem_total *total = shard->config.total;
+    bool is_limited = total && !atomic_load_explicit(&total->is_rough, memory_order_relaxed);
+    return len <= shard->config.log_bytes_max / LOG_SHARE && (!is_limited || len <= LIMITED_BYTES);
 }
 
 static enum status encode(struct shard *shard, enum feed_reader reader, uint64_t after, struct wire_writer *w) {
@@ -35,7 +42,7 @@ static enum status encode(struct shard *shard, enum feed_reader reader, uint64_t
         f->base_bytes += series.whole_bytes;
         return STATUS_OK;
     }
-    if (!is_expected(f, after) || w->body.len - begun > shard->config.log_bytes_max / LOG_SHARE) return STATUS_OK;
+    if (!is_expected(f, after) || !may_keep(shard, w->body.len - begun)) return STATUS_OK;
     wire_part_end(w, begun, &f->delta);
     f->after = after;
     f->upto = upto;

@@ -7,7 +7,7 @@
  *     object store  at 3   is behind, so a new delta (3, 8] is encoded. Values that later writes replaced are not in it
  *
  * So a write is encoded once while all readers keep up. The feed keeps the bytes until the last reader at that position has
- * them, and only if they are short: at most a quarter of the log's limit.
+ * them, and only if they are short: at most a quarter of the log's limit, and 4 kB on a node with maxmemory.
  *
  * A reader may get bytes that were encoded a moment ago, when some values have changed since. That is like a message that
  * took long to arrive, and merges allow for it.

@@ -445,7 +445,7 @@ struct route *route_new(struct host *host, unsigned place) {
     r->host = host;
     r->place = place;
     if (place) r->heard_us = now_us(r) + 1;
-    r->user = (struct line_user){on_message, on_closed, r};
+    r->user = (struct line_user){.message = on_message, .closed = on_closed, .arg = r};
     pthread_mutex_init(&r->lock, NULL);
     forget_codes(r);
     return r;

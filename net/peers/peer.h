@@ -6,8 +6,8 @@
  * Ports. A node has one port, or one for each of the two. If only the direct port of a peer can be reached, broadcasts go there after detour_ms,
  * also on later links to it, and the log says so. Otherwise a firewall that lacks one rule would cut the peer off.
  *
- * Broadcast. Each link has a queue of broadcast_frames_max frames. When it is full, nng drops its oldest frame without an error. So the caller
- * counts the frames that its peers have not confirmed, and stops before that.
+ * Broadcast. Each link has a queue of broadcast_frames_max frames and broadcast_bytes_max bytes. When it is full, its oldest frame is dropped
+ * without an error. So the caller counts the frames that its peers have not confirmed, and stops before that.
  *
  * A **link** is a connection to a peer that this node dials. The caller chooses its number. Each link has a queue of frames to send. A link
  * has a connection of each kind, unless it was dialled without broadcasts. Frames travel one way only, so two nodes have four connections. A received frame does not tell which link belongs to its sender: the frame
@@ -31,6 +31,7 @@
 #include <stdint.h>
 
 #include "core/bytes.h"
+#include "core/queues.h"
 #include "core/status.h"
 
 #define PEER_LINKS 256    /* links are 0 .. PEER_LINKS - 1 */
@@ -49,6 +50,7 @@ struct peers_config {
     uint32_t send_frames_max; /* per link */
     uint64_t send_bytes_max;  /* per link; at least frame_bytes_max */
     uint32_t broadcast_frames_max; /* per link; at most 8192 */
+    uint64_t broadcast_bytes_max;  /* of all links together, since they share the frames */
     uint32_t recv_frames_max;
     uint64_t recv_bytes_max;
     uint32_t inbound_max;     /* how many connections peers may have to this node, strangers included */
@@ -63,7 +65,7 @@ struct peers_config {
         .host = "", .frame_bytes_max = 1u << 20, .send_frames_max = 64,                       \
         .send_bytes_max = 4u << 20, .broadcast_frames_max = 1024, .recv_frames_max = 256,     \
         .recv_bytes_max = 16u << 20, .inbound_max = 1024, .strangers_max = PEER_STRANGERS, .stranger_ms = 5000,             \
-        .watchdog_ms = 10000, .detour_ms = 2000                                               \
+        .watchdog_ms = 10000, .detour_ms = 2000, .broadcast_bytes_max = 64u << 20             \
     }
 
 enum peer_event_kind {
@@ -97,6 +99,8 @@ struct peers;
 struct peers *peers_open(const struct peers_config *config, enum status *status) MUST_CHECK;
 /* Release all frames before. No other call may run meanwhile, or follow. */
 void peers_close(struct peers *p);
+/* Counts all queues there from now on, and keeps its limits too. NULL ends that. */
+void peers_count_in(struct peers *p, struct queues *queues);
 /* Returns the ports that peers can connect to. */
 struct peer_ports peers_ports(const struct peers *p);
 

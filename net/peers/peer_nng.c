@@ -44,6 +44,7 @@
 #include "net/peers/detours.h"
 #include "net/peers/endings_nng.h"
 #include "net/peers/inbound.h"
+#include "net/peers/pub_limit_nng.h"
 
 /* The wait between two dials is random. Its limit begins with the first of these, and doubles up to the second. */
 #define RECONNECT_MS_MIN 100
@@ -51,6 +52,7 @@
 #define REMADE_MAX 4
 #define URL_BYTES DETOUR_URL_BYTES
 #define HOST_BYTES_MAX 255
+#define LINK_BYTES_LEAST (16U << 10) /* a link may queue so much, or one frame, however full the others are */
 
 _Static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION >= 10, "older versions abort and deadlock on hostile input");
 
@@ -109,7 +111,11 @@ struct peers {
     pthread_t watchdog;
     nng_socket pub;
     nng_aio *pub_aio;
-    pthread_mutex_t broadcasting; /* guards pub_aio; taken before `lock` */
+    pthread_mutex_t broadcasting; /* guards pub_aio and pub_limit; taken before `lock` */
+    struct pub_limit pub_limit;
+    struct queues *queues; /* changes under both locks */
+    uint64_t counted[QUEUE_KIND_COUNT];
+    uint64_t link_bytes; /* in the queues of all links */
     struct inbound *inbound;
     struct ring received;
     struct peers_stats stats;
@@ -141,6 +147,8 @@ static enum status translate(int error) {
 }
 
 static int64_t mono_ms(void) { return os_mono_us() / 1000; }
+
+static void count_bytes(struct peers *p, enum queue_kind kind, uint64_t bytes) { queues_count(p->queues, kind, &p->counted[kind], bytes); }
 
 /* --- rings --- */
 
@@ -234,6 +242,7 @@ static bool next_frame(struct peers *p, struct peer_event *event) {
     if (!p->received.count) return false;
     nng_msg *msg = p->received.slots[p->received.head];
     ring_drop(&p->received, nng_msg_len(msg));
+    count_bytes(p, QUEUE_RECEIVED, p->received.bytes);
     p->frame_in_use = true;
     *event = (struct peer_event){
         .kind = PEER_FRAME, .link = -1, .bytes = bytes_of(nng_msg_body(msg), nng_msg_len(msg)), .owner = msg};
@@ -242,12 +251,14 @@ static bool next_frame(struct peers *p, struct peer_event *event) {
 
 /* --- receiving --- */
 
+static uint64_t recv_bytes_max(const struct peers *p) { return queues_limit(p->queues, QUEUE_RECEIVED, p->config.recv_bytes_max); }
+
 static bool recv_full(const struct peers *p) {
-    return p->received.count >= p->config.recv_frames_max || p->received.bytes >= p->config.recv_bytes_max;
+    return p->received.count >= p->config.recv_frames_max || p->received.bytes >= recv_bytes_max(p);
 }
 
 static bool recv_half_empty(const struct peers *p) {
-    return p->received.count <= p->config.recv_frames_max / 2 && p->received.bytes <= p->config.recv_bytes_max / 2;
+    return p->received.count <= p->config.recv_frames_max / 2 && p->received.bytes <= recv_bytes_max(p) / 2;
 }
 
 /* Calls `taker` or `knows`. `lock` is held, but not during the call. */
@@ -265,6 +276,7 @@ static bool call_out(struct peers *p, bool (*function)(void *arg, struct bytes f
 /* Queues the frame for the consumer, then waits until there is room for another. `lock` is held, but not while waiting. */
 static void keep(struct peers *p, nng_msg *frame) {
     ring_push(&p->received, frame);
+    count_bytes(p, QUEUE_RECEIVED, p->received.bytes);
     wake(p);
     p->paused = recv_full(p);
     p->stats.pauses += p->paused;
@@ -346,6 +358,7 @@ static void on_sent(void *arg) {
     pthread_mutex_lock(&l->peers->lock);
     if (taken) {
         ring_drop(&l->queue, len);
+        count_bytes(l->peers, QUEUE_LINKS, l->peers->link_bytes -= len);
         l->peers->stats.frames_sent++;
         l->peers->stats.bytes_sent += len;
         l->sent++;
@@ -363,7 +376,8 @@ static enum status link_room(const struct peers *p, const struct link *l, size_t
     if (!l->open || l->closing) return STATUS_ERR_NOT_FOUND;
     if (l->queue.count >= p->config.send_frames_max) return STATUS_ERR_BUSY;
     if (l->queue.bytes + len > p->config.send_bytes_max) return STATUS_ERR_BUSY;
-    return STATUS_OK;
+    if (!l->queue.count || l->queue.bytes + len <= LINK_BYTES_LEAST) return STATUS_OK;
+    return p->link_bytes + len <= queues_limit(p->queues, QUEUE_LINKS, UINT64_MAX) ? STATUS_OK : STATUS_ERR_BUSY;
 }
 
 enum status peers_send(struct peers *p, int link, struct bytes frame) {
@@ -378,6 +392,7 @@ enum status peers_send(struct peers *p, int link, struct bytes frame) {
     if (status == STATUS_OK) {
         if (frame.len) memcpy(nng_msg_body(msg), frame.data, frame.len);
         ring_push(&l->queue, msg);
+        count_bytes(p, QUEUE_LINKS, p->link_bytes += frame.len);
         if (!l->busy) head = link_head(l);
         if (head) l->starting++;
     }
@@ -399,7 +414,9 @@ static int pub_send(struct peers *p, nng_msg *msg) {
     pthread_mutex_lock(&p->broadcasting);
     nng_aio_set_msg(p->pub_aio, msg);
     endings_collect();
+    pub_limit_begin(&p->pub_limit, nng_msg_len(msg), queues_limit(p->queues, QUEUE_BROADCASTS, p->config.broadcast_bytes_max));
     nng_send_aio(p->pub, p->pub_aio);
+    count_bytes(p, QUEUE_BROADCASTS, pub_limit_end(&p->pub_limit));
     endings_run();
     nng_aio_wait(p->pub_aio);
     int error = nng_aio_result(p->pub_aio);
@@ -533,6 +550,9 @@ static void push_close(struct link *l) {
     nng_aio_stop(l->aio);
     nng_close(l->socket);
     nng_aio_free(l->aio);
+    pthread_mutex_lock(&l->peers->lock);
+    count_bytes(l->peers, QUEUE_LINKS, l->peers->link_bytes -= l->queue.bytes);
+    pthread_mutex_unlock(&l->peers->lock);
     ring_fini(&l->queue);
 }
 
@@ -576,7 +596,12 @@ void peers_hangup(struct peers *p, int link) {
     pthread_mutex_lock(&p->lock);
     l->open = false;
     l->pub_pipe.id = l->pipe.id = 0;
+    bool any = false;
+    for (int i = 0; open && i < PEER_LINKS; i++) any = any || p->links[i].pub_pipe.id;
     pthread_mutex_unlock(&p->lock);
+    pthread_mutex_lock(&p->broadcasting);
+    if (open && !any) count_bytes(p, QUEUE_BROADCASTS, 0); /* no further broadcast may come to count them */
+    pthread_mutex_unlock(&p->broadcasting);
     pthread_mutex_unlock(&p->control);
 }
 
@@ -665,11 +690,13 @@ static struct peers *peers_new(const struct peers_config *config) {
     pthread_mutex_init(&p->control, NULL);
     pthread_mutex_init(&p->broadcasting, NULL);
     ring_init(&p->received, config->recv_frames_max);
+    pub_limit_init(&p->pub_limit, config->broadcast_frames_max);
     return p;
 }
 
 static void peers_free(struct peers *p) {
     ring_fini(&p->received);
+    pub_limit_fini(&p->pub_limit);
     if (p->pub_aio) nng_aio_free(p->pub_aio);
     pthread_mutex_destroy(&p->broadcasting);
     pthread_mutex_destroy(&p->control);
@@ -722,6 +749,15 @@ void peers_close(struct peers *p) {
     stop_receiving(p);
     close(p->fd);
     peers_free(p);
+}
+
+void peers_count_in(struct peers *p, struct queues *queues) {
+    pthread_mutex_lock(&p->broadcasting);
+    pthread_mutex_lock(&p->lock);
+    for (enum queue_kind kind = 0; kind < QUEUE_KIND_COUNT; kind++) count_bytes(p, kind, 0);
+    p->queues = queues;
+    pthread_mutex_unlock(&p->lock);
+    pthread_mutex_unlock(&p->broadcasting);
 }
 
 struct peer_ports peers_ports(const struct peers *p) { return (struct peer_ports){inbound_port(p->inbound, 0), inbound_port(p->inbound, 1)}; }

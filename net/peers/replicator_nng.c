@@ -72,6 +72,11 @@ void replicator_close(struct replicator *r) {
     mem_free(r);
 }
 
+void replicator_count_in(struct replicator *r, struct queues *queues) {
+    peers_count_in(r->peers, queues);
+    if (r->mesh) peers_count_in(r->mesh, queues);
+}
+
 struct peer_ports replicator_listens(const struct replicator *r) { return peers_ports(r->peers); }
 void replicator_stats(struct replicator *r, struct peers_stats *out) { peers_stats(r->peers, out); }
 

@@ -21,6 +21,7 @@ enum status replicator_open_mesh(struct replicator *r, struct transport_port *ou
 void replicator_wake(struct replicator *r);
 /* Runs the loop until extra_fd is readable (-1: none), or until deadline_us on the node's monotonic clock. */
 void replicator_run(struct replicator *r, struct node *node, int extra_fd, int64_t deadline_us);
+void replicator_count_in(struct replicator *r, struct queues *queues); /* see peers_count_in */
 void replicator_stats(struct replicator *r, struct peers_stats *out);
 
 #endif

@@ -15,10 +15,12 @@
 
 static uint64_t weight(uint64_t bytes, uint64_t entries) { return bytes > entries * ENTRY_BYTES ? bytes : entries * ENTRY_BYTES; }
 
+static uint64_t log_bytes(const struct voter *v) { return queues_limit(gossip_queues(v->config.gossip), QUEUE_RAFT, v->config.log_bytes); }
+
 bool snapshot_is_wanted(const struct voter *v) {
     const struct ledger *l = &v->ledger;
     uint64_t log = weight(l->bytes, ledger_last(l) - l->snapshot.index);
-    bool is_due = v->offer.is_wanted || (log > v->config.log_bytes && log > blob_bytes(l->snapshot.data).len);
+    bool is_due = v->offer.is_wanted || (log > log_bytes(v) && log > blob_bytes(l->snapshot.data).len);
     return is_due && raft_is_ready(v) && !v->offer.is_there && !v->disk.is_long && v->commit > l->snapshot.index;
 }
 
@@ -56,7 +58,7 @@ static uint64_t first_needed(const struct voter *v) {
 
 /* The entries in front of a snapshot serve voters that lag a little, and nodes that ask for the replies of a leader that is gone. */
 static uint64_t trailing_of(const struct voter *v, uint64_t index) {
-    uint64_t count = 0, bytes = 0, needed = first_needed(v), usual = v->config.log_bytes, image = blob_bytes(v->ledger.snapshot.data).len;
+    uint64_t count = 0, bytes = 0, needed = first_needed(v), usual = log_bytes(v), image = blob_bytes(v->ledger.snapshot.data).len;
     uint64_t most = LOGS_KEPT * (image > usual ? image : usual);
     while (index - count > v->ledger.before && weight(bytes, count) < (index - count >= needed ? most : usual))
         bytes += blob_bytes(ledger_at(&v->ledger, index - count++)->data).len;

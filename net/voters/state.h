@@ -36,6 +36,10 @@ struct voter {
     int64_t now_us;
     struct mailbox mail, snapshot_mail;
     struct ledger ledger;
+    struct voter_memory {
+        uint64_t counted; /* see queues_count */
+        uint64_t before, snapshot, trailing_bytes; /* two indexes, and the bytes of the entries between them */
+    } memory;
     uint64_t epoch, reign, reigns, commit;
     unsigned trip_ms;        /* to the farthest voter (timeouts.c) */
     struct voter_view shown; /* to the reader, when it was last woken */

@@ -132,6 +132,17 @@ static bool has_news(struct voter *v) {
            is.wants_snapshot > was.wants_snapshot;
 }
 
+static void count_memory(struct voter *v) {
+    const struct ledger *l = &v->ledger;
+    uint64_t bytes = l->bytes + blob_bytes(l->snapshot.data).len + blob_bytes(v->offer.image.data).len + v->arriving.data.len;
+    if (v->memory.before != l->before || v->memory.snapshot != l->snapshot.index) {
+        v->memory = (struct voter_memory){.counted = v->memory.counted, .before = l->before, .snapshot = l->snapshot.index};
+        for (uint64_t i = l->before + 1; i <= l->snapshot.index && i <= ledger_last(l); i++)
+            v->memory.trailing_bytes += blob_bytes(ledger_at(l, i)->data).len;
+    }
+    queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &v->memory.counted, bytes + v->memory.trailing_bytes);
+}
+
 int64_t voter_step(struct voter *v, bool has_joined) {
     voter_lock(v);
     if (v->now_us >= v->seat.look_us || v->seat.recovers || v->seat.is_broken) {
@@ -147,6 +158,7 @@ int64_t voter_step(struct voter *v, bool has_joined) {
     next_us = earlier(next_us, saving_step(v));
     next_us = earlier(next_us, entries_tick(v));
     post_if_due(v);
+    count_memory(v);
     if (has_news(v)) waker_ring(&v->config.reader);
     next_us = earlier(next_us, v->seat.look_us);
     pthread_mutex_unlock(&v->lock);
@@ -178,6 +190,8 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error) {
     pthread_mutex_init(&v->lock, NULL);
     mailbox_init(&v->mail, config->gossip, config->own);
     mailbox_init(&v->snapshot_mail, config->gossip, config->own);
+    mailbox_limit(&v->mail);
+    mailbox_limit(&v->snapshot_mail);
     if (!read_ledger(v, error)) {
         voter_close(v);
         return NULL;
@@ -194,6 +208,7 @@ void voter_close(struct voter *v) {
     mailbox_fini(&v->snapshot_mail);
     ledger_file_close(&v->disk.file);
     ledger_fini(&v->ledger);
+    queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &v->memory.counted, 0);
     buf_fini(&v->told.rule);
     pthread_mutex_destroy(&v->lock);
     mem_free(v);

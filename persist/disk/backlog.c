@@ -2,8 +2,13 @@
 
 #include "core/mem.h"
 
-void backlog_init(struct backlog *b, uint32_t shard_count) {
-    *b = (struct backlog){.patches = mem_zero(shard_count, sizeof *b->patches)};
+static void count(struct backlog *b) {
+    atomic_store(&b->bytes, b->messages.len);
+    queues_count(b->queues, QUEUE_DISK, &b->counted, b->messages.len);
+}
+
+void backlog_init(struct backlog *b, uint32_t shard_count, struct queues *queues) {
+    *b = (struct backlog){.patches = mem_zero(shard_count, sizeof *b->patches), .queues = queues};
     pthread_mutex_init(&b->lock, NULL);
 }
 
@@ -16,7 +21,7 @@ void backlog_fini(struct backlog *b) {
 void backlog_clear(struct backlog *b, uint32_t shard_count) {
     memset(b->patches, 0, shard_count * sizeof *b->patches);
     buf_fini(&b->messages);
-    atomic_store(&b->bytes, 0);
+    count(b);
 }
 
 bool backlog_note(struct backlog *b, uint32_t shard, uint64_t patch) {
@@ -32,7 +37,7 @@ bool backlog_takes(struct backlog *b, struct bytes message) {
     pthread_mutex_lock(&b->lock);
     buf_put(&b->messages, &message.len, sizeof message.len);
     buf_put_bytes(&b->messages, message);
-    atomic_store(&b->bytes, b->messages.len);
+    count(b);
     pthread_mutex_unlock(&b->lock);
     return true;
 }
@@ -45,6 +50,6 @@ void backlog_write(struct backlog *b, size_t bytes, struct journal *log, uint16_
     }
     buf_drop_front(&b->messages, bytes);
     if (!b->messages.len) buf_fini(&b->messages);
-    atomic_store(&b->bytes, b->messages.len);
+    count(b);
     pthread_mutex_unlock(&b->lock);
 }

@@ -19,9 +19,11 @@ struct backlog {
     pthread_mutex_t lock;
     struct buf messages; /* each behind its length */
     atomic_size_t bytes; /* their size, without the lock */
+    struct queues *queues;
+    uint64_t counted;
 };
 
-void backlog_init(struct backlog *b, uint32_t shard_count);
+void backlog_init(struct backlog *b, uint32_t shard_count, struct queues *queues);
 void backlog_fini(struct backlog *b);
 void backlog_clear(struct backlog *b, uint32_t shard_count); /* the node starts over; not during backlog_write */
 /* The current message has changed this shard, whose last own patch is `patch`. True if it has to wait for that one. */

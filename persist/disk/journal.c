@@ -12,10 +12,13 @@
 #include <endian.h>
 #include <pthread.h>
 
+#include "core/buf_taken.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"
 
 static const uint8_t MAGIC[4] = {'A', 'N', 'R', 'L'};
+
+#define KEPT_BYTES (256u << 10) /* of the buffer, for the next records */
 
 struct journal {
     struct disk_port disk;
@@ -30,6 +33,8 @@ struct journal {
     bool open;
     bool writing, syncing; /* a thread is doing that; both may happen at the same time */
     enum status failed;
+    struct queues *queues;
+    uint64_t counted, writing_bytes;
 };
 
 /* ---------------------------------------------------------------- records */
@@ -55,14 +60,13 @@ static uint32_t record_crc(const uint8_t *header, struct bytes payload) {
     return crc32c(crc32c(0, bytes_of(header + 4, 8)), payload);
 }
 
-static void put_record(struct buf *out, uint16_t kind, struct bytes payload) {
+static void put_header(struct buf *out, uint16_t kind, struct bytes payload) {
     uint8_t header[JOURNAL_HEADER_BYTES];
     memcpy(header, MAGIC, sizeof MAGIC);
     put_u32(header + 4, (uint32_t)payload.len);
     put_u32(header + 8, kind_and_check(header + 4, kind));
     put_u32(header + 12, record_crc(header, payload));
     buf_put(out, header, sizeof header);
-    buf_put_bytes(out, payload);
 }
 
 /* ---------------------------------------------------------------- writing */
@@ -75,6 +79,10 @@ struct journal *journal_new(const struct disk_port *disk) {
     return j;
 }
 
+void journal_count_in(struct journal *j, struct queues *queues) { j->queues = queues; }
+
+static void count(struct journal *j) { queues_count(j->queues, QUEUE_DISK, &j->counted, j->added.len + j->writing_bytes); }
+
 static void close_file(struct journal *j) {
     if (j->open) j->disk.close(j->disk.self, j->file);
     j->open = false;
@@ -83,19 +91,38 @@ static void close_file(struct journal *j) {
 void journal_free(struct journal *j) {
     close_file(j);
     buf_fini(&j->added);
+    count(j);
     pthread_mutex_destroy(&j->lock);
     pthread_cond_destroy(&j->done);
     mem_free(j);
 }
 
-void journal_add(struct journal *j, uint16_t kind, struct bytes payload) {
+/* `owner` has the payload, and may be used up. It may be NULL. */
+static void add(struct journal *j, uint16_t kind, struct bytes payload, struct buf *owner) {
     assert(payload.len <= JOURNAL_PAYLOAD_BYTES_MAX);
     pthread_mutex_lock(&j->lock);
     if (j->open && j->failed == STATUS_OK) {
-        put_record(&j->added, kind, payload);
+        put_header(&j->added, kind, payload);
+        if (owner) buf_put_taken(&j->added, owner);
+        else buf_put_bytes(&j->added, payload);
         j->added_end += JOURNAL_HEADER_BYTES + payload.len;
+        count(j);
     }
     pthread_mutex_unlock(&j->lock);
+}
+
+void journal_add(struct journal *j, uint16_t kind, struct bytes payload) { add(j, kind, payload, NULL); }
+
+void journal_give(struct journal *j, uint16_t kind, struct buf *payload) {
+    add(j, kind, buf_bytes(payload), payload);
+    buf_fini(payload);
+}
+
+uint64_t journal_unwritten_bytes(struct journal *j) {
+    pthread_mutex_lock(&j->lock);
+    uint64_t bytes = j->added.len + j->writing_bytes;
+    pthread_mutex_unlock(&j->lock);
+    return bytes;
 }
 
 /* Writes all added records. Call with the lock, which is released during the write. If an append fails, its part is
@@ -105,18 +132,21 @@ static void write_added(struct journal *j) {
     uint64_t end = j->added_end;
     j->added = (struct buf){0};
     j->writing = true;
+    j->writing_bytes = taken.len;
     pthread_mutex_unlock(&j->lock);
     enum status status = j->disk.append(j->disk.self, j->file, buf_bytes(&taken));
     if (status != STATUS_OK && j->disk.cut(j->disk.self, j->file, j->bytes) != STATUS_OK) {}
     pthread_mutex_lock(&j->lock);
     j->writing = false;
+    j->writing_bytes = 0;
+    count(j);
     if (status == STATUS_OK) {
         j->written_end = end;
         j->bytes += taken.len;
     } else {
         j->failed = status;
     }
-    if (!j->added.cap && taken.cap <= (1u << 20)) { /* keeps the memory for the next records */
+    if (!j->added.cap && taken.cap <= KEPT_BYTES) {
         taken.len = 0;
         j->added = taken;
     } else {

@@ -19,6 +19,7 @@
 #ifndef ANNEAL_PERSIST_DISK_JOURNAL_H
 #define ANNEAL_PERSIST_DISK_JOURNAL_H
 
+#include "core/queues.h"
 #include "persist/disk/disk.h"
 
 #define JOURNAL_HEADER_BYTES 16u
@@ -27,6 +28,8 @@
 struct journal;
 /* Copies *disk. */
 struct journal *journal_new(const struct disk_port *disk);
+/* Counts the records that are not written yet. Call it before the first one is added. */
+void journal_count_in(struct journal *j, struct queues *queues);
 void journal_free(struct journal *j); /* records that were added and not written are lost */
 
 /* Continues in a new file. Syncs what was written to the old file; records that were only added go to the new one.
@@ -37,6 +40,9 @@ void journal_free(struct journal *j); /* records that were added and not written
 enum status journal_start(struct journal *j, const char *name, bool lose) MUST_CHECK;
 /* Adds a record. Any thread. Ignored while no file is open or the journal has failed. */
 void journal_add(struct journal *j, uint16_t kind, struct bytes payload);
+/* journal_add that takes the payload, and leaves it empty. A long one is then not in memory twice. */
+void journal_give(struct journal *j, uint16_t kind, struct buf *payload);
+uint64_t journal_unwritten_bytes(struct journal *j);
 /* Any thread. Returns when all records that were added before the call are written, or synced. */
 enum status journal_write(struct journal *j) MUST_CHECK;
 enum status journal_sync(struct journal *j) MUST_CHECK;

@@ -39,6 +39,7 @@
 #define NUMBERS ((uint64_t)INT64_MAX) /* greater numbers are not ours: after such a file there would be no number for the next log */
 #define BATCH_BYTES (32u << 20) /* most bytes of images that several threads read together */
 #define IMAGE_BYTES ((size_t)1 << 30) /* leaves room in a record for one more value */
+#define UNWRITTEN_BYTES (16u << 20) /* a thread that adds more to the log waits for the disk */
 #define COPY_BYTES (1u << 20) /* how much of a damaged place is copied at a time */
 #define SYNC_BYTES (4u << 20) /* a checkpoint is synced in steps of this size, since one long sync would delay syncs of the log */
 
@@ -63,6 +64,7 @@ struct keeper {
     uint64_t *logged; /* by shard: own writes up to here are in the log; guarded by `gather` */
     struct backlog backlog;
     atomic_bool backlogged; /* it has got a message since the last gather */
+    enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
 
     _Atomic uint64_t rewrite_percent, rewrite_bytes_min;
     int64_t sync_at_us, retry_at_us;
@@ -74,6 +76,7 @@ struct keeper {
     struct replay_slices slices; /* of that shard */
     unsigned image_level; /* of its last header */
     uint64_t image_synced; /* bytes of it that are synced */
+    uint64_t image_counted; /* see queues_count */
     bool healing;
 
     pthread_mutex_t lock; /* guards what follows */
@@ -107,6 +110,7 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     if (config->values && !config->values->begin) k->config.values = NULL;
     if (!config->batch_bytes || config->batch_bytes > BATCH_BYTES) k->config.batch_bytes = BATCH_BYTES;
     k->log = journal_new(&config->disk);
+    journal_count_in(k->log, config->queues);
     k->next_number = 1;
     k->level = shard_level(config->shards[0]);
     buf_put(&k->cluster, config->cluster, strlen(config->cluster) + 1);
@@ -116,7 +120,7 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->changed = mem_zero(words, sizeof *k->changed);
     k->arriving = mem_zero(words, sizeof *k->arriving);
     k->logged = mem_zero(config->shard_count, sizeof *k->logged);
-    backlog_init(&k->backlog, config->shard_count);
+    backlog_init(&k->backlog, config->shard_count, config->queues);
     atomic_store(&k->sync, (int)config->sync);
     keeper_set_rewrite(k, config->rewrite_percent, config->rewrite_bytes_min);
     k->status.logs = config->logs;
@@ -220,6 +224,20 @@ static void follow_level(struct keeper *k) {
     if (k->image_level < keeper_level(k)) k->image_level = add_header(k, k->image);
 }
 
+static uint64_t unwritten_bytes_max(const struct keeper *k) { return queues_limit(k->config.queues, QUEUE_DISK, UNWRITTEN_BYTES); }
+
+/* A slow disk slows down the thread that adds records. For peers the node is then a slow member, which catches up later. */
+static void write_if_full(struct keeper *k) {
+    enum status status = journal_unwritten_bytes(k->log) > unwritten_bytes_max(k) ? journal_write(k->log) : STATUS_OK;
+    if (status != STATUS_OK) set_failure(k, status);
+}
+
+/* Pieces keep their shard locked until the last one. So an image may also take the memory that the data leaves free. */
+static size_t image_bytes_max(const struct keeper *k) {
+    uint64_t bytes = 2 * queues_limit(k->config.queues, QUEUE_DISK, IMAGE_BYTES) + queues_free_memory(k->config.queues) / 3;
+    return bytes < k->config.image_bytes_max ? bytes : k->config.image_bytes_max;
+}
+
 /* Writes an image of a shard. Clients decide how large a shard gets, so a large image is written in several records,
  * and each is written to the file before the next one is made, to save memory. */
 static enum status write_image(struct keeper *k, struct journal *to, uint32_t index) {
@@ -229,14 +247,12 @@ static enum status write_image(struct keeper *k, struct journal *to, uint32_t in
     shard_lock(k->config.shards[index]);
     if (to != k->log) follow_level(k);
     do {
-        piece.len = 0;
-        replay_write_locked_piece(&k->shards, index, &pieces, k->config.image_bytes_max, &piece);
-        journal_add(to, pieces.rest.len ? RECORD_PIECE : pieces.link ? RECORD_LAST_PIECE : RECORD_IMAGE, buf_bytes(&piece));
+        replay_write_locked_piece(&k->shards, index, &pieces, image_bytes_max(k), &piece);
+        journal_give(to, pieces.rest.len ? RECORD_PIECE : pieces.link ? RECORD_LAST_PIECE : RECORD_IMAGE, &piece);
         if (pieces.rest.len) status = journal_write(to);
     } while (pieces.rest.len && status == STATUS_OK);
     shard_unlock(k->config.shards[index]);
     replay_pieces_fini(&pieces);
-    buf_fini(&piece);
     return status;
 }
 
@@ -244,6 +260,7 @@ static enum status write_image(struct keeper *k, struct journal *to, uint32_t in
 static void log_image(struct keeper *k, uint32_t index) {
     enum status status = write_image(k, k->log, index);
     if (status != STATUS_OK) set_failure(k, status);
+    write_if_full(k);
 }
 
 /* True if the shard has changes that no record describes yet. */
@@ -277,9 +294,8 @@ static void gather(struct keeper *k) {
                 bool reached = replay_deltas_add(&deltas, &k->shards, index, FEED_DISK, &k->logged[index]);
                 if (!reached || changed) log_image(k, index);
             }
-        if (replay_deltas_end(&deltas, &message)) journal_add(k->log, RECORD_DELTAS, buf_bytes(&message));
+        if (replay_deltas_end(&deltas, &message)) journal_give(k->log, RECORD_DELTAS, &message);
         if (waiting) backlog_write(&k->backlog, waiting, k->log, RECORD_DELTAS);
-        buf_fini(&message);
     }
     atomic_store(&k->gathering, false);
     pthread_mutex_unlock(&k->gather);
@@ -313,14 +329,20 @@ void keeper_flush(struct keeper *k) {
 
 enum status keeper_sync(struct keeper *k) { return k->config.logs ? commit(k, true) : STATUS_ERR_NOT_FOUND; }
 
+/* Emptying the backlog takes the locks of shards, for which gossip must not wait. So while it is full, images replace further messages. */
 void keeper_arriving(struct keeper *k, uint32_t shard) {
+    if (k->message == MESSAGE_NONE) k->message = backlog_bytes(&k->backlog) > unwritten_bytes_max(k) ? MESSAGE_DROPPED : MESSAGE_LOGGED;
+    if (k->message == MESSAGE_DROPPED) keeper_changed(k, shard);
     if (k->config.logs && backlog_note(&k->backlog, shard, shard_last_patch(k->config.shards[shard]))) keeper_dirty(k, shard);
     if (k->config.logs && atomic_load_explicit(&k->sync, memory_order_relaxed) == SYNC_ALWAYS) set_bit(k->arriving, &k->any_arriving, shard);
 }
 
 void keeper_deltas(struct keeper *k, struct bytes message) {
-    if (k->config.logs && backlog_takes(&k->backlog, message)) atomic_store(&k->backlogged, true);
-    else if (k->config.logs) journal_add(k->log, RECORD_DELTAS, message);
+    bool logs = k->config.logs && k->message != MESSAGE_DROPPED;
+    k->message = MESSAGE_NONE;
+    if (logs && backlog_takes(&k->backlog, message)) atomic_store(&k->backlogged, true);
+    else if (logs) journal_add(k->log, RECORD_DELTAS, message);
+    if (logs) write_if_full(k);
     if (k->config.logs && !atomic_load(&k->unwritten)) atomic_store(&k->unwritten, true);
     if (!atomic_exchange(&k->any_arriving, false)) return;
     for (uint32_t at = 0; at < k->config.shard_count; at += 64) atomic_store(&k->arriving[at / 64], 0);
@@ -512,6 +534,7 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     if (log != STATUS_OK) set_failure(k, log);
     if (status == STATUS_OK) status = disk->remove(disk->self, KEEPER_CHECKPOINT_TMP);
     k->image = journal_new(disk);
+    journal_count_in(k->image, k->config.queues);
     if (status == STATUS_OK) status = journal_start(k->image, KEEPER_CHECKPOINT_TMP, false);
     k->image_level = add_header(k, k->image);
     add_members(k, k->image);
@@ -522,10 +545,10 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
 static enum status continue_image(struct keeper *k) {
     struct buf image = {0};
     bool is_done = replay_write_slice(&k->shards, k->image_shard, &k->slices, k->config.slice_elements, &image, NULL);
-    bool fits = (is_done ? image.len : k->slices.wire.body.len) <= k->config.image_bytes_max;
+    bool fits = (is_done ? image.len : k->slices.wire.body.len) <= image_bytes_max(k);
     if (is_done && fits) {
         follow_level(k);
-        journal_add(k->image, RECORD_IMAGE, buf_bytes(&image));
+        journal_give(k->image, RECORD_IMAGE, &image);
         k->image_shard++;
     }
     buf_fini(&image);
@@ -620,6 +643,7 @@ int64_t keeper_step(struct keeper *k, struct now now) {
         continue_checkpoint(k, now.wall_ms);
     else if (wants_checkpoint(k, now.mono_us))
         begin_checkpoint(k, now.wall_ms);
+    queues_count(k->config.queues, QUEUE_DISK, &k->image_counted, k->slices.wire.body.len);
     if (k->image && k->config.values && k->image_shard == k->config.shard_count) return SECURE_US;
     return k->slices.image ? REPLAY_PAUSE_US : k->image ? 0 : STEP_US;
 }

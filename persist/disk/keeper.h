@@ -30,6 +30,7 @@
 
 #include "core/metric.h"
 #include "core/port.h"
+#include "core/queues.h"
 #include "lattice/shard.h"
 #include "persist/disk/disk.h"
 #include "persist/replay.h"
@@ -58,6 +59,7 @@ struct keeper_config {
     uint64_t rewrite_percent;  /* makes a checkpoint when the log is this much larger than the last one; 0: never */
     uint64_t rewrite_bytes_min;
     const struct keeper_values *values; /* NULL: no shard spills */
+    struct queues *queues;              /* may be NULL */
     /* Called with a line for the server's log; may be NULL. */
     void (*note)(void *arg, const char *text);
     void *arg;
@@ -106,7 +108,8 @@ enum status keeper_sync(struct keeper *k) MUST_CHECK;
  * message that had it. If a client writes to the shard between the two and each commit is synced, its commit logs an
  * image of the shard. Otherwise the log would have the client's write without the data that it replaced. */
 void keeper_arriving(struct keeper *k, uint32_t shard);
-/* Logs a message of deltas from a peer (wire.h): a number, then (shard + 1, delta)* 0. One call at a time. */
+/* Logs a message of deltas from a peer (wire.h): a number, then (shard + 1, delta)* 0. One call at a time. Waits for the disk
+ * if too much is unwritten. */
 void keeper_deltas(struct keeper *k, struct bytes message);
 /* The shard has changed in a way that no message of deltas describes, for example by an answer to a pull. Its image
  * is logged within a second, or, if each commit is synced, with the next write of a client. Cheap; call with the

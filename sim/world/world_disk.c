@@ -50,6 +50,7 @@ bool node_recover(struct sim_node *n) {
         .replicas = n->node->replicas, .cluster = "sim", .logs = true, .sync = (enum keeper_sync)w->swarm->sync,
         .rewrite_percent = 100, .rewrite_bytes_min = (uint64_t)w->swarm->rewrite_bytes, .image_bytes_max = (uint64_t)w->swarm->piece_bytes, .note = note, .arg = n};
     config.values = node_kept_values(n->node);
+    config.queues = &n->node->queues;
     n->keeper = keeper_new(&config);
     enum status status = keeper_recover(n->keeper, node_now(n->node).wall_ms, &recovery, &error);
     buf_fini(&error);

@@ -3,6 +3,7 @@
     mixed    sessions, counters and pages on three nodes, of which one is down half of the time: refused writes, hits, memory
     join     a small node joins a large one: memory
     writes   two nodes get new keys at full speed, first with room and then with maxmemory: speed, memory
+    peaks    a frozen peer, a store that is away and other situations: peak resident memory
 
 ANNEAL_SERVER in the environment names another program than build/anneal-server."""
 import argparse
@@ -17,6 +18,7 @@ import time
 import redis
 
 import aside
+import peaks
 import servers
 
 ANY_CPU = "0,1"
@@ -227,7 +229,7 @@ def writes(args):
         print(f"writes, {name}: full nodes take {full / with_room:.2f} as many as nodes with room", flush=True)
 
 
-PARTS = {"mixed": mixed, "join": join, "writes": writes}
+PARTS = {"mixed": mixed, "join": join, "writes": writes, "peaks": peaks.peaks}
 
 
 def some_of(names):
@@ -244,8 +246,9 @@ def main():
     parser.add_argument("depth", nargs="?", type=int, default=16, help="of the pipelines of these writes [16]")
     parser.add_argument("--bytes", type=int, default=256, help="of their values [256]")
     parser.add_argument("--only", **some_of(PARTS))
+    parser.add_argument("--situations", **some_of(peaks.SITUATIONS), help="of peaks")
     parser.add_argument("--servers", **some_of(["anneal", "redis"]))
-    parser.add_argument("--mb", type=int, help="maxmemory [16, and 256 for writes]")
+    parser.add_argument("--mb", type=int, help="maxmemory [16; 256 for writes; 64 and 640 for peaks]")
     parser.add_argument("--outages", type=int, default=2, help="how often a node is killed in mixed [2]")
     parser.add_argument("--phase-seconds", type=float, default=7, help="the longest time of a phase of mixed [7]")
     parser.add_argument("--seed", type=int, default=1)

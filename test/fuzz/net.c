@@ -65,7 +65,7 @@ static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max, c
     config.gossip.message_bytes_max = 1 << 20;
     config.gossip.gone_ms = 30000;
     node->node = node_new(&config);
-    node->listener = (struct line_user){on_message, on_closed, node->node->gossip};
+    node->listener = (struct line_user){.message = on_message, .closed = on_closed, .arg = node->node->gossip};
     gossip_listen(node->node->gossip, LINE_RAFT, &node->listener);
 }
 

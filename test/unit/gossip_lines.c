@@ -36,7 +36,7 @@ static void on_closed(void *arg, uint64_t line) {
 }
 
 static void listens(struct side *s, struct end *e) {
-    *e = (struct end){.user = {on_message, on_closed, e}};
+    *e = (struct end){.user = {.message = on_message, .closed = on_closed, .arg = e}};
     gossip_listen(s->gossip, LINE_RAFT, &e->user);
 }
 
