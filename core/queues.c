@@ -49,7 +49,8 @@ void queues_count(struct queues *q, enum queue_kind kind, uint64_t *counted, uin
     *counted += more;
     atomic_fetch_add(&q->bytes[kind], more);
     uint64_t sum = atomic_fetch_add(&q->sum, more) + more, peak = atomic_load(&q->peak);
-    while (sum > peak && !atomic_compare_exchange_weak(&q->peak, &peak, sum)) {}
+    while (sum > peak && !atomic_compare_exchange_weak(&q->peak, &peak, sum)) {
+    }
     tell_excess(q);
 }
 

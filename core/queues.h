@@ -12,23 +12,23 @@
 #include "core/metric.h"
 
 /* symbol, name in INFO, sixteenths of the budget, help */
-#define QUEUE_KINDS(X) \
-    X(BROADCASTS, broadcasts, 8, "frames to all peers that the slowest one has not read") \
-    X(LINKS, links, 1, "frames to single peers that wait for their connections") \
-    X(OUTBOXES, outboxes, 4, "messages to single peers and to other regions that are not cut into frames yet") \
-    X(RECEIVED, received, 2, "frames of peers that are not handled yet") \
-    X(PIECES, pieces, 2, "parts of long messages and answers that wait for their rest") \
-    X(EARLY, early, 2, "deltas, patches and values that wait for earlier writes") \
-    X(PUBSUB, pubsub, 8, "messages of PUBLISH that wait for other nodes") \
-    X(STREAMS, streams, 4, "forwarded requests, their replies and Raft's messages") \
-    X(RAFT, raft, 4, "a voter's Raft log and snapshots") \
+#define QUEUE_KINDS(X)                                                                                                                     \
+    X(BROADCASTS, broadcasts, 8, "frames to all peers that the slowest one has not read")                                                  \
+    X(LINKS, links, 1, "frames to single peers that wait for their connections")                                                           \
+    X(OUTBOXES, outboxes, 4, "messages to single peers and to other regions that are not cut into frames yet")                             \
+    X(RECEIVED, received, 2, "frames of peers that are not handled yet")                                                                   \
+    X(PIECES, pieces, 2, "parts of long messages and answers that wait for their rest")                                                    \
+    X(EARLY, early, 2, "deltas, patches and values that wait for earlier writes")                                                          \
+    X(PUBSUB, pubsub, 8, "messages of PUBLISH that wait for other nodes")                                                                  \
+    X(STREAMS, streams, 4, "forwarded requests, their replies and Raft's messages")                                                        \
+    X(RAFT, raft, 4, "a voter's Raft log and snapshots")                                                                                   \
     X(DISK, disk, 2, "records of the write-ahead log and of a checkpoint that are not written yet")
 
 enum queue_kind {
 #define X(symbol, name, parts, help) QUEUE_##symbol,
     QUEUE_KINDS(X)
 #undef X
-    QUEUE_KIND_COUNT
+        QUEUE_KIND_COUNT
 };
 
 struct queues {
@@ -50,10 +50,10 @@ uint64_t queues_free_memory(const struct queues *q);
 void queues_count(struct queues *q, enum queue_kind kind, uint64_t *counted, uint64_t bytes);
 #define QUEUE_STEP_BYTES (UINT64_C(16) << 10)
 
-#define QUEUE_SUMS(X) \
-    X(all, GAUGE, BYTES, "memory of all queues for peers, voters and the write-ahead log") \
-    X(peak, GAUGE, BYTES, "the most that mem_queues_all ever was") \
-    X(budget, GAUGE, BYTES, "memory that these queues may take outside used_memory; 0 without maxmemory") \
+#define QUEUE_SUMS(X)                                                                                                                      \
+    X(all, GAUGE, BYTES, "memory of all queues for peers, voters and the write-ahead log")                                                 \
+    X(peak, GAUGE, BYTES, "the most that mem_queues_all ever was")                                                                         \
+    X(budget, GAUGE, BYTES, "memory that these queues may take outside used_memory; 0 without maxmemory")                                  \
     X(excess, GAUGE, BYTES, "memory of queues beyond that budget, which is part of used_memory")
 struct queue_stats {
     QUEUE_SUMS(METRIC_FIELD)

@@ -94,9 +94,14 @@ static bool read_group(struct app *a, struct node_config *config) {
     return status == STATUS_OK;
 }
 
+/* The stack and the buffers of a thread take about 256 kB outside used_memory. */
+#define THREADS_WITH_ANY_LIMIT 4
+#define MAXMEMORY_A_THREAD (16 << 20)
+
 static uint32_t thread_count(const struct app *a) {
     int64_t wanted = config_integer(a->config, OPTION_THREADS), most = option_table[OPTION_THREADS].most;
-    if (!wanted) wanted = os_cores();
+    int64_t maxmemory = config_integer(a->config, OPTION_MAXMEMORY), fitting = THREADS_WITH_ANY_LIMIT + maxmemory / MAXMEMORY_A_THREAD;
+    if (!wanted) wanted = maxmemory && fitting < os_cores() ? fitting : os_cores();
     return (uint32_t)(wanted < most ? wanted : most);
 }
 

@@ -89,9 +89,12 @@ static void pull_rest(struct gossip *g, uint32_t s, struct member *m) {
 
 #define REPEATS_MAX 8u
 
+/* A member answers in order. While its answers to earlier pulls keep coming it is only slow, and asking again would add to its load. */
 static bool is_awaited(struct gossip *g, struct member *m, const struct pull *p) {
     if (member_has_flow(g, m)) return !flow_is_overdue(g, m, TRAFFIC_ANSWERS, p->asked_us, PULL_TIMEOUT_MS * MS);
     int64_t since = m->transfer.progress_us > p->asked_us ? m->transfer.progress_us : p->asked_us;
+    const struct member_pulls *last = &m->replication->pulls;
+    if (last->answered_asked_us <= p->asked_us && last->answered_us > since) since = last->answered_us;
     return g->now.mono_us - since < pull_timeout_us(m);
 }
 
@@ -350,7 +353,8 @@ static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
 
 static bool has_room_for_answer(const struct gossip *g, const struct member *m) {
     uint64_t queued = m->transfer.outbox.bytes;
-    return queued < REQUESTS_OUTBOX_BYTES && !flow_queued(m, TRAFFIC_ANSWERS) && transfer_has_room(g, m, queued, piece_bytes_for(g, m) * 3 / 2);
+    return queued < REQUESTS_OUTBOX_BYTES && !flow_queued(m, TRAFFIC_ANSWERS) &&
+           transfer_has_room(g, m, queued, piece_bytes_for(g, m) * 3 / 2);
 }
 
 void requests_serve(struct gossip *g, struct member *m) {
@@ -428,6 +432,8 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
     if (!v->pull.repeats) flow_answered(from, TRAFFIC_ANSWERS, v->pull.asked_us);
     int64_t took_us = g->now.mono_us - v->pull.asked_us;
     from->replication->pulls.timeout_us = 2 * took_us > PULL_TIMEOUT_MS * MS ? 2 * took_us : 0;
+    from->replication->pulls.answered_us = g->now.mono_us;
+    from->replication->pulls.answered_asked_us = v->pull.asked_us;
     if (form == ANSWER_PIECE) return read_piece(g, r, s, from);
     if (form != ANSWER_FOLLOWS) {
         pull_end(g, v);

@@ -88,6 +88,7 @@ struct member_replication {
         uint32_t request_count;
         int64_t timeout_us; /* how long to wait for its answer to a pull; 0: PULL_TIMEOUT_MS */
         int64_t timeout_raised_us;
+        int64_t answered_us, answered_asked_us; /* when its last answer came, and when that was asked for */
     } pulls;
     struct {                        /* elsewhere.c */
         bool known;                 /* it has told its maxmemory, */
@@ -139,7 +140,7 @@ struct replication {
         struct lanes dirty; /* a bit for each shard with writes that were not sent */
         LINE_GAP(behind);
         int64_t held_due_us; /* when the first shard is no longer held; 0: none is */
-        uint32_t turn; /* the shard before which a full window has stopped the last pass; 0: none has */
+        uint32_t turn;       /* the shard before which a full window has stopped the last pass; 0: none has */
     } publish;
     struct receipts { /* receipts.c */
         struct receipt_shard {
@@ -285,7 +286,7 @@ node_listener digests_start_over;
 
 /* pulls.c */
 void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us); /* a peer has more: pull after this time */
-uint64_t pulls_piece_bytes(const struct gossip *g); /* the memory of the answers that have come in part */
+uint64_t pulls_piece_bytes(const struct gossip *g);                         /* the memory of the answers that have come in part */
 int64_t pulls_tick(struct gossip *g);
 void pull_request_fini(struct pull_request *request);
 message_reader pull_read, answer_read;

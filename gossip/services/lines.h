@@ -23,7 +23,7 @@ struct lines {
 };
 
 void lines_init(struct gossip *g);
-int64_t lines_tick(struct gossip *g); /* sends what waits or is due; returns when to call again */
+int64_t lines_tick(struct gossip *g);   /* sends what waits or is due; returns when to call again */
 uint64_t lines_bytes(struct gossip *g); /* in the buffers of all lines */
 message_reader lines_read;
 void lines_free(struct gossip *g);

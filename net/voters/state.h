@@ -37,7 +37,7 @@ struct voter {
     struct mailbox mail, snapshot_mail;
     struct ledger ledger;
     struct voter_memory {
-        uint64_t counted; /* see queues_count */
+        uint64_t counted;                          /* see queues_count */
         uint64_t before, snapshot, trailing_bytes; /* two indexes, and the bytes of the entries between them */
     } memory;
     uint64_t epoch, reign, reigns, commit;

@@ -546,6 +546,7 @@ static enum status continue_image(struct keeper *k) {
     struct buf image = {0};
     bool is_done = replay_write_slice(&k->shards, k->image_shard, &k->slices, k->config.slice_elements, &image, NULL);
     bool fits = (is_done ? image.len : k->slices.wire.body.len) <= image_bytes_max(k);
+    if (is_done || !fits) queues_count(k->config.queues, QUEUE_DISK, &k->image_counted, 0);
     if (is_done && fits) {
         follow_level(k);
         journal_give(k->image, RECORD_IMAGE, &image);

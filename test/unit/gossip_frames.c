@@ -260,12 +260,12 @@ STORY(eight_megabytes_fill_the_window) {
     expect("all: deltas 0; 20 all: deltas 1");
 }
 
-STORY(broadcasts_are_confirmed_after_128_frames_or_four_megabytes) {
+STORY(broadcasts_are_confirmed_after_128_frames_or_a_megabyte) {
     begin("a", SENT(TAKEN));
     for (uint64_t number = 1001; number <= 1256; number++) broadcasts('a', number, harmless(3));
     expect("a: taken 1128; a: taken 1256");
     for (uint64_t number = 1257; number <= 1290; number++) broadcasts('a', number, harmless(128 << 10));
-    expect("a: taken 1288");
+    expect("a: taken 1264; a: taken 1272; a: taken 1280; a: taken 1288");
     assert_counted("");
     for (uint64_t i = 0; i < 3; i++) broadcasts('a', 1294 - i / 2, harmless(3));
     assert_counted("broadcasts_lost 3 broadcasts_repeated 2");
@@ -502,7 +502,7 @@ int main(void) {
         cmocka_unit_test(a_peer_that_confirms_nothing_is_left_out_until_it_confirms_or_connects_again),
         cmocka_unit_test(the_slowest_peer_is_awaited_for_three_round_trips_or_a_second),
         cmocka_unit_test(eight_megabytes_fill_the_window),
-        cmocka_unit_test(broadcasts_are_confirmed_after_128_frames_or_four_megabytes),
+        cmocka_unit_test(broadcasts_are_confirmed_after_128_frames_or_a_megabyte),
         cmocka_unit_test(a_relay_sends_what_its_region_broadcasts_to_the_first_node_of_each_other),
         cmocka_unit_test(a_relay_that_loses_all_regions_drops_what_it_has_collected),
         cmocka_unit_test(a_node_relays_only_to_regions_that_no_earlier_neighbour_reaches),

@@ -322,6 +322,20 @@ static void the_bulletins_of_a_new_process_count_from_its_first(void **state) {
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+static bool is_full(void *arg) { return arg; }
+
+static void a_full_receiver_makes_the_sender_wait_and_misses_nothing(void **state) {
+    (void)state;
+    open_line();
+    at_b.user.is_full = is_full;
+    sends(&a, &at_a, 50);
+    run(&a, &b, 2 * LINE_SILENCE_MS);
+    assert_int_equal(at_b.got, 1);
+    at_b.user.is_full = NULL;
+    run(&a, &b, 2000);
+    assert_all_has_arrived();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(messages_arrive_once_and_in_order_whatever_becomes_of_frames),
@@ -338,6 +352,7 @@ int main(void) {
         CASE(a_line_to_the_own_node_needs_no_network),
         CASE(a_bulletin_never_follows_a_later_one_and_reaches_its_own_node),
         CASE(the_bulletins_of_a_new_process_count_from_its_first),
+        CASE(a_full_receiver_makes_the_sender_wait_and_misses_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

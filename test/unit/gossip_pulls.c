@@ -647,6 +647,20 @@ STORY(a_digest_counts_for_stability_although_a_later_one_does_not_yet) {
     assert_true(remembers(1));
 }
 
+STORY(a_pull_is_not_repeated_while_answers_to_earlier_ones_come) {
+    begin("a", SENT(PULL));
+    writes('a', 0, 1), writes('a', 1, 1);
+    tells('a', .shards = "2 0 0 [a1] 1 0 [a1]");
+    while (!t.pulled[1].token) pass(1);
+    pass(400);
+    sends('a', answer_of('a', 0));
+    skip_all();
+    pass(900);
+    expect("");
+    sends('a', answer_of('a', 1));
+    assert_int_equal(applied('a', 1), 1);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_digest_has_only_the_counters_that_changed_and_the_own_one),
@@ -686,6 +700,7 @@ int main(void) {
         cmocka_unit_test(other_content_after_the_same_writes_is_audited_once_a_heartbeat_and_repaired),
         cmocka_unit_test(a_write_is_forgotten_when_all_have_it_and_its_writer_has_stored_it),
         cmocka_unit_test(a_digest_counts_for_stability_although_a_later_one_does_not_yet),
+        cmocka_unit_test(a_pull_is_not_repeated_while_answers_to_earlier_ones_come),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

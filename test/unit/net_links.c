@@ -550,6 +550,33 @@ TEST(strlcpy_cuts_a_text_to_its_room) {
     }
 }
 
+TEST(queues_for_a_peer_that_does_not_read_keep_their_limits_in_bytes) {
+    static uint8_t frame[256 << 10];
+    struct mem_total memory = {0};
+    struct queues queues = {.memory = &memory, .maxmemory = 64 << 20};
+    struct peers_config c = PEERS_CONFIG_DEFAULT;
+    c.host = "127.0.0.1";
+    open_with(c);
+    peers_count_in(peers, &queues);
+    dial(0, peers_ports(peers).direct, peers_ports(peers).direct), expect(PEER_UP, 0); /* its own peer */
+    dial(1, NOBODY, 0), dial(2, NOBODY, 0);
+    for (int i = 0; i < 6; i++) assert_int_equal(peers_send(peers, 1 + i / 4, bytes_of(frame, sizeof frame)), i == 3 || i == 5 ? STATUS_ERR_BUSY : STATUS_OK);
+    for (frame[0] = 0; frame[0] < 250; frame[0]++) assert_int_equal(peers_broadcast(peers, bytes_of(frame, sizeof frame)), STATUS_OK);
+    UNTIL(stats().pauses);
+    assert_int_equal(queues.bytes[QUEUE_LINKS], 1 << 20);
+    assert_int_equal(queues.bytes[QUEUE_BROADCASTS], 6 << 20);
+    assert_int_equal(queues.bytes[QUEUE_RECEIVED], 3 << 19);
+    for (bool is_last = false; !is_last;) {
+        struct peer_event e;
+        while (!peers_next(peers, &e)) await_file(peers_fd(peers), POLLIN);
+        is_last = e.kind == PEER_FRAME && e.bytes.data[0] == 249;
+        peers_release(&e);
+    }
+    assert_in_range(stats().frames_received, 24, 200);
+    close_both();
+    assert_int_equal(queues.sum, 0);
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -572,6 +599,7 @@ int main(void) {
         cmocka_unit_test(gossip_dials_with_or_without_broadcasts),
         cmocka_unit_test(frames_that_fill_the_node_make_room_and_writes_wake_only_a_sleeping_loop),
         cmocka_unit_test(strlcpy_cuts_a_text_to_its_room),
+        cmocka_unit_test(queues_for_a_peer_that_does_not_read_keep_their_limits_in_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -46,6 +46,7 @@ struct world {
     uint64_t image_bytes_max;
     size_t slice_elements;
     bool no_logs;
+    struct queues *queues;
 };
 
 static enum status try_start(struct world *w) {
@@ -55,7 +56,7 @@ static enum status try_start(struct world *w) {
     assert_int_equal(replicas_intern(w->replicas, (struct replica_id){1, ++w->incarnation}, &self), STATUS_OK);
     struct shard_config shard = {.replicas = w->replicas, .self = self, .log_bytes_max = 400}; /* so small that images are needed */
     for (uint32_t s = 0; s < SHARDS; s++) w->shards[s] = shard_new(s, &shard);
-    struct keeper_config config = {.disk = w->disk, .shards = w->shards, .shard_count = SHARDS, .replicas = w->replicas, .cluster = "c",
+    struct keeper_config config = {.disk = w->disk, .shards = w->shards, .shard_count = SHARDS, .replicas = w->replicas, .cluster = "c", .queues = w->queues,
                                    .logs = !w->no_logs, .sync = w->sync, .image_bytes_max = w->image_bytes_max, .slice_elements = w->slice_elements, .rewrite_percent = 100, .rewrite_bytes_min = 3000,
                                    .threads = w->incarnation % 8 ? 1 : 3}; /* starting threads takes time, so few runs use several */
     w->keeper = keeper_new(&config);
@@ -1166,6 +1167,43 @@ static void a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_
     close_world(&w);
 }
 
+/* Messages of a peer, which wait behind a patch in the second round; then images in the log and in a checkpoint. */
+static void unwritten_records_stay_within_the_budget_of_a_full_node(void **state) {
+    (void)state;
+    static const uint8_t value[200000];
+    for (int patches = 0; patches < 2; patches++) {
+        struct mem_total memory = {.bytes = 1000};
+        struct queues queues = {.memory = &memory, .maxmemory = 1000};
+        struct world w, peer;
+        uint64_t position = 0;
+        open_world(&peer, 1, SYNC_NO);
+        peer.incarnation = 100;
+        restart(&peer);
+        open_world(&w, 2, SYNC_EVERYSEC);
+        w.queues = &queues;
+        restart(&w);
+        shard_set_level(w.shards[0], LEVEL_HIGHEST);
+        for (int i = 0; i < 2 * patches; i++) shard_patch(w.shards[0], shard_ref(w.shards[0], bytes_str("long")), 2000, bytes_str("x"), w.now.wall_ms);
+        for (uint8_t i = 0; i < 30; i++) {
+            shard_set(peer.shards[0], shard_ref(w.shards[0], bytes_of(&i, 1)), bytes_of(value, sizeof value), false, w.now.wall_ms);
+            hear_peer(&w, &peer, &position);
+        }
+        uint64_t before = digest(&w);
+        assert_int_equal(keeper_close(w.keeper), STATUS_OK);
+        restart(&w);
+        assert_int_equal(digest(&w), before);
+        keeper_save(w.keeper, false);
+        steps(&w, 20);
+        restart(&w);
+        assert_int_equal(w.recovery.checkpoints, 1);
+        assert_int_equal(digest(&w), before);
+        assert_in_range(queues.peak, 1 << 20, 5 << 20);
+        assert_int_equal(queues.sum, 0);
+        close_world(&w);
+        close_world(&peer);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(committed_writes_come_back),
@@ -1204,6 +1242,7 @@ int main(void) {
         cmocka_unit_test(a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it),
         cmocka_unit_test(a_file_that_is_removed_while_the_directory_is_listed_is_left_out),
         cmocka_unit_test(a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_start),
+        cmocka_unit_test(unwritten_records_stay_within_the_budget_of_a_full_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
