@@ -6,6 +6,7 @@
 #define OWED_KEYS_MAX 16384U     /* a further message is dropped, and its sender asks again */
 #define OWED_MS 2000
 #define LOOK_US 250
+#define ROOM_US 2000 /* mostly an event of the link comes sooner */
 
 struct asked_key {
     uint64_t hash;
@@ -116,19 +117,21 @@ static void drop(struct owed_answer **at) {
 }
 
 int64_t fetch_answers_tick(struct gossip *g) {
+    bool reads = false;
     for (struct owed_answer **at = &g->services->owed, *a; (a = *at);) {
         while (a->read < count_of(a) && !want(g, keys_of(a)[a->read])) a->read++;
         struct member *to = member_known(g, a->to);
         bool is_late = g->now.mono_us - a->since_us >= OWED_MS * MS;
         if (to && to->up && (a->read == count_of(a) || is_late)) send_answer(g, a, to);
         if (a->sent < count_of(a) && !is_late) {
+            reads = reads || a->read < count_of(a);
             at = &a->next;
             continue;
         }
         set_pins(g, a, false);
         drop(at);
     }
-    return g->services->owed ? g->now.mono_us + LOOK_US : INT64_MAX;
+    return g->services->owed ? g->now.mono_us + (reads ? LOOK_US : ROOM_US) : INT64_MAX;
 }
 
 void fetch_answers_free(struct gossip *g) {
