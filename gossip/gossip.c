@@ -229,7 +229,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     expired_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g);
     next = earlier(next, lines_tick(g));
-    next = earlier(next, queued_tick(g));
+    queued_tick(g);
     if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
     g->pace.planned_us = next;
     posts_follow_members(g);

@@ -30,7 +30,10 @@ void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us) {
     if (v->behind_since_us < g->replication->pulls.next_us) g->replication->pulls.next_us = v->behind_since_us;
 }
 
+static void count_pieces(struct gossip *g, struct pull *p, uint64_t bytes) { queues_count(g->config.queues, QUEUE_PIECES, &p->counted, bytes); }
+
 static void pull_end(struct gossip *g, struct shard_view *v) {
+    count_pieces(g, &v->pull, 0);
     if (v->pull.token) g->replication->pulls.running--;
     shard_summary_fini(&v->pull.asked);
     if (v->pull.received) shard_free(v->pull.received);
@@ -250,13 +253,6 @@ int64_t pulls_tick(struct gossip *g) {
     return g->replication->pulls.next_us;
 }
 
-uint64_t pulls_piece_bytes(const struct gossip *g) {
-    uint64_t bytes = 0;
-    for (uint32_t s = 0; g->replication->pulls.running && s < g->config.shard_count; s++)
-        if (g->replication->shards[s].pull.received) bytes += shard_mem_bytes(g->replication->shards[s].pull.received);
-    return bytes;
-}
-
 /* ------------------------------------------------------- answering pulls */
 
 void pull_request_fini(struct pull_request *request) {
@@ -401,6 +397,7 @@ static bool read_piece(struct gossip *g, struct wire_reader *r, uint32_t s, stru
         return false;
     }
     g->stats.pieces_received++;
+    count_pieces(g, p, shard_mem_bytes(p->received));
     p->token = next_token(g);
     p->repeats = 0;
     p->rest.len = 0;
@@ -447,6 +444,7 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
     uint64_t steps = sum_steps(g, shard);
     if (v->pull.received || v->pull.asked.has_cells) long_hold_begin(shard, v->pull.received ? g->config.piece_bytes : 0);
     enum status status = shard_read_last_piece(shard, r, &v->pull.asked, v->pull.received, g->now.wall_ms);
+    count_pieces(g, &v->pull, 0); /* before the shard counts them, or keys would be evicted for both */
     if (status == STATUS_OK && g->config.applied.changed) g->config.applied.changed(g->config.applied.self, s);
     if (status == STATUS_OK) stable_pulled(g, s, from);
     if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);

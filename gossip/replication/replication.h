@@ -20,6 +20,7 @@ struct pull {
     int64_t asked_us;
     struct shard_summary asked;
     struct shard *received; /* the pieces of a long answer so far; NULL: none */
+    uint64_t counted;       /* their memory: see queues_count */
     struct buf rest;        /* what to send to get the next piece */
     uint32_t repeats;       /* how often that piece was asked for again */
 };
@@ -171,7 +172,7 @@ struct replication {
         _Atomic unsigned press;
         int64_t many_until_us; /* resets press until then, since a shard has got many */
         _Atomic enum resets_wait wait;
-        bool stores; /* this node or a member streams to an object store */
+        bool stores;             /* this node or a member streams to an object store */
         bool others_need_resets; /* needs_resets, for another reason than that this node is not durable */
         int64_t next_us, last_us;
     } stable;
@@ -286,7 +287,6 @@ node_listener digests_start_over;
 
 /* pulls.c */
 void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us); /* a peer has more: pull after this time */
-uint64_t pulls_piece_bytes(const struct gossip *g);                         /* the memory of the answers that have come in part */
 int64_t pulls_tick(struct gossip *g);
 void pull_request_fini(struct pull_request *request);
 message_reader pull_read, answer_read;
@@ -298,9 +298,9 @@ void stable_tick(struct gossip *g);
 void stable_note_resets(struct gossip *g, const struct shard *shard); /* the shard is locked, and has changed */
 bool members_need_resets(struct gossip *g);                           /* finds out whether all resets must be remembered */
 bool applied_is_durable(const struct gossip *g); /* the writes that are applied here survive a restart, as far as they are meant to */
-bool stable_is_finished(struct gossip *g, uint32_t replica);              /* none of its writes can turn up from the object store */
-bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms); /* so long ago this was first asked of it */
-void stable_forget_now(struct gossip *g);                                 /* for a node without members: forgets all resets */
+bool stable_is_finished(struct gossip *g, uint32_t replica);                     /* none of its writes can turn up from the object store */
+bool stable_was_seen_for(struct gossip *g, uint32_t replica, int64_t ms);        /* so long ago this was first asked of it */
+void stable_forget_now(struct gossip *g);                                        /* for a node without members: forgets all resets */
 void stable_pulled(struct gossip *g, uint32_t shard, const struct member *from); /* the shard is locked, and has merged an answer */
 member_listener stable_missed;
 node_listener stable_start_over;

@@ -18,17 +18,15 @@ static void count_all(struct gossip *g) {
     uint64_t copies = copies_bytes(&express->own) + copies_bytes(&express->held);
     pthread_mutex_unlock(&express->lock);
     count(g, QUEUE_OUTBOXES, transfer_queued_for_all(g) + g->relay.bundle.len + copies);
-    count(g, QUEUE_PIECES, g->transfer.inbox_bytes + pulls_piece_bytes(g));
+    count(g, QUEUE_PIECES, g->transfer.inbox_bytes);
     count(g, QUEUE_EARLY, r->pulls.early_bytes + r->missed_patches.len + prefixes_bytes(g) + outdated_bytes(g));
     count(g, QUEUE_STREAMS, lines_bytes(g));
 }
 
-/* An idle node wakes for this only while old numbers could cost it keys. */
-int64_t queued_tick(struct gossip *g) {
+/* Beyond the budget it counts after each step, so that no key is evicted for bytes that have left. */
+void queued_tick(struct gossip *g) {
     struct queued *q = &g->services->queued;
-    if (!g->config.queues) return INT64_MAX;
-    if (g->now.mono_us < q->next_us) return atomic_load(&g->config.queues->excess) ? q->next_us : INT64_MAX;
+    if (!g->config.queues || (g->now.mono_us < q->next_us && !atomic_load(&g->config.queues->excess))) return;
     q->next_us = g->now.mono_us + COUNT_MS * MS;
     count_all(g);
-    return INT64_MAX;
 }

@@ -9,6 +9,6 @@ struct queued {
     int64_t next_us;
 };
 
-int64_t queued_tick(struct gossip *g); /* returns when to call again */
+void queued_tick(struct gossip *g);
 
 #endif

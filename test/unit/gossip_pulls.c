@@ -437,6 +437,15 @@ STORY(each_piece_is_asked_for_once_and_used_once) {
     assert_int_equal(shard_digest(shard_of('m', 1)), shard_digest(shard_of('a', 1)));
 }
 
+STORY(pieces_count_as_a_queue_until_the_last_one) {
+    static struct queues queues;
+    config.queues = &queues;
+    for (int i = 0; i < 4; i++) writes('a', 1, 20000);
+    begin_long_pull();
+    while (!applied('a', 1)) sends('a', answer_of('a', 1));
+    assert_true(queues.peak > 60000 && !queues.sum);
+}
+
 STORY(a_piece_is_asked_for_again_eight_times) {
     begin_long_pull();
     sends('a', answer_of('a', 1));
@@ -688,6 +697,7 @@ int main(void) {
         cmocka_unit_test(a_node_compares_cells_as_finely_as_the_peer_wants_until_it_has_an_answer),
         cmocka_unit_test(only_the_answer_to_the_running_pull_is_applied),
         cmocka_unit_test(each_piece_is_asked_for_once_and_used_once),
+        cmocka_unit_test(pieces_count_as_a_queue_until_the_last_one),
         cmocka_unit_test(a_piece_is_asked_for_again_eight_times),
         cmocka_unit_test(a_damaged_answer_makes_the_node_begin_again),
         cmocka_unit_test(a_shard_is_pulled_again_after_a_slow_script),

@@ -46,7 +46,6 @@ STORY(bytes_beyond_the_budget_count_as_used_memory_up_to_half_of_the_limit) {
     queues_set_maxmemory(&queues, 2 * MB);
     assert_int_equal(memory.bytes, MB);
     happens(GOSSIP_DOWN, 'a');
-    pass(10);
     assert_int_equal(memory.bytes, 0);
     assert_int_equal(queues.peak, 15 * MB);
 }
