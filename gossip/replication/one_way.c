@@ -14,13 +14,24 @@
 
 /* ---------------------------------------------------------------- this node */
 
+static uint32_t count_heard(const struct gossip *g) {
+    uint32_t heard = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) heard += g->members[i]->beat_us != 0;
+    return heard;
+}
+
+/* The members that reach this node have no news of it either. Its address may lead to another process by now. */
+static bool is_down_for_all(const struct gossip *g, const struct member *m) {
+    return member_status_of(g, m) == MEMBER_DOWN && count_heard(g);
+}
+
 /* With groups, the node at an address of `join` may answer in only one of the two gossips. */
 static const char *silent_address(const struct gossip *g) {
     bool joins_count = !g->config.is_mesh && !(*g->config.group && g->misfits.accepted);
     for (int link = 0; link < GOSSIP_LINKS; link++) {
         const struct member *m = g->links.member[link];
         const struct join *j = g->links.join[link];
-        if (m && m->up && member_counts(m) && !m->beat_us) return m->address;
+        if (m && m->up && member_counts(m) && !m->beat_us && !is_down_for_all(g, m)) return m->address;
         if (j && j->up && j->unanswered && joins_count) return j->address;
     }
     return NULL;
@@ -63,8 +74,7 @@ static void note_self(struct gossip *g, const char *silent) {
 /* While more and more members are heard, the silent one may just be slow. */
 static bool hears_more(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
-    uint32_t heard = 0;
-    for (uint32_t i = 0; i < g->member_count; i++) heard += g->members[i]->beat_us != 0;
+    uint32_t heard = count_heard(g);
     if (heard > w->heard) w->heard_us = g->now.mono_us;
     w->heard = heard;
     return w->heard_us && g->now.mono_us - w->heard_us < VERDICT_MS_LEAST * MS;

@@ -128,6 +128,22 @@ static void a_short_down_time_does_not_make_a_slow_peer_look_like_a_firewall(voi
     assert_false(serves(1) || has_logged(&sides[1], "correct gossip-advertise"));
 }
 
+/* "00" is another name of node 0. */
+static void the_address_of_a_dead_member_may_lead_to_its_successor(void **state) {
+    struct buf table = {0};
+    (void)state;
+    for (int at = 0; at < 2; at++) start_at(at, "0,1", at ? "01" : "00");
+    run(5000);
+    gossip_write_members(sides[0].gossip, &table);
+    kill_all();
+    advertised = NULL;
+    for (int at = 0; at < 2; at++) gossip_add_members(start_as(at, 10 + (uint64_t)at)->gossip, buf_bytes(&table));
+    buf_fini(&table);
+    run(30000);
+    assert_true(serves(0) && serves(1));
+    assert_false(has_logged(&sides[0], "correct gossip-advertise"));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void) {
@@ -139,6 +155,7 @@ int main(void) {
         CASE(a_node_serves_alone_only_if_its_peer_stays_down),
         CASE(a_time_that_the_user_has_set_ends_the_wait),
         CASE(a_short_down_time_does_not_make_a_slow_peer_look_like_a_firewall),
+        CASE(the_address_of_a_dead_member_may_lead_to_its_successor),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
