@@ -271,6 +271,19 @@ void tracking_elsewhere_flushed(struct trackers *t) {
     pthread_mutex_unlock(&t->elsewhere_lock);
 }
 
+bool tracking_keys_moved(struct trackers *t, uint32_t shard, bool (*has_moved)(const void *arg, struct bytes key), const void *arg) {
+    if (!atomic_load(&t->clients)) return true;
+    if (!node_enter(t->host->node, shard)) return false;
+    uint64_t *hashes = mem_alloc((t->shards[shard].table.count + 1) * sizeof *hashes);
+    size_t at = 0, count = 0;
+    for (const struct read_key *key; (key = table_next(&t->shards[shard].table, &at));)
+        if (has_moved(arg, buf_bytes(&key->name))) hashes[count++] = key->hash;
+    while (count--) on_changed(t, shard, (struct key_ref){.hash = hashes[count]});
+    node_unlock(t->host->node, shard);
+    mem_free(hashes);
+    return true;
+}
+
 /* --------------------------------------------------------------- on and off */
 
 /* The shards tell of changes while there is a client that tracks keys. */

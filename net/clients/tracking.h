@@ -53,6 +53,8 @@ bool tracking_notes_reads(const struct session *s); /* of its present command */
 void tracking_read_elsewhere(struct session *s, unsigned database, struct bytes key);
 void tracking_changed_elsewhere(struct trackers *t, unsigned database, struct bytes key);
 void tracking_elsewhere_flushed(struct trackers *t);
+/* Invalidates the keys of a shard that this node no longer serves. No shard may be locked. False: a slow script is in the way. */
+bool tracking_keys_moved(struct trackers *t, uint32_t shard, bool (*has_moved)(const void *arg, struct bytes key), const void *arg);
 void tracking_tell_all(struct trackers *t); /* all keys may have changed */
 /* The session runs FLUSHALL: one message is sent at its end, not one for each shard. */
 void tracking_flush_begins(const struct session *s);

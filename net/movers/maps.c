@@ -7,6 +7,7 @@
  * A placard has the hash of its node's map. A node that sees another hash sends its map on LINE_MAP, and gets the other one back. */
 #include "core/big_endian.h"
 #include "gossip/trips.h"
+#include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
 #include "net/movers/state.h"
 
@@ -87,13 +88,45 @@ static uint64_t hash_of_groups(const struct map *map) {
     return hash;
 }
 
+struct shard_of_map {
+    const struct mover *mover;
+    uint32_t shard;
+};
+
+static bool is_served(const struct shard_of_map *s, const struct claim *c) {
+    return group_is(s->shard < c->done ? &c->to : &c->owner, s->mover->group);
+}
+
+static bool has_moved(const void *arg, struct bytes key) {
+    const struct shard_of_map *s = arg;
+    return !is_served(s, ranges_find(&s->mover->map.claims, slot_of(key)));
+}
+
+/* It stays the same when a range is split. */
+static uint64_t hash_of_served(const struct shard_of_map *s) {
+    uint64_t hash = 0;
+    RANGES_EACH (range, &s->mover->map.claims)
+        if (is_served(s, &range->claim)) hash += rng_mix(&(uint64_t){range->last + 1U}) - rng_mix(&(uint64_t){range->first});
+    return hash;
+}
+
+/* The new group does not know who has read a key. A client may also have cached that the key is absent, and then no delete tells it. */
+static bool invalidate_moved(struct mover *m) {
+    for (struct shard_of_map s = {m, 0}; s.shard < m->node->shard_count; s.shard++) {
+        uint64_t hash = hash_of_served(&s);
+        if (hash != m->served[s.shard] && !tracking_keys_moved(m->host->trackers, s.shard, has_moved, &s)) return false;
+        m->served[s.shard] = hash;
+    }
+    return true;
+}
+
 bool maps_settle(struct mover *m) {
     copy(m);
     if (m->loaded_us && (!m->stored_us || m->stored != m->copied || m->now_us >= m->stored_us + STORE_MS * MS)) store(m);
     m->is_open = m->is_open || (m->stored_us && m->map.founded && has_heard_enough(m));
     if (!m->is_open || m->stored != m->copied) return false;
     if (m->published == m->copied) return true;
-    if (!atlas_publish(m->atlas, &m->map)) return false;
+    if (!atlas_publish(m->atlas, &m->map) || !invalidate_moved(m)) return false;
     m->published = m->copied;
     m->holders = hash_of_groups(&m->map);
     waiters_wake(m->host->waiters);
@@ -147,11 +180,13 @@ int64_t maps_step(struct mover *m) {
 }
 
 void maps_init(struct mover *m, struct waker waker) {
+    m->served = mem_zero(m->node->shard_count, sizeof *m->served);
     mailbox_init(&m->exchange.mail, m->mesh, waker);
     gossip_listen(m->mesh, LINE_MAP, &m->exchange.mail.user);
 }
 
 void maps_fini(struct mover *m) {
+    mem_free(m->served);
     mailbox_fini(&m->exchange.mail);
     map_fini(&m->map);
     buf_fini(&m->packed);

@@ -78,6 +78,7 @@ struct mover {
     struct map map;
     struct buf packed;
     uint64_t hash, copied, stored, published;
+    uint64_t *served; /* by shard: a hash of the slots in which this group has its keys */
     uint64_t holders; /* a hash of the groups in the map that is published */
     int64_t stored_us;
     bool is_open; /* it has heard enough to publish */
