@@ -41,7 +41,8 @@ static const uint8_t *end_of(const uint8_t *reply) {
     while (*end++ != '\n') continue;
     long count = strtol((const char *)reply + 1, NULL, 10);
     if (*reply == '$' && count >= 0) return end + count + 2;
-    for (; *reply == '*' && count > 0; count--) end = end_of(end);
+    if (*reply == '%') count *= 2;
+    for (; strchr("*%>", *reply) && count > 0; count--) end = end_of(end);
     return end;
 }
 

@@ -99,8 +99,12 @@ void calm_await(struct trial *t, const char *after) {
     }
 }
 
+void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const char *what) {
+    if (!reply_begins(reply, wanted)) trial_fail(t, "%s, n%u answers %.*s", what, t->running, (int)reply.len, reply.data);
+}
+
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) {
-    char words[400];
+    char words[500];
     struct bytes reply;
     va_list arguments;
     va_start(arguments, format);

@@ -147,7 +147,7 @@ static uint32_t items_in(struct trial *t, const struct family *f, struct bytes r
 static bool must_show(struct trial *t, const struct order *read, const struct change *c) {
     if (c->state != WRITE_DONE || t->has_two_maps) return false;
     if (read->sure_us == INT64_MAX) return true;
-    if (read->sure_us <= 0 || read->upsets != t->upsets || t->swarm->rooms || t->has_given_up) return false;
+    if (read->sure_us <= 0 || read->upsets != t->upsets || t->swarm->rooms || t->swarm->caps || t->has_given_up) return false;
     bool is_own = c->by == read->by && !c->was_slow && c->upsets == t->upsets;
     t->counts.own_reads += is_own;
     return is_own || c->done_us < read->sure_us;
@@ -158,7 +158,7 @@ static enum excuse excuse_for_miss(const struct trial *t, const struct order *re
     if (c->by != read->by && c->done_us >= read->sure_us) return EXCUSE_NONE;
     if (c->state != WRITE_DONE) return c->loss;
     if (t->has_two_maps) return t->why_two_maps;
-    if (t->swarm->rooms) return EXCUSE_GROUP_STALE_WITH_EVICTION;
+    if (t->swarm->rooms || t->swarm->caps) return EXCUSE_GROUP_STALE_WITH_EVICTION;
     bool is_undisturbed = read->sure_us > 0 && c->upsets == t->upsets && !t->has_given_up;
     return c->was_slow && is_undisturbed ? EXCUSE_GROUP_SLOW_WRITE : EXCUSE_GROUP_STALE_AFTER_FAULT;
 }
@@ -169,6 +169,13 @@ static bool may_be_coming(const struct trial *t, const struct order *read, uint3
     return excuse(EXCUSE_FAR_VALUE_COMING, is_miss && read->sure_us != INT64_MAX && t->lacked_us >= read->sent_us);
 }
 
+static bool was_evicted(struct trial *t, const struct family *f, unsigned item) {
+    char key[NAME_BYTES];
+    if (!t->swarm->caps || f->is_settled) return false;
+    family_key(f, item, key);
+    return journal_evicted(journal_key(world_process(t->world, t->running), f->database, key));
+}
+
 uint32_t family_check(struct trial *t, const struct order *read, struct bytes reply) {
     const struct family *f = read->family;
     uint32_t items = items_in(t, f, reply);
@@ -177,7 +184,7 @@ uint32_t family_check(struct trial *t, const struct order *read, struct bytes re
         const struct item *item = &f->items[i];
         const struct change *c = items >> i & 1 ? &item->removal : &item->add;
         const char *wrong = NULL;
-        bool must_have = must_show(t, read, &item->add) && !item->removal.state;
+        bool must_have = must_show(t, read, &item->add) && !item->removal.state && !was_evicted(t, f, i);
         if (items >> i & 1)
             wrong = !item->add.state ? "was refused, and is there" : must_show(t, read, c) ? "was removed, and is there" : NULL;
         else if (must_have && ++popped > f->blind_pops && !may_be_coming(t, read, items))

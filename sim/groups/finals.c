@@ -12,10 +12,6 @@
 
 #define FAMILIES_EACH(f, t) for (struct family * (f) = (t)->families; (f) < (t)->families + (t)->family_count && !(t)->has_failed; (f)++)
 
-static void expect(struct trial *t, struct bytes reply, const char *wanted, const char *what) {
-    if (!reply_begins(reply, wanted)) trial_fail(t, "%s, n%u answers %.*s", what, t->running, (int)reply.len, reply.data);
-}
-
 static struct bytes ask_for(struct trial *t, uint32_t index, const struct family *f) {
     struct buf words = {0};
     order_put_read(f, &words);
@@ -28,9 +24,10 @@ static struct bytes ask_for(struct trial *t, uint32_t index, const struct family
 /* From now on the family must keep what it shows. */
 static void read_family(struct trial *t, uint32_t index, struct family *f) {
     struct bytes reply = ask_for(t, index, f);
-    if (reply_begins(reply, "-")) expect(t, reply, "+", "for a read");
+    if (reply_begins(reply, "-")) calm_expect(t, reply, "+", "for a read");
     uint32_t items = family_check(t, &(struct order){.family = f, .sure_us = INT64_MAX}, reply);
     f->blind_pops = 0;
+    f->is_settled = true;
     for (unsigned i = 0; i < f->count; i++) {
         struct item *item = &f->items[i];
         item->is_revoked &= item->removal.state == WRITE_DONE;
@@ -53,11 +50,11 @@ static bool exists(const struct family *f, unsigned key) {
 }
 
 /* Drains a group that has slots, and returns when a shard is frozen, or a little later. */
-static void begin_move(struct trial *t, uint32_t index) {
+void finals_begin_move(struct trial *t, uint32_t index) {
     const struct map *map = &t->servers[index].host.grouped->atlas->map;
     const struct group_name giver = ranges_find(&map->claims, trial_draw(t, SLOTS))->owner;
     struct bytes reply = trial_draw(t, 2) ? calm_ask(t, index, "ANNEAL REBALANCE") : bytes_str(":0\r");
-    expect(t, reply_begins(reply, ":0\r") ? calm_ask(t, index, "ANNEAL DRAIN %s", giver.text) : reply, ":", "for a plan");
+    calm_expect(t, reply_begins(reply, ":0\r") ? calm_ask(t, index, "ANNEAL DRAIN %s", giver.text) : reply, ":", "for a plan");
     bool is_frozen = false;
     for (int64_t end_us = trial_now(t) + SECOND_US; !is_frozen && trial_now(t) < end_us;) {
         world_run(t->world, trial_now(t) + 500);
@@ -76,7 +73,7 @@ static void scan(struct trial *t, uint32_t index, unsigned database) {
     for (unsigned steps = 0; (!steps || cursor) && !t->has_failed; steps++) {
         struct bytes reply = calm_ask(t, index, "SCAN %llu COUNT 5", cursor);
         size_t at = found.len;
-        expect(t, reply, "*2\r\n$", "for SCAN");
+        calm_expect(t, reply, "*2\r\n$", "for SCAN");
         if (steps == 100000) trial_fail(t, "SCAN does not end on n%u", index);
         buf_printf(&found, "%.*s", (int)reply.len, reply.data);
         cursor = t->has_failed ? 0 : strtoull((const char *)memchr(found.data + at + 4, '\n', reply.len - 4) + 1, NULL, 10);
@@ -108,14 +105,14 @@ static void each_marked(struct trial *t, uint32_t index,
 
 static void mark(struct trial *t, uint32_t index, struct family *f, unsigned i, const char *key) {
     if (!exists(f, i)) return;
-    expect(t, calm_ask(t, index, "PEXPIREAT %s %lld", key, EXPIRY_MS + i), ":1", "for PEXPIREAT");
-    expect(t, calm_ask(t, index, "TAG %s marked", key), ":1", "for TAG");
+    calm_expect(t, calm_ask(t, index, "PEXPIREAT %s %lld", key, EXPIRY_MS + i), ":1", "for PEXPIREAT");
+    calm_expect(t, calm_ask(t, index, "TAG %s marked", key), ":1", "for TAG");
 }
 
 static void check_mark(struct trial *t, uint32_t index, struct family *f, unsigned i, const char *key) {
     char wanted[24];
     snprintf(wanted, sizeof wanted, ":%lld\r", EXPIRY_MS + i);
-    if (exists(f, i)) expect(t, calm_ask(t, index, "PEXPIRETIME %s", key), wanted, "for an expiry that has moved");
+    if (exists(f, i)) calm_expect(t, calm_ask(t, index, "PEXPIRETIME %s", key), wanted, "for an expiry that has moved");
     if (f->items[i].is_revoked && !t->has_two_maps) calm_ask(t, index, "SET %s %u", key, i);
 }
 
@@ -128,7 +125,7 @@ static void purge(struct trial *t, uint32_t index) {
     enum { READS = 48 }; /* a node samples one read in eight, and copies a key after three samples */
     for (unsigned family = 0; family < 8 && family < t->family_count; family += 2)
         for (unsigned i = 0; i < READS; i++) read_family(t, index, &t->families[family]);
-    expect(t, calm_ask(t, index, "PURGE marked"), "+OK", "for PURGE");
+    calm_expect(t, calm_ask(t, index, "PURGE marked"), "+OK", "for PURGE");
     FAMILIES_EACH(f, t) {
         if (f->number % 2 == 0) remove_items(f);
         read_family(t, index, f);
@@ -138,7 +135,7 @@ static void purge(struct trial *t, uint32_t index) {
 static void check_move(struct trial *t) {
     uint32_t index = trial_draw(t, t->nodes);
     each_marked(t, index, mark);
-    begin_move(t, index);
+    finals_begin_move(t, index);
     unsigned database = (unsigned)trial_draw(t, DATABASES); /* apart, since compilers evaluate arguments in different orders */
     scan(t, trial_draw(t, t->nodes), database);
     calm_await(t, "a plan");
@@ -149,9 +146,10 @@ static void check_move(struct trial *t) {
 }
 
 static void check_flush(struct trial *t) {
+    services_await_leader(t);
     uint32_t index = trial_draw(t, t->nodes);
-    begin_move(t, index);
-    expect(t, calm_ask(t, trial_draw(t, t->nodes), "FLUSHALL"), "+OK", "for FLUSHALL");
+    finals_begin_move(t, index);
+    calm_expect(t, calm_ask(t, trial_draw(t, t->nodes), "FLUSHALL"), "+OK", "for FLUSHALL");
     FAMILIES_EACH(f, t) remove_items(f);
     trial_run(t, INT64_C(1000) * COPY_MS);
     read_all(t, "FLUSHALL");
@@ -163,7 +161,7 @@ static void check_flush(struct trial *t) {
 static void check_loss_of_node(struct trial *t) {
     uint32_t lost = trial_draw(t, t->nodes), members = 0, frozen = 0;
     for (uint32_t i = 0; i < t->nodes; i++) members += trial_is_in(t, i, swarm_group(t->swarm, lost));
-    begin_move(t, trial_draw(t, t->nodes));
+    finals_begin_move(t, trial_draw(t, t->nodes));
     if (trial_draw(t, 2))
         world_crash(t->world, lost, 10 * THAW_US);
     else
@@ -191,7 +189,8 @@ static void check_loss_of_group(struct trial *t) {
         family_key(f, 0, key);
         const struct claim *claim = ranges_find(&t->servers[index].host.grouped->atlas->map.claims, slot_of(bytes_str(key)));
         bool is_down = strcmp(claim->owner.text, name) == 0;
-        expect(t, calm_ask(t, index, "EXISTS %s", key), is_down ? "-CLUSTERDOWN" : ":", "while a group is down");
+        calm_ask(t, index, "SELECT %u", f->database);
+        calm_expect(t, calm_ask(t, index, "EXISTS %s", key), is_down ? "-CLUSTERDOWN" : ":", "while a group is down");
         if (trial_now(t) > start_us + QUICK_US) trial_fail(t, "while a group is down, n%u is slow to answer for %s", index, key);
     }
     world_heal(t->world);
@@ -202,7 +201,7 @@ static void check_loss_of_group(struct trial *t) {
 static void check_restart(struct trial *t) {
     world_flush(t->world);
     for (int i = 0; i < 100 && t->swarm->stores && !world_is_flushed(t->world); i++) trial_run(t, SECOND_US / 10);
-    begin_move(t, trial_draw(t, t->nodes));
+    finals_begin_move(t, trial_draw(t, t->nodes));
     for (uint32_t i = 0; i < t->nodes; i++) (t->swarm->stores ? world_lose : world_stop)(t->world, i, SECOND_US);
     world_heal(t->world);
     read_all(t, "a restart of all nodes");
@@ -211,6 +210,11 @@ static void check_restart(struct trial *t) {
 static void check_ssds(struct trial *t) {
     uint32_t index = trial_draw(t, t->nodes);
     scan(t, index, trial_draw(t, DATABASES));
+    if (world_ssd_rots(t->world)) { /* reads find and repair the damage so far, so that each value has a sound copy */
+        for (uint32_t i = 0; i < t->nodes; i++) world_scrub_ssd(t->world, i);
+        trial_run(t, SECOND_US);
+        read_all(t, "reading all SSDs");
+    }
     if (!ssds_break_one(t)) return;
     read_all(t, "damage to an SSD");
     for (uint32_t i = 0; i < t->nodes; i++) world_read_ssd(t->world, i);
@@ -221,15 +225,20 @@ static void check_ssds(struct trial *t) {
 
 static void lift_limit(void *server) { server_limit(server, 0); }
 
-void finals_check(struct trial *t) {
-    if (t->swarm->stores) trial_run(t, 1000 * t->swarm->list_lag_ms + STORE_US);
-    if (t->swarm->slows) trial_run(t, LATE_US);
-    calm_await(t, "the faults");
+static void lift_limits(struct trial *t) {
     for (uint32_t i = 0; i < t->nodes; i++) {
         server_send(t, i, NULL);
         if (t->servers[i].is_limited) world_enter(t->world, i, lift_limit, &t->servers[i]);
     }
     t->has_lifted_limits = true;
+}
+
+void finals_check(struct trial *t) {
+    if (t->swarm->caps) lift_limits(t); /* a group may have no room for the keys of a plan */
+    if (t->swarm->stores) trial_run(t, 1000 * t->swarm->list_lag_ms + STORE_US);
+    if (t->swarm->slows) trial_run(t, LATE_US);
+    calm_await(t, "the faults");
+    lift_limits(t);
     trial_run(t, INT64_C(1000) * COPY_MS);
     FAMILIES_EACH(f, t)
     for (unsigned i = 0; i < f->count; i++) t->counts.kept += f->items[i].add.state == WRITE_DONE && !t->has_two_maps;
@@ -238,6 +247,7 @@ void finals_check(struct trial *t) {
     if (t->swarm->ssds && !t->has_failed) check_ssds(t);
     if (t->swarm->groups < 2 || t->has_failed || t->swarm->measures) return;
     check_move(t);
+    services_check(t);
     if (t->has_failed) return;
     unsigned choice = trial_draw(t, 4);
     if (choice == 0) check_loss_of_group(t);

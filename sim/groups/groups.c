@@ -7,6 +7,7 @@
 #include "core/log.h"
 #include "net/mesh.h"
 #include "sim/groups/trial.h"
+#include "sim/judges/retired.h"
 
 #define IDLE_S 8
 
@@ -133,6 +134,7 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     rng_seed(&t->rng, seed ^ 0x7e1a1);
     t->world =
         world_new(seed, swarm, &(struct world_ports){on_restart, .stopped = on_stopped, .step = on_step, .part = server_step, .arg = t});
+    if (swarm->caps) journal_open(t->world, NULL, NULL);
     world_verbose(t->world, is_verbose);
     speaker = t;
     if (is_verbose) log_to(print_line, LOG_NOTICE);
@@ -151,6 +153,8 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     for (uint32_t i = 0; i < t->nodes; i++) server_lost(t, i, false);
     struct group_result result = {t->has_failed, world_trace_hash(t->world), t->counts};
     log_to(NULL, LOG_NOTICE);
+    journal_close();
+    retired_forget();
     world_free(t->world);
     mem_free(t);
     return result;

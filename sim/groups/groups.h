@@ -8,6 +8,7 @@
     X(writes, "acknowledged writes in groups")                                                                                             \
     X(kept, "those that had to be there in the end")                                                                                       \
     X(ssds_broken, "SSDs that were damaged or replaced while a peer or the store had their values")                                        \
+    X(services, "features that were checked across groups during a move")                                                                  \
     X(own_reads, "reads in groups that had to show a write of their own client")                                                           \
     X(copy_hits, "reads that a hot copy answered")                                                                                         \
     X(freezes, "shards that were frozen while faults happened")                                                                            \

@@ -84,6 +84,7 @@ void operators_act(struct trial *t) {
     if (is_due(t, &t->plan_us, s->plans)) {
         do plan(t);
         while (!trial_draw(t, 4));
+        if (s->upgrade && !trial_draw(t, 4)) tell(t, trial_draw(t, t->nodes), "ANNEAL UPGRADE");
         if (!trial_draw(t, 3)) world_mend(t->world);
         operators_forget_replaced(t);
     }

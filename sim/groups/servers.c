@@ -4,6 +4,7 @@
 
 #include "net/clients/accounts.h"
 #include "net/clients/route.h"
+#include "net/decider/voting.h"
 #include "net/groups/common.h"
 #include "net/movers/guests.h"
 #include "net/movers/mover.h"
@@ -16,7 +17,8 @@
 #define PROBES 64U
 #define WORDS_MAX 40U
 
-enum part { PART_CLIENTS, PART_MOVER, PART_GUESTS, PART_COMMON };
+enum part { PART_CLIENTS, PART_MOVER, PART_GUESTS, PART_COMMON, PART_VOTING };
+_Static_assert(PART_VOTING + VOTING_PARTS <= WORLD_PARTS, "each thread is a part");
 
 void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
 
@@ -51,6 +53,31 @@ void server_limit(struct server *s, int64_t bytes) {
 
 /* ------------------------------------------------------------- start and end */
 
+/* The voters are spread over the groups. */
+static bool is_voter(const struct trial *t, uint32_t index) { return index * t->swarm->voters % t->nodes < t->swarm->voters; }
+
+static void configure_voters(struct trial *t, uint32_t index) {
+    char text[80];
+    snprintf(text, sizeof text, "decided-databases %u\nvoters %d\nvoter %s\n", DATABASES, (int)t->swarm->voters,
+             is_voter(t, index) ? "yes" : "no");
+    configure(&t->servers[index], text);
+}
+
+static void open_voter(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    struct buf error = {0};
+    struct voting_config config = {.host = &s->host,
+                                   .disk = world_disk(t->world, index),
+                                   .log_bytes = (uint64_t)t->swarm->voter_log_bytes,
+                                   .piece_bytes = (size_t)t->swarm->voter_piece_bytes};
+    keyring_cluster(&config.keys, bytes_str("sim"), (uint32_t)t->swarm->shards);
+    for (unsigned part = 0; part < VOTING_PARTS; part++) config.wakers[part] = world_waker(t->world, index, PART_VOTING + part);
+    s->voting = voting_open(&config, &error);
+    if (!s->voting) trial_fail(t, "n%u cannot vote: %.*s", index, (int)error.len, (char *)error.data);
+    for (unsigned part = 0; s->voting && part < VOTING_PARTS; part++) waker_ring(&config.wakers[part]);
+    buf_fini(&error);
+}
+
 static void open_server(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     struct waker wakers[WORLD_PARTS];
@@ -60,6 +87,8 @@ static void open_server(struct trial *t, uint32_t index) {
              1 + swarm_group(t->swarm, (uint32_t)(t->nodes - t->swarm->late - 1)));
     s->config = config_new(option_table, OPTION_COUNT);
     configure(s, text);
+    if (t->swarm->users) configure(s, "acl-replicate yes\n");
+    if (t->swarm->voters) configure_voters(t, index);
     host_init(&s->host, world_node(t->world, index), s->config, &(struct host_ports){.wake = wakers->ring, .arg = wakers->arg});
     atomic_store(&s->host.loading, true);
     atomic_store(&s->host.joining, true);
@@ -70,6 +99,10 @@ static void open_server(struct trial *t, uint32_t index) {
     s->guests = guests_new(&s->host, wakers[PART_GUESTS]);
     waker_ring(&wakers[PART_MOVER]);
     waker_ring(&wakers[PART_GUESTS]);
+    if (is_voter(t, index)) open_voter(t, index);
+    if (!t->swarm->caps || t->has_lifted_limits) return;
+    s->is_limited = true;
+    server_limit(s, t->swarm->caps);
 }
 
 static void join(struct trial *t, uint32_t index) {
@@ -96,6 +129,8 @@ void server_lost(struct trial *t, uint32_t index, bool has_died) {
         t->counts.delayed += g->commands_delayed;
         t->counts.copy_hits += g->staleness.hits;
         connection_close(&s->own);
+        buf_fini(&s->pushed);
+        if (s->voting) voting_close(s->voting);
         guests_free(s->guests);
         mover_free(s->mover);
         worker_fini(&s->worker);
@@ -122,6 +157,11 @@ static void limit_soon(struct trial *t, uint32_t index) {
     server_limit(s, t->swarm->rooms);
 }
 
+static void on_message(void *session, struct bytes message) {
+    struct server *s = ((struct session *)session)->owner;
+    buf_put_bytes(&s->pushed, message);
+}
+
 static int64_t serve_clients(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     if (!s->config) open_server(t, index);
@@ -134,6 +174,7 @@ static int64_t serve_clients(struct trial *t, uint32_t index) {
         worker_tick(&s->worker);
     }
     while (worker_next_ready(&s->worker)) continue;
+    outboxes_deliver(&s->worker.outboxes, &(struct outbox_receiver){.message = on_message});
     losses_note_lacks(t);
     connection_serve(&s->own);
     int64_t next_us = visits_step(t, s);
@@ -152,6 +193,7 @@ static void send_words(void *arg) {
     if (!sending->words || connection_is_lost(&s->own)) connection_close(&s->own);
     if (!sending->words) return;
     connection_open(&s->own, &s->worker, 0);
+    s->own.session->owner = s;
     words_put(&s->own, sending->words);
     connection_serve(&s->own);
     worker_commit(&s->worker);
@@ -243,5 +285,6 @@ int64_t server_step(void *trial, uint32_t index, unsigned part) {
     t->running = index;
     if (part == PART_CLIENTS) return serve_clients(t, index);
     if (part == PART_MOVER) return move(t, index);
+    if (part >= PART_VOTING) return voting_step(t->servers[index].voting, (enum voting_part)(part - PART_VOTING));
     return part == PART_GUESTS ? guests_step(t->servers[index].guests) : common_step(t->servers[index].host.common, true);
 }

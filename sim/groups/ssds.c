@@ -7,7 +7,7 @@
 void ssds_look(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     uint64_t lost = atomic_load(&world_node(t->world, index)->room.lost);
-    if (!(t->swarm->ssds || t->swarm->pads) || lost == s->lost_keys) return;
+    if (!(t->swarm->ssds || t->swarm->pads) || t->swarm->caps || lost == s->lost_keys) return;
     s->lost_keys = lost;
     for (uint32_t i = 0; i < t->nodes; i++) losses_note_given_up(t, i);
     if (t->has_checked_ssd || (!world_ssd_rots(t->world) && !t->has_lost_data))
@@ -21,7 +21,7 @@ static bool has_other_copy(struct trial *t, uint32_t index) {
     for (uint32_t i = 0; i < t->nodes; i++) members += trial_is_in(t, i, group);
     for (int i = 0; i < 100 && members == 1 && t->swarm->stores && t->groups[group].stored_us != trial_now(t); i++)
         trial_run(t, SECOND_US / 10);
-    return members > 1 ? !excuse(EXCUSE_GROUP_SSD_UNBROKEN, world_ssd_rots(t->world)) : t->groups[group].stored_us == trial_now(t);
+    return members > 1 || t->groups[group].stored_us == trial_now(t);
 }
 
 bool ssds_break_one(struct trial *t) {

@@ -7,6 +7,7 @@
  *   operators.c  plan moves, and stop and forget nodes
  *   calm.c       waits until all is well, and asks nodes
  *   finals.c     the checks after the faults
+ *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
  *   groups.c     the course of a run */
 #ifndef ANNEAL_SIM_GROUPS_TRIAL_H
 #define ANNEAL_SIM_GROUPS_TRIAL_H
@@ -15,10 +16,11 @@
 #include "net/clients/worker.h"
 #include "sim/connection/connection.h"
 #include "sim/groups/groups.h"
+#include "sim/judges/journal.h"
 #include "sim/world/world.h"
 
 #define SECOND_US INT64_C(1000000)
-#define DATABASES 3U
+#define DATABASES 3U /* of families; the next one is decided */
 #define ITEMS 16U
 #define FAMILIES_MAX 200U
 #define GUESTS 2U /* clients of each node */
@@ -38,6 +40,7 @@ struct change {
 struct family {
     enum shape shape;
     unsigned number, database, count;
+    bool is_settled;     /* it was read after the last eviction */
     unsigned blind_pops; /* whose reply has not come */
     struct item {
         struct change add, removal;
@@ -73,6 +76,8 @@ struct server {
     struct guests *guests;
     struct visit_of_client visits[GUESTS];
     struct connection own; /* of the operator, and of the last checks */
+    struct buf pushed;     /* the messages to that connection */
+    struct voting *voting; /* NULL: the node is no voter */
     uint64_t lost_keys;
     bool has_joined, is_limited, has_watched;
     int64_t tick_us, stop_us;
@@ -155,12 +160,16 @@ void operators_forget_replaced(struct trial *t);
 
 /* calm.c */
 void calm_await(struct trial *t, const char *after);
+void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const char *what); /* that the reply begins so */
 bool calm_is_frozen(struct trial *t, uint32_t index);
 /* The reply lasts until the node's next one. Empty: the run has failed. */
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) __attribute__((format(printf, 3, 4)));
 
 void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
 bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */
+void services_await_leader(struct trial *t);     /* of decided keys, if the run has voters */
+void services_check(struct trial *t);
+void finals_begin_move(struct trial *t, uint32_t index);
 void finals_check(struct trial *t);
 
 #endif

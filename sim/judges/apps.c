@@ -170,7 +170,8 @@ static bool makes_promises(const struct node *node) {
 /* No time passes during a visit, so its client first waits for room and for the value. False: the node has ended meanwhile. */
 static bool await_key(struct run *r, uint32_t index, const struct story *s) {
     if (!r->swarm.patience) return true;
-    if (swarm_limit(&r->swarm, index) && was_lost(client_may_await(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"}))) return false;
+    if (swarm_limit(&r->swarm, index) && was_lost(client_may_await(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"})))
+        return false;
     if (world_node(r->world, index) && client_lacks(r, index, s->key)) client_may_await(r, index, 2, (const char *[]){"DUMP", s->key});
     apps_tick(r);
     return world_node(r->world, index) && makes_promises(world_node(r->world, index));
@@ -219,7 +220,7 @@ bool hears_all_members(struct run *r, uint32_t index) {
     size_t count = world_members(r->world, index, info, MEMBERS_MAX);
     for (size_t k = 1; k < count && k < MEMBERS_MAX; k++)
         if (info[k].status != MEMBER_UP && info[k].status != MEMBER_LEFT && info[k].status != MEMBER_GONE) return false;
-    return count <= MEMBERS_MAX;
+    return true;
 }
 
 /* An expired key must give its memory back within this time: some seconds, and some messages there and back. */
@@ -286,7 +287,7 @@ static struct sweep_wait *sweep_wait_new(struct run *r) {
 }
 
 /* Judges the shard on all nodes once its wait is over. Returns true while it still waits. */
-static bool sweep_waits(struct run *r, struct sweep_wait *sweep, uint32_t s, int64_t waited_us, bool heard) {
+static bool sweep_waits(struct run *r, struct sweep_wait *sweep, uint32_t s, int64_t waited_us) {
     struct shard_wait *shard = &sweep->shards[s];
     if (shard->judged) return false;
     uint64_t dead_writes = dead_writes_in(r, sweep, s);
@@ -295,25 +296,38 @@ static bool sweep_waits(struct run *r, struct sweep_wait *sweep, uint32_t s, int
         shard->due_us = waited_us + sweep_ms(r) * 1000;
     }
     if (waited_us < shard->due_us) return true;
-    for (uint32_t i = 0; i < world_node_count(r->world) && heard && !r->failed; i++)
+    for (uint32_t i = 0; i < world_node_count(r->world) && !r->failed; i++)
         if (world_node(r->world, i)) check_swept(r, i, s);
-    excuse(EXCUSE_SWEEP_MEMBER_AWAY, !heard);
     shard->judged = true;
     return false;
 }
 
+static bool all_hear_all(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        if (!hears_all_members(r, i)) return false;
+    return !waits_for_the_dead(r);
+}
+
+/* A member that is down may have extended any key, so the operator first forgets those that will not come back. */
+static void await_members(struct run *r) {
+    for (int seconds = 0; !all_hear_all(r) && !r->failed; seconds++) {
+        if (seconds == 60) run_fail(r, 0, "some member is neither heard nor forgotten, although all is well");
+        forget_the_dead(r);
+        world_run(r->world, world_now_us(r->world) + 1000000);
+    }
+}
+
 void apps_settle(struct run *r) {
+    await_members(r);
     struct sweep_wait *sweep = sweep_wait_new(r);
-    bool heard = true, waits = true;
+    bool waits = true;
     for (int64_t us = 0; waits && !r->failed; us += TICK_US) {
         apps_tick(r);
         world_run(r->world, world_now_us(r->world) + TICK_US);
-        for (uint32_t i = 0; i < world_node_count(r->world) && us % 1000000 == 0; i++)
-            heard = heard && world_node(r->world, i) && hears_all_members(r, i);
         waits = false;
-        for (uint32_t s = 0; s < r->swarm.shards; s++) waits = sweep_waits(r, sweep, s, us + TICK_US, heard) || waits;
+        for (uint32_t s = 0; s < r->swarm.shards; s++) waits = sweep_waits(r, sweep, s, us + TICK_US) || waits;
     }
-    if (heard && !r->failed) r->app_counts.swept += world_node_count(r->world);
+    if (!r->failed) r->app_counts.swept += world_node_count(r->world);
     mem_free(sweep);
 }
 

@@ -424,21 +424,28 @@ static bool all_are_whole(struct run *r) {
     return whole;
 }
 
-/* A member that is down may have the only copy of a value, so its key must wait. The operator knows that it will not come back. */
-void forget_the_dead(struct run *r) {
+static size_t count_the_dead(struct run *r, bool forgets) {
+    size_t dead = 0;
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        struct gossip *gossip = world_node(r->world, i)->gossip;
-        size_t count = gossip_members(gossip, NULL, 0);
+        size_t count = world_members(r->world, i, NULL, 0);
         struct member_info *all = mem_alloc(count * sizeof *all);
-        gossip_members(gossip, all, count);
+        world_members(r->world, i, all, count);
         for (size_t k = 0; k < count; k++) {
             char id[20];
             snprintf(id, sizeof id, "%016llx", (unsigned long long)all[k].id.node);
-            if (!is_current(r, &all[k])) client_ask(r, i, 3, (const char *[]){"ANNEAL", "FORGET", id});
+            if (is_current(r, &all[k]) || all[k].status > MEMBER_DOWN) continue;
+            if (forgets) client_ask(r, i, 3, (const char *[]){"ANNEAL", "FORGET", id});
+            dead++;
         }
         mem_free(all);
     }
+    return dead;
 }
+
+bool waits_for_the_dead(struct run *r) { return count_the_dead(r, false); }
+
+/* A member that is down may have the only copy of a value, so its key must wait. */
+void forget_the_dead(struct run *r) { count_the_dead(r, true); }
 
 /* Runs until all nodes agree. */
 static void settle(struct run *r) {
@@ -462,24 +469,35 @@ void check_ended(struct run *r) {
         if (world_was_ended_alive(r->world, i)) run_fail(r, i, "other nodes closed its stream in the object store, but it was never declared gone");
 }
 
-/* Compares all keys with those of node 0. A key may expire on one node a moment earlier than on the other, so both are read again if they
- * differ. */
+static int64_t time_of(struct run *r, uint32_t index) { return node_now(world_node(r->world, index)).wall_ms; }
+static uint64_t digest_of(struct run *r, uint32_t index) { return gossip_digest(world_node(r->world, index)->gossip, -1); }
+
+/* Nodes with the same writes must show the same keys at the same time. So the node whose time is behind is read when it has caught up. */
 static bool shows_as_node_0(struct run *r, uint32_t index) {
-    for (int times = 0; times < 100; times++) {
-        uint64_t first = dump_node(r, 0);
-        if (dump_node(r, index) == first) return true;
-        excuse(EXCUSE_NODES_DIFFER_BRIEFLY, times == 0);
-        world_run(r->world, world_now_us(r->world) + 2 * same_time_ms(r) * 1000);
+    for (int times = 0; times < 100 && !r->failed; times++) {
+        uint32_t ahead = time_of(r, index) > time_of(r, 0) ? index : 0, behind = index - ahead;
+        uint64_t digest = digest_of(r, ahead), shown = dump_node(r, ahead);
+        int64_t at_ms = time_of(r, ahead);
+        bool is_comparable = digest_of(r, ahead) == digest && !evicted_on(r, ahead);
+        world_run(r->world, world_now_us(r->world) + 1000 * (at_ms - time_of(r, behind)));
+        if (dump_node(r, behind) == shown) return true;
+        if (is_comparable && time_of(r, behind) == at_ms && digest_of(r, behind) == digest && !evicted_on(r, behind)) return false;
+        settle(r);
     }
     return false;
+}
+
+void limits_end(struct run *r) {
+    r->is_over = true;
+    for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.rooms || r->swarm.caps); i++) client_limit(r, i, 0);
 }
 
 void check_settled(struct run *r) {
     uint32_t nodes = world_node_count(r->world);
     editions_finish(r);
-    r->checking = r->is_over = true;
+    r->checking = true;
     world_heal(r->world);
-    for (uint32_t i = 0; i < nodes && (r->swarm.rooms || r->swarm.caps); i++) client_limit(r, i, 0);
+    limits_end(r);
     for (uint32_t i = 0; i < nodes; i++)
         if (world_node(r->world, i)) client_expires(r, i);
     settle(r);

@@ -173,13 +173,18 @@ static bool says_not_run(struct bytes reply) {
     return reply_begins(reply, "-TRYAGAIN") || reply_begins(reply, "-MISCONF") || reply_begins(reply, "-EXECABORT");
 }
 
+/* The client's node or the leader may be full of keys that it cannot evict. */
+static bool may_be_full(const struct run *r, uint32_t index) {
+    return swarm_limit(&r->swarm, index) && (r->swarm.rooms || swarm_is_volatile(&r->swarm));
+}
+
 bool order_hears(struct run *r, struct order *order, struct connection *c) {
     struct bytes reply = {0};
     while (order->replies && connection_reply(c, &reply)) {
         order->replies--;
         order->was_refused |= reply.data[0] == '-';
         world_trace_add(r->world, reply);
-        if (reply.data[0] == '-' && !says_not_run(reply))
+        if (reply.data[0] == '-' && !says_not_run(reply) && !(reply_begins(reply, "-OOM") && may_be_full(r, order->op->node)))
             run_fail(r, order->op->node, "answers %s on a decided key with %.*s", order->op->name, (int)reply.len - 2,
                      (const char *)reply.data);
     }

@@ -71,7 +71,10 @@ static void check_replacing(struct run *r) {
     if (world_has_ssd(r->world, index)) return; /* that is a disk */
     int64_t calm_us = 30 * r->swarm.heartbeat_ms * 1000;
     wait_us(r, calm_us);
-    if (excuse(EXCUSE_REPLACEMENT_UNJUDGED, !has_only_the_living(r))) return;
+    if (!has_only_the_living(r)) {
+        forget_the_dead(r);
+        wait_us(r, calm_us);
+    }
     world_replace(r->world, index, 1000000);
     wait_us(r, 5000000 + calm_us + r->swarm.replaced_ms * 1000);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)

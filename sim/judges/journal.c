@@ -101,7 +101,7 @@ static void add(const struct node *node, struct mutation m) {
     if (m.cause == CAUSE_EVICTION || lacks_eviction(node, key)) key->evicted = m.number;
     if (m.cause == CAUSE_EVICTION) key->last_eviction = m.number;
     buf_put(&journal.mutations, &m, sizeof m);
-    journal.listener(journal.arg, node, &m);
+    if (journal.listener) journal.listener(journal.arg, node, &m);
 }
 
 void journal_note_flush(const struct node *node, bool of_all) {

@@ -11,7 +11,7 @@
 enum cause { CAUSE_UPKEEP, CAUSE_COMMAND, CAUSE_EVICTION };
 
 struct mutation {
-    uint32_t number; /* from 1 on, in the order of time */
+    uint32_t number;                    /* from 1 on, in the order of time */
     uint32_t earlier, earlier_eviction; /* of its key; 0: there is none */
     uint32_t node, shard;
     struct replica_id by;
@@ -20,7 +20,7 @@ struct mutation {
     bool deletes, increments; /* the whole key; a string */
 };
 
-/* The listener is called after each mutation, inside the node's code, with the simulator's memory. */
+/* The listener may be NULL. It is called after each mutation, inside the node's code, with the simulator's memory. */
 typedef void journal_listener(void *arg, const struct node *node, const struct mutation *m);
 void journal_open(struct world *w, journal_listener *listener, void *arg);
 void journal_close(void);
@@ -31,7 +31,7 @@ uint32_t journal_count(void);
 /* These pointers are valid until the next mutation. NULL: there is none. */
 const struct mutation *journal_at(uint32_t number);
 const struct mutation *journal_last(uint64_t key);
-#define JOURNAL_EACH(m, key) for (const struct mutation * (m) = journal_last(key); (m); (m) = journal_at((m)->earlier))
+#define JOURNAL_EACH(m, key) for (const struct mutation *(m) = journal_last(key); (m); (m) = journal_at((m)->earlier))
 bool journal_is_applied(const struct mutation *m, const struct node *node);
 bool journal_has_all(const struct node *node, uint64_t key);
 

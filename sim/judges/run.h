@@ -362,8 +362,10 @@ void levels_restarted(struct run *r, uint32_t index);
 void levels_finish(struct run *r);               /* the faults are over: the operator tries the upgrade again */
 void levels_agree(struct run *r);
 void check_ended(struct run *r);                 /* no stream in the object store was closed while its node was a member */
+void limits_end(struct run *r);                  /* the faults are over, and no node has a maxmemory any more */
 void check_settled(struct run *r);               /* ends all faults, waits until all nodes agree, and checks what they show */
 void check_comes_back(struct run *r);            /* loses all machines with their disks; the object store must bring everything back */
+bool waits_for_the_dead(struct run *r);          /* some node has a member that no node is any more */
 void forget_the_dead(struct run *r);             /* as an operator who knows that they will not come back */
 void checks_fini(struct run *r);
 /* A hash of all that a node shows of a key. */

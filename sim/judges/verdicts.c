@@ -5,7 +5,8 @@
  * - Each node shows what the histories allow, so nothing that was acknowledged is lost.
  * - All voters hold the same keys.
  * - Without a majority, a command fails in time. After ANNEAL VOTER RECOVER, a voter that had all writes still has them.
- * - When all machines were lost (check_comes_back), the keys come back from the object store. */
+ * - When all machines were lost (check_comes_back), the keys come back from the object store.
+ * - FLUSHALL removes both kinds of keys. */
 #include "sim/judges/decided.h"
 
 #define LOOK_US 50000
@@ -71,6 +72,7 @@ void verdicts_calm(struct run *r) {
     d->admin.is_whole = false; /* a node that starts now keeps its disk */
     uint32_t away = node_of_seat(&d->admin.seats.at[rng_below(&d->rng, d->admin.seats.count)]);
     world_heal(r->world);
+    limits_end(r); /* a full node refuses transactions, also those that only read */
     world_isolate(r->world, away);
     check_serves(r, (away + 1) % world_node_count(r->world), "while only one voter is away");
     if (r->failed) reseating_explain(r);
@@ -158,9 +160,19 @@ static void check_recovery(struct run *r) {
     r->counts.recoveries++;
 }
 
+static void check_flush(struct run *r) {
+    uint32_t nodes = world_node_count(r->world), at = (uint32_t)rng_below(&r->decided->rng, nodes);
+    if (!reply_begins(ask(r, at, (const char *[]){"FLUSHALL", NULL}, PATIENCE_US), "+OK")) run_fail(r, at, "refuses FLUSHALL");
+    if (!reply_begins(client_ask(r, at, 2, (const char *[]){"KEYS", "*"}), "*0")) run_fail(r, at, "has merged keys after FLUSHALL");
+    for (uint32_t i = 0; i < nodes && !r->failed; i++)
+        if (!reply_begins(ask(r, i, (const char *[]){"DBSIZE", NULL}, PATIENCE_US), ":0"))
+            run_fail(r, i, "has decided keys after FLUSHALL");
+}
+
 void verdicts_last(struct run *r) {
     if (!r->decided || r->failed) return;
     if (r->swarm.stores) check_all_serve(r, "after all machines were lost");
     if (!r->swarm.stores && r->decided->admin.seats.count > 1) check_recovery(r);
+    if (r->swarm.flushes && !r->failed) check_flush(r);
     r->counts.decided_wiped += r->swarm.stores != 0;
 }

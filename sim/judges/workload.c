@@ -179,7 +179,8 @@ static void flush(struct run *r, uint32_t index, const char *command, uint32_t s
 }
 
 static void flush_some(struct run *r, uint32_t index) {
-    bool one = r->swarm.databases && rng_percent(world_rng(r->world), 50);
+    /* FLUSHALL would end all histories of decided keys, so verdicts.c sends it last. */
+    bool one = r->swarm.voters || (r->swarm.databases && rng_percent(world_rng(r->world), 50));
     uint32_t shown = one ? shown_keys(r, index) : 0;
     if (!world_node(r->world, index)) return;
     apps_flush_begins(r, index);

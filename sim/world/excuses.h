@@ -10,7 +10,6 @@
     X(RESET_LOST)                                                                                                                          \
     X(RESET_FORGOTTEN)                                                                                                                     \
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
-    X(NODES_DIFFER_BRIEFLY)                                                                                                                \
     X(MISCONF_WROTE)                                                                                                                       \
     X(RENAME_WITH_FLUSH)                                                                                                                   \
     X(WAIT_COUNTS_TWICE)                                                                                                                   \
@@ -23,7 +22,6 @@
     X(LEVEL_FALLS)                                                                                                                         \
     X(GONE_FOR_NEWCOMER)                                                                                                                   \
     X(GONE_FOR_MEMORY)                                                                                                                     \
-    X(REPLACEMENT_UNJUDGED)                                                                                                                \
     X(MISFIT_WITH_STORE_FAULTS)                                                                                                            \
     X(USER_CHANGE_LOST)                                                                                                                    \
     X(USER_CHANGE_TORN)                                                                                                                    \
@@ -50,7 +48,6 @@
     X(SET_LOST_TO_DELETED)                                                                                                                 \
     X(FIELD_BACK)                                                                                                                          \
     X(FIELD_OUTLIVES)                                                                                                                      \
-    X(SWEEP_MEMBER_AWAY)                                                                                                                   \
     X(SWEEP_LATE_STORE)                                                                                                                    \
     X(EVENTS_UNJUDGED)                                                                                                                     \
     X(EVENTS_TIME_STEP)                                                                                                                    \
@@ -63,7 +60,6 @@
     X(RECOVERY_TWO_LEADERS)                                                                                                                \
     X(GROUP_WRITE_LOST)                                                                                                                    \
     X(GROUP_SSD_VALUE_LOST)                                                                                                                \
-    X(GROUP_SSD_UNBROKEN)                                                                                                                  \
     X(GROUP_TWO_MAPS)                                                                                                                      \
     X(GROUP_OLD_MAP)                                                                                                                       \
     X(GROUP_STRAY_KEYS)                                                                                                                    \

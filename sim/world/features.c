@@ -1,5 +1,5 @@
 /* The features that a run uses, as a user would name them. A setting alone does not tell: runs with groups have their own clients, which
- * ignore most settings, and send TAG and FLUSHALL only if there is a second group to move keys to. */
+ * ignore most settings, and try most features only if there is a second group to move keys to. */
 #include "sim/world/swarm.h"
 
 void swarm_print_features(const struct swarm *s) {
@@ -16,18 +16,18 @@ void swarm_print_features(const struct swarm *s) {
         {"full-cache", s->caps},
         {"groups", s->groups > 1},
         {"voters", s->voters},
-        {"upgrade", plain && s->upgrade},
+        {"upgrade", (plain || moves) && s->upgrade},
         {"regions", s->regions > 1 && s->nodes > 1},
         {"slow-links", s->link_kbit && s->nodes > 1},
-        {"users", plain && s->users},
+        {"users", (plain || moves) && s->users},
         {"tags", plain ? s->tags : moves},
         {"revocations", !plain || s->revokes},
-        {"expiry-apps", plain && s->apps},
+        {"expiry-apps", (plain || moves) && s->apps},
         {"transactions", !plain || s->transactions || s->voters || s->apps},
-        {"jobs", plain && s->jobs},
-        {"tokens", plain && s->travels},
-        {"pubsub", plain && s->posts},
-        {"tracking", plain && s->caches},
+        {"jobs", (plain || moves) && s->jobs},
+        {"tokens", (plain || moves) && s->travels},
+        {"pubsub", (plain || moves) && s->posts},
+        {"tracking", (plain || moves) && s->caches},
         {"flushall", plain ? s->flushes : moves},
         {"crashes", s->crashes || s->crashes_all || s->ooms || s->blackouts},
         {"lost-disks", s->disks_lost},

@@ -423,6 +423,7 @@ static void pick_patches(uint64_t seed, struct swarm *s) {
     s->patches = rng_percent(&rng, 25) ? 10 + upto(&rng, 40) : 0;
 }
 
+#define DECIDED_BYTES 50000
 #define VOTERS_PERCENT 12 /* of the runs */
 
 /* A run with voters needs time for elections, and a network that lets some commands through. */
@@ -430,7 +431,7 @@ static void pick_voters(uint64_t seed, const struct swarm *given, struct swarm *
     static const int64_t counts[] = {1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5};
     struct rng rng;
     rng_seed(&rng, seed ^ 0x707e5);
-    bool votes = rng_percent(&rng, VOTERS_PERCENT) && given->nodes == SWARM_UNSET && !s->rooms && !s->caps;
+    bool votes = rng_percent(&rng, VOTERS_PERCENT) && given->nodes == SWARM_UNSET;
     s->voters = counts[rng_below(&rng, sizeof counts / sizeof *counts)];
     if (given->voters != SWARM_UNSET) s->voters = given->voters;
     else if (!votes) s->voters = 0;
@@ -443,6 +444,9 @@ static void pick_voters(uint64_t seed, const struct swarm *given, struct swarm *
     s->calm_ms = s->sundries = 0;
     if (!s->voters) return;
     s->nodes = s->voters + s->spares + maybe(&rng, 40, 2);
+    /* Decided keys are never evicted, so voters need room for them. */
+    if (s->rooms) s->larges = s->voters + s->spares, s->nodes += s->nodes == s->larges;
+    if (s->caps) s->caps += DECIDED_BYTES;
     s->pause_us = 20000 + upto(&rng, 60000);
     if (rng_percent(&rng, 80)) s->latency_us = 100 + upto(&rng, 20000);
     if (rng_percent(&rng, 50)) s->skew_ms = s->drift = 0;
@@ -453,10 +457,7 @@ static void pick_voters(uint64_t seed, const struct swarm *given, struct swarm *
     s->election_ms += (8 * (s->regions ? s->far_us : 0) + 4 * s->latency_us) / 1000;
 }
 
-/* The other judges need each reply at once, and FLUSHALL would wait for the leader. Decided keys need format level 2, and count towards
- * maxmemory. */
 static void expect_voters(struct swarm *s) {
-    s->flushes = s->upgrade = s->founds = s->rooms = s->caps = s->pages = 0;
     if (s->voters > s->nodes) s->voters = s->nodes;
     if (s->spares > s->nodes - s->voters) s->spares = s->nodes - s->voters;
     if (s->spares >= s->voters) s->spares = s->voters - 1;
@@ -481,8 +482,9 @@ static void pick_groups(uint64_t seed, int64_t groups, struct swarm *s) {
     bool is_mild = rng_percent(&rng, 80);
     for (size_t i = 0; is_mild && i < sizeof rates / sizeof *rates; i++) *rates[i] = (*rates[i] + 3) / 4;
     s->rooms = rng_percent(&rng, 12) ? 2000 + any_size(&rng, 13) : 0;
-    s->caps = s->dead = s->misfits = s->copies = s->rekeys = s->upgrade = s->founds = s->budget = s->voters = s->names = 0;
-    s->apps = s->lives = s->users = s->revokes = 0;
+    s->caps = !s->rooms && rng_percent(&rng, 12) ? 6000 + any_size(&rng, 13) : 0;
+    s->voters = groups > 1 && !s->rooms && !s->caps && rng_percent(&rng, 15) ? 3 : 0;
+    s->dead = s->misfits = s->copies = s->rekeys = s->founds = s->budget = s->names = s->lives = s->revokes = 0;
 }
 
 /* Without groups, the SSDs are those of nodes that evict, and may be small. With groups no key may be lost, so they have room for all. */
@@ -500,6 +502,7 @@ static void pick_ssds(uint64_t seed, const struct swarm *given, struct swarm *s)
 static void shape_measured(struct swarm *s) {
     shape_calm(s);
     s->ooms = s->jumps = s->skew_ms = s->drift = s->duplicates = s->reorders = s->stores = s->rooms = s->terms = s->plans = s->past = 0;
+    s->caps = s->voters = s->upgrade = s->users = 0;
     s->heartbeat_ms = s->calm_ms = 1000;
     s->gone_ms = INT64_C(86400000);
     s->log_bytes = s->piece_bytes = 1 << 22;
@@ -641,8 +644,8 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->regions < 2) out->link_kbit = 0;
     if (!out->link_kbit) out->floods = 0;
     if (out->groups > out->nodes) out->groups = out->nodes;
-    if (out->groups) out->voters = out->caps = out->misfits = out->copies = 0;
-    if (out->groups && out->ssds) out->rooms = 0;
+    if (out->groups) out->misfits = out->copies = 0;
+    if (out->groups && out->ssds) out->rooms = out->caps = 0;
     if (out->voters) expect_voters(out);
     if (out->caps) out->strands = 1;
     excuse(EXCUSE_USER_CHANGE_TORN, out->users && !out->rooms && (out->ooms || ((out->disks || out->voters) && (out->blackouts || out->rots))));
@@ -651,9 +654,9 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (!out->apps) out->fields = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
-    if (out->apps) out->upgrade = 0; /* the promises of lifetimes hold only for writes of the highest format level */
+    if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */
     if (out->rooms && !out->strands) keep_values(out);
-    if ((out->apps || (out->rooms && out->revokes)) && !out->lives) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
+    if ((out->apps || (out->rooms && out->revokes)) && !out->lives && !out->groups) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */
     if (!out->disks && !out->voters) out->power = out->fulls = out->rots = out->disk_fails = out->dying = out->holes = out->blackouts = out->disks_lost = 0;
     if (!out->stores) out->store_fails = out->store_outs = out->list_lag_ms = 0;
     if (!out->stores && !out->voters) out->disks_lost = 0;

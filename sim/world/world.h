@@ -120,7 +120,7 @@ struct world_ports {
     bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
-#define WORLD_PARTS 4
+#define WORLD_PARTS 7
 
 /* The nodes start at the addresses n0:1, n1:1 and so on. `swarm` is not copied and must outlive the world. Faults begin later, with
  * world_faults_begin. */
@@ -198,6 +198,7 @@ uint64_t world_ssd_rots(const struct world *w); /* so far */
 void world_rot_ssd(struct world *w, uint32_t index);
 void world_replace_ssd(struct world *w, uint32_t index, int64_t down_us); /* stops the node, which comes back with an empty one */
 void world_read_ssd(struct world *w, uint32_t index);                     /* all its values are to come back into memory */
+void world_scrub_ssd(struct world *w, uint32_t index);                    /* also those that are in memory are read again */
 void world_lose(struct world *w, uint32_t index, int64_t down_us);
 /* Asks all nodes to bring everything to the object store soon. world_is_flushed tells whether it is there. */
 void world_flush(struct world *w);

@@ -165,7 +165,7 @@ void node_throw_disk_away(struct sim_node *n) {
 
 struct disk_port world_disk(struct world *w, uint32_t index) { return disk_sim_port(w->nodes[index].disk); }
 
-bool disk_may_be_lost(struct sim_node *n) { return !n->world->swarm->voters || n->world->ports.may_lose(n->world->ports.arg, n->index); }
+bool disk_may_be_lost(struct sim_node *n) { return !n->world->swarm->voters || (n->world->ports.may_lose && n->world->ports.may_lose(n->world->ports.arg, n->index)); }
 
 void world_lose(struct world *w, uint32_t index, int64_t down_us) {
     struct sim_node *n = &w->nodes[index];

@@ -74,16 +74,20 @@ void ssd_throw_away(struct sim_node *n) {
 
 /* ------------------------------------------------------------------ running */
 
+static void spill_shard(struct node *node, uint32_t shard) {
+    if (!node_enter(node, shard)) return;
+    struct eviction how = room_eviction(node);
+    shard_spill_all(node->shards[shard], &how, node_now(node).wall_ms);
+    node_unlock(node, shard);
+}
+
 /* Keys of a run are few and small, so memory would seldom be short for them. */
 void ssd_spill_some(struct sim_node *n) {
     struct world *w = n->world;
     struct node *node = n->node;
     if (!node->tier || !(w->hostile || w->swarm->groups) || !rng_percent(&w->rare, (unsigned)w->swarm->ssd_spills)) return;
     uint32_t shard = (uint32_t)rng_below(&w->rare, node->shard_count);
-    if (!node_enter(node, shard)) return;
-    struct eviction how = room_eviction(node);
-    shard_spill_all(node->shards[shard], &how, node_now(node).wall_ms);
-    node_unlock(node, shard);
+    spill_shard(node, shard);
 }
 
 /* The janitor comes by some ten times a second. */
@@ -144,6 +148,16 @@ static void read_back(void *of) {
             shard_want(node->shards[s], hash, true);
         shard_unlock(node->shards[s]);
     }
+}
+
+static void spill_all(void *of) {
+    struct node *node = of;
+    for (uint32_t s = 0; s < node->shard_count; s++) spill_shard(node, s);
+}
+
+void world_scrub_ssd(struct world *w, uint32_t index) {
+    if (world_has_ssd(w, index)) world_enter(w, index, spill_all, w->nodes[index].node);
+    world_read_ssd(w, index);
 }
 
 void world_read_ssd(struct world *w, uint32_t index) {
