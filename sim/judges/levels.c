@@ -4,6 +4,7 @@
  * a restart with a sound disk. When all is well again, all nodes have the same level. */
 #include "sim/judges/run.h"
 
+#define SPREAD_US 10000000
 #define TRIES_EVERY 10 /* commands of clients */
 
 static unsigned level_of(struct run *r, uint32_t index) { return gossip_level(world_node(r->world, index)->gossip); }
@@ -35,7 +36,9 @@ void levels_act(struct run *r, int64_t op) {
 }
 
 void levels_finish(struct run *r) {
-    if (r->swarm.upgrade && world_node(r->world, 0) && level_of(r, 0) != LEVEL_HIGHEST) upgrade(r);
+    if (!world_node(r->world, 0) || !r->swarm.upgrade || level_of(r, 0) != LEVEL_FIRST) return;
+    upgrade(r);
+    if (level_of(r, 0) != LEVEL_FIRST) world_run(r->world, world_now_us(r->world) + SPREAD_US);
 }
 
 void levels_restarted(struct run *r, uint32_t index) {
