@@ -58,6 +58,7 @@ struct decided {
             int64_t next_us;
         } sundries;
     } nodes[WORLD_NODES_MAX];
+    uint64_t most_bytes; /* that decided keys have taken on any voter */
     struct entity *in_use[ENTITY_KINDS];
     struct entity entities[ENTITIES_MAX];
     unsigned entity_count;

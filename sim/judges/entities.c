@@ -175,6 +175,7 @@ static bool says_not_run(struct bytes reply) {
 
 /* The client's node or the leader may be full of keys that it cannot evict. */
 static bool may_be_full(const struct run *r, uint32_t index) {
+    if (r->swarm.caps && r->decided->most_bytes > (uint64_t)r->swarm.caps * 3 / 4) return true;
     return swarm_limit(&r->swarm, index) && (r->swarm.rooms || swarm_is_volatile(&r->swarm));
 }
 

@@ -4,7 +4,7 @@
  * a restart with a sound disk. When all is well again, all nodes have the same level. */
 #include "sim/judges/run.h"
 
-#define SPREAD_US 10000000
+#define SPREAD_BEATS 5 /* a new level travels with the tables of members */
 #define TRIES_EVERY 10 /* commands of clients */
 
 static unsigned level_of(struct run *r, uint32_t index) { return gossip_level(world_node(r->world, index)->gossip); }
@@ -38,7 +38,6 @@ void levels_act(struct run *r, int64_t op) {
 void levels_finish(struct run *r) {
     if (!world_node(r->world, 0) || !r->swarm.upgrade || level_of(r, 0) != LEVEL_FIRST) return;
     upgrade(r);
-    if (level_of(r, 0) != LEVEL_FIRST) world_run(r->world, world_now_us(r->world) + SPREAD_US);
 }
 
 void levels_restarted(struct run *r, uint32_t index) {
@@ -50,6 +49,7 @@ void levels_restarted(struct run *r, uint32_t index) {
 
 void levels_agree(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world) && !r->failed; i++) {
+        if (level_of(r, i) != level_of(r, 0)) world_run(r->world, world_now_us(r->world) + SPREAD_BEATS * r->swarm.heartbeat_ms * 1000);
         look(r, i);
         if (level_of(r, i) != level_of(r, 0)) run_fail(r, i, "has another format level than node 0");
     }
