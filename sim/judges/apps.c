@@ -302,16 +302,22 @@ static bool sweep_waits(struct run *r, struct sweep_wait *sweep, uint32_t s, int
     return false;
 }
 
+/* A forgotten member counts until its stream in the store is closed, and streams are closed one by one. */
+static bool closes_streams(struct run *r, uint32_t index) {
+    enum expired_wait wait = gossip_expired_wait(world_node(r->world, index)->gossip);
+    return r->swarm.stores && r->swarm.dead && wait != EXPIRED_WAIT_BRIEFLY && wait != EXPIRED_WAIT_FOR_NOBODY;
+}
+
 static bool all_hear_all(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
-        if (!hears_all_members(r, i)) return false;
+        if (!hears_all_members(r, i) || closes_streams(r, i)) return false;
     return !waits_for_the_dead(r);
 }
 
 /* A member that is down may have extended any key, so the operator first forgets those that will not come back. */
 static void await_members(struct run *r) {
     for (int seconds = 0; !all_hear_all(r) && !r->failed; seconds++) {
-        if (seconds == 60) run_fail(r, 0, "some member is neither heard nor forgotten, although all is well");
+        if (seconds == 60 + r->swarm.dead) run_fail(r, 0, "some member is neither heard nor forgotten, although all is well");
         forget_the_dead(r);
         world_run(r->world, world_now_us(r->world) + 1000000);
     }

@@ -1,5 +1,5 @@
 /* Counts the cases that a judge lets pass although a user would call them wrong. Each has a row in test/hunt/excuses.md, where
- * JOB_LOST is job-lost. */
+ * BIT_FLIP is bit-flip. */
 #ifndef ANNEAL_SIM_EXCUSES_H
 #define ANNEAL_SIM_EXCUSES_H
 
