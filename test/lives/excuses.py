@@ -5,7 +5,7 @@ NAMES = (
     'clock-slack', 'write-lost-with-its-node', 'write-lost-after-leave', 'write-lost-with-any-node',
     'stale-read-after-move', 'stale-read-after-rerouting',
     'limiter-without-expiry', 'job-lost-with-its-take', 'miss-during-outage', 'miss-after-wait',
-    'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated',
+    'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'evicted-everywhere',
     'hot-key-evicted-in-burst', 'hot-key-evicted-in-partition', 'hot-key-evicted-at-random',
     'cache-empty-under-overload', 'expiry-before-upgrade',
     # Requests, and what operators meet.

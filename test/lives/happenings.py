@@ -6,8 +6,10 @@ import signal
 import threading
 import time
 
+from apps.ballast import COUNTER_S
 from apps.sessions import TTL_S
 from guests import Guest
+from limits import Outage
 from nodes import info, until
 
 LONG_S = TTL_S + 6.5  # an absent node has seen sessions expire, and has had 5 s to act on it
@@ -159,6 +161,21 @@ def large_nodes_restart_in_turn(life, rng):
         node.stop()
         node.start()
         until(life.patience_s, node.is_ready, lambda: f'{node.name} does not get ready')
+
+
+def counters_outgrow_small_nodes(life, rng):
+    """No write may get OOM. A node that deletes keys of large nodes for that must count them."""
+    def deleted():
+        return sum(int(info(node).get('evicted_keys_everywhere', 0)) for node in life.nodes)
+
+    ballast, before, began = life.applications['ballast'], deleted(), time.monotonic()
+    ballast.has_many_counters = True
+    life.go_on(rng.uniform(0.5, 1) * COUNTER_S)
+    ballast.has_many_counters = False
+    life.go_on(COUNTER_S + 2)
+    life.sync()
+    if deleted() > before:
+        life.outages.append(Outage('outgrown', [], began))
 
 
 def freeze(life, rng):

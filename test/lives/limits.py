@@ -13,6 +13,7 @@ RECOVERY_S = 2  # a node remembers for a while that it asked for a value in vain
 
 class Outage:
     """Some nodes are away. `how`: stop, kill, wipe, damage, freeze or cut. `ended`: when all nodes had all writes again.
+    With `how` outgrown no node is away, and a small one has had no room for the names of all keys.
 
     `divides_users`: both sides of a cut have users. `logged`: the node that is away keeps a log."""
 
@@ -70,6 +71,8 @@ class Limits:
         """The excuse by which an outage may cost the key of a write, or None. `spread` is the moment by which all nodes had the write."""
         if write.sent > outage.ended:
             return None
+        if outage.how == 'outgrown':
+            return 'evicted-everywhere'
         is_in_log = outage.logged and (outage.how == 'stop' or (outage.how == 'kill' and spread + LOGGED_S <= outage.began))
         if outage.how in ('stop', 'kill', 'wipe') and not is_in_log and any(outage.away == self.large & group for group in self.groups):
             return 'lost-with-large-node'

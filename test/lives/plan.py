@@ -63,6 +63,8 @@ class Plan:
             self.draw_roomy_ssds()
         elif any(self.ssds):
             self.happenings += self.draw('SSD fault', [], [ssds.files_removed], [ssds.files_damaged])
+        if any(self.limits) and not all(self.limits):
+            self.happenings += [happenings.counters_outgrow_small_nodes] * self.draw('outgrown', 0, 1)
         if not is_old:
             self.happenings += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
         self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE

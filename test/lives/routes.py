@@ -74,7 +74,7 @@ class GroupedHistory(History):
         if not is_grouped(op.start) or not outages:
             return False
         if not op.refused:  # a node that stops tells which commands have not run
-            return any(outage.how not in ('stop', 'damage') for outage in outages)
+            return any(outage.how in ('kill', 'wipe', 'freeze', 'cut') for outage in outages)
         everybody, hidden = set().union(*self.members.values()), set()
         for outage in outages:
             hidden |= everybody - outage.away if outage.how in ('cut', 'freeze') and op.start.node in outage.away else outage.away

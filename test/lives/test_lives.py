@@ -700,6 +700,7 @@ def test_a_basket_has_the_changes_of_both_sides(tale, kinds, fields, faults):
     (ALL_SMALL, [], 'script', ABSENT, 'evicted-without-large-node'),
     (ALL_SMALL, [Outage('cut', 'a', 8, 10)], 'plain', ABSENT, 'evicted-without-large-node'),
     (ONE_LARGE, [Outage('cut', 'a', 8, 10)], 'plain', ABSENT, 'miss-during-outage'),
+    (ONE_LARGE, [Outage('outgrown', '', 5, 8)], 'script', ABSENT, 'evicted-everywhere'),
     (ONE_LARGE, [Outage('wipe', 'a', 5, 8)], 'script', ABSENT, 'lost-with-large-node'),
     (TWO_LARGE, [Outage('cut', 'b', 0, 3)], 'script', ABSENT, 'evicted-while-stranded'),
     (TWO_LARGE, [Outage('kill', 'a', 2, 3)], 'script', ABSENT, 'evicted-before-replicated')])

@@ -1,6 +1,7 @@
 """Ballast keeps the cache full: counters and pages that are written in bulk, in several databases, and never read.
 
-Each has a new name. Counters come more slowly beside SSDs, groups or larger nodes, where each costs more CPU time."""
+Each has a new name. Counters come more slowly beside SSDs, groups or larger nodes, where each costs more CPU time.
+In front of a large node they expire, since a small node needs room for the names of all keys, or else deletes the oldest ones."""
 import collections
 import re
 
@@ -10,7 +11,7 @@ from history import FOR_EVER
 DATABASES = (0, 1, 5)
 LOAD_EVERY_S, MEASURE_EVERY_S = 0.1, 0.5
 COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
-BEYOND_LIFE_S = 3600
+BEYOND_LIFE_S, COUNTER_S, PAGE_S = 3600, 10, 60
 FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
 REFILL_S = 4  # ballast fills half of a small node in this time
 LASTING = 20  # measurements in a row
@@ -47,17 +48,20 @@ class Ballast(Application):
     promises = ('a full node stays full',)
 
     def begin(self):
-        self.page = self.rng.randbytes(PAGE_BYTES)
+        self.page, self.has_many_counters = self.rng.randbytes(PAGE_BYTES), self.plan.has_many_counters
         self.agenda.every(LOAD_EVERY_S, self.load)
         self.agenda.on_each_node(MEASURE_EVERY_S, self.measure)
 
     def load(self, client, n):
-        counters, pages = (300, 4) if self.plan.has_many_counters else (10, 10)
+        counters, pages = (300, 4) if self.has_many_counters else (10, 10)
         turn, db = divmod(n, len(DATABASES))
         name = f'ballast:{{{turn}}}' if self.plan.has_groups else f'ballast:{turn}'
-        expiry = ['EX', BEYOND_LIFE_S] * (turn % 2 or self.plan.is_volatile)
+        has_large = not all(self.plan.limits)
+        counter_s, page_s = (COUNTER_S, PAGE_S) if has_large else (BEYOND_LIFE_S, BEYOND_LIFE_S)
+        all_expire = has_large or self.plan.is_volatile
+        expiry = ['EX', page_s] * (turn % 2 or all_expire)
         commands = [['INCR', f'{name}:counter:{i}'] for i in range(counters)]
-        commands += [['EXPIRE', key, BEYOND_LIFE_S] for _, key in commands] * self.plan.is_volatile
+        commands += [['EXPIRE', key, counter_s] for _, key in commands] * all_expire
         commands += [['SET', f'{name}:page:{i}', self.page, *expiry] for i in range(pages)]
         client.ask('load', 'ballast:load', commands, lambda *_: 'OK', counters * COUNTER_BYTES + pages * PAGE_BYTES, db=DATABASES[db])
 
