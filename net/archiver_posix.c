@@ -181,6 +181,7 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     if (strcmp(cluster, CLUSTER_NAME_DEFAULT) != 0) config.cluster = cluster;
     config.place = (char *)r->place.data;
     config.unconditional = config_bool(host->config, OPTION_OBJECT_STORE_UNCONDITIONAL);
+    config.awaits_listing = true;
     config.idle_us = idle_us(host->config);
     config.threads = host->node->threads;
     config.changing = node_reads_shard;

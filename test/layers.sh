@@ -30,7 +30,7 @@ persist/decided: core lattice/ persist persist/disk persist/store persist/archiv
 persist/rdb: core lattice/
 persist/inspect: core lattice/ persist/
 
-net/tier: core lattice/ gossip/ persist/ net/node.h
+net/tier: core lattice/ gossip/ persist/ net/node.h net/room_loading.h
 net/users: core
 net/script: core lattice/ net/reply.h
 net/voters: core lattice/ gossip/ persist/disk persist/decided net/options.h

@@ -207,6 +207,7 @@ void archive_free(struct archive *a) {
     creation_fini(&a->idle.creation);
     creation_fini(&a->stream.creation);
     fetch_fini(&a->stream.fetch);
+    listing_fini(&a->stream.own);
     stream_drop_waiting(a);
     archive_free_vectors(a, a->stream.imaged);
     buf_fini(&a->stream.body);
@@ -268,7 +269,8 @@ void archive_reset(struct archive *a, struct replica_id self) {
 
 uint64_t archive_stored(struct archive *a, uint32_t shard) {
     if (archive_phase(a) == ARCHIVE_STOPPED) return UINT64_MAX;
-    return atomic_load(&a->reset) ? 0 : atomic_load_explicit(&a->stream.stored[shard], memory_order_relaxed);
+    uint64_t stored = atomic_load(&a->reset) ? 0 : atomic_load(&a->stream.stored[shard]);
+    return atomic_load(&a->stream.unlisted_us) ? 0 : stored;
 }
 
 bool archive_owes(struct archive *a) {
@@ -324,6 +326,7 @@ void archive_status(struct archive *a, int64_t now_us, struct archive_status *ou
     out->shards_behind = owed > wanted ? owed : wanted;
     out->buffer_bytes = atomic_load(&a->buffer_bytes);
     int64_t since_us = out_us ? out_us : dirty_us, lacked_us = atomic_load(&a->wanted.own_us);
+    if (!lacked_us) lacked_us = atomic_load(&a->stream.unlisted_us);
     if (lacked_us && (!since_us || lacked_us < since_us)) since_us = lacked_us;
     bool waits = since_us || atomic_load(&a->any_dirty) || atomic_load(&a->stream.any_owed);
     if (waits) out->behind_us = since_us && now_us > since_us ? now_us - since_us : 1;

@@ -66,6 +66,7 @@ struct archive_config {
     const char *place;
     /* The operator guarantees that two nodes never create the same object, so the store needs no conditional writes. */
     bool unconditional;
+    bool awaits_listing; /* writes count as stored only once a list shows their stream, since a restore finds it by that */
     struct archive_settings settings; /* initial values; see archive_set */
     uint64_t segment_bytes; /* a segment ends when it is larger than this */
     uint64_t waiting_bytes; /* most bytes of own writes that wait for the store; beyond that, images of whole shards are sent */

@@ -222,6 +222,10 @@ struct stream {
     bool closed;     /* other nodes have closed our stream */
     struct fetch fetch;
     struct creation creation;
+    struct listing own;          /* see awaits_listing */
+    bool lists;
+    int64_t list_at_us;
+    _Atomic int64_t unlisted_us; /* since when the first segment is stored and no list has shown the stream; 0: that is not so */
     struct buf body;            /* body of the segment that is being built; keeps its memory for the next one */
     uint64_t *sending;        /* by shard: own writes up to here are in the segment that is being uploaded */
     _Atomic uint64_t *stored; /* by shard: own writes up to here are stored */

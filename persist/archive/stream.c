@@ -12,7 +12,9 @@
 #include "lattice/cache/lacked.h"
 #include "persist/archive/state.h"
 
+#define LIST_LAG_US 60000000
 #define RELIEVE_US 100000
+#define LIST_AGAIN_US 1000000
 #define TELL_US 60000000
 #define LAST_BYTES_MAX 65536u /* a larger last segment is followed by an empty one, so that it can be deleted */
 
@@ -29,7 +31,7 @@ size_t stream_waiting_bytes(struct archive *a) {
 
 bool stream_is_idle(struct archive *a) {
     return !a->stream.in_flight && !a->stream.closed && !atomic_load(&a->stream.any_owed) && !atomic_load(&a->any_dirty) && !stream_waiting_bytes(a) &&
-           !atomic_load(&a->wanted.own_us);
+           !atomic_load(&a->wanted.own_us) && !atomic_load(&a->stream.unlisted_us);
 }
 
 static void owe(struct stream *s, uint32_t shard) {
@@ -393,6 +395,8 @@ static bool has_arrived(struct archive *a) {
         fetch_get(a, &s->fetch, &a->config.store, s->creation.key, 0, 0, OBJECT_HEAD_BYTES_MAX);
         return false;
     } else if (!s->stale) {
+        if (a->config.awaits_listing && s->number == 1) atomic_store(&s->unlisted_us, a->now.mono_us | 1);
+        a->progress = true;
         for (uint32_t i = 0; i < a->config.shard_count; i++) atomic_store(&s->stored[i], s->sending[i]);
         archive_count(a, segments, 1);
         archive_count(a, segment_bytes, s->creation.object.len);
@@ -412,9 +416,27 @@ static void tell_overflow(struct archive *a) {
     if (a->config.note) a->config.note(a->config.arg, "more writes wait than fit into memory: the store will catch up by whole shards");
 }
 
+static void await_listing(struct archive *a) {
+    struct stream *s = &a->stream;
+    char first[LAYOUT_KEY_BYTES];
+    if (!atomic_load(&s->unlisted_us) || a->now.mono_us < s->list_at_us) return;
+    layout_segment_key(first, a->config.self, 0);
+    if (!s->lists) listing_begin_row(a, &s->own, &a->config.store, first, false);
+    if ((s->lists = !listing_over(a, &s->own))) return;
+    int64_t waited_us = a->now.mono_us - atomic_load(&s->unlisted_us);
+    if (s->own.count && layout_same_row(s->own.keys->key, first)) atomic_store(&s->unlisted_us, 0);
+    else s->list_at_us = a->now.mono_us + LIST_AGAIN_US;
+    if (!s->own.count && waited_us > LIST_LAG_US) { /* the store may have been emptied */
+        s->force_next = true;
+        s->list_at_us += LIST_LAG_US;
+    }
+    listing_fini(&s->own);
+}
+
 void stream_step(struct archive *a) {
     struct stream *s = &a->stream;
     tell_overflow(a);
+    await_listing(a);
     if ((s->in_flight && !has_arrived(a)) || s->closed || !claim_is_fresh(a) || !is_due(a)) return;
     int64_t interval_us = atomic_load(&a->segment_us);
     bool more = send_segment(a) || may_send_owed(a) || s->creation.object.len >= archive_segment_bytes(a);

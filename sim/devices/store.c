@@ -109,6 +109,17 @@ bool bucket_sim_rot(struct bucket_sim *b) {
     return false;
 }
 
+bool bucket_sim_object(const struct bucket_sim *b, size_t index, struct bytes *body) {
+    if (index < b->count) *body = buf_bytes(&b->objects[index].body);
+    return index < b->count;
+}
+
+bool bucket_sim_has_late_writes(const struct bucket_sim *b) {
+    for (const struct call *c = b->calls; c; c = c->next)
+        if (!c->client && c->work_us != NEVER) return true;
+    return false;
+}
+
 void bucket_sim_stats(const struct bucket_sim *b, struct bucket_stats *out) {
     *out = b->stats;
     out->objects = b->count;

@@ -83,6 +83,8 @@ int64_t bucket_sim_next_us(const struct bucket_sim *bucket);
 void bucket_sim_faults(struct bucket_sim *bucket, const struct bucket_faults *faults);
 /* Flips a bit in a random object. False: all objects are empty. */
 bool bucket_sim_rot(struct bucket_sim *bucket);
+bool bucket_sim_object(const struct bucket_sim *bucket, size_t index, struct bytes *body); /* false: there are no more */
+bool bucket_sim_has_late_writes(const struct bucket_sim *bucket); /* that will be carried out, though no client waits for them */
 void bucket_sim_stats(const struct bucket_sim *bucket, struct bucket_stats *out);
 
 /* Opens a client. Only requests_max, deadline_ms, ready and ready_arg of the settings are used. */

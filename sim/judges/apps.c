@@ -246,62 +246,6 @@ static void check_swept(struct run *r, uint32_t index, uint32_t s) {
     shard_unlock(shard);
 }
 
-/* The wait for expired keys to go. The last writes of a dead process may come from the object store after all nodes agreed, with keys
- * that expired long ago. Members cannot confirm the end of a key before one of them has it, so the wait of that shard begins again. */
-struct sweep_wait {
-    struct replica_id dead[ORIGINS_MAX]; /* the processes that had ended when the wait began */
-    uint32_t dead_count;
-    struct shard_wait {
-        uint64_t dead_writes; /* that have reached any node */
-        int64_t due_us;       /* since the wait began */
-        bool judged;
-    } shards[];
-};
-
-static bool is_running(struct run *r, struct replica_id id) {
-    for (uint32_t i = 0; i < world_node_count(r->world); i++)
-        if (world_node(r->world, i) && replica_id_compare(self_of(world_node(r->world, i)), id) == 0) return true;
-    return false;
-}
-
-static uint64_t dead_writes_in(struct run *r, const struct sweep_wait *sweep, uint32_t shard) {
-    uint64_t sum = 0;
-    for (uint32_t d = 0; d < sweep->dead_count; d++) {
-        uint64_t most = 0;
-        for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-            uint64_t has = world_node(r->world, i) ? applied_of(world_node(r->world, i), shard, sweep->dead[d]) : 0;
-            if (has > most) most = has;
-        }
-        sum += most;
-    }
-    return sum;
-}
-
-static struct sweep_wait *sweep_wait_new(struct run *r) {
-    struct sweep_wait *sweep = mem_zero(1, sizeof *sweep + (size_t)r->swarm.shards * sizeof *sweep->shards);
-    for (uint32_t i = 0; i < r->issued_count && r->swarm.stores; i++)
-        if (!is_running(r, r->issued[i].id)) sweep->dead[sweep->dead_count++] = r->issued[i].id;
-    for (uint32_t s = 0; s < r->swarm.shards; s++)
-        sweep->shards[s] = (struct shard_wait){.dead_writes = dead_writes_in(r, sweep, s), .due_us = sweep_ms(r) * 1000};
-    return sweep;
-}
-
-/* Judges the shard on all nodes once its wait is over. Returns true while it still waits. */
-static bool sweep_waits(struct run *r, struct sweep_wait *sweep, uint32_t s, int64_t waited_us) {
-    struct shard_wait *shard = &sweep->shards[s];
-    if (shard->judged) return false;
-    uint64_t dead_writes = dead_writes_in(r, sweep, s);
-    if (excuse(EXCUSE_SWEEP_LATE_STORE, dead_writes > shard->dead_writes)) {
-        shard->dead_writes = dead_writes;
-        shard->due_us = waited_us + sweep_ms(r) * 1000;
-    }
-    if (waited_us < shard->due_us) return true;
-    for (uint32_t i = 0; i < world_node_count(r->world) && !r->failed; i++)
-        if (world_node(r->world, i)) check_swept(r, i, s);
-    shard->judged = true;
-    return false;
-}
-
 /* A forgotten member counts until its stream in the store is closed, and streams are closed one by one. */
 static bool closes_streams(struct run *r, uint32_t index) {
     enum expired_wait wait = gossip_expired_wait(world_node(r->world, index)->gossip);
@@ -325,16 +269,13 @@ static void await_members(struct run *r) {
 
 void apps_settle(struct run *r) {
     await_members(r);
-    struct sweep_wait *sweep = sweep_wait_new(r);
-    bool waits = true;
-    for (int64_t us = 0; waits && !r->failed; us += TICK_US) {
+    for (int64_t us = 0; us < sweep_ms(r) * 1000 && !r->failed; us += TICK_US) {
         apps_tick(r);
         world_run(r->world, world_now_us(r->world) + TICK_US);
-        waits = false;
-        for (uint32_t s = 0; s < r->swarm.shards; s++) waits = sweep_waits(r, sweep, s, us + TICK_US) || waits;
     }
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        for (uint32_t s = 0; s < r->swarm.shards && world_node(r->world, i) && !r->failed; s++) check_swept(r, i, s);
     if (!r->failed) r->app_counts.swept += world_node_count(r->world);
-    mem_free(sweep);
 }
 
 void apps_judge(struct run *r) {

@@ -8,6 +8,7 @@
 #include "sim/judges/far_values.h"
 #include "sim/judges/retired.h"
 #include "sim/judges/run.h"
+#include "sim/judges/streams.h"
 
 #define TAILS_US INT64_C(40000000) /* other nodes need this time to store the last writes of dead ones */
 #define SETTLE_US INT64_C(120000000)
@@ -364,7 +365,7 @@ static bool all_agree(struct run *r) {
         if (gossip_digest(node->gossip, -1) != first || llabs(ahead_ms(r, i)) > same_time_ms(r) || !knows_all(r, node)) return false;
         if (r->swarm.stores && !stored_is_here(r, node)) return false;
     }
-    return true;
+    return !r->swarm.stores || streams_are_read(r, 0);
 }
 
 static void explain_shards(struct run *r, uint32_t index) {
@@ -550,8 +551,7 @@ static void remember(struct run *r, struct was *was) {
     }
 }
 
-/* The shard must have exactly the writes that it had, with the same content. The content is only compared in runs without expiries, because
- * keys may have expired meanwhile. */
+/* The shard must have exactly the writes that it had, with the same content. */
 static void compare(struct run *r, const struct was *was, uint32_t shard) {
     const struct node *node = world_node(r->world, 0);
     struct model_seen seen[ORIGINS_MAX];
@@ -566,7 +566,7 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
     if (now > before) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
-    if (now == before && gossip_digest(node->gossip, shard) != was->digest && !excuse(EXCUSE_RESTORE_DIFFERS, r->swarm.expiries))
+    if (now == before && gossip_digest(node->gossip, shard) != was->digest)
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);
 }
 

@@ -20,7 +20,6 @@ struct promise {
     struct replica_id id;
     /* By shard: the replica's last mutation that must come back if only the process stops, and if the machine does. */
     uint64_t *process, *machine;
-    int64_t since_us; /* for the object store: when the first mutation was stored */
 };
 
 /* ------------------------------------------------------------------- wholes */
@@ -224,7 +223,6 @@ void stored_promised(struct run *r, uint32_t index) {
     struct promise *p = stored_of(&r->stored, self_of(node), node->shard_count);
     for (uint32_t s = 0; s < node->shard_count; s++) {
         p->process[s] = shard_own(node->shards[s]);
-        if (p->process[s] && !p->since_us) p->since_us = world_now_us(r->world);
     }
 }
 
@@ -233,7 +231,6 @@ void stored_due(struct run *r, uint32_t index) {
     stored_fini(&r->due[index]);
     for (uint32_t i = 0; i < r->stored.count; i++) {
         const struct promise *p = &r->stored.list[i];
-        if (excuse(EXCUSE_STORE_LISTS_LATE, world_now_us(r->world) - p->since_us < r->swarm.list_lag_ms * 1000)) continue; /* a late list may not show this stream yet */
         memcpy(stored_of(&r->due[index], p->id, shards)->process, p->process, shards * sizeof(uint64_t));
     }
 }

@@ -17,8 +17,6 @@
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \
     X(LOG_DISCARDED)                                                                                                                       \
-    X(STORE_LISTS_LATE)                                                                                                                    \
-    X(RESTORE_DIFFERS)                                                                                                                     \
     X(LEVEL_FALLS)                                                                                                                         \
     X(GONE_FOR_NEWCOMER)                                                                                                                   \
     X(GONE_FOR_MEMORY)                                                                                                                     \
@@ -48,7 +46,6 @@
     X(SET_LOST_TO_DELETED)                                                                                                                 \
     X(FIELD_BACK)                                                                                                                          \
     X(FIELD_OUTLIVES)                                                                                                                      \
-    X(SWEEP_LATE_STORE)                                                                                                                    \
     X(EVENTS_UNJUDGED)                                                                                                                     \
     X(EVENTS_TIME_STEP)                                                                                                                    \
     X(REVOKE_WRONG_CLOCK)                                                                                                                  \

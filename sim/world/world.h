@@ -203,6 +203,7 @@ void world_lose(struct world *w, uint32_t index, int64_t down_us);
 /* Asks all nodes to bring everything to the object store soon. world_is_flushed tells whether it is there. */
 void world_flush(struct world *w);
 bool world_is_flushed(struct world *w);
+const struct bucket_sim *world_bucket(const struct world *w, uint32_t index);
 bool world_has_stored(struct world *w, uint32_t index); /* all that this node has written */
 
 void world_stats(const struct world *w, struct world_stats *out);

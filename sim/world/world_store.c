@@ -16,6 +16,8 @@ static void note(void *arg, const char *text) {
 
 struct bucket_sim *bucket_of(const struct sim_node *n) { return n->world->buckets[swarm_group(n->world->swarm, n->index)]; }
 
+const struct bucket_sim *world_bucket(const struct world *w, uint32_t index) { return bucket_of(&w->nodes[index]); }
+
 void world_store_open(struct world *w, uint64_t seed) {
     for (uint32_t i = 0; w->swarm->stores && (!i || i < w->swarm->groups); i++) w->buckets[i] = bucket_sim_new(seed + i);
 }
@@ -101,6 +103,8 @@ void node_open_archive(struct sim_node *n) {
         config.series_us = 5000000;
         config.poll_us = 2000000;
     }
+    config.awaits_listing = true;
+    config.settings.memory_bytes = (uint64_t)swarm_limit(s, n->index);
     config.idle_us = 12 * config.poll_us;
     config.settings.rewrite_bytes_min = (uint64_t)s->rewrite_bytes;
     keyring_cluster(&config.keys, bytes_str("sim"), config.shard_count);

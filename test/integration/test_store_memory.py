@@ -1,0 +1,167 @@
+"""The bound of memory while a node loads, and beside a store that is away; and the store beside an SSD that hangs."""
+import os
+import random
+import re
+import subprocess
+
+import pytest
+
+from made_up_aws import Aws
+from servers import CLOCK, Cluster, connected
+from stores import checkpointed, connect, flushed, on_directory, store_info, until, wipe
+
+pytestmark = pytest.mark.long
+
+MB = 1 << 20
+LIMIT = 16 * MB
+PAGE = 20000
+PAGES = 5 * LIMIT // PAGE
+CACHE = ["--maxmemory", str(LIMIT), "--maxmemory-policy", "allkeys-lru"]
+OPTIONS = ["--threads", "2", "--evicted-reads-ms", "60000", "--evicted-writes-ms", "60000", "--auto-aof-rewrite-percentage", "0"]
+LOG = ["--appendonly", "yes", "--appendfsync", "no"]
+COUNT = "for i = 1, 1000 do local k = ARGV[1] .. ':' .. i redis.call('INCR', k) redis.call('DEL', k) end"
+
+
+def page(n):
+    return random.Random(n).randbytes(PAGE)
+
+
+def write_pages(client, numbers=range(PAGES)):
+    for n in numbers:
+        assert client.set(f"page:{n}", page(n))
+
+
+def assert_has_pages(client, numbers=range(PAGES)):
+    assert [n for n in numbers if client.get(f"page:{n}") != page(n)] == []
+
+
+def assert_within_bound(client):
+    with open(f"/proc/{client.info('server')['process_id']}/status") as status:
+        peak = int(re.findall(r"VmHWM:\s*(\d+)", status.read())[0]) << 10
+    print(f"the peak is {peak / MB:.1f} MB")
+    if not os.environ.get("SAN"):
+        assert peak <= 1.25 * LIMIT + 32 * MB
+
+
+def restarted(cluster, i, *options):
+    cluster.nodes[i].kill()
+    cluster.start(i, *options)
+    return connect(cluster, i)
+
+
+def restored(cluster, i, *options):
+    for node in cluster.nodes:
+        node.kill()
+    wipe(cluster, i)
+    cluster.start(i, *options)
+    return connect(cluster, i)
+
+
+@pytest.mark.parametrize("other", [[], CACHE], ids=["before a large node", "all small"])
+def test_a_cache_takes_writes_while_its_store_is_away_and_the_store_catches_up(other, monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    store = ["--object-store", "s3://b/p", "--object-store-access-key-id", "id", "--object-store-secret-access-key", "secret-key"]
+    with Aws() as aws, Cluster(2, *OPTIONS, *store, "--object-store-endpoint", aws.url, own={0: CACHE, 1: other}) as cluster:
+        small, peer = clients = [connect(cluster, i) for i in range(2)]
+        connected(clients)
+        with aws.lock:  # no request is answered
+            write_pages(small)
+            assert small.wait(1, 60000) == 1
+            assert store_info(small)["shards_behind"] > 0
+            assert 0 < store_info(small)["buffer_bytes"] <= 6 * MB + LIMIT // 16
+            until("the log says so", lambda: "will catch up" in cluster.nodes[0].output())
+        flushed(small, peer)
+        assert_within_bound(small)
+        kept = [int(key.split(b":")[1]) for key in peer.keys()]
+        assert len(kept) == PAGES or (other and kept)
+        cluster.own[1] = []
+        assert_has_pages(restored(cluster, 1), kept)
+
+
+@pytest.mark.parametrize("source", ["segments", "checkpoint"])
+def test_a_small_node_starts_from_a_large_store(tmp_path, source):
+    with Cluster(2, *OPTIONS, *on_directory(tmp_path, 5000), own={0: CACHE}) as cluster:
+        large = connect(cluster, 1)
+        cluster.nodes[0].kill()
+        write_pages(large)
+        checkpointed(large) if source == "checkpoint" else flushed(large)
+        cluster.start(0, "--join-patience-ms", "60000")
+        small = connect(cluster, 0)
+        assert_within_bound(small)
+        assert_has_pages(small, range(0, PAGES, 10))
+
+
+def test_a_store_that_fits_comes_back_whole_although_deletes_are_read_late(tmp_path):
+    ids = {i: ["--node-id", f"{i + 1:016}"] for i in range(2)}
+    with Cluster(2, *OPTIONS, *on_directory(tmp_path), own=ids) as cluster:
+        writer, deleter = clients = [connect(cluster, i) for i in range(2)]
+        connected(clients)
+        write_pages(writer)
+        assert writer.wait(1, 60000) == 1
+        flushed(writer)
+        deleter.delete(*(f"page:{n}" for n in range(PAGES) if n % 8))
+        flushed(deleter)
+        cluster.own[0] = CACHE
+        small = restored(cluster, 0)
+        assert small.dbsize() == len(range(0, PAGES, 8))
+        assert_within_bound(small)
+
+
+def test_a_small_node_loads_a_long_log_and_keeps_the_writes_that_only_it_has():
+    with Cluster(2, *OPTIONS, own={0: CACHE + LOG}) as cluster:
+        small, _ = clients = [connect(cluster, i) for i in range(2)]
+        connected(clients)
+        write_pages(small)
+        assert small.wait(1, 60000) == 1
+        cluster.nodes[1].kill()
+        write_pages(small, range(PAGES, PAGES + 50))
+        newest = [key for key in small.keys() if int(key.split(b":")[1]) >= PAGES]
+        small = restarted(cluster, 0)
+        assert_within_bound(small)
+        assert newest and set(newest) <= set(small.keys())
+
+
+@pytest.mark.parametrize("source", ["checkpoint", "rdb"])
+def test_a_cache_loads_a_file_that_is_larger_than_its_limit(source):
+    with Cluster(1, *OPTIONS) as cluster:
+        client = connect(cluster, 0)
+        write_pages(client)
+        if source == "rdb":
+            subprocess.run(["redis-cli", "-p", str(cluster.ports[0]), "--rdb", f"{cluster.nodes[0].dir}/dump.rdb"], check=True, timeout=60)
+        else:
+            client.save()
+        client = restarted(cluster, 0, *CACHE)
+        assert_within_bound(client)
+        assert client.dbsize() > LIMIT // PAGE // 2
+
+
+def test_a_log_of_short_lived_counters_costs_a_lone_cache_no_keys():
+    with Cluster(1, *OPTIONS, *CACHE, *LOG) as cluster:
+        client = connect(cluster, 0)
+        write_pages(client, range(100))
+        for turn in range(400):
+            client.eval(COUNT, 0, turn)
+        client = restarted(cluster, 0)
+        assert_within_bound(client)
+        assert_has_pages(client, range(100))
+
+
+def test_writes_are_stored_while_the_ssd_hangs_and_the_checkpoint_follows(tmp_path, monkeypatch):
+    monkeypatch.setenv("LD_PRELOAD", os.path.join(os.path.dirname(CLOCK), "hung_ssd.so"), prepend=" ")
+    monkeypatch.setenv("ASAN_OPTIONS", "verify_asan_link_order=0", prepend=":")
+    monkeypatch.setenv("HUNG_SSD", str(tmp_path / "ssd"))
+    ssd = ["--maxmemory", "2mb", "--ssd-dir", str(tmp_path / "ssd"), "--ssd-max-size", "64mb"]
+    with Cluster(1, *OPTIONS, *on_directory(tmp_path / "store"), own={0: ssd}) as cluster:
+        client = connect(cluster, 0)
+        write_pages(client, range(500))
+        flushed(client)
+        (tmp_path / "ssd.hangs").touch()
+        client.bgsave()
+        until("the checkpoint is put off", lambda: "put off" in cluster.nodes[0].output())
+        write_pages(client, [500])
+        flushed(client)
+        assert store_info(client)["checkpoints"] == 0
+        (tmp_path / "ssd.hangs").unlink()
+        until("a checkpoint", lambda: store_info(client)["checkpoints"])
+        cluster.own[0] = []
+        assert_has_pages(restored(cluster, 0), range(501))
