@@ -11,6 +11,8 @@
 #define SPARE_PART 32U /* a full node's own files may have a little more than its limit */
 #define AGE_PART 8U    /* such a part of the remaining writes becomes droppable at a time */
 #define AT_ONCE_BYTES 8192U
+#define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and such a part of it, since no peer is served yet */
+#define BUFFER_PART 8U
 
 struct loading {
     struct node *node;
@@ -18,17 +20,21 @@ struct loading {
     struct replay_values stored;
     struct vclock *droppable; /* by shard, guarded by its lock */
     atomic_bool is_over;
-    pthread_mutex_t lock; /* guards what follows; taken before a shard's */
-    uint32_t next;        /* shard */
-    uint64_t vain_bytes;  /* nothing could go at this size */
+    _Atomic uint64_t reserved;      /* of the limit, for objects that a larger node has written */
+    pthread_mutex_t lock;           /* guards what follows; taken before a shard's */
+    uint32_t next;                  /* shard */
+    uint64_t vain_bytes;            /* nothing could go at this size */
     uint64_t kept_log, kept_resets; /* bytes that had to stay */
     bool has_dropped;
 };
 
 static uint64_t limit_of(const struct node *node) { return atomic_load(&node->room.most); }
 
-static bool is_beyond(const struct node *node) {
-    return node_mem_about(node) > limit_of(node) + limit_of(node) / SPARE_PART + node->room.loading_spare;
+static uint64_t used_bytes(const struct loading *l) { return node_mem_about(l->node) + atomic_load(&l->reserved); }
+
+static bool is_beyond(const struct loading *l) {
+    const struct node *node = l->node;
+    return used_bytes(l) > limit_of(node) + limit_of(node) / SPARE_PART + node->room.loading_spare;
 }
 
 static uint64_t node_of(const struct node *node, uint32_t replica) { return replicas_id(node->replicas, replica).node; }
@@ -82,7 +88,7 @@ static size_t drop_in(struct loading *l, uint32_t s, struct rng *rng) {
 static bool drop_values(struct loading *l) {
     struct rng rng;
     rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
-    for (uint32_t vain = 0; is_beyond(l->node); l->next = (l->next + 1) % l->node->shard_count) {
+    for (uint32_t vain = 0; is_beyond(l); l->next = (l->next + 1) % l->node->shard_count) {
         if (vain == l->node->shard_count) return false;
         vain = drop_in(l, l->next, &rng) ? 0 : vain + 1;
     }
@@ -117,7 +123,8 @@ static void trim_logs(const struct node *node) {
 
 static void make_room(struct loading *l, bool reads_disk) {
     struct node *node = l->node;
-    if (!limit_of(node) || !is_beyond(node) || (atomic_load(&l->is_over) && room_make(node))) return;
+    if (limit_of(node)) mem_share_arena();
+    if (!limit_of(node) || !is_beyond(l) || (atomic_load(&l->is_over) && room_make(node))) return;
     pthread_mutex_lock(&l->lock);
     if (atomic_load(&node->memory.log_bytes) > l->kept_log + limit_of(node) / SPARE_PART) {
         trim_logs(node);
@@ -135,6 +142,13 @@ static void make_room(struct loading *l, bool reads_disk) {
 static void make_room_for_disk(void *self) { make_room(self, true); }
 static void make_room_for_store(void *self) { make_room(self, false); }
 
+static void reserve(void *self, uint64_t bytes) {
+    struct loading *l = self;
+    uint64_t most = limit_of(l->node), beside = BUFFER_BYTES + most / BUFFER_PART;
+    if (atomic_load(&l->is_over) || bytes <= beside + atomic_load(&l->reserved)) return;
+    atomic_store(&l->reserved, bytes - beside < most / 2 ? bytes - beside : most / 2);
+}
+
 static void note_stored(void *self, uint32_t shard, const struct vclock *before) {
     struct loading *l = self;
     const struct vclock *applied = shard_applied(l->node->shards[shard]);
@@ -148,7 +162,7 @@ static void note_stored(void *self, uint32_t shard, const struct vclock *before)
 static bool wants_dropped(void *self) {
     struct loading *l = self;
     pthread_mutex_lock(&l->lock);
-    bool wants = l->has_dropped && node_mem_about(l->node) <= limit_of(l->node);
+    bool wants = l->has_dropped && used_bytes(l) <= limit_of(l->node);
     pthread_mutex_unlock(&l->lock);
     return wants;
 }
@@ -159,7 +173,8 @@ struct loading *loading_new(struct node *node) {
     struct loading *l = mem_zero(1, sizeof *l);
     l->node = node;
     l->kept.replay = (struct replay_values){.make_room = make_room_for_disk, .self = l};
-    l->stored = (struct replay_values){.make_room = make_room_for_store, .has_read = note_stored, .wants_dropped = wants_dropped, .self = l};
+    l->stored = (struct replay_values){
+        .make_room = make_room_for_store, .has_read = note_stored, .reserve = reserve, .wants_dropped = wants_dropped, .self = l};
     l->droppable = mem_zero(node->shard_count, sizeof *l->droppable);
     pthread_mutex_init(&l->lock, NULL);
     return l;
@@ -174,4 +189,7 @@ void loading_free(struct loading *l) {
 
 const struct keeper_values *loading_kept_values(struct loading *l) { return &l->kept; }
 const struct replay_values *loading_stored_values(struct loading *l) { return &l->stored; }
-void loading_end(struct loading *l) { atomic_store(&l->is_over, true); }
+void loading_end(struct loading *l) {
+    atomic_store(&l->is_over, true);
+    atomic_store(&l->reserved, 0);
+}

@@ -28,6 +28,7 @@ struct replay_values {
     void *self;
     /* Is called with the lock of a shard that has got news. `before`: what it had applied without them. */
     void (*has_read)(void *self, uint32_t shard, const struct vclock *before);
+    void (*reserve)(void *self, uint64_t bytes); /* the buffers of an object have taken so much, and those of the next may */
     bool (*wants_dropped)(void *self); /* make_room has dropped values for which there is room now */
     bool (*hangs)(void *self);         /* reads fail because the disk does not answer */
 };

@@ -121,7 +121,7 @@ enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_
 
 /* A merge has left several values in the element. Needs a handle from handle_make. */
 void conflict_met(const struct shard *shard, const struct handle *handle);
-uint64_t feed_read_by_all(const struct shard *shard);    /* up to here, no reader needs the log's own records */
+uint64_t feed_read_by_all(const struct shard *shard); /* up to here, no reader needs the log's own records */
 static inline uint64_t feed_sent(const struct shard *shard) { return replication_of(shard)->feed.readers[FEED_PEERS].position; }
 void feed_reset(struct shard *shard); /* all readers begin anew; the log still keeps records for those that asked for it */
 void fold_note_reset(struct shard *shard, const struct handle *handle); /* before the element's increments are reset */

@@ -50,7 +50,7 @@ static bool is_stored(struct mover *m, struct archive *archive) {
     }
     for (uint32_t shard = 0; shard < m->node->shard_count; shard++)
         if (archive_stored(archive, shard) < ((const uint64_t *)(const void *)counters->data)[shard]) return false;
-    return !archive_lacks_values(archive);
+    return !archive_lacks_values(archive) || !archive_owes(archive);
 }
 
 static bool is_taker(const struct mover *m) {

@@ -116,7 +116,8 @@ struct watchdog *watchdog_open(const struct replay_values *ssd, const atomic_boo
     w->ssd = ssd;
     w->is_loading = is_loading;
     w->patience_us = patience_us;
-    w->values = (struct replay_values){.make_room = make_room, .hold = hold, .expect = expect, .read = read_next, .hangs = hangs, .self = w};
+    w->values =
+        (struct replay_values){.make_room = make_room, .hold = hold, .expect = expect, .read = read_next, .hangs = hangs, .self = w};
     pthread_mutex_init(&w->callers, NULL);
     bell_init(&w->begun);
     bell_init(&w->ended);

@@ -189,6 +189,8 @@ void listing_fini(struct listing *l) {
 
 /* ------------------------------------------------------------------ sweeps */
 
+#define PURGE_BYTES (1u << 20)
+
 void sweep_begin(struct sweep *s) { s->items.count = s->asked = s->visited = 0; }
 
 uint64_t sweep_bytes(const struct sweep *s) {
@@ -213,7 +215,9 @@ bool sweep_over(struct archive *a, struct sweep *s, const struct store *store, e
         if (op == STORE_HEAD) s->items.keys[s->visited].size = f->request.result == STORE_DONE ? f->request.size : SWEEP_MISSING;
         if (f->request.result == STORE_REFUSED) s->items.count = s->asked; /* objects are deleted in order, so the rest stays too */
         if (visit) visit(a, &s->items.keys[s->visited], f);
+        bool is_large = f->request.data.len > archive_ahead_bytes(a) && f->request.data.len > PURGE_BYTES;
         fetch_fini(f);
+        if (is_large) mem_purge(); /* else the allocator keeps the pages of several such objects */
     }
     return true;
 }

@@ -76,6 +76,8 @@ static bool fetched(struct archive *a, struct fetch *f, enum object_kind kind, s
         archive_count(a, read_bytes, f->request.data.len);
         got = archive_open(a, f->key, kind, buf_bytes(&f->request.data), object, plain);
         r->broken = r->broken || !got;
+        const struct replay_values *values = a->config.values;
+        if (got && values && values->reserve) values->reserve(values->self, plain->len + f->request.data.len * (1 + object->sealed));
     }
     return got;
 }

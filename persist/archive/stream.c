@@ -405,7 +405,10 @@ static bool has_arrived(struct archive *a) {
     s->in_flight = s->stale = false;
     buf_empty(&s->creation.object, KEPT_SEGMENTS * archive_segment_bytes(a));
     end_sending(a);
-    atomic_store(&a->out_us, 0);
+    pthread_mutex_lock(&s->lock);
+    bool has_old_writes = s->batch_count || atomic_load(&s->any_owed);
+    pthread_mutex_unlock(&s->lock);
+    if (!has_old_writes) atomic_store(&a->out_us, 0);
     return true;
 }
 

@@ -27,7 +27,8 @@ static void recount(struct archive *a) {
     atomic_store(&w->shards, shards);
     if (!shards) w->attempts = 0, w->again_us = 0;
     if (has_own == (atomic_load(&w->own_us) != 0)) return;
-    atomic_store(&w->own_us, has_own ? a->now.mono_us | 1 : 0);
+    int64_t since_us = atomic_load(&a->out_us) ? atomic_load(&a->out_us) : a->now.mono_us;
+    atomic_store(&w->own_us, has_own ? since_us | 1 : 0);
     archive_log(a, has_own ? "values have left this node's memory before they were stored: a node that has them will make a checkpoint"
                            : "the store lacks no more values of this node");
 }

@@ -1,4 +1,5 @@
 """The bound of memory while a node loads, and beside a store that is away; and the store beside an SSD that hangs."""
+import contextlib
 import os
 import random
 import re
@@ -51,17 +52,44 @@ def restarted(cluster, i, *options):
 
 def restored(cluster, i, *options):
     for node in cluster.nodes:
-        node.kill()
+        if not node.killed:
+            node.kill()
     wipe(cluster, i)
     cluster.start(i, *options)
     return connect(cluster, i)
 
 
-@pytest.mark.parametrize("other", [[], CACHE], ids=["before a large node", "all small"])
-def test_a_cache_takes_writes_while_its_store_is_away_and_the_store_catches_up(other, monkeypatch):
+@pytest.fixture
+def aws(monkeypatch):
     monkeypatch.setenv("no_proxy", "*")
-    store = ["--object-store", "s3://b/p", "--object-store-access-key-id", "id", "--object-store-secret-access-key", "secret-key"]
-    with Aws() as aws, Cluster(2, *OPTIONS, *store, "--object-store-endpoint", aws.url, own={0: CACHE, 1: other}) as cluster:
+    with Aws() as server:
+        yield server
+
+
+def on_bucket(aws):
+    return ["--object-store", "s3://b/p", "--object-store-endpoint", aws.url, "--object-store-access-key-id", "id",
+            "--object-store-secret-access-key", "secret-key"]
+
+
+@pytest.mark.parametrize("away", ["member", "store"])
+def test_resets_keep_to_their_budget_beside_a_store(aws, away):
+    with Cluster(2, *OPTIONS, *CACHE, *on_bucket(aws)) as cluster:
+        clients = [connect(cluster, i) for i in range(2)]
+        connected(clients)
+        if away == "member":
+            clients.pop()
+            cluster.nodes[1].kill()
+        with aws.lock if away == "store" else contextlib.nullcontext():
+            for turn in range(100):
+                clients[turn % len(clients)].eval(COUNT, 0, turn)
+            until("resets are forgotten", lambda: all(c.info("everything")["bookkeeping_resets_bytes"] <= LIMIT // 8 for c in clients))
+        flushed(*clients)
+        assert restored(cluster, 0).dbsize() == 0
+
+
+@pytest.mark.parametrize("other", [[], CACHE], ids=["before a large node", "all small"])
+def test_a_cache_takes_writes_while_its_store_is_away_and_the_store_catches_up(aws, other):
+    with Cluster(2, *OPTIONS, *on_bucket(aws), own={0: CACHE, 1: other}) as cluster:
         small, peer = clients = [connect(cluster, i) for i in range(2)]
         connected(clients)
         with aws.lock:  # no request is answered

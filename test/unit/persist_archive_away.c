@@ -60,6 +60,7 @@ static void evict_while_away(void) {
     set_away(false);
     assert_false(flushes(&w, small, 60 * SECOND));
     assert_true(archive_owes(small->archive));
+    assert_true(status_at(small).behind_us > (60 + KEYS / 2) * SECOND);
 }
 
 static void assert_store_has_pages(void) {
