@@ -26,7 +26,7 @@ struct route {
     uint64_t node, line; /* 0: none */
     bool is_welcome;     /* the node takes errands on this line */
     bool is_aimless;     /* its group has no node that serves */
-    int64_t heard_us, aimed_us;
+    int64_t heard_us, aimed_us, looked_us;
     int64_t leader_trip_ms, voters_trip_ms;
     struct gossip_token farewell;
     struct lineage lineage;
@@ -149,10 +149,33 @@ static void put_errands(struct route *r, struct errand *first) {
     }
 }
 
+static bool hears_group(const struct route *r) {
+    const struct grouped *g = r->host->grouped;
+    struct fellows all = {0};
+    bool hears = false;
+    roster_look(g->roster, &all);
+    FELLOWS_EACH (f, &all) hears |= group_is(&f->group, &g->atlas->names[r->place]) && fellow_has(f, PLACARD_SERVES);
+    fellows_fini(&all);
+    return hears;
+}
+
+/* After a partition a group is heard before it has taken a line, and errands wait for that. The route is unlocked meanwhile, since the
+ * roster takes the lock of gossip. */
+static void renew_patience(struct route *r) {
+    if (now_us(r) < r->looked_us + MS) return;
+    r->looked_us = now_us(r);
+    pthread_mutex_unlock(&r->lock);
+    bool hears = hears_group(r);
+    pthread_mutex_lock(&r->lock);
+    if (hears) r->heard_us = now_us(r);
+    r->is_aimless &= !hears;
+}
+
 void route_send(struct route *r, struct customer *c) {
     struct errand *first = c->unsent;
     c->unsent = NULL;
     pthread_mutex_lock(&r->lock);
+    if (!r->is_welcome && r->place > GROUP_OWN && !r->open_count) renew_patience(r);
     c->open = first;
     r->open_count++;
     for (const struct errand *e = first; e; e = e->later) {

@@ -49,16 +49,6 @@ static bool hears_all(const struct trial *t, const struct server *s) {
     return hears;
 }
 
-/* A line that was opened during a cut may take two seconds more. */
-static bool reaches_all_groups(const struct server *s) {
-    struct holders holders = atlas_holders(s->host.grouped->atlas);
-    for (size_t i = 0; i < holders.count; i++) {
-        struct route *route = atomic_load(&s->host.grouped->routes[holders.groups[i]]);
-        if (holders.groups[i] > GROUP_OWN && !(route && route_look(route).is_welcome)) return false;
-    }
-    return true;
-}
-
 /* Returns NULL if all is well with the node. */
 static const char *lack_of(struct trial *t, uint32_t index) {
     struct server *s = server_up(t, index);
@@ -67,7 +57,6 @@ static const char *lack_of(struct trial *t, uint32_t index) {
     if (ready_why_not(&s->host)) return ready_why_not(&s->host);
     if (!hears_all(t, s)) return "does not find all nodes ready";
     if (hash_of(map) != hash_of(&t->servers[0].host.grouped->atlas->map)) return "has another map than n0";
-    if (excuse(EXCUSE_GROUP_LINK_WAIT, !reaches_all_groups(s))) return "has no line to some group";
     if (!plan_is_reached(map)) return "has a plan that is not reached";
     if (t->is_calm && t->groups[swarm_group(t->swarm, index)].agreed_us != trial_now(t)) return "is in a group whose nodes differ";
     for (const struct visit_of_client *v = s->visits; t->is_calm && v < s->visits + GUESTS; v++)

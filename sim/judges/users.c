@@ -91,11 +91,25 @@ static void hang_up(struct connection *c) {
     buf_fini(&c->reply);
 }
 
-static bool takes_password(struct run *r, uint32_t index, const char *name, const char *password) {
+/* For code that runs in the node's process, which may end there. */
+struct visit {
+    struct run *r;
+    uint32_t index;
+    const char *name, *password;
+    bool is_taken;
+};
+
+static void try_password(void *arg) {
+    struct visit *v = arg;
     struct connection c = {0};
-    bool taken = logs_in(r, index, &c, name, password);
+    client_up(v->r, v->index);
+    v->is_taken = logs_in(v->r, v->index, &c, v->name, v->password);
     hang_up(&c);
-    return taken;
+}
+
+static bool takes_password(struct run *r, uint32_t index, const char *name, const char *password) {
+    struct visit v = {r, index, name, password, false};
+    return world_enter(r->world, index, try_password, &v) && v.is_taken;
 }
 
 static bool has_text(struct bytes reply, const char *text) {
@@ -126,10 +140,15 @@ static void expect_none(struct run *r, uint32_t index, const char *name, unsigne
 
 /* --------------------------------------------------------------- operators */
 
-void users_tick(struct run *r, uint32_t index) {
-    client_up(r, index);
-    worker_tick(&r->clients[index].worker);
+static void tick(void *arg) {
+    const struct visit *v = arg;
+    client_up(v->r, v->index);
+    worker_tick(&v->r->clients[v->index].worker);
 }
+
+void users_tick(struct run *r, uint32_t index) { world_enter(r->world, index, tick, &(struct visit){.r = r, .index = index}); }
+
+static void follow(void *host) { accounts_follow_cluster(host, true); }
 
 /* FLUSHALL writes the users again. */
 void users_note(struct run *r, uint32_t index, const char *command) {
@@ -147,7 +166,7 @@ void users_note(struct run *r, uint32_t index, const char *command) {
 static void change(struct run *r, uint32_t index, unsigned user, const struct rule *rule) {
     unsigned had = 0, *forbidden = &r->users.forbidden[user];
     if (rng_percent(world_rng(r->world), 70)) { /* the other changes meet a node that may not have looked at its latest merges */
-        accounts_follow_cluster(&r->clients[index].host, true);
+        world_enter(r->world, index, follow, &r->clients[index].host);
         had = rights_on(r, index, names[user]);
     }
     struct bytes reply =

@@ -411,6 +411,7 @@ void client_acts(struct run *r) {
     if (!world_node(r->world, index)) return;
     if (rng_percent(rng, 2)) check_state(r, index);
     if (s->users) users_tick(r, index);
+    if (!world_node(r->world, index)) return;
     if (s->users && rng_percent(rng, (unsigned)s->users)) users_act(r, index);
     else if (s->editions && rng_percent(rng, (unsigned)s->editions)) editions_act(r, index);
     else if (s->pages && rng_percent(rng, (unsigned)s->pages)) full_acts(r, index);

@@ -22,7 +22,6 @@
     X(GONE_FOR_MEMORY)                                                                                                                     \
     X(MISFIT_WITH_STORE_FAULTS)                                                                                                            \
     X(USER_CHANGE_LOST)                                                                                                                    \
-    X(USER_CHANGE_TORN)                                                                                                                    \
     X(EVICTED_NOT_AWAITED)                                                                                                                 \
     X(FAR_VALUE_COMING)                                                                                                                    \
     X(FAR_VALUE_LOST)                                                                                                                      \
@@ -66,7 +65,6 @@
     X(GROUP_STALE_WITH_EVICTION)                                                                                                           \
     X(GROUP_REFUSAL)                                                                                                                       \
     X(GROUP_REFUSED_WROTE)                                                                                                                 \
-    X(GROUP_LINK_WAIT)                                                                                                                     \
     X(GROUP_STAYS_FROZEN)
 
 #define X(name) EXCUSE_##name,

@@ -648,8 +648,6 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->groups && out->ssds) out->rooms = out->caps = 0;
     if (out->voters) expect_voters(out);
     if (out->caps) out->strands = 1;
-    excuse(EXCUSE_USER_CHANGE_TORN, out->users && !out->rooms && (out->ooms || ((out->disks || out->voters) && (out->blackouts || out->rots))));
-    if (out->users) out->ooms = out->blackouts = out->rots = 0; /* they may leave a part of a change, of which nothing is promised */
     if (out->budget && excuse(EXCUSE_BUDGET_NOT_DRAWN, out->apps || (out->rooms && !out->strands))) out->budget = 0; /* expired keys would be removed early, and members be given up */
     if (!out->apps) out->fields = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
