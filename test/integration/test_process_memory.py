@@ -83,7 +83,8 @@ def test_a_memcached_client_is_told_that_a_value_does_not_fit():
         assert 0 < c.info("memory")["maxmemory"] <= os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") / 2
         c.setrange("page", 2 * MB, "x")
         with silent_clients(cluster.memcached[0], 1, b"get page\r\nmg page v\r\nmn\r\n") as (s,), s.makefile("rb") as lines:
-            assert [lines.readline() for _ in range(3)] == [b"SERVER_ERROR ERR the reply would exceed maxmemory-clients\r\n"] * 2 + [b"MN\r\n"]
+            refusal = b"SERVER_ERROR ERR the reply would exceed maxmemory-clients\r\n"
+            assert [lines.readline() for _ in range(3)] == [refusal, refusal, b"MN\r\n"]
 
 
 @pytest.mark.long

@@ -9,6 +9,7 @@
 
 #include "net/clients/copies.h"
 #include "net/commands/engine/joins.h"
+#include "net/commands/engine/spread.h"
 #include "test/unit/counted_memory.h"
 
 #define BUDGET 10000U
@@ -201,8 +202,20 @@ static void a_key_that_two_groups_list_during_a_move_stays_once(void **state) {
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, open_shelf, close_shelf)
 
+static void a_move_does_not_come_between_keys_of_one_tag(void **state) {
+    (void)state;
+    static struct atlas atlas;
+    struct spread keys = {.atlas = &atlas};
+    atlas.words[slot_of(bytes_str("t"))] = GROUP_OWN << 8 | GROUP_OWN;
+    spread_add(&keys, 0, bytes_str("{t}a"));
+    atlas.words[slot_of(bytes_str("t"))] = 2 << 8 | 2;
+    spread_add(&keys, 0, bytes_str("{t}b"));
+    assert_false(keys.is_apart);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_move_does_not_come_between_keys_of_one_tag),
         CASE(the_third_read_orders_one_copy),
         CASE(rare_and_forbidden_reads_get_no_copy),
         CASE(a_copy_ends_with_its_key_or_after_a_second_from_the_question),
