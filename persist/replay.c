@@ -15,8 +15,7 @@ static const struct shard_summary NOTHING; /* the answer to a peer that has noth
 
 /* ----------------------------------------------------------------- writing */
 
-/* wire_finish that takes the writer's body, so that a long message is not in memory twice. */
-static void finish(struct wire_writer *w, struct buf *out) {
+void replay_finish(struct wire_writer *w, struct buf *out) {
     struct buf body = w->body;
     w->body = (struct buf){0};
     wire_finish(w, out);
@@ -41,7 +40,7 @@ void replay_write_locked_image(const struct replay *r, uint32_t index, struct bu
     }
     assert(status == STATUS_OK);
     (void)status;
-    finish(&w, out);
+    replay_finish(&w, out);
     wire_fini(&w);
 }
 
@@ -111,7 +110,7 @@ bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_sl
         s->image = NULL;
     }
     if (s->holds && !add_spilled(shard, s)) return false;
-    finish(&s->wire, out);
+    replay_finish(&s->wire, out);
     replay_slices_fini(s);
     return true;
 }
@@ -142,7 +141,7 @@ void replay_write_locked_piece(const struct replay *r, uint32_t index, struct re
     enum status status = shard_write_piece(r->shards[index], &w, &NOTHING, &p->rest, bytes_max);
     assert(status == STATUS_OK);
     (void)status;
-    finish(&w, out);
+    replay_finish(&w, out);
     wire_fini(&w);
     if (first && !p->rest.len) return;
     for (unsigned i = 0; i < LINK_BYTES; i++) buf_put_byte(out, (uint8_t)(p->link >> (8 * i)));
@@ -174,7 +173,7 @@ bool replay_deltas_end(struct replay_deltas *d, struct buf *out) {
     bool any = d->wire.body.len > d->empty;
     if (any) {
         wire_u64(&d->wire, 0);
-        finish(&d->wire, out);
+        replay_finish(&d->wire, out);
     }
     wire_fini(&d->wire);
     return any;

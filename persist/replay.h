@@ -135,4 +135,7 @@ void replay_batch_add(struct replay_batch *b, struct bytes payload);
  * threads. */
 void replay_batch_read(struct replay_batch *b, const struct replay_sink *s, uint32_t threads);
 
+/* wire_finish that takes the writer's body, so that a long message is not in memory twice. */
+void replay_finish(struct wire_writer *w, struct buf *out);
+
 #endif

@@ -384,7 +384,7 @@ uint64_t lines_bytes(struct gossip *g) {
     struct lines *all = lines_of(g);
     uint64_t bytes = 0;
     pthread_mutex_lock(&all->lock);
-    for (const struct line *l = all->first; l; l = l->next) bytes += l->out.len + l->in.len;
+    for (const struct line *l = all->first; l; l = l->next) bytes += (l->out.len ? l->out.cap : 0) + l->in.len;
     pthread_mutex_unlock(&all->lock);
     return bytes;
 }

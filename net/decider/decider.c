@@ -108,6 +108,7 @@ static void tell(struct decider *d, int64_t now_us) {
 int64_t decider_step(struct decider *d) {
     struct voter_view view = voter_look(d->config.voter);
     int64_t now_us = node_now(d->config.host->node).mono_us, next_us = now_us + FOLLOW_MS * MS;
+    if (atomic_load(&d->config.host->node->room.most)) mem_share_arena();
     if (!d->reign) follow(d, &view);
     if (!d->reign && view.reign && !d->is_broken) try_to_reign(d, &view);
     if (!d->reign && !view.reign) turn_away(d);

@@ -1,5 +1,6 @@
 #include "net/decider/replica.h"
 
+#include "core/buf_taken.h"
 #include <assert.h>
 
 /* The writer of all decided keys. A follower's shard must be another replica, or it would refuse the deltas as its own. */
@@ -68,6 +69,13 @@ bool replica_has_writes(const struct replica *r) {
     return has;
 }
 
+/* batch_put that frees the text, so that a long one is not in memory twice. */
+static void give_part(struct buf *batch, enum batch_part kind, struct buf *text) {
+    pack_number(batch, kind);
+    pack_number(batch, text->len);
+    buf_put_taken(batch, text);
+}
+
 void replica_pack_writes(struct replica *r, bool whole, struct buf *batch) {
     struct shard *shard = shard_of(r);
     struct replay replay = replay_of(r);
@@ -77,13 +85,12 @@ void replica_pack_writes(struct replica *r, bool whole, struct buf *batch) {
     wire_init(&w, r->node->replicas);
     shard_lock(shard);
     enum status status = whole ? STATUS_ERR_GAP : shard_write_delta(shard, &w, r->packed, &upto);
-    if (status == STATUS_OK) wire_finish(&w, &text);
+    if (status == STATUS_OK) replay_finish(&w, &text);
     if (status != STATUS_OK && status != STATUS_ERR_NOT_FOUND) replay_write_locked_image(&replay, 0, &text, NULL);
     feed_hold(shard, FEED_DISK, r->packed = shard_own(shard));
     shard_stable(shard, shard_applied(shard));
     shard_unlock(shard);
-    if (text.len) batch_put(batch, status == STATUS_OK ? PART_DELTA : PART_IMAGE, buf_bytes(&text));
-    buf_fini(&text);
+    if (text.len) give_part(batch, status == STATUS_OK ? PART_DELTA : PART_IMAGE, &text);
     wire_fini(&w);
 }
 
@@ -101,7 +108,6 @@ bool replica_snapshot(struct replica *r, struct buf *batch) {
     if (!replay_write_slice(&replay, 0, &r->slices, r->front->large ? r->front->large : REPLAY_SLICE_ELEMENTS, &image, NULL)) return false;
     pack_number(batch, (uint64_t)r->time_ms);
     replica_pack_rule(r, batch);
-    batch_put(batch, PART_IMAGE, buf_bytes(&image));
-    buf_fini(&image);
+    give_part(batch, PART_IMAGE, &image);
     return true;
 }

@@ -25,8 +25,11 @@ static enum status write_batch(struct voter *v, uint64_t first, size_t most, enu
     uint64_t last = ledger_pack_batch(&v->ledger, first, most, &batch);
     pthread_mutex_unlock(&v->lock);
     gossip_lines_flush(v->config.gossip);
+    uint64_t counted = 0;
+    queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &counted, 2 * batch.len);
     enum status status = write(&v->disk.file, buf_bytes(&batch));
     buf_fini(&batch);
+    queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &counted, 0);
     pthread_mutex_lock(&v->lock);
     v->now_us = v->config.clock.now(v->config.clock.self).mono_us;
     if (status != STATUS_OK) {
@@ -72,7 +75,8 @@ static bool replaces(const struct voter *v) { return v->disk.is_outdated || v->d
 
 int64_t saving_step(struct voter *v) {
     if (replaces(v) && v->now_us >= v->disk.again_us) go_on_replacing(v);
-    if (owes_batch(v)) write_batch(v, v->disk.saved + 1, BATCH_BYTES, ledger_file_append);
+    size_t most = queues_limit(gossip_queues(v->config.gossip), QUEUE_DISK, 2 * BATCH_BYTES) / 2; /* the file makes a copy */
+    if (owes_batch(v)) write_batch(v, v->disk.saved + 1, most, ledger_file_append);
     if (raft_is_ready(v)) consensus_saved(v);
     return owes_batch(v) ? v->now_us : replaces(v) ? v->disk.again_us : INT64_MAX;
 }

@@ -132,9 +132,10 @@ static bool has_news(struct voter *v) {
            is.wants_snapshot > was.wants_snapshot;
 }
 
+/* The snapshot counts twice, so that there is room for the next one while it is being made. */
 static void count_memory(struct voter *v) {
     const struct ledger *l = &v->ledger;
-    uint64_t bytes = l->bytes + blob_bytes(l->snapshot.data).len + blob_bytes(v->offer.image.data).len + v->arriving.data.len;
+    uint64_t bytes = l->bytes + 2 * blob_bytes(l->snapshot.data).len + v->arriving.data.len;
     if (v->memory.before != l->before || v->memory.snapshot != l->snapshot.index) {
         v->memory = (struct voter_memory){.counted = v->memory.counted, .before = l->before, .snapshot = l->snapshot.index};
         for (uint64_t i = l->before + 1; i <= l->snapshot.index && i <= ledger_last(l); i++)
@@ -144,6 +145,7 @@ static void count_memory(struct voter *v) {
 }
 
 int64_t voter_step(struct voter *v, bool has_joined) {
+    if (queues_free_memory(gossip_queues(v->config.gossip)) != UINT64_MAX) mem_share_arena();
     voter_lock(v);
     if (v->now_us >= v->seat.look_us || v->seat.recovers || v->seat.is_broken) {
         v->seat.look_us = v->now_us + LOOK_MS * MS;
