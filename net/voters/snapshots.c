@@ -16,7 +16,9 @@
 static uint64_t weight(uint64_t bytes, uint64_t entries) { return bytes > entries * ENTRY_BYTES ? bytes : entries * ENTRY_BYTES; }
 
 /* So much is kept on each side of the snapshot. */
-static uint64_t log_bytes(const struct voter *v) { return queues_limit(gossip_queues(v->config.gossip), QUEUE_RAFT, 2 * v->config.log_bytes) / 2; }
+static uint64_t log_bytes(const struct voter *v) {
+    return queues_limit(gossip_queues(v->config.gossip), QUEUE_RAFT, 2 * v->config.log_bytes) / 2;
+}
 
 bool snapshot_is_wanted(const struct voter *v) {
     const struct ledger *l = &v->ledger;

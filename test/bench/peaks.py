@@ -162,6 +162,7 @@ def down(run):
 
 def minority(run):
     a, b, c = run.three("--voter", "yes", "--voters", "3", "--decided-keys", "lock:")
+    run.bound += CLIENT_BYTES  # the requests of many clients wait
     until("the voters have a leader", lambda: answers(a, "SET", "lock:", 1))
 
     def decide(number):
