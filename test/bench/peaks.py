@@ -59,7 +59,8 @@ class Run(contextlib.ExitStack):
         options += ("--maxmemory", str(self.most), "--maxmemory-policy", "allkeys-lru") if limited else ()
         options += ("--maxmemory-clients", str(CLIENT_BYTES))
         options += ("--threads", "2", "--join-patience-ms", str(PATIENCE_S * 1000)) if self.is_anneal else ()
-        server = self.enter_context(servers.Server(self.name, [peer.port] if peer else [], options, patience_s=PATIENCE_S, cpus=CPUS, **how))
+        ports = [peer.port] if peer else []
+        server = self.enter_context(servers.Server(self.name, ports, options, patience_s=PATIENCE_S, cpus=CPUS, **how))
         self.callback(server.kill)
         self.measured += [server] if limited else []
         if peer and not self.is_anneal:
