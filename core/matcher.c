@@ -165,16 +165,26 @@ static bool is_excepted(const struct matcher *m, size_t rule, struct bytes key) 
     return false;
 }
 
-int64_t matcher_number(const struct matcher *m, struct bytes key) {
-    int64_t number = 0;
+static const struct term *rule_for(const struct matcher *m, struct bytes key) {
+    const struct term *found = NULL;
     size_t longest = 0;
     for (size_t i = 0; i < m->term_count; i++) {
         const struct term *term = &m->terms[i];
         if (term->kind == EXCEPTION || term->text.len <= longest || !fits(term, key) || is_excepted(m, i, key)) continue;
         longest = term->text.len;
-        number = term->is_auto ? MATCHER_AUTO : term->number;
+        found = term;
     }
-    return number;
+    return found;
+}
+
+int64_t matcher_number(const struct matcher *m, struct bytes key) {
+    const struct term *term = rule_for(m, key);
+    return !term ? 0 : term->is_auto ? MATCHER_AUTO : term->number;
+}
+
+struct bytes matcher_rule(const struct matcher *m, struct bytes key) {
+    const struct term *term = rule_for(m, key);
+    return term ? term->text : bytes_str("");
 }
 
 static bool is_wild(uint8_t c) { return c == '*' || c == '?' || c == '[' || c == '\\'; }

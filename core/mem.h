@@ -53,6 +53,7 @@ static inline size_t mem_usable(size_t size) {
 /* How many bytes malloc takes for it. Large ones begin anywhere in their first page, so they take one more. */
 static inline size_t mem_held(size_t size) { return mem_usable(size) + (size > 14336 ? 4096 : 0); }
 
+#define MEM_OWNERS 256u
 /* The sum of several accounts. They add what they hold more or less than last time, when it is at least `step` bytes. Any thread. */
 struct mem_total {
     _Atomic uint64_t step;
@@ -65,7 +66,8 @@ struct mem_total {
     _Atomic uint64_t bytes, most; /* now; the most that it ever was */
     _Atomic uint64_t ghosts, learned; /* evicted values now; how many ever came from a peer without their bytes */
     _Atomic uint64_t spilled, records; /* values that are in files, and not counted in `ghosts`; keys that have a record there */
-    _Atomic uint64_t revoked_bytes_max;      /* clients cannot add more; 0: there is no such limit */
+    _Atomic uint64_t revoked_bytes_max, revoked_bytes_max_of_peers; /* one application cannot add more; 0: there is no such limit */
+    _Atomic uint64_t revoked_by[MEM_OWNERS];                        /* see lattice/cache/quotas.c */
     _Atomic uint64_t log_bytes, reset_bytes; /* parts of `bytes` that are kept for other members, */
     _Atomic uint64_t stuck_bytes, ended_bytes; /* the resets that wait for a member which is not heard, and the revocations that have ended */
     _Atomic uint64_t reclaims;              /* large keys whose memory is being freed in slices */

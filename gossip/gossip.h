@@ -68,7 +68,7 @@ struct gossip_config {
     struct transport_port transport;
     struct replicas *replicas;
     struct shard **shards; /* must outlive it */
-    const struct mem_total *memory; /* that of the shards; NULL: no value is ever fetched without a client */
+    struct mem_total *memory;       /* that of the shards; NULL: no value is ever fetched without a client */
     struct queues *queues;          /* may be NULL */
     uint32_t shard_count;
     struct replica_id self; /* the replica as which this process writes */

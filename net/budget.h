@@ -8,7 +8,7 @@
  *   3. Expired keys, the oldest first (expire.h).
  *   4. The member, if stuck resets and revocations take three quarters of the budget. A majority declares it gone.
  *
- * Revocations are promises, and stay. On a node that evicts, clients cannot add more than three quarters of the budget.
+ * Revocations are promises, and stay. On a node that evicts, one application cannot add more than three quarters of the budget.
  *
  * Threads: any, with no shard locked. */
 #ifndef ANNEAL_NET_BUDGET_H

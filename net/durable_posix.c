@@ -3,6 +3,7 @@
 #include "core/log.h"
 #include "core/thread_posix.h"
 #include "net/archiver_posix.h"
+#include "net/loaded.h"
 #include "net/options.h"
 #include "net/site_posix.h"
 #include "net/tier/marks.h"
@@ -255,6 +256,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     bell_init(&d->bell);
     follow_options(d);
     if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error)) {
+        node_has_loaded(host->node);
         room_end_replay(&host->node->room);
         marks_end_warm(&config.disk, d->keeper, config.logs || config_integer(host->config, OPTION_SAVE));
         if (thread_start(&d->thread, run, d)) return d;

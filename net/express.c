@@ -18,7 +18,7 @@ bool node_write_copy(void *self, const struct express_copy *copy, bool *wrote) {
     if (atomic_load(&node->refused) || copy->shard != (revokes ? node_shard_of(node, copy->name) : node->purges.shard)) return true;
     if (atomic_load(&node->room.replays) || !node_enter(node, copy->shard)) return false;
     if (revokes)
-        shard_join_revocation(shard, copy->name, (int64_t)copy->time, now_ms);
+        shard_join_revocation(shard, copy->name, (int64_t)copy->time, copy->stamp, now_ms);
     else
         join_purge(shard, copy, now_ms);
     if (shard_has_void(shard)) shard_remove_void(shard, now_ms, gossip_removes_expired(node->gossip));

@@ -13,6 +13,7 @@
 #include "core/os_posix.h"
 #include "core/text.h"
 #include "core/version.h"
+#include "net/backup/tool_posix.h"
 #include "net/clients/accounts.h"
 #include "net/clients/scripts.h"
 #include "net/clients/sentinel.h"
@@ -81,6 +82,8 @@ static int help(struct app *a) {
            "Usage: anneal-server [config-file] [--name value ...]\n\n"
            "  anneal-server                                             one node, for clients on this machine\n"
            "  anneal-server --port 6380 --dir b --join 127.0.0.1:16379  a second node, which joins the first\n"
+           "  anneal-server --backup FILE redis://host:port             back up the cluster of that node\n"
+           "  anneal-server --restore FILE redis://host:port            write a backup into a cluster\n"
            "  anneal-server --commands                                  list the commands that clients can use\n"
            "  anneal-server --metrics                                   list the fields of INFO\n"
            "  anneal-server --version                                   print the version\n\n"
@@ -333,6 +336,7 @@ int main(int argc, char **argv) {
     if (argc == 2 && !strcmp(argv[1], "--metrics")) return print_list(&a, metrics_list_markdown);
     if (argc == 2 && (!strcmp(argv[1], "--version") || !strcmp(argv[1], "-v"))) return print_list(&a, put_version);
     config_know_memory(a.config, os_memory_bytes);
+    if (backup_tool_is_meant(argc, argv)) return backup_tool_run(a.config, argc, argv);
     if (!load_options(&a, argc, argv)) return complain(&a);
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
     if (!open_log(&a)) return complain(&a);

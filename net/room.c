@@ -379,6 +379,15 @@ void room_spill_key(struct node *node, uint32_t shard, uint64_t key_hash) {
     shard_spill_unused(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
 }
 
+void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash) {
+    struct eviction how = spilling(&node->room, NULL);
+    how.how = EVICT_VALUES;
+    if (node->tier)
+        room_spill_key(node, shard, key_hash);
+    else if (atomic_load(&node->room.most) && atomic_load(&node->room.policy) != ROOM_NOEVICTION)
+        shard_evict_key(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
+}
+
 enum room_spill room_spill(struct node *node) {
     struct room *room = &node->room;
     struct spill_news news = {0};

@@ -28,6 +28,7 @@ persist/ssd: core lattice/ persist persist/disk
 persist/archive: core lattice/ persist persist/store
 persist/decided: core lattice/ persist persist/disk persist/store persist/archive
 persist/rdb: core lattice/
+persist/backup: core lattice/ persist
 persist/inspect: core lattice/ persist/
 
 net/tier: core lattice/ gossip/ persist/ net/node.h net/room_loading.h
@@ -37,9 +38,9 @@ net/voters: core lattice/ gossip/ persist/disk persist/decided net/options.h
 net/groups: core lattice/ gossip/ net/voters/mailbox.h net/node.h net/options.h
 net/clients: core lattice/ gossip/ persist/disk persist/decided net/voters net/groups net/users net/script net/defrag.h net/node.h net/options.h net/reclaim.h net/reply.h
 
-net/commands/engine: core lattice/ gossip/ persist/disk net/tier net/voters net/groups net/users net/script net/clients net/node.h net/options.h net/reply.h
+net/commands/engine: core lattice/ gossip/ persist/disk persist/backup net/tier net/voters net/groups net/users net/script net/clients net/node.h net/options.h net/reply.h
 net/commands/rdb: core lattice/ persist/rdb net/commands/engine
-net/commands/types: core lattice/ gossip/ persist/rdb net/tier net/groups net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
+net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/tier net/groups net/script net/clients net/commands/engine net/commands/rdb net/metrics.h net/options.h
 net/commands/admin: core lattice/ gossip/ persist/ net/tier net/voters net/groups net/users net/script net/clients net/commands/engine net/commands/rdb net/mesh.h net/metrics.h net/options.h
 net/commands: net/commands/engine
 
@@ -50,6 +51,7 @@ net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server
 net/memcached: core net/clients net/commands/ net/server
 net/import: core lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h
+net/backup: core lattice/values persist/backup net/groups/slots.h net/import net/reply.h
 net/peers: core net/mesh.h net/node.h
 net/http: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/group_metrics.h net/metrics.h net/options.h
 net: core lattice/ gossip/ persist/ net/
@@ -60,7 +62,7 @@ sim/connection: core net/
 sim/world: core lattice/ gossip/ persist/ net/ sim/devices
 sim/judges: core lattice/ gossip/ persist/ net/ sim/devices sim/connection sim/world
 sim/maelstrom: core lattice/ gossip/ persist/ net/ sim/devices sim/connection
-sim/groups: core lattice/ gossip/ net/ sim/connection sim/world sim/judges
+sim/groups: core lattice/ gossip/ persist/backup net/ sim/connection sim/world sim/judges
 sim/far: core lattice/ gossip/ net/ sim/connection sim/world
 sim: core sim/world sim/judges sim/groups sim/far
 END

@@ -9,6 +9,7 @@
  *
  * Digests come at every heartbeat, so a round takes about a second, and costs no message. */
 #include "gossip/replication/replication.h"
+#include "gossip/replication/smallest.h"
 
 #define TICK_MS 100
 #define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */
@@ -99,6 +100,7 @@ void expired_tick(struct gossip *g) {
     if (g->now.mono_us < e->next_us && atomic_load(&e->wait) != EXPIRED_WAIT_FOR_NOBODY) return;
     e->next_us = g->now.mono_us + TICK_MS * MS;
     expired_look_at_members(g);
+    smallest_limits_revocations(g);
     if (atomic_load(&g->paused)) return;
     if (e->shard_count && g->now.wall_ms < e->began_ms) expired_forget(g); /* the time was set back */
     if (e->shard_count && all_have_confirmed(g)) end_round(g);

@@ -3,7 +3,7 @@
  *   EXPRESS := 1 from to copies           to one node of each other region; from and to are numbers in the sender's queue
  *            | 2 copies                   that node passes them on to its neighbours
  *            | 3 from to                  and acknowledges them
- *   copies  := (kind, shard, dot, name, time)* 0
+ *   copies  := (kind, shard, dot, name, time, stamp)* 0
  *
  * A shard applies each node's writes in order. So a REVOKE waits if small writes alone overfill the link, or if its shard waits for a pull.
  * It cannot be merged early: the context would then say that the writes before it were seen and removed.
@@ -113,6 +113,7 @@ static void put_copy(struct wire_writer *w, const struct queued_copy *c) {
     wire_dot(w, c->original);
     wire_bytes(w, c->copy.name);
     wire_u64(w, c->copy.time);
+    wire_u64(w, c->copy.stamp);
 }
 
 static void begin_range(const struct gossip *g, struct wire_writer *w, enum form form, uint64_t from, uint64_t to) {
@@ -250,10 +251,10 @@ static struct queued_copy *read_copy(const struct gossip *g, struct wire_reader 
     uint64_t shard = wire_read_u64(r);
     struct dot dot = wire_read_dot(r);
     struct bytes name = wire_read_bytes(r);
-    uint64_t time = wire_read_u64(r);
+    uint64_t time = wire_read_u64(r), stamp = wire_read_u64(r);
     if (kind > EXPRESS_SOFT_PURGE || shard >= g->config.shard_count || name.len > NAME_BYTES_MAX || time >= INT64_MAX) r->bad = true;
     if (r->bad) return NULL;
-    struct express_copy copy = {(enum express_kind)kind, (uint32_t)shard, name, time};
+    struct express_copy copy = {(enum express_kind)kind, (uint32_t)shard, name, time, stamp};
     return copy_new(&copy, dot);
 }
 

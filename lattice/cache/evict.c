@@ -316,6 +316,11 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     return true;
 }
 
+void shard_evict_key(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    if (key && key_live(key)) make_go(shard, how, key, now_ms);
+}
+
 size_t shard_evict_held(struct shard *shard, struct rng *rng, int64_t now_ms) {
     shard_assert_held(shard);
     uint64_t hashes[SAMPLES];

@@ -84,6 +84,7 @@ size_t shard_evict_all(struct shard *shard);
 void shard_spill_unused(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms); /* if it was only read back */
 /* shard_evict_all for a shard that spills. Returns how many keys can go in a moment. Only the pins of `spares` count. */
 size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64_t now_ms);
+void shard_evict_key(struct shard *shard, const struct eviction *how, uint64_t key_hash, int64_t now_ms); /* if `how` lets it go */
 bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* the key is visible, and nothing of it is evicted */
 /* Deletes a key of which no node has all values, if shard_evicted_sum still is `sum`. 0: whatever it is. */
 bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms);
@@ -114,16 +115,14 @@ int shard_key_uses(struct shard *shard, const struct key *key);
 /* -------------------------------------------------------------- revocations
  * A revoked key stays absent until a given time: writes that were made before it are removed, however late they arrive (revoked.h). */
 
-/* Deletes the key, and revokes it until then, or longer if it is revoked for longer already. True if the key was visible. */
-bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, int64_t now_ms);
+/* Deletes the key, and revokes it until then, or longer if it is revoked for longer already. True if the key was visible. quotas.h has owners. */
+bool shard_revoke(struct shard *shard, struct key_ref ref, int64_t until_ms, unsigned owner, int64_t now_ms);
 /* Until when the key is revoked. A time that has passed, or INT64_MIN, if it is not. Clients may not write it before then. */
 int64_t shard_revoked_until(const struct shard *shard, uint64_t key_hash);
-/* Calls `visit` for each revocation, also for those that have ended, with the stored name of its key. */
-void shard_each_revocation(const struct shard *shard, void (*visit)(void *arg, struct bytes name, int64_t until_ms), void *arg);
-/* A shard takes only so many revocations from clients, and fewer for keys that it does not know. TOO_LARGE: those of all
- * shards take revoked_bytes_max. */
+/* A shard takes only so many revocations of an owner, and fewer for keys that it does not know. TOO_LARGE: those of all shards take the
+ * owner's memory. *pending_bytes adds up the keys of one command, and starts as 0. */
 enum shard_revocable { REVOCABLE, REVOKED_TOO_MANY, REVOKED_TOO_MANY_UNKNOWN, REVOKED_TOO_LARGE };
-enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
+enum shard_revocable shard_may_revoke(struct shard *shard, struct key_ref ref, unsigned owner, uint64_t *pending_bytes, int64_t now_ms);
 /* True if writes have arrived that may be void, or that need a write of this node for the lifetime of their key (mend.h). Call shard_remove_void then, before a client uses the shard. `sure`: the time is right, so nothing
  * that has come for a key is valid before the end of its revocation. Else the clocks of the writes decide, as they do after the end. */
 bool shard_has_void(const struct shard *shard);

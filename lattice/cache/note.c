@@ -110,8 +110,10 @@ bool note_add_tag(struct note *note, struct tag tag) {
     return true;
 }
 
-struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_ms) {
-    struct purge last = purges_of(shard->config.purges, shard_ref(shard, name).hash);
+struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_ms) { return shard_tag_of_hash(shard, shard_ref(shard, name).hash, now_ms); }
+
+struct tag shard_tag_of_hash(const struct shard *shard, uint64_t hash, int64_t now_ms) {
+    struct purge last = purges_of(shard->config.purges, hash);
     uint64_t clock = last.clock[PURGE_HARD] > last.clock[PURGE_SOFT] ? last.clock[PURGE_HARD] : last.clock[PURGE_SOFT];
     return (struct tag){last.tag, hlc_tick(&clock, now_ms)};
 }

@@ -59,6 +59,7 @@ bool note_add_tag(struct note *note, struct tag tag) MUST_CHECK;
 bool note_has_tag(const struct note *note, uint64_t hash);
 /* The tag with this name, for a value that is written now. */
 struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_ms);
+struct tag shard_tag_of_hash(const struct shard *shard, uint64_t hash, int64_t now_ms);
 /* Joins the purges of all tags of the note. Clocks of purges that came before their tag was given are left out. */
 struct purge note_purges(const struct shard *shard, const struct note *note);
 

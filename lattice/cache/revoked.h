@@ -9,10 +9,13 @@
  *                  a client's DEL. So merges know nothing of revocations, and nodes with equal writes have equal content.
  *   the end        A revocation stays after its end until no void write can arrive any more: all members have applied it, and then all that was
  *                  written until they had. Three rounds of stability (forget.c) take care of that.
+ *   its stamp      is the clock of that expiry: the millisecond in which it was made, and its owner (quotas.h). Copies keep the stamp.
+ *   a lift         ends a revocation early (UNREVOKE). It is such an expiry, too, with the head twice. Its time is the new end, and it cancels
+ *                  the revocations that were made until its clock. So a late copy changes nothing, and a later REVOKE counts.
  *
  * DEL removes the value only. FLUSHALL removes every write that its node has seen, and so writes the revocations again.
  *
- * The shard finds revocations in a table of its own, by the hash of the key. The table only ever raises an end, so it also bridges the moment when one
+ * The shard finds revocations in a table of its own, by the hash of the key. Only a lift lowers an end there, so it also bridges the moment when one
  * revocation was replaced by a longer one that has not arrived yet.
  *
  * Threads: hold the shard's lock. */
@@ -20,25 +23,29 @@
 #define ANNEAL_LATTICE_REVOKED_H
 
 #include "core/table.h"
+#include "lattice/cache/quotas.h"
 #include "lattice/values/database.h"
 #include "lattice/values/dot.h"
 
 struct shard;
 struct key;
+struct key_ref;
 
 struct revocation {
     uint64_t key_hash;
     uint64_t own_hash; /* of the revocation's own name */
     int64_t until_ms;
-    uint64_t goes_at;  /* the round from which it may be removed; 0: it has not ended yet */
-    uint32_t bytes;    /* about the memory that it takes, with its key */
-    bool of_unknown;   /* made here, for a key that this node did not know */
+    uint64_t stamp;    /* the latest one; 0: it is lifted */
+    struct lift *lift; /* NULL: there was none */
+    uint32_t goes_at;  /* the round from which it may be removed; 0: it has not ended yet */
+    uint32_t bytes : 31;     /* about the memory that it takes, with its key */
+    uint32_t of_unknown : 1; /* made here, for a key that this node did not know */
 };
 
 /* Part of a shard. Starts as {0}. */
 struct revoked {
     struct table table;        /* of struct revocation, by the hash of the key */
-    uint64_t unknown;          /* of these, the ones with of_unknown */
+    struct quotas quotas;
     struct key_until {
         uint64_t key_hash;
         int64_t until_ms;
@@ -46,7 +53,7 @@ struct revoked {
     size_t arrived_count, arrived_cap;
     uint64_t bytes;            /* of all */
     uint64_t waiting;          /* revocations that have ended */
-    uint64_t round;            /* all members have applied what was applied here at the round before */
+    uint32_t round;            /* all members have applied what was applied here at the round before */
     struct vclock round_at;    /* what was applied here when this round began */
     int64_t look_ms;           /* when to look again for revocations that others have removed */
 };
@@ -59,7 +66,23 @@ static inline bool revoked_concerns(const struct revoked *r, struct bytes name) 
     return r->table.count || database_of(name) == DATABASE_REVOKED;
 }
 /* Writes a revocation that another node has made, unless it has ended or one as long is here. Call shard_remove_void next. */
-void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_ms, int64_t now_ms);
+void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_ms, uint64_t stamp, int64_t now_ms);
+/* Ends the key's revocation now. False: it has none. All members must know LEVEL_FAR_LINKS. */
+bool shard_unrevoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
+/* Call it before a client writes the key. A node that got the write before it has heard of the key's lift would remove it. */
+void shard_repeat_lift(struct shard *shard, uint64_t key_hash, int64_t now_ms);
+/* Call it when stored data are loaded. They may have a revocation and its removal, but not the lift in between. */
+void shard_end_removed_revocations(struct shard *shard, int64_t now_ms);
+
+struct revoked_key {
+    struct bytes name; /* as stored */
+    int64_t until_ms;  /* may have passed */
+    unsigned owner;
+};
+typedef void revoked_visit(void *arg, const struct revoked_key *key);
+/* Cursors are those of table_scan. `visit` must not write. */
+uint32_t shard_scan_revocations(const struct shard *shard, uint32_t cursor, size_t want, revoked_visit *visit, void *arg);
+
 /* True if `key` is a revocation that has ended and must stay. */
 bool revoked_stays(struct shard *shard, const struct key *key);
 /* Forgets revocations that are not there any more, from time to time. */

@@ -30,9 +30,9 @@ bool forward_has_room(const struct session *s) {
     return !f->is_sent && f->count < RUN_ERRANDS && f->bytes < RUN_BYTES;
 }
 
-/* A script's commands need the user's rights, and the leader may not know the user. */
+/* A script's commands need the user's rights, and the leader may not know the user. Revocations need its name. */
 static void put_user(struct forwarding *f, struct session *s, struct buf *out) {
-    bool is_free = login_is_free(&s->login);
+    bool is_free = login_is_free(&s->login) && bytes_equal(s->login.account->name, bytes_str(USER_DEFAULT));
     if (!is_free && f->user != login_user(s)) {
         user_drop(f->user);
         f->user = user_keep(s->login.user);

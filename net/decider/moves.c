@@ -1,6 +1,7 @@
 #include "net/decider/moves.h"
 
 #include "core/pack.h"
+#include "lattice/cache/revoked.h"
 #include "net/commands/engine/command.h"
 
 #define RUN(node, database, out, ...)                                                                                                      \
@@ -66,7 +67,46 @@ static uint64_t move(struct node *from, const struct rule *rule, enum side side,
     return count;
 }
 
+static void pack_revocation(void *out, const struct revoked_key *key) {
+    pack_text(out, key->name);
+    pack_number(out, (uint64_t)key->until_ms);
+    pack_number(out, key->owner);
+}
+
+static void revoke_in(struct node *node, unsigned database, struct revoked_key key) {
+    struct buf stored = {0};
+    struct key_ref ref;
+    unsigned number = databases_stored(&node->databases, database);
+    buf_grow(&stored, DATABASE_HEAD_BYTES + key.name.len);
+    uint32_t index =
+        node_locate(node, number || database_has_head(key.name) ? database_store(number, key.name, stored.data) : key.name, &ref);
+    node_lock(node, index);
+    shard_revoke(node->shards[index], ref, key.until_ms, key.owner, node_now(node).wall_ms);
+    node_unlock(node, index);
+    buf_fini(&stored);
+}
+
+static void copy_revocations(struct node *from, const struct rule *rule, enum side side, struct node *to, const struct rule *before) {
+    struct database_order order = databases_order(&from->databases);
+    for (uint32_t i = 0; i < from->shard_count; i++) {
+        struct buf all = {0};
+        shard_lock(from->shards[i]);
+        shard_scan_revocations(from->shards[i], 0, SIZE_MAX, pack_revocation, &all);
+        shard_unlock(from->shards[i]);
+        for (struct unpacker u = {buf_bytes(&all), false}; unpack_more(&u);) {
+            struct bytes stored = unpack_text(&u);
+            struct revoked_key key = {database_shown(stored), .until_ms = (int64_t)unpack_number(&u)};
+            key.owner = (unsigned)unpack_number(&u);
+            if (database_of(stored) >= DATABASES_MAX || key.until_ms <= node_now(from).wall_ms) continue;
+            unsigned database = database_selected(&order, database_of(stored));
+            if (rule_side(rule, database, key.name) == side && rule_side(before, database, key.name) != side) revoke_in(to, database, key);
+        }
+        buf_fini(&all);
+    }
+}
+
 uint64_t moves_copy(struct node *from, const struct rule *rule, enum side side, struct node *to, const struct rule *before) {
+    copy_revocations(from, rule, side, to, before);
     return move(from, rule, side, to, before);
 }
 

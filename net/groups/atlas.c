@@ -164,6 +164,14 @@ bool atlas_shows(const struct atlas *a, struct bytes stored_name) {
     return atlas_spot(a, slot_of(key), database_of(stored_name), key).group == GROUP_OWN;
 }
 
+void atlas_own_slots(const struct atlas *a, uint32_t shard, struct slot_set *out) {
+    *out = (struct slot_set){0};
+    for (unsigned slot = 0; slot < SLOTS; slot++) {
+        uint32_t word = atomic_load_explicit(&a->words[slot], memory_order_acquire);
+        if ((uint8_t)(shard < word >> DONE_AT ? word >> 8 : word) == GROUP_OWN) slot_set_add(out, slot);
+    }
+}
+
 bool atlas_freezes(struct atlas *a, uint32_t shard) {
     if (!a || !atlas_is_unsettled(a, node_now(a->node).mono_us)) return false;
     for (unsigned slot = 0; slot < SLOTS; slot++) {

@@ -67,6 +67,8 @@ static inline struct spot atlas_spot(const struct atlas *a, unsigned slot, unsig
 }
 /* True if clients see a key of this node. Others are copies that a move is making, or has not removed yet. `a` may be NULL. */
 bool atlas_shows(const struct atlas *a, struct bytes stored_name);
+/* The slots whose keys in this shard clients see here. The shard is locked. */
+void atlas_own_slots(const struct atlas *a, uint32_t shard, struct slot_set *out);
 bool atlas_freezes(struct atlas *a, uint32_t shard); /* this group gives or gets keys of the shard, which is locked */
 static inline bool atlas_is_unsettled(const struct atlas *a, int64_t now_us) { return now_us < atomic_load(&a->unsettled_until_us); }
 

@@ -2,6 +2,7 @@
 
 #include "core/pack.h"
 #include "lattice/cache/note.h"
+#include "lattice/cache/revoked.h"
 #include "net/commands/rdb/rdb.h"
 #include "net/commands/types/dump.h"
 #include "net/tier/tier.h"
@@ -10,7 +11,7 @@
 #define SLICE_BYTES (96U << 10)
 #define FETCHED_AT_ONCE 64U
 
-enum load { REVOKED, STRING, DUMPED };
+enum load { REVOKED, STRING, DUMPED, OWNED };
 
 /* ------------------------------------------------------------------ walking */
 
@@ -85,6 +86,27 @@ static enum walk_news end_slice(struct walk *w, enum walk_news news) {
     return news == WALK_GOES_ON && w->at == count_of(w) ? WALK_DONE : news;
 }
 
+struct revocations {
+    const struct walk *walk;
+    int64_t now_ms;
+    struct buf *out;
+};
+
+static void note_revocation(void *arg, const struct revoked_key *key) {
+    const struct revocations *r = arg;
+    if (is_wanted(r->walk, key->name)) pack_text(r->out, key->name);
+}
+
+/* The slot's group may end a revocation. A copy that stayed here would count again when the slot comes back. */
+static void end_revocations(const struct walk *w, int64_t now_ms) {
+    struct buf names = {0};
+    if (shard_level(shard_of(w)) < LEVEL_FAR_LINKS) return;
+    shard_scan_revocations(shard_of(w), 0, SIZE_MAX, note_revocation, &(struct revocations){w, now_ms, &names});
+    for (struct unpacker u = {buf_bytes(&names), false}; unpack_more(&u);)
+        shard_unrevoke(shard_of(w), shard_ref(shard_of(w), unpack_text(&u)), now_ms);
+    buf_fini(&names);
+}
+
 enum walk_news walk_delete(struct walk *w) {
     struct now now = node_now(w->node);
     if (!node_enter(w->node, w->shard)) return WALK_WAITS;
@@ -100,6 +122,7 @@ enum walk_news walk_delete(struct walk *w) {
         shard_delete(shard_of(w), (struct key_ref){buf_bytes(&name), hash}, now.wall_ms);
         buf_fini(&name);
     }
+    if (w->at == count_of(w)) end_revocations(w, now.wall_ms);
     return end_slice(w, WALK_GOES_ON);
 }
 
@@ -137,15 +160,12 @@ static bool pack_key(const struct walk *w, struct key *key, int64_t now_ms, stru
     return true;
 }
 
-struct revocations {
-    const struct walk *walk;
-    int64_t now_ms;
-    struct buf *out;
-};
-
-static void pack_revocation(void *arg, struct bytes name, int64_t until_ms) {
+static void pack_revocation(void *arg, const struct revoked_key *key) {
     const struct revocations *r = arg;
-    if (until_ms > r->now_ms && until_ms != EXPIRY_NEVER && is_wanted(r->walk, name)) pack_head(r->out, REVOKED, name, until_ms);
+    bool has_owner = shard_level(shard_of(r->walk)) >= LEVEL_FAR_LINKS;
+    if (key->until_ms <= r->now_ms || !is_wanted(r->walk, key->name)) return;
+    pack_head(r->out, has_owner ? OWNED : REVOKED, key->name, key->until_ms);
+    if (has_owner) pack_number(r->out, key->owner);
 }
 
 enum walk_news walk_pack(struct walk *w, struct buf *cargo, uint64_t *keys) {
@@ -153,7 +173,7 @@ enum walk_news walk_pack(struct walk *w, struct buf *cargo, uint64_t *keys) {
     if (!node_enter(w->node, w->shard)) return WALK_WAITS;
     if (!w->is_listed) {
         list(w, now.wall_ms);
-        shard_each_revocation(shard_of(w), pack_revocation, &(struct revocations){w, now.wall_ms, cargo});
+        shard_scan_revocations(shard_of(w), 0, SIZE_MAX, pack_revocation, &(struct revocations){w, now.wall_ms, cargo});
     }
     for (size_t end = w->at + SLICE_KEYS; w->at < end && w->at < count_of(w) && cargo->len < SLICE_BYTES;) {
         struct key *key = NULL;
@@ -187,6 +207,7 @@ static void write_key(struct call *call, struct place *to, enum load kind, int64
     bool is_noted = unpack_note(u, &note);
     struct bytes text = unpack_text(u);
     if (u->bad || at_ms <= call->now_ms) return;
+    shard_repeat_lift(to->shard, to->ref.hash, call->now_ms);
     if (kind == STRING) {
         shard_set_until(to->shard, to->ref, text, at_ms, call->now_ms);
     } else if (rdb_is_intact(text) && rdb_read(text, &value)) {
@@ -204,17 +225,19 @@ enum walk_news cargo_write(struct node *node, uint32_t shard, struct bytes cargo
     struct unpacker u = {cargo, false};
     if (!node_enter(node, shard)) return WALK_WAITS;
     while (unpack_more(&u)) {
-        enum load kind = (enum load)unpack_at_most(&u, DUMPED);
+        enum load kind = (enum load)unpack_at_most(&u, OWNED);
+        bool revokes = kind == REVOKED || kind == OWNED;
         struct place to = {.shard = node->shards[shard]};
         struct bytes name = unpack_text(&u);
-        int64_t time_ms = (int64_t)unpack_at_most(&u, kind == REVOKED ? INT64_MAX / 2 : INT64_MAX);
+        int64_t time_ms = (int64_t)unpack_at_most(&u, revokes ? INT64_MAX / 2 : INT64_MAX);
+        unsigned owner = kind == OWNED ? owner_of_clock(unpack_number(&u)) : OWNER_UNKNOWN;
         if (u.bad || node_locate(node, name, &to.ref) != shard || database_of(name) >= DATABASES_MAX)
             unpack_fail(&u);
-        else if (kind == REVOKED)
-            shard_revoke(to.shard, to.ref, time_ms, now.wall_ms);
+        else if (revokes)
+            shard_revoke(to.shard, to.ref, time_ms, owner, now.wall_ms);
         else
             write_key(&call, &to, kind, time_ms ? time_ms : EXPIRY_NEVER, &u);
-        *keys += kind != REVOKED;
+        *keys += !revokes;
     }
     node_unlock(node, shard);
     return u.bad ? WALK_FAILED : WALK_DONE;

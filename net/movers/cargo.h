@@ -5,6 +5,7 @@
  *
  *   cargo := (kind stored-name time rest)*        packed as core/pack.h says
  *   rest  := nothing                              REVOKED until `time`
+ *          | owner                                the same with its owner (lattice/cache/quotas.h), from level 3 on
  *          | note text                            a STRING, or any other value as of DUMP; `time` is its expiry
  *   note  := 0 | 1 flags stale count (tag clock)*
  *

@@ -2,12 +2,14 @@
 
 #include "core/mem.h"
 #include "lattice/values/database.h"
+#include "lattice/values/hash.h"
 #include "net/options.h"
 
 struct rule {
     bool databases[DATABASES_MAX];
     struct matcher *keys[2];
     size_t count;
+    uint64_t hash;
 };
 
 void rule_text_of(const struct config *config, struct buf *out) {
@@ -21,6 +23,7 @@ static void add(struct rule *rule, struct bytes text) {
     const uint8_t *bar = text.len ? memchr(text.data, '|', text.len) : NULL;
     struct buf error = {0};
     if (!bar) return;
+    rule->hash = hash_content(text, rule->hash);
     struct bytes numbers = bytes_of(text.data, (size_t)(bar - text.data));
     struct matcher *keys = matcher_new(bytes_of(bar + 1, text.len - numbers.len - 1), 0, 0, &error);
     if (keys) rule->keys[rule->count++] = keys;
@@ -40,6 +43,8 @@ void rule_free(struct rule *rule) {
     for (size_t i = 0; rule && i < rule->count; i++) matcher_drop(rule->keys[i]);
     mem_free(rule);
 }
+
+uint64_t rule_hash(const struct rule *rule) { return rule->hash; }
 
 enum side rule_side(const struct rule *rule, unsigned database, struct bytes key) {
     bool is_decided = rule->databases[database];

@@ -15,6 +15,7 @@ void rule_text_of(const struct config *config, struct buf *out);
 /* Returns a rule that decides the keys of both texts. An empty or invalid text decides none. */
 struct rule *rule_new(struct bytes text, struct bytes other);
 void rule_free(struct rule *rule);
+uint64_t rule_hash(const struct rule *rule); /* of its texts */
 
 enum side rule_side(const struct rule *rule, unsigned database, struct bytes key);
 /* The sides on which keys that fit the pattern may be. */

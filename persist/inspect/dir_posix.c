@@ -455,6 +455,7 @@ static enum inspect_exit verify(struct directory *d) {
         if (is_damaged(&d->files[n])) judge(d, &d->files[n]);
     if (!i->found && d->own_loss.mutations)
         inspect_problem(i, i->where, "mutations of this node's own are missing: a log file has been removed", "");
+    state_report_ghosts(&d->state, i);
     if (i->action != INSPECT_VERIFY) return state_print(&d->state, i, d->state.now_ms);
     print_summary(d, &loss);
     return i->found ? INSPECT_DAMAGED : INSPECT_WELL;

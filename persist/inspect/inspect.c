@@ -59,6 +59,7 @@ static int help(struct config *config) {
     printf("anneal-inspect %s: what a node or a cluster has stored, and whether it is whole. It changes nothing.\n\n"
            "  anneal-inspect URL|DIR [list]           prints a line for each object or file\n"
            "  anneal-inspect URL|DIR verify           reads everything, and reports what is damaged or missing and which data that costs\n"
+           "  anneal-inspect FILE verify              checks a backup that anneal-server --backup has made\n"
            "  anneal-inspect URL|DIR dump             prints all keys and values as a node would recover them, a line of JSON each\n"
            "  anneal-inspect URL|DIR dump NAME        prints the contents of one object or file\n"
            "  anneal-inspect URL|DIR rdb > dump.rdb   writes all keys and libraries as a file that Redis loads\n\n"
@@ -179,7 +180,7 @@ static int run(const struct arguments *args, struct config *config, struct inspe
     i->expired = args->expired;
     i->valkey = args->valkey;
     if (!good) return complain(&i->error);
-    enum inspect_exit code = strstr(i->where, "://") ? inspect_store(i) : inspect_dir(i);
+    enum inspect_exit code = strstr(i->where, "://") ? inspect_store(i) : inspect_is_backup(i->where) ? inspect_backup(i) : inspect_dir(i);
     if (fflush(stdout) != 0 || ferror(stdout)) {
         buf_put_str(&i->error, "standard output cannot be written to");
         code = INSPECT_UNREADABLE;

@@ -38,6 +38,8 @@ struct inspect {
 
 enum inspect_exit inspect_store(struct inspect *i); /* store.c */
 enum inspect_exit inspect_dir(struct inspect *i);   /* dir_posix.c */
+bool inspect_is_backup(const char *path);           /* backup_posix.c */
+enum inspect_exit inspect_backup(struct inspect *i);
 
 /* ---- text.c ---- */
 
@@ -87,6 +89,8 @@ void state_deltas(struct state *s, struct bytes payload, struct tally *tally);
 /* The shard of an image. False if the message is no image. */
 bool state_image_shard(const struct state *s, struct bytes payload, uint32_t *shard);
 uint64_t state_keys(const struct state *s, int64_t now_ms);
+/* Reports the keys of which the files have ghosts in place of values. */
+void state_report_ghosts(const struct state *s, struct inspect *i);
 
 struct loss {
     uint64_t mutations;

@@ -166,6 +166,18 @@ uint64_t state_keys(const struct state *s, int64_t now_ms) {
     return count;
 }
 
+void state_report_ghosts(const struct state *s, struct inspect *i) {
+    uint64_t keys = 0;
+    char what[120];
+    for (uint32_t n = 0; n < s->shard_count; n++) {
+        shard_lock(s->shards[n]);
+        for (uint64_t hash = 0; shard_evicted_keys(s->shards[n], hash, &hash, 1) && ++hash;) keys++;
+        shard_unlock(s->shards[n]);
+    }
+    snprintf(what, sizeof what, "the values of %" PRIu64 " keys are missing: they were evicted, or are in an ssd-dir", keys);
+    if (keys) inspect_problem(i, i->where, what, "these keys cannot be recovered from here alone; anneal-server --backup makes a whole copy");
+}
+
 static int by_name(const void *a, const void *b) {
     return bytes_compare(field_name(*(struct field *const *)a), field_name(*(struct field *const *)b));
 }

@@ -483,6 +483,7 @@ static void report_all(struct reading *r) {
         buf_fini(&cost);
     }
     if (replayed) report_missing(r);
+    if (replayed) state_report_ghosts(&r->state, r->inspect);
 }
 
 static void print_loss(void *arg, struct replica_id writer, struct loss loss) {

@@ -78,6 +78,10 @@ static void take_key(struct key *key, void *arg) {
     struct rdb_key k = {v->shard, key, e->replicas, e->now_ms};
     struct rdb_form form;
     if (e->skips && e->skips(e->arg, database_selected(&e->order, database_of(key_name(key))), database_shown(key_name(key)))) return;
+    if (e->takes) {
+        v->unknown |= !e->takes(e->taker, &k);
+        return;
+    }
     if (!rdb_form_of(&k, &form)) {
         v->unknown = true;
         return;

@@ -16,7 +16,7 @@
 
 #define RDB_EXPORT_BYTES (128U << 10) /* rdb_export_keys returns when `out` is so long. It ends the key that it has begun */
 
-/* The caller sets the first six. The rest starts as 0. */
+/* The caller sets the first eight. The rest starts as 0. */
 struct rdb_export {
     const struct replicas *replicas;
     struct database_order order;
@@ -25,6 +25,9 @@ struct rdb_export {
     /* True for a key that another part of the file has: a merged one that a decided one hides. NULL: there is none. */
     bool (*skips)(const void *arg, unsigned database, struct bytes name);
     const void *arg;
+    /* If set, it gets the keys, and appends them to `out` in a format of its own. False: it does not know the key's type. */
+    bool (*takes)(void *taker, const struct rdb_key *key);
+    void *taker;
     unsigned version;  /* that the data need */
     uint32_t cursor;   /* within the present shard, as for shard_key_scan */
     unsigned database; /* that the file has selected */

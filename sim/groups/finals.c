@@ -145,6 +145,29 @@ static void check_move(struct trial *t) {
     if (!excuse(EXCUSE_PURGE_WRONG_CLOCK, t->swarm->skew_ms || t->swarm->drift)) purge(t, index);
 }
 
+static void move_if_grouped(struct trial *t) {
+    if (t->swarm->groups > 1 && !t->has_failed) finals_begin_move(t, trial_draw(t, t->nodes));
+}
+
+static void check_backup(struct trial *t) {
+    struct buf file = {0};
+    services_await_leader(t);
+    logouts_make(t);
+    move_if_grouped(t);
+    backups_take(t, &file);
+    calm_await(t, "a backup");
+    move_if_grouped(t);
+    if (gossip_level(world_node(t->world, 0)->gossip) >= LEVEL_FAR_LINKS) logouts_end(t);
+    calm_expect(t, calm_ask(t, trial_draw(t, t->nodes), "FLUSHALL"), "+OK", "for FLUSHALL");
+    calm_await(t, "FLUSHALL");
+    move_if_grouped(t);
+    backups_restore(t, &file);
+    trial_run(t, INT64_C(1000) * COPY_MS);
+    read_all(t, "a restore");
+    logouts_check(t);
+    buf_fini(&file);
+}
+
 static void check_flush(struct trial *t) {
     services_await_leader(t);
     uint32_t index = trial_draw(t, t->nodes);
@@ -245,6 +268,7 @@ void finals_check(struct trial *t) {
     read_all(t, "the faults");
     t->has_two_maps = false;
     if (t->swarm->ssds && !t->has_failed) check_ssds(t);
+    if (t->swarm->groups < 2 && !t->has_failed) check_backup(t);
     if (t->swarm->groups < 2 || t->has_failed || t->swarm->measures) return;
     check_move(t);
     services_check(t);
@@ -253,5 +277,6 @@ void finals_check(struct trial *t) {
     if (choice == 0) check_loss_of_group(t);
     if (choice == 1 && (t->swarm->disks || t->swarm->stores)) check_restart(t);
     if (choice > 1) check_loss_of_node(t);
+    if (!t->has_failed && t->seed % 3 == 1) check_backup(t);
     if (!t->has_failed) check_flush(t);
 }

@@ -8,6 +8,7 @@
  *   calm.c       waits until all is well, and asks nodes
  *   finals.c     the checks after the faults
  *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
+ *   backups.c    takes and restores a backup, and ends revocations
  *   groups.c     the course of a run */
 #ifndef ANNEAL_SIM_GROUPS_TRIAL_H
 #define ANNEAL_SIM_GROUPS_TRIAL_H
@@ -164,6 +165,13 @@ void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const 
 bool calm_is_frozen(struct trial *t, uint32_t index);
 /* The reply lasts until the node's next one. Empty: the run has failed. */
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) __attribute__((format(printf, 3, 4)));
+
+/* backups.c */
+void backups_take(struct trial *t, struct buf *file);
+void backups_restore(struct trial *t, struct buf *file);
+void logouts_make(struct trial *t);
+void logouts_end(struct trial *t);   /* and checks that their keys can be written */
+void logouts_check(struct trial *t); /* they are in force */
 
 void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
 bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "net/clients/events.h"
+#include "net/loaded.h"
 #include "net/mesh.h"
 #include "sim/world/world_state.h"
 
@@ -164,6 +165,7 @@ static void start(void *arg) {
 
 void node_is_up(struct sim_node *n) {
     struct world *w = n->world;
+    node_has_loaded(n->node);
     room_end_replay(&n->node->room);
     n->is_up = true;
     schedule_tick(n, w->now_us);

@@ -204,6 +204,7 @@ static void put_express(struct rumour *r) {
         wire_dot(&r->w, dot_make(whom(r), number(r)));
         wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 8)));
         put_number(r);
+        put_number(r);
     }
     put(r, 0);
 }

@@ -9,7 +9,8 @@ from differential import Connection, Error
 from servers import NEWER, Cluster, until
 
 # Commands that only one of the two has
-OURS = {"anneal": "the cluster", "sentinel": "only a Redis that runs as a sentinel has it",
+OURS = {"revocations": "lists what REVOKE has done", "unrevoke": "ends that",
+        "anneal": "the cluster", "sentinel": "only a Redis that runs as a sentinel has it",
         "revoke": "a delete that is final", "debug": "Redis does not list its subcommands",
         "tag": "tags", "purge": "tags", "getlease": "leases", "stale": "leases"}
 THEIRS = {"restore-asking": "Redis Cluster uses it", "pfdebug": "tests of Redis use it",

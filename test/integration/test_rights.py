@@ -31,6 +31,7 @@ MORE = """TAG ks T
 GETLEASE ks 100000
 STALE ks
 REVOKE ks EX 100000
+ANNEAL RESTORE ks v
 PURGE T [SOFT]
 SET ks 7 [TAG T|GET]
 SET ks 7 [IFEQ v|IFNE v|GET]
@@ -178,7 +179,7 @@ def test_a_user_learns_nothing_of_other_keys_and_changes_none(cluster):
             inner = without_script(command)
             assert is_refusal(a) == is_refusal(b), command
             if not set(inner[1:]) & (set(ALL_KEYS) - set(FOREIGN)):  # the user's own keys hang on chance and time
-                assert normal(inner, a) == normal(inner, b) or times_are_near(inner, a, b), command
+                assert a == b or normal(inner, a) == normal(inner, b) or times_are_near(inner, a, b), command
 
 
 def is_refusal(reply):

@@ -17,6 +17,7 @@ import grouping
 import judges
 from apps.ballast import DATABASES
 from apps.sessions import TTL_S
+from backups import Backups
 from banners import Banners
 from guests import is_ready
 from history import SLACK_S, History, Sync
@@ -499,13 +500,17 @@ class Life:
 
     def live(self):
         self.begin()
+        backups = Backups(self)
         for number, happening in enumerate(self.plan.happenings):
+            if number == len(self.plan.happenings) - 1:
+                backups.act()
             if self.members():
                 self.banners.hang_up()
             self.note(happening.__name__)
             happening(self, random.Random(f'{self.plan.seed} {number}'))
             self.note(happening.__name__ + ' is over')
             self.heal()
+        backups.judge()
         self.work_until_all_is_tried()
         ends = self.come_to_rest()
         verdict = judges.judge(self.history(), ends)

@@ -23,7 +23,7 @@ static void start_far(void) {
 static void revoke_some(int count, size_t name_bytes) {
     own_write(0, 1);
     shard_lock(puppets.shards[0]);
-    while (count--) gossip_express(g, &(struct express_copy){EXPRESS_REVOKE, 0, filler(name_bytes), 99});
+    while (count--) gossip_express(g, &(struct express_copy){EXPRESS_REVOKE, 0, filler(name_bytes), 99, 0});
     shard_unlock(puppets.shards[0]);
     tick();
 }
@@ -65,7 +65,7 @@ static void older_levels_get_no_copies(void **state) {
 static void a_copy_is_written_if_its_original_is_late(void **state) {
     (void)state;
     start_far();
-    say(1, MESSAGE_EXPRESS, "1 0 2 1 0 @1:1 'a 99 1 0 @1:2 'b 99 0");
+    say(1, MESSAGE_EXPRESS, "1 0 2 1 0 @1:1 'a 99 7 1 0 @1:2 'b 99 7 0");
     write_arrives(1, 0, "a");
     is_busy = true;
     run(100);
@@ -77,7 +77,7 @@ static void a_copy_is_written_if_its_original_is_late(void **state) {
 static void malformed_copies_are_dropped(void **state) {
     (void)state;
     static const char *const wrong[] = {
-        "", "4", "1 0", "3 0", "2 4 0 @1:1 'a 9 0", "2 1 2 @1:1 'a 9 0", "1 0 1 1 0 @1:1 'a", "2 1 0 @1:1 'a 9223372036854775807 0"};
+        "", "4", "1 0", "3 0", "2 4 0 @1:1 'a 9 7 0", "2 1 2 @1:1 'a 9 7 0", "1 0 1 1 0 @1:1 'a", "2 1 0 @1:1 'a 9223372036854775807 7 0"};
     start_far();
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) say_malformed(1, MESSAGE_EXPRESS, "%s", wrong[i]);
     run(100);

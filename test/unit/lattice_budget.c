@@ -146,12 +146,13 @@ static void clients_cannot_add_revocations_beyond_the_budget_but_peers_can(void 
     (void)state;
     totals[A].revoked_bytes_max = 1000;
     int count = 0;
-    for (; shard_may_revoke(node[A], named(nth(count)), now) == REVOCABLE; count++) shard_revoke(node[A], named(nth(count)), 5000, now);
-    assert_int_equal(shard_may_revoke(node[A], named(nth(count)), now), REVOKED_TOO_LARGE);
+    for (; shard_may_revoke(node[A], named(nth(count)), 0, &(uint64_t){0}, now) == REVOCABLE; count++)
+        shard_revoke(node[A], named(nth(count)), 5000, 0, now);
+    assert_int_equal(shard_may_revoke(node[A], named(nth(count)), 0, &(uint64_t){0}, now), REVOKED_TOO_LARGE);
     assert_in_range(totals[A].revoked_bytes, 1000, 1200);
     assert_in_range(count, 5, 15);
-    assert_int_equal(shard_may_revoke(node[A], named("k0"), now), REVOCABLE); /* it is only prolonged */
-    shard_revoke(node[B], named("of b"), 5000, now);
+    assert_int_equal(shard_may_revoke(node[A], named("k0"), 0, &(uint64_t){0}, now), REVOCABLE); /* it is only prolonged */
+    shard_revoke(node[B], named("of b"), 5000, 0, now);
     push(B, A);
     assert_int_equal(shard_revoked_until(node[A], named("of b").hash), 5000);
 }

@@ -257,7 +257,7 @@ static void each_database_counts_its_own_keys(void **state) {
 
 /* ------------------------------------------------------------- revocations */
 
-static bool revoke_until(int at, const char *key, int64_t until_ms) { return shard_revoke(node[at], named(key), until_ms, now); }
+static bool revoke_until(int at, const char *key, int64_t until_ms) { return shard_revoke(node[at], named(key), until_ms, 0, now); }
 static int64_t revoked_until(int at, const char *key) { return shard_revoked_until(node[at], named(key).hash); }
 static void all_have_applied(int at) { shard_stable(node[at], shard_applied(node[at])); }
 
@@ -303,7 +303,7 @@ static void a_revocation_ends_after_three_rounds_of_all_members(void **state) {
     assert_int_equal(removed_at(A, now + LOOK_AGAIN), 1);
     assert_int_equal(revoked_until(A, "k"), INT64_MIN);
     assert_int_equal(totals[A].revoked, 1);
-    assert_int_equal(cache_of(node[A])->revoked.unknown, 1);
+    assert_int_equal(cache_of(node[A])->revoked.quotas.owners->use.unknown, 1);
     all_have_applied(A);
     assert_false(shard_remembers(node[A]));
 }
@@ -331,13 +331,13 @@ static void a_shard_takes_only_so_many_revocations(void **state) {
     evict_all(A);
     set(A, "known", "v");
     for (int i = 0; i < 16384; i++) {
-        if (i == 2047 || i == 2048) assert_int_equal(shard_may_revoke(node[A], named("new"), now), i < 2048 ? REVOCABLE : REVOKED_TOO_MANY_UNKNOWN);
-        if (i == 16383) assert_int_equal(shard_may_revoke(node[A], named("known"), now), REVOCABLE);
-        if (i == 16383) assert_int_equal(shard_may_revoke(node[A], named("evicted"), now), REVOCABLE);
+        if (i == 2047 || i == 2048) assert_int_equal(shard_may_revoke(node[A], named("new"), 0, &(uint64_t){0}, now), i < 2048 ? REVOCABLE : REVOKED_TOO_MANY_UNKNOWN);
+        if (i == 16383) assert_int_equal(shard_may_revoke(node[A], named("known"), 0, &(uint64_t){0}, now), REVOCABLE);
+        if (i == 16383) assert_int_equal(shard_may_revoke(node[A], named("evicted"), 0, &(uint64_t){0}, now), REVOCABLE);
         revoke_until(A, nth(i), 5000 + i);
     }
-    assert_int_equal(shard_may_revoke(node[A], named("known"), now), REVOKED_TOO_MANY);
-    assert_int_equal(shard_may_revoke(node[A], named("k0"), now), REVOCABLE);
+    assert_int_equal(shard_may_revoke(node[A], named("known"), 0, &(uint64_t){0}, now), REVOKED_TOO_MANY);
+    assert_int_equal(shard_may_revoke(node[A], named("k0"), 0, &(uint64_t){0}, now), REVOCABLE);
 }
 
 static void each_void_key_is_removed_by_one_write(void **state) {

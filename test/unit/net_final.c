@@ -129,7 +129,7 @@ static const struct story others[] = {
 static const char never_ending[] =
     " append bitfield copy decr decrby geoadd getlease getset hincrby hincrbyfloat hmset hset hsetnx incr incrby incrbyfloat linsert"
     " lpush lpushx lset migrate move mset msetnx persist pfadd pfmerge psetex rpush rpushx sadd setbit setex setnx setrange stale tag zadd "
-    "zincrby hpersist ";
+    "zincrby hpersist anneal|restore ";
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 

@@ -114,6 +114,7 @@ enum span {
     SPAN_DATABASES, /* FLUSHALL */
     SPAN_SWAP,      /* SWAPDB */
     SPAN_EXPORT,    /* SYNC */
+    SPAN_NAMED,     /* ANNEAL BACKUP: runs only at the place that argument 2 names */
     /* The rest concern the groups that the client has used. */
     SPAN_WRITES, /* WAIT and WAITAOF: the least numbers count */
     SPAN_TOKEN,

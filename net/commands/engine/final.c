@@ -18,10 +18,10 @@ int64_t call_final_ms(const struct call *call, struct bytes key) {
     return s ? matcher_number(config_matcher(s->host->config, OPTION_FINAL_DELETES, &s->final_keys), key) * 1000 : 0;
 }
 
-bool call_may_delete(struct call *call, struct bytes key) {
+bool call_may_delete_more(struct call *call, struct bytes key, uint64_t *pending_bytes) {
     if (!call_final_ms(call, key)) return true;
     struct place place = call_locate(call, key);
-    return place_may_revoke(call, &place);
+    return place_may_revoke_more(call, &place, pending_bytes);
 }
 
 bool call_delete(const struct call *call, struct bytes key, const struct place *place) {
@@ -79,7 +79,7 @@ struct finals {
 };
 
 static bool has_room(struct call *call, const struct description *d, const struct final_key *key) {
-    if (!key->existed || shard_may_revoke(key->place.shard, key->place.ref, call->now_ms) == REVOCABLE) return true;
+    if (!key->existed || place_revocable(call, &key->place, &(uint64_t){0}) == REVOCABLE) return true;
     return !could_end(call, d, key->use) || place_may_revoke(call, &key->place);
 }
 

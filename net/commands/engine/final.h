@@ -10,7 +10,8 @@
 /* For how long the key is revoked if a client ends it; 0: not at all. */
 int64_t call_final_ms(const struct call *call, struct bytes key);
 /* For DEL and its kin. Ask for all keys before the first one is deleted. False: too many keys are revoked. */
-bool call_may_delete(struct call *call, struct bytes key);
+bool call_may_delete_more(struct call *call, struct bytes key, uint64_t *pending_bytes); /* see shard_may_revoke */
+static inline bool call_may_delete(struct call *call, struct bytes key) { return call_may_delete_more(call, key, &(uint64_t){0}); }
 bool call_delete(const struct call *call, struct bytes key, const struct place *place); /* true if the key existed */
 
 /* When a command that leaves its key absent has ended it for good. */
@@ -24,7 +25,12 @@ enum ending {
 bool call_may_end(struct call *call, enum ending ending);
 
 /* From revoke.c. */
-bool place_may_revoke(struct call *call, const struct place *place);
+unsigned call_owner_for(const struct call *call, struct bytes user, struct bytes key); /* lattice/cache/quotas.h */
+enum shard_revocable place_revocable(const struct call *call, const struct place *place, uint64_t *pending_bytes); /* appends no error */
+bool place_may_revoke_more(struct call *call, const struct place *place, uint64_t *pending_bytes);
+static inline bool place_may_revoke(struct call *call, const struct place *place) {
+    return place_may_revoke_more(call, place, &(uint64_t){0});
+}
 bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms); /* true if the key existed */
 
 #endif

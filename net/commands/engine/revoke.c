@@ -3,26 +3,57 @@
  * A write to a revoked key is not run. It answers like one whose condition is false, such as SET with NX: 0 if its reply is a number, else nil.
  * Commands that only remove or read find no key. */
 #include "gossip/express.h"
+#include "lattice/cache/revoked.h"
+#include "net/clients/session.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/steps.h"
+#include "net/options.h"
 
-bool place_may_revoke(struct call *call, const struct place *place) {
-    enum shard_revocable may = shard_may_revoke(place->shard, place->ref, call->now_ms);
+#define FULL_BYTES_LEAST (64u << 10)
+
+/* Applications without users of their own differ by their rules of final-deletes. */
+unsigned call_owner_for(const struct call *call, struct bytes user, struct bytes key) {
+    struct session *s = call->session;
+    bool has_rules = s && bytes_equal(user, bytes_str(USER_DEFAULT));
+    return owner_named(user, has_rules ? matcher_rule(config_matcher(s->host->config, OPTION_FINAL_DELETES, &s->final_keys), key) : bytes_str(""));
+}
+
+static unsigned owner_of(const struct call *call, const struct place *place) {
+    const struct account *account = call->session ? call->session->login.account : NULL;
+    return call_owner_for(call, account ? account->name : bytes_str(USER_DEFAULT), database_shown(place->ref.name));
+}
+
+/* A node that evicts nothing has no quota of bytes while it has room. Logouts go on when it is full, but must not let it grow for ever. */
+static bool outgrows_node(const struct node *node, unsigned owner, uint64_t pending_bytes) {
+    uint64_t most = atomic_load(&node->room.most), used = node_mem_about(node) + pending_bytes;
+    if (!most || used <= most + most / 32 || atomic_load(&node->memory.revoked_bytes_max)) return false;
+    uint64_t own = quotas_bytes_of(&node->memory, owner) + pending_bytes;
+    return own > FULL_BYTES_LEAST && own > (used > most + most / 8 ? most / 64 : most / 16);
+}
+
+enum shard_revocable place_revocable(const struct call *call, const struct place *place, uint64_t *pending_bytes) {
+    unsigned owner = owner_of(call, place);
+    enum shard_revocable may = shard_may_revoke(place->shard, place->ref, owner, pending_bytes, call->now_ms);
+    return may == REVOCABLE && *pending_bytes && outgrows_node(call->node, owner, *pending_bytes) ? REVOKED_TOO_LARGE : may;
+}
+
+bool place_may_revoke_more(struct call *call, const struct place *place, uint64_t *pending_bytes) {
+    enum shard_revocable may = place_revocable(call, place, pending_bytes);
     if (may == REVOKED_TOO_MANY) resp_error(call->out, "ERR too many keys are revoked; nothing was deleted");
     if (may == REVOKED_TOO_MANY_UNKNOWN)
         resp_error(call->out, "ERR too many keys are revoked that did not exist, and this one does not exist either; nothing was deleted");
     if (may == REVOKED_TOO_LARGE)
-        resp_error(call->out, "ERR revocations take all the memory that they may, 3/32 of maxmemory; nothing was deleted. Raise maxmemory, or "
-                              "revoke for a shorter time");
+        resp_error(call->out, "ERR revocations take all the memory that they may for this application; nothing was deleted. Raise maxmemory "
+                              "of the smallest node, revoke for a shorter time, or see REVOCATIONS and UNREVOKE");
     return may == REVOCABLE;
 }
 
 bool place_revoke(const struct call *call, const struct place *place, int64_t lasts_ms) {
     int64_t had_ms = shard_revoked_until(place->shard, place->ref.hash);
-    bool existed = shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, call->now_ms);
-    int64_t until_ms = shard_revoked_until(place->shard, place->ref.hash);
-    struct express_copy copy = {EXPRESS_REVOKE, node_shard_of(call->node, place->ref.name), place->ref.name, (uint64_t)until_ms};
-    if (until_ms > had_ms) gossip_express(call->node->gossip, &copy);
+    bool existed = shard_revoke(place->shard, place->ref, call_later_ms(call) + lasts_ms, owner_of(call, place), call->now_ms);
+    const struct revocation *one = revoked_find(place->shard, place->ref.hash);
+    struct express_copy copy = {EXPRESS_REVOKE, node_shard_of(call->node, place->ref.name), place->ref.name, (uint64_t)one->until_ms, one->stamp};
+    if (one->until_ms > had_ms) gossip_express(call->node->gossip, &copy);
     return existed;
 }
 
@@ -33,9 +64,11 @@ bool place_is_revoked(const struct call *call, const struct place *place) {
 }
 
 enum verdict revoked_prepare(struct call *call, const struct description *d) {
-    if ((call->command->flags & (COMMAND_WRITE | COMMAND_SEES_REVOKED)) != COMMAND_WRITE) return GATE_RUN;
+    if (!(call->command->flags & COMMAND_WRITE)) return GATE_RUN;
     for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
         struct place place = use_locate(call, use);
+        if (use->flags & USE_WRITES) shard_repeat_lift(place.shard, place.ref.hash, call->now_ms);
+        if (call->command->flags & COMMAND_SEES_REVOKED) continue;
         if (!(use->flags & USE_WRITES) || !place_is_revoked(call, &place)) continue;
         if (d->no_number) resp_null(call->out);
         else resp_integer(call->out, 0);

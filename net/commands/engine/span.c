@@ -5,12 +5,18 @@
 #include "net/commands/engine/errands.h"
 #include "net/commands/engine/gate.h"
 #include "net/commands/engine/joins.h"
+#include "persist/backup/page.h"
 
 /* -------------------------------------------------------------------- sides */
 
+/* UNREVOKE has a pattern as KEYS does, and must not miss keys that move. */
+static bool has_pattern(const struct call *call) {
+    return call->command->span == SPAN_LIST || (call->command->span == SPAN_SUM && call->argc > 1);
+}
+
 static struct bytes pattern_of(const struct call *call) {
     struct bytes pattern = bytes_str("*");
-    if (call->command->span == SPAN_LIST) return call->argv[1];
+    if (has_pattern(call)) return call->argv[1];
     for (size_t i = 2; call->command->span == SPAN_CURSORS && i + 1 < call->argc; i += 2)
         if (bytes_is(call->argv[i], "match")) pattern = call->argv[i + 1];
     return pattern;
@@ -30,8 +36,10 @@ enum side span_sides(const struct rule *rule, unsigned selected, const struct ca
     enum side swapped[2];
     if (!span_uses_keys(span)) return SIDE_NONE;
     if (span == SPAN_DATABASES || span == SPAN_EXPORT) return SIDE_BOTH;
+    if (span == SPAN_NAMED) return bytes_is(call->argv[2], BACKUP_DECIDED) ? SIDE_DECIDED : SIDE_MERGED;
     if (span == SPAN_SWAP) return sides_of_swap(rule, call, swapped) ? swapped[0] | swapped[1] : SIDE_NONE;
-    return rule_sides(rule, selected, pattern_of(call));
+    /* The merged side keeps a copy of the revocations that a new rule has moved, and UNREVOKE must end that, too. */
+    return rule_sides(rule, selected, pattern_of(call)) | (span == SPAN_SUM && has_pattern(call) ? SIDE_MERGED : SIDE_NONE);
 }
 
 bool span_has_groups(const struct session *s) {
@@ -129,6 +137,17 @@ static void send_awaits(struct call *call, struct spanning *st) {
     }
 }
 
+/* The handler refuses a name that is not that of its own place. */
+static void send_to_named(struct call *call, struct spanning *st) {
+    const struct session *s = call->session;
+    struct holders h = s->host->grouped && !s->visit ? atlas_holders(s->host->grouped->atlas) : (struct holders){0};
+    unsigned place = st->sides == SIDE_DECIDED ? PLACE_LEADER : GROUP_OWN;
+    for (size_t i = 0; i < h.count; i++)
+        if (bytes_equal(call->argv[2], bytes_str(s->host->grouped->atlas->names[h.groups[i]].text))) place = h.groups[i];
+    st->has_own_part = place == GROUP_OWN;
+    if (!st->has_own_part) send_whole(call, place, true);
+}
+
 static void send_parts(struct call *call, struct spanning *st) {
     enum span span = call->command->span;
     if (span == SPAN_CURSORS)
@@ -137,6 +156,8 @@ static void send_parts(struct call *call, struct spanning *st) {
         send_to_visited(call, st);
     else if (span == SPAN_AWAIT)
         send_awaits(call, st);
+    else if (span == SPAN_NAMED)
+        send_to_named(call, st);
     else
         send_to_all(call, st);
 }
@@ -168,7 +189,7 @@ static bool has_met_move(const struct session *s, const struct spanning *st) {
 static bool needs_second_round(const struct call *call, const struct spanning *st) {
     const struct session *s = call->session;
     enum span span = call->command->span;
-    if ((span != SPAN_LIST && span != SPAN_DATABASE && span != SPAN_DATABASES) || st->is_second_round || !st->has_own_part) return false;
+    if ((!has_pattern(call) && span != SPAN_DATABASE && span != SPAN_DATABASES) || st->is_second_round || !st->has_own_part) return false;
     return has_met_move(s, st) || (span_has_groups(s) && atlas_is_unsettled(s->host->grouped->atlas, call->mono_us));
 }
 
@@ -218,6 +239,7 @@ static bool has_decided_part(const struct call *call) {
     const struct session *s = call->session;
     if (s->visit && s->visit->is_part) return false;
     if (!s->cluster_port || grouped_has_all(s->host->grouped) || call->command->span == SPAN_SWAP) return true;
+    if (call->command->span == SPAN_NAMED) return true;
     return atlas_holders(s->host->grouped->atlas).groups[0] == GROUP_OWN;
 }
 

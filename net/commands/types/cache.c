@@ -36,7 +36,7 @@ static void cmd_tag(struct call *call) {
 static void send_ahead(struct node *node, struct bytes tag, enum purge_how how) {
     uint32_t index = node->purges.shard;
     uint64_t clock = purges_of(&node->purges, shard_ref(node->shards[index], tag).hash).clock[how];
-    gossip_express(node->gossip, &(struct express_copy){how == PURGE_SOFT ? EXPRESS_SOFT_PURGE : EXPRESS_PURGE, index, tag, clock});
+    gossip_express(node->gossip, &(struct express_copy){how == PURGE_SOFT ? EXPRESS_SOFT_PURGE : EXPRESS_PURGE, index, tag, clock, 0});
 }
 
 static bool purge(struct call *call, uint32_t index, void *arg) {

@@ -7,9 +7,9 @@
 #include "net/groups/common_stamps.h"
 
 static void cmd_del(struct call *call) {
-    uint64_t removed;
+    uint64_t removed, pending_bytes = 0;
     for (size_t i = 1; i < call->argc; i++)
-        if (!call_may_delete(call, call->argv[i])) return;
+        if (!call_may_delete_more(call, call->argv[i], &pending_bytes)) return;
     if (!call_thin_keys(call, &removed)) return;
     for (size_t i = 1; i < call->argc; i++) {
         struct place place = call_place(call, call->argv[i]);
@@ -140,6 +140,7 @@ static void cmd_pexpiretime(struct call *call) { reply_expiry(call, false, true)
 /* REVOKE key [key ...] EX seconds */
 static void cmd_revoke(struct call *call) {
     size_t last = call->argc - 2;
+    uint64_t pending_bytes = 0;
     int64_t lasts, unit_ms = bytes_is(call->argv[last], "ex") ? 1000 : 1, revoked = 0;
     if (unit_ms == 1 && !bytes_is(call->argv[last], "px")) {
         reply_syntax(call);
@@ -155,7 +156,7 @@ static void cmd_revoke(struct call *call) {
     }
     for (size_t i = 1; i < last; i++) {
         struct place place = call_locate(call, call->argv[i]);
-        if (!place_may_revoke(call, &place)) return;
+        if (!place_may_revoke_more(call, &place, &pending_bytes)) return;
     }
     for (size_t i = 1; i < last; i++) {
         struct place place = call_locate(call, call->argv[i]);

@@ -338,8 +338,9 @@ static void cmd_msetex(struct call *call) {
     if (error) resp_error(call->out, error);
     if (error || (o.unit && !read_expiry(call, &o))) return;
     bool writes = all_fit(call, end, &o), ends = writes && o.unit && o.at_ms <= call->now_ms && !o.nx;
+    uint64_t pending_bytes = 0;
     for (size_t i = 2; i < end && ends; i += 2)
-        if (!call_may_delete(call, call->argv[i])) return;
+        if (!call_may_delete_more(call, call->argv[i], &pending_bytes)) return;
     if (ends) call->ending = ENDS_ANYWAY;
     for (size_t i = 2; i < end && writes; i += 2) {
         struct place place = call_locate(call, call->argv[i]);

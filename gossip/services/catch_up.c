@@ -1,0 +1,48 @@
+/* Each member must send a digest after the beginning, and this node must reach its point (tokens.c). Older digests may still be on their
+ * way, so the time in a digest decides. Where it cannot, as at level 1 or with clocks that disagree, a pause stands in for it. */
+#include "gossip/services/catch_up.h"
+
+#include "gossip/replication/holdings.h"
+
+#define SKEW_MS 50 /* between the cluster's time on two nodes */
+#define PAUSE_MS 3000
+
+static const struct gossip_token *tokens_in(const struct buf *tokens) { return (const struct gossip_token *)(const void *)tokens->data; }
+static size_t count_of(const struct buf *tokens) { return tokens->len / sizeof(struct gossip_token); }
+
+static bool has_token(const struct catch_up *c, const struct member *m) {
+    for (size_t i = 0; i < count_of(&c->tokens); i++)
+        if (replica_id_compare(tokens_in(&c->tokens)[i].of, m->id) == 0) return true;
+    return false;
+}
+
+/* False: it is too early for a token. */
+static bool take_token(struct gossip *g, struct catch_up *c, struct member *m) {
+    if (!m->present || !m->up) return false;
+    const struct told *told = &m->replication->told;
+    int64_t waited_us = g->now.mono_us - c->began.mono_us - round_trip_us(m);
+    bool is_later = told->point_ms > c->began.wall_ms + SKEW_MS;
+    if (waited_us < SKEW_MS * MS) return false;
+    if (!told->point || (!is_later && waited_us < PAUSE_MS * MS)) {
+        if (!atomic_load(&g->paused)) points_ask(g, m);
+        return false;
+    }
+    buf_put(&c->tokens, &(struct gossip_token){m->id, told->point}, sizeof(struct gossip_token));
+    return true;
+}
+
+uint64_t gossip_catch_up(struct gossip *g, struct catch_up *c, struct now now, int64_t until_us) {
+    uint64_t node = 0;
+    if (!c->began.wall_ms) c->began = now;
+    pthread_mutex_lock(&g->lock);
+    g->now = gossip_now(g, g->config.clock.now(g->config.clock.self));
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        struct member *m = g->known[i];
+        if (member_may_hold(m) && !m->unidentified && !has_token(c, m) && !take_token(g, c, m)) node = m->id.node;
+    }
+    pthread_mutex_unlock(&g->lock);
+    if (node) gossip_hurry(g);
+    for (size_t i = 0; i < count_of(&c->tokens); i++)
+        if (!gossip_reaches(g, &tokens_in(&c->tokens)[i], until_us)) node = tokens_in(&c->tokens)[i].of.node;
+    return node;
+}

@@ -1,0 +1,41 @@
+/* Counts revocations by their **owner**, the application that made them, so that one cannot use up the room of another.
+ *
+ * Each owner has a quota of revocations in a shard, and of bytes in a node. All owners together have four quotas, and an owner may
+ * add to its part only while that is less than what is free. So the fourth owner gets half a quota, the fifth a quarter, and some room
+ * is always left. An owner can exceed its quota by way of other nodes. The excess is not held against other owners.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_QUOTAS_H
+#define ANNEAL_LATTICE_QUOTAS_H
+
+#include "core/bytes.h"
+#include "core/mem.h"
+
+#define OWNER_UNKNOWN 0U /* an earlier release has made the revocation */
+
+/* An owner is a hash of 15 bits, which the low bits of a revocation's clock carry. */
+unsigned owner_named(struct bytes user, struct bytes rule);
+unsigned owner_of_clock(uint64_t clock);
+
+struct quota_use {
+    int64_t count, unknown, bytes; /* unknown: of `count`, those of keys that this node did not know */
+};
+
+/* Part of a shard. Starts as {0}, and is so again when all that was added is taken away. */
+struct quotas {
+    struct owner_use {
+        unsigned owner, slot; /* in mem_total.revoked_by */
+        struct quota_use use;
+    } * owners;
+    size_t count;
+};
+
+/* Negative numbers take away. `total` may be NULL. */
+void quotas_add(struct quotas *q, struct mem_total *total, unsigned owner, struct quota_use more);
+bool quotas_allow_count(const struct quotas *q, unsigned owner);
+bool quotas_allow_unknown(const struct quotas *q, unsigned owner);
+/* Any thread may call these two. */
+bool quotas_allow_bytes(const struct mem_total *total, unsigned owner, uint64_t pending_bytes);
+uint64_t quotas_bytes_of(const struct mem_total *total, unsigned owner);
+
+#endif

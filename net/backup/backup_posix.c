@@ -1,0 +1,67 @@
+/* Writes a backup under a temporary name. It gets its own name only when it is complete and on the disk, so a failure keeps the last one. */
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/file_posix.h"
+#include "core/os_posix.h"
+#include "net/backup/take.h"
+#include "net/backup/tool_posix.h"
+
+static bool fail_file(struct tool *t) { return tool_fail(t, t->path, bytes_str(strerror(errno))); }
+
+static bool take_pages(struct tool *t, struct taking *taking, int fd) {
+    struct bytes argv[TAKE_ARGS];
+    struct tool_reply reply;
+    while (taking->stage != TAKE_DONE) {
+        tool_queue(t, argv, taking_command(taking, argv));
+        if (!tool_receive(t, &reply)) return false;
+        taking_reply(taking, reply.text, reply.type != '$', os_mono_us());
+        if (taking->stage == TAKE_FAILED) return tool_fail(t, "", buf_bytes(&taking->error));
+        if (lseek(fd, (off_t)(taking->at.bytes - taking->out.len), SEEK_SET) < 0 || !file_write(fd, buf_bytes(&taking->out)))
+            return fail_file(t);
+        tool_progress(t, 100 * taking->shard / (taking->outline.shards + 1), taking->at.counts.keys, buf_bytes(&taking->error));
+        if (taking->pause_us) usleep((useconds_t)taking->pause_us);
+    }
+    return (ftruncate(fd, (off_t)taking->at.bytes) == 0 && fsync(fd) == 0) || fail_file(t);
+}
+
+/* Changes `path`. Some file systems cannot sync a folder. */
+static bool sync_folder_of(struct tool *t, char *path) {
+    int fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) return true;
+    bool is_synced = fsync(fd) == 0 || errno == EINVAL || fail_file(t);
+    close(fd);
+    return is_synced;
+}
+
+static void print_result(const struct taking *taking) {
+    struct buf text = {0};
+    backup_counts_text(&taking->at.counts, &text);
+    printf("the backup is %s: %.*s\n", taking->gaps ? "PARTIAL" : "whole", (int)text.len, (const char *)text.data);
+    if (taking->gaps) puts(backup_gaps_text(taking->gaps));
+    buf_fini(&text);
+}
+
+bool tool_backup(struct tool *t) {
+    struct taking taking = {t->patience_us, .is_partial = t->is_partial};
+    struct buf name = {0};
+    struct stat old;
+    if (lstat(t->path, &old) == 0 && !S_ISREG(old.st_mode)) return tool_fail(t, t->path, bytes_str("it is not a regular file"));
+    buf_printf(&name, "%s.unfinished.XXXXXX", t->path);
+    buf_put_byte(&name, 0);
+    char *temporary = (char *)name.data;
+    int fd = mkstemp(temporary);
+    bool is_done = fd < 0 ? fail_file(t) : take_pages(t, &taking, fd) && (rename(temporary, t->path) == 0 || fail_file(t));
+    if (fd >= 0) close(fd);
+    if (fd >= 0 && !is_done) unlink(temporary);
+    is_done = is_done && sync_folder_of(t, temporary);
+    if (is_done) print_result(&taking);
+    taking_fini(&taking);
+    buf_fini(&name);
+    return is_done;
+}

@@ -1,0 +1,194 @@
+/* A key is in the same shard in every group, and slots move one shard at a time. So the backup goes shard by shard, and reads each from all
+ * groups. Every page says for which slots it speaks. A shard is complete if each group has spoken for the same slots on all its pages, and
+ * each slot was spoken for exactly once. Otherwise keys have moved meanwhile, and the shard is read again.
+ *
+ * SWAPDB and a new rule of decided keys move keys in all shards at once. The whole backup then begins anew. */
+#include "net/backup/take.h"
+
+#include "lattice/values/hash.h"
+
+#define PAUSE_US 100000
+#define RESTARTS_MOST 5U
+#define MALFORMED "the node's reply is invalid, or of another release"
+
+/* The node that has last answered for a place. */
+struct source {
+    uint64_t place, process, window, lost;
+};
+
+static bool has_code(struct bytes error, const char *code) { return bytes_is(bytes_take_word(&error), code); }
+
+bool backup_error_passes(struct bytes error) {
+    static const char *const codes[] = {"TRYAGAIN", "LOADING", "CLUSTERDOWN", "BUSY", "LIMIT"};
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
+        if (has_code(error, codes[i])) return true;
+    return false;
+}
+
+/* ------------------------------------------------------------------- asking */
+
+static bool is_at_decided(const struct taking *t) { return t->shard == t->outline.shards; }
+
+static struct bytes place_of(const struct taking *t) {
+    return is_at_decided(t) ? bytes_str(BACKUP_DECIDED) : unpack_text(&(struct unpacker){t->places_left, false});
+}
+
+static struct source *source_of(struct taking *t) {
+    struct source fresh = {.place = hash_content(place_of(t), 0)};
+    for (size_t at = 0;; at += sizeof fresh) {
+        if (at == t->sources.len) buf_put(&t->sources, &fresh, sizeof fresh);
+        struct source *source = (struct source *)(void *)(t->sources.data + at);
+        if (source->place == fresh.place) return source;
+    }
+}
+
+size_t taking_command(struct taking *t, struct bytes argv[TAKE_ARGS]) {
+    argv[0] = bytes_str("ANNEAL");
+    argv[1] = bytes_str("BACKUP");
+    argv[2] = t->stage == TAKE_PAGES ? place_of(t) : bytes_str(t->stage == TAKE_CODE ? BACKUP_CODE : BACKUP_OUTLINE);
+    if (t->stage != TAKE_PAGES) return TAKE_ARGS - 1;
+    const struct source *source = source_of(t);
+    struct backup_question question = {is_at_decided(t) ? 0 : t->shard, t->cursor, source->window, source->process, t->is_partial};
+    t->question.len = 0;
+    backup_question_pack(&question, &t->question);
+    argv[3] = buf_bytes(&t->question);
+    return TAKE_ARGS;
+}
+
+/* ----------------------------------------------------------------- setbacks */
+
+static void fail(struct taking *t, const char *why) {
+    buf_put_str(&t->error, why);
+    t->stage = TAKE_FAILED;
+}
+
+static void pause_until(struct taking *t, int64_t *fails_us, int64_t now_us) {
+    if (!*fails_us) *fails_us = now_us + t->patience_us;
+    if (now_us >= *fails_us) t->stage = TAKE_FAILED;
+    t->pause_us = PAUSE_US;
+}
+
+static void repeat_shard(struct taking *t, int64_t now_us) {
+    buf_put_str(&t->error, "the nodes do not agree yet which of them has which keys; see ANNEAL GROUPS");
+    t->at = t->shard_at;
+    t->out.len = 0;
+    t->stage = TAKE_OUTLINE;
+    pause_until(t, &t->shard_fails_us, now_us);
+}
+
+/* ------------------------------------------------------------------ replies */
+
+static void begin_shard(struct taking *t) {
+    t->shard_at = t->at;
+    t->places_left = t->outline.places;
+    t->covered = (struct slot_set){0};
+    t->cursor = 0;
+    t->stage = t->shard < t->outline.shards + (t->outline.rule != 0) ? TAKE_PAGES : TAKE_CODE;
+}
+
+static void take_outline(struct taking *t, struct bytes text) {
+    struct backup_outline was = t->outline, *now = &t->outline;
+    t->outline_text.len = 0;
+    buf_put_bytes(&t->outline_text, text);
+    if (!backup_outline_unpack(buf_bytes(&t->outline_text), now)) {
+        fail(t, MALFORMED);
+    } else if (was.shards != now->shards || was.rule != now->rule || was.order != now->order) {
+        t->at = (struct backup_position){0};
+        t->shard = 0;
+        t->shard_fails_us = 0;
+        backup_write_head(&t->at, now->cluster, (int64_t)now->now_ms, &t->out);
+        begin_shard(t);
+        if (t->restarts++ > RESTARTS_MOST) fail(t, "SWAPDB or a new rule of decided keys has come in between too often");
+    } else if (t->stage == TAKE_LAST_OUTLINE) {
+        backup_write_end(&t->at, t->gaps, &t->out);
+        t->stage = TAKE_DONE;
+    } else {
+        begin_shard(t);
+    }
+}
+
+static void note_source(struct taking *t, const struct backup_page *page) {
+    struct source *source = source_of(t);
+    if (page->lost_after > (source->process == page->process ? source->lost : page->lost_before)) t->gaps |= BACKUP_LACKS_VALUES;
+    if (page->is_behind) t->gaps |= BACKUP_LACKS_MEMBER;
+    *source = (struct source){source->place, page->process, page->window, page->lost_after};
+}
+
+static bool fits_earlier_pages(struct taking *t, const struct backup_page *page) {
+    if (!t->cursor) t->decided_order = page->order;
+    if (page->order != (is_at_decided(t) ? t->decided_order : t->outline.order)) return false;
+    if (t->cursor) return bytes_equal(page->slots, bytes_of(&t->slots, sizeof t->slots));
+    memcpy(&t->slots, page->slots.data, sizeof t->slots);
+    for (size_t i = 0; i < SLOTS / 64; i++) {
+        if (t->covered.bits[i] & t->slots.bits[i]) return false;
+        t->covered.bits[i] |= t->slots.bits[i];
+    }
+    return true;
+}
+
+static void end_place(struct taking *t, int64_t now_us) {
+    struct unpacker places = {t->places_left, false};
+    unpack_text(&places);
+    t->places_left = places.rest;
+    if (places.rest.len && !is_at_decided(t)) return;
+    if (slot_set_count(&t->covered) < SLOTS) {
+        repeat_shard(t, now_us);
+        return;
+    }
+    t->shard++;
+    t->shard_fails_us = 0;
+    begin_shard(t);
+}
+
+static void take_page(struct taking *t, struct bytes text, int64_t now_us) {
+    struct backup_page page;
+    if (!backup_page_unpack(text, &page) || page.slots.len != sizeof t->slots || !backup_write_entries(&t->at, page.entries, &t->out)) {
+        fail(t, MALFORMED);
+        return;
+    }
+    note_source(t, &page);
+    if (t->gaps && !t->is_partial) {
+        fail(t, "no node has the values of some keys any more (evicted_keys_lost); --partial saves the rest");
+    } else if (!fits_earlier_pages(t, &page)) {
+        repeat_shard(t, now_us);
+    } else {
+        t->cursor = page.cursor;
+        if (!t->cursor) end_place(t, now_us);
+    }
+}
+
+static void take_error(struct taking *t, struct bytes error, int64_t now_us) {
+    if (has_code(error, BACKUP_NO_PLACE)) {
+        repeat_shard(t, now_us);
+        return;
+    }
+    buf_put_bytes(&t->error, error);
+    if (backup_error_passes(error))
+        pause_until(t, &t->page_fails_us, now_us);
+    else
+        t->stage = TAKE_FAILED;
+}
+
+void taking_reply(struct taking *t, struct bytes text, bool is_error, int64_t mono_us) {
+    t->out.len = t->error.len = 0;
+    t->pause_us = 0;
+    if (!is_error) t->page_fails_us = 0;
+    if (is_error)
+        take_error(t, text, mono_us);
+    else if (t->stage == TAKE_PAGES)
+        take_page(t, text, mono_us);
+    else if (t->stage != TAKE_CODE)
+        take_outline(t, text);
+    else if (backup_write_entries(&t->at, text, &t->out))
+        t->stage = TAKE_LAST_OUTLINE;
+    else
+        fail(t, MALFORMED);
+}
+
+void taking_fini(struct taking *t) {
+    buf_fini(&t->out);
+    buf_fini(&t->error);
+    buf_fini(&t->outline_text);
+    buf_fini(&t->question);
+    buf_fini(&t->sources);
+}

@@ -1,0 +1,42 @@
+/* Takes a backup: asks one node for the pages of all places, and makes a file of them. Sans-I/O.
+ *
+ *     while (t.stage < TAKE_DONE) {
+ *         send taking_command(&t, argv), and pass the reply to taking_reply
+ *         write t.out to the file at t.at.bytes - t.out.len, and cut the file behind it
+ *         sleep for t.pause_us
+ *     } */
+#ifndef ANNEAL_NET_BACKUP_TAKE_H
+#define ANNEAL_NET_BACKUP_TAKE_H
+
+#include "net/groups/slots.h"
+#include "persist/backup/file.h"
+#include "persist/backup/page.h"
+
+#define TAKE_ARGS 4
+
+/* The caller sets the first two. The rest starts as 0. */
+struct taking {
+    int64_t patience_us; /* for a part that cannot be had */
+    bool is_partial;     /* gaps are noted in the file, and are no failure */
+    enum { TAKE_OUTLINE, TAKE_PAGES, TAKE_CODE, TAKE_LAST_OUTLINE, TAKE_DONE, TAKE_FAILED } stage;
+    struct buf out, error; /* error: why it has failed or pauses */
+    int64_t pause_us;
+    struct backup_position at, shard_at;
+    unsigned gaps, restarts;
+    uint64_t shard, cursor; /* the decided keys count as one more shard */
+    struct backup_outline outline;
+    struct buf outline_text, question, sources;
+    struct bytes places_left; /* of this shard, with the present one */
+    struct slot_set covered, slots;
+    uint64_t decided_order;
+    int64_t page_fails_us, shard_fails_us; /* when patience ends; 0: nothing has failed */
+};
+
+size_t taking_command(struct taking *t, struct bytes argv[TAKE_ARGS]); /* returns argc */
+/* `text` is a bulk string, or an error without its dash. */
+void taking_reply(struct taking *t, struct bytes text, bool is_error, int64_t mono_us);
+void taking_fini(struct taking *t);
+
+bool backup_error_passes(struct bytes error); /* true if the same command may succeed later */
+
+#endif

@@ -1,0 +1,36 @@
+/* anneal-server --backup and --restore: a client of one node. It starts no node itself. */
+#ifndef ANNEAL_NET_BACKUP_TOOL_POSIX_H
+#define ANNEAL_NET_BACKUP_TOOL_POSIX_H
+
+#include "net/import/dial.h"
+
+bool backup_tool_is_meant(int argc, char **argv);
+int backup_tool_run(struct config *config, int argc, char **argv); /* frees the options, and returns the exit code */
+
+/* The rest is for this folder. Functions that return false have put the reason into `error`. */
+struct tool {
+    const char *path;
+    bool is_partial, replaces;
+    int64_t patience_us, told_us;
+    struct dial dial;
+    struct buf out, in, error;
+    size_t read; /* of `in` */
+};
+
+struct tool_reply {
+    char type;         /* its first byte in RESP2 */
+    struct bytes text; /* valid until the next reply */
+};
+
+bool tool_fail(struct tool *t, const char *what, struct bytes why);
+void tool_queue(struct tool *t, const struct bytes *argv, size_t argc);
+bool tool_receive(struct tool *t, struct tool_reply *out) MUST_CHECK; /* sends the queued commands first */
+/* Repeats the command while its error may pass. Any other error is a failure. */
+bool tool_call(struct tool *t, const struct bytes *argv, size_t argc, struct tool_reply *out) MUST_CHECK;
+#define TOOL_CALL(t, out, ...) tool_call(t, (struct bytes[]){__VA_ARGS__}, sizeof(struct bytes[]){__VA_ARGS__} / sizeof(struct bytes), out)
+void tool_progress(struct tool *t, uint64_t percent, uint64_t keys, struct bytes waits_for); /* a line a second at most */
+
+bool tool_backup(struct tool *t) MUST_CHECK;  /* backup_posix.c */
+bool tool_restore(struct tool *t) MUST_CHECK; /* restore_posix.c */
+
+#endif

@@ -1,0 +1,77 @@
+/* ANNEAL RESTORE: writes one entry of a backup (persist/backup/entry.h). It names its key, so it finds its group or the leader as any write does. */
+#include "core/big_endian.h"
+#include "lattice/cache/note.h"
+#include "lattice/cache/quotas.h"
+#include "net/commands/rdb/rdb.h"
+#include "net/commands/types/dump.h"
+#include "net/commands/types/field_expiry.h"
+#include "persist/backup/entry.h"
+
+/* The backup has no purged values, so the tags are given anew: FLUSHALL has purged all older ones. */
+static void restore_note(const struct call *call, const struct place *to, const struct backup_entry *e) {
+    struct note note = {.flags = e->number, .stale = e->is_stale ? shard_new_version(to->shard, call->now_ms) : 0};
+    for (size_t at = 0; at < e->tags.len; at += BACKUP_TAG_BYTES)
+        if (!note_add_tag(&note, shard_tag_of_hash(to->shard, take_big_endian(e->tags.data + at, BACKUP_TAG_BYTES), call->now_ms))) break;
+    shard_write_note(to->shard, to->ref, &note, call->now_ms);
+}
+
+/* False: the client waits, or has an error. */
+static bool restore_dump(struct call *call, struct place *to, struct bytes dump, int64_t at_ms) {
+    struct rdb_value value;
+    if (!rdb_is_intact(dump) || !rdb_read(dump, &value)) {
+        resp_error(call->out, "ERR Bad data format");
+        return false;
+    }
+    bool may = !value.fields_expire || call_may_expire_fields(call, to->shard);
+    if (may) {
+        shard_delete(to->shard, to->ref, call->now_ms);
+        restore_value(call, to, &value, at_ms);
+    }
+    rdb_value_fini(&value);
+    return may;
+}
+
+static void restore_key(struct call *call, struct place *to, const struct backup_entry *e) {
+    int64_t at_ms = e->until_ms ? e->until_ms : EXPIRY_NEVER;
+    if (at_ms <= call->now_ms || place_is_revoked(call, to)) {
+        resp_integer(call->out, 0);
+        return;
+    }
+    if (e->kind == BACKUP_STRING)
+        shard_set_until(to->shard, to->ref, e->value, at_ms, call->now_ms);
+    else if (!restore_dump(call, to, e->value, at_ms))
+        return;
+    restore_note(call, to, e);
+    resp_integer(call->out, 1);
+}
+
+/* Quotas do not count, since the old cluster has promised these logouts. But eviction makes room only for half of maxmemory (net/budget.h). */
+static void restore_revocation(struct call *call, const struct place *to, const struct backup_entry *e) {
+    const struct node *node = call->node;
+    if (atomic_load(&node->memory.revoked_bytes_max) && atomic_load(&node->memory.revoked_bytes) > atomic_load(&node->room.most) / 2) {
+        resp_error(call->out, "ERR the revocations need more than half of maxmemory");
+        return;
+    }
+    if (e->until_ms > call->now_ms) shard_revoke(to->shard, to->ref, e->until_ms, owner_of_clock(e->number), call->now_ms);
+    resp_integer(call->out, e->until_ms > call->now_ms);
+}
+
+static void cmd_restore_entry(struct call *call) {
+    struct unpacker u = {call->argv[3], false};
+    struct place to = call_locate(call, call->argv[2]);
+    struct backup_entry e;
+    if (!backup_entry_unpack(&u, &e) || u.rest.len || e.kind > BACKUP_REVOCATION)
+        resp_error(call->out, "ERR this is no entry of a backup; to restore one, run anneal-server --restore FILE URL");
+    else if (e.kind == BACKUP_REVOCATION)
+        restore_revocation(call, &to, &e);
+    else
+        restore_key(call, &to, &e);
+}
+
+static const struct command rows[] = {
+    {"anneal|restore", cmd_restore_entry, 4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_SEES_REVOKED | COMMAND_ADMIN, USES("OW update blind 2"),
+     "", "key entry", "1.0.0", "O(N) for N elements",
+     "Write a key or a revocation of a backup, for anneal-server --restore; 0 if it has expired or is revoked",
+     .events = {"restore", NULL, TELL_WHOLE}},
+};
+COMMAND_TABLE(restore_commands, "server", rows);

@@ -1,0 +1,9 @@
+/* The last step of loading a node's disk and object store. */
+#ifndef ANNEAL_NET_LOADED_H
+#define ANNEAL_NET_LOADED_H
+
+struct node;
+/* Warns of values that the stored data lack, and settles the revocations. Call it before room_end_replay. */
+void node_has_loaded(struct node *node);
+
+#endif

@@ -1,0 +1,42 @@
+/* The file of a backup. README.md has its format. Sans-I/O. */
+#ifndef ANNEAL_PERSIST_BACKUP_FILE_H
+#define ANNEAL_PERSIST_BACKUP_FILE_H
+
+#include "persist/backup/entry.h"
+
+/* Why a backup is partial. */
+enum backup_gap { BACKUP_LACKS_MEMBER = 1, BACKUP_LACKS_VALUES = 2 };
+const char *backup_gaps_text(unsigned gaps);
+
+/* A place in the file. Starts as {0}. To take blocks back, return to a copy, and cut the file at `bytes`. */
+struct backup_position {
+    uint64_t bytes;
+    uint32_t crc;
+    struct backup_counts counts;
+};
+
+/* These append the file's next bytes to `out`. */
+void backup_write_head(struct backup_position *at, struct bytes cluster, int64_t began_ms, struct buf *out);
+bool backup_write_entries(struct backup_position *at, struct bytes entries, struct buf *out) MUST_CHECK; /* false: they are malformed */
+void backup_write_end(struct backup_position *at, unsigned gaps, struct buf *out);
+
+/* The caller sets the first three. The rest starts as 0. */
+struct backup_reader {
+    bool (*read)(void *arg, uint64_t at, size_t len, struct buf *out); /* appends; false: it has failed */
+    void *arg;
+    uint64_t size;
+    struct backup_position at;
+    struct buf cluster, block;
+    int64_t began_ms;
+    unsigned gaps;
+    const char *error; /* NULL: all is well so far */
+};
+/* *entries is valid until the next call. False: the file has ended, and is sound unless `error` is set. */
+bool backup_read(struct backup_reader *r, struct bytes *entries) MUST_CHECK;
+bool backup_verify(struct backup_reader *r) MUST_CHECK; /* reads to the end */
+void backup_reader_fini(struct backup_reader *r);
+
+/* From file_posix.c. *fd must outlive the reader. False: the file cannot be opened, as errno says. */
+bool backup_open(const char *path, int *fd, struct backup_reader *out) MUST_CHECK;
+
+#endif

@@ -1,0 +1,95 @@
+"""An operator takes a backup while users work, and restores it into a new node. Then the operator ends some revocations.
+
+A key that the cluster has before and after the backup is in it, and so is each logout. No key is wrong or partial. A key whose revocation
+was ended can be written on every node, also after the next happening, and the other logouts stay in force."""
+import os
+import subprocess
+from typing import Any
+
+from nodes import Node, info, servers
+
+KEYS = 12
+FAR_MS = 4_000_000_000_000
+
+
+class Spare(Node):
+    """A cluster of one node, on the loopback of another node's machine."""
+
+    def __init__(self, life: Any, beside: Any) -> None:
+        self.cluster, self.i, self.program, self.name, self.policy, self.starts = life.cluster, beside.i, life.program, 'spare', None, []
+        self.dir, self.port, self.server = os.path.join(life.cluster.dir, self.name), servers.free_port(), None
+        os.makedirs(self.dir)
+
+    def command(self) -> list[str]:
+        return [self.program, '--port', str(self.port), '--gossip-port', str(servers.free_port()), '--dir', self.dir, '--shards', '3',
+                '--threads', '1', '--new-cluster-ms', '0']
+
+
+class Backups:
+    def __init__(self, life: Any) -> None:
+        self.life, self.has_run = life, False
+        self.saved = {f'saved:{n}': [str(n), 'x' * 700 * n] for n in range(KEYS)}
+        self.ended, self.kept = ([f'{prefix}:{n}' for n in range(KEYS)] for prefix in ('unbanned', 'banned'))
+
+    def answer(self, node: Any, *words: Any) -> Any:
+        """A node may need a moment to reach a group that it hears again."""
+        replies: list[Any] = []
+
+        def is_answered() -> bool:
+            replies.append(node.ask(*words))
+            return not any(code in str(replies[-1]) for code in ('TRYAGAIN', 'CLUSTERDOWN'))
+
+        self.life.repeat(is_answered, lambda: f'{words[:2]}: {replies[-1:]}')
+        return replies[-1]
+
+    def expect(self, node: Any, allowed: list[Any], *words: Any) -> None:
+        if (reply := self.answer(node, *words)) not in allowed:
+            raise RuntimeError(f'backups: {node.name} answers {words[:2]} with {str(reply)[:200]}')
+
+    def run_tool(self, action: str, node: Any) -> None:
+        words = [self.life.program, action, os.path.join(self.life.cluster.dir, 'backup'), f'redis://127.0.0.1:{node.port}']
+        with self.life.cluster.network.inside(node.i):
+            done = subprocess.run(['timeout', '600', *words, '--patience', str(self.life.patience_s)], capture_output=True, text=True)
+        if done.returncode:
+            raise RuntimeError(f'{action} through {node.name}: {done.stderr[-400:]}')
+        self.life.note(done.stdout.strip())
+
+    def judge_copy(self, node: Any, spare: Spare) -> None:
+        for key, items in self.saved.items():
+            self.expect(spare, [items, self.answer(node, 'LRANGE', key, 0, -1)], 'LRANGE', key, 0, -1)
+            self.expect(spare, [FAR_MS, -2], 'PEXPIRETIME', key)
+        for key in self.ended + self.kept:
+            self.expect(spare, [None], 'SET', key, 'back')
+        spare.ask('PURGE', 'saved')
+        self.expect(spare, [0], 'EXISTS', *self.saved)
+
+    def act(self) -> None:
+        """All nodes hear each other. Earlier releases have neither backups nor UNREVOKE."""
+        life = self.life
+        if any(int(info(node).get('format_level', 1)) < 3 for node in life.nodes):
+            return
+        node = life.plan.draw('backup through', *life.nodes)
+        writer, spare, self.has_run = life.others([node])[0], Spare(life, node), True
+        script = f"redis.call('RPUSH', KEYS[1], unpack(ARGV)) redis.call('TAG', KEYS[1], 'saved') " \
+                 f"return redis.call('PEXPIREAT', KEYS[1], '{FAR_MS}')"
+        for key, items in self.saved.items():
+            self.expect(writer, [1], 'EVAL', script, 1, key, *items)
+        self.expect(writer, [0], 'REVOKE', *self.ended, *self.kept, 'EX', 9000)
+        self.run_tool('--backup', node)
+        try:
+            spare.start()
+            self.run_tool('--restore', spare)
+            self.judge_copy(node, spare)
+        finally:
+            spare.end()
+        self.answer(writer, 'DEL', *self.saved)
+        life.sync()
+        self.answer(node, 'UNREVOKE', 'unbanned:*')
+        life.sync()
+
+    def judge(self) -> None:
+        """All nodes have all writes."""
+        for node in self.life.nodes * self.has_run:
+            for ended, kept in zip(self.ended, self.kept):
+                self.expect(node, ['OK'], 'SET', ended, 'back', 'PX', 1000)
+                self.expect(node, [None], 'SET', kept, 'back', 'PX', 1000)
