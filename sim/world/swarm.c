@@ -317,7 +317,7 @@ static void pick_apps(uint64_t seed, struct swarm *s) {
 /* No node ends or is given up, so eviction must lose no key. A node that knows only dead members would take itself for cut off. */
 static void keep_values(struct swarm *s) {
     s->crashes = s->crashes_all = s->ooms = s->leaves = s->forgets = s->disks = s->disks_lost = s->pods = s->dead = s->late = s->terms = 0;
-    s->ssd_rots = 0;
+    s->ssd_rots = s->blackouts = s->rots = 0;
     s->gone_ms = INT64_C(86400000);
 }
 
