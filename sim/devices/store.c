@@ -13,6 +13,7 @@
 struct object {
     struct buf key, body;
     int64_t created_us;
+    bool was_listed; /* it stays so when lists begin to lag */
 };
 
 enum fate { FATE_GOOD, FATE_FAILED, FATE_LOST, FATE_REPEATED, FATE_LATE };
@@ -178,14 +179,15 @@ static void list(struct bucket_sim *b, struct store_request *r) {
     uint64_t room = b->faults.short_page && happens(b, b->faults.short_page) ? rng_below(&b->rng, 4) : UINT64_MAX;
     if (room == 0 || b->faults.repeat_token) return end_page_early(b, r, last);
     for (size_t i = place(b, bytes_compare(last, r->key) < 0 ? r->key : last); i < b->count && !more; i++) {
-        const struct object *o = &b->objects[i];
+        struct object *o = &b->objects[i];
         struct bytes key = buf_bytes(&o->key);
         if (!begins(key, r->key)) break;
         if (bytes_equal(key, last)) continue;
-        if (b->now_us - o->created_us < b->faults.list_lag_us) {
+        if (!o->was_listed && b->now_us - o->created_us < b->faults.list_lag_us) {
             b->stats.hidden++;
             continue;
         }
+        o->was_listed = true;
         more = r->count == r->limit;
         if (!more) store_page_add(r, key, o->body.len);
         if (r->count == room) return end_page_early(b, r, key);

@@ -68,7 +68,7 @@ struct bucket_faults {
     uint32_t expire;     /* the answer is REFUSED: the credentials, or the token of the list, have expired */
     bool keep_objects;   /* the answer to DELETE is REFUSED */
     bool repeat_token;   /* each page is empty, and has the same token */
-    int64_t list_lag_us; /* LIST does not show objects that are younger */
+    int64_t list_lag_us; /* LIST does not show objects that are younger, unless it has shown them before */
 };
 
 struct bucket_sim;
