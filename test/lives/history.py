@@ -164,6 +164,10 @@ class History:
         """How much ballast, uploads, editions and articles were sent to all nodes between two moments."""
         return self.bulk_sums[bisect.bisect_right(self.bulk_sent, until)] - self.bulk_sums[bisect.bisect_left(self.bulk_sent, since)]
 
+    def edition_bytes(self, since, until):
+        """The room that editions and their drafts may have taken between two moments."""
+        return sum(2 * op.value for op in self.builds if op.sent <= until and since <= op.over + op.ttl_s)
+
     def article_bytes(self, since=-FOR_EVER, until=FOR_EVER):
         return ARTICLE_BYTES * (bisect.bisect_right(self.articles_sent, until) - bisect.bisect_left(self.articles_sent, since))
 

@@ -34,8 +34,7 @@ def judge_growth(shares, verdict):
 
 def least_bytes(history, op, limit):
     """An edition and its draft push other keys out, and leave their room when they expire."""
-    return LEAST * limit - sum(2 * build.value for build in history.builds if build.sent <= op.done and
-                               op.sent <= build.over + build.ttl_s + 2 * REFILL_S)
+    return LEAST * limit - history.edition_bytes(op.sent - 2 * REFILL_S, op.done)
 
 
 def lacks_articles(history, op, limit):

@@ -3,7 +3,7 @@ from apps.application import Application
 from history import lives_until
 
 EDITION_EVERY_S, READS_AFTER_S, LIFE_S = 7, (0.02, 0.05, 1), 20
-MEMBERS, BYTES = 8300, 700_000
+MEMBERS, BYTES = 8300, 520_000
 RARELY_S, BRIEFLY_S = 20, 4  # small nodes have room for one edition
 BUILD = "for i = 1, ARGV[1] do redis.call('SADD', KEYS[1], i) end return redis.call('EXPIRE', KEYS[1], ARGV[2])"
 

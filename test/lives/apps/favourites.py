@@ -74,7 +74,8 @@ def stays_hot(history, before, use):
     if unseen and not limits.large and may_evict(history, 'hot-key-evicted-in-partition'):
         return False
     since = before.sent - COPY_S * is_grouped(use.start)
-    is_calm = history.bulk_bytes(since, use.done) <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
+    written = history.bulk_bytes(since, use.done) + history.edition_bytes(since, use.done)
+    is_calm = written <= COLD_AFTER * min(limits.maxmemory[name] for name in limits.small)
     return is_calm or not may_evict(history, 'hot-key-evicted-in-burst')
 
 

@@ -9,12 +9,12 @@ from apps.ballast import DATABASES
 
 RECORD_EVERY_S, PAUSES_S, VISITS = 0.12, (1, 20), (0, 1, 2, 3)
 FIRST = (0, 1, 2)  # the parts of a new record
-LATE = 9  # the part that no visit adds
+LARGE, LARGE_BYTES, LARGE_EVERY = 9, 8000, 20  # a part that some strings have
 PART_BYTES, WATCHED = 300, 30
 
 
 def text(part):
-    return str(part).ljust(PART_BYTES, '.')
+    return str(part).ljust(LARGE_BYTES if int(part) == LARGE else PART_BYTES, '.')
 
 
 def numbers(texts):
@@ -65,7 +65,7 @@ class Records(Application):
         return ('a record is whole', 'a cold record is there' if are_kept else 'a vanished record is written again')
 
     def begin(self):
-        self.keys, self.written_late = [], set()
+        self.keys, self.unvisited = [], []
         self.agenda.every(RECORD_EVERY_S * (4 if self.plan.has_groups else 1), self.create)  # reads cross the network there
 
     def watched(self):
@@ -75,13 +75,15 @@ class Records(Application):
         return self.ask(client, key, 'transaction', ())
 
     def try_harder(self, client):
-        """Visits come within 20 s, and a node with an SSD may keep a record for longer."""
-        for key in self.watched():
-            if key not in self.written_late and self.read(client, key).reply == Found(0, []):
-                self.written_late.add(key)
-                self.ask(client, key, 'transaction', (LATE,))
+        """A node with an SSD keeps small records for longer than their visits last."""
+        if self.unvisited:
+            self.ask(client, self.unvisited.pop(0), 'transaction', FIRST[:1])
 
     def create(self, client, n):
+        if n % LARGE_EVERY == 0:
+            self.unvisited.append(key := f'record:0:string:{n}')
+            self.ask(client, key, 'transaction', (LARGE,))
+            return
         name = self.rng.choice(['counter'] * 3 + list(TYPES))
         key = f'record:{self.rng.choice(DATABASES)}:{name}:{n}'
         self.keys.append(key)
