@@ -128,7 +128,7 @@ uint64_t shard_evicted_sum(const struct shard *shard, uint64_t key_hash) {
     return sum;
 }
 
-/* True if the sender has evicted each value that is missing here, or has not heard of it yet. */
+/* True if the sender has evicted each value that is missing here, or has not heard of it yet. Values on the SSD are not missing. */
 static bool lacks_all(const struct shard *shard, uint64_t key_hash, const struct parsed *p, const struct vclock *applied) {
     struct dot *theirs = mem_alloc(p->ghost_count * sizeof *theirs);
     struct ghost ghost;
@@ -136,7 +136,7 @@ static bool lacks_all(const struct shard *shard, uint64_t key_hash, const struct
     for (size_t i = 0; i < p->ghost_count; i++) theirs[i] = p->ghosts[i].dot;
     qsort(theirs, p->ghost_count, sizeof *theirs, dot_compare);
     for (struct ghost_walk w = ghosts_of(shard, key_hash); all && ghosts_next(shard, &w, &ghost);)
-        all = dot_counter(ghost.dot) > vclock_get(applied, dot_replica(ghost.dot)) ||
+        all = (shard->spill && !ghost.learned) || dot_counter(ghost.dot) > vclock_get(applied, dot_replica(ghost.dot)) ||
               bsearch(&ghost.dot, theirs, p->ghost_count, sizeof *theirs, dot_compare);
     mem_free(theirs);
     return all;
