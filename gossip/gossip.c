@@ -101,6 +101,7 @@ void gossip_free(struct gossip *g) {
     asks_free(g);
     express_free(g);
     retire_start_over(g);
+    vclock_fini(&g->replication->grace.others);
     vclock_fini(&g->replication->stable.finished);
     vclock_fini(&g->replication->stable.first_seen);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {

@@ -192,7 +192,7 @@ bool shard_remembers(const struct shard *shard) {
 
 bool shard_stable(struct shard *shard, const struct vclock *stable) {
     shard_assert_held(shard);
-    bool confirmed = forget_stable(shard, stable);
+    bool confirmed = forget_stable(shard, stable, NULL);
     revoked_stable(shard, stable);
     return confirmed;
 }

@@ -5,6 +5,7 @@
 #include "net/archiver_posix.h"
 #include "net/loaded.h"
 #include "net/options.h"
+#include "net/salvage.h"
 #include "net/site_posix.h"
 #include "net/tier/marks.h"
 #include "net/tier/tier.h"
@@ -102,6 +103,7 @@ static void *run(void *arg) {
     int64_t due_us = 0;
     for (; !atomic_load(&d->stopping); bell_sleep(&d->bell, due_us)) {
         follow_options(d);
+        salvage_step(d->host->node->salvage);
         due_us = step_keeper(d);
         int64_t archive_us = d->archiver ? step_archive(d) : INT64_MAX;
         if (archive_us < due_us) due_us = archive_us;
@@ -128,6 +130,8 @@ static bool recover(struct durable *d, bool *any, struct buf *error) {
     report(&recovery, node_now(d->host->node).mono_us - began.mono_us);
     *any = recovery.images || recovery.messages;
     node_keep(d->host->node, d->keeper, *any);
+    struct disk_port dir = disk_port(d->disk);
+    salvage_save_to(d->host->node->salvage, &dir);
     if (!gossip_fits_stored(d->host->node->gossip, error)) return false;
     d->schedule.seen = node_write_count(d->host->node);
     note_saved(d);
@@ -229,6 +233,7 @@ static void close_archive(struct durable *d) {
 /* ------------------------------------------------------------- opening, closing */
 
 static void free_durable(struct durable *d) {
+    salvage_save_to(d->host->node->salvage, NULL);
     node_keep(d->host->node, NULL, false);
     node_stream(d->host->node, NULL);
     (void)gossip_self(d->host->node->gossip); /* takes the lock of gossip, so no thread in there still uses keeper or archive */

@@ -25,6 +25,7 @@ size_t expire_early(struct node *node, uint64_t bytes) {
         if (node_enter(node, shard)) {
             uint64_t most = share < EARLY_AT_ONCE_BYTES ? share : EARLY_AT_ONCE_BYTES;
             of_shard = shard_expire_early(node->shards[shard], most, node_now(node).wall_ms, &early);
+            shard_note_expiring(node->shards[shard]);
             node_unlock(node, shard);
         }
         atomic_fetch_add_explicit(&node->expire.early, early, memory_order_relaxed);
@@ -59,6 +60,7 @@ static bool expire_shard(struct node *node, uint32_t index, struct now now, size
     uint64_t before = shard_expiry_work(shard);
     *removed += shard_expire_due(shard, now_ms, knows_time ? GRACE_MS : GRACE_FOREVER, AT_ONCE, &next_ms);
     uint64_t done = shard_expiry_work(shard) - before;
+    shard_note_expiring(shard);
     node_unlock(node, index);
     *work += done;
     return next_ms <= now_ms && done;

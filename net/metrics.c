@@ -11,6 +11,7 @@
 
 #include "core/version.h"
 #include "gossip/replication/behind.h"
+#include "gossip/replication/grace.h"
 #include "gossip/replication/joining.h"
 #include "lattice/replication/conflicts.h"
 #include "lattice/readers.h"
@@ -23,6 +24,7 @@
 #include "net/group_metrics.h"
 #include "net/mesh.h"
 #include "net/options.h"
+#include "net/salvage.h"
 #include "net/tier/tier.h"
 #include "net/voters/roll.h"
 #include "persist/archive/archive.h"
@@ -155,6 +157,8 @@
     X(expired_keys_held_bytes, GAUGE, BYTES, "the memory that they take") \
     X(expired_keys_budget_bytes, GAUGE, BYTES, "the memory that they may take while a member is not heard") \
     X(expired_keys_early, COUNTER, COUNT, "expired keys that were removed for lack of memory, although a member might have prolonged them") \
+    X(members_in_grace, GAUGE, COUNT, "members that are gone, and whose data are merged if they come back") \
+    X(late_counts_dropped, COUNTER, COUNT, "totals of nodes that were cut off, dropped since a reset of their counter was forgotten") \
     X(pubsub_channels, GAUGE, COUNT, "channels that clients of this node have subscribed to")       \
     X(pubsub_patterns, GAUGE, COUNT, "patterns that clients of this node have subscribed to")       \
     X(pubsubshard_channels, GAUGE, COUNT, "the same for channels of SSUBSCRIBE")                    \
@@ -433,6 +437,8 @@ static void take_stats(struct host *h, struct snapshot *s) {
     s->expired_keys_budget_bytes = (int64_t)budget_for_expired(h->node);
     s->evicted_keys_lost = atomic_load(&h->node->room.lost);
     s->expired_keys_early = atomic_load(&h->node->expire.early);
+    s->members_in_grace = gossip_count_in_grace(h->node->gossip);
+    s->late_counts_dropped = salvage_dropped_count(h->node->salvage);
     s->pubsub_channels = (int64_t)pubsub_names(h->channels, SUBJECT_CHANNEL);
     s->pubsub_patterns = (int64_t)pubsub_names(h->channels, SUBJECT_PATTERN);
     s->pubsubshard_channels = (int64_t)pubsub_names(h->channels, SUBJECT_SHARD_CHANNEL);

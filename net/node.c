@@ -9,6 +9,7 @@
 #include "lattice/replication/conflicts.h"
 #include "net/express.h"
 #include "net/room_loading.h"
+#include "net/salvage.h"
 #include "net/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
@@ -98,6 +99,7 @@ static void keep_changed(void *self, uint32_t shard) {
 }
 static void keep_resetting(void *self) {
     struct keeper *keeper = ((struct node *)self)->keeper;
+    salvage_before_reset(((struct node *)self)->salvage);
     if (keeper) keeper_reset_begin(keeper);
 }
 static void keep_reset(void *self) {
@@ -106,6 +108,7 @@ static void keep_reset(void *self) {
     find_databases(node);
     if (node->keeper) keeper_reset(node->keeper);
     if (node->archive) archive_reset(node->archive, replicas_id(node->replicas, shard_self(node->shards[0])));
+    salvage_after_reset(node->salvage);
 }
 
 static void keep_members(void *self, struct bytes members) {
@@ -281,6 +284,7 @@ static struct node *make(const struct node_config *config) {
     if (node->threads > 1) lanes_init(&node->seats, config->shards);
     for (uint32_t i = 0; node->seats.count && i < config->shards; i++) shard_seat_readers(node->shards[i], &node->seats);
     databases_init(node);
+    node->salvage = salvage_new(node);
     pthread_mutex_init(&node->growing, NULL);
     node->code.shard = node_locate(node, bytes_str(NODE_CODE), &node->code.key);
     node->gossip = start_gossip(node, config, self, index);
@@ -315,6 +319,7 @@ static void unmake(struct node *node) {
     if (node->tier) tier_free(node->tier);
     lanes_fini(&node->seats);
     mem_free((void *)node->writes_seen);
+    salvage_free(node->salvage);
     conflicts_free(node->conflicts);
     purges_fini(&node->purges);
     loading_free(node->room.loading);

@@ -69,6 +69,7 @@ struct node {
     struct node *mesh; /* has no keys, and gossips with the nodes of all groups; NULL: this node is in no group */
     struct tier *tier; /* values on the SSD; NULL: it has none */
     struct defrag *defrag; /* the server sets it; NULL: allocations stay where they are */
+    struct salvage *salvage;
     struct conflicts *conflicts; /* the last concurrent writes that met */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */
     struct archive *_Atomic archive; /* the object store; NULL: there is none, or it is not open yet */
@@ -86,6 +87,7 @@ struct node {
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
     atomic_bool saves;   /* it writes a checkpoint when it stops (save) */
+    atomic_uint leaves;  /* ANNEAL LEAVE commands that wait or have succeeded; writes get an error */
     atomic_bool refused; /* the cluster has no place for this node, or the node does not fit, so clients get an error */
     struct {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */

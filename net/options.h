@@ -164,8 +164,8 @@
     X("gossip-log-bytes", GOSSIP_LOG_BYTES, CONFIG_BYTES, 0, "64mb", 1 << 20, 1LL << 40, "",                                                         \
       "memory for the latest writes, from which a node that missed some catches up; if it missed more, the nodes compare checksums, which is slower")\
     X("gossip-gone-ms", GOSSIP_GONE_MS, CONFIG_INTEGER, 0, "86400000", 1000, INT64_MAX, "",                                                          \
-      "a node that was not heard for this many milliseconds is declared gone; if it comes back, it starts over empty and copies the data of "        \
-      "the others")                                                                                                                                  \
+      "a node that was not heard for this many milliseconds is declared gone; if it comes back within its grace period, its data are "               \
+      "merged")                                                                                                                                      \
     X("gossip-replaced-ms", GOSSIP_REPLACED_MS, CONFIG_INTEGER, 0, "60000", 1000, INT64_MAX, "",                                                     \
       "a silent node without a disk is declared gone so many milliseconds after a new node has taken its place")                                     \
     X("retire-after-ms", RETIRE_AFTER_MS, CONFIG_INTEGER, 0, "10000", 0, 86400000, "",                                                               \

@@ -15,6 +15,7 @@
 #include "sim/judges/decided.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/fitting.h"
+#include "sim/judges/returns.h"
 #include "sim/judges/run.h"
 #include "sim/judges/stopping.h"
 
@@ -51,7 +52,6 @@ static void collect(struct run *r, uint32_t index) {
     uint32_t known = 0;
     gossip_stats(node->gossip, &stats);
     add_all(&r->gossip, &stats, sizeof stats);
-    for (uint64_t i = 0; i < stats.resets; i++) excuse(EXCUSE_DECLARED_GONE, true);
     note_issued(r, node); /* a full node also writes without a client */
     for (uint32_t s = 0; s < node->shard_count; s++) add_all(&r->paths, shard_paths(node->shards[s]), sizeof r->paths);
     if (replicas_intern(node->replicas, none, &known) == STATUS_OK && known > 256) r->counts.chunks++;
@@ -103,6 +103,7 @@ static void run_seed(struct run *r) {
     struct world_ports ports = {on_restart, on_kept, on_loads, on_stored, on_stopped, r->watch ? on_step : NULL, on_part, may_lose, r};
     r->world = world_new(r->seed, &r->swarm, &ports);
     r->model = model_new();
+    returns_watch(r);
     journal_open(r->world, on_mutation, r);
     far_values_open(r);
     apps_open(r);
@@ -129,6 +130,8 @@ static void run_seed(struct run *r) {
     world_clear_up(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) on_restart(r, i, WORLD_DOWN);
+    returns_check(r);
+    returns_watch(NULL);
     if (r->gossip.audit_mismatches) run_fail(r, 0, "an audit found different content on nodes with the same writes");
 }
 

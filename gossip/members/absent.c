@@ -11,7 +11,7 @@
  *
  * Members may also be absent because the network was cut in two. To find them again, one absent member is dialled at each heartbeat,
  * those that were dialled least often first. One connection between the two halves is enough: by it, the tables of members tell all
- * others who lives. Members that have left or are gone are not dialled. They become present when they send something. */
+ * others who lives. Members that have left, or whose grace period is over, are not dialled. They become present when they send something. */
 #include <assert.h>
 
 #include "gossip/members/state.h"
@@ -46,7 +46,7 @@ struct member *member_known(struct gossip *g, struct replica_id id) {
  *   0   it is present, and must not be forgotten */
 static int forget_priority(const struct member *m) {
     if (m->present) return 0;
-    return member_needs_resets(m) ? 1 + !member_counts(m) : 3;
+    return member_needs_resets(m) || m->grace.runs ? 1 + !member_counts(m) : 3;
 }
 
 void known_drop(struct gossip *g, struct member *m) {
@@ -142,7 +142,7 @@ static void give_up(struct gossip *g, struct member *m) {
 }
 
 static bool is_due(const struct gossip *g, const struct member *m) {
-    return m->refused || (member_counts(m) && !m->replaced && *m->address && m->absence.dial_us <= g->now.mono_us);
+    return m->refused || ((member_counts(m) || m->grace.runs) && !m->replaced && *m->address && m->absence.dial_us <= g->now.mono_us);
 }
 
 static bool is_before(const struct member *a, const struct member *b) {

@@ -7,6 +7,7 @@
  *
  * Records are merged like other values, so tables may be sent in any order, and repeated. The heartbeat and the flags only grow. If a
  * node starts again, the record of its newer process (by epoch, then by incarnation) replaces the older one.
+ * A process that is gone, and still has its grace period, comes back by raising its epoch, as a node of SWIM refutes a suspicion.
  *
  * Each node decides for itself which members are alive: those whose heartbeat grows. All tables contain the heartbeats. So a member
  * that only this node cannot reach does not look dead.
@@ -21,8 +22,9 @@
 
 #include "gossip/members/state.h"
 
-/* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. */
-enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAGS_ALL = 15 };
+/* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. GRACE, with GONE and from format level 3 on: its
+ * grace period runs. GONE without it is final. */
+enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAG_GRACE = 16, FLAGS_ALL = 31 };
 
 __attribute__((format(printf, 2, 0))) static void note(struct gossip *g, const char *format, va_list args) {
     char text[800];
@@ -69,7 +71,7 @@ struct member *member_find(struct gossip *g, struct replica_id id) {
 
 bool member_counts(const struct member *m) { return !m->left && !m->gone; }
 bool member_may_write(const struct member *m) { return !m->left_for_good && !m->gone; }
-bool member_needs_resets(const struct member *m) { return member_may_write(m) || !m->stream_closed; }
+bool member_needs_resets(const struct member *m) { return member_may_write(m) || (!m->stream_closed && !m->grace.runs); }
 
 int64_t member_silence_us(const struct gossip *g, const struct member *m, int64_t since_us) {
     int64_t delay_us = m->near ? 0 : m->ack_us < g->config.down_ms * MS ? m->ack_us : g->config.down_ms * MS;
@@ -158,7 +160,16 @@ struct record {
 
 /* True if this node may have forgotten resets that the member has not applied, because it has left or is gone. If it comes back with
  * its old data, it must start over. */
-static bool lacks_resets(const struct member *m) { return !member_counts(m); }
+static bool lacks_resets(const struct member *m) { return !member_counts(m) && !m->grace.runs; }
+
+static bool has_grace_periods(struct gossip *g) { return !g->config.is_mesh && gossip_level(g) >= LEVEL_FAR_LINKS; }
+static bool says_grace(const struct record *r) { return (r->flags & (FLAG_GONE | FLAG_GRACE | FLAG_LEFT)) == (FLAG_GONE | FLAG_GRACE); }
+
+/* A grace period that has ended does not begin again. */
+static void mark_gone(const struct gossip *g, struct member *m, bool with_grace) {
+    if (!with_grace || member_counts(m)) m->grace = (struct member_grace){.runs = with_grace, .since_us = g->now.mono_us};
+    m->gone = true;
+}
 
 /* A node that is leaving itself ignores that others leave, and still remembers resets for them. Otherwise, if two nodes leave at the
  * same time, each would have seen the other leave, and both would have to start over when they come back. */
@@ -168,13 +179,13 @@ static void note_status(struct gossip *g, struct member *m) {
     char address[GOSSIP_ADDRESS_MAX];
     address_show(m->address, address);
     m->logged_status = member_status_of(g, m);
+    const char *status = m->grace.runs ? "gone, with a grace period" : member_status_text(m->logged_status);
     if (m->unidentified)
-        gossip_note(g, "node %016llx, which is known only from its writes in the object store, is %s", (unsigned long long)m->id.node,
-                    member_status_text(m->logged_status));
+        gossip_note(g, "node %016llx, which is known only from its writes in the object store, is %s", (unsigned long long)m->id.node, status);
     else if (g->config.is_mesh)
-        member_note(g, m, "node %016llx of group %s at %s is %s", (unsigned long long)m->id.node, m->group, address, member_status_text(m->logged_status));
+        member_note(g, m, "node %016llx of group %s at %s is %s", (unsigned long long)m->id.node, m->group, address, status);
     else
-        gossip_note(g, "member %016llx at %s is %s", (unsigned long long)m->id.node, address, member_status_text(m->logged_status));
+        gossip_note(g, "member %016llx at %s is %s", (unsigned long long)m->id.node, address, status);
 }
 
 static void member_fill(struct gossip *g, struct member *m, const struct record *r) {
@@ -187,7 +198,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     card_text(r->group, m->group, sizeof m->group);
     m->near = strcmp(m->region, g->config.region) == 0;
     m->left = says_left(g, r);
-    m->gone = r->flags & FLAG_GONE;
+    if (r->flags & FLAG_GONE) mark_gone(g, m, says_grace(r));
     m->recovered = r->flags & FLAG_RECOVERED;
     m->replaced = address_is_same(m->address, g->config.address); /* by us */
     note_change(g, m);
@@ -213,7 +224,7 @@ static void member_replace(struct gossip *g, struct member *m, const struct reco
     m->place.arrival = arrival;
     m->twin = twin;
     m->clock = clock;
-    m->gone = m->gone || gone;
+    if (gone) mark_gone(g, m, false);
 }
 
 /* The member was heard, by this node or by others. */
@@ -223,18 +234,20 @@ static void on_heard(struct gossip *g, struct member *m) {
 }
 
 static void member_merge(struct gossip *g, struct member *m, const struct record *r) {
-    if (m->unidentified) {
-        member_replace(g, m, r, m->gone);
+    if (m->unidentified || (m->grace.runs && r->epoch > m->epoch)) {
+        member_replace(g, m, r, lacks_resets(m));
         return;
     }
+    if (r->epoch > m->epoch && has_grace_periods(g)) m->epoch = r->epoch;
     if (r->heartbeat > m->heartbeat) {
         m->heartbeat = r->heartbeat;
         if (!(r->flags & FLAG_ABSENT)) on_heard(g, m);
     }
-    bool counted = member_counts(m);
-    if (r->flags & FLAG_GONE) m->gone = true;
+    bool counted = member_counts(m), had_grace = m->grace.runs, is_refuted = says_grace(r) && r->epoch < m->epoch;
+    if (r->flags & FLAG_GONE && !is_refuted) mark_gone(g, m, says_grace(r));
     if (says_left(g, r)) m->left = true;
-    if (counted != member_counts(m)) note_change(g, m);
+    if (m->left) m->grace.runs = false;
+    if (counted != member_counts(m) || had_grace != m->grace.runs) note_change(g, m);
     if (!member_counts(m)) members_tell(g, MEMBER_CUT_OFF, m);
 }
 
@@ -250,7 +263,7 @@ void members_add_unidentified(struct gossip *g, struct replica_id id, uint32_t r
     if (count < UNIDENTIFIED_MAX) member_add(g, &(struct record){.id = id, .replica = replica, .unidentified = true});
 }
 
-/* This node was declared gone. Its data may lack resets that the others have forgotten. So it drops the data, and goes on as a new replica. */
+/* This node is gone for good. Its data may lack resets that the others have forgotten. So it drops the data, and goes on as a new replica. */
 void members_start_over(struct gossip *g) {
     struct clock_port *clock = &g->config.clock;
     struct replica_id id = {g->config.self.node, clock->entropy(clock->self)};
@@ -276,12 +289,22 @@ void members_start_over(struct gossip *g) {
     if (g->config.applied.reset) g->config.applied.reset(g->config.applied.self);
 }
 
+static void come_back(struct gossip *g, const struct record *r, struct replica_id sender) {
+    struct member *from = member_find(g, sender);
+    if (r->epoch == g->own.epoch) {
+        gossip_note(g, "the cluster had declared this node gone: it comes back, and its data are merged");
+        g->own.epoch++;
+    }
+    if (from && from->up) members_send(g, from, false);
+}
+
 /* Reads a record of this node. */
 static void read_own(struct gossip *g, const struct record *r, struct replica_id sender) {
     if (id_equal(r->id, g->config.self)) {
         if (sender.node != r->id.node) g->misfits.accepted = true;
         if (r->epoch > g->own.epoch) g->own.epoch = r->epoch;
-        if (r->flags & FLAG_GONE) members_start_over(g);
+        if (says_grace(r)) come_back(g, r, sender);
+        else if (r->flags & FLAG_GONE) members_start_over(g);
         return;
     }
     if (id_equal(r->id, sender) && g->stats.twins++ % 100 == 0)
@@ -293,7 +316,7 @@ static void read_own(struct gossip *g, const struct record *r, struct replica_id
 /* Hearsay must not bring back a record that was dropped (member_is_history). One that has left or is gone does no harm, and is needed if the
  * member has a disk. */
 static bool is_outdated(const struct gossip *g, const struct record *r, struct replica_id sender) {
-    return !id_equal(r->id, sender) && !(r->flags & (FLAG_LEFT | FLAG_GONE)) && replica_is_retired(g->config.replicas, r->replica);
+    return !id_equal(r->id, sender) && (says_grace(r) || !(r->flags & (FLAG_LEFT | FLAG_GONE))) && replica_is_retired(g->config.replicas, r->replica);
 }
 
 static bool has_old_data(const struct gossip *g, const struct member *m, const struct record *r) {
@@ -396,7 +419,8 @@ bool members_section(struct wire_reader *r, enum section section) {
 
 static void write_other(const struct gossip *g, struct wire_writer *w, const struct member *m) {
     write_record(w, m->replica, m->address, m->region, g->config.is_mesh ? m->group : "", m->epoch, m->heartbeat,
-                 (m->left ? FLAG_LEFT : 0u) | (m->gone ? FLAG_GONE : 0u) | (m->recovered ? FLAG_RECOVERED : 0u) | (m->present ? 0u : FLAG_ABSENT));
+                 (m->left ? FLAG_LEFT : 0u) | (m->gone ? FLAG_GONE : 0u) | (m->grace.runs ? FLAG_GRACE : 0u) |
+                     (m->recovered ? FLAG_RECOVERED : 0u) | (m->present ? 0u : FLAG_ABSENT));
 }
 
 void members_write_own(struct gossip *g, struct wire_writer *w) {
@@ -641,8 +665,14 @@ void members_greet(struct gossip *g) {
     }
 }
 
+void members_give_up(struct gossip *g, struct member *m) {
+    mark_gone(g, m, has_grace_periods(g) && !member_has_ended(m));
+    note_change(g, m);
+    members_tell(g, MEMBER_CUT_OFF, m);
+}
+
 void members_declare_gone(struct gossip *g, struct member *m) {
-    m->gone = true;
+    mark_gone(g, m, false);
     note_change(g, m);
     members_tell(g, MEMBER_CUT_OFF, m);
 }
@@ -699,10 +729,7 @@ static void present_judge(struct gossip *g, struct member *m) {
 }
 
 static void member_judge(struct gossip *g, struct member *m, bool majority) {
-    if (majority && is_gone(g, m)) {
-        m->gone = true;
-        note_change(g, m);
-    }
+    if (majority && is_gone(g, m)) members_give_up(g, m);
     if (m->left && g->now.mono_us - m->heard_us >= g->config.suspect_ms * MS) m->left_for_good = true;
     if (m->present) present_judge(g, m);
     else if (g->now.mono_us - m->heard_us >= g->config.down_ms * MS) m->refused = false;
@@ -781,7 +808,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) {
     pthread_mutex_lock(&g->lock);
     struct member *m = member_of_node(g, node);
     enum status status = !m ? STATUS_ERR_NOT_FOUND : member_status_of(g, m) < MEMBER_DOWN ? STATUS_ERR_BUSY : STATUS_OK;
-    if (status == STATUS_OK) members_declare_gone(g, m);
+    if (status == STATUS_OK) members_give_up(g, m);
     members_save(g); /* before the operator hears OK */
     pthread_mutex_unlock(&g->lock);
     return status;

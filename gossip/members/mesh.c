@@ -77,7 +77,7 @@ static void follow_verdict(struct gossip *g, const struct sighting *s) {
     struct member *m = member_of_node(g, s->node);
     bool has_ended = s->status == MEMBER_GONE || (s->status == MEMBER_LEFT && g->config.is_mesh);
     if (!has_ended || !m || member_status_of(g, m) != MEMBER_DOWN || m->epoch > s->epoch + SAME_START_MS) return;
-    if (!g->config.is_mesh || strcmp(m->group, g->config.group) == 0) members_declare_gone(g, m);
+    if (!g->config.is_mesh || strcmp(m->group, g->config.group) == 0) members_give_up(g, m);
 }
 
 static bool is_missed(struct gossip *g, const struct sighting *s) {

@@ -229,6 +229,8 @@ void places_tick(struct gossip *g) {
 
 static bool has_lost_address(const struct member *m) { return m->replaced || m->place.state == PLACE_TAKEN_AT_ADDRESS; }
 
+bool member_has_ended(const struct member *m) { return m->place.disk == DISK_NONE && has_lost_address(m); }
+
 bool member_is_replaced(const struct gossip *g, const struct member *m) {
     return is_on(g) && m->place.disk == DISK_NONE && member_status_of(g, m) == MEMBER_DOWN &&
            (has_lost_address(m) || m->place.state == PLACE_TAKEN);

@@ -32,6 +32,8 @@ void places_tick(struct gossip *g); /* called at every heartbeat */
 /* The member has no disk, is down, and another node has its place. It does not count for the majority. */
 bool member_is_replaced(const struct gossip *g, const struct member *m);
 bool member_is_replaced_for_good(const struct gossip *g, const struct member *m);
+/* The member's data are lost: it had no disk, and another node has its address. */
+bool member_has_ended(const struct member *m);
 /* The member's record is not needed any more. */
 bool member_is_history(const struct gossip *g, const struct member *m);
 

@@ -103,6 +103,11 @@ struct member {
     uint64_t epoch;     /* grows when the node starts again: of two records of a node, the one with the greater epoch is newer */
     uint64_t heartbeat; /* grows while the member lives */
     bool left, gone;
+    struct member_grace { /* replication/grace.c */
+        bool runs;        /* it is gone, and may come back with its data */
+        int64_t since_us;
+        uint32_t writers; /* replicas in the vectors when it began; 0: not counted yet */
+    } grace;
     bool recovered;     /* it started with data from its disk */
     bool stream_closed; /* it has left or is gone, and this node has all of its writes that the object store has */
     bool unidentified;  /* its writes are here, by way of the object store, but no member knows it; it has no address, and counts as down */
@@ -476,7 +481,8 @@ void members_restore(struct gossip *g, struct bytes table, bool is_own); /* is_o
 void members_start(struct gossip *g);
 bool members_miss(const struct gossip *g); /* a present member was not heard for some heartbeats */
 bool members_have_majority(const struct gossip *g); /* more than half of them are not down */
-void members_declare_gone(struct gossip *g, struct member *m);
+void members_give_up(struct gossip *g, struct member *m);      /* declares it gone, with a grace period if the format level has them */
+void members_declare_gone(struct gossip *g, struct member *m); /* without one */
 void members_start_over(struct gossip *g); /* this node was declared gone: it drops its data, and goes on as a new replica */
 void members_free(struct gossip *g);
 void gossip_note(struct gossip *g, const char *format, ...) __attribute__((format(printf, 2, 3))); /* a line for the log; the mesh writes none */

@@ -8,8 +8,10 @@
  *   3. This node has all that the member had (points.c). So a later expiry is here, too, and has released its key.
  *
  * Digests come at every heartbeat, so a round takes about a second, and costs no message. */
+#include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/smallest.h"
+#include "lattice/cache/held.h"
 
 #define TICK_MS 100
 #define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */
@@ -43,6 +45,7 @@ static void end_round(struct gossip *g) {
     const struct expired *e = &g->replication->expired;
     for (uint32_t i = 0; i < e->shard_count; i++) {
         if (!shard_view_enter(g, e->shards[i].shard)) continue; /* the next round asks again */
+        shard_spare_expired(g->config.shards[e->shards[i].shard], grace_since_ms(g));
         shard_confirm_tickets(g->config.shards[e->shards[i].shard]);
         shard_unlock(g->config.shards[e->shards[i].shard]);
     }
@@ -92,7 +95,7 @@ void expired_look_at_members(struct gossip *g) {
     if (2 * (heard + 1) <= others + 1 || g->replication->pulls.running || !e->behind_us) e->behind_us = g->now.mono_us;
     bool slow = heard < others || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
     enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
-    atomic_store(&e->wait, !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
+    atomic_store(&e->wait, grace_runs(g) ? in_vain : !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
 }
 
 void expired_tick(struct gossip *g) {

@@ -11,6 +11,7 @@
  * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/members/bundles.h"
+#include "gossip/replication/grace.h"
 #include "gossip/replication/prefixes.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/missed_patches.h"
@@ -35,7 +36,7 @@ bool publish_has_peers(const struct gossip *g) {
 static bool is_alone(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (member_needs_resets(g->members[i])) return false;
-    return !g->replication->stable.needs_resets;
+    return !g->replication->stable.needs_resets && !grace_runs(g);
 }
 
 static void batch_open(struct gossip *g, struct wire_writer *w) {

@@ -180,6 +180,12 @@ struct replication {
         _Atomic uint64_t last; /* the point of this node's last digest */
         struct vclock reached; /* for each other replica: this node has all that it had at this point */
     } points;
+    struct grace {            /* grace.c */
+        struct vclock others; /* 1: resets of the replica may be forgotten. Empty: those of all */
+        _Atomic uint32_t count;
+        unsigned last_press; /* a heartbeat ago */
+        int64_t next_us;
+    } grace;
     struct copying { /* joining.c */
         int64_t progress_us, noted_us;
         int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest */

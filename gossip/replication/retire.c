@@ -5,10 +5,12 @@
  *      that its resets know of the plan from now on (lattice/replication/fold.c), also after a restart.
  *   3. When the leader has all that each member had when it agreed, it takes the step. The others pull it.
  *
- * A member that is down holds up all steps until it is back or gone. A plan is dropped when a later one is heard, and its number is never used again.
+ * A member that is down holds up all steps until it is back, or its grace period has ended (grace.c).
+ * A plan is dropped when a later one is heard, and its number is never used again.
  *
  *   PLAN   := step checksum count replica*
  *   AGREED := checksum point */
+#include "gossip/replication/grace.h"
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/replication.h"
 
@@ -73,7 +75,7 @@ static void find_ended(struct gossip *g, struct vclock *out) {
 static uint64_t checksum(struct gossip *g, struct dot step, const struct vclock *ended) {
     struct replicas *replicas = g->config.replicas;
     uint64_t sum = mix(hash_id(replicas_id(replicas, dot_replica(step))), dot_counter(step)) + hash_id(g->config.self);
-    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || g->own.leaving || members_need_resets(g)) return 0;
+    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || g->own.leaving || members_need_resets(g) || grace_runs(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) sum += takes_part(g->members[i]) ? hash_id(g->members[i]->id) : 0;
     VCLOCK_EACH(e, ended) {
         if (may_write(g, e->replica) || replica_is_past(replicas, e->replica)) return 0;
@@ -190,7 +192,7 @@ static struct dot next_step(struct gossip *g) {
 
 static void make_plan(struct gossip *g) {
     struct retire *t = &g->replication->retire;
-    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || members_need_resets(g)) return;
+    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || members_need_resets(g) || grace_runs(g)) return;
     find_ended(g, &t->ended);
     struct dot last = past_last(g->config.replicas);
     bool ready = is_due(g, t->ended.count + lacks_last_step(g)) && (!last.v || all_have_the_same(g, dot_replica(last)));

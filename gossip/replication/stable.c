@@ -6,6 +6,7 @@
  *   2. It waits for prompt members only, and forgets only the increments of these (lattice/replication/forget.c). An object store that
  *      is not prompt gets an image of the shard, since it must not get a later write without the reset.
  *   3. With a majority, it declares the members gone that are down. */
+#include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 
 #define STABLE_MS 200
@@ -40,7 +41,7 @@ bool stable_is_finished(struct gossip *g, uint32_t replica) {
     struct replica_id id = replicas_id(g->config.replicas, replica);
     struct member *m = member_of_node(g, id.node);
     if (replica == g->config.self_index || is_past(id) || replica_is_retired(g->config.replicas, replica) ||
-        vclock_get(&g->replication->stable.finished, replica) || (m && replica_id_compare(m->id, id) == 0))
+        vclock_get(&g->replication->stable.finished, replica) || (m && (m->grace.runs || replica_id_compare(m->id, id) == 0)))
         return true;
     bool ours = id.node == g->config.self.node, unknown = !ours && !m;
     bool close = ours || (m && is_gone_for_long(g, m, replica));
@@ -54,7 +55,7 @@ bool stable_is_finished(struct gossip *g, uint32_t replica) {
 
 static void member_look(struct gossip *g, struct member *m) {
     if (replica_is_retired(g->config.replicas, m->replica) && !member_may_write(m)) m->stream_closed = true;
-    if (m->stream_closed) return;
+    if (m->stream_closed || m->grace.runs) return;
     if (!member_may_write(m))
         m->stream_closed = is_stream_closed(g, m->id, true, true);
     else if (m->unidentified && is_stream_closed(g, m->id, false, true))
@@ -226,10 +227,10 @@ static void give_up_members(struct gossip *g) {
         struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified || member_status_of(g, m) != MEMBER_DOWN) continue;
         if (g->now.mono_us - m->heard_us < g->config.down_ms * MS || (!m->replaced && room_of(m) > room_of_self(g))) continue;
-        gossip_note(g, "member %016llx is declared gone before its time, since too much memory is kept for it: it will start over, empty",
+        gossip_note(g, "member %016llx is declared gone before its time, since too much memory is kept for it",
                     (unsigned long long)m->id.node);
         g->stats.members_given_up++;
-        members_declare_gone(g, m);
+        members_give_up(g, m);
     }
 }
 
@@ -248,7 +249,7 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
     else
         shard_view_look(g, s);
     if (shard_view_enter(g, s)) {
-        if (all_there && shard_stable(g->config.shards[s], &stable))
+        if (all_there && grace_stable(g, g->config.shards[s], &stable))
             g->replication->shards[s].resets_us = 0;
         else if (early)
             forget_early(g, s, press);
@@ -294,11 +295,12 @@ void stable_tick(struct gossip *g) {
     g->replication->stable.last_us = g->now.mono_us;
     g->replication->stable.next_us = g->now.mono_us + pause_us(g, press);
     g->replication->stable.stores = uses_store(g);
-    atomic_store(&g->replication->stable.wait, misses_member(g) ? RESETS_WAIT_OWN : RESETS_WAIT_NOT);
+    atomic_store(&g->replication->stable.wait, misses_member(g) || grace_runs(g) ? RESETS_WAIT_OWN : RESETS_WAIT_NOT);
     for (uint32_t i = 0; i < g->known_count; i++)
         if (member_is_away(g, g->known[i])) g->known[i]->replication->digests.away_us = g->now.mono_us;
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
-    if (press & PRESS_GIVE_UP && !atomic_load(&g->paused)) give_up_members(g);
+    if (press & PRESS_GIVE_UP && !atomic_load(&g->paused) && grace_allows_giving_up(g)) give_up_members(g);
+    grace_tick(g, press);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
     bool all_there = !members_need_resets(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, press);

@@ -19,7 +19,7 @@ uint32_t gossip_count_holders(struct gossip *g, const struct awaited_writes *wri
     pthread_mutex_lock(&g->lock);
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool all = member_counts(m) && m->beat_us && (m->near || !writes->near);
+        bool all = member_may_hold(m) && m->beat_us && (m->near || !writes->near);
         for (size_t k = 0; k < writes->count && all; k++) all = has_applied(g, m, &writes->marks[k]);
         acked += all && written_is_held(g, m, writes);
     }

@@ -150,6 +150,13 @@ static uint64_t count_unconfirmed(const struct parting *p, uint32_t s, const str
     return count;
 }
 
+static uint64_t without_expiring(struct gossip *g, uint32_t s, uint64_t own) {
+    if (!shard_view_enter(g, s)) return own;
+    uint64_t to_keep = shard_own_to_keep(g->config.shards[s]);
+    shard_unlock(g->config.shards[s]);
+    return to_keep < own ? to_keep : own;
+}
+
 /* Returns how many writes are unconfirmed. lacks[i] is set if the present member i lacks a write of this node. */
 static uint64_t compare_shards(const struct parting *p, bool lacks[MEMBERS_MAX]) {
     struct gossip *g = p->g;
@@ -159,7 +166,7 @@ static uint64_t compare_shards(const struct parting *p, bool lacks[MEMBERS_MAX])
         copy_applied(g, s, &applied);
         uint64_t own = vclock_get(&applied, g->config.self_index);
         if (p->marks && p->marks[s] < own) own = p->marks[s];
-        count += count_unconfirmed(p, s, &applied, own);
+        count += count_unconfirmed(p, s, &applied, without_expiring(g, s, own));
         for (uint32_t i = 0; i < g->member_count; i++)
             lacks[i] = lacks[i] || member_confirmed(g, g->members[i], s, g->config.self_index) < own;
     }

@@ -72,6 +72,7 @@ static void look_at_held(struct pass *p, uint64_t hash, bool has_waited) {
     int64_t from_ms = turn_ms(p, origin, at_ms);
     if (cache_of(shard)->held.has_members) from_ms = p->now_ms + (has_waited || held_goes_first(shard, origin) ? 0 : CONFIRMED_GRACE_MS);
     if (cache_of(shard)->held.has_members && lacked_may_last(shard, hash, p->now_ms)) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
+    if (!(key && key_verdict(key) == VERDICT_NEVER) && held_is_spared(shard, hash)) from_ms = p->now_ms + CONFIRMED_GRACE_MS;
     if (from_ms <= p->now_ms) {
         finish(p, key, hash);
     } else {

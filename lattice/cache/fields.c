@@ -204,6 +204,7 @@ static void look_at_held(struct shard *shard, struct held_field *one, struct fou
     if (has_come(one->from_ms, now_ms)) {
         if (!find_held(shard, *one, now_ms, found)) return;
         int64_t from_ms = turn_ms(shard, one, &found->life, now_ms, grace_ms);
+        if (from_ms <= now_ms && held_is_spared(shard, one->key_hash)) from_ms = now_ms + CONFIRMED_GRACE_MS;
         one->from_ms = from_ms < now_ms + LOOK_AGAIN_MS ? from_ms : now_ms + LOOK_AGAIN_MS;
     }
     if (one->from_ms <= now_ms)

@@ -135,6 +135,17 @@ bool held_next(struct shard *shard, bool confirmed_only, size_t *tries, uint64_t
     return false;
 }
 
+static bool is_later(struct write write, void *than_ms) { return clock_ms(write.clock) > *(const int64_t *)than_ms; }
+
+bool held_is_spared(struct shard *shard, uint64_t key_hash) {
+    struct held_keys *h = &cache_of(shard)->held;
+    if (!h->spared_ms || !h->has_members) return false;
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    bool is_spared = !key_is_whole(shard, key_hash) || (key && !each_write(key, is_later, &h->spared_ms));
+    if (is_spared) held_ticket(shard); /* so gossip asks again, and finds out when the member is back */
+    return is_spared;
+}
+
 uint64_t held_queue_bytes(const struct held_keys *h) { return (h->waiting.cap + h->ripe.cap) * sizeof(struct due); }
 
 void held_fini(struct shard *shard) {
@@ -153,6 +164,11 @@ void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms) 
     shard_assert_held(shard);
     cache_of(shard)->held.has_members = has_members;
     cache_of(shard)->held.doubt_ms = doubt_ms;
+}
+
+void shard_spare_expired(struct shard *shard, int64_t written_before_ms) {
+    shard_assert_held(shard);
+    cache_of(shard)->held.spared_ms = written_before_ms;
 }
 
 bool shard_has_tickets(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->has_tickets, __ATOMIC_RELAXED); }

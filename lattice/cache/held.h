@@ -37,6 +37,7 @@ struct held_keys {
     int64_t asked, confirmed; /* tickets up to these */
     int64_t latest_ms;        /* no key was held at a later time */
     int64_t doubt_ms;         /* see shard_set_company */
+    int64_t spared_ms;        /* see shard_spare_expired */
     uint64_t bytes;
     bool has_members; /* false: tickets need no confirmation */
 };
@@ -60,6 +61,10 @@ static inline bool held_is_confirmed(const struct held_keys *h, int64_t ticket) 
 /* Takes the key with the oldest ticket out of the queue; it is still held. False: there is none, or it is not confirmed, or *tries has
  * come to 0. Each entry of the queue takes one, also those of keys that are gone. */
 bool held_next(struct shard *shard, bool confirmed_only, size_t *tries, uint64_t *key_hash);
+/* Keys with a write from before this time stay held when their tickets are confirmed, since a member that is gone may have prolonged them.
+ * They go when memory is short. 0: none stay. */
+void shard_spare_expired(struct shard *shard, int64_t written_before_ms);
+bool held_is_spared(struct shard *shard, uint64_t key_hash);
 uint64_t held_queue_bytes(const struct held_keys *h);
 void held_fini(struct shard *shard);
 

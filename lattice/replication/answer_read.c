@@ -405,11 +405,13 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     }
     if ((status = shard_judge_steps(shard, reader, &a.context)) != STATUS_OK) goto out;
     if (gathered) gathered_add(gathered, &a.parsed);
-    if (asked->context.applied.count && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed, increment_misses_reset))) {
+    bool may_refuse = asked->context.applied.count && shard_level(shard) < LEVEL_FAR_LINKS;
+    if (may_refuse && (gathered ? is_gathered_void(shard, gathered) : parsed_is_void(shard, &a.parsed, increment_misses_reset))) {
         status = STATUS_ERR_STALE;
         goto out;
     }
     count_answer(shard, &a);
+    drops_begin(shard, asked->context.applied.count);
     remove_unsent(shard, &a);
     if (gathered) gathered_move(gathered, shard);
     else add_parsed(shard, &a.parsed);
@@ -420,6 +422,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     log_answer(shard, &a);
     shard_join_context(shard, &a.context);
     shard_observe(shard, a.clock, now_ms);
+    drops_end(shard, now_ms);
 out:
     context_fini(&a.context);
     parsed_fini(&a.parsed);

@@ -11,6 +11,10 @@
 uint64_t shard_tick(struct shard *shard, int64_t now_ms);
 void shard_write_at(struct shard *shard, uint64_t clock);
 
+/* The writes since shard_mark_own have only removed what had ended. Other nodes do the same if these are lost. */
+void shard_note_expiring(struct shard *shard);
+uint64_t shard_own_to_keep(const struct shard *shard); /* shard_own, without such writes at the end */
+
 uint64_t shard_log_bytes(const struct shard *shard); /* the part of shard_mem_bytes that is the log */
 /* Drops the oldest records of the log until it takes `bytes` at most. Own writes stay until all readers of the feed have them. */
 void shard_trim_log(struct shard *shard, uint64_t bytes);
@@ -97,7 +101,7 @@ enum status shard_write_answer(struct shard *shard, struct wire_writer *writer, 
 /* Applies an answer, or changes nothing. `asked` is the summary that this node sent; empty when an image is read from a
  * disk or an object store.
  * STATUS_ERR_GAP: it has a step that the history lacks (values/past.h).
- * STATUS_ERR_STALE: the sender lacks a step that is forgotten, or still has increments whose reset all members had applied and have forgotten. It must start
+ * STATUS_ERR_STALE: the sender lacks a step that is forgotten, or, below format level 3 (drops.h), has increments whose reset all members had applied and have forgotten. It must start
  * over with the others' data. This is not checked for images. */
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
                               int64_t now_ms) MUST_CHECK;

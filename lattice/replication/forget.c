@@ -143,11 +143,11 @@ void forget_fini(struct shard *shard) {
     vclock_fini(&r->stuck_among);
 }
 
-bool forget_stable(struct shard *shard, const struct vclock *stable) {
+bool forget_stable(struct shard *shard, const struct vclock *stable, const struct vclock *among) {
     uint64_t upto = feed_read_by_all(shard);
     struct dot dot;
     bool confirmed = vclock_covers(stable, &replication_of(shard)->dead_waiting_at);
-    if (confirmed) forget_dead(shard, NULL);
+    if (confirmed) forget_dead(shard, among);
     if (image_is_under_way(shard)) return confirmed;
     if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&replication_of(shard)->log))
         vclock_join(&replication_of(shard)->forgotten, &shard->context.applied);

@@ -30,6 +30,17 @@ uint64_t next_dot(struct shard *shard, int64_t now_ms) {
     return n;
 }
 
+void shard_note_expiring(struct shard *shard) {
+    struct shard_replication *r = replication_of(shard);
+    if (r->expiring.upto != shard->own_marked) r->expiring.after = shard->own_marked;
+    r->expiring.upto = shard_own(shard);
+}
+
+uint64_t shard_own_to_keep(const struct shard *shard) {
+    const struct shard_replication *r = replication_of(shard);
+    return r->expiring.upto == shard_own(shard) ? r->expiring.after : shard_own(shard);
+}
+
 bool see_and_remove(struct dot dot, const void *arg) {
     struct shard *shard = *(struct shard *const *)arg;
     if (dot_replica(dot) == self_of(shard)) return true;

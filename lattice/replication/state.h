@@ -2,6 +2,7 @@
 #ifndef ANNEAL_LATTICE_REPLICATION_STATE_H
 #define ANNEAL_LATTICE_REPLICATION_STATE_H
 
+#include "lattice/replication/drops.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/records.h"
@@ -63,6 +64,10 @@ struct shard_replication {
     unsigned fetched;    /* atomic: see shard_fetched */
     bool hashes_patches; /* atomic: see shard_hash_patches */
     struct prefix_sink prefixes;
+    struct drops { /* drops.h */
+        struct drop_listener listener;
+        bool sifts, has_dropped;
+    } drops;
     struct buf reserved;     /* reserved.h */
     struct records log;      /* shard_reset clears this and all that follows */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
@@ -72,6 +77,9 @@ struct shard_replication {
     struct element_names dead_recent, dead_waiting, dead_stuck;
     struct vclock dead_waiting_at, stuck_among;
     uint64_t unlisted; /* the last own write whose record lacks the dots that it removed. No delta can have it */
+    struct {
+        uint64_t after, upto;
+    } expiring; /* the last run of own writes that no client has asked for */
     struct refills refills;
     uint64_t last_patch;       /* counter of the last own write that was logged as a patch */
     struct buf planned_resets; /* of the thread that has the lock */
@@ -139,6 +147,6 @@ static inline uint64_t dead_listed_bytes(const struct shard *shard) {
     const struct shard_replication *r = replication_of(shard);
     return (r->dead_recent.cap + r->dead_waiting.cap + r->dead_stuck.cap) * sizeof(struct element_name);
 }
-bool forget_stable(struct shard *shard, const struct vclock *stable); /* see shard_stable */
+bool forget_stable(struct shard *shard, const struct vclock *stable, const struct vclock *among); /* see shard_stable_among */
 
 #endif

@@ -189,7 +189,11 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     }
     bool folds = u->increments_count > 1 && fold_is_among(shard, &p->increments[u->increments_at], u->increments_count);
     __int128 sum = folds ? element_sum(handle.element) : 0;
-    for (uint32_t i = 0; i < u->increments_count; i++) handle_join_increment(shard, &handle, &p->increments[u->increments_at + i]);
+    for (uint32_t i = 0; i < u->increments_count; i++) {
+        struct arrived_increment one = {u->key, u->field, kind_of(u->field_hash), &p->increments[u->increments_at + i]};
+        struct increment entry = drops_sift(shard, handle.element, &one);
+        handle_join_increment(shard, &handle, &entry);
+    }
     folds = folds && handle.was_live && element_live(handle.element) && element_sum(handle.element) == sum && !unit_has_new_dot(shard, p, u);
     if (folds) shard->hooks->folds(shard, true);
     handle_end_change(shard, &handle);

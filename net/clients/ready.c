@@ -26,7 +26,8 @@ const char *ready_why_not(struct host *h) {
     enum unfit unfit = gossip_unfit(h->node->gossip);
     if (unfit) return unfit_texts[unfit];
     if (atomic_load(&h->node->refused)) return "refused: the cluster has no place for this node";
-    if (gossip_has_left(h->node->gossip)) return "left: the node has left the cluster, so other nodes do not get its writes";
+    if (atomic_load(&h->node->leaves) || gossip_has_left(h->node->gossip))
+        return "left: the node has left the cluster, so other nodes do not get its writes";
     if (keeper && keeper_failure(keeper) != STATUS_OK) return "disk: the log cannot be written, so the node refuses writes";
     if (ready_silent_ms(h) >= READY_SILENT_MS) return "silent: a thread that serves clients does not answer";
     if (!gossip_has_joined(h->node->gossip) || atomic_load(&h->loading))

@@ -3,6 +3,7 @@
  * Only witnesses commit, and only by an order on the line that has brought the FREEZE. So a node without that line has **quit** the attempt,
  * and says so in its placard. When all but the driver have quit, anybody may thaw the shard. */
 #include "core/log.h"
+#include "gossip/replication/grace.h"
 #include "net/clients/errand.h"
 #include "net/movers/state.h"
 #include "persist/archive/archive.h"
@@ -104,6 +105,7 @@ static bool freeze(struct mover *m, struct task *t) {
         if (c->is_frozen && c->ballot == t->number && c->driver == w->driver && claim_concerns(c, m->group)) w->attempt = *c;
     }
     if (!w->attempt.is_frozen || w->attempt.done >= m->node->shard_count) return fail(t, "knows that the attempt has ended");
+    gossip_end_grace(m->node->gossip, 0, "slots move without it");
     if (!node_enter(m->node, w->attempt.done)) return false;
     bool is_quiet = !shard_has_reserved(m->node->shards[w->attempt.done], NULL);
     node_unlock(m->node, w->attempt.done);

@@ -7,6 +7,7 @@
  * write is excused: its key may lack something, or end early. A rate limiter must keep its expiry even then. */
 #include <stdio.h>
 
+#include "gossip/replication/grace.h"
 #include "lattice/storage/level.h"
 #include "sim/judges/story.h"
 
@@ -220,7 +221,7 @@ bool hears_all_members(struct run *r, uint32_t index) {
     size_t count = world_members(r->world, index, info, MEMBERS_MAX);
     for (size_t k = 1; k < count && k < MEMBERS_MAX; k++)
         if (info[k].status != MEMBER_UP && info[k].status != MEMBER_LEFT && info[k].status != MEMBER_GONE) return false;
-    return true;
+    return !gossip_count_in_grace(world_node(r->world, index)->gossip);
 }
 
 /* An expired key must give its memory back within this time: some seconds, and some messages there and back. */

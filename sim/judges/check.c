@@ -434,9 +434,9 @@ static size_t count_the_dead(struct run *r, bool forgets) {
         for (size_t k = 0; k < count; k++) {
             char id[20];
             snprintf(id, sizeof id, "%016llx", (unsigned long long)all[k].id.node);
-            if (is_current(r, &all[k]) || all[k].status > MEMBER_DOWN) continue;
-            if (forgets) client_ask(r, i, 3, (const char *[]){"ANNEAL", "FORGET", id});
-            dead++;
+            if (is_current(r, &all[k])) continue;
+            if (forgets) client_ask(r, i, 4, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
+            dead += all[k].status <= MEMBER_DOWN;
         }
         mem_free(all);
     }

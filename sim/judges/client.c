@@ -460,24 +460,22 @@ void client_touches(struct run *r, uint32_t index) {
 
 /* -------------------------------------------------------------------- WAIT */
 
-static bool has_marked(const struct run *r, const struct client *c, uint32_t peer) {
+static bool has_marked(const struct run *r, const struct client *c, uint32_t peer, uint32_t ids_before) {
     for (uint32_t s = 0; s < r->swarm.shards; s++)
-        if (c->wait_marks[s] && journal_ever_applied(peer, s, c->wait_self) < c->wait_marks[s]) return false;
+        if (c->wait_marks[s] && journal_ever_applied(peer, ids_before, s, c->wait_self) < c->wait_marks[s]) return false;
     return true;
 }
 
 /* WAIT may count a peer of which some process has applied the write. A node that came back under another id
- * may be counted twice for a while: as itself, and as the member that it was. */
+ * is another member. */
 static void judge_wait(struct run *r, uint32_t index, uint32_t claimed) {
     struct client *c = &r->clients[index];
-    uint32_t could = 0, former = 0;
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        if (i != index) could += has_marked(r, c, i);
-        former += world_others_before(r->world, i);
-    }
+    uint32_t could = 0;
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        for (uint32_t id = 0; id < world_others_before(r->world, i) + (i != index); id++) could += has_marked(r, c, i, id);
     r->counts.waits++;
-    if (claimed > could && !excuse(EXCUSE_WAIT_COUNTS_TWICE, claimed <= could + former))
-        run_fail(r, index, "WAIT counts %u peers, but only %u can have applied the write", claimed, could + former);
+    if (claimed > could)
+        run_fail(r, index, "WAIT counts %u peers, but only %u can have applied the write", claimed, could);
 }
 
 static void answered(struct run *r, uint32_t index) {

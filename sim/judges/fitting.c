@@ -89,8 +89,8 @@ void fitting_check(struct run *r) {
     /* Nodes without disks that have all restarted may have forgotten a member, and take it for a new one. */
     bool remembers = s->disks || world_has_first_process(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world) && s->replaced_ms && keeps_all; i++)
-        if (world_times_given_up(r->world, i) && !excuse(EXCUSE_GONE_FOR_MEMORY, s->budget || s->caps || s->rooms) &&
-            !excuse(EXCUSE_GONE_FOR_NEWCOMER, starts_late || !remembers))
+        if (world_times_given_up(r->world, i) && !excuse(EXCUSE_GONE_FOR_MEMORY, s->revokes && (s->budget || s->caps || s->rooms)) &&
+            !excuse(EXCUSE_GONE_FOR_NEWCOMER, (starts_late || !remembers) && (s->upgrade || s->level || s->founds)))
             run_fail(r, i, "was declared gone, and no new node had taken its place");
     if (s->misfits && !r->failed) check_guest(r, faults[rng_below(world_rng(r->world), 3)]);
     if (s->copies && !r->failed) check_guest(r, UNFIT_NODE_ID);

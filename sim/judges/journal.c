@@ -17,6 +17,7 @@ struct key_entry {
 };
 
 struct once_applied {
+    uint64_t member; /* the id that the node had */
     uint32_t shard;
     struct model_seen seen;
 };
@@ -125,8 +126,9 @@ uint32_t journal_evicted(uint64_t key) { return entry_of(key) ? entry_of(key)->e
 
 static void note_applied(uint32_t index, const struct shard *shard) {
     struct model_seen seen[REPLICAS_MOST];
+    uint64_t member = replicas_id(shard->config.replicas, shard->config.self).node;
     for (uint32_t i = retired_expand(shard->config.replicas, shard->index, shard_applied(shard), seen, REPLICAS_MOST); i--;)
-        buf_put(&journal.once_applied[index], &(struct once_applied){shard->index, seen[i]}, sizeof(struct once_applied));
+        buf_put(&journal.once_applied[index], &(struct once_applied){member, shard->index, seen[i]}, sizeof(struct once_applied));
 }
 
 void journal_note_end(uint32_t index) {
@@ -134,12 +136,14 @@ void journal_note_end(uint32_t index) {
     for (uint32_t s = 0; s < node->shard_count; s++) note_applied(index, node->shards[s]);
 }
 
-uint64_t journal_ever_applied(uint32_t index, uint32_t shard, struct replica_id by) {
+uint64_t journal_ever_applied(uint32_t index, uint32_t ids_before, uint32_t shard, struct replica_id by) {
     const struct node *node = world_process(journal.world, index);
     const struct once_applied *all = (void *)journal.once_applied[index].data;
-    uint64_t most = node ? applied_on(node, shard, by) : 0;
+    uint64_t most =
+        node && (ids_before == JOURNAL_ANY_ID || world_others_before(journal.world, index) == ids_before) ? applied_on(node, shard, by) : 0;
     for (size_t i = 0; i < journal.once_applied[index].len / sizeof *all; i++) {
         struct model_seen seen = all[i].seen;
+        if (ids_before != JOURNAL_ANY_ID && all[i].member >> 32 != ids_before) continue; /* the upper half counts the new ids of a pod */
         if (all[i].shard == shard && seen.node == by.node && seen.incarnation == by.incarnation && seen.counter > most) most = seen.counter;
     }
     return most;
@@ -147,8 +151,7 @@ uint64_t journal_ever_applied(uint32_t index, uint32_t shard, struct replica_id 
 
 /* ----------------------------------------------------------------- wrappers */
 
-/* NULL for a shard of a guest, of a mesh, or of decided keys. */
-static const struct node *owner_of(const struct shard *shard, uint32_t *index) {
+const struct node *journal_owner_of(const struct shard *shard, uint32_t *index) {
     for (*index = 0; journal.world && *index < world_node_count(journal.world); ++*index) {
         const struct node *node = world_process(journal.world, *index);
         if (node && shard->index < node->shard_count && node->shards[shard->index] == shard) return node;
@@ -158,7 +161,7 @@ static const struct node *owner_of(const struct shard *shard, uint32_t *index) {
 
 static void note_record(const struct shard *shard, const struct record *record) {
     struct mutation m = {.shard = shard->index, .counter = dot_counter(record->dot), .key = record->key_hash, .timestamp = shard->clock};
-    const struct node *node = owner_of(shard, &m.node);
+    const struct node *node = journal_owner_of(shard, &m.node);
     if (!node) return;
     m.by = replicas_id(node->replicas, dot_replica(record->dot));
     m.cause = present_cause();
@@ -185,7 +188,7 @@ void __wrap_records_add(struct records *log, const struct record *record, uint32
 void __wrap_shard_reset(struct shard *shard, uint32_t self) {
     uint32_t index;
     struct memory *caller = memory_switch(NULL);
-    if (owner_of(shard, &index)) note_applied(index, shard);
+    if (journal_owner_of(shard, &index)) note_applied(index, shard);
     memory_switch(caller);
     __real_shard_reset(shard, self);
 }

@@ -26,6 +26,8 @@ void journal_open(struct world *w, journal_listener *listener, void *arg);
 void journal_close(void);
 enum cause journal_set_cause(enum cause cause); /* of the next mutations; returns the one until now */
 
+/* NULL for a shard of a guest, of a mesh, or of decided keys. */
+const struct node *journal_owner_of(const struct shard *shard, uint32_t *index);
 uint64_t journal_key(const struct node *node, unsigned database, const char *name);
 uint32_t journal_count(void);
 /* These pointers are valid until the next mutation. NULL: there is none. */
@@ -43,7 +45,8 @@ uint32_t journal_evicted(uint64_t key);
 
 /* The node is about to lose its memory. */
 void journal_note_end(uint32_t index);
-/* How far any process of the node has applied a replica's writes to the shard. */
-uint64_t journal_ever_applied(uint32_t index, uint32_t shard, struct replica_id by);
+/* How far any process of the node has applied a replica's writes to the shard, under one of its ids (world_others_before). */
+#define JOURNAL_ANY_ID UINT32_MAX
+uint64_t journal_ever_applied(uint32_t index, uint32_t ids_before, uint32_t shard, struct replica_id by);
 
 #endif

@@ -198,7 +198,7 @@ static bool races_eviction(const struct model *m, const struct model_op *a) {
 
 static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {
     const struct model_op *a = &m->ops[number];
-    enum life life = LIVES;
+    enum life life = a->dropped ? OPEN : LIVES;
     if (!in_cut(a, cut)) return GONE;
     uint32_t taker = m->gone_by[number], slot = slot_of(a->kind, a->field);
     if (taker && !cut->behind && in_cut(&m->ops[taker], cut)) return GONE; /* is_gone_by would say the same, but later */
@@ -264,6 +264,14 @@ void model_add(struct model *m, struct model_op op) {
         if (op.key == MODEL_KEYS || op.key == k || k == MODEL_KEYS) numbers_add(&m->of_key[k], write);
     if (op.evicts) numbers_add(&m->evictions[op.key], write);
     m->ops[m->count++] = op;
+}
+
+void model_drop(struct model *m, const struct model_op *like) {
+    for (size_t i = 0; i < m->count; i++) {
+        struct model_op *op = &m->ops[i];
+        bool is_of_replica = op->at.node == like->at.node && op->at.incarnation == like->at.incarnation && op->at.counter <= like->at.counter;
+        op->dropped |= is_of_replica && op->kind == like->kind && op->key == like->key && op->field == like->field;
+    }
 }
 
 void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_t count) {

@@ -69,6 +69,7 @@ struct model_op {
     uint32_t *dead; /* the increments in `removed` that another write had already reset; sorted */
     uint32_t dead_count;
     bool lost; /* see model_lose */
+    bool dropped; /* see model_drop */
 };
 
 struct model;
@@ -81,6 +82,8 @@ void model_add(struct model *m, struct model_op op);
  * `count`. A lost write may have reset increments, and other nodes do not repeat that reset when they remove these increments again. So
  * the increments are open in every cut that does not have the lost write. */
 void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_t count);
+/* A node has dropped the increments with this kind, key and field, of one replica up to like->at. They are open from now on. */
+void model_drop(struct model *m, const struct model_op *like);
 
 /* Each level also refuses the results of one more excuse (test/hunt/excuses.md). Reads are judged at MODEL_LENIENT. The other levels
  * only tell which excuse a read has needed. */

@@ -35,10 +35,10 @@ static void check_handed_on(struct run *r, uint32_t index) {
     for (uint32_t s = 0; s < node->shard_count; s++) {
         uint64_t most = 0;
         for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-            uint64_t has = i == index ? 0 : journal_ever_applied(i, s, self_of(node));
+            uint64_t has = i == index ? 0 : journal_ever_applied(i, JOURNAL_ANY_ID, s, self_of(node));
             if (has > most) most = has;
         }
-        if (most < shard_own(node->shards[s]))
+        if (most < shard_own_to_keep(node->shards[s]))
             run_fail(r, index, "stops and reports no loss, but no other node has its last writes to shard %u", s);
     }
     r->counts.stops_checked++;

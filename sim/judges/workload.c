@@ -383,7 +383,7 @@ static void forget(struct run *r) {
     struct bytes reply = client_ask(r, index, 3, (const char *[]){"ANNEAL", "FORGET", id});
     if (reply.data[0] != '+') return;
     r->counts.forgotten++;
-    world_gives_up(r->world, (uint32_t)strtoul(id, NULL, 16) - 1);
+    if (gossip_level(world_node(r->world, index)->gossip) < LEVEL_FAR_LINKS) world_gives_up(r->world, (uint32_t)strtoul(id, NULL, 16) - 1);
 }
 
 static void operator_acts(struct run *r) {

@@ -12,7 +12,6 @@
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
     X(MISCONF_WROTE)                                                                                                                       \
     X(RENAME_WITH_FLUSH)                                                                                                                   \
-    X(WAIT_COUNTS_TWICE)                                                                                                                   \
     X(MESSAGE_LOST)                                                                                                                        \
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \

@@ -71,12 +71,13 @@ static void wake(void *arg) {
     schedule_tick(n, n->world->now_us);
 }
 
-/* Reads the nodes' log messages. "member ID at ADDRESS is gone" means that the cluster gave this member up: from then on, other nodes
+/* Reads the nodes' log messages. "member ID at ADDRESS is gone" means that the cluster gave this member up for good: from then on, other nodes
  * may close its stream in the object store. */
 static void hear_of_the_gone(struct world *w, const char *text) {
     size_t len = strlen(text);
     const char *id = strstr(text, "member ") == text ? text + 7 : strstr(text, "node ") == text ? text + 5 : NULL;
-    if (!id || len < 8 || (strcmp(text + len - 8, " is gone") != 0 && strcmp(text + len - 8, " is left") != 0)) return;
+    bool ends_grace = strstr(text, " has no grace period any more");
+    if (!id || len < 8 || (!ends_grace && strcmp(text + len - 8, " is gone") != 0 && strcmp(text + len - 8, " is left") != 0)) return;
     uint64_t node = strtoull(id, NULL, 16) & UINT32_MAX; /* the upper half counts the new ids of a pod */
     if (node >= 1 && node <= w->node_count) world_gives_up(w, (uint32_t)node - 1);
 }

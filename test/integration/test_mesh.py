@@ -151,7 +151,7 @@ def test_any_node_forgets_a_node_of_any_group():
         until(lambda: in_group(c, 1)[lost] == "gone")
         client(c, 2).execute_command("DEBUG", "GOSSIP", "RESUME")
         all_meet(c, "abb")
-        until(lambda: client(c, 2).info("gossip")["gossip_resets"] == 1)
+        until(lambda: in_group(c, 1)[lost] == "up")
 
 
 def test_voters_serve_all_groups_and_keep_their_rule():

@@ -1,4 +1,6 @@
 """What an operator did still holds after a restart, and the last node of a cluster goes on working."""
+import re
+
 import pytest
 import redis
 
@@ -28,12 +30,13 @@ def restart(cluster, checkpoint):
     cluster.start(0)
 
 
-def lose_the_others(cluster):
+def lose_the_others(cluster, how=("FINAL",), then=lambda: None):
     for node in cluster.nodes[1:]:
         node.kill()
+    then()
     until(lambda: states(cluster) == ["down", "down"])
     for name in cluster.ids[1:]:
-        cluster.clients[0].execute_command("ANNEAL", "FORGET", name)
+        cluster.clients[0].execute_command("ANNEAL", "FORGET", name, *how)
 
 
 def let_the_others_leave(cluster):
@@ -56,6 +59,26 @@ def test_forgotten_nodes_stay_forgotten(cluster):
     until(lambda: b.info("gossip")["gossip_resets"] == 1)
     agree([a, b])
     assert b.get("visits") is None
+    assert re.search(r"1 keys that this node drops are saved in anneal-dropped-keys\.\d+\.rdb", cluster.nodes[1].output())
+
+
+@pytest.mark.long
+def test_forgotten_nodes_bring_the_writes_in_their_logs(cluster):
+    a, b, c = cluster.clients
+    until(lambda: a.info("everything")["format_level"] >= 3)
+    b.incr("visits", 5)
+    c.set("old", 1)
+    agree(cluster.clients)
+    a.execute_command("DEBUG", "GOSSIP", "PAUSE")
+    b.incr("visits", 3)
+    c.delete("old")
+    lose_the_others(cluster, how=(), then=lambda: a.execute_command("DEBUG", "GOSSIP", "RESUME"))
+    a.delete("visits")
+    restart(cluster, checkpoint=True)
+    cluster.start(1)
+    cluster.start(2)
+    until(lambda: all(each.mget("visits", "old") == ["3", None] for each in cluster.clients))
+    assert not any(each.info("gossip")["gossip_resets"] for each in cluster.clients)
 
 
 @pytest.mark.parametrize("end", [lose_the_others, let_the_others_leave])

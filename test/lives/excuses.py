@@ -2,7 +2,7 @@
 
 NAMES = (
     # Checks. A fault that two of these hide counts for the later one, as a rule.
-    'clock-slack', 'write-lost-with-its-node', 'write-lost-after-leave', 'write-lost-with-any-node',
+    'clock-slack', 'write-lost-with-its-node', 'write-lost-with-any-node',
     'stale-read-after-move', 'stale-read-after-rerouting',
     'limiter-without-expiry', 'job-lost-with-its-take', 'miss-during-outage', 'miss-after-wait',
     'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'evicted-everywhere',
@@ -11,9 +11,9 @@ NAMES = (
     # Requests, and what operators meet.
     'clusterdown',
     'tryagain-while-moving', 'forwarded-request-unanswered', 'rename-misses-key',
-    'command-repeated', 'stop-reports-lost-writes',
+    'command-repeated',
     # Lives that skip a check, or get a gentler load.
     'gentler-with-groups',
-    'features-after-upgrade', 'diskless-nodes-stop-first', 'rss-under-sanitizer', 'no-network-faults',
+    'features-after-upgrade', 'rss-under-sanitizer', 'no-network-faults',
     'link-not-overloaded', 'users-pause-for-values',
 )

@@ -143,9 +143,8 @@ def new_machine(life, rng):
     """A node leaves, or is lost and forgotten. A node with an empty disk gets its address."""
     node = rng.choice(life.nodes)
     if rng.random() < 0.5:
-        asked = time.monotonic()
         life.order(node, 'ANNEAL', 'LEAVE', again_on='send ANNEAL LEAVE again')
-        node.stop(left_at=asked)
+        node.stop(has_left=True)
     else:
         node_id, other = info(node)['node_id'], rng.choice(life.others([node]))
         node.kill()

@@ -102,7 +102,7 @@ class History:
     def loss_excuse(self, write, at):
         if self.survives(write, write.start, at):
             return None
-        return 'write-lost-after-leave' if hasattr(write.start, 'handed_over_until') else 'write-lost-with-its-node'
+        return 'write-lost-with-its-node'
 
     def survives(self, write, start, at):
         """Whether a write that the process `start` has run was there for the Sync with the index `at`."""

@@ -103,15 +103,15 @@ class Machine(Node):
     def note_outage(self, how):
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
 
-    def stop(self, left_at=None):
-        """`left_at`: when it was sent ANNEAL LEAVE. Peers confirm no later writes, so the exit code may tell of these."""
+    def stop(self, has_left=False):
         start = self.start_
         self.note_outage('stop')
         self.note_peak()
-        super().stop(may_lose_writes=bool(left_at))
-        self.cluster.tally.count('stop-reports-lost-writes', bool(left_at and start.exit_code))
-        if servers.knows_levels(self.program) and (left_at or not self.policy):  # a node with a log may keep its writes there
-            start.handed_over_until = left_at or math.inf
+        writes_on = has_left and self.program != self.cluster.program  # earlier releases take writes after ANNEAL LEAVE
+        super().stop(may_lose_writes=writes_on)
+        hands_over = has_left or not self.policy  # a node with a log may keep its writes there
+        if servers.knows_levels(self.program) and hands_over and not writes_on:
+            start.handed_over_until = math.inf
 
     def kill(self):
         self.note_outage('kill')
@@ -516,9 +516,7 @@ class Life:
         verdict = judges.judge(self.history(), ends)
         if self.counts_checks:
             self.tally.counts += judges.count_excuses(self.history())
-        self.tally.count('diskless-nodes-stop-first', len({bool(node.policy or node.has_ssd) for node in self.nodes}) > 1)
-        # Sanitizers speak at the end. The order is the manual's: removing what has expired is a write, which the last node must keep.
-        for node in sorted(self.nodes, key=lambda node: bool(node.policy or node.has_ssd)):
+        for node in self.nodes:  # sanitizers speak at the end
             node.stop()
             self.cluster.complaints += node.taints()
         for start in self.cluster.starts():

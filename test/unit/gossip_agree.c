@@ -1,4 +1,5 @@
 /* Two nodes come to agree, whatever is lost, late or repeated between them. */
+#include "gossip/replication/grace.h"
 #include "test/unit/gossip_pair.h"
 
 /* True if the log still has writes that some member may lack. */
@@ -221,6 +222,9 @@ static void the_stream_of_an_unidentified_node_stays_open(void **state) {
     assert_int_equal(other_of(&a, 2).status, MEMBER_UP);
     assert_int_equal(gossip_forget(a.gossip, 9), STATUS_OK);
     run(&a, &b, 1000);
+    assert_int_equal(a.ends, 0);
+    gossip_end_grace(a.gossip, 9, "");
+    run(&a, &b, 1000);
     assert_true(a.ends > 0);
     stop(&a);
     stop(&b);
@@ -242,6 +246,8 @@ static void an_unidentified_node_is_declared_gone_in_time(void **state) {
                 step(&b);
             }
         assert_int_equal(other_of(&a, 9).status, reached ? MEMBER_GONE : MEMBER_DOWN);
+        gossip_end_grace(a.gossip, 9, "");
+        run(&a, &b, 1000);
         assert_int_equal(a.ends > 0, reached);
         stop(&a);
         stop(&b);
@@ -705,6 +711,7 @@ static void a_gone_node_that_returns_with_old_data_starts_over(void **state) {
         cut = false;
         assert_int_equal(gossip_forget(a.gossip, 2), STATUS_OK);
         assert_int_equal(other_of(&a, 2).status, MEMBER_GONE);
+        gossip_end_grace(a.gossip, 2, "");
         start(&next, &a, 2, "b", "a");
         a.other = &next;
         if (brings) gossip_recovered(next.gossip, (struct bytes){0});
@@ -727,7 +734,7 @@ static void count(struct side *s, int64_t by) {
 
 /* Node b counts on while it is cut off. Node a resets the counter, gives b up, and forgets the reset. A node that starts beside b has
  * its counter, and was never given up, since a has not heard of it. */
-static void a_node_that_met_only_those_who_are_gone_starts_over(void **state) {
+static void a_node_that_met_only_those_who_are_gone_undoes_no_reset(void **state) {
     (void)state;
     struct side a, b, late;
     struct gossip_stats stats;
@@ -744,6 +751,7 @@ static void a_node_that_met_only_those_who_are_gone_starts_over(void **state) {
     delete_from(&a, 0, "n");
     for (int ms = 0; ms < 20000; ms++, now_ms++) step(&a);
     assert_int_equal(gossip_forget(a.gossip, 2), STATUS_OK);
+    gossip_end_grace(a.gossip, 2, "");
     for (int ms = 0; ms < 3000; ms++, now_ms++) step(&a);
     assert_false(remembers(&a));
     cut = false;
@@ -752,8 +760,8 @@ static void a_node_that_met_only_those_who_are_gone_starts_over(void **state) {
     late.other = &a;
     run(&a, &late, 10000);
     gossip_stats(a.gossip, &stats);
-    assert_int_equal(stats.voids, 1);
-    assert_int_not_equal(replica_id_compare(gossip_self(late.gossip), self), 0);
+    assert_int_equal(stats.voids, 0);
+    assert_int_equal(replica_id_compare(gossip_self(late.gossip), self), 0);
     assert_false(has(&a, 0, "n"));
     assert_false(has(&late, 0, "n"));
     assert_true(are_equal(&a, &late));
@@ -1413,7 +1421,7 @@ int main(void) {
         cmocka_unit_test(the_next_process_knows_who_was_before_it),
         cmocka_unit_test(a_gone_node_that_returns_with_old_data_starts_over),
         cmocka_unit_test(resets_are_remembered_until_they_are_stored),
-        cmocka_unit_test(a_node_that_met_only_those_who_are_gone_starts_over),
+        cmocka_unit_test(a_node_that_met_only_those_who_are_gone_undoes_no_reset),
         cmocka_unit_test(a_node_that_starts_over_can_pull_again),
         cmocka_unit_test(answered_pulls_make_room_for_others),
         cmocka_unit_test(only_the_process_that_was_declared_gone_starts_over),

@@ -315,7 +315,7 @@ static void a_node_id_is_used_once_in_all_groups(void **state) {
     assert_string_equal(line_of(mesh_of(2), 0).group, "a");
 }
 
-static void a_member_that_another_group_forgets_starts_over_in_both_gossips(void **state) {
+static void a_member_that_another_group_forgets_comes_back_in_both_gossips(void **state) {
     (void)state;
     start_two_groups();
     assert_int_equal(gossip_forget(mesh_of(0)->gossip, 4), STATUS_ERR_BUSY);
@@ -328,7 +328,7 @@ static void a_member_that_another_group_forgets_starts_over_in_both_gossips(void
     cut_node(3, false);
     live(30000);
     assert_true(line_of(&sides[2], 3).status == MEMBER_UP && line_of(mesh_of(0), 3).status == MEMBER_UP);
-    assert_false(has(&sides[3], "late"));
+    assert_true(has(&sides[2], "late"));
 }
 
 static void a_node_that_starts_over_in_the_mesh_keeps_its_data(void **state) {
@@ -390,7 +390,7 @@ int main(void) {
         TEST(a_node_without_a_group_is_refused_by_several_groups),
         TEST(a_stored_table_fits_only_its_group),
         TEST(a_node_id_is_used_once_in_all_groups),
-        TEST(a_member_that_another_group_forgets_starts_over_in_both_gossips),
+        TEST(a_member_that_another_group_forgets_comes_back_in_both_gossips),
         TEST(a_node_that_starts_over_in_the_mesh_keeps_its_data),
         TEST(a_member_that_its_group_declares_gone_is_gone_in_the_mesh),
         TEST(join_counts_as_given_unless_it_leads_only_to_the_node_itself),

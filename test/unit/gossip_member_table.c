@@ -1,4 +1,5 @@
 /* The table of members, message by message: who is dialled and when, who is told what, what is logged and saved (gossip/members/members.c, absent.c). */
+#include "gossip/replication/grace.h"
 #include "gossip_puppets.h"
 
 #define IS(node, status) "member 000000000000000" #node " at n" #node " is " status
@@ -56,7 +57,7 @@ static void malformed_tables_are_refused_at_exact_limits(void **state) {
     (void)state;
     start_with(1);
     watch(SENT(MEMBERS));
-    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2 1 1 16");
+    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2 1 1 32");
     say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2 9223372036854775808 1 0");
     say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 '%0*d 1 1 0", GOSSIP_ADDRESS_MAX, 0);
     say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2/%0*d 1 1 0", GOSSIP_REGION_MAX, 0);
@@ -87,8 +88,8 @@ static void a_silent_member_is_suspect_then_down_then_gone(void **state) {
     assert_false(stage.digest.flags & MISSES_MEMBERS);
     run_until(2000);
     assert_true(stage.digest.flags & MISSES_MEMBERS);
-    run_until(30000);
-    expect("3000 " IS(1, "suspect") "; 10000 hang up n1; 10000 " IS(1, "down") "; 10000 dial n1; 12000 " IS(1, "gone") "; 12000 hang up n1; 12000 save");
+    run_until(13000);
+    expect("3000 " IS(1, "suspect") "; 10000 hang up n1; 10000 " IS(1, "down") "; 10000 dial n1; 12000 " IS(1, "gone, with a grace period") "; 12000 hang up n1; 12000 save");
     assert_int_equal(info_of(1).digest_age_ms, -1);
 }
 
@@ -546,6 +547,7 @@ static void the_stream_of_a_former_process_is_closed_10_s_after_its_node_is_gone
     expect("look at 2.1");
     streams_are_closed = true;
     assert_int_equal(gossip_forget(g, 2), STATUS_OK);
+    gossip_end_grace(g, 2, "");
     assert_false(members_need_resets(g));
     expect("close 2.2 for good; look at 2.1");
     streams_are_closed = false;

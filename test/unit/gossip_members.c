@@ -1,4 +1,5 @@
 /* Clusters in which most nodes die: which members are present, which are dialled, and what the others learn. And clusters in several regions. */
+#include "gossip/replication/grace.h"
 #include "test/unit/gossip_sides.h"
 
 /* Starts and kills nodes, each with a new id and a new address, such as pods without a volume. */
@@ -128,6 +129,7 @@ static void members_that_left_or_are_gone_are_not_dialled(void **state) {
     kill_side(&sides[3]);
     run(15000);
     assert_int_equal(gossip_forget(sides[0].gossip, 4), STATUS_OK);
+    gossip_end_grace(sides[0].gossip, 4, "");
     run(15000);
     assert_int_equal(count_of(&sides[1], MEMBER_GONE), 1);
     uint64_t before = sides[0].dials + sides[1].dials;

@@ -1,6 +1,7 @@
 /* Members without a disk that were killed and replaced (gossip/members/places.c). */
 #define SIDES 33
 #define STEP_MS 100
+#include "gossip/replication/grace.h"
 #include "test/unit/gossip_sides.h"
 
 #define LONG_ENOUGH_MS 80000 /* replaced_ms, and time to tell the others */
@@ -38,6 +39,11 @@ static void kill_slowly(int at) {
     run(2 * STEP_MS);
 }
 
+static void end_grace(int at) {
+    gossip_end_grace(sides[at].gossip, 0, "");
+    run(25000);
+}
+
 static size_t known_to(int at) { return gossip_members(sides[at].gossip, NULL, 0); }
 
 static void a_replaced_member_is_gone_after_a_minute_and_then_forgotten(void **state) {
@@ -51,6 +57,7 @@ static void a_replaced_member_is_gone_after_a_minute_and_then_forgotten(void **s
     assert_int_equal(count_of(&sides[0], MEMBER_DOWN), 1);
     run(30000);
     assert_true(has_logged(&sides[0], "at 2 is gone"));
+    end_grace(0);
     start(4);
     run(1000);
     for (int i = 0; i < 5; i++) assert_true(i == 2 || (known_to(i) == 4 && has(&sides[i], "k")));
@@ -78,6 +85,7 @@ static void all_nodes_may_be_replaced_within_seconds(void **state) {
             run(pause_ms);
         }
         run(LONG_ENOUGH_MS + 20000);
+        end_grace(30);
         for (int i = 30; i < 33; i++) assert_int_equal(known_to(i), 3);
         kill_all();
     }
@@ -159,6 +167,21 @@ static void a_member_that_has_got_a_disk_is_expected_back(void **state) {
     assert_int_equal(count_of(&sides[3], MEMBER_GONE), 1);
 }
 
+static void a_member_that_was_taken_for_replaced_brings_its_writes(void **state) {
+    (void)state;
+    start_cluster(3);
+    sides[2].cut = true;
+    run(2 * STEP_MS);
+    write_to(&sides[2], "k");
+    start(3);
+    run(LONG_ENOUGH_MS + 10000);
+    assert_int_equal(count_of(&sides[0], MEMBER_GONE), 1);
+    sides[2].cut = false;
+    run(20000);
+    assert_true(has(&sides[0], "k"));
+    assert_int_equal(count_of(&sides[0], MEMBER_UP), 3);
+}
+
 static void a_forgotten_process_that_comes_back_starts_over(void **state) {
     (void)state;
     start_cluster(3);
@@ -166,6 +189,7 @@ static void a_forgotten_process_that_comes_back_starts_over(void **state) {
     run(2 * STEP_MS);
     start(3);
     run(LONG_ENOUGH_MS + 10000);
+    end_grace(0);
     assert_int_equal(known_to(0), 3);
     write_to(&sides[0], "k");
     sides[2].cut = false;
@@ -185,6 +209,7 @@ static void new_nodes_replace_the_members_of_a_stored_table(void **state) {
     for (int i = 3; i < 6; i++) gossip_add_members(start(i)->gossip, buf_bytes(&table));
     now_ms += STEP_MS;
     run(LONG_ENOUGH_MS + 20000);
+    end_grace(3);
     assert_int_equal(known_to(3), 3);
     buf_fini(&table);
 }
@@ -199,6 +224,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_comes_back_replaces_nobody, end),
         cmocka_unit_test_teardown(members_that_fall_silent_together_need_as_many_new_nodes, end),
         cmocka_unit_test_teardown(a_member_that_has_got_a_disk_is_expected_back, end),
+        cmocka_unit_test_teardown(a_member_that_was_taken_for_replaced_brings_its_writes, end),
         cmocka_unit_test_teardown(a_forgotten_process_that_comes_back_starts_over, end),
         cmocka_unit_test_teardown(new_nodes_replace_the_members_of_a_stored_table, end),
     };

@@ -492,6 +492,7 @@ STORY(a_shard_is_pulled_again_after_a_slow_script) {
 STORY(a_peer_with_increments_whose_reset_is_forgotten_is_told_to_start_over) {
     begin("a", SENT(MEMBERS));
     struct shard *theirs = shard_of('a', 0), *ours = shard_of('m', 0);
+    shard_set_level(ours, LEVEL_LIFETIMES); /* later levels drop these increments */
     shard_increase(theirs, shard_ref(theirs, bytes_str("n")), 5, now(NULL).wall_ms);
     sends('a', deltas_of('a'));
     shard_delete(ours, shard_ref(ours, bytes_str("n")), now(NULL).wall_ms);

@@ -1,6 +1,7 @@
 /* Retiring replicas (gossip/replication/retire.c, history.c), with real nodes that are cut off at bad times. */
 #define SIDES 8
 #define STEP_MS 100
+#include "gossip/replication/grace.h"
 #include "lattice/values/past.h"
 #include "test/unit/gossip_sides.h"
 
@@ -126,6 +127,11 @@ static void start_abroad(int at, const char *contact) {
 
 static void cut_off(int at) { sides[at].region = "far", sides[at].cut_off_abroad = true; }
 
+static void give_up_for_good(int at) {
+    gossip_end_grace(sides[at].gossip, 0, "");
+    run(RETIRED_MS);
+}
+
 static void heal(void) {
     for (int i = 0; i < SIDES; i++) sides[i].cut_off_abroad = false;
     run(3 * RETIRED_MS);
@@ -140,6 +146,7 @@ static void a_node_with_late_writes_of_a_retired_replica_starts_over(void **stat
     start_abroad(4, "3");
     write_to(&sides[3], "k");
     run(GONE_MS + RETIRED_MS);
+    give_up_for_good(0);
     heal();
     assert_true(has_logged(&sides[4], "the cluster has gone on without them"));
     assert_agree(5);
@@ -193,6 +200,8 @@ static void of_two_parts_that_have_each_retired_the_other_one_starts_over(void *
     start_abroad(3, "2");
     start_abroad(4, "2");
     run(GONE_MS + RETIRED_MS);
+    give_up_for_good(2);
+    give_up_for_good(0);
     assert_true(stats_of(0).replicas_retired && stats_of(2).replicas_retired);
     contacts = "0,2,3";
     restart(1);

@@ -108,6 +108,7 @@ TEST(info_counts_what_clients_do) {
                 "total_writes_processed:4 instantaneous_input_kbps:1.00 instantaneous_output_kbps:2.50 keyspace_hits:1 keyspace_misses:3 "
                 "active_defrag_hits:0 active_defrag_misses:0 total_active_defrag_time:0 evicted_keys:0 "
                 "evicted_keys_lost:0 expired_keys_held:0 expired_keys_held_bytes:0 expired_keys_budget_bytes:67108864 expired_keys_early:0 "
+                "members_in_grace:0 late_counts_dropped:0 "
                 "pubsub_channels:1 pubsub_patterns:2 pubsubshard_channels:3 tracking_total_keys:4 rejected_connections:4 ");
     assert_like(fields(a, "keyspace"), "db0:keys=1,expires=0 db99:keys=2,expires=1 ");
     assert_like(page("/metrics"), "~\nanneal_cluster_enabled 0\n# HELP anneal_db_keys keys in the database\n# TYPE anneal_db_keys gauge\n"

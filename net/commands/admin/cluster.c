@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "core/log.h"
+#include "gossip/replication/grace.h"
 #include "gossip/services/parting.h"
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
@@ -285,7 +286,7 @@ static void anneal_hotkeys(struct call *call) {
 #define LEAVE_LOOK_US 50000
 
 static void drop_parting(struct session *s, void *state) {
-    (void)s;
+    atomic_fetch_sub(&s->host->node->leaves, 1);
     parting_free(*(struct parting **)state);
 }
 
@@ -308,7 +309,7 @@ static bool has_handed_on(struct call *call, uint64_t unconfirmed, const struct 
     return true;
 }
 
-/* Peers pull nothing from a node that has left. So it first waits until they have the writes that it has made so far, and the values
+/* Peers pull nothing from a node that has left. So it refuses new writes, and waits until they have the earlier ones, and the values
  * that they have room for. Returns false if the call is parked, or has an error. */
 static bool may_leave(struct call *call) {
     struct session *s = call->session;
@@ -316,7 +317,9 @@ static bool may_leave(struct call *call) {
     struct parting **kept = wait_state(s, &LEAVE), *parting = kept ? *kept : parting_new(g);
     int64_t timeout_s = config_integer(s->host->config, OPTION_SHUTDOWN_TIMEOUT), now_us = node_now(call->node).mono_us;
     int64_t deadline_us = kept ? s->wait.deadline_us : now_us + timeout_s * 1000000;
-    if (!kept) parting_mark(parting);
+    if (!kept) atomic_fetch_add(&call->node->leaves, 1);
+    /* Again at the second look, since other threads may have admitted writes just before. */
+    if (now_us < deadline_us - timeout_s * 1000000 + 2 * LEAVE_LOOK_US) parting_mark(parting);
     struct parting_news news = parting_look(parting);
     bool may_wait = now_us < deadline_us && !call->in_transaction;
     if (may_wait && (news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting) || news.fetching)) {
@@ -326,8 +329,10 @@ static bool may_leave(struct call *call) {
         return false;
     }
     struct gossip_handover values = *parting_values(parting);
-    if (!kept) parting_free(parting);
-    return !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed, &values);
+    bool leaves = !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed, &values);
+    if (leaves) atomic_fetch_add(&call->node->leaves, 1);
+    if (!kept) drop_parting(s, &parting);
+    return leaves;
 }
 
 static void anneal_leave(struct call *call) {
@@ -338,9 +343,15 @@ static void anneal_leave(struct call *call) {
 
 static void anneal_forget(struct call *call) {
     char text[20] = {0}, *end = text;
+    bool is_final = call->argc > 3;
+    if (call->argc > 4 || (is_final && !bytes_is(call->argv[3], "final"))) {
+        reply_syntax(call);
+        return;
+    }
     if (call->argv[2].len && call->argv[2].len <= 16) memcpy(text, call->argv[2].data, call->argv[2].len);
     uint64_t node = strtoull(text, &end, 16);
     enum status status = *text && !*end ? node_forget(call->node, node) : STATUS_ERR_NOT_FOUND;
+    if (status == STATUS_OK && is_final) gossip_end_grace(call->node->gossip, node, "an operator has said so");
     if (status == STATUS_OK)
         resp_status(call->out, "OK");
     else if (status == STATUS_ERR_BUSY)
@@ -376,14 +387,14 @@ static const struct command rows[] = {
      "Wait until this node has all that a token of another node stands for; 0 if that takes more than so many milliseconds", .span = SPAN_AWAIT},
     {"anneal|digest", anneal_digest, -2, CLUSTER, NO_KEYS, "", "[shard]", "1.0.0", "O(N) for N shards",
      "Get a hash that is equal on nodes that hold the same data"},
-    {"anneal|forget", anneal_forget, 3, CLUSTER, NO_KEYS, CHANGES, "node", "1.0.0", "O(1)",
-     "Declare that a node is down for good; if it comes back, it starts empty"},
+    {"anneal|forget", anneal_forget, -3, CLUSTER, NO_KEYS, CHANGES, "node [FINAL]", "1.0.0", "O(1)",
+     "Stop waiting for a node that is down; with FINAL, it starts empty if it comes back"},
     {"anneal|hotkeys", anneal_hotkeys, -2, CLUSTER | COMMAND_CLIENT, NO_KEYS, "", "[count]", "1.0.0", "O(1)",
      "List the keys that clients of this node used most in the last minute; the numbers are estimates"},
     {"anneal|lag", anneal_lag, 2, CLUSTER, NO_KEYS, "", "", "1.0.0", "O(N) for N nodes",
      "Describe what each peer has not acknowledged, and what this node lacks of it"},
     {"anneal|leave", anneal_leave, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(N) for N nodes",
-     "Tell the peers that this node leaves; it serves until it is stopped"},
+     "Tell the peers that this node leaves; it serves reads until it is stopped"},
     {"anneal|nodes", anneal_nodes, 2, CLUSTER, NO_KEYS, "", "", "1.0.0", "O(N) for N nodes", "List the members of the cluster, this node first"},
     {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "", "1.0.0", "O(1)",
      "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node", .span = SPAN_TOKEN},

@@ -111,6 +111,13 @@ static inline enum verdict admit_disk(struct call *call, unsigned flags) {
     return GATE_RUN;
 }
 
+/* Peers take no writes of a node that has left. */
+static inline enum verdict admit_member(struct call *call, unsigned flags) {
+    if (!(flags & COMMAND_WRITE) || !atomic_load_explicit(&call->node->leaves, memory_order_relaxed)) return GATE_RUN;
+    if (wait_must_end(&call->session->wait) || place_is_elsewhere(call)) return GATE_RUN;
+    return refuse(call, "TRYAGAIN the node has got ANNEAL LEAVE, and takes no more writes");
+}
+
 static const struct wait_reason PAUSE = {.name = "client pause"};
 
 static inline enum verdict admit_unpaused(struct call *call, unsigned flags) {
@@ -141,6 +148,7 @@ enum caller { CLIENTS = 1, SCRIPTS = 2 };
     X(CLIENTS, admit_listener)                                                                                                             \
     X(CLIENTS, admit_loaded)                                                                                                               \
     X(CLIENTS, admit_disk)                                                                                                                 \
+    X(CLIENTS | SCRIPTS, admit_member)                                                                                                     \
     X(CLIENTS, admit_unpaused)                                                                                                             \
     X(CLIENTS | SCRIPTS, admit_placed)
 

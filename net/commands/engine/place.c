@@ -23,6 +23,13 @@ bool place_is_other_group(const struct call *call) {
     return !spread_is_here(&s.spread) && !(s.used & SIDE_DECIDED);
 }
 
+bool place_is_elsewhere(const struct call *call) {
+    struct sides s;
+    if (call->in_script || !place_matters(call->session)) return false;
+    (call_is_exec(call) ? sides_of_request : sides_of_call)(call, &s);
+    return !spread_is_here(&s.spread) || s.used == SIDE_DECIDED;
+}
+
 void place_at_leader(struct call *call) { errand_of_call(call, (struct errand_kind){.writes = true, .is_alone = true}); }
 
 void place_script(struct call *call, unsigned group) {

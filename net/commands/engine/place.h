@@ -21,6 +21,7 @@ void place_at_leader(struct call *call);
 void place_script(struct call *call, unsigned group);
 /* True if another group will run the call, so that this node's memory and disk do not matter. */
 bool place_is_other_group(const struct call *call);
+bool place_is_elsewhere(const struct call *call); /* another group, or the leader of the voters */
 /* An admission: a script, and a client at the leader, may only use the keys of the side that they run on. */
 enum verdict place_admit(struct call *call);
 

@@ -1,0 +1,130 @@
+/* A member that is gone may only be cut off, with writes that no other node has. During its **grace period** it can come back with its data,
+ * which merge as after any partition. It needs no step of its own for that, so it may crash at any moment.
+ *
+ * The cluster waits for it no longer, and keeps only what that merge needs:
+ *
+ *   its replicas and its stream     no replica is retired (retire.c), and its stream in the object store stays open (stable.c)
+ *   resets of its increments        until memory is short (lattice/replication/drops.h)
+ *   expired keys that it may have   within their budget, since it may have prolonged them (expired.c)
+ *   revocations that have ended     since it may have written to their keys
+ *
+ * The first and the last grow without end. So a node that hears a majority ends the grace period when they are too many, or after a week. */
+#include "gossip/replication/grace.h"
+
+#include "gossip/replication/replication.h"
+#include "lattice/replication/drops.h"
+
+#define GRACE_MS (INT64_C(7) * 86400000)
+#define STARTS_LEAST 32U /* besides two for each member: rolling restarts */
+#define ENDED_BYTES_A_SHARD (UINT64_C(64) << 10)
+
+static uint32_t count_in_grace(const struct gossip *g) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < g->known_count; i++) count += g->known[i]->grace.runs;
+    return count;
+}
+
+bool grace_runs(const struct gossip *g) { return count_in_grace(g); }
+
+int64_t grace_since_ms(const struct gossip *g) {
+    int64_t latest_ms = 0;
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        const struct member *m = g->known[i];
+        int64_t since_ms = g->now.wall_ms - (g->now.mono_us - m->grace.since_us) / MS;
+        if (m->grace.runs && since_ms > latest_ms) latest_ms = since_ms;
+    }
+    return latest_ms;
+}
+
+/* ------------------------------------------------------------------- its end */
+
+static void end_grace(struct gossip *g, struct member *m, const char *why) {
+    gossip_note(g, "member %016llx has no grace period any more, and starts over if it comes back: %s", (unsigned long long)m->id.node,
+                why);
+    members_declare_gone(g, m);
+}
+
+static uint32_t count_writers(const struct gossip *g) {
+    struct vclock all = {0};
+    for (uint32_t s = 0; s < g->config.shard_count; s++) vclock_join(&all, &g->replication->shards[s].applied);
+    uint32_t count = all.count;
+    vclock_fini(&all);
+    return count;
+}
+
+/* Resets go first, since the member loses less by that. */
+static bool revocations_press(const struct gossip *g, unsigned press) {
+    const struct mem_total *memory = g->config.memory;
+    uint64_t ended = memory ? atomic_load(&memory->ended_bytes) : 0, most = memory ? atomic_load(&memory->revoked_bytes_max) : 0;
+    if (!ended) return false;
+    if (ended > g->config.shard_count * ENDED_BYTES_A_SHARD || (most && ended > most / 2)) return true;
+    return press & g->replication->grace.last_press & PRESS_GIVE_UP && ended > atomic_load(&memory->stuck_bytes);
+}
+
+bool grace_allows_giving_up(struct gossip *g) {
+    const struct mem_total *memory = g->config.memory;
+    return gossip_level(g) >= LEVEL_FAR_LINKS || (memory && atomic_load(&memory->ended_bytes) > atomic_load(&memory->stuck_bytes));
+}
+
+/* NULL: it goes on. Where members are killed all the time, some grace period would always run. So all starts have a limit, too. */
+static const char *why_over(const struct gossip *g, const struct member *m, uint32_t writers, unsigned press) {
+    uint32_t starts_max = STARTS_LEAST + 2 * g->member_count;
+    if (member_has_ended(m)) return "it had no disk, and another node has its address";
+    if ((g->now.mono_us - m->grace.since_us) / MS >= GRACE_MS) return "a week has passed";
+    if (count_in_grace(g) > 2 * starts_max && m->place.disk == DISK_NONE) return "too many members are gone";
+    if (g->config.retire.after_ms && (writers > m->grace.writers + starts_max || writers > 2 * starts_max + g->member_count))
+        return "too many past starts wait to be retired";
+    return revocations_press(g, press) ? "too many revocations are kept for it" : NULL;
+}
+
+static void end_overdue(struct gossip *g, unsigned press) {
+    uint32_t writers = count_writers(g);
+    bool may_end = g->own.joined && !atomic_load(&g->paused) && members_have_majority(g);
+    for (uint32_t i = 0; i < g->known_count && may_end; i++) {
+        struct member *m = g->known[i];
+        if (!m->grace.runs || m->present) continue;
+        if (!m->grace.writers) m->grace.writers = writers;
+        const char *why = why_over(g, m, writers, press);
+        if (why) end_grace(g, m, why);
+    }
+    g->replication->grace.last_press = press;
+}
+
+void gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
+    pthread_mutex_lock(&g->lock);
+    for (uint32_t i = 0; i < g->known_count; i++)
+        if (g->known[i]->grace.runs && (!node || g->known[i]->id.node == node)) end_grace(g, g->known[i], why);
+    members_save(g);
+    pthread_mutex_unlock(&g->lock);
+}
+
+uint32_t gossip_count_in_grace(const struct gossip *g) { return atomic_load(&g->replication->grace.count); }
+
+/* ---------------------------------------------------------------- forgetting */
+
+static void list_others(struct gossip *g, struct vclock *out) {
+    for (uint32_t i = 1, count = replicas_count(g->config.replicas); i < count; i++) {
+        const struct member *m = member_of_node(g, replicas_id(g->config.replicas, i).node);
+        if (!m || !m->grace.runs || replica_is_retired(g->config.replicas, i)) vclock_raise(out, i, 1);
+    }
+}
+
+void grace_tick(struct gossip *g, unsigned press) {
+    struct grace *grace = &g->replication->grace;
+    vclock_fini(&grace->others);
+    atomic_store(&grace->count, count_in_grace(g));
+    if (!grace_runs(g)) {
+        grace->last_press = 0;
+        return;
+    }
+    if (g->now.mono_us >= grace->next_us) {
+        grace->next_us = g->now.mono_us + g->config.heartbeat_ms * MS;
+        end_overdue(g, press);
+    }
+    if (!(press & PRESS_GIVE_UP)) list_others(g, &grace->others);
+}
+
+bool grace_stable(struct gossip *g, struct shard *shard, const struct vclock *stable) {
+    const struct vclock *others = &g->replication->grace.others;
+    return grace_runs(g) ? shard_stable_among(shard, stable, others->count ? others : NULL) : shard_stable(shard, stable);
+}

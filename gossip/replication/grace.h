@@ -1,0 +1,20 @@
+/* The grace period of members that are gone (grace.c). */
+#ifndef ANNEAL_GOSSIP_REPLICATION_GRACE_H
+#define ANNEAL_GOSSIP_REPLICATION_GRACE_H
+
+#include "gossip/gossip.h"
+
+/* Ends the grace period of a node that is gone, or of all if `node` is 0. They start over if they come back. `why` is for the log. */
+void gossip_end_grace(struct gossip *g, uint64_t node, const char *why);
+uint32_t gossip_count_in_grace(const struct gossip *g); /* as of the last grace_tick. It takes no lock */
+
+/* The calls below need the lock of gossip. */
+void grace_tick(struct gossip *g, unsigned press); /* before grace_stable */
+bool grace_runs(const struct gossip *g);           /* for any member */
+int64_t grace_since_ms(const struct gossip *g);    /* when the latest one began, in the cluster's time; 0: none runs */
+/* Below format level 3 there is no grace period. Full nodes then give up a member only if revocations need the room. */
+bool grace_allows_giving_up(struct gossip *g);
+/* shard_stable, which keeps what members in their grace period need. The shard is locked. */
+bool grace_stable(struct gossip *g, struct shard *shard, const struct vclock *stable);
+
+#endif

@@ -1,0 +1,216 @@
+/* Members that come back after they were declared gone (gossip/replication/grace.c, net/salvage.h). */
+#define _GNU_SOURCE
+#include "gossip/services/parting.h"
+#include "test/unit/net_home.h"
+
+#define LIMITED "maxmemory 400000\nmaxmemory-policy noeviction\n"
+#define NIL "$-1\r\n"
+#define EACH_HOME(h) for (struct home * (h) = a; (h) <= c; (h)++)
+
+static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];
+
+static void live_s(int seconds) {
+    for (int i = 0; i < 5 * seconds; i++) {
+        talk_ms(200);
+        EACH_HOME(h) node_expire(h->node, 0, 1);
+    }
+}
+
+static void open_all(const char *options) {
+    for (int number = 1; number <= 3; number++) open_home(number, options);
+    live_s(3);
+}
+
+static void cut_off(void) {
+    live_s(1);
+    c->cut_off = true;
+}
+
+static void forget(const char *how) {
+    live_s(12);
+    assert_string_equal(ask(a, "ANNEAL FORGET 3 %s", how), "+OK\r\n");
+    live_s(2);
+}
+
+static void come_back(int times_started_over) {
+    c->cut_off = false;
+    live_s(15);
+    EACH_HOME(h) {
+        assert_int_equal(info(h, "gossip_resets"), h == c ? times_started_over : 0);
+        assert_int_equal(info(h, "gossip_audit_mismatches") + info(h, "members_in_grace"), 0);
+        assert_int_equal(gossip_digest(h->node->gossip, -1), gossip_digest(a->node->gossip, -1));
+    }
+}
+
+#define assert_all_say(command, reply) EACH_HOME(h) assert_string_equal(ask(h, command), reply)
+
+static void close_all(void) { EACH_HOME(h) close_home(h); }
+
+TEST(a_forgotten_member_brings_its_writes_and_deletes) {
+    open_all("");
+    ask(c, "SET old 1\nSADD set x y\nRPUSH list x y\nSET page 1 TAG t\nSET sess 1\nSELECT 1\nSET flushed 1\nSELECT 0");
+    cut_off();
+    ask(c, "DEL old\nSREM set x\nLPOP list\nPURGE t\nREVOKE sess EX 999\nSELECT 1\nFLUSHDB\nSELECT 0\nHSET new f 1\nSET both c");
+    forget("");
+    ask(a, "SET both a\nSET sess 2");
+    live_s(40);
+    assert_int_equal(info(b, "members_in_grace"), 1);
+    come_back(0);
+    assert_all_say("EXISTS old page sess\nSCARD set\nLLEN list\nHLEN new\nGET both", ":0\r\n:1\r\n:1\r\n:1\r\n$1\r\na\r\n");
+    assert_all_say("SELECT 1\nDBSIZE", "+OK\r\n:0\r\n");
+    close_all();
+}
+
+TEST(its_increments_count_once_and_only_their_resets_are_kept) {
+    open_all("");
+    ask(c, "INCRBY kept 5\nINCRBY deleted 5");
+    cut_off();
+    ask(c, "INCRBY kept 3\nINCRBY deleted 3");
+    forget("");
+    ask(a, "INCR kept\nDEL deleted");
+    for (int i = 0; i < 200; i++) ask(a, "INCR n%d\nDEL n%d", i, i);
+    live_s(40);
+    assert_in_range(info(a, "bookkeeping_resets_bytes"), 1, 1000);
+    come_back(0);
+    assert_all_say("GET kept\nGET deleted", "$1\r\n9\r\n$1\r\n3\r\n");
+    assert_int_equal(info(a, "bookkeeping_resets_bytes"), 0);
+    close_all();
+}
+
+TEST(keys_and_fields_that_it_has_prolonged_are_there_and_newer_ones_are_not_held) {
+    open_all("");
+    ask(a, "SET sess 1 EX 20\nSET ended 1 EX 20\nHSET h f 1 g 1\nHEXPIRE h 20 FIELDS 1 f");
+    cut_off();
+    ask(c, "EXPIRE sess 999\nHEXPIRE h 999 FIELDS 1 f");
+    forget("");
+    for (int i = 0; i < 100; i++) ask(a, "SET newer%d 1 EX 1", i);
+    live_s(40);
+    assert_in_range(info(a, "expired_keys_held"), 2, 3);
+    come_back(0);
+    assert_all_say("EXISTS sess\nEXISTS ended\nHLEN h", ":1\r\n:0\r\n:2\r\n");
+    assert_int_equal(info(a, "expired_keys_held"), 0);
+    close_all();
+}
+
+TEST(a_revocation_that_has_ended_long_ago_wins_against_its_write) {
+    open_all("");
+    cut_off();
+    ask(a, "REVOKE sess EX 5");
+    ask(c, "SET sess 1");
+    forget("");
+    live_s(100);
+    come_back(0);
+    assert_all_say("GET sess", NIL);
+    close_all();
+}
+
+TEST(two_sides_that_have_forgotten_each_other_merge) {
+    open_all("");
+    cut_off();
+    forget("");
+    assert_string_equal(ask(c, "ANNEAL FORGET 1\nANNEAL FORGET 2"), "+OK\r\n+OK\r\n");
+    EACH_HOME(h) ask(h, "INCR n");
+    live_s(40);
+    come_back(0);
+    assert_all_say("GET n", "$1\r\n3\r\n");
+    close_all();
+}
+
+TEST(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_have_deleted) {
+    open_all(LIMITED);
+    for (int i = 0; i < 1200; i++) ask(c, "INCRBY n%d 5", i);
+    cut_off();
+    ask(c, "INCR n0\nINCR n1\nSET new 1");
+    for (int i = 1; i < 1200; i++) ask(a, "DEL n%d", i);
+    for (int i = 0; i < 4000; i++) ask(a, "SET k%d %0100d", i, i);
+    live_s(16);
+    assert_true(info(a, "gossip_members_given_up") + info(b, "gossip_members_given_up"));
+    come_back(0);
+    assert_all_say("GET n0\nGET n1\nGET n2\nEXISTS new", "$1\r\n6\r\n" NIL NIL ":1\r\n");
+    assert_true(info(a, "late_counts_dropped") + info(b, "late_counts_dropped"));
+    close_all();
+}
+
+TEST(a_member_that_starts_over_keeps_its_revocations_and_purges) {
+    open_all("");
+    ask(a, "SET sess 1\nSET page 1 TAG t");
+    cut_off();
+    ask(c, "REVOKE sess EX 999\nPURGE t\nSET new 1");
+    forget("FINAL");
+    come_back(1);
+    assert_all_say("EXISTS sess page new", ":0\r\n");
+    close_all();
+}
+
+static void pass_a_week(void) { clock_us += INT64_C(7) * 86400 * 1000000; }
+
+static void restart_often(void) {
+    for (int i = 0; i < 40; i++) {
+        close_home(b);
+        open_home(2, LIMITED);
+        ask(b, "INCR n");
+        live_s(2);
+    }
+}
+
+static void revoke_much(void) {
+    for (int i = 0; i < 1500; i++) ask(a, "REVOKE sess%d EX 1", i);
+}
+
+TEST(the_grace_period_ends_when_it_costs_too_much) {
+    void (*const costs[])(void) = {pass_a_week, restart_often, revoke_much};
+    for (size_t i = 0; i < sizeof costs / sizeof *costs; i++) {
+        open_all("maxmemory 400000\nmaxmemory-policy allkeys-lru\n");
+        cut_off();
+        forget("");
+        costs[i]();
+        live_s(15);
+        assert_int_equal(info(a, "members_in_grace") + info(b, "members_in_grace"), 0);
+        come_back(1);
+        close_all();
+    }
+}
+
+TEST(a_node_that_leaves_takes_no_writes_unless_that_fails) {
+    open_all("shutdown-timeout 1\n");
+    cut_off();
+    ask(c, "SET k 1");
+    assert_like(await(c, "ANNEAL LEAVE"), "-ERR this node has not left~");
+    assert_string_equal(ask(c, "SET k 2"), "+OK\r\n");
+    come_back(0);
+    assert_string_equal(await(c, "ANNEAL LEAVE"), "+OK\r\n");
+    assert_like(ask(c, "SET k 3"), "-TRYAGAIN ~");
+    assert_all_say("GET k", "$1\r\n2\r\n");
+    close_all();
+}
+
+TEST(the_removal_of_an_expired_key_is_no_write_that_a_stop_loses) {
+    open_all("");
+    ask(c, "SET k 1 EX 3");
+    live_s(2);
+    c->cut_off = true;
+    live_s(2);
+    struct parting *parting = parting_new(c->node->gossip);
+    assert_int_equal(expire_early(c->node, 1000), 1);
+    assert_int_equal(parting_look(parting).unconfirmed, 0);
+    ask(c, "SET k 2");
+    assert_true(parting_look(parting).unconfirmed);
+    parting_free(parting);
+    close_all();
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_forgotten_member_brings_its_writes_and_deletes),
+        cmocka_unit_test(its_increments_count_once_and_only_their_resets_are_kept),
+        cmocka_unit_test(keys_and_fields_that_it_has_prolonged_are_there_and_newer_ones_are_not_held),
+        cmocka_unit_test(a_revocation_that_has_ended_long_ago_wins_against_its_write),
+        cmocka_unit_test(two_sides_that_have_forgotten_each_other_merge),
+        cmocka_unit_test(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_have_deleted),
+        cmocka_unit_test(a_member_that_starts_over_keeps_its_revocations_and_purges),
+        cmocka_unit_test(the_grace_period_ends_when_it_costs_too_much),
+        cmocka_unit_test(a_node_that_leaves_takes_no_writes_unless_that_fails),
+        cmocka_unit_test(the_removal_of_an_expired_key_is_no_write_that_a_stop_loses),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
