@@ -149,6 +149,9 @@ def new_machine(life, rng):
         node_id, other = info(node)['node_id'], rng.choice(life.others([node]))
         node.kill()
         life.forget(other, node_id)
+        fellow = next(fellow for fellow in life.fellows(node) if fellow is not node)
+        if 'members_in_grace' in info(fellow):  # else its group keeps expired keys for it
+            life.forget(fellow, node_id, 'FINAL')
     node.wipe()
     life.go_on(rng.uniform(0, 1))
     node.start()

@@ -201,8 +201,8 @@ class Life:
         since = time.monotonic()
         until(self.patience_s, lambda: all(worker.rested > since for worker in self.workers), lambda: 'a request does not end')
 
-    def forget(self, node, node_id):
-        self.repeat(lambda: node.ask('ANNEAL', 'FORGET', node_id) == 'OK', lambda: f'{node.name} does not forget {node_id}')
+    def forget(self, node, node_id, *how):
+        self.repeat(lambda: node.ask('ANNEAL', 'FORGET', node_id, *how) == 'OK', lambda: f'{node.name} does not forget {node_id}')
 
     def share_users(self):
         if self.plan.shares_users and not self.operator:

@@ -46,12 +46,15 @@ class Limits:
     def was_delayed(self, since, until):
         return any(began <= until and since <= ended + RECOVERY_S for began, ended in self.delays)
 
+    def is_disturbed(self, op):
+        return self.was_delayed(op.sent, op.done) or any(outage.overlaps(op.sent, op.done) for outage in self.outages)
+
     def waited_in_vain(self, op):
         """Whether TRYAGAIN is the due answer: a node that may have the value was away, or was held up."""
         if not op.refused or not re.search('TRYAGAIN the (old )?value', op.reply):
             return False
-        has_cause = self.was_delayed(op.sent, op.done) or any(outage.overlaps(op.sent, op.done) for outage in self.outages)
-        return has_cause and (self.hold_for(op) or op.done - op.sent >= WRITES_WAIT_S)  # a node that evicts remembers a vain request
+        has_waited = op.done - op.sent >= WRITES_WAIT_S or self.hold_for(op)  # a node that evicts remembers a vain request
+        return has_waited and self.is_disturbed(op)
 
     def miss_excuse(self, read):
         """Why a plain read may find nothing although a large node has the value: that node was away, or too slow. Else None."""

@@ -4,6 +4,7 @@ import functools
 import math
 import sys
 import types
+from unittest import mock
 
 import pytest
 
@@ -15,8 +16,8 @@ from apps.articles import Versions  # noqa: E402
 from apps.ballast import Memory  # noqa: E402
 from apps.journals import LINE_BYTES, line_of  # noqa: E402
 from apps.photos import content, number  # noqa: E402
-from apps.records import Found  # noqa: E402
-from apps.tiers import Usage  # noqa: E402
+from apps.records import Found, Records  # noqa: E402
+from apps.tiers import Tiers, Usage  # noqa: E402
 from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
 from limits import Limits, Outage  # noqa: E402
 from network import Link, enqueue  # noqa: E402
@@ -424,6 +425,22 @@ def test_a_node_with_an_ssd_keeps_both_limits(tale, wrong, faults):
 def test_a_life_must_read_from_its_ssds(tale, reads):
     tale.ask(0, 'a', 'measure', 'tier:a.0', Usage(MB, MB, MB, 4 * MB, reads, 0))
     assert ('values come back from the SSD' in judges.untried(tale.history(), judges.judge_requests(tale.history()))) == (not reads)
+
+
+def test_a_life_that_has_not_read_from_an_ssd_moves_values_there():
+    client = mock.Mock()
+    Tiers(Plan(3), None).try_harder(client)
+    assert client.ask.call_args.args[2] == [['DEBUG', 'EVICT']]
+
+
+def test_a_life_in_which_no_record_has_vanished_writes_its_oldest_large_one_again():
+    client, records = mock.Mock(), Records(Plan(1295302333), mock.Mock())
+    records.begin()
+    for n in range(50):
+        records.create(client, n)
+    records.try_harder(client)
+    first, *_, last = (call.args for call in client.ask.call_args_list)
+    assert last[1] == first[1] and last[2][-1][0] == 'SET' and len(first[2][-1][2]) > 4000
 
 
 def test_ssds_are_drawn_beside_all_other_options():

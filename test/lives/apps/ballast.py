@@ -14,6 +14,7 @@ COUNTER_BYTES, PAGE_BYTES = 70, 4000  # about
 BEYOND_LIFE_S, COUNTER_S, PAGE_S = 3600, 10, 60
 FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
 REFILL_S = 4  # ballast fills half of a small node in this time
+MOST_WHILE_BEHIND = 2  # deleted counters take memory until peers have confirmed that
 LASTING = 20  # measurements in a row
 
 # A node that was declared gone resyncs, and must then have what its peers have. `starts_over` is how often it has done so.
@@ -24,11 +25,12 @@ def memory(info):
     return Memory(*(int(re.search(rf'^{name}:(\d+)', info, re.M)[1]) for name in ('used_memory', 'gossip_resets')))
 
 
-def judge_growth(shares, verdict):
+def judge_growth(history, shares, verdict):
     """`shares` has (measurement, used_memory / maxmemory). The bound of the process has 32 MB to spare, which would hide a leak here."""
     in_a_row = 0
     for op, share in shares:
-        in_a_row = (in_a_row + 1) * (share > MOST)
+        most = MOST_WHILE_BEHIND if history.limits.is_disturbed(op) else MOST
+        in_a_row = (in_a_row + 1) * (share > most)
         verdict.check('a node keeps its limit', in_a_row < LASTING, 'limit exceeded', op, f'is {share:.2f} times maxmemory')
 
 
@@ -79,7 +81,7 @@ class Ballast(Application):
         limits = history.limits
         limit = level = limits.maxmemory[measures[0].start.node]
         promised = [op for op in measures if op.sent >= history.newest_since or not history.allows('features-after-upgrade')]
-        judge_growth([(op, op.reply.used / limit) for op in promised], verdict)
+        judge_growth(history, [(op, op.reply.used / limit) for op in promised], verdict)
         full_from = FOR_EVER
         for before, op in zip(measures[:1] + measures, measures):
             if history.is_moving(before.sent - REFILL_S, op.done):  # its group may have given all keys away

@@ -45,7 +45,8 @@ class Tiers(Application):
 
     @staticmethod
     def judge(history: Any, ops: list[Any], verdict: Any) -> None:
-        judge_growth([(op, op.reply.used_memory / op.reply.maxmemory) for op in ops if op.kind == 'measure' and op.answered], verdict)
+        measures = [op for op in ops if op.kind == 'measure' and op.answered]
+        judge_growth(history, [(op, op.reply.used_memory / op.reply.maxmemory) for op in measures], verdict)
         for op in ops:
             if op.kind == 'measure' and op.answered:
                 said = op.reply
