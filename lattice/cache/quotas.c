@@ -15,9 +15,9 @@
 #define OWNER_AT 48U
 #define BYTES_MASK ((UINT64_C(1) << OWNER_AT) - 1)
 
-unsigned owner_named(struct bytes user, struct bytes rule) {
-    return OWNER_FIRST + (unsigned)(hash_content(rule, hash_content(user, 0)) % OWNERS);
-}
+unsigned owner_of_user(struct bytes name) { return OWNER_FIRST + (unsigned)(hash_content(name, 0) % (OWNERS / 2)); }
+unsigned owner_of_rule(struct bytes text) { return owner_of_user(text) + OWNERS / 2; }
+bool owner_is_rule(unsigned owner) { return owner >= OWNER_FIRST + OWNERS / 2; }
 
 unsigned owner_of_clock(uint64_t clock) {
     unsigned low = clock & UINT16_MAX;

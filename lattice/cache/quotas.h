@@ -13,8 +13,10 @@
 
 #define OWNER_UNKNOWN 0U /* an earlier release has made the revocation */
 
-/* An owner is a hash of 15 bits, which the low bits of a revocation's clock carry. */
-unsigned owner_named(struct bytes user, struct bytes rule);
+/* An owner is a short hash, which the low bits of a revocation's clock carry. */
+unsigned owner_of_user(struct bytes name);
+unsigned owner_of_rule(struct bytes text); /* of final-deletes, for the default user */
+bool owner_is_rule(unsigned owner);
 unsigned owner_of_clock(uint64_t clock);
 
 struct quota_use {

@@ -27,7 +27,7 @@ class Spare(Node):
 
 class Backups:
     def __init__(self, life: Any) -> None:
-        self.life, self.has_run = life, False
+        self.life, self.has_run, self.is_partial = life, False, False
         self.saved = {f'saved:{n}': [str(n), 'x' * 700 * n] for n in range(KEYS)}
         self.ended, self.kept = ([f'{prefix}:{n}' for n in range(KEYS)] for prefix in ('unbanned', 'banned'))
 
@@ -46,13 +46,22 @@ class Backups:
         if (reply := self.answer(node, *words)) not in allowed:
             raise RuntimeError(f'backups: {node.name} answers {words[:2]} with {str(reply)[:200]}')
 
+    def lost_keys(self) -> int:
+        return sum(int(info(node)['evicted_keys_lost']) for node in self.life.nodes)
+
     def run_tool(self, action: str, node: Any) -> None:
+        """The tool may say that values are lost only if the nodes have found that, too. The operator then saves the rest."""
         words = [self.life.program, action, os.path.join(self.life.cluster.dir, 'backup'), f'redis://127.0.0.1:{node.port}']
+        words += ['--patience', str(self.life.patience_s)] + ['--partial'] * self.is_partial
+        lost = self.lost_keys()
         with self.life.cluster.network.inside(node.i):
-            done = subprocess.run(['timeout', '600', *words, '--patience', str(self.life.patience_s)], capture_output=True, text=True)
-        if done.returncode:
+            done = subprocess.run(['timeout', '600', *words], capture_output=True, text=True)
+        self.life.note(f'{action}: {done.stdout.strip() or done.stderr[-200:]}')
+        if 'no node has the values' in done.stderr and not self.is_partial and self.lost_keys() > lost:
+            self.is_partial = True
+            self.run_tool(action, node)
+        elif done.returncode:
             raise RuntimeError(f'{action} through {node.name}: {done.stderr[-400:]}')
-        self.life.note(done.stdout.strip())
 
     def judge_copy(self, node: Any, spare: Spare) -> None:
         for key, items in self.saved.items():

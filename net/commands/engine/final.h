@@ -25,7 +25,6 @@ enum ending {
 bool call_may_end(struct call *call, enum ending ending);
 
 /* From revoke.c. */
-unsigned call_owner_for(const struct call *call, struct bytes user, struct bytes key); /* lattice/cache/quotas.h */
 enum shard_revocable place_revocable(const struct call *call, const struct place *place, uint64_t *pending_bytes); /* appends no error */
 bool place_may_revoke_more(struct call *call, const struct place *place, uint64_t *pending_bytes);
 static inline bool place_may_revoke(struct call *call, const struct place *place) {

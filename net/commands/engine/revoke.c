@@ -12,15 +12,11 @@
 #define FULL_BYTES_LEAST (64u << 10)
 
 /* Applications without users of their own differ by their rules of final-deletes. */
-unsigned call_owner_for(const struct call *call, struct bytes user, struct bytes key) {
-    struct session *s = call->session;
-    bool has_rules = s && bytes_equal(user, bytes_str(USER_DEFAULT));
-    return owner_named(user, has_rules ? matcher_rule(config_matcher(s->host->config, OPTION_FINAL_DELETES, &s->final_keys), key) : bytes_str(""));
-}
-
 static unsigned owner_of(const struct call *call, const struct place *place) {
-    const struct account *account = call->session ? call->session->login.account : NULL;
-    return call_owner_for(call, account ? account->name : bytes_str(USER_DEFAULT), database_shown(place->ref.name));
+    struct session *s = call->session;
+    if (!s) return owner_of_rule(bytes_str(""));
+    if (s->login.account && !bytes_equal(s->login.account->name, bytes_str(USER_DEFAULT))) return owner_of_user(s->login.account->name);
+    return owner_of_rule(matcher_rule(config_matcher(s->host->config, OPTION_FINAL_DELETES, &s->final_keys), database_shown(place->ref.name)));
 }
 
 /* A node that evicts nothing has no quota of bytes while it has room. Logouts go on when it is full, but must not let it grow for ever. */
