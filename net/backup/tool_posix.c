@@ -74,6 +74,7 @@ static enum parsed parse(struct tool *t, struct tool_reply *out) {
 }
 
 bool tool_receive(struct tool *t, struct tool_reply *out) {
+    *out = (struct tool_reply){0};
     if (!send_queued(t)) return fail_dial(t);
     for (int64_t heard_us = os_mono_us(); !atomic_load(&stops);) {
         enum parsed parsed = parse(t, out);

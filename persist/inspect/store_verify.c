@@ -190,6 +190,36 @@ static void read_segment(struct reading *r, struct item *item) {
     buf_fini(&plain);
 }
 
+static void refill_from(struct reading *r, struct item *item, const bool *shards) {
+    struct state *s = &r->state;
+    struct replay_counts counts = {0};
+    struct replay_sink sink = {.to = {s->shards, s->shard_count, s->replicas}, .now_ms = s->now_ms, .counts = &counts, .bases = &s->bases, .only_fills = shards};
+    struct store_request request;
+    struct object object;
+    struct segment_head head;
+    struct buf plain = {0};
+    struct bytes payload;
+    enum object_record kind;
+    bool bad, opened = catalog_read(r->c, item, &request, &object, &plain) && catalog_segment(r->c, item, &object, &head);
+    if (opened && segment_needs_no_bases(&head)) patch_bases_fini(&s->bases);
+    for (size_t at = 0; opened && head.made_ms <= r->inspect->until_ms && object_record_next(buf_bytes(&plain), &at, &kind, &payload, &bad);) {
+        if (kind == OBJECT_IMAGE) replay_read_image(&sink, payload);
+        if (kind == OBJECT_DELTAS) replay_read_deltas(&sink, payload);
+    }
+    if (opened) segment_head_fini(&head);
+    store_request_fini(&request);
+    buf_fini(&plain);
+}
+
+/* An image with ghosts may have come before the segments with their values. A node finds these, too (archive/refill.c). */
+static void refill(struct reading *r) {
+    bool *shards = mem_zero(r->state.shard_count, sizeof *shards), any = false;
+    for (uint32_t s = 0; s < r->state.shard_count; s++) any |= shards[s] = shard_lacks_values(r->state.shards[s]);
+    for (struct item *item = r->c->items; any && item < r->c->items + r->c->count; item++)
+        if (item->kind == OBJECT_SEGMENT && item->state == ITEM_GOOD) refill_from(r, item, shards);
+    mem_free(shards);
+}
+
 struct row_reader {
     struct reading *reading;
     struct bytes cluster;
@@ -244,6 +274,7 @@ static void read_state(struct reading *r, struct catalog *c) {
     read_images(r);
     for (size_t n = 0; n < c->count && !c->inspect->manifest; n++)
         if (c->items[n].kind == OBJECT_SEGMENT) read_segment(r, &c->items[n]);
+    if (r->state.shards) refill(r);
     if (r->state.shards) read_decided(r, cluster);
 }
 

@@ -9,8 +9,10 @@ import pytest
 import redis
 from certificates import Authority
 from groups import client, grouped, plan, settle
+from made_up_aws import Aws
 from servers import SERVER, Cluster, connected, free_port, until
 from test_export import FAR_MS, INSPECT, LIBRARY, run, state_in
+from test_store_memory import CACHE, OPTIONS, on_bucket
 from voters import voting
 
 FEW = ("--shards", "8")
@@ -205,3 +207,22 @@ def test_owners_and_ends_of_revocations_outlast_a_restart_and_a_new_rule_of_deci
         c = client(cluster, 0)
         until(lambda: c.info("decided")["decided_available"])
         assert run(c, [("REVOKE", "sess", "EX", 9), ("GET", "back"), ("SET", "lock:1", "v"), ("UNREVOKE", "lock:*")]) == [0, "v", None, 1]
+
+
+@pytest.mark.long
+def test_a_store_that_has_only_ghosts_of_some_values_does_not_verify(monkeypatch):
+    """Only the small node has the store. It evicts its writes while the store is away."""
+    monkeypatch.setenv("no_proxy", "*")
+    with Aws() as aws, Cluster(2, *OPTIONS, own={0: CACHE + on_bucket(aws)}) as cluster:
+        small = client(cluster, 0)
+        connected([small, client(cluster, 1)])
+        with aws.lock:
+            for n in range(2000):
+                small.set(n, os.urandom(20000))
+
+        def reports_ghosts():
+            code, said = call(INSPECT, "s3://b/p", "verify", *on_bucket(aws))
+            return code == 1 and "keys are missing" in said
+
+        until(reports_ghosts)
+        cluster.nodes[0].kill()
