@@ -1,6 +1,7 @@
 /* Members that come back after they were declared gone (gossip/replication/grace.c, net/salvage.h). */
 #define _GNU_SOURCE
 #include "gossip/services/parting.h"
+#include "net/salvage.h"
 #include "test/unit/net_home.h"
 
 #define LIMITED "maxmemory 400000\nmaxmemory-policy noeviction\n"
@@ -116,6 +117,23 @@ TEST(two_sides_that_have_forgotten_each_other_merge) {
     close_all();
 }
 
+static enum status open_file(void *file, const char *name, int *handle) { return buf_put_str(file, name), *handle = 0, STATUS_OK; }
+static enum status append(void *file, int handle, struct bytes bytes) { return (void)handle, buf_put_bytes(file, bytes), STATUS_OK; }
+static enum status sync_file(void *file, int handle) { return (void)file, (void)handle, STATUS_OK; }
+static void close_file(void *file, int handle) { (void)file, (void)handle; }
+
+static bool have_saved(const char *text) {
+    struct buf file = {0};
+    EACH_HOME(h) {
+        salvage_save_to(h->node->salvage, &(struct disk_port){open_file, close_file, append, sync_file, .self = &file});
+        salvage_step(h->node->salvage);
+        salvage_save_to(h->node->salvage, NULL);
+    }
+    bool has = file.len && memmem(file.data, file.len, text, strlen(text));
+    buf_fini(&file);
+    return has;
+}
+
 TEST(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_have_deleted) {
     open_all(LIMITED);
     for (int i = 0; i < 1200; i++) ask(c, "INCRBY n%d 5", i);
@@ -128,6 +146,7 @@ TEST(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_
     come_back(0);
     assert_all_say("GET n0\nGET n1\nGET n2\nEXISTS new", "$1\r\n6\r\n" NIL NIL ":1\r\n");
     assert_true(info(a, "late_counts_dropped") + info(b, "late_counts_dropped"));
+    assert_true(have_saved("\002n1"));
     close_all();
 }
 
