@@ -4,6 +4,7 @@
 
 #define TRIM_US 2000            /* between two passes over all logs */
 #define HELD_SPILLED_BYTES 128U /* about what an expired key takes once its value is on the SSD */
+#define SLACK_BYTES (UINT64_C(2) << 20)
 #define WARN_US 10000000
 #define WARN_AGAIN_US 60000000
 
@@ -65,12 +66,23 @@ uint64_t budget_for_expired(const struct node *node) {
     return budget - least(s.stuck + s.revoked, fixed_bytes_max(budget));
 }
 
+uint64_t budget_slack(const struct node *node) {
+    uint64_t most = load(&node->room.most);
+    return greatest(greatest(most / 32, least(most / 8, SLACK_BYTES)), less(node->room.shortage.floor_bytes, most));
+}
+
+uint64_t budget_moving_bytes(const struct node *node) {
+    struct shares s = shares_of(node);
+    return less(s.resets, s.stuck);
+}
+
 uint64_t budget_excess(const struct node *node) {
     struct shares s = shares_of(node);
     uint64_t budget = budget_with(node, &s);
     uint64_t fixed = s.stuck + s.revoked + (is_smaller(node) ? s.held : 0);
     uint64_t moving = less(s.resets, s.stuck); /* else a deleted counter would free nothing, and many would go at once */
-    return moving + less(sum_of(&s) - moving, greatest(budget, least(fixed, load(&node->room.most) / 2)));
+    uint64_t rest = less(sum_of(&s) - moving, greatest(budget, least(fixed, load(&node->room.most) / 2)));
+    return moving + (rest ? least(rest, budget_slack(node) + (s.stuck ? load(&node->room.shortage.granted) : 0)) : 0);
 }
 
 /* Each shard keeps the same part of its log. */
@@ -90,6 +102,7 @@ static unsigned press_of(const struct node *node, const struct shares *s, uint64
     uint64_t most = load(&node->room.most), moving = less(s->resets, s->stuck);
     bool is_full = node_mem_about(node) >= most - most / 8;
     bool gives_up = is_full && s->stuck + s->revoked >= fixed_bytes_max(budget) && s->stuck + s->ended >= budget / 4;
+    if (most && is_full) budget = least(budget, budget_slack(node));
     return (moving > budget / 4 ? PRESS_ASK : 0U) | (moving > budget / 2 ? PRESS_FORGET : 0U) | (moving > budget ? PRESS_AT_ONCE : 0U) |
            (gives_up ? PRESS_GIVE_UP : 0U);
 }

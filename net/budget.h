@@ -35,7 +35,10 @@ void budget_set(struct node *node, bool evicts);
 uint64_t budget_for_expired(const struct node *node);
 /* How much of the budget expired keys take. With an SSD their values do not count, since these spill like any others. */
 uint64_t budget_held_bytes(const struct node *node);
-/* Bytes of bookkeeping that cause no eviction. Stuck resets and revocations do cause it, up to half of maxmemory. */
+/* By so much bookkeeping may take a node beyond maxmemory: a 32nd, or on a small node an eighth up to 2 MB. */
+uint64_t budget_slack(const struct node *node);
+uint64_t budget_moving_bytes(const struct node *node); /* resets that are not stuck */
+/* Bytes of bookkeeping that cause no ordinary eviction: resets that are not stuck (see shortage.h), and up to the slack of the rest. */
 uint64_t budget_excess(const struct node *node);
 /* Gives up logs, resets and members, as far as it is necessary. Cheap if it is not. */
 void budget_keep(struct node *node);

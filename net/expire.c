@@ -39,7 +39,7 @@ static size_t keep_budget(struct node *node, bool *more) {
     enum expired_wait wait = gossip_expired_wait(node->gossip);
     bool minority = wait == EXPIRED_WAIT_IN_MINORITY;
     if (!minority || !atomic_load(&node->expire.had_bytes)) atomic_store(&node->expire.had_bytes, node_mem_about(node) + 1);
-    if (wait < EXPIRED_WAIT_IN_MAJORITY || (minority && maxmemory(node))) return 0;
+    if (wait < EXPIRED_WAIT_IN_MAJORITY || (maxmemory(node) && (minority || !room_evicts(node)))) return 0;
     uint64_t held = budget_held_bytes(node), most = budget_for_expired(node) + (minority ? atomic_load(&node->expire.had_bytes) : 0);
     if (held <= most) return 0;
     size_t removed = expire_early(node, held - most < EARLY_A_STEP_BYTES ? held - most : EARLY_A_STEP_BYTES);

@@ -153,6 +153,7 @@
     X(total_active_defrag_time, COUNTER, MILLISECONDS, "time that defragmentation has worked") \
     X(evicted_keys, COUNTER, COUNT, "keys that went because the data took more than maxmemory")        \
     X(evicted_keys_lost, COUNTER, COUNT, "evicted keys that were deleted when they were asked for, since no node had their values") \
+    X(evicted_keys_everywhere, COUNTER, COUNT, "keys that were deleted on larger nodes too, since their names and counters filled this one") \
     X(expired_keys_held, GAUGE, COUNT, "expired keys that are hidden, and wait until no member can have prolonged them") \
     X(expired_keys_held_bytes, GAUGE, BYTES, "the memory that they take") \
     X(expired_keys_budget_bytes, GAUGE, BYTES, "the memory that they may take while a member is not heard") \
@@ -435,6 +436,7 @@ static void take_stats(struct host *h, struct snapshot *s) {
     s->expired_keys_held = (int64_t)atomic_load(&h->node->memory.held_keys);
     s->expired_keys_held_bytes = (int64_t)atomic_load(&h->node->memory.held_bytes);
     s->expired_keys_budget_bytes = (int64_t)budget_for_expired(h->node);
+    s->evicted_keys_everywhere = atomic_load(&h->node->room.shortage.deleted);
     s->evicted_keys_lost = atomic_load(&h->node->room.lost);
     s->expired_keys_early = atomic_load(&h->node->expire.early);
     s->members_in_grace = gossip_count_in_grace(h->node->gossip);

@@ -75,10 +75,14 @@
       "the least CPU time for defragmentation in the background, in percent of one thread")                                                          \
     X("active-defrag-cycle-max", ACTIVE_DEFRAG_CYCLE_MAX, CONFIG_INTEGER, CONFIG_LIVE, "25", 1, 99, "",                                              \
       "the most CPU time for defragmentation in the background, in percent of one thread")                                                           \
+    X("evict-everywhere", EVICT_EVERYWHERE, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 1, "",                                                               \
+      "whether a node that evicts, and is too small for the names and counters of all keys, deletes the oldest keys on larger nodes too; "           \
+      "no: it refuses writes, and grows with those of its peers")                                                                                    \
     X("evicted-reads-ms", EVICTED_READS_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "20", 0, 60000, "",                                           \
       "how long a read waits for a value that this node has evicted; auto: 20, and more if other nodes are far; 0: no command waits")                \
     X("evicted-writes-ms", EVICTED_WRITES_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "3000", 0, 60000, "",                                       \
-      "how long a write, transaction or script waits for such a value, or for room, before it is refused; at least evicted-reads-ms; "               \
+      "how long a write, transaction or script waits for such a value before it is refused, or for room before unconfirmed values are "              \
+      "evicted; at least evicted-reads-ms; "                                                                                                         \
       "auto: 3000, and more if other nodes are far")                                                                                                 \
     X("ssd-dir", SSD_DIR, CONFIG_STRING, 0, "", 0, 0, "",                                                                                            \
       "a directory for cold values, which a full node moves there before maxmemory-policy applies; it needs maxmemory and ssd-max-size")             \

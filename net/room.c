@@ -19,8 +19,9 @@
 #define SLACK_PART 32u   /* writes are taken up to this part beyond maxmemory, while the rest waits, or a peer has not said what it has */
 #define LOADING_SPARE (2u << 20)
 #define SPARE_ALL (UINT64_MAX / 4)
-#define WARM_USES 4u
-#define HOT_USES (HEAT_COUNT_MAX / 2) /* the hottest keys have so many just after the counts were halved */
+#define WARM_USES ROOM_WARM_USES
+#define HOT_USES ROOM_HOT_USES
+_Static_assert(HOT_USES == HEAT_COUNT_MAX / 2, "half of the greatest count");
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
 #define VAIN_MOST 32u       /* shards in a row where nothing can go, before all are tried in turn */
 
@@ -37,6 +38,7 @@ static uint64_t step_for(const struct node *node, uint64_t most) {
 
 void room_init(struct room *room) {
     pthread_mutex_init(&room->pins.lock, NULL);
+    shortage_init(&room->shortage);
     room->pins.hashes.width = sizeof(uint64_t);
     room->loading_spare = LOADING_SPARE;
 }
@@ -67,6 +69,8 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->room.spare, in_steps ? SPARE_ALL : 0); /* until the shards have the memory to remember uses */
     atomic_store(&node->memory.step, step_for(node, most));
     atomic_store(&node->room.late, 0);
+    atomic_store(&node->room.again_us, 0);
+    atomic_store(&node->room.shortage.surplus, 0);
     atomic_store(&node->memory.is_rough, !most);
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
@@ -181,30 +185,47 @@ static uint64_t bytes_over(const struct node *node, uint64_t most) {
     return used > most ? used - most : 0;
 }
 
+uint64_t room_bytes_over(const struct node *node, uint64_t most) { return bytes_over(node, most); }
+
 /* False: too much is left for later already. */
 static bool leave_for_later(struct room *room, uint64_t most, uint64_t bytes) {
     uint64_t late = atomic_load(&room->late);
     return late + bytes <= most / SLACK_PART && atomic_compare_exchange_strong(&room->late, &late, late + bytes);
 }
 
-/* Returns how many shards it has looked at in vain. */
-static uint32_t evict_until(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+struct search {
+    bool is_done;  /* there was room. Other threads may have filled it again by the time that the caller looks */
+    uint32_t vain; /* shards */
+    uint64_t keys;
+};
+
+static struct search evict_until(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     uint32_t vain = 0, all = 0, first = (uint32_t)rng_below(rng, node->shard_count);
-    uint64_t over;
-    for (uint64_t keys = 0; (over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count;) {
+    uint64_t over, keys = 0;
+    unsigned spares = how.spares;
+    while ((over = bytes_over(node, most)) && vain < VAIN_MOST + node->shard_count) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
         if (!how.replays && node_reclaim(node, true)) continue;
         uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
         uint32_t shard = vain < VAIN_MOST ? any_shard(node, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
+        if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         size_t evicted = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES);
         keys += evicted;
         vain = evicted ? 0 : vain + 1;
         all += vain > SPARING_MOST;
         if (how.news && how.news->is_full && tier_expects_room(node->tier)) break;
     }
-    if (how.news) how.news->is_short = over; /* other threads may have filled it again by the time that the caller looks */
-    return all;
+    if (how.news) how.news->is_short = over;
+    return (struct search){!over, all, keys};
+}
+
+bool room_evict_to(struct node *node, uint64_t most, struct eviction how, uint64_t *keys) {
+    struct rng rng;
+    rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
+    struct search search = evict_until(node, most, how, &rng);
+    *keys = search.keys;
+    return search.is_done;
 }
 
 /* Keys whose elements take less than `bytes` stay. */
@@ -262,6 +283,7 @@ static void evict_behind_link(struct node *node, uint64_t most, struct eviction 
     evict_by_size(&size, most, how, 0, LARGE_VALUE_BYTES, rng);
     if (all_small_bytes(&size) > most / 3) evict_by_size(&size, most, how, 0, 0, rng);
     how.how = EVICT_UNSHARED;
+    if (most < node->room.shortage.floor_bytes) most = node->room.shortage.floor_bytes;
     for (size_t i = 0; i < sizeof spares / sizeof *spares; i++) evict_by_size(&size, most, how, spares[i], LARGE_VALUE_BYTES, rng);
 }
 
@@ -297,11 +319,13 @@ static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
     }
 }
 
-/* While all members are heard, expired keys are about to go anyway, and may take twice their budget. */
+/* While all members are heard, expired keys are about to go anyway, and may take twice their budget. With `noeviction`, a key
+ * that an unheard member may have extended goes only for writes of peers, long after those of clients are refused. */
 static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
     enum expired_wait wait = gossip_expired_wait(node->gossip);
     enum company company = policy == ROOM_NOEVICTION ? COMPANY_ALONE : gossip_company(node->gossip);
     uint64_t budget = budget_for_expired(node);
+    if (policy == ROOM_NOEVICTION && wait >= EXPIRED_WAIT_IN_MAJORITY) most += shortage_overdraft(most);
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) {
         drop_expired(node, most, policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget);
         return;
@@ -313,7 +337,7 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
 #define AGAIN_US 5000       /* after a long search; */
 #define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
 #define USES_US 800000      /* after the larger nodes have gone away, peers have so long to tell which of their keys are used */
-#define COMING_US 4000000   /* for so long a peer may only not have said yet what it has */
+#define COMING_US 2000000   /* after the node's patience, writes wait so long for the last resorts */
 #define STOOD_US 1000000    /* a node that made no round for so long has stood still, and its peers have had no chance to answer */
 
 /* A search through all shards takes a millisecond, so it is not repeated for each write. */
@@ -325,6 +349,17 @@ static void end_round(struct room *room, bool made, uint32_t vain, int64_t now_u
     if (!made || vain >= VAIN_MOST) atomic_store_explicit(&room->again_us, now_us + (pause_us < AGAIN_US_MOST ? pause_us : AGAIN_US_MOST), memory_order_relaxed);
 }
 
+static int64_t short_for_us(const struct room *room, int64_t now_us) {
+    int64_t short_us = atomic_load(&room->short_us);
+    return short_us && now_us - atomic_load(&room->tried_us) <= STOOD_US ? now_us - short_us : 0;
+}
+
+/* Writes of peers go on during a pause. */
+static bool has_grown(const struct node *node, const _Atomic uint64_t *tried_bytes) {
+    return node_mem_about(node) > atomic_load_explicit(tried_bytes, memory_order_relaxed) + budget_slack(node) / 2;
+}
+
+/* A round beside a slow script proves nothing, since the script's shards were left out. */
 static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64_t now_us) {
     enum company company = gossip_company(node->gossip);
     struct eviction how = eviction_of(node, policy, company);
@@ -334,12 +369,20 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
+    if (company == COMPANY_HEARD) shortage_limit_residue(node, most, how);
     if (company == COMPANY_HEARD && gossip_holders_lag(node->gossip)) evict_behind_link(node, most, how, &rng);
-    uint32_t vain = evict_until(node, most, how, &rng);
-    if (bytes_over(node, most) && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
-    bool made = !bytes_over(node, most);
+    bool is_hindered = node_has_slow(node);
+    struct search search = evict_until(node, most, how, &rng);
+    uint32_t vain = search.vain;
+    if (!search.is_done && (is_hindered || node_has_slow(node))) return false;
+    if (!search.is_done && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
+    bool made = search.is_done || !bytes_over(node, most);
+    if (made && search.keys) shortage_end(&node->room.shortage);
     /* Values can go as soon as another node is known to have them. */
     if ((!made || vain >= VAIN_MOST) && company == COMPANY_HEARD) gossip_request_acks(node->gossip);
+    made = made || (company != COMPANY_HEARD && !how.expiring && shortage_grant(node, most));
+    made = made || shortage_give_up(node, most, how, short_for_us(&node->room, now_us));
+    if (vain >= VAIN_MOST) atomic_store(&node->room.tried_bytes, node_mem_about(node));
     end_round(&node->room, made, vain, now_us);
     return made;
 }
@@ -359,8 +402,11 @@ static void end_spilling(struct node *node, struct spill_news news, int64_t now_
     struct room *room = &node->room;
     int64_t short_us = atomic_load(&room->spill.short_us);
     if (now_us - atomic_exchange(&room->spill.tried_us, now_us) > SPILL_COMING_US || !short_us) atomic_store(&room->spill.short_us, short_us = now_us);
-    bool is_slow = news.is_full && tier_expects_room(node->tier), may_come = news.is_full ? is_slow : news.waits;
+    bool is_slow = news.is_full && tier_expects_room(node->tier);
+    bool may_come = news.is_full ? is_slow : news.waits || atomic_load(&room->pins.count) || node_has_slow(node);
+    atomic_store(&room->spill.tried_bytes, node_mem_about(node));
     int64_t pause_us = is_slow ? 0 : may_come ? SPILL_WAITS_US : AGAIN_US + (now_us - short_us) / 16;
+    atomic_store(&room->spill.had_room, false);
     atomic_store(&room->spill.is_refused, news.is_full);
     atomic_store(&room->spill.coming_us, may_come ? short_us + SPILL_COMING_US : 0);
     int64_t searched_us = is_slow ? 0 : node_now(node).mono_us - now_us; /* long where memory is full of keys that cannot spill */
@@ -388,6 +434,15 @@ void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash) {
         shard_evict_key(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
 }
 
+static enum room_spill spill_is_done(struct room *room) {
+    if (atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) {
+        atomic_store(&room->spill.short_us, 0);
+        atomic_store(&room->spill.coming_us, 0);
+        shortage_end(&room->shortage);
+    }
+    return ROOM_SPILL_DONE;
+}
+
 enum room_spill room_spill(struct node *node) {
     struct room *room = &node->room;
     struct spill_news news = {0};
@@ -395,7 +450,7 @@ enum room_spill room_spill(struct node *node) {
     uint64_t most = atomic_load_explicit(&room->most, memory_order_relaxed);
     if (!most || !bytes_over(node, most)) return ROOM_SPILL_DONE;
     int64_t now_us = node_now(node).mono_us;
-    if (now_us < atomic_load_explicit(&room->spill.again_us, memory_order_relaxed)) return ROOM_SPILL_SHORT;
+    if (now_us < atomic_load_explicit(&room->spill.again_us, memory_order_relaxed) && !has_grown(node, &room->spill.tried_bytes)) return ROOM_SPILL_SHORT;
     rng_seed(&rng, atomic_fetch_add_explicit(&room->rounds, 1, memory_order_relaxed));
     mem_compact(true); /* values give way to the index of spilled keys */
     evict_until(node, most, spilling(room, &news), &rng);
@@ -404,14 +459,34 @@ enum room_spill room_spill(struct node *node) {
         end_spilling(node, news, now_us);
         return news.is_full ? ROOM_SPILL_REFUSED : ROOM_SPILL_SHORT;
     }
-    if (atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) {
-        atomic_store(&room->spill.short_us, 0);
-        atomic_store(&room->spill.coming_us, 0);
-    }
-    return ROOM_SPILL_DONE;
+    return spill_is_done(room);
 }
 
 /* -------------------------------------------------------------- making room */
+
+/* Clients wait for the SSD, but peers do not. */
+static bool await_spill(struct node *node, uint64_t most, uint32_t policy) {
+    uint64_t over = bytes_over(node, most);
+    if (policy != ROOM_NOEVICTION && over > most / SLACK_PART && (!atomic_load(&node->room.shortage.began_bytes) || has_grown(node, &node->room.tried_bytes))) {
+        shortage_give_up(node, most, room_eviction(node), 0);
+        atomic_store(&node->room.tried_bytes, node_mem_about(node));
+    }
+    return over <= most / SLACK_PART;
+}
+
+static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
+    while (node_mem_about(node) > most && node_reclaim(node, true)) continue;
+    budget_keep(node);
+    if (node->tier && room_spill(node) == ROOM_SPILL_DONE) return true;
+    if (spill_is_coming(node)) return await_spill(node, most, policy);
+    if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) limit_expired(node, most, policy);
+    if (!bytes_over(node, most)) return true;
+    if (policy == ROOM_NOEVICTION) return false;
+    int64_t now_us = node_now(node).mono_us;
+    bool is_due = now_us >= atomic_load_explicit(&node->room.again_us, memory_order_relaxed) || gossip_company(node->gossip) != atomic_load(&node->room.company);
+    if ((is_due || has_grown(node, &node->room.tried_bytes)) && evict_round(node, most, policy, now_us)) return true;
+    return bytes_over(node, most) <= most / SLACK_PART && room_is_coming(node);
+}
 
 bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
@@ -419,17 +494,8 @@ bool room_make(struct node *node) {
     if (most) defrag_keep_up(node->defrag);
     if (!most || node_mem_about(node) <= most) return true;
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
-    while (node_mem_about(node) > most && node_reclaim(node, true)) continue;
-    budget_keep(node);
-    if (node->tier && room_spill(node) == ROOM_SPILL_DONE) return true;
-    if (spill_is_coming(node)) return bytes_over(node, most) <= most / SLACK_PART;
-    if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) limit_expired(node, most, policy);
-    if (!bytes_over(node, most)) return true;
-    if (policy == ROOM_NOEVICTION) return false;
-    int64_t now_us = node_now(node).mono_us;
-    bool is_due = now_us >= atomic_load_explicit(&node->room.again_us, memory_order_relaxed) || gossip_company(node->gossip) != atomic_load(&node->room.company);
-    if (is_due && evict_round(node, most, policy, now_us)) return true;
-    return bytes_over(node, most) <= most / SLACK_PART && room_is_coming(node);
+    bool fits = fit_data(node, most, policy);
+    return (policy == ROOM_NOEVICTION || shortage_limit_resets(node, most)) && fits;
 }
 
 bool room_shrinks(const struct node *node) {
@@ -447,13 +513,25 @@ void room_shrink(struct node *node) {
 
 /* Where keys may be deleted, a volatile policy that finds none will find none in a moment either. */
 bool room_is_coming(const struct node *node) {
-    if (node->tier && (!atomic_load(&node->room.spill.short_us) || spill_is_coming(node))) return true;
+    if (shortage_resets_are_overdue(node)) return false;
+    if (node->tier && (!atomic_load(&node->room.spill.short_us) || spill_is_coming(node) || atomic_load(&node->room.spill.had_room))) return true;
     enum company company = gossip_company(node->gossip);
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     int64_t short_us = atomic_load_explicit(&node->room.short_us, memory_order_relaxed);
     if (policy == ROOM_NOEVICTION || !short_us || company != atomic_load(&node->room.company)) return policy != ROOM_NOEVICTION;
-    if (company == COMPANY_ALONE || (company != COMPANY_HEARD && company != COMPANY_UNKNOWN && policy <= ROOM_VOLATILE_TTL)) return false;
-    return node_now(node).mono_us - short_us < COMING_US;
+    if (company != COMPANY_HEARD && company != COMPANY_UNKNOWN && policy <= ROOM_VOLATILE_TTL) return false;
+    if (company == COMPANY_ALONE && !node->tier && !atomic_load(&node->room.pins.count) && !node_has_reclaims(node)) return false;
+    return node_now(node).mono_us - short_us < shortage_patience_us(node) + COMING_US;
+}
+
+/* A slow script may never end. A write beside it goes to a shard that the next round can evict from. */
+enum room_admits room_admits(const struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    bool takes_any = atomic_load(&node->room.policy) > ROOM_VOLATILE_TTL, is_smaller = company == COMPANY_HEARD || company == COMPANY_CUT_OFF;
+    if (room_evicts(node) && shortage_is_below_floor(node) && (is_smaller || (takes_any && company == COMPANY_LARGEST))) return ROOM_TAKES;
+    if (room_evicts(node) && takes_any && node_has_slow(node)) return ROOM_TAKES;
+    if (room_is_coming(node)) return ROOM_WAITS;
+    return shortage_resets_are_overdue(node) || bytes_over(node, atomic_load(&node->room.most)) ? ROOM_REFUSES : ROOM_TAKES;
 }
 
 #define WARN_US 60000000
@@ -478,7 +556,9 @@ void room_follow(struct node *node) {
     if (!most) return;
     room_make(node);
     uint64_t used = node_mem_about(node);
-    if (used <= most) budget_keep(node);
+    if (used <= most) budget_keep(node), shortage_limit_resets(node, most);
+    if (used <= most - most / 8) shortage_end(&room->shortage);
+    if (used <= most && atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) atomic_store(&room->spill.had_room, true);
     if (gossip_company(node->gossip) == COMPANY_HEARD) atomic_store_explicit(&room->heard_us, node_now(node).mono_us, memory_order_relaxed);
     if (used <= most && atomic_load_explicit(&room->short_us, memory_order_relaxed)) atomic_store(&room->short_us, 0);
     say_whether_it_fills(node, most);

@@ -7,10 +7,10 @@
  *
  *   no other members            it is deleted, as in Redis
  *   none has more room          it is deleted, for all nodes (lattice/cache/uses.h)
- *   one with more room is heard it stays until that one has it. If nothing can go, this node is too small, and refuses writes
+ *   one with more room is heard it stays until that one has it
  *   none of those is heard      it is deleted if it has a write that they lack
  *
- * Bookkeeping beyond its budget evicts nothing (budget.h).
+ * shortage.h says what happens if that is not enough, and budget.h how bookkeeping counts.
  *
  * Threads: any, with no shard locked. */
 #ifndef ANNEAL_NET_ROOM_H
@@ -24,6 +24,7 @@
 #include "core/lanes.h"
 #include "core/sorted.h"
 #include "lattice/shard.h"
+#include "net/shortage.h"
 #include "persist/replay.h"
 
 /* In the order of the choices of maxmemory-policy. */
@@ -43,11 +44,15 @@ struct room {
     atomic_uint company;      /* unless the node is in another company than then */
     _Atomic int64_t short_us; /* since when too little could go; 0: the last round has made room */
     _Atomic int64_t tried_us; /* when the last round was */
+    _Atomic uint64_t tried_bytes; /* the memory after the last long search. If it grows much, the next one does not wait */
+    struct shortage shortage;
     _Atomic int64_t heard_us; /* when a larger member was last heard */
     struct {
         _Atomic int64_t again_us;           /* as above */
         _Atomic int64_t short_us, tried_us; /* since when too little could be spilled, and when last */
+        _Atomic uint64_t tried_bytes;
         _Atomic int64_t coming_us;          /* until then, it is worth waiting for; 0: it is not */
+        atomic_bool had_room;               /* since spilling last failed. So the keys that fill the node now may well spill */
         atomic_bool is_refused;             /* the files were the reason. Else it may be their index that takes the memory */
     } spill;
     atomic_bool replays;      /* the disk log or the object store is being read, at the start */
@@ -72,8 +77,15 @@ void room_fini(struct room *room);
 void room_set(struct node *node, uint64_t most, enum room_policy policy);
 void room_end_replay(struct room *room);   /* the node has read its `dir` and the object store, and may mend what it has */
 bool room_evicts(const struct node *node); /* it has a limit, and a policy that may drop keys */
-/* Evicts until the data take no more than maxmemory. False: they still do, so clients cannot write what needs memory. */
+/* Evicts until the data take no more than maxmemory. False: they still do, and room_admits tells what becomes of a write. */
 bool room_make(struct node *node);
+enum room_admits { ROOM_TAKES, ROOM_WAITS, ROOM_REFUSES };
+enum room_admits room_admits(const struct node *node); /* shards may be locked */
+/* For shortage.c. Keys that were used `how.spares` times stay, unless that is 0. False: too few could go. */
+bool room_evict_to(struct node *node, uint64_t most, struct eviction how, uint64_t *keys);
+uint64_t room_bytes_over(const struct node *node, uint64_t most);
+#define ROOM_WARM_USES 4U
+#define ROOM_HOT_USES 15U /* the hottest keys have so many just after the counts were halved */
 /* Only spills. REFUSED: the files take nothing now. */
 enum room_spill { ROOM_SPILL_DONE, ROOM_SPILL_REFUSED, ROOM_SPILL_SHORT };
 enum room_spill room_spill(struct node *node);

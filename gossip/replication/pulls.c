@@ -30,7 +30,9 @@ void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us) {
     if (v->behind_since_us < g->replication->pulls.next_us) g->replication->pulls.next_us = v->behind_since_us;
 }
 
-static void count_pieces(struct gossip *g, struct pull *p, uint64_t bytes) { queues_count(g->config.queues, QUEUE_PIECES, &p->counted, bytes); }
+static void count_pieces(struct gossip *g, struct pull *p, uint64_t bytes) {
+    queues_count(g->config.queues, QUEUE_PIECES, &p->counted, bytes);
+}
 
 static void pull_end(struct gossip *g, struct shard_view *v) {
     count_pieces(g, &v->pull, 0);
@@ -167,7 +169,7 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         uint32_t s = (first + i) % g->config.shard_count;
         if (!wants_pull(g, m, s, patience_us)) continue;
         shard_view_look(g, s);
-        if (!is_source(g, m, s)) continue;
+        if (!is_source(g, m, s) || stable_delays_pull(g, s, m)) continue;
         if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
         if (!open && !g->own.joined && (room_of_self(g) != UINT64_MAX || gossip_spill_memory(g)))
             room_send(g, m, true); /* so that the answers fit */

@@ -170,6 +170,7 @@ struct replication {
         struct vclock first_seen; /* when this node learnt that the replica is another process of a member's node, in mono_us */
         bool needs_resets;        /* writes may turn up from a process that has missed resets, so all resets are remembered */
         _Atomic unsigned press;
+        int64_t pull_us;       /* see stable_delays_pull */
         int64_t many_until_us; /* resets press until then, since a shard has got many */
         _Atomic enum resets_wait wait;
         bool stores;             /* this node or a member streams to an object store */
@@ -301,6 +302,7 @@ node_listener pulls_forget_all;
 
 /* stable.c */
 void stable_tick(struct gossip *g);
+bool stable_delays_pull(struct gossip *g, uint32_t shard, const struct member *m);
 void stable_note_resets(struct gossip *g, const struct shard *shard); /* the shard is locked, and has changed */
 bool members_need_resets(struct gossip *g);                           /* finds out whether all resets must be remembered */
 bool applied_is_durable(const struct gossip *g); /* the writes that are applied here survive a restart, as far as they are meant to */

@@ -13,8 +13,12 @@
 #define PRESSED_MS 3  /* for each member, between two requests for digests */
 #define PROMPT_MS 200 /* besides two round trips */
 #define AT_ONCE_MS 15
-#define STORE_TIMES 10   /* the object store is waited for so many times as long as a member */
-#define RETURN_MS 30000  /* so long a node may catch up with a member that was away */
+#define STORE_TIMES 10  /* the object store is waited for so many times as long as a member */
+#define RETURN_MS 30000 /* so long a node may catch up with a member that was away */
+#define PULL_MS 100     /* between two pulls that only add resets */
+#define PULLS_PRESSED 4U
+#define OVER_BYTES (UINT64_C(2) << 20)
+#define WRITES_ON_THE_WAY 128U
 #define LAGGING_TIMES 10 /* a member that was waited for in vain is not waited for so many times as long */
 
 static bool is_stream_closed(struct gossip *g, struct replica_id id, bool close, bool for_good) {
@@ -190,9 +194,48 @@ static bool is_among_all(const struct gossip *g, const struct vclock *among) {
     return !g->replication->stable.others_need_resets;
 }
 
+/* NULL stands for all replicas. Resets are kept for a member that may yet bring its writes back (grace.h). */
+static const struct vclock *all_but_graced(const struct gossip *g) {
+    return grace_runs(g) && g->replication->grace.others.count ? &g->replication->grace.others : NULL;
+}
+
+static const struct vclock *among_or_all(const struct gossip *g, const struct vclock *among) {
+    return g->replication->stable.stores && is_among_all(g, among) ? all_but_graced(g) : among;
+}
+
+static bool may_confirm(const struct gossip *g, const struct member *m) {
+    return m->up && member_counts(m) && (!m->replication->digests.not_durable || g->replication->stable.stores);
+}
+
 static bool is_prompt(const struct gossip *g, const struct member *m) {
-    const struct member_digests *d = &m->replication->digests;
-    return m->up && member_counts(m) && (!d->not_durable || g->replication->stable.stores) && g->now.mono_us >= d->lags_until_us;
+    return may_confirm(g, m) && g->now.mono_us >= m->replication->digests.lags_until_us;
+}
+
+static bool will_confirm(const struct gossip *g, const struct member *m) { return may_confirm(g, m) && !member_is_away(g, m); }
+
+static bool lacks_heard_member(const struct gossip *g, const struct vclock *among) {
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (will_confirm(g, g->members[i]) && !vclock_get(among, g->members[i]->replica)) return true;
+    return false;
+}
+
+/* The shard is locked. `stable` is NULL while some member cannot confirm. */
+static void forget_late(struct gossip *g, uint32_t s, const struct vclock *stable) {
+    struct shard *shard = g->config.shards[s];
+    const struct vclock *awaited = shard_late_resets_await(shard);
+    struct vclock among = {0};
+    if (!awaited) return;
+    if (stable && vclock_covers(stable, awaited)) {
+        shard_forget_late(shard, all_but_graced(g));
+        return;
+    }
+    vclock_raise(&among, g->config.self_index, 1);
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        struct member *m = g->members[i];
+        if (will_confirm(g, m) && has_confirmed(g, m, s, awaited)) vclock_raise(&among, m->replica, 1);
+    }
+    if (!lacks_heard_member(g, &among)) shard_forget_late(shard, among_or_all(g, &among));
+    vclock_fini(&among);
 }
 
 /* The shard is locked. A peer that gets a reset as a delta needs its floors, so own resets are remembered until they are sent. */
@@ -217,8 +260,26 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
     vclock_raise(&among, g->config.self_index, 1);
     if (awaited && !store_lets_forget(g, s, awaited, g->now.mono_us - v->resets_us >= STORE_TIMES * patience_us)) waits = true;
     if (!waits) v->resets_us = 0;
-    if (awaited && !waits) shard_forget_among(shard, g->replication->stable.stores && is_among_all(g, &among) ? NULL : &among);
+    if (awaited && !waits && lacks_heard_member(g, &among))
+        shard_forget_prompt(shard, &among);
+    else if (awaited && !waits)
+        shard_forget_among(shard, among_or_all(g, &among));
     vclock_fini(&among);
+}
+
+/* After a partition, a full node deletes a counter for each one that it pulls. The resets stay until the member has pulled that shard too.
+ * So a node that is beyond its limit does not run ahead of the member. Both may be beyond theirs, so neither stops altogether. */
+bool stable_delays_pull(struct gossip *g, uint32_t shard, const struct member *m) {
+    uint64_t most = gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g);
+    uint64_t used = g->config.memory ? atomic_load_explicit(&g->config.memory->bytes, memory_order_relaxed) : 0;
+    if (!(atomic_load(&g->replication->stable.press) & PRESS_AT_ONCE) || used <= most || used - most <= most / 32 + OVER_BYTES)
+        return false;
+    if (g->replication->pulls.running >= PULLS_PRESSED) return true;
+    uint64_t own = vclock_get(&g->replication->shards[shard].applied, g->config.self_index);
+    if (vclock_get(&m->replication->digests.latest[shard], g->config.self_index) + WRITES_ON_THE_WAY >= own) return false;
+    if (g->now.mono_us < g->replication->stable.pull_us) return true;
+    g->replication->stable.pull_us = g->now.mono_us + PULL_MS * MS;
+    return false;
 }
 
 /* A member with more room may have the only copies of values, and would lose them when it starts over. */
@@ -253,6 +314,7 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
             g->replication->shards[s].resets_us = 0;
         else if (early)
             forget_early(g, s, press);
+        if (early) forget_late(g, s, all_there ? &stable : NULL);
         shard_unlock(g->config.shards[s]);
     }
     vclock_fini(&stable);

@@ -8,6 +8,7 @@
 #include <assert.h>
 
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/oldest.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/cache/writes.h"
 
@@ -41,6 +42,7 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
 /* A summary of the elements of one key, which decides whether it can be evicted. */
 struct look {
     bool sent_is_enough; /* see `heard` in struct eviction */
+    bool trusts_writers; /* see `trust` there */
     bool own_only;       /* likewise */
     const struct vclock *stored; /* likewise */
     uint32_t unshared_bytes;     /* likewise */
@@ -57,8 +59,13 @@ struct look {
     uint64_t sum, sum_beside; /* if it spills: of the hashes of all ghosts, and of those in `beside` */
 };
 
+static bool is_of_other_node(const struct shard *shard, struct dot dot) {
+    return replicas_id(shard->config.replicas, dot_replica(dot)).node != replicas_id(shard->config.replicas, self_of(shard)).node;
+}
+
 /* An own write must also have reached the disk log and the object store's queue, unless that is full. */
 static bool is_elsewhere(const struct shard *shard, const struct look *l, struct dot dot) {
+    if (l->trusts_writers && is_of_other_node(shard, dot)) return true;
     uint64_t counter = dot_counter(dot);
     bool own = dot_replica(dot) == self_of(shard);
     bool unsent = own && (counter > feed_read_by_all(shard) || (l->sent_is_enough && counter > feed_sent(shard)));
@@ -147,15 +154,17 @@ static bool goes_in_slices(const struct shard *shard, const struct key *key) {
     return shard->tallies && tally_next(key, NULL) && key_live_elements(key) > shard_large(shard);
 }
 
-/* look_at_element for all elements, by their tallies. The expiry and the notes stay until the key is no longer large. */
+/* look_at_element for all elements, by their tallies. The expiry and the notes stay until the key is no longer large. Tallies have no
+ * lengths, so the mean one is compared with `unshared_bytes`. */
 static void look_at_large(const struct shard *shard, const struct key *key, struct look *l) {
     uint64_t elements = key_live_elements(key), counting = 0;
+    bool is_long = !l->unshared_bytes || key_mem_bytes(key, SAMPLES) / elements >= l->unshared_bytes;
     for (const struct tally *tally = tally_next(key, NULL); tally; tally = tally_next(key, tally)) {
         counting += tally->counting;
         for (const struct writer *w = tally->writers; w < tally->writers + tally->writer_count; w++) {
             bool here_only = w->writes && !is_elsewhere(shard, l, dot_make(w->replica, w->newest));
             l->unconfirmed = l->unconfirmed || here_only;
-            l->unshared = l->unshared || (here_only && counts_for(shard, l, w->replica));
+            l->unshared = l->unshared || (here_only && is_long && counts_for(shard, l, w->replica));
             l->unfit = l->unfit || (w->writes && !ghost_takes_dot(dot_make(w->replica, w->newest)));
         }
     }
@@ -164,9 +173,15 @@ static void look_at_large(const struct shard *shard, const struct key *key, stru
     l->takes = elements * GHOST_OTHER_BYTES;
 }
 
-static void take_one(struct shard *shard, struct handle *handle, void *taken) {
+struct slice {
+    enum evict_trust trust;
+    size_t taken;
+};
+
+static void take_one(struct shard *shard, struct handle *handle, void *arg) {
+    struct slice *slice = arg;
     const struct element *e = handle->element;
-    struct look l = {0};
+    struct look l = {.sent_is_enough = slice->trust == TRUST_SENT, .trusts_writers = slice->trust == TRUST_WRITERS};
     if (is_beside(handle)) return;
     look_at_element(shard, handle, &l);
     if (!l.count || l.unconfirmed || l.unfit) return;
@@ -178,27 +193,27 @@ static void take_one(struct shard *shard, struct handle *handle, void *taken) {
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, dot_is_any, NULL);
     handle_end_change(shard, handle);
-    ++*(size_t *)taken;
+    slice->taken++;
 }
 
-static bool take_slice(struct shard *shard, struct key *key, uint64_t hash) {
-    size_t taken = 0;
+static bool take_slice(struct shard *shard, struct key *key, uint64_t hash, enum evict_trust trust) {
+    struct slice slice = {trust, 0};
     if (cache_of(shard)->watched) watched_hush(shard, true);
-    key_each_some(shard, key, hash, shard_slice(shard), take_one, &taken);
+    key_each_some(shard, key, hash, shard_slice(shard), take_one, &slice);
     if (cache_of(shard)->watched) watched_hush(shard, false);
     shard->paths.slices++;
-    return taken;
+    return slice.taken;
 }
 
 bool evict_slice(struct shard *shard, uint64_t hash) {
     struct key *key = shard_key_by_hash(shard, hash);
     if (!key || !key_is_partial(shard, hash) || !goes_in_slices(shard, key) || key_verdict(key) || watched_has(shard, hash)) return false;
-    return take_slice(shard, key, hash);
+    return take_slice(shard, key, hash, TRUST_NONE);
 }
 
 /* False if nothing has gone. A thick key is hidden by an expiry first, so that no node shows a part of it. */
-static bool begin_slices(struct shard *shard, struct key *key, uint64_t hash, bool to_ghosts, int64_t now_ms) {
-    if (to_ghosts && !take_slice(shard, key, hash)) return false;
+static bool begin_slices(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, bool to_ghosts, int64_t now_ms) {
+    if (to_ghosts && !take_slice(shard, key, hash, how->trust)) return false;
     if (!to_ghosts && key_expiry(key) > now_ms) {
         struct buf name = {0};
         buf_put_bytes(&name, key_name(key));
@@ -226,13 +241,14 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
     bool deletes = how->how == EVICT_KEYS || how->how == EVICT_SHARED;
     bool worth = how->how != EVICT_KEYS && may_have_ghosts(shard, key) &&
                  (how->all_sizes || (deletes ? key_is_large(key) : key_ghost_bytes(key) < key_mem_bytes(key, 2)));
-    if (!worth && how->how != EVICT_UNSHARED) return deletes && key_live(key) ? FATE_DELETED : FATE_STAYS;
+    if (!worth && how->how != EVICT_UNSHARED && !(deletes && how->keeps_counters)) return deletes && key_live(key) ? FATE_DELETED : FATE_STAYS;
     if (!how->stored && goes_in_slices(shard, key)) look_at_large(shard, key, l);
     else if (now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS) return FATE_STAYS;
     else key_each(shard, key, look_at_element, l);
     if (how->replays && l->has_patchable) return FATE_STAYS;
     if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
-    if (key_live(key) && (deletes || (how->how == EVICT_UNSHARED && l->unshared && !(how->keeps_counters && (l->counts || l->counts_some))))) return FATE_DELETED;
+    bool is_kept = how->keeps_counters && (l->counts || l->counts_some);
+    if (key_live(key) && !is_kept && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;
     if (l->elements > MANY_ELEMENTS) cache_of(shard)->large_ms = now_ms + 1 + (int64_t)(l->elements / ELEMENTS_A_MS);
     return FATE_STAYS;
 }
@@ -302,7 +318,8 @@ size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64
 
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
-    struct look look = {.sent_is_enough = how->how == EVICT_SHARED && how->heard, .own_only = how->own_only, .stored = how->stored,
+    struct look look = {.sent_is_enough = (how->how == EVICT_SHARED && how->heard) || how->trust == TRUST_SENT,
+                        .trusts_writers = how->trust == TRUST_WRITERS, .own_only = how->own_only, .stored = how->stored,
                         .unshared_bytes = how->unshared_bytes};
     if (eviction_spares(shard, how, hash) || shard_is_filling(shard, hash, now_ms)) return false;
     if (how->how == EVICT_SPILL) return spill(shard, how, key, hash, now_ms);
@@ -310,7 +327,7 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     enum fate fate = fate_of(shard, how, key, &look, now_ms);
     if (fate == FATE_STAYS) return false;
     heat_evicted(&cache_of(shard)->heat, hash);
-    if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, key, hash, fate == FATE_GHOSTS, now_ms);
+    if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
     else key_clear_all(shard, key, hash, now_ms);
     return true;
@@ -487,13 +504,34 @@ static bool delete_ghosts(struct shard *shard, const struct eviction *how, struc
     return true;
 }
 
+/* Takes evicted keys and those in memory in proportion. Keys that clients use here stay, as `spares` says. */
+static bool delete_oldest(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
+    struct candidate found[SAMPLES_MOST];
+    struct oldest oldest = {0};
+    uint64_t hashes[SAMPLES], ghosts = ghosts_count(&shard->ghosts), wanted = 1 + SAMPLES * ghosts / (ghosts + shard_key_total(shard) + 1);
+    size_t count = shard_lacked_keys(shard, rng_next(rng), hashes, wanted);
+    if (count < wanted) count += shard_lacked_keys(shard, 0, hashes + count, wanted - count);
+    for (size_t i = 0; i < count; i++)
+        if (!shard_key_by_hash(shard, hashes[i]) && may_delete_ghosts(shard, how, hashes[i], &(int64_t){0})) oldest_offer(&oldest, shard, NULL, hashes[i]);
+    for (size_t left = choose(shard, how, rng, &(size_t){ANYWHERE}, found); left-- && count <= SAMPLES;) {
+        struct key *key = take_worst(how, &found[left], &(size_t){1});
+        if (!key || !key_live(key) || eviction_spares(shard, how, key_hash(shard, key))) continue;
+        oldest_offer(&oldest, shard, key, key_hash(shard, key));
+        count++;
+    }
+    if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS}, oldest.key, now_ms);
+    if (oldest.is_found) key_clear_all(shard, NULL, oldest.hash, now_ms);
+    return oldest.is_found;
+}
+
 #define TOGETHER 8u
 #define FETCHED_MOST 512u /* bytes of a key; the processor fetches the rest by itself */
 
 /* The memory that eviction can lessen. A deleted counter leaves a reset, which goes by itself. */
 static uint64_t data_bytes(const struct shard *shard) {
     uint64_t all = shard->account.held + shard->aside.held + dead_listed_bytes(shard);
-    return all > dead_bytes(shard) ? all - dead_bytes(shard) : 0;
+    uint64_t going = dead_bytes(shard) - replication_of(shard)->dead_stuck.bytes;
+    return all > going ? all - going : 0;
 }
 
 /* Chooses several keys first, so that their cache misses overlap, and evicts them while the data take more than `aim`. Returns how many went. */
@@ -547,6 +585,7 @@ size_t shard_evict(struct shard *shard, const struct eviction *how, struct rng *
         evicted += make_go(shard, how, key, now_ms);
     for (size_t some = 1; some && evicted < KEYS_MOST && data_bytes(shard) > aim && !shard->reclaims; evicted += some) {
         if (how->how == EVICT_GHOSTS) some = delete_ghosts(shard, how, rng, now_ms);
+        else if (how->how == EVICT_OLDEST) some = evicted * GHOST_STRING_BYTES < before - aim && delete_oldest(shard, how, rng, now_ms);
         else if (!(some = evict_colder(shard, how, rng, aim, now_ms))) some = evict_any(shard, how, rng, now_ms);
     }
     if (how->how == EVICT_GHOSTS || data_bytes(shard) >= before || !(cache_of(shard)->uses.sharing.tells || cache_of(shard)->uses.sharing.hears)) return evicted;

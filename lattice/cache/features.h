@@ -49,6 +49,13 @@ enum evict_how {
     EVICT_KEYS,     /* any keys. They are deleted, for all nodes */
     EVICT_GHOSTS,   /* keys whose values are evicted already, in the same way */
     EVICT_SPILL,    /* values go to the shard's port (spill.h) */
+    EVICT_OLDEST,   /* keys that were written longest ago, of those whose ghosts or counters fill the node. They are deleted (oldest.h) */
+};
+/* Values that may become ghosts although no larger node has confirmed them. */
+enum evict_trust {
+    TRUST_NONE,
+    TRUST_WRITERS, /* those that other nodes wrote */
+    TRUST_SENT,    /* also own ones that were sent */
 };
 /* Why keys could not be spilled. */
 struct spill_news {
@@ -59,11 +66,12 @@ struct spill_news {
 struct eviction {
     enum evict_by by;
     enum evict_how how;
+    enum evict_trust trust;
     bool expiring;           /* only keys that expire */
     bool all_sizes;          /* also keys that take less memory than their ghosts, for tests */
     unsigned spares;         /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
     bool own_only;           /* for EVICT_UNSHARED: only writes of this node count */
-    bool keeps_counters;     /* for EVICT_UNSHARED: keys with increments stay */
+    bool keeps_counters;     /* keys with increments are not deleted */
     uint32_t unshared_bytes; /* for EVICT_UNSHARED: a shorter write is no reason to delete its key */
     bool heard;              /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
     bool replays;            /* a log or the object store is being read, so nothing may be written */

@@ -24,6 +24,11 @@ bool shard_has_many_resets(const struct shard *shard); /* to forget more of them
 /* For a shard whose resets take too much memory: only the replicas that have 1 in `among` have applied these writes. The shard forgets
  * the reset increments of these replicas. */
 void shard_forget_among(struct shard *shard, const struct vclock *among);
+/* As shard_forget_among, but more replicas will confirm soon. The resets that are left are **late**. */
+void shard_forget_prompt(struct shard *shard, const struct vclock *among);
+/* shard_resets_await and shard_forget_among for late resets. `among` is NULL if the awaited writes are stable. */
+const struct vclock *shard_late_resets_await(const struct shard *shard);
+void shard_forget_late(struct shard *shard, const struct vclock *among);
 
 /* Takes a step that the history has (values/past.h, fold.c). It reads every key. */
 void shard_take_step(struct shard *shard, struct dot step);

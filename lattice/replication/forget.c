@@ -5,7 +5,12 @@
  * the 5. The entry is forgotten when all members have applied what `b` had applied when the entry died.
  *
  * Only `a` can add to its entry. So a shard that is short of memory waits for `a` alone (shard_forget_among). A member that was not waited
- * for drops the entry when it pulls, since the answer has none (answer_read.c). Entries of replicas that are not heard are **stuck**. */
+ * for drops the entry when it pulls, since the answer has none (answer_read.c). Entries of replicas that are not heard are **stuck**.
+ *
+ *   recent -> waiting -> late, recent -> late, waiting -> stuck
+ *
+ * The first two lists take turns at the pace of the prompt members. A member that is far or busy never confirms in time for that. So its
+ * entries go through two more lists, at the pace of the slowest member that is heard. */
 #include <stdlib.h>
 
 #include "lattice/replication/state.h"
@@ -67,7 +72,30 @@ struct forgetting {
     const struct vclock *applied;
     const struct vclock *among; /* NULL: all replicas */
     struct element_names awaiting; /* elements whose floors wait for their increments */
+    bool is_late;                  /* only `late_waiting_at` is confirmed */
+    bool expects_more;             /* entries that stay become late, not stuck */
 };
+
+#define NAMED_LEAST 64u
+#define NAMED_PART 32u
+
+static uint64_t elements_about(const struct shard *shard) { return shard_key_total(shard) + shard->elements; }
+
+/* With its name in a list, a deleted counter takes more memory than a live one, and a full node could have nothing else. So many stuck
+ * entries are not listed, but found by reading the shard. */
+static void add_stuck(struct shard *shard, struct element_name name, uint64_t bytes) {
+    struct shard_replication *r = replication_of(shard);
+    if (r->stuck_unnamed) {
+        r->stuck_unnamed++;
+        r->dead_stuck.bytes += bytes - LISTED_BYTES;
+        return;
+    }
+    add_name(&r->dead_stuck, name, bytes);
+    if (r->dead_stuck.count <= NAMED_LEAST + elements_about(shard) / NAMED_PART) return;
+    mem_free(r->dead_stuck.names);
+    r->dead_stuck = (struct element_names){.bytes = r->dead_stuck.bytes - r->dead_stuck.count * LISTED_BYTES};
+    r->stuck_unnamed = 1;
+}
 
 static bool may_forget(const struct increment *i, const void *arg) {
     const struct forgetting *f = arg;
@@ -85,8 +113,15 @@ static void forget_resets(struct shard *shard, const struct element_name *name, 
     shard->paths.resets_forgotten += !awaits;
     shard->paths.resets_early += f->among != NULL;
     if (awaits) add_name(&f->awaiting, *name, dead_weight(&handle));
-    else if (element_has_dead(handle.element)) add_name(&replication_of(shard)->dead_stuck, *name, dead_weight(&handle));
+    else if (element_has_dead(handle.element) && f->expects_more) add_name(&replication_of(shard)->late_recent, *name, dead_weight(&handle));
+    else if (element_has_dead(handle.element)) add_stuck(shard, *name, dead_weight(&handle));
     handle_settle(shard, &handle, was_live);
+}
+
+/* True if the element may have a reset that is newer than what was confirmed. */
+static bool has_died_again(const struct shard *shard, const struct element_name *name, const struct forgetting *f) {
+    const struct shard_replication *r = replication_of(shard);
+    return has_name(&r->dead_recent, name) || (f->is_late && (has_name(&r->dead_waiting, name) || has_name(&r->late_recent, name)));
 }
 
 /* Empties the list. */
@@ -94,8 +129,37 @@ static void forget_listed(struct shard *shard, struct element_names *list, struc
     struct element_names over = *list;
     *list = (struct element_names){0};
     for (size_t i = over.count; i--;) /* backwards, since they are sorted: see core/table.h */
-        if (!has_name(&replication_of(shard)->dead_recent, &over.names[i])) forget_resets(shard, &over.names[i], f);
+        if (!has_died_again(shard, &over.names[i], f)) forget_resets(shard, &over.names[i], f);
     mem_free(over.names);
+}
+
+static void list_if_dead(struct shard *shard, struct handle *handle, void *list) {
+    (void)shard;
+    if (element_has_dead(handle->element)) add_name(list, (struct element_name){handle->key_hash, handle->field_hash}, 0);
+}
+
+/* Without names, a counter that changes again is added twice. So the entries are also counted anew from time to time. */
+static void forget_stuck(struct shard *shard, struct forgetting *f) {
+    struct shard_replication *r = replication_of(shard);
+    bool is_due = !f->among || !vclock_covers(&r->stuck_among, f->among) || r->stuck_unnamed > NAMED_LEAST + elements_about(shard) / 2;
+    vclock_fini(&r->stuck_among);
+    if (f->among) vclock_copy(&r->stuck_among, f->among);
+    if (!is_due) return;
+    struct key *key;
+    for (struct keys_at at = {0}; r->stuck_unnamed && (key = keys_next(shard, &at));)
+        if (key_may_count(key)) key_each(shard, key, list_if_dead, &r->dead_stuck);
+    r->stuck_unnamed = 0;
+    sort_names(&r->dead_stuck);
+    forget_listed(shard, &r->dead_stuck, f);
+    r->stuck_unnamed = r->stuck_unnamed != 0;
+}
+
+static void forget_oldest(struct shard *shard, struct forgetting *f) {
+    struct shard_replication *r = replication_of(shard);
+    forget_stuck(shard, f);
+    forget_listed(shard, &r->late_waiting, f);
+    vclock_fini(&r->late_waiting_at);
+    vclock_copy(&r->late_waiting_at, &r->dead_waiting_at);
 }
 
 /* True if a reader of the feed still needs a delta of these resets. A delta can only have resets that are remembered. If
@@ -107,19 +171,20 @@ static bool is_reset_unwritten(const struct shard *shard) {
 
 /* Forgets increments that died before `dead_waiting_at`, and have not changed since. All members have applied that. So no
  * member can send them again: each has applied the reset, and everything that it did before is applied here. */
-static void forget_dead(struct shard *shard, const struct vclock *among) {
+static void forget_dead(struct shard *shard, const struct vclock *among, bool expects_more) {
     struct shard_replication *r = replication_of(shard);
     if (is_reset_unwritten(shard)) return;
-    struct forgetting f = {.applied = &shard->context.applied, .among = among};
+    struct forgetting f = {.applied = &shard->context.applied, .among = among, .expects_more = expects_more};
     sort_names(&r->dead_recent);
-    if (!among || !vclock_covers(&r->stuck_among, among)) forget_listed(shard, &r->dead_stuck, &f);
+    if (!expects_more) {
+        forget_oldest(shard, &f);
+        forget_listed(shard, &r->late_recent, &f);
+    }
     forget_listed(shard, &r->dead_waiting, &f);
     r->dead_waiting = r->dead_recent;
     r->dead_recent = f.awaiting;
     vclock_fini(&r->dead_waiting_at);
     vclock_copy(&r->dead_waiting_at, &shard->context.applied);
-    vclock_fini(&r->stuck_among);
-    if (among) vclock_copy(&r->stuck_among, among);
     shard->told_quick = UINT64_MAX / 2; /* the shares have changed */
 }
 
@@ -131,14 +196,41 @@ bool shard_has_many_resets(const struct shard *shard) { return replication_of(sh
 
 void shard_forget_among(struct shard *shard, const struct vclock *among) {
     shard_assert_held(shard);
-    forget_dead(shard, among);
+    forget_dead(shard, among, false);
+}
+
+void shard_forget_prompt(struct shard *shard, const struct vclock *among) {
+    shard_assert_held(shard);
+    forget_dead(shard, among, true);
+}
+
+const struct vclock *shard_late_resets_await(const struct shard *shard) {
+    const struct shard_replication *r = replication_of(shard);
+    return r->late_recent.bytes || r->late_waiting.bytes || r->dead_stuck.bytes ? &r->late_waiting_at : NULL;
+}
+
+void shard_forget_late(struct shard *shard, const struct vclock *among) {
+    shard_assert_held(shard);
+    struct shard_replication *r = replication_of(shard);
+    struct forgetting f = {.applied = &shard->context.applied, .among = among, .is_late = true};
+    sort_names(&r->dead_recent);
+    sort_names(&r->late_recent);
+    forget_oldest(shard, &f);
+    r->late_waiting = r->late_recent;
+    r->late_recent = (struct element_names){0};
+    for (size_t i = 0; i < f.awaiting.count; i++) add_name(&r->dead_recent, f.awaiting.names[i], f.awaiting.bytes / f.awaiting.count);
+    mem_free(f.awaiting.names);
+    shard->told_quick = UINT64_MAX / 2;
 }
 
 void forget_fini(struct shard *shard) {
     struct shard_replication *r = replication_of(shard);
     mem_free(r->dead_recent.names);
     mem_free(r->dead_waiting.names);
+    mem_free(r->late_recent.names);
+    mem_free(r->late_waiting.names);
     mem_free(r->dead_stuck.names);
+    vclock_fini(&r->late_waiting_at);
     vclock_fini(&r->dead_waiting_at);
     vclock_fini(&r->stuck_among);
 }
@@ -147,7 +239,7 @@ bool forget_stable(struct shard *shard, const struct vclock *stable, const struc
     uint64_t upto = feed_read_by_all(shard);
     struct dot dot;
     bool confirmed = vclock_covers(stable, &replication_of(shard)->dead_waiting_at);
-    if (confirmed) forget_dead(shard, among);
+    if (confirmed) forget_dead(shard, among, false);
     if (image_is_under_way(shard)) return confirmed;
     if (upto >= shard_own(shard) && vclock_covers(stable, &shard->context.applied) && records_drop_all(&replication_of(shard)->log))
         vclock_join(&replication_of(shard)->forgotten, &shard->context.applied);

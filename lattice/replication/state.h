@@ -72,11 +72,13 @@ struct shard_replication {
     struct records log;      /* shard_reset clears this and all that follows */
     struct vclock forgotten; /* for each replica, up to which counter records may be missing in the log */
     /* Elements with dead increments, which are forgotten once all members have applied their resets. `dead_waiting`: they
-     * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. `dead_stuck`: they
-     * died earlier, and wait for a replica that was not among `stuck_among` (shard_forget_among). */
-    struct element_names dead_recent, dead_waiting, dead_stuck;
-    struct vclock dead_waiting_at, stuck_among;
-    uint64_t unlisted; /* the last own write whose record lacks the dots that it removed. No delta can have it */
+     * were dead when this shard had applied `dead_waiting_at`. `dead_recent`: they may have died later. The others died earlier, and were
+     * left over by forgetting early (forget.c). `late_waiting` and `dead_stuck` were dead at `late_waiting_at`, and `late_recent` perhaps not.
+     * `dead_stuck` waits for a replica that was not among `stuck_among`. */
+    struct element_names dead_recent, dead_waiting, late_recent, late_waiting, dead_stuck;
+    struct vclock dead_waiting_at, late_waiting_at, stuck_among;
+    uint64_t stuck_unnamed; /* if not 0, `dead_stuck` has no names, and about so many were added since it was last counted */
+    uint64_t unlisted;      /* the last own write whose record lacks the dots that it removed. No delta can have it */
     struct {
         uint64_t after, upto;
     } expiring; /* the last run of own writes that no client has asked for */
@@ -141,11 +143,13 @@ enum status shard_judge_steps(const struct shard *shard, const struct wire_reade
 void forget_later(struct shard *shard, const struct handle *handle); /* the element has dead increments */
 void forget_fini(struct shard *shard);
 static inline uint64_t dead_bytes(const struct shard *shard) {
-    return replication_of(shard)->dead_recent.bytes + replication_of(shard)->dead_waiting.bytes + replication_of(shard)->dead_stuck.bytes;
+    const struct shard_replication *r = replication_of(shard);
+    return r->dead_recent.bytes + r->dead_waiting.bytes + r->late_recent.bytes + r->late_waiting.bytes + r->dead_stuck.bytes;
 }
 static inline uint64_t dead_listed_bytes(const struct shard *shard) {
     const struct shard_replication *r = replication_of(shard);
-    return (r->dead_recent.cap + r->dead_waiting.cap + r->dead_stuck.cap) * sizeof(struct element_name);
+    size_t names = r->dead_recent.cap + r->dead_waiting.cap + r->late_recent.cap + r->late_waiting.cap + r->dead_stuck.cap;
+    return names * sizeof(struct element_name);
 }
 bool forget_stable(struct shard *shard, const struct vclock *stable, const struct vclock *among); /* see shard_stable_among */
 

@@ -6,11 +6,12 @@
  *   hot:0 ...                one of each kind, which only the clients of node 0 read, all the time. They stay, if the policy goes by use and
  *                            nothing goes wrong.
  *
- * Where all nodes have a limit, a client that tries again for some seconds gets its write through. */
+ * A node that has keys which it may evict never answers OOM. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "sim/connection/connection.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/run.h"
 
@@ -18,8 +19,6 @@
 #define PAGE_BYTES 600U
 #define LASTING_EVERY 64U
 #define LIFE_S "10000000" /* beyond any wrong clock */
-#define REFUSED_US_MAX 10000000
-#define REFUSED_TIMES_MAX 10U
 
 enum shape { PAGE, CART, HITS, SHAPES };
 
@@ -65,7 +64,8 @@ static void judge_hits(struct run *r, uint32_t index, const struct cached *c, lo
         most += m->cause == CAUSE_COMMAND && m->increments;
         least += m->cause == CAUSE_COMMAND && m->increments && m->number > removed && journal_is_applied(m, world_node(r->world, index));
     }
-    if (has_expiry(r, c) && !journal_has_all(world_node(r->world, index), key_of(r, index, c->key))) least = 0; /* they wait for their expiry */
+    if (has_expiry(r, c) && !journal_has_all(world_node(r->world, index), key_of(r, index, c->key)))
+        least = 0; /* they wait for their expiry */
     if (shown < 1 || shown < least || shown > most)
         run_fail(r, index, "%s of database %u is %lld, and not %lld to %lld", c->key, c->database, shown, least, most);
 }
@@ -97,19 +97,13 @@ static int exists(struct run *r, uint32_t index, const struct cached *c) {
     return reply.data[0] == ':' ? reply.data[1] == '1' : -1;
 }
 
+/* As in Redis, keys without an expiry may fill a node with a volatile policy. A node that has not joined answers LOADING in a server. */
 static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
-    struct refusals *f = &r->full.refusals[index];
     const struct node *node = world_node(r->world, index);
-    int64_t now_us = world_now_us(r->world);
-    if (swarm_is_volatile(&r->swarm)) return; /* keys without an expiry may fill the node, as in Redis */
-    if (!node || reply.data[0] != '-' || reply.data[1] != 'O' || excuse(EXCUSE_OOM_BESIDE_LARGE_NODE, r->swarm.rooms)) {
-        if (reply.data[0] != '-') *f = (struct refusals){0};
-        return;
-    }
-    if (f->incarnation != self_of(node).incarnation || !gossip_has_joined(node->gossip)) /* until then, the server answers LOADING */
-        *f = (struct refusals){.incarnation = self_of(node).incarnation, .since_us = now_us};
-    if (!excuse(EXCUSE_OOM_BRIEF, ++f->times <= REFUSED_TIMES_MAX || now_us - f->since_us <= REFUSED_US_MAX))
-        run_fail(r, index, "has answered OOM to %u writes in a row, for %lld s", f->times, (long long)(now_us - f->since_us) / 1000000);
+    uint64_t keys = 0;
+    if (!node || !reply_begins(reply, "-OOM command") || node->room.policy <= ROOM_VOLATILE_TTL || !gossip_has_joined(node->gossip)) return;
+    for (unsigned database = 0; database < DATABASES_MAX; database++) keys += node_database_counts(node, database).keys;
+    if (keys) run_fail(r, index, "answers OOM, and has %llu keys that it may evict", (unsigned long long)keys);
 }
 
 /* A write under an expiry is hidden until that expiry has arrived. */
@@ -126,17 +120,21 @@ static void judge_kept(struct run *r, uint32_t index, const struct cached *c) {
 /* Counters get no ghosts, so they are never deleted because their value is lost. */
 static void judge_policy(struct run *r, uint32_t index, const struct cached *c) {
     if (!swarm_is_volatile(&r->swarm) || has_expiry(r, c) || c->shape != HITS || !world_node(r->world, index)) return;
-    if (key_evicted(r, index, c->key)) run_fail(r, index, "%s of database %u has no expiry, and a volatile policy has evicted it", c->key, c->database);
+    if (key_evicted(r, index, c->key))
+        run_fail(r, index, "%s of database %u has no expiry, and a volatile policy has evicted it", c->key, c->database);
 }
 
 static bool is_calm(const struct swarm *s) {
     return !(s->cuts || s->crashes || s->crashes_all || s->stops || s->slows || s->leaves || s->forgets || s->ooms || s->loss ||
-             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big || s->terms || s->dead) &&
+             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big || s->terms ||
+             s->dead) &&
            s->latency_us < s->pause_us;
 }
 
 static void use_hot(struct run *r) {
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) client_expires(r, i); /* the server's tick */
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        if (world_node(r->world, i)) client_expires(r, i); /* the server's tick */
+    if (!world_node(r->world, 0)) return;                  /* it still reads the store */
     for (unsigned i = 0; i < SHAPES && !r->failed; i++) {
         struct cached c = {.shape = (enum shape)i, .number = i, .database = i % 2 ? OTHER_DATABASE : 0};
         describe(&c, "hot");

@@ -220,11 +220,6 @@ struct traveller {
 /* Clients of a full cache; see full.c. */
 #define FULL_KEYS 400u
 struct full {
-    struct refusals {
-        uint64_t incarnation;
-        int64_t since_us;
-        unsigned times;
-    } refusals[WORLD_NODES_MAX];
     unsigned fresh_names;
     bool has_hot[3];
 };

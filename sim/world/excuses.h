@@ -28,8 +28,6 @@
     X(BUDGET_NOT_DRAWN)                                                                                                                    \
     X(FULL_PARTIAL_KEY)                                                                                                                    \
     X(PAGE_UNJUDGED)                                                                                                                       \
-    X(OOM_BRIEF)                                                                                                                           \
-    X(OOM_BESIDE_LARGE_NODE)                                                                                                               \
     X(HOT_KEYS_SSD_OR_STORE)                                                                                                               \
     X(HOT_KEYS_WITH_FAULTS)                                                                                                                \
     X(CLOCK_TOLERANCE)                                                                                                                     \

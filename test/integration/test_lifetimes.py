@@ -219,7 +219,7 @@ def test_memory_comes_back_when_all_are_heard():
 
 
 def test_held_keys_keep_a_budget_while_a_member_is_down():
-    with nodes(3, "--maxmemory", "16mb") as cluster:
+    with nodes(3, "--maxmemory", "16mb", "--maxmemory-policy", "volatile-lru") as cluster:
         a, b, _ = cluster.clients
         cluster.nodes[2].kill()
         fill(a, 15000, px=300)
@@ -232,7 +232,7 @@ def test_held_keys_keep_a_budget_while_a_member_is_down():
 
 
 def test_a_node_that_is_cut_off_drops_nothing_until_it_is_full():
-    with nodes(3, "--maxmemory", "8mb") as cluster:
+    with nodes(3, "--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru") as cluster:
         a, b, c = cluster.clients
         with cut_off(cluster, 2):
             fill(c, 10000, px=300)
@@ -242,7 +242,7 @@ def test_a_node_that_is_cut_off_drops_nothing_until_it_is_full():
             assert stat(c, "expired_keys_held_bytes") > stat(c, "expired_keys_budget_bytes")
             assert held(c) == 10000 and stat(c, "expired_keys_early") == 0 and WARNING not in cluster.nodes[2].output()
             c.config_set("maxmemory", stat(c, "used_memory"))
-            fill(c, 4000, "new:%d")  # noeviction would refuse these
+            fill(c, 4000, "new:%d")
             assert c.dbsize() == 4000 and stat(c, "expired_keys_early") > 0 and stat(c, "evicted_keys") == 0
             until(lambda: WARNING in cluster.nodes[2].output())
 

@@ -142,6 +142,14 @@ static void an_expired_thick_key_goes_in_slices_unless_it_is_begun_anew(void **s
     }
 }
 
+static void a_large_collection_is_not_deleted_for_short_writes_that_have_not_crossed(void **state) {
+    (void)state;
+    fill(A, "h", 0, MANY);
+    assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_UNSHARED, .unshared_bytes = 2048}, &rng, UINT64_MAX, now), 0);
+    assert_int_equal(shard_evict(node[A], &(struct eviction){.how = EVICT_UNSHARED, .unshared_bytes = 1}, &rng, UINT64_MAX, now), 1);
+    reclaim_all(A);
+}
+
 static void a_large_collection_becomes_ghosts_in_slices(void **state) {
     (void)state;
     fill(A, "h", 0, MANY);
@@ -283,6 +291,7 @@ int main(void) {
         CASE(counters_are_thinned_and_keep_concurrent_increments),
         CASE(an_expired_thick_key_goes_in_slices_unless_it_is_begun_anew),
         CASE(a_large_collection_becomes_ghosts_in_slices),
+        CASE(a_large_collection_is_not_deleted_for_short_writes_that_have_not_crossed),
         CASE(an_evicted_thick_key_is_hidden_before_it_shrinks),
         CASE(writes_of_peers_to_a_reserved_key_wait),
         CASE(a_key_that_is_being_filled_is_so_on_all_nodes_and_ends_without_its_writer),

@@ -200,11 +200,13 @@ static bool may_run(struct call *call, const struct script_run *run) {
     return false;
 }
 
-/* True if the data take more than maxmemory. A transaction has locked all shards, so nothing can be evicted. */
+/* True if writes are refused. The gate has waited for room already, unless no command may wait. A transaction has locked all shards, so nothing can be evicted. */
 static bool is_full(const struct call *call) {
     struct node *node = call->node;
     if (!atomic_load_explicit(&node->room.most, memory_order_relaxed)) return false;
-    return call->holds_every_shard ? room_is_short(node) : !room_make(node);
+    enum room_admits admits = !call->holds_every_shard && room_make(node) ? ROOM_TAKES : room_admits(node);
+    if (admits != ROOM_WAITS) return admits == ROOM_REFUSES;
+    return !node->tier && !config_integer(call->session->host->config, OPTION_EVICTED_READS_MS) && !shortage_lends(node);
 }
 
 /* ---------------------------------------------------- scripts that may take long */

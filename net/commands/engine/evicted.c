@@ -174,12 +174,12 @@ enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_
 
 /* A command that has waited for values was admitted before, and its pinned keys may be what takes the room. */
 enum verdict evicted_await_room(struct call *call) {
-    static const struct wait_reason ROOM = {.name = "room", .state_bytes = sizeof(int64_t)};
+    static const struct wait_reason ROOM = {.name = "room"};
     if (wait_state(call->session, &VALUES)) return GATE_RUN;
-    const int64_t *kept = wait_state(call->session, &ROOM);
-    int64_t until_us = kept ? *kept : call->mono_us + patience_us(call, true);
-    if (call->mono_us >= until_us || !room_is_coming(call->node)) return GATE_REFUSE;
-    *(int64_t *)call_park(call, &ROOM, call->mono_us + ROOM_LOOK_US) = until_us;
+    enum room_admits admits = room_admits(call->node);
+    if (admits != ROOM_WAITS) return admits == ROOM_TAKES ? GATE_RUN : GATE_REFUSE;
+    if (!patience_us(call, true)) return shortage_lends(call->node) ? GATE_RUN : GATE_REFUSE;
+    call_park(call, &ROOM, call->mono_us + ROOM_LOOK_US);
     return GATE_WAIT;
 }
 

@@ -1,0 +1,80 @@
+#include "lattice/cache/oldest.h"
+
+#include "lattice/cache/state.h"
+#include "lattice/storage/ghosts.h"
+
+#define ELEMENTS_MOST 64U   /* a larger key is not read, and counts as young */
+#define USES_BYTES 4U       /* of each key, about (heat.h) */
+#define KEY_BYTES_MOST 512U /* one large key in a sample must not stand for many */
+
+static void note_write(const struct shard *shard, uint32_t replica, uint64_t counter, uint64_t *age) {
+    uint64_t applied = vclock_get(&shard->context.applied, replica), since = applied > counter ? applied - counter : 0;
+    if (since < *age) *age = since;
+}
+
+static void note_element(struct shard *shard, struct handle *handle, void *age) {
+    const struct element *e = handle->element;
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        note_write(shard, dot_replica(e->siblings[i].dot), dot_counter(e->siblings[i].dot), age);
+    for (uint32_t i = 0; i < e->increment_count; i++) note_write(shard, e->increments[i].replica, e->increments[i].n, age);
+}
+
+static bool is_many(const struct key *key) { return key_has_fields(key) && key_live_elements(key) > ELEMENTS_MOST; }
+
+static uint64_t age_of(struct shard *shard, struct key *key, uint64_t hash) {
+    uint64_t age = UINT64_MAX, count = 0;
+    struct ghost ghost;
+    if (key && is_many(key)) return 0;
+    if (key) key_each(shard, key, note_element, &age);
+    for (struct ghost_walk w = ghosts_of(shard, hash); ghosts_next(shard, &w, &ghost);) {
+        if (++count > ELEMENTS_MOST) return 0;
+        note_write(shard, dot_replica(ghost.dot), dot_counter(ghost.dot), &age);
+    }
+    return age;
+}
+
+void oldest_offer(struct oldest *oldest, struct shard *shard, struct key *key, uint64_t hash) {
+    uint64_t age = age_of(shard, key, hash);
+    if (!oldest->is_found || age > oldest->age) *oldest = (struct oldest){true, key, hash, age};
+}
+
+static void add_value_bytes(struct shard *shard, struct handle *handle, void *sum) {
+    const struct element *e = handle->element;
+    (void)shard;
+    for (uint32_t i = 0; i < e->sibling_count && !e->increment_count; i++) *(uint64_t *)sum += e->siblings[i].len;
+}
+
+static void note_counter(struct shard *shard, struct handle *handle, void *counts) {
+    (void)shard;
+    if (handle->element->increment_count) *(bool *)counts = true;
+}
+
+static uint64_t residue_of(struct shard *shard, struct key *key) {
+    uint64_t values = 0, bytes = key_mem_bytes(key, ELEMENTS_MOST);
+    bool counts = false;
+    if (key_may_count(key) && !is_many(key)) key_each(shard, key, note_counter, &counts);
+    if (counts) key_each(shard, key, add_value_bytes, &values);
+    if (counts) bytes = bytes > values ? bytes - values : 0;
+    if (!counts && key_ghost_bytes(key) < bytes) bytes = key_ghost_bytes(key);
+    return bytes < KEY_BYTES_MOST ? bytes : KEY_BYTES_MOST;
+}
+
+static uint64_t residue_in(struct shard *shard, const struct table *table, struct rng *rng, unsigned slots) {
+    uint64_t sum = 0;
+    if (!table->count) return 0;
+    for (unsigned i = 0; i < slots; i++) {
+        uint64_t slot = table->slots[rng_below(rng, table_end(table))];
+        if (slot && key_live(table_slot_item(slot))) sum += residue_of(shard, table_slot_item(slot));
+    }
+    uint64_t free_slots = table_end(table) - table->count < table->count ? table_end(table) - table->count : table->count;
+    return sum * table_end(table) / slots + free_slots * sizeof *table->slots + table->count * USES_BYTES;
+}
+
+uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slots) {
+    shard_assert_held(shard);
+    uint64_t bytes = residue_in(shard, &shard->keys, rng, slots);
+    for (const struct base *base = shard->bases; base; base = base->next)
+        if (base->database < DATABASES_MAX) bytes += residue_in(shard, &base->keys, rng, slots);
+    if (bytes > shard->account.held) bytes = shard->account.held;
+    return bytes + shard->ghosts.strings.count * GHOST_STRING_BYTES + shard->ghosts.others.count * GHOST_OTHER_BYTES;
+}

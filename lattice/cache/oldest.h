@@ -1,0 +1,23 @@
+/* For a node that is filled by ghosts and counters: how much these take, and which key was written longest ago.
+ *
+ * A node without a limit does not tell which keys its clients use, and ghosts have no clocks. But a dot tells an age: the number of writes
+ * that its replica has made in the shard since. A key is as young as its youngest write, so a session that is refreshed stays young.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_CACHE_OLDEST_H
+#define ANNEAL_LATTICE_CACHE_OLDEST_H
+
+#include "lattice/cache/features.h"
+
+/* The oldest of the keys that were offered. Starts as {0}. */
+struct oldest {
+    bool is_found;
+    struct key *key; /* NULL: it has only ghosts */
+    uint64_t hash, age;
+};
+void oldest_offer(struct oldest *oldest, struct shard *shard, struct key *key, uint64_t hash);
+
+/* Estimates the memory that the keys would take with all values evicted, from so many slots of each table. It errs low. */
+uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slots);
+
+#endif

@@ -1,0 +1,233 @@
+/* Whole nodes whose ordinary eviction does not make room: they refuse no write, and keep their limit (net/shortage.h). */
+#define _GNU_SOURCE
+#include "test/unit/net_home.h"
+
+#define MOST 400000
+#define NEAR (MOST + MOST / 3) /* so small a node has a slack of an eighth, for resets and for other bookkeeping */
+#define LIMITED "maxmemory 400000\nmaxmemory-policy allkeys-lru\n"
+#define STEP_MS 10
+#define DELAY_STEPS_MOST 16
+
+static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];
+static struct buf on_the_way[HOMES][DELAY_STEPS_MOST];
+static unsigned delay_steps, steps;
+static struct home *deaf; /* it is heard, and gets no large frames */
+static uint64_t peak;     /* of node a */
+
+static void drop_large_frames(struct home *h) {
+    struct buf kept = {0};
+    for (size_t at = 0, len; at < h->frames.len; at += sizeof len + len) {
+        memcpy(&len, h->frames.data + at, sizeof len);
+        if (len < 2000) buf_put(&kept, h->frames.data + at, sizeof len + len);
+    }
+    buf_fini(&h->frames);
+    h->frames = kept;
+}
+
+static void live_ms(int ms) {
+    for (int passed = 0; passed < ms; passed += STEP_MS, steps++) {
+        clock_us += STEP_MS * INT64_C(1000);
+        for (struct home *h = a; h <= c && h->node; h++) {
+            if (delay_steps) {
+                struct buf *slot = &on_the_way[h - homes][steps % delay_steps], sent = h->frames;
+                h->frames = *slot;
+                *slot = sent;
+            }
+            if (h == deaf) drop_large_frames(h);
+            step_home(h);
+            room_shrink(h->node);
+            room_follow(h->node);
+            node_flush(h->node);
+            if (steps % 10 == 0) node_expire(h->node, 0, 1);
+        }
+        if (node_mem_about(a->node) > peak) peak = node_mem_about(a->node);
+    }
+}
+
+static void open_all(const char *first, const char *second, const char *third) {
+    const char *options[] = {first, second, third};
+    for (int i = 0; i < 3 && options[i]; i++) open_home(i + 1, options[i])->node->room.shortage.floor_bytes = 0;
+    live_ms(4000);
+    peak = 0;
+}
+
+static int close_all(void **state) {
+    (void)state;
+    for (struct home *h = a; h <= c && h->node; h++) {
+        close_home(h);
+        for (int i = 0; i < DELAY_STEPS_MOST; i++) buf_fini(&on_the_way[h - homes][i]);
+    }
+    delay_steps = 0;
+    deaf = NULL;
+    return 0;
+}
+
+/* Waits for the reply to the last command. */
+static const char *reply_of(struct home *h) {
+    for (int ms = 0; h->session->wait.parked; ms += STEP_MS) {
+        assert_true(ms < 5000);
+        live_ms(STEP_MS);
+        h->out.len = 0;
+        request_retry(h->session, &h->out);
+        buf_put_byte(&h->out, 0);
+    }
+    return (char *)h->out.data;
+}
+
+static void count(struct home *h, int first, int last) {
+    for (int i = first; i < last; i++) {
+        ask(h, "INCR n%d", i);
+        assert_string_equal(reply_of(h), ":1\r\n");
+        if (i % 50 == 0) live_ms(STEP_MS);
+    }
+}
+
+static void store(struct home *h, int first, int last, int bytes) {
+    for (int i = first; i < last; i++) {
+        ask(h, "SET p%d x%0*d", i, bytes, i);
+        assert_string_equal(reply_of(h), "+OK\r\n");
+        if (i % (10000 / bytes) == 0) live_ms(STEP_MS);
+    }
+}
+
+static int keys_of(struct home *h) { return (int)strtol(ask(h, "DBSIZE") + 1, NULL, 10); }
+
+static void catch_up(void) {
+    live_ms(6000);
+    assert_int_equal(gossip_digest(a->node->gossip, -1), gossip_digest(b->node->gossip, -1));
+    assert_int_equal(info(a, "bookkeeping_resets_bytes"), 0);
+    assert_int_equal(info(a, "gossip_resets") + info(b, "gossip_resets"), 0);
+}
+
+TEST(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write) {
+    open_all(LIMITED, NULL, NULL);
+    ask(a, "EVAL \"for i = 1, 500 do redis.call('SET', i, string.rep('v', 1000)) end\" 0");
+    for (uint32_t i = 0; i < a->node->shard_count; i++) node_lock(a->node, i), node_set_slow(a->node, i, true);
+    room_follow(a->node);
+    for (uint32_t i = 0; i < a->node->shard_count; i++) node_set_slow(a->node, i, false), node_unlock(a->node, i);
+    assert_string_equal(ask(a, "SET k v"), "+OK\r\n");
+}
+
+TEST(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it) {
+    for (int i = 0; i < 4; i++, close_all(NULL)) {
+        struct home *writer = i & 1 ? a : b;
+        open_all(LIMITED, "", NULL);
+        ask(b, "SET session %0100d EX 100", 0);
+        for (int turn = 0; turn < 20; turn++) {
+            i & 2 ? count(writer, turn * 1000, turn * 1000 + 1000) : store(writer, turn * 1000, turn * 1000 + 1000, 100);
+            assert_int_equal(strtol(ask(b, "INCR busy") + 1, NULL, 10), turn + 1);
+            assert_string_equal(ask(b, "EXPIRE session %d", 200 + turn), ":1\r\n");
+            live_ms(100);
+            if (turn == 3) assert_int_equal(keys_of(b), 4002);
+        }
+        catch_up();
+        assert_in_range(peak, 0, NEAR);
+        assert_in_range(keys_of(b), 5000, 12000);
+        assert_int_equal(info(a, "evicted_keys_everywhere"), 20002 - keys_of(b));
+    }
+}
+
+TEST(a_node_deletes_no_key_of_a_larger_one_if_it_is_far_too_small_or_told_not_to) {
+    for (int is_told = 0; is_told < 2; is_told++, close_all(NULL)) {
+        open_all("maxmemory-policy allkeys-lru\n", "", NULL);
+        count(b, 0, 3000);
+        live_ms(2000);
+        ask(a, "CONFIG SET maxmemory %s", is_told ? "100000 evict-everywhere no" : "40000");
+        live_ms(8000);
+        assert_int_equal(keys_of(b), 3000);
+        assert_like(ask(a, "SET k v"), "-OOM~");
+        a->node->room.shortage.floor_bytes = 1 << 20;
+        assert_string_equal(ask(a, "SET k v"), "+OK\r\n");
+    }
+}
+
+TEST(values_that_the_policy_keeps_cost_a_larger_node_no_key) {
+    open_all("maxmemory 400000\nmaxmemory-policy volatile-lru\n", "", NULL);
+    for (int i = 0; i < 100; i++) ask(b, "SET s%d %0100d EX 1000", i, i);
+    store(b, 0, 500, 1000);
+    live_ms(8000);
+    assert_int_equal(keys_of(b), 600);
+}
+
+TEST(a_larger_node_that_is_heard_and_confirms_nothing_holds_writes_up_only_once) {
+    open_all(LIMITED, "", NULL);
+    store(a, 0, 200, 3000);
+    live_ms(2000);
+    deaf = b;
+    int64_t began_us = clock_us;
+    store(a, 200, 600, 3000);
+    assert_int_equal(gossip_company(a->node->gossip), COMPANY_HEARD);
+    assert_in_range(clock_us - began_us, 2000000, 5000000);
+    assert_in_range(peak, 0, NEAR);
+    deaf = NULL;
+    live_ms(8000);
+    for (int i = 0; i < 200; i++) assert_string_equal(ask(b, "STRLEN p%d", i), ":3001\r\n");
+}
+
+TEST(unconfirmed_values_of_a_peer_are_left_to_their_writer) {
+    open_all(LIMITED, "", LIMITED);
+    c->node->room.shortage.floor_bytes = 100 << 20; /* it stands for many small writers */
+    deaf = b;
+    store(c, 0, 600, 3000);
+    assert_in_range(peak, 0, NEAR + shortage_overdraft(MOST));
+    deaf = NULL;
+    live_ms(20000);
+    assert_int_equal(keys_of(b), 600);
+}
+
+TEST(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_of_the_absent_member) {
+    open_all(LIMITED, LIMITED, NULL);
+    count(b, 0, 10000);
+    ask(b, "INCRBY reset 5");
+    live_ms(2000);
+    b->cut_off = true;
+    live_ms(3000);
+    ask(a, "DEL reset");
+    count(a, 10000, 30000);
+    assert_in_range(peak, 0, NEAR);
+    ask(b, "INCR reset");
+    reply_of(b);
+    b->cut_off = false;
+    catch_up();
+    assert_string_equal(ask(a, "GET reset"), "$1\r\n1\r\n");
+}
+
+TEST(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes) {
+    delay_steps = 10;
+    open_all(LIMITED, LIMITED, NULL);
+    for (int i = 0; i < 30000; i += 50) count(i % 100 ? a : b, i, i + 50), live_ms(STEP_MS);
+    assert_in_range(peak, 0, NEAR);
+    assert_in_range(keys_of(a), 4000, 10000);
+    catch_up();
+}
+
+TEST(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends) {
+    open_all("maxmemory 400000\n", "maxmemory 400000\n", "");
+    for (int i = 0; i < 200; i++) ask(c, "SET s%d x%01000d EX 5", i, i);
+    live_ms(1000);
+    c->cut_off = true;
+    for (int i = 0; i < 200; i++) ask(c, "EXPIRE s%d 1000", i);
+    live_ms(30000);
+    for (int i = 0; *ask(a, "SET p%d x%01000d", i, i) == '+'; i++) live_ms(STEP_MS);
+    live_ms(1000);
+    c->cut_off = false;
+    live_ms(5000);
+    for (int i = 0; i < 200; i++) assert_string_equal(ask(a, "EXISTS s%d", i), ":1\r\n");
+}
+
+int main(void) {
+    alarm(300); /* a hang is a failure */
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write, close_all),
+        cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it, close_all),
+        cmocka_unit_test_teardown(a_node_deletes_no_key_of_a_larger_one_if_it_is_far_too_small_or_told_not_to, close_all),
+        cmocka_unit_test_teardown(values_that_the_policy_keeps_cost_a_larger_node_no_key, close_all),
+        cmocka_unit_test_teardown(a_larger_node_that_is_heard_and_confirms_nothing_holds_writes_up_only_once, close_all),
+        cmocka_unit_test_teardown(unconfirmed_values_of_a_peer_are_left_to_their_writer, close_all),
+        cmocka_unit_test_teardown(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_of_the_absent_member,
+                                  close_all),
+        cmocka_unit_test_teardown(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes, close_all),
+        cmocka_unit_test_teardown(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends, close_all),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
