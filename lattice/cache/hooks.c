@@ -82,7 +82,8 @@ static void learned(struct shard *shard, const struct bare_write *write) {
     for (size_t i = 0; listener && i < sizeof awaited / sizeof *awaited; i++)
         listener->added(listener->arg, hash, awaited[i], is_named ? dot_replica(write->dot) : self_of(shard));
     held_changed(shard, shard_key_by_hash(shard, hash), hash);
-    if (shard->spill) spill_review(shard, hash);
+    /* A review walks over all ghosts of the key, and only an expiry can change its result. */
+    if (shard->spill && write->kind == KIND_EXPIRY) spill_review(shard, hash);
 }
 
 static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind) {
