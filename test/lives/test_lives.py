@@ -435,12 +435,13 @@ def test_a_life_that_has_not_read_from_an_ssd_moves_values_there():
 
 def test_a_life_in_which_no_record_has_vanished_writes_its_oldest_large_one_again():
     client, records = mock.Mock(), Records(Plan(1295302333), mock.Mock())
+    client.node.i = 0
     records.begin()
     for n in range(50):
         records.create(client, n)
     records.try_harder(client)
     first, *_, last = (call.args for call in client.ask.call_args_list)
-    assert last[1] == first[1] and last[2][-1][0] == 'SET' and len(first[2][-1][2]) > 4000
+    assert last[1] == first[1] and last[2][-1][0] == 'SET' and len(first[2][-1][2]) >= 4000
 
 
 def test_ssds_are_drawn_beside_all_other_options():

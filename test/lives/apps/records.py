@@ -9,7 +9,7 @@ from apps.ballast import DATABASES
 
 RECORD_EVERY_S, PAUSES_S, VISITS = 0.12, (1, 20), (0, 1, 2, 3)
 FIRST = (0, 1, 2)  # the parts of a new record
-LARGE, LARGE_BYTES, LARGE_EVERY = 9, 8000, 20  # a part that some strings have
+LARGE, LARGE_BYTES, LARGE_EVERY = 9, 4000, 10  # a part that some strings have
 PART_BYTES, WATCHED = 300, 30
 
 
@@ -76,7 +76,7 @@ class Records(Application):
 
     def try_harder(self, client):
         """A node with an SSD keeps small records for longer than their visits last."""
-        if self.unvisited:
+        if self.unvisited and client.node.i == 0:  # more are created than are taken, so each is older than the last
             self.ask(client, self.unvisited.pop(0), 'transaction', FIRST[:1])
 
     def create(self, client, n):
