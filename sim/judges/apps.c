@@ -171,11 +171,11 @@ static bool makes_promises(const struct node *node) {
 /* No time passes during a visit, so its client first waits for room and for the value. False: the node has ended meanwhile. */
 static bool await_key(struct run *r, uint32_t index, const struct story *s) {
     if (!r->swarm.patience) return true;
-    if (swarm_limit(&r->swarm, index) && was_lost(client_may_await(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"})))
-        return false;
+    if (swarm_limit(&r->swarm, index))
+        full_judge_refusal(r, index, client_may_await(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"}));
     if (world_node(r->world, index) && client_lacks(r, index, s->key)) client_may_await(r, index, 2, (const char *[]){"DUMP", s->key});
     apps_tick(r);
-    return world_node(r->world, index) && makes_promises(world_node(r->world, index));
+    return world_node(r->world, index) && !world_stands_still(r->world, index) && makes_promises(world_node(r->world, index));
 }
 
 void apps_act(struct run *r, uint32_t index) {
@@ -248,22 +248,25 @@ static void check_swept(struct run *r, uint32_t index, uint32_t s) {
 }
 
 /* A forgotten member counts until its stream in the store is closed, and streams are closed one by one. */
-static bool closes_streams(struct run *r, uint32_t index) {
-    enum expired_wait wait = gossip_expired_wait(world_node(r->world, index)->gossip);
-    return r->swarm.stores && r->swarm.dead && wait != EXPIRED_WAIT_BRIEFLY && wait != EXPIRED_WAIT_FOR_NOBODY;
+static bool closes_streams(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world) && r->swarm.stores && r->swarm.dead; i++) {
+        enum expired_wait wait = gossip_expired_wait(world_node(r->world, i)->gossip);
+        if (wait != EXPIRED_WAIT_BRIEFLY && wait != EXPIRED_WAIT_FOR_NOBODY) return true;
+    }
+    return false;
 }
 
 static bool all_hear_all(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
-        if (!hears_all_members(r, i) || closes_streams(r, i)) return false;
+        if (!hears_all_members(r, i)) return false;
     return !waits_for_the_dead(r);
 }
 
 /* A member that is down may have extended any key, so the operator first forgets those that will not come back. */
 static void await_members(struct run *r) {
-    for (int seconds = 0; !all_hear_all(r) && !r->failed; seconds++) {
+    for (int seconds = 0; (!all_hear_all(r) || closes_streams(r)) && !r->failed; seconds++) {
         if (seconds == 60 + r->swarm.dead) run_fail(r, 0, "some member is neither heard nor forgotten, although all is well");
-        forget_the_dead(r);
+        if (seconds % 5 == 0 && !all_hear_all(r)) forget_the_dead(r);
         world_run(r->world, world_now_us(r->world) + 1000000);
     }
 }

@@ -435,7 +435,7 @@ static size_t count_the_dead(struct run *r, bool forgets) {
             char id[20];
             snprintf(id, sizeof id, "%016llx", (unsigned long long)all[k].id.node);
             if (is_current(r, &all[k])) continue;
-            if (forgets) client_ask(r, i, 4, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
+            if (forgets && all[k].status >= MEMBER_DOWN) client_ask(r, i, 4, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
             dead += all[k].status <= MEMBER_DOWN;
         }
         mem_free(all);

@@ -98,7 +98,7 @@ static int exists(struct run *r, uint32_t index, const struct cached *c) {
 }
 
 /* As in Redis, keys without an expiry may fill a node with a volatile policy. A node that has not joined answers LOADING in a server. */
-static void judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
+void full_judge_refusal(struct run *r, uint32_t index, struct bytes reply) {
     const struct node *node = world_node(r->world, index);
     uint64_t keys = 0;
     if (!node || !reply_begins(reply, "-OOM command") || node->room.policy <= ROOM_VOLATILE_TTL || !gossip_has_joined(node->gossip)) return;
@@ -164,7 +164,7 @@ void full_acts(struct run *r, uint32_t index) {
     describe(&c, prefixes[c.shape]);
     if (!select_database(r, index, c.database)) return;
     if (rng_percent(rng, 70))
-        judge_refusal(r, index, write_one(r, index, &c));
+        full_judge_refusal(r, index, write_one(r, index, &c));
     else
         read_one(r, index, &c);
     if (client_database(r, index) != c.database) return; /* the node has restarted meanwhile */

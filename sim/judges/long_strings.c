@@ -52,8 +52,7 @@ static void judge(struct run *r, uint32_t index, const struct long_key *key, con
     for (uint32_t i = 0; i < key->count; i++)
         if (!is_at(world_node(r->world, index), key, &key->writes[i])) return;
     if (hash != last->hash && !shown->len && far_value_was_lost(r, index, key->name)) return;
-    if (hash != last->hash && !may_be_gone)
-        run_fail(r, index, "%s is not what its last write has left", key->name);
+    if (hash != last->hash && !may_be_gone) run_fail(r, index, "%s is not what its last write has left", key->name);
     r->counts.long_last += !may_be_gone;
 }
 

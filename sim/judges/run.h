@@ -312,6 +312,7 @@ void client_touches(struct run *r, uint32_t index);
 void client_limit(struct run *r, uint32_t index, int64_t bytes); /* sets maxmemory */
 bool client_goes_by_use(const struct run *r); /* the policy of all nodes, if all have a limit */
 void full_acts(struct run *r, uint32_t index); /* full.c */
+void full_judge_refusal(struct run *r, uint32_t index, struct bytes reply); /* fails for OOM of a node that could evict */
 void client_sets(struct client *c, const char *name, const char *value); /* an option; inside world_enter */
 void client_wait(struct run *r, uint32_t index); /* sends a write and a WAIT; the WAIT's reply is checked when it comes */
 void client_pop(struct run *r, uint32_t index);

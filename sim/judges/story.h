@@ -8,7 +8,7 @@
 #include "sim/judges/run.h"
 
 #define FLUSHES_MAX 3u /* that a full story has room for */
-#define DEEDS_MAX 60u /* sets of deeds are bits, and a counter adds up one bit for each */
+#define DEEDS_MAX 60u  /* sets of deeds are bits, and a counter adds up one bit for each */
 #define NEVER INT64_MAX
 #define ABSENT INT64_MIN
 #define LONG_MS INT64_C(900000) /* a time to live that outlasts the run */
