@@ -13,7 +13,7 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
     if (cache_of(shard)->watched) watched_flush(shard, true);
     for (size_t i = 0; i < count; i++)
         if (key_has_increments(keys[i])) { /* also dead ones: a member may not know of their reset yet */
-            key_clear(shard, keys[i], now_ms);
+            key_end(shard, keys[i], key_hash(shard, keys[i]), now_ms);
             keys[i] = NULL;
             shard->paths.flush_resets++;
         }

@@ -35,6 +35,9 @@ static void shard_clear(struct shard *shard) {
     held_fini(shard);
     fields_fini(shard);
     mend_fini(shard);
+    revival_fini(shard);
+    remainders_fini(shard);
+    overtaken_drop(shard);
     reclaim_fini(shard);
     buf_fini(&cache_of(shard)->filled);
     storage_clear(shard);
@@ -128,7 +131,7 @@ void shard_lock(struct shard *shard) {
 }
 
 /* The parts that change. */
-static inline uint64_t quick_bytes(const struct shard *shard) { return shard->account.held + shard->aside.held + replication_of(shard)->log.bytes; }
+static inline uint64_t quick_bytes(const struct shard *shard) { return shard->account.held + shard->aside.held + replication_of(shard)->log.bytes + replication_of(shard)->overtaken.account.held; }
 
 static __attribute__((noinline)) void tell_total(struct shard *shard) {
     uint64_t now = shard_mem_bytes(shard);
@@ -187,12 +190,14 @@ uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&sh
 
 bool shard_remembers(const struct shard *shard) {
     shard_assert_held(shard);
-    return replication_of(shard)->log.count || dead_bytes(shard) || cache_of(shard)->revoked.waiting;
+    return replication_of(shard)->log.count || dead_bytes(shard) || cache_of(shard)->revoked.waiting || replication_of(shard)->remainders.cause;
 }
 
 bool shard_stable(struct shard *shard, const struct vclock *stable) {
     shard_assert_held(shard);
     bool confirmed = forget_stable(shard, stable, NULL);
     revoked_stable(shard, stable);
+    remainders_stable(shard, stable);
+    overtaken_tidy(shard);
     return confirmed;
 }

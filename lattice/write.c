@@ -173,7 +173,7 @@ void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes na
 static void remove_field(struct shard *shard, struct key_ref ref, struct key *key, struct field *field, uint64_t hash, int64_t now_ms) {
     /* Removing the last element removes the key and its expiry, as in Redis. */
     if (key_live_elements(key) == 1 && !key_is_partial(shard, ref.hash)) {
-        key_clear(shard, key, now_ms);
+        key_end(shard, key, ref.hash, now_ms);
         return;
     }
     struct handle handle;
@@ -220,7 +220,7 @@ static void add_item(struct shard *shard, struct key_ref ref, struct key *key, u
 
 void shard_insert_item(struct shard *shard, struct key_ref ref, uint64_t rank, struct bytes value, int64_t now_ms) {
     static const struct ranked nothing;
-    struct key *key = key_for_write(shard, ref, now_ms);
+    struct key *key = key_for_part(shard, ref, KEY_LIST, now_ms);
     const struct ranked *order = key && key_live(key) ? key_order(key, KEY_LIST) : &nothing;
     struct position_writer writer = next_position_writer(shard);
     assert(rank <= order->count);
@@ -238,7 +238,7 @@ void shard_push_items(struct shard *shard, struct key_ref ref, bool right, const
             part_written(shard, ref, now_ms);
             continue;
         }
-        const struct key *key = right ? key_for_write(shard, ref, now_ms) : NULL;
+        const struct key *key = right ? key_for_part(shard, ref, KEY_LIST, now_ms) : NULL;
         shard_insert_item(shard, ref, key ? key_field_count(key, KEY_LIST) : 0, values[at], now_ms);
         pushed = 1;
     }

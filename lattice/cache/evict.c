@@ -220,7 +220,7 @@ static bool begin_slices(struct shard *shard, const struct eviction *how, struct
         give_expiry(shard, (struct key_ref){buf_bytes(&name), hash}, key, now_ms, now_ms);
         buf_fini(&name);
     }
-    reclaim_later(shard, hash, to_ghosts ? LEAVES_GHOSTS : LEAVES_EXPIRED);
+    reclaim_later(shard, hash, to_ghosts ? LEAVES_GHOSTS : LEAVES_EVICTED);
     return true;
 }
 
@@ -329,7 +329,7 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     heat_evicted(&cache_of(shard)->heat, hash);
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
-    else key_clear_all(shard, key, hash, now_ms);
+    else key_evict(shard, key, hash, now_ms);
     return true;
 }
 
@@ -376,7 +376,7 @@ bool shard_holds_whole(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
 bool shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
     shard_assert_held(shard);
     if (key_is_whole(shard, key_hash) || (sum && shard_evicted_sum(shard, key_hash) != sum)) return false;
-    key_clear_all(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
+    key_evict(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
     return true;
 }
 
@@ -479,7 +479,7 @@ static size_t delete_unused(struct shard *shard, const struct eviction *how, boo
     int64_t expiry;
     for (uint64_t hash; !(hurries && (deleted || looked++ == SAMPLES)) && uses_next_cold(shard, hurries, &hash);) {
         if (!may_delete_ghosts(shard, how, hash, &expiry)) continue;
-        key_clear_all(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+        key_evict(shard, shard_key_by_hash(shard, hash), hash, now_ms);
         deleted++;
     }
     return deleted;
@@ -500,7 +500,7 @@ static bool delete_ghosts(struct shard *shard, const struct eviction *how, struc
         best = hashes[i];
     }
     if (least == UINT64_MAX) return false;
-    key_clear_all(shard, shard_key_by_hash(shard, best), best, now_ms);
+    key_evict(shard, shard_key_by_hash(shard, best), best, now_ms);
     return true;
 }
 

@@ -11,15 +11,17 @@ struct pass {
     struct shard *shard;
     int64_t now_ms, grace_ms;
     size_t steps, removed;
+    bool is_early; /* the key may have been prolonged, so its removal is an eviction */
 };
 
 static void finish(struct pass *p, struct key *key, uint64_t hash) {
     bool stays = key && key_verdict(key) == VERDICT_NEVER && key_is_whole(p->shard, hash);
+    bool is_copy = key && database_of(key_name(key)) == DATABASE_EXPIRED;
     if (stays) key_clear_expiry(p->shard, key, p->now_ms);
-    else if (key_is_thick(p->shard, key)) reclaim_later(p->shard, hash, LEAVES_EXPIRED);
-    else key_clear_all(p->shard, key, hash, p->now_ms);
+    else if (key_is_thick(p->shard, key)) reclaim_later(p->shard, hash, p->is_early ? LEAVES_EVICTED : LEAVES_EXPIRED);
+    else (p->is_early ? key_evict : key_end)(p->shard, key, hash, p->now_ms);
     held_changed(p->shard, shard_key_by_hash(p->shard, hash), hash); /* ghosts go without a word to held.c */
-    p->removed += !stays;
+    p->removed += !stays && !is_copy;
     p->steps++;
 }
 
@@ -109,7 +111,7 @@ uint64_t shard_expiry_work(const struct shard *shard) { return cache_of(shard)->
 
 size_t shard_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max, int64_t *next_ms) {
     shard_assert_held(shard);
-    struct pass p = {shard, now_ms, grace_ms, 0, 0};
+    struct pass p = {shard, now_ms, grace_ms, 0, 0, false};
     uint64_t hash;
     cache_of(shard)->expired_ms = now_ms;
     if (now_ms < cache_of(shard)->held.latest_ms) held_check_time(shard, now_ms);
@@ -139,7 +141,8 @@ size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, s
         bool has_value = (key && key_live(key) && key_verdict(key) != VERDICT_NEVER) || !key_is_whole(shard, hash);
         held_changed(shard, key, hash);
         if (!held_find(shard, hash)) continue;
-        *unconfirmed += has_value && !held_is_confirmed(&cache_of(shard)->held, held_find(shard, hash)->ticket);
+        p.is_early = has_value && !held_is_confirmed(&cache_of(shard)->held, held_find(shard, hash)->ticket);
+        *unconfirmed += p.is_early;
         finish(&p, key, hash);
     }
     return p.removed + fields_expire_early(shard, of_fields, now_ms, unconfirmed);

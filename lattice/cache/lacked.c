@@ -12,6 +12,12 @@ bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum
     return true;
 }
 
+void lacked_each(const struct shard *shard, uint64_t key_hash, void (*visit)(const struct lacked_write *write, void *arg), void *arg) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        visit(&(struct lacked_write){ghost.field_hash, ghost.dot, ghost.at_ms}, arg);
+}
+
 static bool has_dot(enum kind kind, struct dot dot, const void *other) { return (void)kind, dot.v == ((const struct dot *)other)->v; }
 
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except) { return !lacked_all(shard, key_hash, has_dot, &except); }
@@ -45,8 +51,6 @@ enum key_type lacked_type(const struct shard *shard, uint64_t key_hash) {
     return type;
 }
 
-static bool is_no_begin_from(struct write w, void *ms) { return !(w.clock & MARK_FIRST) || clock_ms(w.clock) < *(const int64_t *)ms; }
-
 static bool has_surely_seen(const struct element *expiry, struct dot dot) {
     for (uint32_t i = 0; i < expiry->sibling_count; i++)
         if (dot_replica(expiry->siblings[i].dot) == dot_replica(dot) && expiry->siblings[i].dot.v > dot.v) return true;
@@ -65,7 +69,7 @@ bool lacked_may_be_new(const struct shard *shard, uint64_t key_hash, int64_t now
         if (!ghost.timed && !has_surely_seen(key_expiry_element(key, &view), ghost.dot)) return true;
         lacks = true;
     }
-    return lacks && !each_write(key, is_no_begin_from, &end_ms);
+    return lacks && key_begun_ms(key) >= end_ms;
 }
 
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {

@@ -43,4 +43,11 @@ bool shard_lacks_own_beyond(const struct shard *shard, uint64_t counter);
 /* True if the vector covers all values of the key that were never here. */
 bool shard_lacks_within(const struct shard *shard, uint64_t key_hash, const struct vclock *applied);
 
+struct lacked_write {
+    uint64_t field_hash;
+    struct dot dot;
+    int64_t at_ms; /* of an expiry */
+};
+void lacked_each(const struct shard *shard, uint64_t key_hash, void (*visit)(const struct lacked_write *write, void *arg), void *arg);
+
 #endif

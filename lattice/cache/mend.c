@@ -16,8 +16,7 @@ static bool find_begin(struct write w, void *arg) {
     return true;
 }
 
-/* When the key was begun last. NO_TIME: that write is no longer there. */
-static int64_t begin_of(const struct key *key) {
+int64_t key_begun_ms(const struct key *key) {
     int64_t began_ms = NO_TIME;
     each_write(key, find_begin, &began_ms);
     return began_ms;
@@ -56,7 +55,7 @@ static bool expiries_are_left_over(const struct key *key) {
     int64_t written_ms = NO_TIME;
     for (uint32_t i = 0; i < expiry->sibling_count; i++)
         if (clock_ms(expiry->siblings[i].clock) > written_ms) written_ms = clock_ms(expiry->siblings[i].clock);
-    return expiry->sibling_count && each_write(key, is_untimed_after, &written_ms) && begin_of(key) != NO_TIME;
+    return expiry->sibling_count && each_write(key, is_untimed_after, &written_ms) && key_begun_ms(key) != NO_TIME;
 }
 
 /* An expiry whose clock is beyond its own time comes from a clock that was ahead, and tells nothing about the order of events. */
@@ -80,7 +79,7 @@ static int64_t end_of_old_life(const struct key *key, int64_t lost_ms, int64_t n
     const struct element *expiry = key_expiry_element(key, &view);
     bool lost = lost_ms != NO_TIME && lost_ms <= now_ms;
     if (!lost && !any_has_passed_at(key, now_ms)) return NO_TIME;
-    int64_t began_ms = begin_of(key), end_ms = lost && each_write(key, is_timed_or_from, &lost_ms) ? lost_ms : NO_TIME;
+    int64_t began_ms = key_begun_ms(key), end_ms = lost && each_write(key, is_timed_or_from, &lost_ms) ? lost_ms : NO_TIME;
     for (uint32_t i = 0; i < expiry->sibling_count; i++) {
         const struct sibling *one = &expiry->siblings[i];
         bool is_of_begin = clock_ms(one->clock) >= began_ms && marks_of(one->clock) != MARK_WEAK;
@@ -346,7 +345,7 @@ static bool may_write_weak(const struct shard *shard, const struct key *key, int
 }
 
 /* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
-static bool begins_in_future(const struct key *key, int64_t now_ms) { return begin_of(key) > now_ms + CLOCKS_AGREE_MS; }
+static bool begins_in_future(const struct key *key, int64_t now_ms) { return key_begun_ms(key) > now_ms + CLOCKS_AGREE_MS; }
 
 /* False if the key does not need the lost expiry. */
 static bool restore_lost(struct shard *shard, struct key *key, const struct doubt *one, int64_t now_ms) {
@@ -365,23 +364,34 @@ static void mend_partial(struct shard *shard, const struct doubt *one, int64_t n
     if (key && key_live(key) && one->lost_ms > now_ms && lacked_are_timed(shard, one->key_hash)) restore_lost(shard, key, one, now_ms);
 }
 
+/* Beside the expiry of the new key there is another one, so a node may have prolonged the old key. That node revives it. */
+static bool may_be_revived(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    enum revival_state state = revival_state_of(shard, key_hash);
+    struct view view;
+    if (state != REVIVAL_POSSIBLE) return state == REVIVAL_DONE;
+    return key_expiry_element(key, &view)->sibling_count > 1 && !any_has_passed_at(key, key_begun_ms(key));
+}
+
 static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     struct key *key = whole_key(shard, one->key_hash);
     if (!key) mend_partial(shard, one, now_ms);
     bool was_ahead = one->lost_dot.v && clock_ms(one->lost_clock) >= one->lost_ms && marks_of(one->lost_clock) != MARK_WEAK;
     int64_t end_ms = key && !was_ahead ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
-    if (end_ms != NO_TIME && begins_in_future(key, now_ms)) end_ms = NO_TIME;
+    if (end_ms != NO_TIME && (begins_in_future(key, now_ms) || may_be_revived(shard, key, one->key_hash))) end_ms = NO_TIME;
     if (end_ms != NO_TIME) key_clear_expired_part(shard, key, end_ms, now_ms);
     key = whole_key(shard, one->key_hash);
     if (!key) return;
     bool restored = one->lost_ms > end_ms && restore_lost(shard, key, one, now_ms); /* unless it was the old life's */
-    if (!restored && expiries_are_left_over(key) && !begins_in_future(key, now_ms)) key_clear_expiry(shard, key, now_ms);
+    if (!restored && expiries_are_left_over(key) && !begins_in_future(key, now_ms) && !revival_state_of(shard, one->key_hash))
+        key_clear_expiry(shard, key, now_ms);
     key = whole_key(shard, one->key_hash);
     if (key) key_renew_verdict(shard, key, one->key_hash);
 }
 
 void mend_lifetimes(struct shard *shard, int64_t now_ms) {
     struct doubts *d = &cache_of(shard)->doubts;
+    revival_write(shard, now_ms);
+    for (uint64_t hash; remainders_next(shard, &hash);) key_evict(shard, shard_key_by_hash(shard, hash), hash, now_ms);
     for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) mend(shard, &d->items[i], now_ms);
     d->count = d->sifted = 0;
     shrink(d);

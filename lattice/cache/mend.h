@@ -8,7 +8,8 @@
  *
  * The last two wait until the key is whole here. lacked_may_be_new keeps it from being removed meanwhile.
  *
- * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. shard_mend writes.
+ * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. mend_lifetimes writes.
+ * It also evicts remainders (remainders.h) and revives keys (revival.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_MEND_H
@@ -45,6 +46,7 @@ void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash)
 void mend_lacks_less(struct shard *shard, uint64_t key_hash); /* values have come for its ghosts, or these were removed */
 void mend_merge_ends(struct shard *shard);
 
+int64_t key_begun_ms(const struct key *key); /* when the key was begun last. INT64_MIN: that write is no longer there */
 void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* by a write. The key may be freed */
 void mend_lifetimes(struct shard *shard, int64_t now_ms);
 void mend_fini(struct shard *shard);

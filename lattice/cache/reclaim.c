@@ -60,6 +60,7 @@ void shard_set_taken(struct shard *shard, uint64_t counter) {
 struct leaver {
     uint64_t key_hash;
     enum leaving how;
+    int64_t since_ms;
 };
 
 static struct leaver *leavers(const struct shard *shard) { return (struct leaver *)(void *)cache_of(shard)->leaving.data; }
@@ -68,7 +69,7 @@ static size_t leaver_count(const struct shard *shard) { return cache_of(shard)->
 void reclaim_later(struct shard *shard, uint64_t key_hash, enum leaving how) {
     for (size_t i = 0; i < leaver_count(shard); i++)
         if (leavers(shard)[i].key_hash == key_hash && leavers(shard)[i].how == how) return;
-    buf_put(&cache_of(shard)->leaving, &(struct leaver){key_hash, how}, sizeof(struct leaver));
+    buf_put(&cache_of(shard)->leaving, &(struct leaver){key_hash, how, clock_ms(shard->clock)}, sizeof(struct leaver));
     shard_count_reclaims(shard, 1);
 }
 
@@ -90,13 +91,27 @@ static bool thin_expired(struct shard *shard, uint64_t key_hash, int64_t now_ms)
     return false;
 }
 
+/* Another node may prolong the key while it shrinks. Then the rest goes at once, unless it was begun anew. */
+static bool thin_evicted(struct shard *shard, const struct leaver *one, int64_t now_ms) {
+    struct key *key = shard_key_by_hash(shard, one->key_hash);
+    if (key && key_expiry(key) <= now_ms && key_live_elements(key) > shard_slice(shard)) return shard_thin(shard, one->key_hash, now_ms);
+    if (!key || !key_live(key) || key_begun_ms(key) > one->since_ms) return thin_expired(shard, one->key_hash, now_ms);
+    key_evict(shard, key, one->key_hash, now_ms);
+    return false;
+}
+
+static bool leave(struct shard *shard, const struct leaver *one, int64_t now_ms) {
+    if (one->how == LEAVES_GHOSTS) return evict_slice(shard, one->key_hash);
+    return one->how == LEAVES_EVICTED ? thin_evicted(shard, one, now_ms) : thin_expired(shard, one->key_hash, now_ms);
+}
+
 bool shard_reclaim(struct shard *shard, bool hurries, int64_t now_ms) {
     shard_assert_held(shard);
     if (shard->graves.first) return shard_sweep(shard, shard_large(shard)), true;
     if (!leaver_count(shard)) return false;
     struct leaver last = leavers(shard)[leaver_count(shard) - 1];
-    if (last.how == LEAVES_EXPIRED && !hurries && !shard_peers_keep_up(shard)) return false;
-    if (!(last.how == LEAVES_GHOSTS ? evict_slice(shard, last.key_hash) : thin_expired(shard, last.key_hash, now_ms))) drop_last(shard);
+    if (last.how != LEAVES_GHOSTS && !hurries && !shard_peers_keep_up(shard)) return false;
+    if (!leave(shard, &last, now_ms)) drop_last(shard);
     return true;
 }
 

@@ -24,7 +24,7 @@ bool shard_reclaim(struct shard *shard, bool hurries, int64_t now_ms);
 bool shard_has_reclaims(const struct shard *shard); /* needs no lock */
 
 /* For the sources of this folder. */
-enum leaving { LEAVES_EXPIRED, LEAVES_GHOSTS };
+enum leaving { LEAVES_EXPIRED, LEAVES_EVICTED, LEAVES_GHOSTS };
 void reclaim_later(struct shard *shard, uint64_t key_hash, enum leaving how);
 void reclaim_fini(struct shard *shard);
 bool evict_slice(struct shard *shard, uint64_t key_hash); /* evict.c. False: no more of the key can go */

@@ -194,7 +194,7 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
     if (one && (!revokes || !shard_is_whole(shard) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
 }
 
-bool shard_has_void(const struct shard *shard) { return cache_of(shard)->revoked.arrived_count | cache_of(shard)->doubts.count; }
+bool shard_has_void(const struct shard *shard) { return cache_of(shard)->revoked.arrived_count | mend_is_due(shard); }
 
 /* How many elements were written before a clock, and how many later. */
 struct ages_around {

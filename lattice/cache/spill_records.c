@@ -164,7 +164,7 @@ bool shard_cull_record(struct shard *shard, struct spilled_key key, const struct
     if (may_lack && is_all_elsewhere(shard, key.key_hash))
         lose(shard, key.key_hash);
     else if (how->how != EVICT_VALUES)
-        key_clear_all(shard, here, key.key_hash, now_ms);
+        key_evict(shard, here, key.key_hash, now_ms);
     return !spill_find(shard, key.key_hash);
 }
 

@@ -12,6 +12,7 @@
 #include "lattice/cache/mend.h"
 #include "lattice/cache/purges.h"
 #include "lattice/cache/reclaim.h"
+#include "lattice/cache/revival.h"
 #include "lattice/cache/revoked.h"
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/uses.h"
@@ -36,6 +37,7 @@ struct shard_cache {
     struct expiring_fields fields;
     bool has_tickets; /* atomic: see shard_has_tickets */
     struct doubts doubts;
+    struct revivals revivals;
     uint64_t marks; /* of the current write: marks.h */
     struct {
         uint64_t key_hash, clock;
@@ -57,6 +59,10 @@ struct shard_cache {
 static inline struct shard_cache *cache_of(const struct shard *shard) { return (struct shard_cache *)shard; }
 
 extern const struct hooks cache_hooks;
+
+static inline bool mend_is_due(const struct shard *shard) {
+    return cache_of(shard)->doubts.count | cache_of(shard)->revivals.item_count | replication_of(shard)->remainders.found.count;
+}
 
 /* Valid until another key is held or released. */
 static inline struct held_key *held_find(const struct shard *shard, uint64_t key_hash) {

@@ -40,7 +40,7 @@ static bool may_be_tagged_collection(const struct shard *shard, const struct key
     return shard_may_be_purged(shard, hash) || (key && key_has_notes(key) && !(key_live(key) && key_type(shard, key) == KEY_STRING));
 }
 
-void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+static void remove_all(struct shard *shard, struct key *key, uint64_t hash, enum record_cause cause, int64_t now_ms) {
     if (cache_of(shard)->sweep.has_tags && may_be_tagged_collection(shard, key, hash)) cache_of(shard)->sweep.untagged = true;
     bool was_live = key && key_live(key), unseen = key && cache_of(shard)->watched && !key_visible(key, now_ms);
     uint64_t n = next_dot(shard, now_ms);
@@ -50,10 +50,36 @@ void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t 
     if (unseen) watched_pause(shard, true); /* only leftovers are removed */
     if (key && shard->tallies) key_bury_large(shard, key, may_bury_own);
     key_drop_all(shard, key, hash, clear_element, see_and_remove, &shard);
-    log_mutation(shard, n, hash, KIND_KEY, (struct bytes){0});
+    log_own(shard, &(struct record){.dot = dot_make(self_of(shard), n), .key_hash = hash, .field_hash = KIND_KEY, .cause = cause});
     if (unseen) watched_pause(shard, false);
     if (key) key_settle(shard, key, hash, was_live);
     shard_tell_gone(shard, hash);
+}
+
+void key_end(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) { remove_all(shard, key, hash, CAUSE_NONE, now_ms); }
+
+void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+    revival_key_deleted(shard, hash, now_ms);
+    remove_all(shard, key, hash, CAUSE_NONE, now_ms);
+}
+
+static bool is_string(enum kind kind, struct dot dot, const void *arg) { return (void)dot, (void)arg, kind == KIND_STRING; }
+
+/* Writes to a string replace all of it, unless it is a number. */
+static bool may_have_parts(const struct shard *shard, const struct key *key, uint64_t hash) {
+    struct view view;
+    if (!key || !key_live(key)) return !lacked_all(shard, hash, is_string, NULL);
+    const struct element *e = key_string_element(key, &view);
+    if (database_is_hidden(database_of(key_name(key)))) return false;
+    return !e->sibling_count || e->increment_count || e->siblings->len <= FIXED_TEXT_MAX;
+}
+
+void key_evict(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+    enum record_cause cause = CAUSE_NONE;
+    if (shard_level(shard) >= LEVEL_FAR_LINKS && may_have_parts(shard, key, hash))
+        cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? CAUSE_EVICTED : CAUSE_EVICTED_TIMED;
+    revival_key_deleted(shard, hash, now_ms);
+    remove_all(shard, key, hash, cause, now_ms);
 }
 
 #define ORPHAN_MS 5000
@@ -83,7 +109,8 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     if (stays) return key;
     if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms))
         watched_ends(shard, ref); /* so the key is not told as new */
-    key_clear_all(shard, key, ref.hash, now_ms);
+    revival_key_begins(shard, ref, key, type, now_ms);
+    key_end(shard, key, ref.hash, now_ms);
     return shard_key_by_ref(shard, ref);
 }
 
@@ -237,6 +264,7 @@ bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t expiry;
     bool evicted = key_lacks_values(shard, key, ref.hash);
+    revival_key_deleted(shard, ref.hash, now_ms);
     if (!key && !evicted) return false;
     bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);

@@ -9,6 +9,7 @@
 
 struct answer {
     uint64_t scope, clock;
+    enum record_cause cause; /* of the evictions that it brings without records */
     struct context context;
     struct bytes mask;
     struct record *records;
@@ -69,6 +70,11 @@ static bool read_answer_record(const struct shard *shard, struct wire_reader *r,
     record->key_hash = wire_read_u64(r);
     record->field_hash = wire_read_u64(r);
     enum kind kind = kind_of(record->field_hash);
+    if (kind == KIND_KEY && record->field_hash >> CAUSE_SHIFT <= CAUSE_BASE) {
+        record->cause = (enum record_cause)(record->field_hash >> CAUSE_SHIFT);
+        record->field_hash = KIND_KEY;
+    }
+    if (record->cause == CAUSE_BASE) return !r->bad;
     return !r->bad && kind != KIND_FLUSH && !kind_adds(kind) && (kind_has_field(kind) || record->field_hash == kind) &&
            dot_counter(record->dot) <= vclock_get(&a->context.applied, dot_replica(record->dot)) && !dot_is_our_future(shard, record->dot);
 }
@@ -82,6 +88,9 @@ bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed
 
 static bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
     a->scope = wire_read_u64(r);
+    if (a->scope >> CAUSE_SHIFT > CAUSE_EVICTED) return false;
+    a->cause = (enum record_cause)(a->scope >> CAUSE_SHIFT);
+    a->scope -= a->cause << CAUSE_SHIFT;
     if (r->bad || a->scope > SCOPE_ALL || !wire_read_context(r, &a->context)) return false;
     a->clock = wire_read_u64(r);
     if (a->scope == SCOPE_CELLS) a->mask = wire_read_bytes(r);
@@ -126,9 +135,7 @@ static void note_sent(struct shard *gathered, struct handle *handle, void *arg) 
     }
 }
 
-static void add_gathered(struct shard *gathered, struct handle *handle, void *arg) {
-    (void)gathered;
-    struct shard *to = arg;
+static void pass_as_unit(const struct handle *handle, struct shard *to, void (*take)(struct shard *, const struct parsed *, const struct unit *)) {
     const struct element *e = handle->element;
     struct parsed p = {.increments = e->increments};
     struct unit u = {.flags = FLAG_NAMED, .key_hash = handle->key_hash, .field_hash = handle->field_hash, .key = key_name(handle->key),
@@ -136,9 +143,12 @@ static void add_gathered(struct shard *gathered, struct handle *handle, void *ar
     if (handle->field) u.field = field_name(handle->field);
     for (uint32_t i = 0; i < e->sibling_count; i++)
         *MORE(&p, payload) = (struct payload){e->siblings[i].dot, e->siblings[i].clock, bytes_of(e->siblings[i].data, e->siblings[i].len)};
-    unit_join(to, &p, &u);
+    take(to, &p, &u);
     mem_free(p.payloads);
 }
+
+static void add_gathered(struct shard *gathered, struct handle *handle, void *to) { (void)gathered, pass_as_unit(handle, to, unit_join); }
+static void gathered_comes(struct shard *gathered, struct handle *handle, void *to) { (void)gathered, pass_as_unit(handle, to, unit_comes); }
 
 static void refill_gathered(struct shard *gathered, struct key *key, struct shard *to) {
     struct wire_writer w;
@@ -281,6 +291,25 @@ static bool outlive_answer(const struct shard *shard, const struct tally *tally,
     return survivors_beyond(shard, tally, &a->context.applied, out);
 }
 
+/* Looks at the keys as they are before the merge, and takes the bases out of the records. */
+static void answer_comes(struct shard *shard, struct answer *a) {
+    bool has_evicted = replication_of(shard)->remainders.cause;
+    size_t kept = 0;
+    struct key *key;
+    for (size_t i = 0; !a->gathered && i < a->parsed.unit_count; i++) unit_comes(shard, &a->parsed, &a->parsed.units[i]);
+    for (struct keys_at at = {0}; a->gathered && (key = keys_next(a->gathered, &at));)
+        if (has_evicted || database_of(key_name(key)) == DATABASE_EXPIRED) key_each(a->gathered, key, gathered_comes, shard);
+    for (size_t i = 0; has_evicted && i < a->parsed.ghost_count; i++)
+        if (ghost_is_value(&a->parsed.ghosts[i])) remainders_base_comes(shard, a->parsed.ghosts[i].key_hash, a->parsed.ghosts[i].dot);
+    for (size_t i = 0; i < a->record_count; i++) {
+        struct record one = a->records[i];
+        if (one.cause == CAUSE_BASE) remainders_base_comes(shard, one.key_hash, one.dot);
+        else if ((a->records[kept++] = one).cause) remainders_eviction_comes(shard, one.key_hash, &a->context);
+    }
+    a->record_count = kept;
+    if (a->cause) remainders_evictions_come(shard, &a->context, a->cause);
+}
+
 static void remove_unsent(struct shard *shard, struct answer *a) {
     bool is_empty = !shard_key_total(shard) && !ghosts_count(&shard->ghosts);
     if (!is_empty || a->parsed.ghost_count) collect_sent(a); /* add_ghosts needs it as well */
@@ -412,12 +441,14 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     }
     count_answer(shard, &a);
     drops_begin(shard, asked->context.applied.count);
+    answer_comes(shard, &a);
     remove_unsent(shard, &a);
     if (gathered) gathered_move(gathered, shard);
     else add_parsed(shard, &a.parsed);
     add_ghosts(shard, &a);
     remove_with_notes(shard);
     shard->hooks->merge_ends(shard);
+    remainders_merge_ends(shard, &a.context);
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
     shard_join_context(shard, &a.context);

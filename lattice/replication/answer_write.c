@@ -34,6 +34,7 @@ static struct record *records_beyond(const struct shard *shard, const struct vcl
                     found[i + 1].field_hash != found[i].field_hash ||
                     dot_replica(found[i + 1].dot) != dot_replica(found[i].dot);
         if (last) found[kept++] = found[i];
+        else if (found[i].cause > found[i + 1].cause) found[i + 1].cause = found[i].cause;
     }
     *count = kept;
     return found;
@@ -291,6 +292,7 @@ struct rest {
     struct mask mask;
     struct unit_marks *marks; /* not sent; see answer_write_slice */
     bool omits_spilled;       /* not sent; as in the summary */
+    enum record_cause cause;  /* not sent; of the evictions that the asker may lack */
 };
 
 static void rest_fini(struct rest *r) {
@@ -384,24 +386,41 @@ static enum status rest_continue(const struct shard *shard, struct bytes bytes, 
     return named && !shard_flushed_since(shard, &r->until) ? STATUS_OK : STATUS_ERR_GAP;
 }
 
+/* Lists a base for each key of which the records name a part (remainders.h). */
+static void list_bases(const struct shard *shard, const struct vclock *asker, const struct record *records, size_t count, struct buf *out) {
+    uint64_t last = 0;
+    for (const struct record *r = records; r && r < records + count; r++) {
+        if (r->key_hash == last || !kind_has_field(kind_of(r->field_hash)) || kind_is_remark(kind_of(r->field_hash))) continue;
+        last = r->key_hash;
+        struct record base = {remainders_base(shard, shard_key_by_hash(shard, last), last, asker), last, KIND_KEY, .cause = CAUSE_BASE};
+        if (base.dot.v) buf_put(out, &base, sizeof base);
+    }
+}
+
 static void write_records(struct wire_writer *w, const struct record *records, size_t count) {
-    wire_u64(w, count);
     for (size_t i = 0; i < count; i++) {
         wire_dot(w, records[i].dot);
         wire_u64(w, records[i].key_hash);
-        wire_u64(w, records[i].field_hash);
+        wire_u64(w, records[i].field_hash | records[i].cause << CAUSE_SHIFT);
     }
 }
 
 /* Writes the beginning of an answer. `records` are those of this pass. If it is not the first one, the log is read again
  * for all of them. */
 static void write_head(const struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
-    wire_u64(w, r->scope);
+    struct buf bases = {0};
+    wire_u64(w, r->scope | (r->scope == SCOPE_NAMED ? 0 : r->cause << CAUSE_SHIFT));
     wire_context(w, &shard->context);
     wire_u64(w, shard->clock);
     if (r->mask.bits) wire_bytes(w, bytes_of(r->mask.bits, mask_bytes(&r->refinement)));
     struct record *all = r->pass && !r->marks ? records_beyond(shard, &r->first, &count) : NULL;
-    write_records(w, all ? all : records, r->marks ? 0 : count);
+    if (all) records = all;
+    if (r->marks) count = 0;
+    if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_FAR_LINKS) list_bases(shard, &r->first, records, count, &bases);
+    wire_u64(w, count + bases.len / sizeof *records);
+    write_records(w, records, count);
+    write_records(w, (const void *)bases.data, bases.len / sizeof *records);
+    buf_fini(&bases);
     mem_free(all);
 }
 
@@ -508,6 +527,7 @@ enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const
     struct rest r = {.marks = marks, .omits_spilled = shard->spill && asker->omits_spilled};
     enum status status = rest->len ? rest_continue(shard, buf_bytes(rest), &r) : rest_begin(shard, asker, &r);
     r.mask.refinement = &r.refinement;
+    r.cause = remainders_cause_for(shard, rest->len ? &(struct vclock){0} : &asker->context.applied);
     rest->len = 0;
     if (status == STATUS_OK && write_pass(shard, w, &r, bytes_max)) write_rest(shard, &r, rest);
     rest_fini(&r);

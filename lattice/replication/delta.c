@@ -1,7 +1,7 @@
 /* Deltas: own writes of a shard, as they are sent to peers.
  *
  *   delta := origin:hi lo clock units*           of the origin's writes (lo, hi]
- *   unit  := n-lo kind flags name [clock value | clock patch [hash] | clock hash] [removed dots] [increments] [until]
+ *   unit  := n-lo kind flags name [clock value | clock patch [hash] | clock hash] [removed dots] [increments] [until] [base] [cause]
  *
  * A unit with a hash in place of the value is a ghost (lean.h).
  *
@@ -27,6 +27,7 @@ struct delta_writer {
     uint64_t lo, n;
     uint32_t self;
     uint64_t timed_key; /* the hash of the key whose expiry the last unit has told */
+    uint64_t based_key; /* likewise, its base */
     bool evicted; /* a value of these writes is not here any more */
     uint64_t *removed_keys; /* hashes of keys that were deleted and still hold something; may repeat */
     size_t removed_key_count, removed_key_cap;
@@ -57,6 +58,12 @@ static bool tells_expiry(struct delta_writer *d, const struct record *record, co
     return true;
 }
 
+static struct dot base_for(const struct shard *shard, struct delta_writer *d, const struct record *record, const struct key *key) {
+    if (d->based_key == record->key_hash || shard_level(shard) < LEVEL_FAR_LINKS || database_is_hidden(database_of(key_name(key)))) return (struct dot){0};
+    d->based_key = record->key_hash;
+    return remainders_base_of_delta(shard, key, record->key_hash, d->lo);
+}
+
 static void write_value(struct delta_writer *d, const struct sibling *value, bool as_patch) {
     wire_u64(d->wire, value->clock);
     if (as_patch) patch_trail_write(&d->trail, d->wire, value);
@@ -84,15 +91,22 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     bool resets = found && !adds && handle.element->increment_count > 0;
     bool until = (live || adds) && tells_expiry(d, record, key, live ? live->clock : mine->clock);
     bool patch = live && record->patch && patch_trail_follow(&d->trail, d->n, d->lo, d->series);
+    bool is_part = adds ? mine->gen > d->lo : live && kind_has_field(kind) && !kind_is_remark(kind) && marks_of(live->clock) != MARK_FIRST;
+    struct dot base = is_part ? base_for(shard, d, record, key) : (struct dot){0};
+    const struct overtaken_value *kept = live || adds ? NULL : overtaken_find(shard, record);
+    if (kept) live = &kept->value, named = true;
     bool hashed = patch && __atomic_load_n(&replication_of(shard)->hashes_patches, __ATOMIC_RELAXED);
-    if (kind == KIND_KEY) d->timed_key = 0;
+    if (kind == KIND_KEY) d->timed_key = d->based_key = 0;
 
     wire_u64(d->wire, d->n - d->lo);
     wire_u64(d->wire, kind);
     wire_u64(d->wire, (named ? FLAG_NAMED : 0u) | (live ? FLAG_LIVE : 0u) | (removed ? FLAG_REMOVED : 0u) |
                           (adds || resets ? FLAG_INCREMENTS : 0u) | (until ? FLAG_UNTIL : 0u) | (patch ? FLAG_PATCH : 0u) |
-                          (hashed ? FLAG_HASHED : 0u));
-    if (found)
+                          (hashed ? FLAG_HASHED : 0u) | (base.v ? FLAG_BASE : 0u) | (record->cause ? FLAG_CAUSE : 0u));
+    if (kept) {
+        wire_bytes(d->wire, kept->key);
+        if (kind_has_field(kind)) wire_bytes(d->wire, kept->field);
+    } else if (found)
         wire_element_name(d->wire, &handle);
     else if (named)
         wire_bytes(d->wire, key_name(key)), wire_bytes(d->wire, record->name);
@@ -110,6 +124,8 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     }
     if (resets) wire_floors(d->wire, handle.element, d->self);
     if (until) wire_u64(d->wire, (uint64_t)key_expiry(key));
+    if (base.v) wire_dot(d->wire, base);
+    if (record->cause) wire_u64(d->wire, record->cause);
     if (kind == KIND_KEY && key && key_may_count(key)) *MORE(d, removed_key) = record->key_hash;
 }
 
@@ -185,6 +201,7 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
     u->flags = wire_read_u64(r);
     uint64_t known = FLAG_ALL | FLAG_UNTIL | (u->flags & FLAG_EVICTED && kind != KIND_FLUSH ? FLAG_EVICTED | FLAG_KEYED : FLAG_PATCH);
     if (u->flags & FLAG_PATCH) known |= FLAG_HASHED;
+    if (kind != KIND_FLUSH) known |= kind == KIND_KEY ? FLAG_CAUSE : FLAG_BASE;
     if (r->bad || !kind_exists(kind) || u->flags & ~known || u->n > d->hi) return false;
     u->field_hash = kind;
     if (u->flags & FLAG_PATCH && (kind != KIND_STRING || !(u->flags & FLAG_LIVE))) return false;
@@ -220,6 +237,8 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
     }
     if (u->flags & FLAG_INCREMENTS && !unit_read_increments(shard, r, &d->parsed, u)) return false;
     if (u->flags & FLAG_UNTIL) u->until_ms = (int64_t)wire_read_u64(r);
+    if (u->flags & FLAG_BASE) u->base = wire_read_dot(r);
+    if (u->flags & FLAG_CAUSE) u->cause = wire_read_u64(r) == CAUSE_EVICTED_TIMED ? CAUSE_EVICTED_TIMED : CAUSE_EVICTED;
     return !r->bad;
 }
 
@@ -274,6 +293,15 @@ static void apply_flush(struct shard *shard, struct unit *u) {
     shard->paths.flushes_heard++;
 }
 
+/* The floors of increments come at the end of the delta. */
+static void remove_key(struct shard *shard, const struct unit *u, struct removal *removal) {
+    const struct key *key = u->cause ? shard_key_by_hash(shard, u->key_hash) : NULL;
+    bool counts = key && key_may_count(key) && key_has_increments(key);
+    uint64_t before = elements_and_ghosts(shard);
+    remove_from_unit(shard, u, removal);
+    remainders_key_removed(shard, u->key_hash, u->cause && (counts || elements_and_ghosts(shard) < before));
+}
+
 static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *u) {
     if (u->flush) {
         apply_flush(shard, u);
@@ -282,7 +310,8 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
     struct superseded s = {d->origin, u->n, u->removed_count ? d->parsed.removed_dots + u->removed_at : NULL, u->removed_count};
     struct removal removal = {is_superseded, &s, NULL, outlive_write};
     if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
-    if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
+    if (u->field_hash == KIND_KEY) remove_key(shard, u, &removal);
+    else if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
     unit_join(shard, &d->parsed, u);
 }
@@ -290,7 +319,7 @@ static void apply_delta_unit(struct shard *shard, struct delta *d, struct unit *
 /* Adds the write to this node's log, so that others can pull it from here. */
 static void log_unit(struct shard *shard, const struct delta *d, struct unit *u) {
     struct record record = {.dot = dot_make(d->origin, u->n), .key_hash = u->key_hash,
-                            .field_hash = u->field_hash, .name = u->field, .flush = u->flush};
+                            .field_hash = u->field_hash, .name = u->field, .flush = u->flush, .cause = u->cause};
     u->flush = NULL;
     shard_log_add(shard, &record);
 }
@@ -308,6 +337,13 @@ static bool meets_reserved(const struct shard *shard, const struct parsed *p) {
     return false;
 }
 
+/* True if the delta would show a part of a collection whose other writes are still on their way. */
+static bool lacks_base(const struct shard *shard, const struct parsed *p) {
+    for (const struct unit *u = p->units; u && u < p->units + p->unit_count; u++)
+        if (u->base.v && kind_has_field(kind_of(u->field_hash)) && !context_has(&shard->context, u->base) && !key_has_values(shard, u->key_hash)) return true;
+    return false;
+}
+
 static enum status read_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
     shard_assert_held(shard);
     struct delta d = {0};
@@ -317,7 +353,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
         goto out;
     }
     uint64_t applied = vclock_get(&shard->context.applied, d.origin);
-    bool gap = applied < d.lo || (may_wait && applied < d.hi && meets_reserved(shard, &d.parsed));
+    bool gap = applied < d.lo || (may_wait && applied < d.hi && (meets_reserved(shard, &d.parsed) || lacks_base(shard, &d.parsed)));
     for (size_t i = 0; i < d.parsed.unit_count && !gap; i++)
         gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;
     if (d.parsed.has_patchables && !patches_find_bases(shard, &d.parsed, reader->source, bases, !gap)) gap = true;
@@ -337,11 +373,13 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     lean_tell_prefixes(shard, &d.parsed);
     for (size_t i = 0; i < d.parsed.unit_count; i++) {
         if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
+        if (d.parsed.units[i].field_hash != KIND_STRING && d.parsed.units[i].n > applied) unit_comes(shard, &d.parsed, &d.parsed.units[i]);
         apply_delta_unit(shard, &d, &d.parsed.units[i]);
         if (d.parsed.units[i].n > applied) log_unit(shard, &d, &d.parsed.units[i]);
     }
     remove_with_notes(shard);
     shard->hooks->merge_ends(shard);
+    remainders_merge_ends(shard, NULL);
     add_removed(shard, &d.parsed);
     context_apply(&shard->context, d.origin, d.hi);
     shard_observe(shard, d.clock, now_ms);

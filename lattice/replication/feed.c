@@ -60,6 +60,7 @@ enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *po
     enum status status = shared ? STATUS_OK : encode(shard, reader, after, w);
     shard->paths.deltas_shared += shared;
     if (f->delta.bytes.len && (f->upto != own || !is_expected(f, f->after))) wire_part_empty(&f->delta, KEPT_BYTES);
+    overtaken_tidy(shard);
     return status;
 }
 

@@ -113,6 +113,7 @@ void shard_log_drop(struct shard *shard) {
 
 void shard_log_add(struct shard *shard, const struct record *record) {
     records_add(&replication_of(shard)->log, record, shard->config.self);
+    if (record->cause) remainders_note(shard, record->dot, record->cause);
     for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
 }
 
@@ -121,6 +122,8 @@ void shard_trim_log(struct shard *shard, uint64_t bytes) {
     const struct records *log = &replication_of(shard)->log;
     uint64_t read = feed_read_by_all(shard) < feed_sent(shard) ? feed_read_by_all(shard) : feed_sent(shard);
     if (bytes < shard->account.bytes / LOG_SHARE) bytes = shard->account.bytes / LOG_SHARE;
+    uint64_t copies = replication_of(shard)->overtaken.account.held;
+    if (copies > bytes && copies > shard->account.bytes / IMAGE_LOG_SHARE) overtaken_drop(shard);
     for (struct dot dot; log->bytes > bytes && records_peek(log, &dot); shard->paths.records_cut++) {
         if (dot_replica(dot) == self_of(shard) && dot_counter(dot) > read) return;
         shard_log_drop(shard);
@@ -130,5 +133,5 @@ void shard_trim_log(struct shard *shard, uint64_t bytes) {
 uint64_t shard_last_patch(const struct shard *shard) { return replication_of(shard)->last_patch; }
 
 uint64_t shard_log_bytes(const struct shard *shard) {
-    return replication_of(shard)->log.bytes + replication_of(shard)->feed.delta.bytes.len;
+    return replication_of(shard)->log.bytes + replication_of(shard)->feed.delta.bytes.len + replication_of(shard)->overtaken.account.held;
 }

@@ -59,6 +59,9 @@ static size_t write_record(uint8_t *to, const struct record *record, struct dot 
     if (record->patch) {
         *to |= HEAD_PATCH;
         at = (uint8_t *)memcpy(at, record->patch, sizeof(struct record_patch)) + sizeof(struct record_patch);
+    } else if (record->cause) {
+        *to |= HEAD_PATCH;
+        *at++ = (uint8_t)record->cause;
     }
     return (size_t)(at - to);
 }
@@ -86,7 +89,9 @@ static const uint8_t *read_record(const uint8_t *at, struct dot before, struct r
         out->name = bytes_of(at + 1, *at);
         at += 1 + out->name.len;
     }
-    if (head & HEAD_PATCH) {
+    if (head & HEAD_PATCH && kind == KIND_KEY) {
+        out->cause = (enum record_cause)*at++;
+    } else if (head & HEAD_PATCH) {
         out->patch = at;
         at += sizeof(struct record_patch);
     }

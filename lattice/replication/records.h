@@ -1,9 +1,9 @@
 /* The log of one shard: which write changed which element, oldest first. It has names (as hashes), not values. Deltas are
  * made from it.
  *
- *   record := head | [replica counter] | key hash | [field hash] | [count, removed dots] | [length, name] | [patch]
+ *   record := head | [replica counter] | key hash | [field hash] | [count, removed dots] | [length, name] | [patch or cause]
  *   head   := kind, if that fits into 3 bits | 8 if the dot follows that of the record before | 16 if it removed dots | 32 for a later kind
- *             | 64 if it has a name | 128 if it has a patch
+ *             | 64 if it has a name | 128 if it has a patch or a cause
  *
  * Records are packed into chunks of 1 KiB, so a SET takes 9 bytes. Each chunk begins with a complete dot, so that it can be
  * read without the one before. Old records are freed chunk by chunk.
@@ -28,6 +28,10 @@ struct record_patch {
     uint32_t at, len;
 };
 
+/* Why a whole key was removed (remainders.h). CAUSE_BASE is only in answers, whose record then names a live write of the key. */
+enum record_cause { CAUSE_NONE, CAUSE_EVICTED_TIMED /* the key had an expiry */, CAUSE_EVICTED, CAUSE_BASE };
+#define CAUSE_SHIFT 3u /* an answer has the cause above a record's KIND_KEY, and above its scope */
+
 struct record {
     struct dot dot;
     uint64_t key_hash, field_hash;
@@ -35,6 +39,7 @@ struct record {
     struct flush *flush;   /* FLUSHALL only */
     const void *removed;   /* the dots of other replicas that the write removed, unaligned; own records only */
     uint32_t removed_count;
+    enum record_cause cause; /* KIND_KEY only */
     const void *patch;     /* a struct record_patch, unaligned; own records only. NULL: the write has replaced all */
 };
 struct dot record_removed(const struct record *record, uint32_t at);

@@ -5,7 +5,9 @@
 #include "lattice/replication/drops.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/feed.h"
+#include "lattice/replication/overtaken.h"
 #include "lattice/replication/records.h"
+#include "lattice/replication/remainders.h"
 #include "lattice/storage/remove.h"
 
 /* The dots of other replicas that the current write removes. They go into its log record. */
@@ -83,6 +85,8 @@ struct shard_replication {
         uint64_t after, upto;
     } expiring; /* the last run of own writes that no client has asked for */
     struct refills refills;
+    struct overtaken overtaken;
+    struct remainders remainders;
     uint64_t last_patch;       /* counter of the last own write that was logged as a patch */
     struct buf planned_resets; /* of the thread that has the lock */
     bool clock_held;           /* all writes get the shard's clock until the lock is released: see shard_write_at */
@@ -107,17 +111,20 @@ void remove_element(struct shard *shard, struct handle *handle, struct bytes nam
 void shard_log_add(struct shard *shard, const struct record *record);
 void shard_log_drop(struct shard *shard); /* the oldest record */
 
+static inline void log_own(struct shard *shard, struct record *record) {
+    if (replication_of(shard)->removed) {
+        record->removed = replication_of(shard)->removed->dot;
+        record->removed_count = replication_of(shard)->removed->count;
+    }
+    shard_log_add(shard, record);
+}
 /* Ends a write. `patch` is NULL unless it has changed a part of a string. */
 static inline void log_write(struct shard *shard, uint64_t n, uint64_t key_hash, uint64_t field_hash, struct bytes field,
                              const struct record_patch *patch) {
     struct record record = {
         .dot = dot_make(self_of(shard), n), .key_hash = key_hash, .field_hash = field_hash, .name = field, .patch = patch};
     if (patch) replication_of(shard)->last_patch = n;
-    if (replication_of(shard)->removed) {
-        record.removed = replication_of(shard)->removed->dot;
-        record.removed_count = replication_of(shard)->removed->count;
-    }
-    shard_log_add(shard, &record);
+    log_own(shard, &record);
 }
 static inline void log_mutation(struct shard *shard, uint64_t n, uint64_t key_hash, uint64_t field_hash, struct bytes field) {
     log_write(shard, n, key_hash, field_hash, field, NULL);

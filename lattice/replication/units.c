@@ -151,9 +151,24 @@ bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const s
     return false;
 }
 
-void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u) {
+static inline void tell(struct shard *shard, const struct parsed *p, const struct unit *u, void (*hook)(struct shard *, const struct arrival *)) {
     const struct payload *values = u->dots_count ? &p->payloads[u->dots_at] : NULL;
-    shard->hooks->arrived(shard, &(struct arrival){{u->key, u->key_hash}, u->field_hash, u->field, values, u->dots_count});
+    hook(shard, &(struct arrival){{u->key, u->key_hash}, u->field_hash, u->field, values, u->dots_count});
+}
+
+void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u) { tell(shard, p, u, shard->hooks->arrived); }
+
+/* Each write in the unit is a base for the others of its key, and the first of some increments is one for the rest. */
+void unit_comes(struct shard *shard, const struct parsed *p, const struct unit *u) {
+    enum kind kind = kind_of(u->field_hash);
+    if (kind == KIND_FIELD && database_of(u->key) == DATABASE_EXPIRED) tell(shard, p, u, shard->hooks->copy_comes);
+    if (!replication_of(shard)->remainders.cause || kind == KIND_EXPIRY || kind_is_remark(kind)) return;
+    if (u->base.v) remainders_base_comes(shard, u->key_hash, u->base);
+    for (uint32_t i = 0; i < u->dots_count; i++) remainders_base_comes(shard, u->key_hash, p->payloads[u->dots_at + i].dot);
+    for (uint32_t i = 0; i < u->increments_count; i++) {
+        const struct increment *one = &p->increments[u->increments_at + i];
+        if (increment_live(one)) remainders_base_comes(shard, u->key_hash, dot_make(one->replica, one->gen));
+    }
 }
 
 /* An expiry arrives that was removed here. Writes that come with it may have survived that removal. */

@@ -20,6 +20,8 @@ enum unit_flag {
     FLAG_PATCH = 256,    /* with FLAG_LIVE: the changed bytes stand for the value (patches.h); from format level 2 on */
     FLAG_KEYED = 512,    /* with FLAG_EVICTED: it has the key's name and the field's hash (lean.h); from format level 3 on */
     FLAG_HASHED = 1024,  /* with FLAG_PATCH: the hash for a ghost of the result follows; from format level 3 on */
+    FLAG_BASE = 2048,    /* an older write of the key follows (remainders.h); from format level 3 on */
+    FLAG_CAUSE = 4096,   /* the key was evicted, and the cause follows; from format level 3 on */
 };
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
@@ -35,6 +37,8 @@ struct unit {
     bool was_patched;    /* with FLAG_EVICTED: the write has changed a part of a string */
     uint32_t patch_at;   /* with FLAG_PATCH: in `splices` */
     int64_t until_ms;    /* with FLAG_UNTIL */
+    struct dot base;     /* with FLAG_BASE */
+    enum record_cause cause;
     struct flush *flush; /* KIND_FLUSH: owned, until it is moved to the log */
 };
 
@@ -133,6 +137,8 @@ bool unit_has_new_dot(const struct shard *shard, const struct parsed *p, const s
 void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Tells the hooks of an element that was added. */
 void unit_arrived(struct shard *shard, const struct parsed *p, const struct unit *u);
+/* Call it before the removals that come with the unit. */
+void unit_comes(struct shard *shard, const struct parsed *p, const struct unit *u);
 /* For those that read messages into shards of their own. The first two return false if the message is malformed. */
 bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed *p, bool in_pieces);
 bool delta_skip(const struct shard *shard, struct wire_reader *r);

@@ -44,7 +44,9 @@ struct hooks {
     /* Merges. The first three come before the key is settled. `key` may be NULL in the first one. */
     void (*expiry_lost)(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
     void (*removed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool by_delete);
-    void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms); /* the sender's expiry, or NULL */
+    void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms);        /* the sender's expiry, or NULL */
+    void (*own_removed)(struct shard *shard, const struct handle *handle, const struct sibling *own); /* before it goes */
+    void (*copy_comes)(struct shard *shard, const struct arrival *arrival); /* of DATABASE_EXPIRED, before the removals behind it */
     void (*arrived)(struct shard *shard, const struct arrival *arrival);
     /* Not `is_new`: the same message has the value, too. */
     void (*arrived_evicted)(struct shard *shard, const struct bare_write *write, bool is_new);

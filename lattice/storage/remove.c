@@ -60,6 +60,10 @@ void remove_from_element(struct shard *shard, struct handle *handle, void *arg) 
         const struct sibling *expiry = &handle->element->siblings[i];
         if (removal->gone(expiry->dot, removal->arg)) shard->hooks->expiry_lost(shard, handle->key, handle->key_hash, expiry);
     }
+    for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
+        const struct sibling *one = &handle->element->siblings[i];
+        if (dot_replica(one->dot) == self_of(shard) && removal->gone(one->dot, removal->arg)) shard->hooks->own_removed(shard, handle, one);
+    }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, removal->gone, removal->arg);
     if (counts) handle_drop_increments_if(shard, handle, removal->increment_gone, &(struct removal_place){handle, removal->arg});

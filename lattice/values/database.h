@@ -16,6 +16,7 @@
 #define DATABASES_MAX 100u
 #define DATABASE_SETTINGS 255u /* what the nodes agree on; no client can select it */
 #define DATABASE_REVOKED 254u  /* revocations of keys (revoked.h) */
+#define DATABASE_EXPIRED 253u  /* copies of expired keys that were begun anew (revival.h) */
 #define DATABASE_HEAD "\xff" "anneal"
 #define DATABASE_HEAD_BYTES sizeof DATABASE_HEAD /* with the byte for the database */
 _Static_assert(DATABASES_MAX < '{', "the head of a name has no {, which begins a hash tag");
@@ -26,7 +27,7 @@ static inline bool database_has_head(struct bytes name) {
 }
 static inline unsigned database_of(struct bytes stored) { return database_has_head(stored) ? stored.data[DATABASE_HEAD_BYTES - 1] : 0; }
 /* True if clients do not know of the keys in a database. */
-static inline bool database_is_hidden(unsigned database) { return database >= DATABASE_REVOKED; }
+static inline bool database_is_hidden(unsigned database) { return database >= DATABASE_EXPIRED; }
 /* The name as clients know it. */
 static inline struct bytes database_shown(struct bytes stored) {
     return database_has_head(stored) ? bytes_of(stored.data + DATABASE_HEAD_BYTES, stored.len - DATABASE_HEAD_BYTES) : stored;

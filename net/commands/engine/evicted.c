@@ -22,6 +22,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/holding.h"
+#include "lattice/cache/revival.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/steps.h"
 #include "net/options.h"
@@ -44,6 +45,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     if (!shard_has_ghosts(shard, ref.hash) || shard_lacked_purged(shard, ref.hash) == PURGED_SURELY) return LACKS_NOTHING;
     bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
+    if (need == NEEDS_VALUE && call->command->flags & COMMAND_WRITE && revival_needs_spilled(shard, ref.hash, call->now_ms)) return LACKS_VALUE;
     bool needs_expiry = need == NEEDS_VALUE || call->command->flags & COMMAND_READ;
     if (needs_expiry && (shard_expiry_is_unsure(shard, ref) || lacked_may_be_new(shard, ref.hash, call->now_ms))) return LACKS_VALUE;
     if (evicted && gossip_hears_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;

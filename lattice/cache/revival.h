@@ -1,0 +1,40 @@
+/* Brings back a collection that one node has begun anew, while another one had prolonged it. From format level 3 on.
+ *
+ * Example: a prolongs a session in a partition. It expires on b, where a client then writes a field. That write must remove the old
+ * fields, since b cannot know of the prolongation. So b first writes a **copy** of them, with its context. A node that gets the copy, and
+ * has a later expiry that b had not seen, writes the fields again with their old clocks. These **revived** writes lose against newer ones.
+ *
+ * The copy is in a hidden hash that has expired from the start. So it is held, within the budget, until all members have it (held.h).
+ *
+ *   field     value               it says
+ *   c id      a copy              revival_copy.h
+ *   r id                          a node has revived that copy, so no other one needs to
+ *   x id      hashes of fields    a client had removed these before its node got the copy
+ *   d         a time              the key was deleted or evicted. That goes for all copies up to then
+ *
+ * The last two also remove what other nodes have revived meanwhile, so no logout is undone.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_CACHE_REVIVAL_H
+#define ANNEAL_LATTICE_CACHE_REVIVAL_H
+
+#include "lattice/storage/hooks.h"
+
+/* Part of a shard. Starts as {0}. What merges have left for revival_write. */
+struct revivals {
+    struct revival *items;
+    size_t item_count, item_cap;
+};
+
+/* A client's write of this type is about to remove the key. `key` is NULL if it is evicted. */
+void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms);
+bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* read the key back before that write */
+void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);
+void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
+void revival_write(struct shard *shard, int64_t now_ms);
+
+enum revival_state { REVIVAL_NONE, REVIVAL_POSSIBLE, REVIVAL_DONE };
+enum revival_state revival_state_of(struct shard *shard, uint64_t key_hash);
+void revival_fini(struct shard *shard);
+
+#endif

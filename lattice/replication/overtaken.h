@@ -1,0 +1,36 @@
+/* Own values that a merge has removed before all readers of the feed had them.
+ *
+ * Example: a sets k, b hears of that and sets k again, and only then a makes its delta for the object store. Without a's value, the delta
+ * would remove the one before, and k would be absent on a reader until b's write arrives. So the shard keeps a copy, one for each
+ * element, and the delta is as if it had been made in time.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_REPLICATION_OVERTAKEN_H
+#define ANNEAL_LATTICE_REPLICATION_OVERTAKEN_H
+
+#include "core/sorted.h"
+#include "lattice/replication/records.h"
+#include "lattice/values/element.h"
+
+struct handle;
+struct shard;
+
+struct overtaken_value {
+    uint64_t element; /* of the hashes of its names */
+    struct sibling value;
+    struct bytes key, field; /* behind the value's bytes */
+};
+
+/* Part of a shard. Starts as {0}. */
+struct overtaken {
+    struct sorted values;
+    struct mem_account account; /* counts as a part of the log */
+    uint64_t newest;
+};
+
+void overtaken_keep(struct shard *shard, const struct handle *handle, const struct sibling *own); /* a hook */
+const struct overtaken_value *overtaken_find(const struct shard *shard, const struct record *record);
+void overtaken_tidy(struct shard *shard); /* frees them once no reader needs any */
+void overtaken_drop(struct shard *shard); /* readers that need one get no delta: they pull, or take an image */
+
+#endif

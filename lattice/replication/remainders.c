@@ -1,0 +1,220 @@
+#include "lattice/replication/remainders.h"
+
+#include <stdlib.h>
+
+#include "core/order.h"
+#include "lattice/replication/state.h"
+#include "lattice/storage/ghosts.h"
+
+#define LOOKS_MOST 64U /* for a base. Without one, the writer's node still finds the remainder */
+
+struct suspect {
+    uint64_t key_hash;
+    enum { BY_UNKNOWN, BY_CLIENT, BY_EVICTION } removed;
+    bool by_answer; /* it is a remainder only if the sender has none of its writes */
+};
+
+static struct remainders *remainders_of(const struct shard *shard) { return &replication_of(shard)->remainders; }
+
+/* each_write, and then the ghosts of values. */
+static bool each_value(const struct shard *shard, const struct key *key, uint64_t key_hash, write_visit *visit, void *arg) {
+    struct ghost ghost;
+    if (key && !each_write(key, visit, arg)) return false;
+    if (shard_is_whole(shard)) return true;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost_is_value(&ghost) && !visit((struct write){ghost.dot, ghost.timed ? MARK_TIMED : 0}, arg)) return false;
+    return true;
+}
+
+static bool all_values(const struct shard *shard, uint64_t key_hash, write_visit *hold, const void *arg) {
+    return each_value(shard, shard_key_by_hash(shard, key_hash), key_hash, hold, (void *)(uintptr_t)arg);
+}
+
+static bool is_none(struct write w, void *arg) { return (void)w, (void)arg, false; }
+static bool is_untimed(struct write w, void *arg) { return (void)arg, !(w.clock & MARK_TIMED); }
+static bool is_unseen(struct write w, void *context) { return !context_has(context, w.dot); }
+
+uint64_t elements_and_ghosts(const struct shard *shard) { return shard->elements + ghosts_count(&shard->ghosts); }
+
+bool key_has_values(const struct shard *shard, uint64_t key_hash) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    return (key && key_live(key)) || !each_value(shard, NULL, key_hash, is_none, NULL);
+}
+
+/* -------------------------------------------------------------------- senders */
+
+struct search {
+    const struct vclock *applied; /* NULL: any write but those of the replica of `after` beyond it */
+    struct dot after, found;
+    unsigned looks;
+};
+
+static bool seek_base(struct write w, void *arg) {
+    struct search *s = arg;
+    if (s->applied ? dot_counter(w.dot) <= vclock_get(s->applied, dot_replica(w.dot))
+                   : dot_replica(w.dot) != dot_replica(s->after) || w.dot.v <= s->after.v)
+        s->found = w.dot;
+    return !s->found.v && ++s->looks < LOOKS_MOST;
+}
+
+struct dot remainders_base(const struct shard *shard, const struct key *key, uint64_t key_hash, const struct vclock *applied) {
+    struct search s = {.applied = applied};
+    each_value(shard, key, key_hash, seek_base, &s);
+    return s.found;
+}
+
+struct dot remainders_base_of_delta(const struct shard *shard, const struct key *key, uint64_t key_hash, uint64_t after) {
+    struct search s = {.after = dot_make(self_of(shard), after)};
+    each_value(shard, key, key_hash, seek_base, &s);
+    return s.found;
+}
+
+enum record_cause remainders_cause_for(const struct shard *shard, const struct vclock *asker) {
+    return vclock_covers(asker, &remainders_of(shard)->evictions) ? CAUSE_NONE : remainders_of(shard)->cause;
+}
+
+/* ------------------------------------------------------------- what is left */
+
+struct look {
+    const struct context *theirs;
+    bool stays;
+};
+
+/* Of increments that were reset in part, the first one is gone. */
+static void look_at(struct shard *shard, struct handle *handle, void *arg) {
+    struct look *l = arg;
+    const struct element *e = handle->element;
+    (void)shard;
+    if (handle->field_hash == KIND_EXPIRY || kind_is_remark(kind_of(handle->field_hash))) return;
+    for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++)
+        l->stays |= handle->field_hash == KIND_STRING || marks_of(s->clock) == MARK_FIRST || (l->theirs && context_has(l->theirs, s->dot));
+    for (const struct increment *i = e->increments; i && i < e->increments + e->increment_count; i++) {
+        bool is_intact = i->floor_n < i->gen;
+        if (!increment_live(i)) continue;
+        l->stays |=
+            (is_intact && i->clock & MARK_FIRST) || (l->theirs && context_has(l->theirs, dot_make(i->replica, is_intact ? i->gen : i->n)));
+    }
+}
+
+static bool is_remainder(struct shard *shard, uint64_t key_hash, const struct context *theirs) {
+    struct key *key = shard_key_by_hash(shard, key_hash);
+    struct look l = {.theirs = theirs};
+    struct ghost ghost;
+    if (!key_has_values(shard, key_hash) || (key && database_is_hidden(database_of(key_name(key))))) return false;
+    if (key && theirs && !key_may_count(key) && !all_values(shard, key_hash, is_unseen, theirs)) return false; /* quick for a large key */
+    if (key) key_each_live(shard, key, look_at, &l);
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        l.stays |= ghost.field_hash == KIND_STRING || (ghost_is_value(&ghost) && theirs && context_has(theirs, ghost.dot));
+    return !l.stays;
+}
+
+/* --------------------------------------------------------------------- merges */
+
+static void suspect(struct shard *shard, struct suspect one) {
+    struct buf *all = &remainders_of(shard)->suspects;
+    const struct suspect *last = all->len ? (const void *)(all->data + all->len - sizeof one) : NULL;
+    if (!last || last->key_hash != one.key_hash || last->removed != one.removed) buf_put(all, &one, sizeof one);
+}
+
+void remainders_note(struct shard *shard, struct dot eviction, enum record_cause cause) {
+    struct remainders *r = remainders_of(shard);
+    vclock_raise(&r->evictions, dot_replica(eviction), dot_counter(eviction));
+    if (cause > r->cause) r->cause = cause;
+}
+
+void remainders_base_comes(struct shard *shard, uint64_t key_hash, struct dot base) {
+    if (remainders_of(shard)->cause && context_has(&shard->context, base) && !key_has_values(shard, key_hash))
+        suspect(shard, (struct suspect){.key_hash = key_hash});
+}
+
+void remainders_key_removed(struct shard *shard, uint64_t key_hash, bool has_evicted_something) {
+    struct sorted *found = &remainders_of(shard)->found;
+    if (!has_evicted_something && !found->count) return;
+    if (!key_has_values(shard, key_hash)) {
+        if (found->count && sorted_has(found, key_hash)) sorted_remove(found, sorted_find(found, key_hash), &shard->aside);
+    } else if (has_evicted_something) {
+        suspect(shard, (struct suspect){key_hash, BY_EVICTION, false});
+    }
+}
+
+void remainders_eviction_comes(struct shard *shard, uint64_t key_hash, const struct context *theirs) {
+    if (!all_values(shard, key_hash, is_unseen, theirs)) suspect(shard, (struct suspect){key_hash, BY_EVICTION, true});
+}
+
+void remainders_evictions_come(struct shard *shard, const struct context *theirs, enum record_cause cause) {
+    struct ghost ghost;
+    struct keys_at at = {0};
+    VCLOCK_EACH(e, &theirs->applied) {
+        if (e->counter > vclock_get(&shard->context.applied, e->replica)) remainders_note(shard, dot_make(e->replica, e->counter), cause);
+    }
+    if (vclock_covers(&theirs->applied, &shard->context.applied)) return;
+    for (const struct key *key; (key = keys_next(shard, &at));) {
+        if (!key_has_fields(key) && !key_may_count(key)) continue;
+        uint64_t hash = key_hash(shard, key);
+        if (cause == CAUSE_EVICTED || !all_values(shard, hash, is_untimed, NULL)) remainders_eviction_comes(shard, hash, theirs);
+    }
+    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
+        if (kind_has_field(kind_of(ghost.field_hash)) && (cause == CAUSE_EVICTED || ghost.timed) && !context_has(theirs, ghost.dot))
+            remainders_eviction_comes(shard, ghost.key_hash, theirs);
+}
+
+/* The suspects are sorted, and differ. */
+static void ask_log(const struct shard *shard, struct suspect *all, size_t count) {
+    struct record record;
+    for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &record);) {
+        struct suspect *one = record.field_hash == KIND_KEY ? bsearch(&record.key_hash, all, count, sizeof *all, order_u64) : NULL;
+        if (one && one->removed != BY_EVICTION) one->removed = record.cause ? BY_EVICTION : BY_CLIENT;
+    }
+}
+
+static void add_found(struct shard *shard, uint64_t key_hash) {
+    struct sorted *found = &remainders_of(shard)->found;
+    found->width = sizeof key_hash;
+    if (!found->count || !sorted_has(found, key_hash)) sorted_add(found, &key_hash, &shard->aside);
+}
+
+void remainders_merge_ends(struct shard *shard, const struct context *theirs) {
+    struct remainders *r = remainders_of(shard);
+    struct suspect *all = (void *)r->suspects.data;
+    size_t count = r->suspects.len / sizeof *all, unknown = 0;
+    if (!count) return;
+    qsort(all, count, sizeof *all, order_u64);
+    for (size_t i = 0; i < count; i++) {
+        if (!is_remainder(shard, all[i].key_hash, all[i].by_answer ? theirs : NULL)) continue;
+        if (all[i].removed == BY_EVICTION)
+            add_found(shard, all[i].key_hash);
+        else if (!unknown || all[unknown - 1].key_hash != all[i].key_hash)
+            all[unknown++] = all[i];
+    }
+    if (unknown) ask_log(shard, all, unknown);
+    for (size_t i = 0; i < unknown; i++) {
+        bool may_go = r->cause == CAUSE_EVICTED || !all_values(shard, all[i].key_hash, is_untimed, NULL);
+        if (all[i].removed == BY_EVICTION || (all[i].removed == BY_UNKNOWN && may_go)) add_found(shard, all[i].key_hash);
+    }
+    buf_fini(&r->suspects);
+}
+
+bool remainders_next(struct shard *shard, uint64_t *key_hash) {
+    struct sorted *found = &remainders_of(shard)->found;
+    while (found->count) {
+        struct sorted_at at = {0};
+        memcpy(key_hash, sorted_next(found, &at), sizeof *key_hash);
+        sorted_remove(found, at, &shard->aside);
+        if (is_remainder(shard, *key_hash, NULL)) return true;
+    }
+    return false;
+}
+
+void remainders_stable(struct shard *shard, const struct vclock *stable) {
+    struct remainders *r = remainders_of(shard);
+    if (!r->cause || !vclock_covers(stable, &r->evictions)) return;
+    vclock_fini(&r->evictions);
+    r->cause = CAUSE_NONE;
+}
+
+void remainders_fini(struct shard *shard) {
+    struct remainders *r = remainders_of(shard);
+    vclock_fini(&r->evictions);
+    buf_fini(&r->suspects);
+    sorted_fini(&r->found, &shard->aside);
+}

@@ -1,0 +1,51 @@
+/* Finds what concurrent writes have left of evicted keys, so that a key is whole or absent. From format level 3 on.
+ *
+ * Example: a deletes a session to make room, while b sets one of its fields. That write wins, as it does over DEL. But a session with
+ * one field is wrong, so each node that has both evicts this **remainder**, too. A string, or a key that was begun anew, is none.
+ *
+ *   which came first   how a merge finds the key
+ *   the write          The eviction says that it is one. An answer without records says that it brings some.
+ *   the eviction       The write names its **base**: an older write of the key. That was removed here, and the key is absent.
+ *
+ * The log tells an eviction from a DEL. If it has neither, the remainder goes while a member may lack some eviction of this shard. So no
+ * memory is kept for an evicted key, however long a partition lasts.
+ *
+ * Threads: hold the shard's lock. */
+#ifndef ANNEAL_LATTICE_REPLICATION_REMAINDERS_H
+#define ANNEAL_LATTICE_REPLICATION_REMAINDERS_H
+
+#include "core/sorted.h"
+#include "lattice/replication/records.h"
+
+struct key;
+struct shard;
+
+/* Part of a shard. Starts as {0}. */
+struct remainders {
+    struct vclock evictions; /* covers all evictions that a member may lack */
+    enum record_cause cause; /* the greatest of theirs; CAUSE_NONE: there are none */
+    struct buf suspects;     /* of the current merge */
+    struct sorted found;     /* hashes of the keys that are to be evicted */
+};
+
+/* For senders. A live write of the key that is in `applied`; {0}: none was found. `key` may be NULL. */
+struct dot remainders_base(const struct shard *shard, const struct key *key, uint64_t key_hash, const struct vclock *applied);
+struct dot remainders_base_of_delta(const struct shard *shard, const struct key *key, uint64_t key_hash, uint64_t after);
+enum record_cause remainders_cause_for(const struct shard *shard, const struct vclock *asker); /* of the evictions that it may lack */
+
+/* For merges. */
+bool key_has_values(const struct shard *shard, uint64_t key_hash); /* here or evicted */
+uint64_t elements_and_ghosts(const struct shard *shard);
+void remainders_note(struct shard *shard, struct dot eviction, enum record_cause cause);
+void remainders_base_comes(struct shard *shard, uint64_t key_hash, struct dot base);             /* before the write is applied */
+void remainders_key_removed(struct shard *shard, uint64_t key_hash, bool has_evicted_something); /* after a delta's removal */
+/* Before an answer with this context is applied, for an eviction of one key or of unknown keys. */
+void remainders_eviction_comes(struct shard *shard, uint64_t key_hash, const struct context *theirs);
+void remainders_evictions_come(struct shard *shard, const struct context *theirs, enum record_cause cause);
+void remainders_merge_ends(struct shard *shard, const struct context *theirs); /* NULL after a delta */
+
+bool remainders_next(struct shard *shard, uint64_t *key_hash); /* takes a key that is to be evicted */
+void remainders_stable(struct shard *shard, const struct vclock *stable);
+void remainders_fini(struct shard *shard);
+
+#endif
