@@ -14,9 +14,9 @@
 enum { COPY = 'c', REVIVED = 'r', REMOVED = 'x', DELETED = 'd' };
 
 struct revival {
-    uint64_t id; /* of a copy: the clock at which it was made. 0: another field has come */
+    uint64_t id; /* of a copy: the clock at which it was made */
     uint64_t key_hash;
-    struct buf plan, removed;
+    struct buf copy, plan, removed;
 };
 
 /* ------------------------------------------------------------ the hidden hash */
@@ -43,6 +43,8 @@ static uint64_t word_at(const uint8_t *at) {
 }
 
 static uint64_t id_of(struct bytes field) { return field.len == 1 + sizeof(uint64_t) ? word_at(field.data + 1) : 0; }
+
+static bool has_copy(struct bytes field) { return field.data[0] == COPY || field.data[0] == REVIVED; }
 
 /* Adds a value beside those of other nodes, and leaves the increments alone. */
 static void write_beside(struct shard *shard, struct key_ref ref, const struct copied *c, int64_t now_ms) {
@@ -96,7 +98,7 @@ static void read_fact(struct shard *shard, struct handle *handle, void *arg) {
     if (id && id != f->oldest && id < f->second) f->second = id < f->oldest ? f->oldest : id;
     if (id && id < f->oldest) f->oldest = id;
     for (const struct sibling *s = e->siblings; s < e->siblings + e->sibling_count; s++)
-        for (size_t at = 0; name.data[0] != COPY && at + sizeof id <= s->len; at += sizeof id) {
+        for (size_t at = 0; !has_copy(name) && at + sizeof id <= s->len; at += sizeof id) {
             uint64_t word = word_at(s->data + at);
             if (name.data[0] == DELETED && (int64_t)word > f->deleted_ms) f->deleted_ms = (int64_t)word;
             if (name.data[0] == REMOVED && f->removed) buf_put(f->removed, &(struct removed_field){word, id}, sizeof(struct removed_field));
@@ -174,11 +176,12 @@ void revival_comes(struct shard *shard, const struct arrival *a) {
     struct bytes name = database_shown(a->key.name);
     if (name.len != sizeof(uint64_t) || !a->field.len) return;
     for (const struct payload *value = a->values; value && value < a->values + a->count; value++) {
-        struct revival one = {.id = a->field.data[0] == COPY ? id_of(a->field) : 0, .key_hash = word_at(name.data)};
+        struct revival one = {.id = id_of(a->field), .key_hash = word_at(name.data)};
         if (context_has(&shard->context, value->dot)) continue;
-        if (one.id) copy_compare(shard, one.key_hash, value->value, &one.plan, &one.removed);
+        if (has_copy(a->field)) copy_compare(shard, one.key_hash, value->value, &one.plan, &one.removed);
         if (hidden_key(shard, one.key_hash)) buf_fini(&one.removed); /* they may have gone with another copy */
-        if (!one.id || one.plan.len || one.removed.len) *MORE(&cache_of(shard)->revivals, item) = one;
+        if (one.plan.len) buf_put_bytes(&one.copy, value->value);
+        if (a->field.data[0] != COPY || one.plan.len || one.removed.len) *MORE(&cache_of(shard)->revivals, item) = one;
     }
 }
 
@@ -227,11 +230,11 @@ static void revive(struct shard *shard, const struct revival *one, int64_t now_m
     struct copy_head head;
     struct wire_reader r;
     struct copied c;
-    if (f.has_it && one->removed.len) write_hidden(shard, one->key_hash, REMOVED, one->id, buf_bytes(&one->removed), now_ms);
+    if (f.newest && one->removed.len) write_hidden(shard, one->key_hash, REMOVED, one->id, buf_bytes(&one->removed), now_ms);
     if (!one->plan.len || !f.has_it || f.is_revived || !plan_open(shard, buf_bytes(&one->plan), &r, &head)) return;
     struct key_ref ref = {head.key, one->key_hash};
     if (head.end_ms > f.deleted_ms && goes_on(shard, ref, &head)) {
-        write_hidden(shard, ref.hash, REVIVED, one->id, (struct bytes){0}, now_ms);
+        write_hidden(shard, ref.hash, REVIVED, one->id, buf_bytes(&one->copy), now_ms);
         for (int notes = 0; notes < 2; notes++)
             for (struct wire_reader pass = r; plan_next(&pass, &c);)
                 if ((kind_of(c.field_hash) == KIND_NOTE) == notes) revive_element(shard, ref, c, now_ms);
@@ -294,6 +297,7 @@ void revival_write(struct shard *shard, int64_t now_ms) {
 void revival_fini(struct shard *shard) {
     struct revivals *all = &cache_of(shard)->revivals;
     for (size_t i = 0; i < all->item_count; i++) {
+        buf_fini(&all->items[i].copy);
         buf_fini(&all->items[i].plan);
         buf_fini(&all->items[i].removed);
     }

@@ -8,7 +8,7 @@
  *
  *   field     value               it says
  *   c id      a copy              revival_copy.h
- *   r id                          a node has revived that copy, so no other one needs to
+ *   r id      the copy again      a node has revived it, so no other one needs to. This may arrive first
  *   x id      hashes of fields    a client had removed these before its node got the copy
  *   d         a time              the key was deleted or evicted. That goes for all copies up to then
  *

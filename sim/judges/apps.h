@@ -12,6 +12,7 @@
     X(sessions_ended, "sessions that had ended")                                                                                           \
     X(mortal, "rate limiters that had an expiry")                                                                                          \
     X(met_an_end, "rate limiters that had ended, though a write had met a DEL or a new window")                                            \
+    X(revived, "sessions that were whole after a write on a node that took them for expired")                                              \
     X(adds_won, "writes under an expiry that were there after a concurrent DEL")                                                           \
     X(hits, "settings and pages that had the expiry of their SET")                                                                         \
     X(winners, "winners of concurrent SETs that had their own expiry")                                                                     \

@@ -23,7 +23,7 @@ static void judge_session(const struct visit *v) {
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM), deletes = deeds_of(s, DEED_DELETE), writes = deeds_of(s, DEED_MAKE | DEED_CHANGE);
     bool shown = v->until_ms != ABSENT;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
-    if (shown && !(writes & ~seen_by(s, deletes)) && !excuse(EXCUSE_FIELD_BACK, !v->healed)) visit_fails(v, "is back after it was deleted");
+    if (shown && !(writes & ~seen_by(s, deletes))) visit_fails(v, "is back after it was deleted");
     if (excuse(EXCUSE_APP_AFTER_DEL, deletes)) return;
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     if (shown && v->until_ms != asked_ms) visit_fails(v, "has another expiry than was asked for last");

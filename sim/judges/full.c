@@ -74,7 +74,7 @@ static void judge_hits(struct run *r, uint32_t index, const struct cached *c, lo
 static void judge_part(struct run *r, uint32_t index, const struct cached *c) {
     uint64_t key = key_of(r, index, c->key);
     if (!journal_has_all(world_node(r->world, index), key) || journal_flushed(key, c->database)) return;
-    if (!excuse(EXCUSE_FULL_PARTIAL_KEY, journal_evicted(key))) run_fail(r, index, "%s of database %u is not whole", c->key, c->database);
+    run_fail(r, index, "%s of database %u is not whole", c->key, c->database);
 }
 
 static void read_one(struct run *r, uint32_t index, const struct cached *c) {
@@ -113,8 +113,7 @@ static void judge_kept(struct run *r, uint32_t index, const struct cached *c) {
     bool has_any = false, has_all = journal_has_all(node, key_of(r, index, c->key));
     JOURNAL_EACH (m, key_of(r, index, c->key)) has_any |= m->cause == CAUSE_COMMAND && journal_is_applied(m, node);
     if (!has_any || (has_expiry(r, c) && !has_all) || key_may_be_absent(r, index, c->key) || far_value_was_lost(r, index, c->key)) return;
-    if (!excuse(EXCUSE_PAGE_UNJUDGED, c->shape == PAGE && !has_all))
-        run_fail(r, index, "%s of database %u is gone, and was neither evicted nor flushed", c->key, c->database);
+    run_fail(r, index, "%s of database %u is gone, and was neither evicted nor flushed", c->key, c->database);
 }
 
 /* Counters get no ghosts, so they are never deleted because their value is lost. */

@@ -71,8 +71,7 @@ void items_add(const struct visit *v) {
     visit_did(v, DEED_CHANGE, v->until_ms, client_ask(v->r, v->index, w.argc, w.argv));
 }
 
-/* The deeds whose items the node shows. All, if it does not say. */
-static uint64_t items_shown(const struct visit *v) {
+uint64_t items_shown(const struct visit *v) {
     const struct shape *shape = &SHAPES[v->story->shape];
     struct words w = {0};
     char text[48];

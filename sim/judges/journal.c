@@ -164,7 +164,7 @@ static void note_record(const struct shard *shard, const struct record *record) 
     const struct node *node = journal_owner_of(shard, &m.node);
     if (!node) return;
     m.by = replicas_id(node->replicas, dot_replica(record->dot));
-    m.cause = present_cause();
+    m.cause = record->cause ? CAUSE_EVICTION : present_cause();
     m.deletes = record->field_hash == KIND_KEY;
     m.increments = record->field_hash == KIND_STRING_INC;
     struct memory *caller = memory_switch(NULL);

@@ -211,7 +211,7 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
             if (!took_dead(b, number)) m->gone_by[number] = later->at[k].number;
             return GONE;
         }
-        if (cut->rigour >= MODEL_NO_OVERWRITTEN && !KINDS[b->kind].takes_away && !in_cut(b, cut)) continue;
+        if ((cut->rigour >= MODEL_NO_OVERWRITTEN || !KINDS[a->kind].adds_up) && !KINDS[b->kind].takes_away && !in_cut(b, cut)) continue;
         /* A delta has its elements as they are when it is sent. What b had removed by then is missing before b is in the cut. */
         if (took(b, number)) life = OPEN;
         if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;

@@ -26,17 +26,13 @@ static bool is_exact(struct run *r, const struct node *node, uint32_t shard) {
     return next_ms - world_time_ms(r->world) < tolerance_us(r) / 2000;
 }
 
-/* A later revocation replaces an earlier one, and a node may lack the later one. So the node must have applied all later ones, too. */
 static const struct revoked_key *known_end(const struct run *r, const struct node *node, unsigned key) {
     const struct revoked_key *longest = NULL;
-    bool lacks_later = false;
     for (uint64_t i = r->revoked_next; i > 0 && i + REVOKED_KEYS > r->revoked_next; i--) {
         const struct revoked_key *one = &r->revoked[(i - 1) % REVOKED_KEYS];
         if (one->key != key) continue;
         bool lacks = applied_of(node, one->shard, one->by) < one->counter;
-        lacks_later = lacks_later || lacks;
         if (lacks || (longest && one->end_us <= longest->end_us)) continue;
-        if (excuse(EXCUSE_REVOKE_REPLACED, lacks_later)) break;
         if (!excuse(EXCUSE_REVOKE_WRONG_CLOCK, !one->exact)) longest = one;
     }
     return longest;

@@ -1,7 +1,7 @@
 /* Sliding sessions. A client makes one with a time to live, and clients on all nodes change and prolong it while their node shows it.
  *
  * The promise: a session that was prolonged in time on any node is there, whole, on each node that has heard of all this. It ends when
- * the last prolongation says; of concurrent ones, the latest. */
+ * the last prolongation says; of concurrent ones, the latest. That holds although a client writes to it where it seems expired. */
 #include <stdio.h>
 
 #include "sim/judges/story.h"
@@ -25,6 +25,20 @@ static bool is_kept_by_write(const struct story *s, uint64_t terms, int64_t unti
     return false;
 }
 
+/* The last deed was made where the session seemed expired. */
+static void judge_late_write(const struct visit *v) {
+    const struct story *s = v->story;
+    const struct deed *late = &s->deeds[s->count - 1];
+    uint64_t terms = deeds_of(s, DEED_TERM), shown = items_shown(v);
+    int64_t until_ms = latest_of(s, terms & ~seen_by(s, terms) & ~late->saw);
+    if (until_ms > late->at_ms + margin_ms(v->r)) {
+        if (deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~shown) visit_fails(v, "was prolonged in time, and has not survived a late write");
+        v->r->app_counts.revived++;
+    } else if (latest_of(s, terms & ~late->saw) < late->at_ms - margin_ms(v->r) && shown != UINT64_MAX && shown & late->saw) {
+        visit_fails(v, "had expired, and is back");
+    }
+}
+
 void session_judge(const struct visit *v) {
     struct story *s = v->story;
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM);
@@ -34,6 +48,7 @@ void session_judge(const struct visit *v) {
     if (!v->informed || !terms) return;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
     if (excuse(EXCUSE_APP_AFTER_DEL, deeds_of(s, DEED_DELETE))) return;
+    if (v->healed && deeds_of(s, DEED_MAKE) > 1) judge_late_write(v);
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     /* A string that is written after a PERSIST is a value without an expiry, which need not end by a concurrent EXPIRE. */
     bool may_stay = items_are_string(s) && latest_of(s, deeds_of(s, DEED_CHANGE)) == NEVER;
@@ -61,6 +76,9 @@ void session_acts(const struct visit *v) {
     uint64_t what = rng_below(world_rng(v->r->world), 100);
     if (!s->count) {
         items_make(v, s->life_ms);
+    } else if (v->until_ms == ABSENT && v->here & 1 && latest_of(s, v->here) < v->now_ms && what < 30 && !items_are_string(s)) {
+        items_make(v, LONG_MS);
+        s->closed = true;
     } else if (v->until_ms <= v->now_ms + margin_ms(v->r)) {
         s->closed = latest_of(s, UINT64_MAX) < v->now_ms || v->informed;
     } else if (what < 3 || s->count >= DEEDS_MAX - 10) { /* "remember me": this session is still there when the faults are over */

@@ -95,6 +95,7 @@ bool items_are_string(const struct story *s);
 void items_make(const struct visit *v, int64_t life_ms);
 void items_add(const struct visit *v);
 void items_judge(const struct visit *v);
+uint64_t items_shown(const struct visit *v); /* the deeds whose items the node shows. All, if it does not say */
 
 /* sessions.c, limiters.c, settings.c, fields.c: the judge looks at the key, and then a client uses it */
 void session_judge(const struct visit *v);

@@ -27,14 +27,8 @@ static struct bytes read_whole(struct run *r, uint32_t index, unsigned key) {
     return reply.data[0] == '-' ? bytes_str("") : reply;
 }
 
-/* A later purge replaces an earlier one, and a node may lack the later one. So the node must have applied all later ones, too. */
 static bool knows(const struct run *r, const struct node *node, uint32_t purge) {
-    for (const struct purge_made *p = &r->tags.purges[purge]; p <= &r->tags.purges[r->tags.purge_count]; p++)
-        if (applied_of(node, node->purges.shard, p->by) < p->counter) {
-            excuse(EXCUSE_PURGE_REPLACED, p != &r->tags.purges[purge]);
-            return false;
-        }
-    return true;
+    return applied_of(node, node->purges.shard, r->tags.purges[purge].by) >= r->tags.purges[purge].counter;
 }
 
 static void judge(struct run *r, uint32_t index, unsigned key) {

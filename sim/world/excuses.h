@@ -26,8 +26,6 @@
     X(FAR_VALUE_LOST)                                                                                                                      \
     X(LIMIT_PUT_OFF)                                                                                                                       \
     X(BUDGET_NOT_DRAWN)                                                                                                                    \
-    X(FULL_PARTIAL_KEY)                                                                                                                    \
-    X(PAGE_UNJUDGED)                                                                                                                       \
     X(HOT_KEYS_SSD_OR_STORE)                                                                                                               \
     X(HOT_KEYS_WITH_FAULTS)                                                                                                                \
     X(CLOCK_TOLERANCE)                                                                                                                     \
@@ -40,14 +38,11 @@
     X(SESSION_OUTLIVES)                                                                                                                    \
     X(APPEND_OTHER_EXPIRY)                                                                                                                 \
     X(SET_LOST_TO_DELETED)                                                                                                                 \
-    X(FIELD_BACK)                                                                                                                          \
     X(FIELD_OUTLIVES)                                                                                                                      \
     X(EVENTS_UNJUDGED)                                                                                                                     \
     X(EVENTS_TIME_STEP)                                                                                                                    \
     X(REVOKE_WRONG_CLOCK)                                                                                                                  \
-    X(REVOKE_REPLACED)                                                                                                                     \
     X(PURGE_WRONG_CLOCK)                                                                                                                   \
-    X(PURGE_REPLACED)                                                                                                                      \
     X(LOCK_WRONG_CLOCK)                                                                                                                    \
     X(VOTER_LOG_FLIP)                                                                                                                      \
     X(RECOVERY_TWO_LEADERS)                                                                                                                \

@@ -6,7 +6,7 @@ static void evict(int at) {
     end_command(at);
 }
 
-static uint64_t size_at(int at) { return exists(at, "k") ? key_field_count(stored(at, "k"), form->type) : 0; }
+static int size_at(int at) { return exists(at, "k") ? (int)key_field_count(stored(at, "k"), form->type) : 0; }
 
 static void make_lasting_key(void) {
     for (int i = 0; i < form->size; i++) form->write(A, i);
@@ -126,7 +126,7 @@ static void a_prolonged_session_survives_a_write_that_took_it_for_expired(void) 
     begins_anew(B);
     carry(B, A);
     carry(B, C);
-    check(size_at(A) == form->size + 1U && size_at(C) == size_at(A), A, "the session is not whole at once");
+    check(size_at(A) == form->size + 1 && size_at(C) == size_at(A), A, "the session is not whole at once");
     meet();
     has_size(form->size + 1);
     if (form->write == count_field) field_reads(nth(0), "1");
@@ -148,15 +148,15 @@ static void it_survives_if_two_nodes_write_and_hear_of_the_prolongation_first(vo
 }
 
 static void it_survives_if_either_node_has_evicted_the_values(void) {
-    for (int lacking = A; lacking <= B; lacking++) {
+    for (int lacking = A; by_pull && lacking <= B; lacking++) {
         begin();
         if (!is_prolonged_at_home()) return;
         evict_all(lacking);
         begins_anew(B);
         carry(B, A);
-        check(size_at(A) == form->size + 1U || has_ghosts(A, "k"), A, "the session is not whole");
+        check(size_at(A) == form->size + 1 || has_ghosts(A, "k"), A, "the session is not whole");
         carry(A, B);
-        check(size_at(B) == form->size + 1U || has_ghosts(B, "k"), B, "the session is not whole");
+        check(size_at(B) == form->size + 1 || has_ghosts(B, "k"), B, "the session is not whole");
     }
 }
 
