@@ -520,7 +520,7 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
         count++;
     }
     if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS}, oldest.key, now_ms);
-    if (oldest.is_found) key_clear_all(shard, NULL, oldest.hash, now_ms);
+    if (oldest.is_found) key_evict(shard, NULL, oldest.hash, now_ms);
     return oldest.is_found;
 }
 

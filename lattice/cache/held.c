@@ -104,6 +104,27 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     if (one->since_ms > cache_of(shard)->held.latest_ms) cache_of(shard)->held.latest_ms = one->since_ms;
 }
 
+#define MANY_PARTS 128U
+
+void held_part_changed(struct shard *shard, const struct key *key, uint64_t key_hash) {
+    struct held_key *one = held_find(shard, key_hash);
+    if (one && one->parts < MANY_PARTS) one->parts++;
+    if (!one || one->parts < MANY_PARTS || key_is_whole(shard, key_hash) || one->hidden != is_hidden(key, one->since_ms)) {
+        held_changed(shard, key, key_hash);
+        return;
+    }
+    if (shard->touched && one->ticket <= cache_of(shard)->held.asked) give_ticket(shard, one);
+    shard->touched = false;
+    count(shard, one, UINT64_MAX);
+    describe(one, key, one->since_ms);
+    count(shard, one, 1);
+}
+
+void held_expiry_changes(struct shard *shard, uint64_t key_hash) {
+    struct held_key *one = held_find(shard, key_hash);
+    if (one) one->parts = 0;
+}
+
 void held_check_time(struct shard *shard, int64_t now_ms) {
     struct held_keys *h = &cache_of(shard)->held;
     struct buf later = {0};

@@ -24,8 +24,9 @@ struct held_key {
     int64_t since_ms;
     uint32_t bytes; /* of the key and of this entry */
     uint8_t database;
-    bool hidden; /* it has a value that clients would see if it had not expired. Else only an expiry or a ghost is left */
-    bool timed;  /* it is hidden, and counted among the keys that expire */
+    uint8_t parts; /* that have changed since its expiry did, up to a limit */
+    bool hidden;   /* it has a value that clients would see if it had not expired. Else only an expiry or a ghost is left */
+    bool timed;    /* it is hidden, and counted among the keys that expire */
 };
 
 /* Part of a shard. Starts as HELD_EMPTY. */
@@ -55,6 +56,9 @@ int64_t held_ticket(struct shard *shard);                         /* a new one *
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms);
 /* Call it after a key has changed, if any key is held. A key that is no longer due is released. */
 void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash);
+/* The same for the hooks, which run for each element. To find the expiry among many ghosts each time would be quadratic. */
+void held_part_changed(struct shard *shard, const struct key *key, uint64_t key_hash);
+void held_expiry_changes(struct shard *shard, uint64_t key_hash);
 /* Call it when the time is known, since it may have been set back. */
 void held_check_time(struct shard *shard, int64_t now_ms);
 static inline bool held_is_confirmed(const struct held_keys *h, int64_t ticket) { return !h->has_members || ticket <= h->confirmed; }

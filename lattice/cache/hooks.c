@@ -13,6 +13,7 @@ static void tell_listener(const struct shard *shard, const struct handle *handle
 }
 
 static void expiry_changed(struct shard *shard, const struct handle *handle) {
+    held_expiry_changes(shard, handle->key_hash);
     filling_noted(shard, handle->key_hash, handle->element);
     int64_t at_ms = expiry_latest(handle->element);
     if (at_ms == EXPIRY_NEVER)
@@ -45,7 +46,7 @@ static void key_changed(struct shard *shard, const struct key *key, uint64_t has
     bool live = key_live(key);
     if (cache_of(shard)->watched && live != was_live && !lives_as_ghost(shard, hash, live)) watched_lives(shard, key, hash, live);
     if (has_new_verdict) expiry_note_due(shard, key, hash);
-    if (cache_of(shard)->held.keys.count) held_changed(shard, key, hash);
+    if (cache_of(shard)->held.keys.count) held_part_changed(shard, key, hash);
     if (shard->spill && !(live && was_live)) spill_review(shard, hash);
     if (!live && ((was_live && key_has_expiry(key)) || key_is_only_note(key))) expiry_note_due(shard, key, hash);
 }
@@ -81,7 +82,8 @@ static void learned(struct shard *shard, const struct bare_write *write) {
     if (cache_of(shard)->watched && !is_named) watched_unnamed(shard, hash);
     for (size_t i = 0; listener && i < sizeof awaited / sizeof *awaited; i++)
         listener->added(listener->arg, hash, awaited[i], is_named ? dot_replica(write->dot) : self_of(shard));
-    held_changed(shard, shard_key_by_hash(shard, hash), hash);
+    if (write->kind == KIND_EXPIRY) held_expiry_changes(shard, hash);
+    held_part_changed(shard, shard_key_by_hash(shard, hash), hash);
     /* A review walks over all ghosts of the key, and only an expiry can change its result. */
     if (shard->spill && write->kind == KIND_EXPIRY) spill_review(shard, hash);
 }
