@@ -61,7 +61,7 @@ static uint64_t residue_of(struct shard *shard, struct key *key) {
 
 static uint64_t residue_in(struct shard *shard, const struct table *table, struct rng *rng, unsigned slots) {
     uint64_t sum = 0;
-    if (!table->count) return 0;
+    if (!table->count || !slots) return 0;
     for (unsigned i = 0; i < slots; i++) {
         uint64_t slot = table->slots[rng_below(rng, table_end(table))];
         if (slot && key_live(table_slot_item(slot))) sum += residue_of(shard, table_slot_item(slot));

@@ -73,7 +73,7 @@ static void set_room(struct reign *r) {
     struct node *front = r->config.front->node, *node = replica_of(r)->node;
     uint64_t most = atomic_load(&front->room.most), own = node_mem_about(node);
     node_set_beside(front, own);
-    bool has_room = room_make(front) || room_is_coming(front);
+    bool has_room = room_make(front) || room_admits(front) != ROOM_REFUSES;
     uint64_t merged = front->room.policy == ROOM_NOEVICTION ? node_mem_about(front) - own : 0;
     atomic_store(&node->memory.is_rough, !most);
     atomic_store(&node->room.most, !most ? 0 : has_room && merged < most ? most - merged : 1);
