@@ -11,9 +11,10 @@ def quoted(cell):
     return re.findall(r"`([^`]+)`", cell)
 
 
-def rows(name):
-    """The cells of each row below the head of the page's only table."""
-    lines = [line for line in (HERE / name).read_text().splitlines() if line.startswith("|")]
+def rows(name, table=0):
+    """The cells of each row below the head of one of the page's tables. Each section has one."""
+    section = (HERE / name).read_text().split("\n## ")[table]
+    lines = [line for line in section.splitlines() if line.startswith("|")]
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines[2:]]
 
 

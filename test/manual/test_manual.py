@@ -64,6 +64,18 @@ def test_links_lead_to_files_and_headings():
     assert [f"{name(path)}: {link}" for path in files for link in pages.broken_links(path)] == []
 
 
+def test_each_guarantee_names_tests_that_exist():
+    page = ROOT / "net/docs/guarantees.md"
+    rows = [line for line in page.read_text().splitlines() if line.startswith("| ") and not line.startswith("| promise |")]
+    assert rows
+    for row in rows:
+        for test in row.split("|")[-2].split(";"):
+            files = pages.links(test)
+            assert len(files) == 1, row
+            defined = re.findall(r"^(?:TEST\(|\w[\w *]* )(\w+)[()]", (page.parent / files[0]).read_text(), re.M)
+            assert set(re.findall(r"`([^`]+)`", test)) - set(defined) == set(), files[0]
+
+
 def test_the_readme_fits_in_6000_bytes():
     assert README.stat().st_size <= 6000
 
