@@ -25,7 +25,7 @@ static void count_all(struct gossip *g) {
 
 /* Beyond the budget it counts after each step, so that no key is evicted for bytes that have left. */
 void queued_tick(struct gossip *g) {
-    struct queued *q = &g->services->queued;
+    struct queue_counts *q = &g->services->queued;
     if (!g->config.queues || (g->now.mono_us < q->next_us && !atomic_load(&g->config.queues->excess))) return;
     q->next_us = g->now.mono_us + COUNT_MS * MS;
     count_all(g);

@@ -4,7 +4,7 @@
 
 #include "gossip/members/state.h"
 
-struct queued {
+struct queue_counts {
     uint64_t counted[QUEUE_KIND_COUNT];
     int64_t next_us;
 };

@@ -114,7 +114,7 @@ struct services {
     struct awaited awaited;
     struct posts posts;
     struct lines lines;
-    struct queued queued;
+    struct queue_counts queued;
     struct fetches fetches;
     struct owed_answer *owed; /* fetch_answers.c */
     size_t owed_keys;
