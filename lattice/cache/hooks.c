@@ -125,6 +125,7 @@ const struct hooks cache_hooks = {
     .removed = removed,
     .joined = joined,
     .own_removed = overtaken_keep,
+    .buries = overtaken_keep_buried,
     .copy_comes = revival_comes,
     .arrived = arrived,
     .arrived_evicted = arrived_evicted,

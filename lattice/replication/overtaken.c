@@ -43,6 +43,21 @@ void overtaken_keep(struct shard *shard, const struct handle *handle, const stru
     if (dot_counter(own->dot) > o->newest) o->newest = dot_counter(own->dot);
 }
 
+/* A burial reads no element, so the log must name them. */
+void overtaken_keep_buried(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal) {
+    const struct writer *own = tally_writer(tally, self_of(shard));
+    struct record r;
+    struct handle handle;
+    if (!own || !is_unread(shard, own->newest)) return;
+    for (struct records_at at = records_first(&replication_of(shard)->log); records_next(&at, &r);) {
+        if (r.key_hash != tally->key_hash || kind_of(r.field_hash) != tally->kind || !dot_is_own(r.dot, shard)) continue;
+        if (!is_unread(shard, dot_counter(r.dot)) || !removal->gone(r.dot, removal->arg)) continue;
+        bool found = handle_find(shard, key, r.key_hash, r.field_hash, r.name, &handle);
+        const struct sibling *value = found ? element_find(handle.element, r.dot) : NULL;
+        if (value) overtaken_keep(shard, &handle, value);
+    }
+}
+
 const struct overtaken_value *overtaken_find(const struct shard *shard, const struct record *record) {
     const struct overtaken_value *one = value_at(&replication_of(shard)->overtaken, cell_bits(record->key_hash, record->field_hash));
     return one && one->value.dot.v == record->dot.v ? one : NULL;

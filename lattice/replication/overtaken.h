@@ -13,7 +13,10 @@
 #include "lattice/values/element.h"
 
 struct handle;
+struct key;
+struct removal;
 struct shard;
+struct tally;
 
 struct overtaken_value {
     uint64_t element; /* of the hashes of its names */
@@ -28,7 +31,8 @@ struct overtaken {
     uint64_t newest;
 };
 
-void overtaken_keep(struct shard *shard, const struct handle *handle, const struct sibling *own); /* a hook */
+void overtaken_keep(struct shard *shard, const struct handle *handle, const struct sibling *own);                           /* a hook */
+void overtaken_keep_buried(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal); /* too */
 const struct overtaken_value *overtaken_find(const struct shard *shard, const struct record *record);
 void overtaken_tidy(struct shard *shard); /* frees them once no reader needs any */
 void overtaken_drop(struct shard *shard); /* readers that need one get no delta: they pull, or take an image */

@@ -9,6 +9,8 @@
 struct agenda;
 struct field_life;
 struct handle;
+struct removal;
+struct tally;
 
 struct payload {
     struct dot dot;
@@ -46,6 +48,7 @@ struct hooks {
     void (*removed)(struct shard *shard, const struct key *key, uint64_t key_hash, bool by_delete);
     void (*joined)(struct shard *shard, const struct handle *handle, const int64_t *until_ms);        /* the sender's expiry, or NULL */
     void (*own_removed)(struct shard *shard, const struct handle *handle, const struct sibling *own); /* before it goes */
+    void (*buries)(struct shard *shard, struct key *key, const struct tally *tally, const struct removal *removal);
     void (*copy_comes)(struct shard *shard, const struct arrival *arrival); /* of DATABASE_EXPIRED, before the removals behind it */
     void (*arrived)(struct shard *shard, const struct arrival *arrival);
     /* Not `is_new`: the same message has the value, too. */

@@ -83,8 +83,10 @@ static void bury_removed(struct shard *shard, struct key *key, const struct remo
         struct survivors some = {0};
         next = tally_next(key, tally);
         if (key_may_bury(key, tally) && removal->survivors(shard, tally, removal->arg, &some) &&
-            some.item_count <= key_part(key, tally->kind)->live / 2)
+            some.item_count <= key_part(key, tally->kind)->live / 2) {
+            shard->hooks->buries(shard, key, tally, removal);
             key_bury(shard, key, tally, some.items, some.item_count);
+        }
         mem_free(some.items);
     }
 }

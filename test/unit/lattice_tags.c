@@ -108,7 +108,11 @@ static void members_go_with_their_tags_however_a_node_hears_of_that(void **state
         if (way == WRITER_PULLS) take_all(&cast, D, A);
         if (way == WRITER_SENDS_ALL) take_all(&cast, A, D);
         if (way == WRITER_KNOWS_AND_ANSWERS) pull(A, D, false);
-        if (way == WRITER_KNOWS_AND_PUSHES) push(A, D);
+        if (way == WRITER_KNOWS_AND_PUSHES) { /* its delta is as it was before the removal */
+            push(A, D);
+            assert_true(key_has_notes(stored(D, "s")));
+            push(C, D);
+        }
         assert_int_equal(held_at(receiver).members, 0);
         buf_fini(&adds[0]);
         buf_fini(&adds[1]);

@@ -189,7 +189,8 @@ TEST(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_o
     reply_of(b);
     b->cut_off = false;
     catch_up();
-    assert_string_equal(ask(a, "GET reset"), "$1\r\n1\r\n");
+    /* The DEL passes for one of the evictions, so the INCR goes with it. If its reset were forgotten, this would be 6. */
+    assert_string_equal(ask(a, "GET reset"), "$-1\r\n");
 }
 
 TEST(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes) {
