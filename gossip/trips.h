@@ -2,6 +2,7 @@
 #ifndef ANNEAL_GOSSIP_TRIPS_H
 #define ANNEAL_GOSSIP_TRIPS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct gossip;
@@ -10,5 +11,6 @@ struct gossip;
 int64_t gossip_trip_us(const struct gossip *g);
 /* The time that distance adds to a wait for a value: several members may be asked in turn, and the value takes time on the link. */
 int64_t gossip_distance_us(const struct gossip *g);
+bool gossip_has_region(const struct gossip *g);
 
 #endif

@@ -10,6 +10,7 @@
 #include "net/room_loading.h"
 #include "net/tier/tier.h"
 #include "gossip/members/bundles.h"
+#include "gossip/trips.h"
 #include "persist/archive/archive.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */
@@ -117,7 +118,8 @@ bool room_end_lost(struct node *node, uint32_t index, uint64_t key_hash, uint64_
     if (node->tier && tier_seeks(node->tier, index)) return false;
     if (!node->tier && node->archive && !room_evicts(node) && archive_seeks(node->archive, index, key_hash)) return false;
     int64_t now_ms = node_now(node).wall_ms;
-    bool keeps_rest = !room_evicts(node) && !(node->archive && archive_lacks_values(node->archive));
+    /* Elements that never crossed from another region are lost writes. Any others were a part of the key. */
+    bool keeps_rest = gossip_has_region(node->gossip) && !room_evicts(node) && !(node->archive && archive_lacks_values(node->archive));
     if ((keeps_rest && shard_end_lost_items(shard, key_hash, sum, now_ms)) || shard_end_lost(shard, key_hash, sum, now_ms))
         atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
     return true;

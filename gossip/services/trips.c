@@ -21,6 +21,8 @@ void trips_tick(struct gossip *g) {
     atomic_store_explicit(&g->services->trips.slowest_us, slowest_us, memory_order_relaxed);
 }
 
+bool gossip_has_region(const struct gossip *g) { return g->config.region[0]; }
+
 int64_t gossip_trip_us(const struct gossip *g) { return atomic_load_explicit(&g->services->trips.slowest_us, memory_order_relaxed); }
 
 int64_t gossip_distance_us(const struct gossip *g) {

@@ -74,6 +74,7 @@ static void set_room(struct reign *r) {
     uint64_t most = atomic_load(&front->room.most), own = node_mem_about(node);
     node_set_beside(front, own);
     bool has_room = room_make(front) || room_admits(front) != ROOM_REFUSES;
+    has_room = has_room || room_bytes_over(front, most) <= atomic_load(&front->queues.excess); /* a snapshot is soon written */
     uint64_t merged = front->room.policy == ROOM_NOEVICTION ? node_mem_about(front) - own : 0;
     atomic_store(&node->memory.is_rough, !most);
     atomic_store(&node->room.most, !most ? 0 : has_room && merged < most ? most - merged : 1);

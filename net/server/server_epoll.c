@@ -100,6 +100,7 @@ struct thread {
     int index, epoll, wake;
     struct list live, lingering;
     unsigned over; /* connections for which more waits than their soft limit allows */
+    size_t evicted_bytes; /* since the last purge */
     unsigned shortages; /* of the quota, at the last check */
     struct connection *dirty, *resumed, *resuming; /* resuming: the resumed ones whose turn has come */
     unsigned aside; /* connections that have stepped aside */
@@ -570,7 +571,11 @@ static void evict_one(struct connection *c) {
     doom(c);
     buf_fini(&c->out);
     atomic_fetch_sub(&c->thread->server->options.quota->bytes, c->counted.memory);
+    c->thread->evicted_bytes += c->counted.memory;
     c->sent = c->counted.memory = 0;
+    if (c->thread->evicted_bytes < QUOTA_OVERDRAFT_BYTES) return;
+    c->thread->evicted_bytes = 0;
+    mem_purge(); /* else its pages stay resident for a second, while other threads use the room */
 }
 
 /* While the buffers of all connections take too much memory, closes the connection of this thread that uses most. If it uses less than its

@@ -76,7 +76,8 @@ void session_acts(const struct visit *v) {
     uint64_t what = rng_below(world_rng(v->r->world), 100);
     if (!s->count) {
         items_make(v, s->life_ms);
-    } else if (v->until_ms == ABSENT && v->here & 1 && latest_of(s, v->here) < v->now_ms && what < 30 && !items_are_string(s)) {
+    } else if (v->until_ms == ABSENT && v->here & 1 && latest_of(s, v->here) < v->now_ms && what < 30 &&
+               gossip_level(v->node->gossip) >= LEVEL_FAR_LINKS && !items_are_string(s)) {
         items_make(v, LONG_MS);
         s->closed = true;
     } else if (v->until_ms <= v->now_ms + margin_ms(v->r)) {

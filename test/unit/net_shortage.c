@@ -193,6 +193,23 @@ TEST(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_o
     assert_string_equal(ask(a, "GET reset"), "$-1\r\n");
 }
 
+TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_limit) {
+    open_all(LIMITED, "", NULL);
+    ask(b, "SADD set %0300d %0300d", 1, 2);
+    live_ms(3000);
+    ask(a, "DEBUG EVICT");
+    ask(b, "SADD set late");
+    a->node->room.stays_empty = true;
+    live_ms(100);
+    b->cut_off = true;
+    open_home(3, "");
+    live_ms(15000);
+    assert_string_equal(ask(a, "ANNEAL FORGET 0000000000000002"), "+OK\r\n");
+    live_ms(15000);
+    ask(c, "SCARD set");
+    assert_string_equal(reply_of(c), ":0\r\n");
+}
+
 TEST(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes) {
     delay_steps = 10;
     open_all(LIMITED, LIMITED, NULL);

@@ -224,7 +224,8 @@ static bool needs_preparing(const struct call *call) {
 }
 
 enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t count) {
-    enum verdict verdict = fence_matters(waiter) && !waiter->session->wait.begun ? fence_gather(waiter, calls, count) : GATE_RUN;
+    enum verdict verdict =
+        waiter->session && fence_matters(waiter) && !waiter->session->wait.begun ? fence_gather(waiter, calls, count) : GATE_RUN;
     if (verdict != GATE_RUN) return verdict;
     if (has_busy(waiter) && busy_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (asks(waiter) && ask_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
