@@ -248,7 +248,8 @@ void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms) {
 
 struct expired_part {
     int64_t end_ms, now_ms;
-    struct buf mixed; /* elements with writes from before the end and after it: hash, length and name of each */
+    int64_t counts_ms; /* increments from before this time go. Beside a copy all stay, since a revival could count them twice */
+    struct buf mixed;  /* elements with writes from before the end and after it: hash, length and name of each */
 };
 
 static void clear_if_expired(struct shard *shard, struct handle *handle, void *arg) {
@@ -263,7 +264,7 @@ static void clear_if_expired(struct shard *shard, struct handle *handle, void *a
         *(is_old ? &before : &after) = true;
     }
     for (uint32_t i = 0; i < e->increment_count; i++)
-        if (increment_live(&e->increments[i])) *(clock_ms(e->increments[i].clock) < part->end_ms ? &before : &after) = true;
+        if (increment_live(&e->increments[i])) *(clock_ms(e->increments[i].clock) < part->counts_ms ? &before : &after) = true;
     if (before && !after) {
         remove_element(shard, handle, name, part->now_ms);
     } else if (before && handle->field_hash != KIND_EXPIRY) {
@@ -275,24 +276,24 @@ static void clear_if_expired(struct shard *shard, struct handle *handle, void *a
 
 /* A write removes all earlier siblings of its replica. So a node with a new sibling leaves the element to the nodes of the old ones. Old
  * siblings of others stay, and are no reason to write: the others would answer that write with one of their own. */
-static bool may_clear_mixed(const struct shard *shard, const struct element *e, int64_t end_ms) {
+static bool may_clear_mixed(const struct shard *shard, const struct element *e, const struct expired_part *part) {
     for (uint32_t i = 0; i < e->sibling_count; i++)
-        if (dot_is_own(e->siblings[i].dot, shard)) return clock_ms(e->siblings[i].clock) < end_ms;
+        if (dot_is_own(e->siblings[i].dot, shard)) return clock_ms(e->siblings[i].clock) < part->end_ms;
     for (uint32_t i = 0; i < e->increment_count; i++)
-        if (increment_live(&e->increments[i]) && clock_ms(e->increments[i].clock) < end_ms) return true;
+        if (increment_live(&e->increments[i]) && clock_ms(e->increments[i].clock) < part->counts_ms) return true;
     return false;
 }
 
 static void clear_mixed(struct shard *shard, struct key_ref ref, uint64_t field_hash, struct bytes name, const struct expired_part *part) {
     struct handle handle;
     handle_make(shard, ref, shard_key_by_ref(shard, ref), field_hash, name, &handle);
-    if (may_clear_mixed(shard, handle.element, part->end_ms)) {
+    if (may_clear_mixed(shard, handle.element, part)) {
         uint64_t n = next_dot(shard, part->now_ms);
         handle_begin_change(shard, &handle);
         handle_drop_if(shard, &handle, dot_is_own, shard);
         for (uint32_t i = 0; i < handle.element->increment_count; i++) {
             struct increment old = handle.element->increments[i], reset = {.replica = old.replica, .floor_n = old.n, .floor = old.total};
-            if (increment_live(&old) && clock_ms(old.clock) < part->end_ms) handle_join_increment(shard, &handle, &reset);
+            if (increment_live(&old) && clock_ms(old.clock) < part->counts_ms) handle_join_increment(shard, &handle, &reset);
         }
         handle_end_change(shard, &handle);
         log_mutation(shard, n, ref.hash, field_hash, name);
@@ -305,6 +306,7 @@ static void key_clear_expired_part(struct shard *shard, struct key *key, int64_t
     struct expired_part part = {.end_ms = end_ms, .now_ms = now_ms};
     struct buf name = {0};
     struct key_ref ref = copy_ref(shard, key, &name);
+    part.counts_ms = revival_part_ends(shard, key, ref.hash, end_ms, now_ms) ? NO_TIME : end_ms;
     key_each_live(shard, key, clear_if_expired, &part);
     key_settle(shard, key, ref.hash, true);
     for (size_t at = 0, len; at < part.mixed.len; at += len) {

@@ -150,16 +150,26 @@ bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_m
            may_be_prolonged(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
 }
 
-void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms) {
-    if (type == KEY_NONE || !may_be_prolonged(shard, key, ref.hash, now_ms)) return;
-    struct copy_head head = {ref.name, type_shown(type_kind(type)), expiry_due(shard, key, ref.hash, NULL), now_ms};
+static void write_copy(struct shard *shard, struct key *key, uint64_t key_hash, const struct copy_head *head, int64_t now_ms) {
     struct buf copy = {0};
-    if (!copy_make(shard, key, ref.hash, &head, &copy)) return;
-    make_room(shard, ref.hash, now_ms);
+    if (!copy_make(shard, key, key_hash, head, &copy)) return;
+    make_room(shard, key_hash, now_ms);
     int64_t at_ms = clock_ms(shard->clock) > now_ms ? clock_ms(shard->clock) : now_ms;
     struct position_writer writer = next_position_writer(shard); /* so that copies of one millisecond differ */
-    write_hidden(shard, ref.hash, COPY, (uint64_t)at_ms << 16 | (writer.id & UINT16_MAX), buf_bytes(&copy), now_ms);
+    write_hidden(shard, key_hash, COPY, (uint64_t)at_ms << 16 | (writer.id & UINT16_MAX), buf_bytes(&copy), now_ms);
     buf_fini(&copy);
+}
+
+void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms) {
+    if (type == KEY_NONE || !may_be_prolonged(shard, key, ref.hash, now_ms)) return;
+    struct copy_head head = {ref.name, type_shown(type_kind(type)), expiry_due(shard, key, ref.hash, NULL), now_ms, false};
+    write_copy(shard, key, ref.hash, &head, now_ms);
+}
+
+bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms) {
+    if (!revival_state_of(shard, key_hash)) return false;
+    write_copy(shard, key, key_hash, &(struct copy_head){key_name(key), key_type(shard, key), end_ms, key_begun_ms(key), true}, now_ms);
+    return true;
 }
 
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
@@ -178,7 +188,9 @@ void revival_comes(struct shard *shard, const struct arrival *a) {
     for (const struct payload *value = a->values; value && value < a->values + a->count; value++) {
         struct revival one = {.id = id_of(a->field), .key_hash = word_at(name.data)};
         if (context_has(&shard->context, value->dot)) continue;
-        if (has_copy(a->field)) copy_compare(shard, one.key_hash, value->value, &one.plan, &one.removed);
+        if (has_copy(a->field))
+            copy_compare(shard, one.key_hash, value->value, clock_ms(facts_of(shard, one.key_hash, 0, NULL).newest), &one.plan,
+                         &one.removed);
         if (hidden_key(shard, one.key_hash)) buf_fini(&one.removed); /* they may have gone with another copy */
         if (one.plan.len) buf_put_bytes(&one.copy, value->value);
         if (a->field.data[0] != COPY || one.plan.len || one.removed.len) *MORE(&cache_of(shard)->revivals, item) = one;
@@ -202,13 +214,9 @@ static void revive_element(struct shard *shard, struct key_ref ref, struct copie
     bool found = key && handle_find(shard, key, ref.hash, c.field_hash, c.name, &handle);
     const struct sibling *newest = found ? element_newest(handle.element, shard->config.replicas) : NULL;
     if (lacked_element(shard, ref.hash, c.field_hash) || c.end_ms <= now_ms) return;
-    if (newest && c.adds) {
-        if (marks_of(newest->clock) != MARK_REVIVED && clock_of(newest->clock) >= c.clock) return;
-        c.value = sum_of(&c, bytes_of(newest->data, newest->len), &scratch);
-        if (clock_of(newest->clock) >= c.clock) c.clock = clock_of(newest->clock) + 1;
-    } else if (newest && clock_of(newest->clock) >= c.clock) {
-        return;
-    }
+    if (newest && clock_of(newest->clock) >= c.clock) return;
+    /* A revived value has no increments that began after its clock, so none counts twice. */
+    if (newest && clock_of(newest->clock) < c.adds_from) c.value = sum_of(&c, bytes_of(newest->data, newest->len), &scratch);
     if (kind_of(c.field_hash) != KIND_NOTE) c.clock |= MARK_REVIVED;
     write_beside(shard, ref, &c, now_ms);
     if (c.end_ms == EXPIRY_NEVER || kind_of(c.field_hash) != KIND_FIELD) return;

@@ -29,6 +29,8 @@ struct revivals {
 /* A client's write of this type is about to remove the key. `key` is NULL if it is evicted. */
 void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms);
 bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* read the key back before that write */
+/* This node is about to remove expired values that the maker of a copy had not seen. False: the key has no copy. */
+bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms);
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
 void revival_write(struct shard *shard, int64_t now_ms);

@@ -4,7 +4,7 @@
 #include "lattice/cache/writes.h"
 
 #define VALUE_BYTES_MOST (64U << 10)
-enum { HAS_VALUE = 1, ONLY_ADDS = 2 };
+#define HAS_VALUE 1U
 
 static void write_head(struct wire_writer *w, const struct copy_head *head) {
     wire_bytes(w, head->key);
@@ -23,20 +23,21 @@ bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader 
 }
 
 static void write_value(struct wire_writer *w, const struct copied *c) {
-    wire_u64(w, HAS_VALUE | (c->adds ? ONLY_ADDS : 0U));
+    wire_u64(w, HAS_VALUE);
     wire_bytes(w, c->name);
     wire_bytes(w, c->value);
     wire_u64(w, c->clock);
+    wire_u64(w, c->adds_from);
     wire_u64(w, c->end_ms == EXPIRY_NEVER ? 0 : (uint64_t)c->end_ms);
 }
 
 static bool read_value(struct wire_reader *r, struct copied *c) {
     uint64_t flags = wire_read_u64(r);
     if (!(flags & HAS_VALUE)) return false;
-    c->adds = flags & ONLY_ADDS;
     c->name = wire_read_bytes(r);
     c->value = wire_read_bytes(r);
     c->clock = clock_of(wire_read_u64(r));
+    c->adds_from = wire_read_u64(r);
     c->end_ms = (int64_t)wire_read_u64(r);
     if (c->end_ms <= 0) c->end_ms = EXPIRY_NEVER;
     return !r->bad;
@@ -49,18 +50,25 @@ static bool take_latest(struct write w, void *clock) {
     return true;
 }
 
+static bool take_earliest(struct write w, void *clock) {
+    if (clock_of(w.clock) < *(uint64_t *)clock) *(uint64_t *)clock = clock_of(w.clock);
+    return true;
+}
+
 /* `e` is the handle's element, or a part of it. */
 static struct copied copied_from(const struct shard *shard, const struct handle *handle, const struct element *e, struct scratch *scratch) {
     enum kind kind = kind_of(handle->field_hash);
     const struct type *type = &type_table[type_of_kind(kind)];
     const struct sibling *newest = element_newest(e, shard->config.replicas);
-    struct copied c = {.field_hash = handle->field_hash, .name = field_name(handle->field), .end_ms = EXPIRY_NEVER, .adds = !newest};
+    struct copied c = {.field_hash = handle->field_hash, .name = field_name(handle->field), .end_ms = EXPIRY_NEVER};
     if (type->read)
         c.value = type->read(e, shard->config.replicas, scratch);
     else if (newest)
         c.value = bytes_of(newest->data, newest->len);
     if (kind == KIND_FIELD && key_agenda(handle->key)) c.end_ms = field_life(shard, handle->key, c.name).end_ms;
     each_write_of(e, take_latest, &c.clock);
+    c.adds_from = newest ? 0 : c.clock;
+    each_write_of(e, take_earliest, &c.adds_from);
     return c;
 }
 
@@ -69,6 +77,7 @@ static struct copied copied_from(const struct shard *shard, const struct handle 
 struct making {
     struct wire_writer wire;
     enum key_type type;
+    int64_t before_ms; /* 0: all writes are copied */
     uint64_t values;
 };
 
@@ -94,6 +103,9 @@ static void copy_element(struct shard *shard, struct handle *handle, void *arg) 
     struct making *m = arg;
     const struct element *e = handle->element;
     struct scratch scratch;
+    const struct element values = {.siblings = e->siblings, .sibling_count = e->sibling_count};
+    if (m->before_ms && (!e->sibling_count || clock_ms(element_newest(e, shard->config.replicas)->clock) >= m->before_ms)) return;
+    if (m->before_ms) e = &values;
     uint64_t dots = e->sibling_count;
     for (uint32_t i = 0; i < e->increment_count; i++) dots += increment_live(&e->increments[i]);
     if (!begin_element(m, handle->field_hash, dots)) return;
@@ -119,7 +131,7 @@ static void copy_lacked(const struct lacked_write *write, void *arg) {
 #define SAMPLES 8U
 
 bool copy_make(struct shard *shard, struct key *key, uint64_t key_hash, const struct copy_head *head, struct buf *out) {
-    struct making m = {.type = head->type};
+    struct making m = {.type = head->type, .before_ms = head->only_older ? head->end_ms : 0};
     if (key && key_mem_bytes(key, SAMPLES) > KEY_BYTES_MOST) return false;
     wire_init(&m.wire, shard->config.replicas);
     write_head(&m.wire, head);
@@ -154,10 +166,11 @@ static void look_at_expiry(const struct lacked_write *write, void *arg) {
 /* The expiry of a key that was begun after the end is no prolongation, unless that key was revived. */
 static bool is_not_revived(struct write w, void *arg) { return (void)arg, marks_of(w.clock) != MARK_REVIVED; }
 
-static void find_prolongation(struct comparing *c) {
+static void find_prolongation(struct comparing *c, int64_t begun_ms) {
     struct view view;
     const struct element *e = c->key ? key_expiry_element(c->key, &view) : &(struct element){0};
-    bool is_new = c->key && key_begun_ms(c->key) >= c->head.end_ms && each_write(c->key, is_not_revived, NULL);
+    bool is_new = (begun_ms >= c->head.end_ms || (c->key && key_begun_ms(c->key) >= c->head.end_ms)) &&
+                  (!c->key || each_write(c->key, is_not_revived, NULL));
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++)
         if (marks_of(s->clock) != MARK_WEAK && (!is_new || clock_ms(s->clock) < c->head.end_ms))
             look_at_expiry(&(struct lacked_write){KIND_EXPIRY, s->dot, expiry_time(s->data)}, c);
@@ -166,7 +179,7 @@ static void find_prolongation(struct comparing *c) {
 
 /* What this node has of the writes of one copied element. */
 struct presence {
-    bool any_is_new, any_is_here, any_was_counted;
+    bool any_is_new, any_is_here;
     const struct sibling *value;
 };
 
@@ -179,7 +192,6 @@ static struct presence read_dots(struct comparing *c, struct wire_reader *r, uin
         const struct sibling *value = first ? NULL : element_find(e, dot);
         if (value && (!p.value || clock_of(value->clock) > clock_of(p.value->clock))) p.value = value;
         p.any_is_new |= !context_has(&c->shard->context, dot);
-        p.any_was_counted |= first && first <= vclock_get(&c->shard->context.applied, dot_replica(dot));
         p.any_is_here |= value || (entry && entry->gen == first && entry->floor_n < dot_counter(dot)) ||
                          dot_is_evicted(c->shard, c->key_hash, field_hash, dot);
     }
@@ -210,18 +222,17 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
         if (here.end_ms != EXPIRY_NEVER && (one.end_ms == EXPIRY_NEVER || here.end_ms > one.end_ms)) one.end_ms = here.end_ms;
     }
     c->lacks_value |= !has_value && !p.value;
-    one.adds = one.adds && !p.any_was_counted;
     wire_u64(&c->plan, field_hash);
     write_value(&c->plan, &one);
 }
 
-void copy_compare(struct shard *shard, uint64_t key_hash, struct bytes copy, struct buf *plan, struct buf *removed) {
+void copy_compare(struct shard *shard, uint64_t key_hash, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed) {
     struct comparing c = {.shard = shard, .key = shard_key_by_hash(shard, key_hash), .key_hash = key_hash};
     if (!plan_open(shard, copy, &c.copy, &c.head)) return;
     c.copy.bad |= !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != key_hash;
     wire_init(&c.plan, shard->config.replicas);
     write_head(&c.plan, &c.head);
-    if (!c.copy.bad) find_prolongation(&c);
+    if (!c.copy.bad) find_prolongation(&c, begun_ms);
     for (uint64_t field_hash; !c.copy.bad && (field_hash = wire_read_u64(&c.copy));) compare_element(&c, field_hash, removed);
     wire_u64(&c.plan, 0);
     if (c.is_prolonged && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, plan);

@@ -147,6 +147,29 @@ static void it_survives_if_two_nodes_write_and_hear_of_the_prolongation_first(vo
     lives_until(LATER_END + 1);
 }
 
+static void it_keeps_the_writes_of_a_third_node_that_also_took_it_for_expired(void) {
+    if (!is_prolonged_at_home()) return;
+    write_more(D);
+    begins_anew(B);
+    carry(B, D);
+    check(size_at(D) == 1 || form->write == count_field, D, "an expired value shows");
+    meet();
+    has_size(form->size + 2);
+}
+
+static void the_expiry_of_a_new_key_revives_nothing(void) {
+    if (form->type == KEY_STRING || form->type == KEY_LIST) return;
+    make_key_on_all();
+    form->write(D, 2000);
+    begins_anew(B);
+    now += 10;
+    write_more(B);
+    expire(B, "k", LATER_END);
+    begins_anew(D);
+    meet();
+    has_size(2);
+}
+
 static void it_survives_if_either_node_has_evicted_the_values(void) {
     for (int lacking = A; by_pull && lacking <= B; lacking++) {
         begin();
@@ -268,6 +291,8 @@ int main(void) {
         STORY(a_write_to_a_collection_waits_for_the_rest),
         STORY(a_prolonged_session_survives_a_write_that_took_it_for_expired),
         STORY(it_survives_if_two_nodes_write_and_hear_of_the_prolongation_first),
+        STORY(it_keeps_the_writes_of_a_third_node_that_also_took_it_for_expired),
+        STORY(the_expiry_of_a_new_key_revives_nothing),
         STORY(it_survives_if_either_node_has_evicted_the_values),
         STORY(a_session_that_really_expired_stays_ended),
         STORY(an_expiry_that_was_shortened_is_no_prolongation),

@@ -244,6 +244,7 @@ int main(void) {
         cmocka_unit_test_teardown(unconfirmed_values_of_a_peer_are_left_to_their_writer, close_all),
         cmocka_unit_test_teardown(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_of_the_absent_member,
                                   close_all),
+        cmocka_unit_test_teardown(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_limit, close_all),
         cmocka_unit_test_teardown(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes, close_all),
         cmocka_unit_test_teardown(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends, close_all),
     };
