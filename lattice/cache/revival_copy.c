@@ -135,6 +135,7 @@ bool copy_make(struct shard *shard, struct key *key, uint64_t key_hash, const st
     if (key && key_mem_bytes(key, SAMPLES) > KEY_BYTES_MOST) return false;
     wire_init(&m.wire, shard->config.replicas);
     write_head(&m.wire, head);
+    wire_dot(&m.wire, dot_make(self_of(shard), shard_own(shard) + 1));
     wire_context(&m.wire, &shard->context);
     if (key) key_each_live(shard, key, copy_element, &m);
     lacked_each(shard, key_hash, copy_lacked, &m);
@@ -229,7 +230,9 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
 void copy_compare(struct shard *shard, uint64_t key_hash, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed) {
     struct comparing c = {.shard = shard, .key = shard_key_by_hash(shard, key_hash), .key_hash = key_hash};
     if (!plan_open(shard, copy, &c.copy, &c.head)) return;
-    c.copy.bad |= !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != key_hash;
+    struct dot made = wire_read_dot(&c.copy);
+    c.copy.bad = c.copy.bad || context_has(&shard->context, made); /* it has come before, and the removal with it */
+    c.copy.bad = c.copy.bad || !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != key_hash;
     wire_init(&c.plan, shard->config.replicas);
     write_head(&c.plan, &c.head);
     if (!c.copy.bad) find_prolongation(&c, begun_ms);

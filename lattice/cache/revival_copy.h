@@ -1,6 +1,6 @@
 /* The copy of an expired collection (revival.h).
  *
- *   copy    := key type end begun context element* 0
+ *   copy    := key type end begun dot context element* 0
  *   element := field-hash count (dot first)* flags [name value clock adds-from end]
  *
  * `first` is the counter of the first of some increments, and 0 for a value. An element that is evicted, or comes after many bytes, has only

@@ -441,6 +441,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     }
     count_answer(shard, &a);
     drops_begin(shard, asked->context.applied.count);
+    shard_observe(shard, a.clock, now_ms);
     answer_comes(shard, &a);
     remove_unsent(shard, &a);
     if (gathered) gathered_move(gathered, shard);
@@ -452,7 +453,6 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
     shard_join_context(shard, &a.context);
-    shard_observe(shard, a.clock, now_ms);
     drops_end(shard, now_ms);
 out:
     context_fini(&a.context);

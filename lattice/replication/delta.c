@@ -370,6 +370,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
         goto out;
     }
     if (applied > d.lo) refill(shard, &d.parsed);
+    shard_observe(shard, d.clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */
     lean_tell_prefixes(shard, &d.parsed);
     for (size_t i = 0; i < d.parsed.unit_count; i++) {
         if (i % LOOK_AHEAD == 0) units_expect(shard, &d.parsed, i);
@@ -382,7 +383,6 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     remainders_merge_ends(shard, NULL);
     add_removed(shard, &d.parsed);
     context_apply(&shard->context, d.origin, d.hi);
-    shard_observe(shard, d.clock, now_ms);
 out:
     parsed_fini(&d.parsed);
     return status;

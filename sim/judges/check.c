@@ -180,8 +180,8 @@ void note_issued(struct run *r, const struct node *node) {
         i = &r->issued[r->issued_count++];
         *i = (struct issued){self, mem_zero(node->shard_count, sizeof *i->counters)};
     }
-    for (uint32_t s = 0; s < node->shard_count; s++)
-        if (shard_own(node->shards[s]) > i->counters[s]) i->counters[s] = shard_own(node->shards[s]);
+    for (uint32_t s = 0; s < node->shard_count; s++) /* a node may have died while it allocated its vector */
+        if (shard_applied(node->shards[s])->at && shard_own(node->shards[s]) > i->counters[s]) i->counters[s] = shard_own(node->shards[s]);
 }
 
 static bool was_issued(struct run *r, const struct node *node, uint32_t shard, struct dot dot) {
