@@ -194,10 +194,10 @@ TEST(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_o
 }
 
 TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_limit) {
-    open_all(LIMITED, "", NULL);
-    a->node->room.stays_empty = true;
+    open_all(LIMITED "enable-debug-command yes\n", "", NULL);
     ask(b, "SADD set %0300d %0300d", 1, 2);
-    for (int i = 0; i < 2; i++) live_ms(3000), ask(a, "DEBUG EVICT");
+    live_ms(3000);
+    assert_string_equal(ask(a, "DEBUG EVICT"), ":0\r\n");
     assert_string_equal(ask(a, "DBSIZE"), ":0\r\n");
     ask(b, "SADD set late");
     live_ms(100);
