@@ -15,7 +15,7 @@
 #define AT_ONCE_MS 15
 #define STORE_TIMES 10  /* the object store is waited for so many times as long as a member */
 #define RETURN_MS 30000 /* so long a node may catch up with a member that was away */
-#define PULL_MS 100     /* between two pulls that only add resets */
+#define PULL_MS 25      /* between two pulls that only add resets. A shard needs two, so 256 take 13 s */
 #define PULLS_PRESSED 4U
 #define OVER_BYTES (UINT64_C(2) << 20)
 #define WRITES_ON_THE_WAY 128U
