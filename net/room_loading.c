@@ -5,6 +5,7 @@
  *   from the disk    the writes of other nodes first, then the node's own, oldest first. Only the newest may be on no other node */
 #include "net/room_loading.h"
 
+#include "core/heap.h"
 #include "lattice/values/past.h"
 #include "net/node.h"
 
@@ -12,6 +13,7 @@
 #define AGE_PART 8U    /* such a part of the remaining writes becomes droppable at a time */
 #define AT_ONCE_BYTES 8192U
 #define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and such a part of it, since no peer is served yet */
+#define PURGE_BYTES (512U << 10)
 #define BUFFER_PART 8U
 
 struct loading {
@@ -121,9 +123,21 @@ static void trim_logs(const struct node *node) {
     }
 }
 
+/* A load frees objects and values much faster than the allocator gives their pages back. */
+static void purge_now_and_then(const struct node *node) {
+    static _Thread_local const volatile uint64_t *allocated;
+    static _Thread_local uint64_t purged_at;
+    if (!node->defrag) return; /* another allocator */
+    if (!allocated) allocated = heap_thread_bytes();
+    if (*allocated - purged_at < PURGE_BYTES + limit_of(node) / SPARE_PART) return;
+    purged_at = *allocated;
+    mem_purge();
+}
+
 static void make_room(struct loading *l, bool reads_disk) {
     struct node *node = l->node;
     if (limit_of(node)) mem_share_arena();
+    if (limit_of(node) && !atomic_load(&l->is_over)) purge_now_and_then(node);
     if (!limit_of(node) || !is_beyond(l) || (atomic_load(&l->is_over) && room_make(node))) return;
     pthread_mutex_lock(&l->lock);
     if (atomic_load(&node->memory.log_bytes) > l->kept_log + limit_of(node) / SPARE_PART) {

@@ -69,6 +69,12 @@ struct dot remainders_base_of_delta(const struct shard *shard, const struct key 
     return s.found;
 }
 
+void remainders_list(const struct shard *shard, struct buf *records) {
+    struct sorted_at at = {0};
+    for (const uint64_t *hash; (hash = sorted_next(&remainders_of(shard)->found, &at)); at.at++)
+        buf_put(records, &(struct record){dot_make(self_of(shard), 0), *hash, KIND_KEY, .cause = CAUSE_BASE}, sizeof(struct record));
+}
+
 enum record_cause remainders_cause_for(const struct shard *shard, const struct vclock *asker) {
     return vclock_covers(asker, &remainders_of(shard)->evictions) ? CAUSE_NONE : remainders_of(shard)->cause;
 }
@@ -113,7 +119,8 @@ static bool is_remainder(struct shard *shard, uint64_t key_hash, const struct co
 static void suspect(struct shard *shard, struct suspect one) {
     struct buf *all = &remainders_of(shard)->suspects;
     const struct suspect *last = all->len ? (const void *)(all->data + all->len - sizeof one) : NULL;
-    if (!last || last->key_hash != one.key_hash || last->removed != one.removed) buf_put(all, &one, sizeof one);
+    if (!last || last->key_hash != one.key_hash || last->removed != one.removed || last->by_answer != one.by_answer)
+        buf_put(all, &one, sizeof one);
 }
 
 void remainders_note(struct shard *shard, struct dot eviction, enum record_cause cause) {
@@ -123,7 +130,9 @@ void remainders_note(struct shard *shard, struct dot eviction, enum record_cause
 }
 
 void remainders_base_comes(struct shard *shard, uint64_t key_hash, struct dot base) {
-    if (remainders_of(shard)->cause && context_has(&shard->context, base) && !key_has_values(shard, key_hash))
+    if (!dot_counter(base))
+        suspect(shard, (struct suspect){key_hash, BY_EVICTION, false});
+    else if (remainders_of(shard)->cause && context_has(&shard->context, base) && !key_has_values(shard, key_hash))
         suspect(shard, (struct suspect){.key_hash = key_hash});
 }
 

@@ -32,6 +32,8 @@ struct remainders {
 struct dot remainders_base(const struct shard *shard, const struct key *key, uint64_t key_hash, const struct vclock *applied);
 struct dot remainders_base_of_delta(const struct shard *shard, const struct key *key, uint64_t key_hash, uint64_t after);
 enum record_cause remainders_cause_for(const struct shard *shard, const struct vclock *asker); /* of the evictions that it may lack */
+/* Adds a record for each remainder that is not evicted yet, since the asker would take it for a whole key. Its base has the counter 0. */
+void remainders_list(const struct shard *shard, struct buf *records);
 
 /* For merges. */
 bool key_has_values(const struct shard *shard, uint64_t key_hash); /* here or evicted */

@@ -167,7 +167,7 @@ void unit_comes(struct shard *shard, const struct parsed *p, const struct unit *
     for (uint32_t i = 0; i < u->dots_count; i++) remainders_base_comes(shard, u->key_hash, p->payloads[u->dots_at + i].dot);
     for (uint32_t i = 0; i < u->increments_count; i++) {
         const struct increment *one = &p->increments[u->increments_at + i];
-        if (increment_live(one)) remainders_base_comes(shard, u->key_hash, dot_make(one->replica, one->gen));
+        if (increment_live(one) && one->gen) remainders_base_comes(shard, u->key_hash, dot_make(one->replica, one->gen));
     }
 }
 

@@ -21,6 +21,14 @@ static size_t hard_limit(const struct config *config, int64_t limit) {
     return limit ? (size_t)limit : together ? (size_t)together : SIZE_MAX / 2;
 }
 
+#define MESSAGE_ROOM_BYTES (5U << 20) /* for the longest message of PUBLISH */
+
+/* Messages between threads count for no connection yet, so they get only a part of maxmemory-clients. */
+size_t host_outbox_limit(const struct host *h, size_t hard) {
+    size_t part = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS) / 8;
+    return part && part + MESSAGE_ROOM_BYTES < hard ? part + MESSAGE_ROOM_BYTES : hard;
+}
+
 void host_set_limits(struct host *h) {
     h->limits.bulk_bytes_max = (size_t)config_integer(h->config, OPTION_PROTO_MAX_BULK_LEN);
     h->limits.query_bytes_max = (size_t)config_integer(h->config, OPTION_CLIENT_QUERY_BUFFER_LIMIT);

@@ -162,6 +162,7 @@ void host_init_behind(struct host *h, struct node *node, struct host *front, str
 void host_fini(struct host *h);
 /* Call it when the limits of requests and replies may have changed. */
 void host_set_limits(struct host *h);
+size_t host_outbox_limit(const struct host *h, size_t hard); /* for a client with this hard limit */
 uint32_t host_threads(const struct host *h); /* the option `threads`, or what its 0 has come to */
 void host_reset_stats(struct host *h);
 void host_set_room(struct host *h); /* maxmemory or its policy has changed */

@@ -5,7 +5,6 @@
 #include <sched.h>
 
 #include "net/defrag.h"
-#include "net/options.h"
 #include "net/server/deadlines.h"
 #include "net/server/hints.h"
 #include "net/server/request.h"
@@ -54,8 +53,6 @@ struct clients {
 
 static bool turn_over(const void *connection) { return connection_turn_over(connection); }
 
-#define MESSAGE_ROOM_BYTES (5u << 20) /* for the longest message of PUBLISH */
-
 /* Subscribers have limits of their own. */
 static void limit_replies(struct client *client) {
     struct session *s = client->session;
@@ -65,9 +62,7 @@ static void limit_replies(struct client *client) {
     if (client->limited == now) return;
     const struct host_limit *limit = &h->out_limits[subscribed];
     connection_limit_replies(client->connection, atomic_load(&limit->hard), atomic_load(&limit->soft), atomic_load(&limit->soft_ms));
-    /* Messages between threads count for no connection yet, so they get only a part of maxmemory-clients. */
-    size_t hard = atomic_load(&limit->hard), part = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS) / 8;
-    outbox_limit(s->outbox, part && part + MESSAGE_ROOM_BYTES < hard ? part + MESSAGE_ROOM_BYTES : hard);
+    outbox_limit(s->outbox, host_outbox_limit(h, atomic_load(&limit->hard)));
     client->limited = now;
 }
 

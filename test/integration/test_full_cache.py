@@ -495,7 +495,7 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
 
 
 @pytest.mark.parametrize("expires", [False, True], ids=["cold", "expired"])
-def test_a_write_that_meets_the_eviction_of_its_key_acts_as_if_it_came_just_after_it(expires):
+def test_a_write_that_meets_the_eviction_of_its_key_leaves_no_part(expires):
     with Cache(MB, MB) as cache:
         full, other = cache.clients
         for seconds in 2, 8, 32:  # a node that is cut off ignores a clock that is moved, so a slow machine needs a later attempt
@@ -516,7 +516,7 @@ def test_a_write_that_meets_the_eviction_of_its_key_acts_as_if_it_came_just_afte
         for_each(full, range(20_000), "redis.call('DEL', 'views:' .. i)")  # or the other node would evict the session too
         other.execute_command("DEBUG", "GOSSIP", "RESUME")
         agree(cache.clients)
-        assert other.hgetall("session") == full.hgetall("session") in ({}, {"cart": "book"}, {"user": "ann", "cart": "book"})
+        assert other.hgetall("session") == full.hgetall("session") in ({}, {"user": "ann", "cart": "book"})
         assert other.ttl("session") != -1
 
 

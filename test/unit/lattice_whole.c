@@ -58,6 +58,16 @@ static void a_write_goes_with_its_evicted_session_although_it_prolongs_it(void) 
     races_with_eviction(true);
 }
 
+static void a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull(void) {
+    if (form->write == append_to || !by_pull) return;
+    make_lasting_key();
+    write_more(B);
+    evict(A);
+    pull(B, A);
+    carry(A, B);
+    check(!exists(B, "k"), B, "a remainder shows");
+}
+
 static void a_key_that_is_made_anew_outlives_a_second_eviction_of_the_old_one(void) {
     make_lasting_key();
     evict(A);
@@ -285,6 +295,7 @@ int main(void) {
     struct CMUnitTest tests[] = {
         STORY(a_write_goes_with_its_evicted_key),
         STORY(a_write_goes_with_its_evicted_session_although_it_prolongs_it),
+        STORY(a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull),
         STORY(a_key_that_is_made_anew_outlives_a_second_eviction_of_the_old_one),
         STORY(a_write_wins_over_del_while_other_keys_are_evicted),
         STORY(a_session_that_is_removed_early_leaves_no_part),
