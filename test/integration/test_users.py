@@ -98,7 +98,9 @@ def test_the_page_shows_a_user_nothing_of_other_keys():
             return [{one['key'] for one in state[part]} for part in ('hot', 'conflicts')]
 
         until(lambda: keys('anybody:admin') == 2 * [{'shop:1', 'secret:1'}])
-        assert keys('shop:pw') == 2 * [{'shop:1'}]
+        looks = []  # a key may cool between two looks
+        until(lambda: looks.append(keys('shop:pw')) or looks[-1] == 2 * [{'shop:1'}])
+        assert all(part <= {'shop:1'} for look in looks for part in look)
         asked = ('/metrics', 'scraper:pw'), ('/state.json', 'scraper:pw'), ('/metrics', 'blind:pw'), ('/metrics', 'shop:admin')
         assert [page(cluster.http[0], path, login)[0] for path, login in asked] == [200, 403, 403, 401]
 
