@@ -538,6 +538,7 @@ struct was {
     uint64_t digest;
     struct model_seen *seen;
     uint32_t count;
+    bool is_back; /* node 0 has had this digest again */
 };
 
 static void remember(struct run *r, struct was *was) {
@@ -549,6 +550,22 @@ static void remember(struct run *r, struct was *was) {
         was[s].seen = mem_alloc(was[s].count * sizeof *seen);
         memcpy(was[s].seen, seen, was[s].count * sizeof *seen);
     }
+}
+
+/* Looks often, since the former replicas are soon retired. That folds their counters, which changes the digest. */
+static void await_digests(struct run *r, struct was *was) {
+    for (int64_t end = world_now_us(r->world) + SETTLE_US, missing = 1; missing && world_now_us(r->world) < end;) {
+        world_run(r->world, world_now_us(r->world) + 20000);
+        const struct node *node = world_node(r->world, 0);
+        missing = 0;
+        for (uint32_t s = 0; s < r->swarm.shards; s++) missing += !(was[s].is_back |= node && gossip_digest(node->gossip, s) == was[s].digest);
+    }
+}
+
+static bool was_folded(struct run *r, uint32_t shard) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++)
+        if (shard_paths(world_node(r->world, i)->shards[shard])->counters_folded) return true;
+    return false;
 }
 
 /* The shard must have exactly the writes that it had, with the same content. */
@@ -566,7 +583,7 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
     if (now > before) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
-    if (now == before && gossip_digest(node->gossip, shard) != was->digest)
+    if (now == before && gossip_digest(node->gossip, shard) != was->digest && !(was->is_back && was_folded(r, shard)))
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);
 }
 
@@ -581,6 +598,7 @@ void check_comes_back(struct run *r) {
     struct was *was = mem_zero((size_t)r->swarm.shards, sizeof *was);
     remember(r, was);
     for (uint32_t i = 0; i < nodes; i++) world_lose(r->world, i, 1000);
+    await_digests(r, was);
     settle(r);
     for (uint32_t s = 0; s < r->swarm.shards; s++) {
         if (!r->failed) compare(r, &was[s], s);
