@@ -90,10 +90,12 @@ void shard_track(struct shard *shard, const struct shard_tracker *tracker) {
     free_if_unused(shard);
 }
 
+#define TOLD_OF_NO_KEY 1 /* no key has this hash, but shard_unlock sees it */
+
 static void tell(struct shard *shard, struct key_ref key) {
     struct watched *w = cache_of(shard)->watched;
     if (!w->tracker || w->flushes || (key.hash && key.hash == cache_of(shard)->told)) return;
-    cache_of(shard)->told = key.hash;
+    cache_of(shard)->told = key.hash ? key.hash : TOLD_OF_NO_KEY;
     w->tracker->changed(w->tracker->arg, shard->index, key);
 }
 
@@ -107,7 +109,7 @@ void shard_observe_changes(struct shard *shard, const struct shard_observer *obs
 static void show(struct shard *shard, struct shard_change change) {
     const struct watched *w = cache_of(shard)->watched;
     if (!w->observer || w->flushes || w->hushed) return;
-    if (!cache_of(shard)->told) cache_of(shard)->told = 1; /* no key has this hash, but shard_unlock sees it */
+    if (!cache_of(shard)->told) cache_of(shard)->told = TOLD_OF_NO_KEY;
     change.shard = shard->index;
     const struct awaited_key *awaited = awaited_find(&w->awaited, change.key.hash);
     change.hidden = held_is_hidden(shard, change.key.hash) || (awaited && awaited->has_expired);

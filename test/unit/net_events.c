@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "lattice/cache/state.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
 
@@ -186,6 +187,18 @@ static void a_write_to_an_evicted_key_makes_no_new_key(void **state) {
     does("SET a 2", "set a");
 }
 
+/* A merge that meets a ghost tells tracking clients that any key may have changed. */
+static void a_change_is_told_although_all_tracked_keys_are_invalidated_with_it(void **state) {
+    (void)state;
+    says(&c, "CLIENT TRACKING ON BCAST\r\n", "+OK\r\n");
+    told("SET a 1", "new a, set a");
+    struct shard *shard = lock_shard_of(p->node, "a");
+    shard_delete(shard, shard_ref(shard, bytes_str("a")), node_now(p->node).wall_ms);
+    watched_unnamed(shard, 2);
+    shard_unlock(shard);
+    hear("del a");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, start, stop)
 
 int main(void) {
@@ -195,6 +208,7 @@ int main(void) {
         TEST(changes_of_other_nodes_are_told),
         TEST(neither_an_eviction_nor_a_value_that_comes_back_is_told),
         TEST(the_deletion_of_an_evicted_key_is_told),
+        TEST(a_change_is_told_although_all_tracked_keys_are_invalidated_with_it),
         TEST(nothing_is_told_while_the_option_is_empty),
         TEST(a_write_to_an_evicted_key_makes_no_new_key),
     };
