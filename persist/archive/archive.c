@@ -294,7 +294,10 @@ void archive_hurry(struct archive *a) {
     if (a->config.wake) a->config.wake(a->config.wake_arg);
 }
 
-void archive_flush(struct archive *a) { atomic_store(&a->flushing, true); }
+void archive_flush(struct archive *a) {
+    atomic_store(&a->tails.must_hurry, true);
+    atomic_store(&a->flushing, true);
+}
 
 void archive_set(struct archive *a, const struct archive_settings *settings) {
     atomic_store(&a->segment_us, settings->segment_us);
@@ -309,7 +312,7 @@ enum keyring_change archive_set_keys(struct archive *a, const struct keyring *ke
 
 bool archive_is_flushed(struct archive *a) {
     enum archive_phase phase = archive_phase(a);
-    return phase == ARCHIVE_STOPPED || (phase == ARCHIVE_STREAMING && stream_is_idle(a) && !idle_delays_stop(a));
+    return phase == ARCHIVE_STOPPED || (phase == ARCHIVE_STREAMING && stream_is_idle(a) && !idle_delays_stop(a) && !tail_delays_stop(a));
 }
 
 #define X(...) METRIC_ROW(struct archive_status, __VA_ARGS__)

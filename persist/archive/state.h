@@ -302,6 +302,8 @@ struct tails {
     size_t look;              /* index: manifests before it are not read yet */
     bool second;              /* the segments are read again, because images may have filled the gaps before them */
     bool is_damaged;          /* some of these images could not be read */
+    atomic_bool must_hurry;   /* archive_flush was called */
+    size_t before_stop;       /* so many of `lost` must be looked at before the node stops */
     bool turn;                /* alternates between dead processes and streams that gossip asks about */
     struct search search;
     struct sweep sweep;
@@ -343,6 +345,7 @@ void tail_check_listed(struct archive *a, const struct listing *segments);
 /* True if a listed stream is not known to be closed, and its process is not alive. It may be cut off, and write on. */
 bool tail_any_unheard(struct archive *a, const struct listing *segments);
 void tail_was_closed(struct archive *a, struct replica_id id, bool by_others); /* its stream is closed, and was read */
+bool tail_delays_stop(struct archive *a);
 void tail_step(struct archive *a);
 void tail_fini(struct archive *a);
 

@@ -17,6 +17,7 @@
 #define LOOK_US INT64_C(5000000)
 #define ASKED_US INT64_C(2000000)
 #define LESS_US INT64_C(60000000) /* until a stream that could not be read completely is read again */
+#define HURRIED_MAX 16u       /* a stop has no time to read more streams, and stores all shards instead */
 #define MANIFESTS_READ_MAX 4u /* if a manifest or its objects are damaged, up to this many are tried */
 
 void archive_alive(struct archive *a, const struct replica_id *ids, size_t count) {
@@ -218,6 +219,25 @@ static void find_doubted(struct archive *a) {
     pthread_mutex_unlock(&a->lock);
 }
 
+/* A node that stops may have the last copy of a dead one's writes, and has no time to wait. */
+static void hurry_for_stop(struct archive *a) {
+    struct tails *t = &a->tails;
+    find_new_dead(a);
+    if (t->lost_count > HURRIED_MAX) {
+        for (uint32_t s = 0; s < a->config.shard_count; s++) stream_owe(a, s);
+        t->lost_count = t->before_stop = 0;
+    }
+    for (size_t i = 0; i < t->lost_count; i++) {
+        t->lost[i].at_us = a->now.mono_us;
+        if (t->lost[i].owes) t->before_stop = i + 1;
+    }
+}
+
+bool tail_delays_stop(struct archive *a) {
+    const struct tails *t = &a->tails;
+    return atomic_load(&a->flushing) && (atomic_load(&t->must_hurry) || t->before_stop || (t->step != TAIL_IDLE && t->owes));
+}
+
 /* Takes the next dead process that is due. */
 static bool take_lost(struct archive *a, struct lost *out) {
     struct tails *t = &a->tails;
@@ -229,6 +249,7 @@ static bool take_lost(struct archive *a, struct lost *out) {
     archive_wake_by(a, t->lost_count && t->lost[0].at_us < t->look_at_us ? t->lost[0].at_us : t->look_at_us);
     if (!t->lost_count || a->now.mono_us < t->lost[0].at_us) return false;
     *out = t->lost[0];
+    t->before_stop -= t->before_stop > 0;
     memmove(t->lost, t->lost + 1, --t->lost_count * sizeof *t->lost);
     return true;
 }
@@ -459,6 +480,7 @@ static void begin_search(struct archive *a) {
 
 void tail_step(struct archive *a) {
     struct tails *t = &a->tails;
+    if (atomic_exchange(&t->must_hurry, false)) hurry_for_stop(a);
     switch (t->step) {
     case TAIL_IDLE: /* alternates between the two, so that processes which keep writing cannot delay the answers for gossip */
         t->turn = !t->turn;

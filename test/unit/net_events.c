@@ -37,7 +37,7 @@ static int stop(void **state) {
 /* The messages of a client, as "event key, event key". */
 static struct buf heard;
 static void on_message(void *session, struct bytes message) {
-    (void)session;
+    if (session != listener.session) return;
     struct bytes part[4] = {{0}};
     const uint8_t *at = message.data + 4; /* past "*4\r\n" */
     for (int i = 0; i < 4; i++) {

@@ -628,6 +628,24 @@ static void peers_store_the_last_writes_of_the_dead(void **state) {
     close_world(&w);
 }
 
+static void a_peer_that_stops_stores_them_at_once(void **state) {
+    (void)state;
+    struct world w;
+    open_world(&w, 1);
+    struct site *a = start(&w, 0, 1), *b = start(&w, 1, 2);
+    assert_true(reaches(&w, a, ARCHIVE_STREAMING, 10 * SECOND));
+    assert_true(reaches(&w, b, ARCHIVE_STREAMING, 10 * SECOND));
+    write_key(b, 1, "x");
+    merge(a, b);
+    stop(b);
+    assert_true(flushes(&w, a, 4 * SECOND));
+    stop(a);
+    struct site *reader = start(&w, 2, 3);
+    assert_true(reaches(&w, reader, ARCHIVE_STREAMING, 10 * SECOND));
+    assert_true(has(reader, 1, "x"));
+    close_world(&w);
+}
+
 /* Writes more than the shard's log can hold, so that an image of the shard is stored. */
 static void write_much(struct site *s, uint32_t shard) {
     for (uint32_t i = 1; i < 60; i++) write_key(s, shard + i * SHARDS, "x");
@@ -786,6 +804,7 @@ int main(void) {
         cmocka_unit_test(an_emptied_store_is_filled_again), cmocka_unit_test(writes_that_only_the_disk_has_are_stored),
         cmocka_unit_test(writes_reported_as_stored_are_stored),
         cmocka_unit_test(behind_us_is_0_only_when_everything_is_stored), cmocka_unit_test(objects_with_known_writes_are_not_read), cmocka_unit_test(peers_store_the_last_writes_of_the_dead),
+        cmocka_unit_test(a_peer_that_stops_stores_them_at_once),
         cmocka_unit_test(checkpoints_get_new_names_though_the_clock_stands),
         cmocka_unit_test(a_node_whose_manifest_came_second_ends_its_checkpoint),
         cmocka_unit_test(a_piece_without_the_ones_before_it_is_counted),
