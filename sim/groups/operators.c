@@ -15,7 +15,8 @@ static void tell(struct trial *t, uint32_t index, const char *words) {
 
 static void plan(struct trial *t) {
     char words[64];
-    const char *limit = trial_draw(t, 4) ? "" : " LIMIT 2000";
+    /* In bytes a second. A plan must be able to end before calm_await gives up, also with padded values. */
+    const char *limit = trial_draw(t, 4) ? "" : t->swarm->pads ? " LIMIT 30000" : " LIMIT 2000";
     if (trial_draw(t, 2))
         snprintf(words, sizeof words, "ANNEAL REBALANCE%s", limit);
     else
