@@ -122,6 +122,8 @@ struct gossip_config {
     void (*refused)(void *self, bool refused);
     /* No node has the values of an evicted key: see shard_end_lost. */
     void (*lost)(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum);
+    /* No node that answers has them, but an absent member may. May be NULL. */
+    void (*missed)(void *self, uint32_t shard, uint64_t key_hash);
     /* Writes a revocation or purge, unless the node has it (express.h). False: try again later. May be NULL. */
     bool (*write_copy)(void *self, const struct express_copy *copy, bool *wrote);
     /* A client of another node has published a message. It must not call gossip. */
@@ -141,6 +143,8 @@ struct gossip_config {
         void (*arriving)(void *self, uint32_t shard);     /* a delta was applied to the shard, which is locked; `deltas` follows */
         void (*deltas)(void *self, struct bytes message); /* the message with these deltas */
         void (*changed)(void *self, uint32_t shard);      /* an answer to a pull was applied to the shard, which is locked */
+        bool (*lags)(void *self, uint32_t shard);         /* see keeper_lags */
+        void (*flush)(void *self);                        /* see keeper_flush_peers. It needs `lags` and retire.logs */
         void (*resetting)(void *self);                    /* this node was declared gone, and is about to drop its data */
         void (*reset)(void *self);                        /* it has dropped its data */
         void (*members)(void *self, struct bytes table);  /* the table of members has changed; save it for the next start */
@@ -241,6 +245,10 @@ enum status gossip_post(struct gossip *g, const struct post *post) MUST_CHECK;
 /* Asks other nodes for an evicted key. `fetched` is called when it is there, is lost, or cannot be had now. False: it could not be had a
  * moment ago. Call it again for as long as a client waits. Any thread, with any locks held. Needs gossip_flush, as writes do. */
 bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us);
+/* For a caller that can do without the value. The key is not taken for lost while a member may come back with it. */
+bool gossip_fetch_optional(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us);
+/* True if this node or a member has ever had a policy that evicts, or an SSD. Any thread. */
+bool gossip_has_met_eviction(const struct gossip *g);
 /* The same for a thread that keeps the key's shard locked, and has said that it is slow. Call it again while the value is COMING. The caller ends a
  * key that IS_LOST, with shard_end_lost. */
 enum fetch_news { FETCH_COMING, FETCH_CAME, FETCH_IS_LOST, FETCH_FAILED };

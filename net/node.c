@@ -50,6 +50,12 @@ static void end_lost(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum
     room_end_lost(node, shard, key_hash, sum);
     node_unlock(node, shard);
 }
+static void seek_missed(void *self, uint32_t shard, uint64_t key_hash) {
+    struct node *node = self;
+    if (!node_enter(node, shard)) return;
+    if (shard_lacks_key(node->shards[shard], key_hash)) room_seeks(node, shard, key_hash);
+    node_unlock(node, shard);
+}
 static void pin(void *self, uint64_t key_hash, bool pins) { (pins ? room_pin : room_unpin)(&((struct node *)self)->room, key_hash); }
 static bool seeks(void *self, uint32_t shard) {
     struct tier *tier = ((struct node *)self)->tier;
@@ -96,6 +102,14 @@ static void keep_changed(void *self, uint32_t shard) {
     struct keeper *keeper = ((struct node *)self)->keeper;
     databases_look(self, shard);
     if (keeper) keeper_changed(keeper, shard);
+}
+static bool log_lags(void *self, uint32_t shard) {
+    struct keeper *keeper = ((struct node *)self)->keeper;
+    return keeper && keeper_lags(keeper, shard);
+}
+static void flush_log(void *self) {
+    struct keeper *keeper = ((struct node *)self)->keeper;
+    if (keeper) keeper_flush_peers(keeper);
 }
 static void keep_resetting(void *self) {
     struct keeper *keeper = ((struct node *)self)->keeper;
@@ -224,6 +238,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.memory = &node->memory;
     if (!gossip.queues) gossip.queues = &node->queues;
     gossip.lost = end_lost;
+    gossip.missed = seek_missed;
     gossip.write_copy = node_write_copy;
     gossip.pin = pin;
     gossip.seeks = seeks;
@@ -240,6 +255,8 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.applied.arriving = keep_arriving;
     gossip.applied.deltas = keep_deltas;
     gossip.applied.changed = keep_changed;
+    gossip.applied.lags = log_lags;
+    gossip.applied.flush = flush_log;
     gossip.applied.resetting = keep_resetting;
     gossip.applied.reset = keep_reset;
     gossip.applied.members = keep_members;

@@ -112,14 +112,18 @@ void room_watch_use(struct node *node, struct shard *shard) {
                                              .of_large = company == COMPANY_CUT_OFF || keeps_all_values(node)});
 }
 
+bool room_seeks(struct node *node, uint32_t index, uint64_t key_hash) {
+    if (node->tier) return tier_seeks(node->tier, index);
+    return node->archive && !room_evicts(node) && archive_seeks(node->archive, index, key_hash);
+}
+
 bool room_end_lost(struct node *node, uint32_t index, uint64_t key_hash, uint64_t sum) {
     struct shard *shard = node->shards[index];
     if (!shard_lacks_key(shard, key_hash)) return true;
-    if (node->tier && tier_seeks(node->tier, index)) return false;
-    if (!node->tier && node->archive && !room_evicts(node) && archive_seeks(node->archive, index, key_hash)) return false;
+    if (room_seeks(node, index, key_hash)) return false;
     int64_t now_ms = node_now(node).wall_ms;
     /* Elements that never crossed from another region are lost writes. Any others were a part of the key. */
-    bool keeps_rest = gossip_has_region(node->gossip) && !room_evicts(node) && !(node->archive && archive_lacks_values(node->archive));
+    bool keeps_rest = gossip_has_region(node->gossip) && !gossip_has_met_eviction(node->gossip) && !(node->archive && archive_lacks_values(node->archive));
     if ((keeps_rest && shard_end_lost_items(shard, key_hash, sum, now_ms)) || shard_end_lost(shard, key_hash, sum, now_ms))
         atomic_fetch_add_explicit(&node->room.lost, 1, memory_order_relaxed);
     return true;
@@ -295,9 +299,10 @@ static void evict_behind_link(struct node *node, uint64_t most, struct eviction 
  * coldest ones are deleted for all nodes. Beside an object store, each of them keeps its shard out of checkpoints. A node with an SSD fetches their values. */
 static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     uint64_t allowed = node->tier ? UINT64_MAX : node->archive ? 0 : most / 16 / GHOST_BYTES;
+    uint32_t turn = (uint32_t)rng_below(rng, node->shard_count); /* in turn, or one shard would also lose the ghosts of hot keys */
     how.how = EVICT_GHOSTS;
     for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > allowed && vain < VAIN_MOST;)
-        vain = evict_from(node, any_shard(node, rng), &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
+        vain = evict_from(node, turn++ % node->shard_count, &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
 }
 
 /* By how much the expired keys that wait for their members have to shrink, if they may take `kept` on a full node. */
@@ -361,6 +366,12 @@ static bool has_grown(const struct node *node, const _Atomic uint64_t *tried_byt
     return node_mem_about(node) > atomic_load_explicit(tried_bytes, memory_order_relaxed) + budget_slack(node) / 2;
 }
 
+/* The last larger node has just left, and peers have yet to tell which keys they use. So only keys that they lack are deleted. */
+static void evict_without_uses(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    how.how = EVICT_UNSHARED;
+    evict_until(node, most, how, rng);
+}
+
 /* A round beside a slow script proves nothing, since the script's shards were left out. */
 static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64_t now_us) {
     enum company company = gossip_company(node->gossip);
@@ -370,7 +381,8 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     how.culls = !node->tier ? 0 : atomic_load(&node->room.spill.is_refused) ? HOT_USES : WARM_USES;
     how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
-    if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
+    if (company == COMPANY_LARGEST && how.own_only) evict_without_uses(node, most, how, &rng);
+    else if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
     if (company == COMPANY_HEARD) shortage_limit_residue(node, most, how);
     if (company == COMPANY_HEARD && gossip_holders_lag(node->gossip)) evict_behind_link(node, most, how, &rng);
     bool is_hindered = node_has_slow(node);
@@ -384,7 +396,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     if ((!made || vain >= VAIN_MOST) && company == COMPANY_HEARD) gossip_request_acks(node->gossip);
     made = made || (company != COMPANY_HEARD && !how.expiring && shortage_grant(node, most));
     made = made || shortage_give_up(node, most, how, short_for_us(&node->room, now_us));
-    if (vain >= VAIN_MOST) atomic_store(&node->room.tried_bytes, node_mem_about(node));
+    if (!made || vain >= VAIN_MOST) atomic_store(&node->room.tried_bytes, node_mem_about(node));
     end_round(&node->room, made, vain, now_us);
     return made;
 }
@@ -530,7 +542,7 @@ bool room_is_coming(const struct node *node) {
 enum room_admits room_admits(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     bool takes_any = atomic_load(&node->room.policy) > ROOM_VOLATILE_TTL, is_smaller = company == COMPANY_HEARD || company == COMPANY_CUT_OFF;
-    if (room_evicts(node) && shortage_is_below_floor(node) && (is_smaller || (takes_any && company == COMPANY_LARGEST))) return ROOM_TAKES;
+    if (room_evicts(node) && shortage_is_below_floor(node) && (is_smaller || (takes_any && (company == COMPANY_LARGEST || (company == COMPANY_ALONE && node->tier))))) return ROOM_TAKES;
     if (room_evicts(node) && takes_any && node_has_slow(node)) return ROOM_TAKES;
     if (room_is_coming(node)) return ROOM_WAITS;
     return shortage_resets_are_overdue(node) || bytes_over(node, atomic_load(&node->room.most)) ? ROOM_REFUSES : ROOM_TAKES;

@@ -111,5 +111,7 @@ void room_pin(struct room *room, uint64_t key_hash);
 void room_unpin(struct room *room, uint64_t key_hash);
 /* Deletes a key of which no node has the values (shard_end_lost). The shard is locked. False: this node may yet find them. */
 bool room_end_lost(struct node *node, uint32_t shard, uint64_t key_hash, uint64_t sum);
+/* True if the node may yet find the key's values on its SSD or in the object store. It then looks for them. The shard is locked. */
+bool room_seeks(struct node *node, uint32_t shard, uint64_t key_hash);
 
 #endif

@@ -1,6 +1,6 @@
 /* How nodes find out what they lack: digests and audits.
  *
- *   DIGEST := heartbeat flags [time] [pass] [history] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
+ *   DIGEST := heartbeat flags [time] [pass] [history] [logged] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point joined (points)
  *   AUDIT  := (shard + 1, vector hash, root)* 0
  *
  * A **vector** says how many writes of each replica a shard has applied. Every node broadcasts a digest at each heartbeat. It has the counters
@@ -13,14 +13,15 @@
  * `waits` is how many of the sender's own writes are not in the object store yet. A write is stable only when it is stored, too. */
 #include "gossip/members/flow.h"
 #include "gossip/replication/holdings.h"
+#include "gossip/replication/logged.h"
 #include "gossip/replication/replication.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
  * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
  * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c.
- * The last three are the sender's `struct stance`. */
+ * The next three are the sender's `struct stance`. HAS_LOGGED: see logged.h. */
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
-       HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, DIGEST_FLAGS = 8191 };
+       HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, HAS_LOGGED = 8192, DIGEST_FLAGS = 16383 };
 
 #define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
@@ -128,12 +129,14 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (pass) flags |= HAS_PASS;
     uint64_t history = history_sum(g);
     if (history) flags |= HAS_HISTORY;
+    if (logged_is_told(g)) flags |= HAS_LOGGED;
     message_begin(g, w, MESSAGE_DIGEST);
     wire_u64(w, g->own.heartbeat);
     wire_u64(w, flags);
     if (flags & HAS_TIME) wire_u64(w, (uint64_t)g->now.wall_ms);
     if (pass) wire_u64(w, pass);
     if (history) wire_u64(w, history);
+    if (flags & HAS_LOGGED) logged_write(g, w);
     wire_u64(w, extent == NEWS ? g->replication->digests.number : 0);
     wire_u64(w, g->replication->digests.number + is_broadcast);
     wire_u64(w, g->replication->digests.vector_sum);
@@ -339,6 +342,8 @@ static void set_lacking(struct member_digests *d, bool lacks, uint64_t pass, uin
 void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t heartbeat = wire_read_u64(r), flags = wire_read_u64(r), time = flags & HAS_TIME ? wire_read_u64(r) : 0;
     uint64_t pass = flags & HAS_PASS ? wire_read_u64(r) : 0, history = flags & HAS_HISTORY ? wire_read_u64(r) : 0;
+    if (flags & HAS_LOGGED) logged_read(g, r, from);
+    else logged_end(g, from);
     uint64_t since = wire_read_u64(r), number = wire_read_u64(r);
     uint64_t vector_sum = wire_read_u64(r), root_sum = wire_read_u64(r), count = wire_read_u64(r);
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
@@ -411,6 +416,7 @@ void digests_end(struct gossip *g, struct member *m) {
         vclock_fini(&d->latest[s]);
         vclock_fini(&d->accepted[s]);
     }
+    logged_end(g, m);
     mem_free(d->latest);
     mem_free(d->accepted);
     mem_free(d->stored);

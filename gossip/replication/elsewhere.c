@@ -21,6 +21,7 @@
  * Between regions new ghosts may come all the time, so passes do not count there.
  * This node asks members with ghosts which values they have had (holdings.c). */
 #include "gossip/replication/holdings.h"
+#include "gossip/replication/logged.h"
 
 #define ELSEWHERE_MS 1000
 #define COMPANY_MS 50
@@ -42,6 +43,15 @@ uint64_t gossip_spill_memory(const struct gossip *g) {
 }
 
 bool gossip_has_met_spiller(const struct gossip *g) { return atomic_load(&g->replication->elsewhere.has_met_spiller); }
+
+static bool has_had_limit(const struct gossip *g) {
+    uint64_t least = atomic_load(&g->replication->elsewhere.least_bytes);
+    return (least && least != NO_LIMIT) || gossip_spill_memory(g);
+}
+
+bool gossip_has_met_eviction(const struct gossip *g) {
+    return has_had_limit(g) || gossip_has_met_spiller(g) || atomic_load(&g->replication->elsewhere.has_met_limit);
+}
 
 void gossip_too_small(struct gossip *g, bool too_small) { atomic_store(&g->replication->elsewhere.too_small, too_small); }
 
@@ -104,12 +114,17 @@ static bool is_relied_on(const struct gossip *g, const struct member *m) {
 
 bool elsewhere_counts(const struct gossip *g, const struct member *m) { return room_of_self(g) != NO_LIMIT && is_relied_on(g, m); }
 
+/* A node that hears no larger one deletes the keys that it cannot drop. So it waits for no log. */
+static const struct vclock *confirmed_by(const struct gossip *g, const struct member *m, uint32_t shard) {
+    return gossip_company(g) == COMPANY_HEARD ? logged_by(m, shard) : &m->replication->digests.latest[shard];
+}
+
 /* The shard is locked. */
 static void find_held(const struct gossip *g, const struct member *m, uint32_t shard, struct vclock *out) {
     if (has_only_some(g, m))
         holdings_join(m, shard, out, shard_dots_elsewhere(g->config.shards[shard]));
     else
-        vclock_join(out, &m->replication->digests.latest[shard]);
+        vclock_join(out, confirmed_by(g, m, shard));
 }
 
 static void look_again(struct gossip *g) { g->replication->elsewhere.company_us = g->replication->elsewhere.next_us = 0; }
@@ -121,7 +136,7 @@ void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
     if (!relied_on || !shard_view_enter(g, shard)) return;
     struct vclock whole = {0};
     if (has_only_some(g, m)) find_held(g, m, shard, &whole);
-    shard_add_elsewhere(g->config.shards[shard], has_only_some(g, m) ? &whole : &m->replication->digests.latest[shard]);
+    shard_add_elsewhere(g->config.shards[shard], has_only_some(g, m) ? &whole : confirmed_by(g, m, shard));
     shard_unlock(g->config.shards[shard]);
     vclock_fini(&whole);
 }
@@ -162,6 +177,10 @@ static void find_company(struct gossip *g) {
     atomic_store(&g->replication->elsewhere.traits, traits);
 }
 
+void elsewhere_joined(struct gossip *g) {
+    if (room_of_self(g) != NO_LIMIT) find_company(g);
+}
+
 /* -------------------------------------------------------------------- messages */
 
 uint64_t values_pass(const struct gossip *g) {
@@ -200,7 +219,7 @@ void room_send(struct gossip *g, struct member *m, bool asks) {
 void room_linked(struct gossip *g, struct member *m) {
     m->replication->room.being_asked = false;
     look_again(g);
-    if (m->up && (room_of_self(g) != NO_LIMIT || gossip_spill_memory(g))) room_send(g, m, true);
+    if (m->up && has_had_limit(g)) room_send(g, m, true);
 }
 
 static void tell_room(struct gossip *g) {
@@ -215,6 +234,7 @@ static void set_room(struct gossip *g, struct member *m, uint64_t bytes) {
     if (!m->replication->room.known || m->replication->room.bytes != bytes) look_again(g);
     m->replication->room.known = true;
     m->replication->room.bytes = bytes;
+    if (bytes != NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_limit, true);
 }
 
 static uint64_t read_if_there(struct wire_reader *r) { return !r->bad && r->at != r->end ? wire_read_u64(r) : 0; }

@@ -11,6 +11,7 @@
  * so that it knows when it has heard of all. */
 #include "gossip/replication/holdings.h"
 
+#include "gossip/replication/logged.h"
 #include "lattice/values/past.h"
 
 #define KNOWN_RANGES_MAX (1U << 18) /* for one member. Beyond that, its answers are forgotten */
@@ -342,6 +343,7 @@ bool had_add_latest(struct gossip *g, struct had *had, const struct member *to, 
 
 void had_send(struct gossip *g, struct had *had, struct member *to, uint64_t number, enum had_room room) {
     if (!had->is_open) return;
+    logged_flush(g);
     wire_u64(&had->w, 0);
     wire_u64(&had->w, had->ranges < MESSAGE_RANGES_MAX ? number : 0);
     wire_u64(&had->w, room);

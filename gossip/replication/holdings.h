@@ -49,5 +49,6 @@ node_listener holdings_start_over;
 
 /* elsewhere.c: true if this node evicts, and may drop the values that the member has. */
 bool elsewhere_counts(const struct gossip *g, const struct member *m);
+void elsewhere_joined(struct gossip *g); /* clients may write at once, so eviction must know its company now */
 
 #endif

@@ -20,7 +20,7 @@
 
 #include <stdio.h>
 
-#include "gossip/replication/replication.h"
+#include "gossip/replication/holdings.h"
 
 #define ALONE_MS 3000
 #define ALONE_TRIPS 6 /* two connections, a table and a digest */
@@ -243,8 +243,11 @@ bool joining_is_over(struct gossip *g) {
     if (g->own.has_values && c->noted_us && !is_late(g))
         gossip_note(g, "the first copy has ended after %lld s", (long long)((g->now.mono_us - g->own.since_us) / MS / 1000));
     bool joined = g->own.joined || g->own.has_values || (g->own.has_writes && is_late(g));
-    if (joined != g->own.joined) atomic_store(&g->groups.has_news, true);
-    return g->own.joined = joined;
+    if (joined == g->own.joined) return joined;
+    g->own.joined = true;
+    atomic_store(&g->groups.has_news, true);
+    elsewhere_joined(g);
+    return true;
 }
 
 bool gossip_has_writes(struct gossip *g) {

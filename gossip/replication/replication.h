@@ -108,6 +108,7 @@ struct member_replication {
     } uses;
     uint64_t *receipts;        /* receipts.c. For each shard: it has had this node's values up to this counter; NULL: it has sent none */
     struct holdings *holdings; /* holdings.c; NULL: it has never lacked a value */
+    struct logged *logged;     /* logged.c; NULL: it does not tell of its log */
     struct told told;
     struct member_behind {      /* behind.c */
         int64_t complete_us;    /* this node has all that it had then; 0: no such time is known */
@@ -210,6 +211,7 @@ struct replication {
         _Atomic unsigned traits;
         uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
         atomic_bool has_met_spiller; /* see gossip_has_met_spiller */
+        atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
         atomic_bool too_small;       /* see gossip_too_small */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;

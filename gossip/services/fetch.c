@@ -16,6 +16,9 @@
  * That is remembered for a while, so that clients that ask again get their answer at once. But where all nodes evict, a value is safe
  * nowhere, and a member that is away counts as lacking it, unless it has more room than all the others, or the value has yet to cross from its region.
  *
+ * Such a member may yet come back with the value, and so may one in its grace period. So the key is then deleted only if it is **needed**, as by
+ * a write, which would be refused otherwise. For a plain read, and for filling, the fetch was in vain.
+ *
  * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself.
  *
  * `lock` guards the table of fetches. It is taken last, so shards may be locked. */
@@ -56,6 +59,8 @@ struct fetch {
     uint64_t sum;  /* shard_evicted_sum of the ghosts that the members lack */
     bool rechecks; /* members are being asked once more */
     bool has_repeated, has_changed_sender;
+    bool is_needed;
+    bool is_kept;  /* the key would have been lost if it were needed */
     bool fills;    /* fill.c counts it */
     bool by_mail;  /* a script waits for it */
     struct buf mail;
@@ -104,23 +109,27 @@ static void begin_anew(struct fetches *f, struct fetch *fetch, int64_t now_us) {
 }
 
 /* A fetch that has ended before `stale_us` begins anew. */
-static struct fetch *find_or_begin(struct fetches *f, uint32_t shard, uint64_t key_hash, int64_t now_us, int64_t stale_us) {
+static struct fetch *find_or_begin(struct fetches *f, uint32_t shard, uint64_t key_hash, int64_t now_us, int64_t stale_us, bool is_needed) {
     struct fetch *fetch = find(f, key_hash);
     if (!fetch) {
         fetch = mem_alloc(sizeof *fetch);
         *fetch = (struct fetch){.key_hash = key_hash, .shard = shard, .state = FETCH_VAIN, .since_us = INT64_MIN};
         table_insert(&f->keys, key_hash, fetch, &f->account);
     }
-    if (is_over(fetch) && fetch->since_us <= stale_us) begin_anew(f, fetch, now_us);
+    if (is_over(fetch) && (fetch->since_us <= stale_us || (is_needed && fetch->is_kept))) {
+        fetch->is_needed = fetch->is_kept = false;
+        begin_anew(f, fetch, now_us);
+    }
+    fetch->is_needed |= is_needed;
     return fetch;
 }
 
 /* If there are too many, the client asks again when others have ended. */
-bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) {
+static bool want(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool is_needed) {
     struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
     bool waits = f->keys.count >= FETCHES_MAX && !find(f, key_hash);
-    struct fetch *fetch = waits ? NULL : find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS);
+    struct fetch *fetch = waits ? NULL : find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS, is_needed);
     bool runs = !fetch || fetch->state != FETCH_VAIN;
     if (fetch && !fetch->wanted_us && fetch->state == FETCH_ASKED) fetch->patience_us = PATIENCE_MS * MS;
     if (fetch && !fetch->wanted_us && fetch->far.node) atomic_store(&f->any_wanted, true);
@@ -129,6 +138,9 @@ bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t n
     if (runs) gossip_hurry(g);
     return runs;
 }
+
+bool gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) { return want(g, shard, key_hash, now_us, true); }
+bool gossip_fetch_optional(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) { return want(g, shard, key_hash, now_us, false); }
 
 bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash) {
     struct fetches *f = &g->services->fetches;
@@ -150,7 +162,7 @@ uint32_t fetches_filling(struct gossip *g) {
 void fetch_to_fill(struct gossip *g, uint32_t shard, uint64_t key_hash) {
     struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
-    struct fetch *fetch = find_or_begin(f, shard, key_hash, g->now.mono_us, INT64_MAX);
+    struct fetch *fetch = find_or_begin(f, shard, key_hash, g->now.mono_us, INT64_MAX, false);
     f->filling += !fetch->fills;
     fetch->fills = true;
     pthread_mutex_unlock(&f->lock);
@@ -196,6 +208,7 @@ struct asking {
 struct lost_key {
     uint64_t hash, sum;
     uint32_t shard;
+    bool is_kept;
 };
 
 static void ask_end(struct asking *a) {
@@ -264,6 +277,7 @@ static bool is_spared(const struct asking *a, const struct fetch *fetch, const s
 struct replies {
     uint32_t silent, removed;
     bool all_lack;
+    bool may_return; /* a member that has not answered */
 };
 
 static struct replies count_replies(const struct asking *a, const struct fetch *fetch) {
@@ -272,6 +286,7 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
         const struct member *m = a->g->known[i];
         const struct asked *asked = asked_of(fetch, m->id.node);
         enum reply reply = asked ? asked->reply : REPLY_NONE;
+        r.may_return |= reply == REPLY_NONE && (member_may_hold(m) || (m->grace.runs && !m->replaced));
         if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, fetch, m))) continue;
         r.all_lack = false;
         r.silent += reply == REPLY_NONE && may_ask(m) && (m->near || !stays_near(a->g, fetch));
@@ -316,7 +331,8 @@ static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
 }
 
 static void end(struct asking *a, struct fetch *fetch, enum fetch_state state) {
-    if (state == FETCH_LOST && !fetch->by_mail) buf_put(&a->lost, &(struct lost_key){fetch->key_hash, fetch->sum, fetch->shard}, sizeof(struct lost_key));
+    if (fetch->is_kept || (state == FETCH_LOST && !fetch->by_mail))
+        buf_put(&a->lost, &(struct lost_key){fetch->key_hash, fetch->sum, fetch->shard, fetch->is_kept}, sizeof(struct lost_key));
     set_state(&a->g->services->fetches, fetch, state, a->g->now.mono_us);
     a->ended = true;
 }
@@ -383,9 +399,10 @@ static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
     if ((is_late && repeat_far(a, fetch)) || ask_more(a, fetch, is_late)) return;
     struct replies r = count_replies(a, fetch);
     if (r.all_lack) {
-        bool again = !fetch->rechecks && ask_again(a, fetch, true);
+        fetch->is_kept = r.may_return && !fetch->is_needed;
+        bool again = !fetch->is_kept && !fetch->rechecks && ask_again(a, fetch, true);
         fetch->rechecks = true;
-        if (!again) end(a, fetch, FETCH_LOST);
+        if (!again) end(a, fetch, fetch->is_kept ? FETCH_VAIN : FETCH_LOST);
     } else if (!(r.silent && (wanted || fetch->fills)) && !(r.removed && wanted)) {
         end(a, fetch, FETCH_VAIN);
     } else if (is_late) {
@@ -462,7 +479,8 @@ static int64_t look(struct gossip *g, bool all) {
     pthread_mutex_unlock(&f->lock);
     for (size_t at = 0; at < a.lost.len && g->config.lost; at += sizeof lost) {
         memcpy(&lost, a.lost.data + at, sizeof lost);
-        g->config.lost(g->config.applied.self, lost.shard, lost.hash, lost.sum);
+        if (!lost.is_kept) g->config.lost(g->config.applied.self, lost.shard, lost.hash, lost.sum);
+        else if (g->config.missed) g->config.missed(g->config.applied.self, lost.shard, lost.hash);
     }
     buf_fini(&a.lost);
     if (a.ended && g->config.fetched) g->config.fetched(g->config.arg);
@@ -632,7 +650,7 @@ enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t k
     pthread_mutex_lock(&f->lock);
     struct fetch *fetch = find(f, key_hash);
     if (!fetch || !fetch->by_mail) {
-        fetch = find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS);
+        fetch = find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS, true);
         if (!is_over(fetch)) begin_anew(f, fetch, now_us);
     }
     fetch->by_mail = true;

@@ -40,7 +40,7 @@ static void fetch_urged(struct gossip *g, struct wire_reader *r) {
         if (r->bad || !fill_has_room(g) || !shard_view_enter(g, s)) continue;
         bool lacks = shard_lacks_key(g->config.shards[s], hash);
         shard_unlock(g->config.shards[s]);
-        if (lacks) gossip_fetch(g, s, hash, g->now.mono_us);
+        if (lacks) gossip_fetch_optional(g, s, hash, g->now.mono_us);
     }
 }
 

@@ -11,7 +11,7 @@ static bool answer(struct gossip *g, struct had *had, struct member *from, uint3
     shard_unlock(g->config.shards[shard]);
     for (uint64_t hash; keys && at < keys->len; at += sizeof hash) {
         memcpy(&hash, keys->data + at, sizeof hash);
-        gossip_fetch(g, shard, hash, g->now.mono_us);
+        gossip_fetch_optional(g, shard, hash, g->now.mono_us);
     }
     return true;
 }

@@ -29,6 +29,11 @@ bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field
     return false;
 }
 
+bool lacked_has_rest(const struct shard *shard, uint64_t key_hash) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    return key && key_live(key);
+}
+
 uint64_t lacked_count(const struct shard *shard, uint64_t key_hash) { return ghosts_summarise(shard, key_hash).lacked; }
 
 bool lacked_are_timed(const struct shard *shard, uint64_t key_hash) {

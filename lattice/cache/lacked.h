@@ -11,6 +11,7 @@ bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum
                 const void *arg);
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except); /* `except` may be {0} */
 bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash);
+bool lacked_has_rest(const struct shard *shard, uint64_t key_hash); /* some value of the key is here */
 uint64_t lacked_count(const struct shard *shard, uint64_t key_hash);
 /* True if all that is missing are values that were written under an expiry, and were never here. */
 bool lacked_are_timed(const struct shard *shard, uint64_t key_hash);

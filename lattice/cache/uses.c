@@ -23,6 +23,9 @@ void shard_share_uses(struct shard *shard, struct sharing sharing) {
     bool begins = cache_of(shard)->watches_use && sharing.repeats && !cache_of(shard)->uses.sharing.repeats;
     for (unsigned ticks = begins ? EPOCH_TICKS - heat->tick % EPOCH_TICKS : 0; ticks; ticks--)
         heat_tick(heat, shard); /* each next use is told */
+    /* The hand has stood still in front of a larger node, so all evicted keys would pass for used. */
+    if (cache_of(shard)->watches_use && sharing.hears && !cache_of(shard)->uses.sharing.hears && !shard->spill)
+        ghosts_set_all_unwanted(shard);
     cache_of(shard)->uses.sharing = cache_of(shard)->watches_use ? sharing : (struct sharing){0};
 }
 

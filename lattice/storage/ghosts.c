@@ -300,6 +300,12 @@ bool ghosts_set_wanted(struct shard *shard, uint64_t key_hash, bool wanted) {
     return was;
 }
 
+void ghosts_set_all_unwanted(struct shard *shard) {
+    uint64_t *words;
+    for (struct sorted_at at = {0}; (words = sorted_next(&shard->ghosts.strings, &at)); at.at++) words[1] |= GHOST_UNWANTED;
+    for (struct sorted_at at = {0}; (words = sorted_next(&shard->ghosts.others, &at)); at.at++) words[2] |= GHOST_UNWANTED;
+}
+
 void key_note_partial(struct shard *shard, uint64_t key_hash) {
     if (!ghosts_count(&shard->ghosts) || key_is_partial(shard, key_hash) || !ghosts_have(shard, key_hash)) return;
     sorted_add(&shard->ghosts.partial, &key_hash, &shard->aside);

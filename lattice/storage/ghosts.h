@@ -61,6 +61,7 @@ void ghosts_drop_all_if(struct shard *shard, bool (*in_scope)(const struct ghost
 size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg);
 /* Notes whether clients of other nodes use an evicted key, and returns what was noted before. A key that was just evicted counts as used. */
 bool ghosts_set_wanted(struct shard *shard, uint64_t key_hash, bool wanted);
+void ghosts_set_all_unwanted(struct shard *shard);
 /* Finds the evicted key with the least hash from `from` on. False: there is none. */
 bool ghosts_next_key(const struct shard *shard, uint64_t from, uint64_t *key_hash);
 

@@ -190,13 +190,21 @@ int64_t tier_write(struct tier *t) {
 
 /* --------------------------------------------------------- the rest of a node */
 
-bool node_fetch(struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us) {
+static bool fetch_by(__typeof__(gossip_fetch) *ask_peers, struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us) {
     struct tier *t = node->tier;
-    if (!t) return gossip_fetch(node->gossip, shard, key_hash, now_us);
+    if (!t) return ask_peers(node->gossip, shard, key_hash, now_us);
     bool is_read = shard_want(node->shards[shard], key_hash, true);
     if (!shard_lacks_key(node->shards[shard], key_hash)) return is_read;
     if (atomic_load(&t->searches[shard]) >= SEARCH_WANTED || atomic_load(&t->claims) == CLAIMS_RUN) return true;
-    return gossip_fetch(node->gossip, shard, key_hash, now_us) || tier_seeks(t, shard) || is_read;
+    return ask_peers(node->gossip, shard, key_hash, now_us) || tier_seeks(t, shard) || is_read;
+}
+
+bool node_fetch(struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us) {
+    return fetch_by(gossip_fetch, node, shard, key_hash, now_us);
+}
+
+bool node_fetch_optional(struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us) {
+    return fetch_by(gossip_fetch_optional, node, shard, key_hash, now_us);
 }
 
 /* A hit on the SSD is counted when its client begins to wait, and in all_hits only afterwards. Prometheus would take a dip for a restart. */

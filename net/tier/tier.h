@@ -43,9 +43,10 @@ bool tier_has_claimed(struct tier *t, unsigned *percent);
 
 /* ------------------------------------------------------- for the rest of a node */
 
-/* These two need the shard's lock. Fetching asks the SSD, the peers and the object store, as needed. It returns false if the key cannot be had now. */
+/* These three need the shard's lock. Fetching asks the SSD, the peers and the object store, as needed. It returns false if the key cannot be had now. */
 bool node_fetch(struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us);
-void tier_read_now(struct tier *t, uint32_t shard, uint64_t key_hash); /* waits for the disk */
+bool node_fetch_optional(struct node *node, uint32_t shard, uint64_t key_hash, int64_t now_us); /* see gossip_fetch_optional */
+void tier_read_now(struct tier *t, uint32_t shard, uint64_t key_hash);                          /* waits for the disk */
 void tier_count_hit(struct tier *t);
 uint64_t tier_memory_hits(struct tier *t, uint64_t all_hits); /* the others; the result never falls until tier_reset_hits */
 void tier_reset_hits(struct tier *t);

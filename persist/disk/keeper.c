@@ -61,13 +61,15 @@ struct keeper {
     LINE_GAP(before_gather);
     pthread_mutex_t gather;
     atomic_bool any_changed, any_arriving, gathering;
+    atomic_bool is_awaited;   /* a peer waits for the images of changed shards */
+    _Atomic uint32_t imaging; /* shard + 1 whose bit in `changed` may be taken, and whose image is not logged yet */
     uint64_t *logged; /* by shard: own writes up to here are in the log; guarded by `gather` */
     struct backlog backlog;
     atomic_bool backlogged; /* it has got a message since the last gather */
     enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
 
     _Atomic uint64_t rewrite_percent, rewrite_bytes_min;
-    int64_t sync_at_us, retry_at_us;
+    int64_t sync_at_us, retry_at_us, hurry_at_us;
 
     /* The checkpoint that is being made. Used only by the thread that calls keeper_step. */
     struct journal *image;
@@ -290,10 +292,12 @@ static void gather(struct keeper *k) {
         for (uint32_t at = 0; at < k->config.shard_count; at += 64)
             for (uint64_t bits = lanes_take_marks(&k->dirty, at / 64); bits; bits &= bits - 1) {
                 uint32_t index = at + (uint32_t)__builtin_ctzll(bits);
+                if (always) atomic_store(&k->imaging, index + 1);
                 bool changed = always && has_unlogged_changes(k, index);
                 bool reached = replay_deltas_add(&deltas, &k->shards, index, FEED_DISK, &k->logged[index]);
                 if (!reached || changed) log_image(k, index);
             }
+        if (always) atomic_store(&k->imaging, 0);
         if (replay_deltas_end(&deltas, &message)) journal_give(k->log, RECORD_DELTAS, &message);
         if (waiting) backlog_write(&k->backlog, waiting, k->log, RECORD_DELTAS);
     }
@@ -346,6 +350,18 @@ void keeper_deltas(struct keeper *k, struct bytes message) {
     if (k->config.logs && !atomic_load(&k->unwritten)) atomic_store(&k->unwritten, true);
     if (!atomic_exchange(&k->any_arriving, false)) return;
     for (uint32_t at = 0; at < k->config.shard_count; at += 64) atomic_store(&k->arriving[at / 64], 0);
+}
+
+bool keeper_lags(struct keeper *k, uint32_t shard) {
+    bool lags = has_bit(k->changed, shard) || atomic_load(&k->imaging) == shard + 1 || backlog_bytes(&k->backlog);
+    if (lags) atomic_store(&k->is_awaited, true);
+    return lags;
+}
+
+void keeper_flush_peers(struct keeper *k) {
+    if (!k->config.logs || keeper_failure(k) != STATUS_OK) return;
+    enum status status = atomic_load(&k->sync) == SYNC_ALWAYS ? journal_sync(k->log) : journal_write(k->log);
+    if (status != STATUS_OK) set_failure(k, status);
 }
 
 void keeper_reset_begin(struct keeper *k) {
@@ -415,7 +431,9 @@ static void log_changed(struct keeper *k) {
     for (uint32_t at = 0; at < k->config.shard_count; at++) {
         if (!has_bit(k->changed, at)) continue;
         pthread_mutex_lock(&k->gather);
+        atomic_store(&k->imaging, at + 1);
         if (take_bit(k->changed, at)) log_image(k, at);
+        atomic_store(&k->imaging, 0);
         pthread_mutex_unlock(&k->gather);
     }
 }
@@ -634,6 +652,10 @@ bool keeper_secure(struct keeper *k, bool anew, bool may_save) {
 
 int64_t keeper_step(struct keeper *k, struct now now) {
     if (backlog_bytes(&k->backlog)) gather(k);
+    if (now.mono_us >= k->hurry_at_us && atomic_exchange(&k->is_awaited, false)) {
+        k->hurry_at_us = now.mono_us + STEP_US;
+        log_changed(k);
+    }
     if (k->config.logs && now.mono_us >= k->sync_at_us) {
         k->sync_at_us = now.mono_us + SYNC_US;
         log_changed(k);

@@ -115,6 +115,10 @@ void keeper_deltas(struct keeper *k, struct bytes message);
  * is logged within a second, or, if each commit is synced, with the next write of a client. Cheap; call with the
  * shard's lock, so that the image is logged before later writes. */
 void keeper_changed(struct keeper *k, uint32_t shard);
+/* True if keeper_flush_peers would leave out changes of the shard. The next keeper_step then logs them. */
+bool keeper_lags(struct keeper *k, uint32_t shard);
+/* Makes the records of peers' writes as durable as the policy demands. It locks no shard. keeper_failure reports an error. */
+void keeper_flush_peers(struct keeper *k);
 /* Stores the table of cluster members, which only gossip understands. It is synced. The last table comes back after a
  * restart. */
 void keeper_members(struct keeper *k, struct bytes table);

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "sim/groups/trial.h"
+#include "sim/groups/misses.h"
 
 #define SCRIPT "EVAL return(redis.call(ARGV[1],KEYS[1],unpack(ARGV,2))) 1"
 
@@ -143,11 +143,11 @@ static uint32_t items_in(struct trial *t, const struct family *f, struct bytes r
     return items;
 }
 
-/* A client reads its own writes while no node fails, and its node keeps to the node that took them. An evicting node may miss a value. */
+/* A client reads its own writes while no node fails, and its node keeps to the node that took them. */
 static bool must_show(struct trial *t, const struct order *read, const struct change *c) {
     if (c->state != WRITE_DONE || t->has_two_maps) return false;
     if (read->sure_us == INT64_MAX) return true;
-    if (read->sure_us <= 0 || read->upsets != t->upsets || t->swarm->rooms || t->swarm->caps || t->has_given_up) return false;
+    if (read->sure_us <= 0 || read->upsets != t->upsets || t->has_given_up) return false;
     bool is_own = c->by == read->by && !c->was_slow && c->upsets == t->upsets;
     t->counts.own_reads += is_own;
     return is_own || c->done_us < read->sure_us;
@@ -158,7 +158,6 @@ static enum excuse excuse_for_miss(const struct trial *t, const struct order *re
     if (c->by != read->by && c->done_us >= read->sure_us) return EXCUSE_NONE;
     if (c->state != WRITE_DONE) return c->loss;
     if (t->has_two_maps) return t->why_two_maps;
-    if (t->swarm->rooms || t->swarm->caps) return EXCUSE_GROUP_STALE_WITH_EVICTION;
     bool is_undisturbed = read->sure_us > 0 && c->upsets == t->upsets && !t->has_given_up;
     return c->was_slow && is_undisturbed ? EXCUSE_GROUP_SLOW_WRITE : EXCUSE_GROUP_STALE_AFTER_FAULT;
 }
@@ -176,6 +175,16 @@ static bool was_evicted(struct trial *t, const struct family *f, unsigned item) 
     return journal_evicted(journal_key(world_process(t->world, t->running), f->database, key));
 }
 
+/* An evicted key is a miss as a whole, and only if its value has not come in time. */
+static bool was_late(struct trial *t, const struct order *read, unsigned item, uint32_t items) {
+    const struct family *f = read->family;
+    char key[NAME_BYTES];
+    if (read->sure_us == INT64_MAX || (f->shape != SHAPE_KEYS && items)) return false;
+    family_key(f, item, key);
+    uint64_t hash = journal_key(world_process(t->world, t->running), f->database, key);
+    return excuse(EXCUSE_EVICTED_NOT_AWAITED, misses_have(hash, read->sent_us));
+}
+
 uint32_t family_check(struct trial *t, const struct order *read, struct bytes reply) {
     const struct family *f = read->family;
     uint32_t items = items_in(t, f, reply);
@@ -187,10 +196,10 @@ uint32_t family_check(struct trial *t, const struct order *read, struct bytes re
         bool must_have = must_show(t, read, &item->add) && !item->removal.state && !was_evicted(t, f, i);
         if (items >> i & 1)
             wrong = !item->add.state ? "was refused, and is there" : must_show(t, read, c) ? "was removed, and is there" : NULL;
-        else if (must_have && ++popped > f->blind_pops && !may_be_coming(t, read, items))
+        else if (must_have && ++popped > f->blind_pops && !may_be_coming(t, read, items) && !was_late(t, read, i, items))
             wrong = "was acknowledged, and is missing";
         bool is_missed = c->state && (items >> i & 1 || (!item->removal.state && !f->blind_pops));
-        excuse(excuse_for_miss(t, read, c), is_missed && !wrong);
+        excuse(excuse_for_miss(t, read, c), is_missed && !wrong && !must_show(t, read, c));
         excuse(EXCUSE_GROUP_REFUSED_WROTE, items >> i & 1 && item->add.got_error && !wrong);
         if (wrong)
             trial_fail(t, "item %u of f%u %s on n%u (written at %lld%s)", i, f->number, wrong, t->running, (long long)c->done_us,

@@ -6,7 +6,7 @@
 
 #include "core/log.h"
 #include "net/mesh.h"
-#include "sim/groups/trial.h"
+#include "sim/groups/misses.h"
 #include "sim/judges/retired.h"
 
 #define IDLE_S 8
@@ -134,6 +134,7 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     rng_seed(&t->rng, seed ^ 0x7e1a1);
     t->world =
         world_new(seed, swarm, &(struct world_ports){on_restart, .stopped = on_stopped, .step = on_step, .part = server_step, .arg = t});
+    if (swarm->rooms || swarm->caps) misses_watch(t);
     if (swarm->caps) journal_open(t->world, NULL, NULL);
     world_verbose(t->world, is_verbose);
     speaker = t;
@@ -154,6 +155,7 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     struct group_result result = {t->has_failed, world_trace_hash(t->world), t->counts};
     log_to(NULL, LOG_NOTICE);
     journal_close();
+    misses_watch(NULL);
     retired_forget();
     world_free(t->world);
     mem_free(t);

@@ -104,6 +104,7 @@ void client_up(struct run *r, uint32_t index) {
     c->config = config_new(option_table, OPTION_COUNT);
     set_option(c->config, "shutdown-timeout", "0"); /* ANNEAL LEAVE does not wait, which is the harder case for the others */
     world_node(r->world, index)->room.all_sizes = r->seed % 2 && !r->swarm.defaults;
+    if (r->swarm.shortages) world_node(r->world, index)->room.shortage.floor_bytes = (uint64_t)swarm_limit(&r->swarm, index);
     if (may_lack_values(r)) set_option(c->config, "evicted-reads-ms", "0");
     if (swarm_deletes(&r->swarm) && swarm_limit(&r->swarm, index) && !r->is_over) limit(c->config, swarm_limit(&r->swarm, index), policy_of(r, index));
     if (r->swarm.users) share_users(c->config);
@@ -326,7 +327,7 @@ struct wanted {
 static void fetch(void *arg) {
     const struct wanted *w = arg;
     shard_lock(w->node->shards[w->shard]);
-    node_fetch(w->node, w->shard, w->key_hash, node_now(w->node).mono_us);
+    node_fetch_optional(w->node, w->shard, w->key_hash, node_now(w->node).mono_us);
     shard_unlock(w->node->shards[w->shard]);
 }
 
@@ -392,7 +393,7 @@ struct bytes client_await(struct run *r, uint32_t index, int argc, const char *c
 
 struct bytes client_may_await(struct run *r, uint32_t index, int argc, const char *const *argv) {
     bool has_time = !r->is_over && 100 * r->waited_us < r->swarm.patience * world_now_us(r->world);
-    return ask(r, index, argc, argv, may_lack_values(r) && has_time);
+    return ask(r, index, argc, argv, may_lack_values(r) && (has_time || (r->swarm.shortages && !r->is_over && !only_reads(argv[0]))));
 }
 
 const struct mutation *client_wrote(const struct run *r, uint64_t key) {

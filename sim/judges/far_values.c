@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 
+#include "gossip/replication/grace.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/replication/lean.h"
 #include "net/commands/engine/command.h"
@@ -15,8 +16,9 @@
 
 /* The wrapper of shard_end_lost has no other way to its run. */
 static struct {
-    struct run *run; /* NULL: no value can be far or lost */
-    struct buf lost; /* hashes of keys */
+    struct run *run;   /* NULL: no value can be far or lost */
+    struct buf lost;   /* hashes of keys */
+    struct buf needed; /* of the keys that a command could not do without */
 } current;
 
 void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 || swarm_deletes(&r->swarm) ? r : NULL; }
@@ -24,6 +26,13 @@ void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 || swar
 void far_values_close(void) {
     current.run = NULL;
     buf_fini(&current.lost);
+    buf_fini(&current.needed);
+}
+
+static bool has_hash(const struct buf *hashes, uint64_t hash) {
+    for (size_t i = 0; i < hashes->len; i += sizeof hash)
+        if (memcmp(hashes->data + i, &hash, sizeof hash) == 0) return true;
+    return false;
 }
 
 /* ------------------------------------------------------------------ padding */
@@ -98,15 +107,13 @@ bool far_value_is_coming(struct run *r, uint32_t index, const char *key) {
 bool far_value_was_lost(struct run *r, uint32_t index, const char *key) {
     struct located at;
     if (!current.lost.len || !locate(r, index, key, &at)) return false;
-    for (size_t i = 0; i < current.lost.len; i += sizeof at.hash)
-        if (excuse(EXCUSE_FAR_VALUE_LOST, memcmp(current.lost.data + i, &at.hash, sizeof at.hash) == 0)) return true;
-    return false;
+    return excuse(EXCUSE_FAR_VALUE_LOST, has_hash(&current.lost, at.hash));
 }
 
 static void fetch(void *arg) {
     const struct located *key = arg;
     shard_lock(key->node->shards[key->shard]);
-    node_fetch(key->node, key->shard, key->hash, node_now(key->node).mono_us);
+    node_fetch_optional(key->node, key->shard, key->hash, node_now(key->node).mono_us);
     shard_unlock(key->node->shards[key->shard]);
 }
 
@@ -158,13 +165,18 @@ static bool has_writes_of(const struct node *node, const struct node *other, uin
     return true;
 }
 
-/* A small writer drops its values, so the end of any node may lose them. */
+/* A small writer drops its values, so the end of any node may lose them. As a last resort it drops unconfirmed ones. */
 static bool may_lose_evicted(struct run *r) {
     struct world_stats stats;
     world_stats(r->world, &stats);
-    bool has_lost = stats.crashes || stats.ssd_rots || world_deaths(r->world);
+    bool has_lost = r->swarm.shortages || stats.crashes || stats.ssd_rots || world_deaths(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world); i++) has_lost |= !is_member(r, i);
     return swarm_deletes(&r->swarm) && has_lost;
+}
+
+/* A command that needs the value does not wait for a member that is gone. */
+static bool is_given_up_for_command(const struct located *key) {
+    return grace_runs(key->node->gossip) && has_hash(&current.needed, key->hash);
 }
 
 static void judge_loss(struct run *r, uint32_t index, const struct located *key) {
@@ -213,7 +225,7 @@ static void note_loss(struct run *r, const struct shard *shard, uint64_t key_has
     uint32_t index = owner_of(r, shard, key_hash, &key);
     buf_put(&current.lost, &key_hash, sizeof key_hash);
     if (key.node && r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), index, key.shard);
-    if (key.node && is_member(r, index)) judge_loss(r, index, &key);
+    if (key.node && is_member(r, index) && !is_given_up_for_command(&key)) judge_loss(r, index, &key);
     if (key.node && is_whole && !swarm_deletes(&r->swarm)) tell_model(r, &key);
     memory_switch(caller);
 }
@@ -227,7 +239,7 @@ static void judge_loss_in_cache(struct run *r, struct shard *shard, uint64_t key
     shard_lacked_dots(shard, key_hash, SIZE_MAX, &dots);
     bool is_judged =
         key.node && is_member(r, index) && dots.len == sizeof(struct dot) && !shard_lacks_within(shard, key_hash, &(struct vclock){0});
-    for (uint32_t i = 0; is_judged && i < world_node_count(r->world); i++) {
+    for (uint32_t i = 0; is_judged && !is_given_up_for_command(&key) && i < world_node_count(r->world); i++) {
         struct located other = {world_node(r->world, i), key.shard, key_hash};
         if (!is_member(r, i) || swarm_region(&r->swarm, i) == swarm_region(&r->swarm, index) || !is_held(&other)) continue;
         if (is_writer(other.node, key.node, *(const struct dot *)(void *)dots.data) && has_writes_of(key.node, other.node, key.shard))
@@ -251,9 +263,17 @@ static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64
     return has_ended;
 }
 
-/* The Makefile puts these in the way of the two functions. */
+/* The Makefile puts these in the way of the functions. */
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 ending __real_shard_end_lost, __wrap_shard_end_lost, __real_shard_end_lost_items, __wrap_shard_end_lost_items;
+__typeof__(gossip_fetch) __real_gossip_fetch, __wrap_gossip_fetch;
+
+bool __wrap_gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) {
+    struct memory *caller = memory_switch(NULL);
+    if (current.run && !has_hash(&current.needed, key_hash)) buf_put(&current.needed, &key_hash, sizeof key_hash);
+    memory_switch(caller);
+    return __real_gossip_fetch(g, shard, key_hash, now_us);
+}
 
 bool __wrap_shard_end_lost(struct shard *shard, uint64_t key_hash, uint64_t sum, int64_t now_ms) {
     return watch_ending(__real_shard_end_lost, true, shard, key_hash, sum, now_ms);

@@ -74,6 +74,7 @@ static void judge_hits(struct run *r, uint32_t index, const struct cached *c, lo
 static void judge_part(struct run *r, uint32_t index, const struct cached *c) {
     uint64_t key = key_of(r, index, c->key);
     if (!journal_has_all(world_node(r->world, index), key) || journal_flushed(key, c->database)) return;
+    if (journal_evicted(key) && !evicts_whole_keys(r)) return;
     run_fail(r, index, "%s of database %u is not whole", c->key, c->database);
 }
 
@@ -154,7 +155,7 @@ void full_acts(struct run *r, uint32_t index) {
     struct rng *rng = world_rng(r->world);
     /* An SSD has so few keys here that the policy may come round twice between two uses of one. */
     if (r->swarm.caps && client_goes_by_use(r) && !excuse(EXCUSE_HOT_KEYS_WITH_FAULTS, !is_calm(&r->swarm)) &&
-        !excuse(EXCUSE_HOT_KEYS_SSD_OR_STORE, r->swarm.ssds || r->swarm.stores))
+        !excuse(EXCUSE_HOT_KEYS_SSD, r->swarm.ssds))
         use_hot(r);
     struct cached c = {.shape = (enum shape)rng_below(rng, SHAPES + 1), .database = rng_percent(rng, 30) ? OTHER_DATABASE : 0};
     if (c.shape == SHAPES) c.shape = HITS;

@@ -330,6 +330,7 @@ int words_to_read(const char *type, const char *key, const char *argv[5]);
 /* removals.c. Keys are in the database that the node's client has selected. */
 void removals_note(struct run *r, const struct node *node, const struct mutation *m);
 uint64_t key_of(const struct run *r, uint32_t index, const char *name); /* for the journal */
+bool evicts_whole_keys(const struct run *r); /* the run began at format level 3, which promises that */
 /* The number of the key's last mutation that eviction may have removed; or eviction or a flush. 0: there is none. */
 uint32_t key_evicted(const struct run *r, uint32_t index, const char *name);
 uint32_t key_removed(const struct run *r, uint32_t index, const char *name);

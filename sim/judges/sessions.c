@@ -39,12 +39,21 @@ static void judge_late_write(const struct visit *v) {
     }
 }
 
+/* A session that was evicted is whole or absent, on a node that has all its writes and evictions. */
+static void judge_evicted(const struct visit *v) {
+    const struct story *s = v->story;
+    if (s->is_replaced || deeds_of(s, DEED_MAKE | DEED_DELETE) != 1 || !journal_has_all(v->node, journal_key(v->node, 0, s->key))) return;
+    uint64_t shown = items_shown(v);
+    if (shown && deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~shown) visit_fails(v, "was evicted, and a part of it is left");
+}
+
 void session_judge(const struct visit *v) {
     struct story *s = v->story;
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM);
     bool shown = v->until_ms != ABSENT;
     if (shown && is_overdue_somewhere(v)) s->was_overdue = true;
     items_judge(v);
+    if (v->evicted && evicts_whole_keys(v->r)) judge_evicted(v);
     if (!v->informed || !terms) return;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
     if (excuse(EXCUSE_APP_AFTER_DEL, deeds_of(s, DEED_DELETE))) return;

@@ -26,7 +26,7 @@
     X(FAR_VALUE_LOST)                                                                                                                      \
     X(LIMIT_PUT_OFF)                                                                                                                       \
     X(BUDGET_NOT_DRAWN)                                                                                                                    \
-    X(HOT_KEYS_SSD_OR_STORE)                                                                                                               \
+    X(HOT_KEYS_SSD)                                                                                                                        \
     X(HOT_KEYS_WITH_FAULTS)                                                                                                                \
     X(CLOCK_TOLERANCE)                                                                                                                     \
     X(TTL_OWN_CLOCK)                                                                                                                       \
@@ -54,7 +54,6 @@
     X(GROUP_TWO_WRITERS)                                                                                                                   \
     X(GROUP_SLOW_WRITE)                                                                                                                    \
     X(GROUP_STALE_AFTER_FAULT)                                                                                                             \
-    X(GROUP_STALE_WITH_EVICTION)                                                                                                           \
     X(GROUP_REFUSAL)                                                                                                                       \
     X(GROUP_REFUSED_WROTE)                                                                                                                 \
     X(GROUP_STAYS_FROZEN)
