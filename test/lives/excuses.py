@@ -15,5 +15,4 @@ NAMES = (
     # Lives that skip a check, or get a gentler load.
     'gentler-with-groups',
     'features-after-upgrade', 'rss-under-sanitizer', 'no-network-faults',
-    'link-not-overloaded', 'users-pause-for-values',
 )

@@ -32,7 +32,6 @@ from nodes import Broken, Cluster, Node, digests, info, servers, until
 
 LIFETIME_S = 1200  # of a node, whatever happens to the test
 MORE_ROUNDS = 12  # of work, while a promise has not been tried
-VALUES_S = 5  # see await_values
 SERVICE = 'anneal.test'  # lists all nodes, and two addresses where none is
 BALLAST = ('ballast:*', 'favourite:*', 'photo:*')  # these keys are deleted in the end, and their memory must come back
 
@@ -99,6 +98,11 @@ class Machine(Node):
     def lacks_values(self):
         """Whether it has room for all values, and knows of some that have not come yet."""
         return not self.plan.limits[self.i] and int(info(self).get('evicted_values', 0)) > 0
+
+    def ghosts(self):
+        """The writes whose values it waits for. None if it cannot list them."""
+        names = str(self.ask('DEBUG', 'GHOSTS')).split() if self.lacks_values() else []
+        return set(names) if all(re.fullmatch(r'[\d:]+', name) for name in names) else None
 
     def note_outage(self, how):
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=self.policy is not None))
@@ -302,19 +306,15 @@ class Life:
         until(self.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')
 
     def await_values(self):
-        """Between regions, large values follow their writes. INFO counts old and new ghosts alike, so users may have to pause."""
+        """Between regions, large values follow their writes. Those that are missing now must come, while users write new ones."""
         def have_come():
-            waiting[:] = [node for node in waiting if node.lacks_values()]
-            if waiting and time.monotonic() > pause_at and any(node.has_users for node in self.nodes):
-                self.tally.count('users-pause-for-values')
-                self.send_users_to([])
-            return not waiting
+            for node, old in awaited.items():
+                if old != set() and (now := node.ghosts()) is not None:
+                    awaited[node] = now if old is None else old & now
+            return all(old == set() for old in awaited.values())
 
-        waiting, with_users, pause_at = list(self.nodes), [node for node in self.nodes if node.has_users], time.monotonic() + VALUES_S
-        try:
-            until(self.patience_s, have_come, lambda: f'values do not reach {[node.name for node in waiting]}')
-        finally:
-            self.send_users_to(with_users)
+        awaited = dict.fromkeys(self.nodes)
+        until(self.patience_s, have_come, lambda: f'values do not arrive: {[(node.name, old) for node, old in awaited.items()]}')
 
     def sync(self):
         """Waits until all nodes hear each other, and each has what the others of its group have now."""

@@ -16,7 +16,8 @@ from far import CHANGES, LOGGED_IN, login
 from nodes import info, until
 
 BACKLOG_S = 5  # logouts begin when a plain queue would hold them up for so long
-FILLING_MAX_S = 12  # writers may be too slow for that, as when their requests are passed on to a far group
+FILLING_S = 8  # then writers are too slow for that, as when their requests are passed on to a far group, and get longer pipelines
+BURST_MOST = 128  # articles in a pipeline
 CATCH_UP_LOAD = 0.25  # the other applications add up to as much
 Happening = Callable[[Any, random.Random], None]
 
@@ -82,6 +83,15 @@ def link_overloaded(life: Any, rng: random.Random) -> None:
     def backlog() -> int:
         return int(articles.link_bytes - carried(life) - before)
 
+    def is_overloaded() -> bool:
+        life.go_on(0.3)
+        if not served():  # the reads keep them from eviction, unless that is random
+            writer.ask_all([login(key, change) for key, change in keys.items()])
+            return False
+        is_late = time.monotonic() > late
+        articles.burst = min(articles.burst + 8 * is_late, BURST_MOST)
+        return bool(backlog() >= (wanted / 2 if is_late else wanted))
+
     writer, wanted = life.nodes[rng.choice(life.plan.far_writers)], BACKLOG_S * life.plan.link_bytes_per_s
     keys = {f'logout:{change}:{n}': change for change in CHANGES for n in range(3)}
     for key, change in keys.items():
@@ -89,13 +99,10 @@ def link_overloaded(life: Any, rng: random.Random) -> None:
     life.sync()
     with without_false_alarms(life):
         with loaded(life, rng.choice((1.5, 2, 2))) as articles:
-            before, end = articles.link_bytes - carried(life), time.monotonic() + FILLING_MAX_S
-            while backlog() < wanted and time.monotonic() < end:
-                life.go_on(0.3)
-                served()  # keeps them from eviction
-            logins = len(served())
-            life.note(f'{backlog()} bytes of articles are ahead of {logins} logouts')
-            life.tally.count('link-not-overloaded', backlog() < wanted / 2 or not logins)
+            before, late = articles.link_bytes - carried(life), time.monotonic() + FILLING_S
+            until(life.patience_s, is_overloaded, lambda: f'only {backlog()} bytes of articles are ahead of {served()}')
+            articles.burst = 0
+            life.note(f'{backlog()} bytes of articles are ahead of the logouts')
             writer.ask_all([CHANGES[change](key) for key, change in keys.items()])
             expect_within(life, max(backlog(), wanted) / 2, 'logouts behind articles', served)
         writer.ask_all([['DEL', key] for key in keys])

@@ -11,6 +11,7 @@
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 #include "core/glob.h"
+#include "lattice/storage/ghosts.h"
 #include "net/mesh.h"
 #include "net/metrics.h"
 #include "net/options.h"
@@ -270,6 +271,26 @@ static void debug_evict(struct call *call) {
     resp_integer(call->out, (int64_t)unshared);
 }
 
+#define GHOST_LIST_BYTES (256U << 10)
+
+static bool list_ghosts(struct call *call, uint32_t index, void *text) {
+    const struct shard *shard = call->node->shards[index];
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); ((struct buf *)text)->len < GHOST_LIST_BYTES && ghosts_next(shard, &w, &ghost);)
+        if (ghost.learned || !call->node->tier)
+            buf_printf(text, "%u:%u:%llu\n", index, dot_replica(ghost.dot), (unsigned long long)dot_counter(ghost.dot));
+    return true;
+}
+
+static void debug_ghosts(struct call *call) {
+    struct buf text = {0};
+    if (!may_debug(call)) return;
+    call_each_shard(call, 0, list_ghosts, &text);
+    if (text.len < GHOST_LIST_BYTES) resp_text(call->out, buf_bytes(&text));
+    else resp_error(call->out, "ERR too many values are missing to list them");
+    buf_fini(&text);
+}
+
 #define CONFIG (COMMAND_ADMIN | COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT)
 #define DEBUG (COMMAND_ADMIN | COMMAND_ALWAYS | COMMAND_CLIENT)
 
@@ -294,6 +315,8 @@ static const struct command rows[] = {
      "Tools for tests"},
     {"debug|evict", debug_evict, 2, DEBUG | COMMAND_ALONE, NO_KEYS, "", "", "1.0.0", "O(N) for N keys",
      "Evict all values that other nodes have, and fetch them only for clients from now on. Count the keys that they lack"},
+    {"debug|ghosts", debug_ghosts, 2, DEBUG | COMMAND_ALONE, NO_KEYS, "", "", "1.0.0", "O(N) for N evicted values",
+     "List the writes whose values this node has neither in memory nor on its SSD, as shard:replica:counter"},
     {"debug|gossip", debug_gossip, 3, DEBUG | COMMAND_ALONE, NO_KEYS, "", "(PAUSE | RESUME)", "1.0.0", "O(1)",
      "Stop and resume this node's gossip, in both directions"},
     {"debug|object", debug_object, 3, DEBUG, USES("RO access 2"), "", "key", "1.0.0", "O(1)", "Describe how a key is stored", .only_looks = true},

@@ -45,6 +45,7 @@ class Articles(Application):
 
     def begin(self) -> None:
         self.load, self.versions = USUAL_LOAD, itertools.count(1)
+        self.burst = 0  # if not 0, writers send pipelines of so many requests without a pause
         self.due = dict.fromkeys(self.plan.far_writers, 0.0)
         self.written = dict.fromkeys(self.plan.far_writers, 0)
         self.agenda.on_each_node(0, self.write)
@@ -70,11 +71,12 @@ class Articles(Application):
     def write(self, client: Any) -> None:
         """Each article has one writer. The pipeline keeps the rate up beside slow disks and far groups."""
         i, now, writers, requests = client.node.i, time.monotonic(), self.plan.far_writers, []
-        while i in writers and client.node.has_users and self.due[i] <= now:
-            self.due[i] = max(self.due[i], now - CATCHES_UP_S) + len(writers) * LINK_BYTES / (self.load * self.plan.link_bytes_per_s)
+        while i in writers and client.node.has_users and (self.due[i] <= now or self.burst):
+            pause_s = len(writers) * LINK_BYTES / (self.load * self.plan.link_bytes_per_s)
+            self.due[i] = min(max(self.due[i], now - CATCHES_UP_S), now) + pause_s
             requests += self.store(name((self.written[i] * len(writers) + writers.index(i)) % NAMES))
             self.written[i] += 1
-            if len(requests) >= PIPELINE:
+            if len(requests) >= max(PIPELINE, self.burst):
                 client.pipeline(requests)
                 requests = []
         client.pipeline(requests)

@@ -18,11 +18,13 @@ MOST_WHILE_BEHIND = 2  # deleted counters take memory until peers have confirmed
 LASTING = 20  # measurements in a row
 
 # A node that was declared gone resyncs, and must then have what its peers have. `starts_over` is how often it has done so.
-Memory = collections.namedtuple('Memory', 'used starts_over')
+# `spilled` values are still in the cache, and stay on the SSD when expiry frees memory.
+Memory = collections.namedtuple('Memory', 'used starts_over spilled', defaults=[0])
 
 
 def memory(info):
-    return Memory(*(int(re.search(rf'^{name}:(\d+)', info, re.M)[1]) for name in ('used_memory', 'gossip_resets')))
+    said = dict(re.findall(r'^(used_memory|gossip_resets|ssd_live_bytes):(\d+)', info, re.M))
+    return Memory(int(said['used_memory']), int(said['gossip_resets']), int(said.get('ssd_live_bytes', 0)))
 
 
 def judge_growth(history, shares, verdict):
@@ -90,7 +92,7 @@ class Ballast(Application):
             if op.reply.starts_over != before.reply.starts_over and full_from < FOR_EVER:
                 full_from, level = history.synced_after(op.done), min(limits.maxmemory[name] for name in limits.small)
             if op.sent >= full_from:
-                is_full = op.reply.used >= least_bytes(history, op, level) or lacks_articles(history, op, limit)
+                is_full = op.reply.used + op.reply.spilled >= least_bytes(history, op, level) or lacks_articles(history, op, limit)
                 verdict.check('a full node stays full', is_full, 'cache wiped', op, 'of', limit)
             elif op.reply.used >= FULL * limit and full_from == FOR_EVER:
                 full_from, level = op.done, limit
