@@ -1,6 +1,7 @@
 #include "core/mem.h"
 
 #include <assert.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -50,18 +51,38 @@ void mem_compact(bool on) { compacts = on && dallocx; }
 /* jemalloc's; builds with sanitizers have other allocators */
 int mallctl(const char *name, void *old, size_t *old_len, void *fresh, size_t fresh_len) __attribute__((weak));
 
-/* jemalloc reads its options here. With its own ones, the tables that a growing node has left behind make the process a quarter larger. */
-__attribute__((used)) const char *malloc_conf = "dirty_decay_ms:1000,tcache_max:4096";
+/* jemalloc reads its options here. With its own ones, the tables that a growing node has left behind make the process a quarter larger.
+ * It would also spread dozens of idle threads over four arenas for each core, and each arena has tables and holes of its own. */
+__attribute__((used)) const char *malloc_conf = "dirty_decay_ms:1000,tcache_max:4096,narenas:1";
 
 void mem_tick(void) {
     if (mallctl) mallctl("arena.4096.decay", NULL, NULL, NULL, 0);
 }
 
+#define OWN_ARENAS 256U
+static atomic_bool is_arena_shared;
+
 void mem_share_arena(void) {
     static _Thread_local bool shares;
     unsigned first = 0;
-    if (!shares && mallctl) mallctl("thread.arena", NULL, NULL, &first, sizeof first);
-    shares = true;
+    if (shares) return;
+    if (mallctl) mallctl("thread.arena", NULL, NULL, &first, sizeof first);
+    is_arena_shared = shares = true;
+}
+
+void mem_own_arena(unsigned number) {
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static unsigned arenas[OWN_ARENAS];
+    unsigned *arena = &arenas[number % OWN_ARENAS];
+    if (!mallctl || is_arena_shared) return;
+    pthread_mutex_lock(&lock);
+    if (!*arena) mallctl("arenas.create", arena, &(size_t){sizeof *arena}, NULL, 0);
+    mallctl("thread.arena", NULL, NULL, arena, sizeof *arena);
+    pthread_mutex_unlock(&lock);
+}
+
+void mem_drop_thread_cache(void) {
+    if (mallctl) mallctl("thread.tcache.enabled", NULL, NULL, &(bool){false}, sizeof(bool));
 }
 
 void malloc_stats_print(void (*put)(void *arg, const char *text), void *arg, const char *options) __attribute__((weak));

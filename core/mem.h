@@ -23,6 +23,10 @@ void mem_purge(void); /* gives free memory back to the operating system */
 /* From now on the calling thread allocates in the same arena as all others that have called this. Memory that one thread frees can then be used
  * by another. A full cache needs that, and other nodes are faster without. Cheap after the first call. */
 void mem_share_arena(void);
+/* Gives a busy thread the arena of its number, unless any thread has called mem_share_arena. Other threads use the shared one. */
+void mem_own_arena(unsigned number);
+/* For a thread that mostly waits for a disk: it does without a cache of free pieces, which would take some 200 kB. */
+void mem_drop_thread_cache(void);
 /* While this is on, what the calling thread frees is not the first to be used again. The oldest pages of the allocator fill up, and others become
  * empty. That matters where many pieces of one size give way to those of another. */
 void mem_compact(bool on);

@@ -1,4 +1,4 @@
-/* Limits and counts the bytes that wait for peers, for voters and for the disk log.
+/* Limits and counts the bytes that wait for peers, for voters, for the disk log and for the SSD.
  *
  * On a node with maxmemory, these queues have a **budget** outside used_memory: 8 MB and a sixteenth of maxmemory. Each kind of queue is
  * limited to a part of it. The parts add up to more than the budget, since few queues are full at the same time, and an empty queue takes a
@@ -22,7 +22,8 @@
     X(PUBSUB, pubsub, 8, "messages of PUBLISH that wait for other nodes")                                                                  \
     X(STREAMS, streams, 4, "forwarded requests, their replies and Raft's messages")                                                        \
     X(RAFT, raft, 4, "a voter's Raft log and snapshots")                                                                                   \
-    X(DISK, disk, 2, "records of the write-ahead log and of a checkpoint that are not written yet")
+    X(DISK, disk, 2, "records of the write-ahead log and of a checkpoint that are not written yet")                                        \
+    X(SSD, ssd, 3, "values that are not written to the SSD yet")
 
 enum queue_kind {
 #define X(symbol, name, parts, help) QUEUE_##symbol,
@@ -51,7 +52,7 @@ void queues_count(struct queues *q, enum queue_kind kind, uint64_t *counted, uin
 #define QUEUE_STEP_BYTES (UINT64_C(16) << 10)
 
 #define QUEUE_SUMS(X)                                                                                                                      \
-    X(all, GAUGE, BYTES, "memory of all queues for peers, voters and the write-ahead log")                                                 \
+    X(all, GAUGE, BYTES, "memory of all queues for peers, voters, the write-ahead log and the SSD")                                        \
     X(peak, GAUGE, BYTES, "the most that mem_queues_all ever was")                                                                         \
     X(budget, GAUGE, BYTES, "memory that these queues may take outside used_memory; 0 without maxmemory")                                  \
     X(excess, GAUGE, BYTES, "memory of queues beyond that budget, which is part of used_memory")

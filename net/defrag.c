@@ -6,7 +6,6 @@
  * fruitless pass leaves are a floor, and the next pass waits for new ones. */
 #include "net/defrag.h"
 
-#include "lattice/defrag.h"
 #include "net/node.h"
 #include "net/options.h"
 
@@ -20,9 +19,10 @@ struct defrag {
     struct node *node;
     const struct config *config;
     _Atomic uint64_t hits, misses, total_us, percent;
-    _Atomic int64_t credit; /* bytes that writers may allocate before the heap is measured again */
-    atomic_bool is_urgent;  /* writers work on the pass */
-    pthread_mutex_t lock;   /* of the rest */
+    _Atomic uint64_t passes; /* that have ended */
+    _Atomic int64_t credit;  /* bytes that writers may allocate before the heap is measured again */
+    atomic_bool is_urgent;   /* writers work on the pass */
+    pthread_mutex_t lock;    /* of the rest */
     int64_t measured_us, due_us;
     uint64_t holes, floor;
     struct pass {
@@ -85,17 +85,23 @@ static void measure(struct defrag *d) {
 
 /* ------------------------------------------------------------------- moving */
 
+static void *move_counted(struct defrag *d, void *piece, size_t *bytes) {
+    void *fresh = heap_move(piece, bytes);
+    atomic_fetch_add_explicit(fresh == piece ? &d->misses : &d->hits, 1, memory_order_relaxed);
+    return fresh;
+}
+
 static void *move(void *arg, void *piece) {
     struct defrag *d = arg;
     size_t bytes;
-    void *fresh = heap_move(piece, &bytes);
-    atomic_fetch_add_explicit(fresh == piece ? &d->misses : &d->hits, 1, memory_order_relaxed);
+    void *fresh = move_counted(d, piece, &bytes);
     d->pass.seen_bytes += bytes;
     d->pass.moved_bytes += fresh == piece ? 0 : bytes;
     return fresh;
 }
 
 static void end_pass(struct defrag *d) {
+    d->passes++;
     d->floor = d->pass.moved_bytes < d->holes / 16 ? UINT64_MAX : 0; /* measure lowers it to the holes that are left */
     d->pass = (struct pass){0};
     measure(d);
@@ -164,6 +170,23 @@ int64_t defrag_tick(struct defrag *d) {
     int64_t wait_us = d->pass.runs ? d->due_us - now_us : MEASURE_US;
     pthread_mutex_unlock(&d->lock);
     return (wait_us + 999) / 1000;
+}
+
+static void *move_aside(void *defrag, void *piece) { return move_counted(defrag, piece, &(size_t){0}); }
+
+bool defrag_follow(struct defrag *d, struct shard *shard, struct defrag_aside *aside) {
+    if (!d) return false;
+    if (option(d, OPTION_MAXMEMORY)) defrag_keep_up(d);
+    if (!aside->runs && aside->passes == d->passes) return false;
+    if (!aside->runs) aside->passes = d->passes;
+    int64_t began_us = node_now(d->node).mono_us, took_us = 0;
+    shard_lock(shard);
+    for (aside->runs = true; aside->runs && took_us < SLICE_US; took_us = node_now(d->node).mono_us - began_us)
+        aside->runs = !shard_defrag(shard, &(struct relocator){move_aside, d, LOCKED_PIECES}, &aside->cursor);
+    shard_unlock(shard);
+    d->total_us += (uint64_t)took_us;
+    forget_own_bytes();
+    return aside->runs;
 }
 
 struct defrag_stats defrag_stats(const struct defrag *d) {

@@ -10,6 +10,7 @@
 
 #include "core/config.h"
 #include "core/heap.h"
+#include "lattice/defrag.h"
 
 struct defrag;
 struct node;
@@ -22,6 +23,15 @@ void defrag_free(struct defrag *d);
 void defrag_keep_up(struct defrag *d);
 /* Works for about a millisecond, if that is due. Returns after how many milliseconds it wants the next call. */
 int64_t defrag_tick(struct defrag *d);
+
+/* A shard outside the node, which only one thread uses: that of the decided keys. Starts as {0}. */
+struct defrag_aside {
+    uint64_t passes; /* that it has followed */
+    bool runs;
+    struct defrag_cursor cursor;
+};
+/* That thread calls it between its writes. The shard is moved once for each pass of the node. True: call it again soon. */
+bool defrag_follow(struct defrag *d, struct shard *shard, struct defrag_aside *aside);
 
 struct defrag_stats {
     uint64_t hits, misses; /* allocations that were moved, and left */

@@ -40,11 +40,17 @@ static void say(void *arg, const char *text) {
     log_line(LOG_WARNING, "%s", text);
 }
 
+/* A load keeps the resets of all counters that were deleted since the checkpoint, so a small node needs a short log. */
+static uint64_t rewrite_bytes_min(const struct config *config) {
+    uint64_t bytes = (uint64_t)config_integer(config, OPTION_REWRITE_MIN_SIZE), most = (uint64_t)config_integer(config, OPTION_MAXMEMORY);
+    uint64_t fitting = (UINT64_C(4) << 20) + most / 2;
+    return most && fitting < bytes && !config_is_set(config, OPTION_REWRITE_MIN_SIZE) ? fitting : bytes;
+}
+
 static void follow_options(struct durable *d) {
     const struct config *config = d->host->config;
     keeper_set_sync(d->keeper, (enum keeper_sync)config_integer(config, OPTION_APPENDFSYNC));
-    keeper_set_rewrite(d->keeper, (uint64_t)config_integer(config, OPTION_REWRITE_PERCENTAGE),
-                       (uint64_t)config_integer(config, OPTION_REWRITE_MIN_SIZE));
+    keeper_set_rewrite(d->keeper, (uint64_t)config_integer(config, OPTION_REWRITE_PERCENTAGE), rewrite_bytes_min(config));
     if (d->archiver) archiver_follow_options(d->archiver);
 }
 

@@ -10,6 +10,7 @@
 #include "core/config_posix.h"
 #include "core/cores_posix.h"
 #include "core/daemon_posix.h"
+#include "core/libraries_posix.h"
 #include "core/os_posix.h"
 #include "core/text.h"
 #include "core/version.h"
@@ -340,6 +341,8 @@ int main(int argc, char **argv) {
     if (!load_options(&a, argc, argv)) return complain(&a);
     if (config_bool(a.config, OPTION_DAEMONIZE) && !is_supervised(&a) && daemon_start(&a.error) != STATUS_OK) return complain(&a);
     if (!open_log(&a)) return complain(&a);
+    libraries_release_pages();
+    if (config_integer(a.config, OPTION_MAXMEMORY)) mem_share_arena();
     int signals = take_signals();
     struct peering_names names;
     if (signals < 0 || !peering_open(&a) || !make_node(&a) || !tiering_open(&a) || !peering_names_open(&a, &names)) return complain(&a);

@@ -80,7 +80,7 @@
     X(mem_fragmentation_ratio, TEXT, NONE, "used_memory_rss / used_memory")                       \
     X(mem_fragmentation_bytes, GAUGE, BYTES, "used_memory_rss - used_memory") \
     X(used_memory_overhead, GAUGE, BYTES, "used_memory - used_memory_dataset") \
-    X(mem_idle_times, GAUGE, BYTES, "memory for the times at which keys were used; no part of used_memory") \
+    X(mem_idle_times, GAUGE, BYTES, "memory for the times at which keys were used; a part of used_memory") \
     X(mem_clients_normal, GAUGE, BYTES, "memory for requests and replies")                        \
     X(allocator_allocated, GAUGE, BYTES, "all allocations of the process; 0 without jemalloc, as are the next four") \
     X(allocator_active, GAUGE, BYTES, "the pages that hold allocations") \
@@ -337,11 +337,11 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->lazyfree_pending_objects = (int64_t)atomic_load(&h->node->memory.reclaims);
     s->used_memory_peak = (int64_t)(most > bytes ? most : bytes);
     s->used_memory_rss = (int64_t)s->usage.rss_bytes;
-    s->used_memory_dataset = (int64_t)(bytes - logs);
+    s->mem_idle_times = (int64_t)atomic_load(&h->node->idle_bytes);
+    s->used_memory_overhead = (int64_t)logs + s->mem_idle_times;
+    s->used_memory_dataset = s->used_memory - s->used_memory_overhead;
     s->mem_replication_backlog = (int64_t)logs;
     s->mem_fragmentation_bytes = s->used_memory_rss - s->used_memory;
-    s->used_memory_overhead = (int64_t)logs;
-    s->mem_idle_times = (int64_t)atomic_load(&h->key_uses.bytes);
     s->mem_clients_normal = (int64_t)s->usage.client_buffer_bytes;
     take_allocator(h->node->defrag, s);
     s->maxmemory = config_integer(h->config, OPTION_MAXMEMORY);

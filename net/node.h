@@ -61,6 +61,7 @@ struct node {
     _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
     _Atomic uint64_t beside_bytes; /* the part of it that decided keys take */
+    _Atomic uint64_t idle_bytes;   /* and the part of idle times (clients/key_uses.h) */
     struct room room;
     struct budget budget;
     struct queues queues; /* also those of its mesh */

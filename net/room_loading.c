@@ -10,7 +10,7 @@
 #include "net/node.h"
 
 #define SPARE_PART 32U /* a full node's own files may have a little more than its limit */
-#define AGE_PART 8U    /* such a part of the remaining writes becomes droppable at a time */
+#define AGE_PART 8U    /* such a part of the remaining writes becomes droppable first */
 #define AT_ONCE_BYTES 8192U
 #define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and such a part of it, since no peer is served yet */
 #define PURGE_BYTES (512U << 10)
@@ -34,10 +34,8 @@ static uint64_t limit_of(const struct node *node) { return atomic_load(&node->ro
 
 static uint64_t used_bytes(const struct loading *l) { return node_mem_about(l->node) + atomic_load(&l->reserved); }
 
-static bool is_beyond(const struct loading *l) {
-    const struct node *node = l->node;
-    return used_bytes(l) > limit_of(node) + limit_of(node) / SPARE_PART + node->room.loading_spare;
-}
+static uint64_t aim_of(const struct loading *l) { return limit_of(l->node) + l->node->room.loading_spare; }
+static bool is_beyond(const struct loading *l) { return used_bytes(l) > aim_of(l) + limit_of(l->node) / SPARE_PART; }
 
 static uint64_t node_of(const struct node *node, uint32_t replica) { return replicas_id(node->replicas, replica).node; }
 
@@ -86,11 +84,11 @@ static size_t drop_in(struct loading *l, uint32_t s, struct rng *rng) {
     return keys;
 }
 
-/* False: the node is still too large. */
+/* False: the node is still too large. A search may visit all keys, so it frees more than the next record needs. */
 static bool drop_values(struct loading *l) {
     struct rng rng;
     rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
-    for (uint32_t vain = 0; is_beyond(l); l->next = (l->next + 1) % l->node->shard_count) {
+    for (uint32_t vain = 0; used_bytes(l) > aim_of(l); l->next = (l->next + 1) % l->node->shard_count) {
         if (vain == l->node->shard_count) return false;
         vain = drop_in(l, l->next, &rng) ? 0 : vain + 1;
     }
@@ -98,7 +96,7 @@ static bool drop_values(struct loading *l) {
 }
 
 /* Makes the next writes droppable, of this node or of the others. False: all were. */
-static bool allow_more(struct loading *l, bool own) {
+static bool allow_more(struct loading *l, bool own, unsigned part) {
     const struct node *node = l->node;
     bool any = false;
     for (uint32_t s = 0; s < node->shard_count; s++) {
@@ -107,7 +105,7 @@ static bool allow_more(struct loading *l, bool own) {
         VCLOCK_EACH(e, shard_applied(node->shards[s])) {
             uint64_t upto = vclock_get(&l->droppable[s], e->replica);
             if (upto >= e->counter || own != (node_of(node, e->replica) == node_of(node, shard_self(node->shards[s])))) continue;
-            vclock_raise(&l->droppable[s], e->replica, upto + (e->counter - upto + AGE_PART - 1) / AGE_PART);
+            vclock_raise(&l->droppable[s], e->replica, upto + (e->counter - upto + part - 1) / part);
             any = true;
         }
         shard_unlock(node->shards[s]);
@@ -115,12 +113,22 @@ static bool allow_more(struct loading *l, bool own) {
     return any;
 }
 
-static void trim_logs(const struct node *node) {
+/* Each try visits all keys, so the part grows to a half. */
+static bool drop_oldest(struct loading *l, bool own) {
+    for (unsigned part = AGE_PART; allow_more(l, own, part); part = part > 2 ? part / 2 : 2)
+        if (drop_values(l)) return true;
+    return false;
+}
+
+static void trim_logs(struct loading *l) {
+    const struct node *node = l->node;
+    if (atomic_load(&node->memory.log_bytes) <= l->kept_log + limit_of(node) / SPARE_PART) return;
     for (uint32_t s = 0; s < node->shard_count; s++) {
         shard_lock(node->shards[s]);
         shard_trim_log(node->shards[s], 0);
         shard_unlock(node->shards[s]);
     }
+    l->kept_log = atomic_load(&node->memory.log_bytes);
 }
 
 /* A load frees objects and values much faster than the allocator gives their pages back. */
@@ -134,20 +142,26 @@ static void purge_now_and_then(const struct node *node) {
     mem_purge();
 }
 
+void loading_tidy(struct loading *l) {
+    struct node *node = l->node;
+    if (atomic_load(&l->is_over) || !limit_of(node)) return;
+    purge_now_and_then(node);
+    if (!is_beyond(l)) return;
+    pthread_mutex_lock(&l->lock);
+    trim_logs(l);
+    forget_resets(l);
+    pthread_mutex_unlock(&l->lock);
+}
+
 static void make_room(struct loading *l, bool reads_disk) {
     struct node *node = l->node;
     if (limit_of(node)) mem_share_arena();
-    if (limit_of(node) && !atomic_load(&l->is_over)) purge_now_and_then(node);
+    loading_tidy(l);
     if (!limit_of(node) || !is_beyond(l) || (atomic_load(&l->is_over) && room_make(node))) return;
     pthread_mutex_lock(&l->lock);
-    if (atomic_load(&node->memory.log_bytes) > l->kept_log + limit_of(node) / SPARE_PART) {
-        trim_logs(node);
-        l->kept_log = atomic_load(&node->memory.log_bytes);
-    }
-    if (!atomic_load(&l->is_over)) forget_resets(l);
+    trim_logs(l);
     if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + limit_of(node) / SPARE_PART) {
-        bool fits = drop_values(l);
-        while (!fits && reads_disk && (allow_more(l, false) || allow_more(l, true))) fits = drop_values(l);
+        bool fits = drop_values(l) || (reads_disk && (drop_oldest(l, false) || drop_oldest(l, true)));
         l->vain_bytes = fits ? 0 : node_mem_about(node);
     }
     pthread_mutex_unlock(&l->lock);

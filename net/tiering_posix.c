@@ -41,6 +41,7 @@ static void has_read(void *tiering) {
 static void *run_reader(void *tiering) {
     struct tiering *t = tiering;
     struct ssd_buffers buffers = {0};
+    mem_drop_thread_cache();
     while (!atomic_load(&t->stops))
         if (sem_wait(&t->wishes) == 0) tier_read(t->app->node->tier, &buffers);
     ssd_buffers_fini(&buffers);
@@ -49,6 +50,7 @@ static void *run_reader(void *tiering) {
 
 static void *run_writer(void *tiering) {
     struct tiering *t = tiering;
+    mem_drop_thread_cache();
     while (!atomic_load(&t->stops)) bell_sleep(&t->writer, tier_write(t->app->node->tier));
     return NULL;
 }

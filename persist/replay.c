@@ -347,12 +347,14 @@ void replay_batch_add(struct replay_batch *b, struct bytes payload) {
 struct reading {
     struct replay_batch *batch;
     atomic_size_t *next;
+    unsigned number; /* 0: the caller's thread */
     struct replay_counts counts;
     struct replay_sink sink;
 };
 
 static void *read_some(void *arg) {
     struct reading *r = arg;
+    if (r->number) mem_own_arena(r->number);
     for (size_t i; (i = atomic_fetch_add(r->next, 1)) < r->batch->count;) replay_read_image(&r->sink, r->batch->images[i]);
     return NULL;
 }
@@ -365,7 +367,7 @@ void replay_batch_read(struct replay_batch *b, const struct replay_sink *s, uint
     if (threads > REPLAY_THREADS_MAX) threads = REPLAY_THREADS_MAX;
     if (threads > b->count) threads = (uint32_t)b->count;
     for (uint32_t i = 0; i < threads || i == 0; i++) {
-        readings[i] = (struct reading){.batch = b, .next = &next, .sink = *s};
+        readings[i] = (struct reading){.batch = b, .next = &next, .number = i, .sink = *s};
         readings[i].sink.counts = &readings[i].counts;
     }
     while (started < threads && pthread_create(&others[started], NULL, read_some, &readings[started]) == 0) started++;

@@ -46,13 +46,13 @@ net/commands: net/commands/engine
 
 net/server: core lattice/readers.h gossip/services/written.h net/tier persist/decided net/voters net/clients net/commands/engine net/defrag.h
 net/movers: core lattice/ gossip/ persist/ net/tier net/groups net/clients net/commands/ net/server net/node.h net/options.h
-net/decider: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/node.h net/options.h net/reply.h
+net/decider: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/defrag.h net/node.h net/options.h net/reply.h
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server
 net/memcached: core net/clients net/commands/ net/server
 net/import: core lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h
 net/backup: core lattice/values persist/backup net/groups/slots.h net/import net/reply.h
-net/peers: core net/mesh.h net/node.h
+net/peers: core net/mesh.h net/node.h net/tier/tier.h
 net/http: core lattice/ gossip/ persist/ net/tier net/voters net/users net/clients net/commands/engine net/server net/group_metrics.h net/metrics.h net/options.h
 net: core lattice/ gossip/ persist/ net/
 net/package: net/options.h

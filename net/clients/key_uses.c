@@ -1,4 +1,4 @@
-/* A table has open addressing, and never loses single entries. When it is full, it is made anew with the keys that still exist. */
+/* A table has open addressing, and never loses single entries. When it is full or far too large, it is made anew with the keys that still exist. */
 #include "net/clients/key_uses.h"
 
 #define TICK_US 250000
@@ -11,6 +11,7 @@ struct use {
 struct use_table {
     struct use *slots;
     size_t size, count; /* size: a power of two */
+    uint64_t keys;      /* of the shard, when the table was made */
     LINE_GAP(behind);
 };
 
@@ -35,7 +36,7 @@ static struct use *slot_of(const struct use_table *t, uint64_t hash) {
     return &t->slots[at & (t->size - 1)];
 }
 
-static void renew(struct key_uses *u, struct use_table *t, struct shard *shard) {
+static void renew(struct node *node, struct use_table *t, struct shard *shard) {
     struct use_table old = *t;
     struct buf hashes = {0};
     const struct key *key;
@@ -43,7 +44,7 @@ static void renew(struct key_uses *u, struct use_table *t, struct shard *shard) 
         uint64_t hash = shard_ref(shard, key_name(key)).hash;
         buf_put(&hashes, &hash, sizeof hash);
     }
-    *t = (struct use_table){.size = 16};
+    *t = (struct use_table){.size = 16, .keys = shard_resident_count(shard)};
     while (t->size < 2 * hashes.len / sizeof(uint64_t)) t->size *= 2;
     t->slots = mem_zero(t->size, sizeof *t->slots);
     for (size_t i = 0; old.size && i < hashes.len / sizeof(uint64_t); i++) {
@@ -52,15 +53,16 @@ static void renew(struct key_uses *u, struct use_table *t, struct shard *shard) 
         if (known->tag) *slot_of(t, hash) = *known;
         t->count += known->tag != 0;
     }
-    atomic_fetch_add(&u->bytes, (t->size - old.size) * sizeof *t->slots);
+    atomic_fetch_add(&node->idle_bytes, (t->size - old.size) * sizeof *t->slots);
+    mem_tell(&node->memory, old.size * sizeof *t->slots, t->size * sizeof *t->slots);
     mem_free(old.slots);
     buf_fini(&hashes);
 }
 
-void key_uses_note(struct key_uses *u, const struct node *node, uint32_t shard, uint64_t key_hash, struct key_usage usage) {
+void key_uses_note(struct key_uses *u, struct node *node, uint32_t shard, uint64_t key_hash, struct key_usage usage) {
     struct use_table *t = &u->tables[shard];
     int64_t after_us = usage.at_us - atomic_load_explicit(&u->since_us, memory_order_relaxed);
-    if (4 * t->count >= 3 * t->size) renew(u, t, node->shards[shard]);
+    if (4 * t->count >= 3 * t->size || shard_resident_count(node->shards[shard]) < t->keys / 4) renew(node, t, node->shards[shard]);
     struct use *slot = slot_of(t, key_hash);
     t->count += !slot->tag;
     *slot = (struct use){tag_of(key_hash), (uint32_t)(after_us > 0 ? after_us / TICK_US : 0) << 1 | usage.was_read};

@@ -11,7 +11,6 @@
 
 struct key_uses {
     _Atomic int64_t since_us; /* 0: no uses are noted */
-    _Atomic uint64_t bytes;
     struct use_table *tables; /* one for each shard */
     uint32_t count;
 };
@@ -25,7 +24,7 @@ struct key_usage {
     int64_t at_us; /* rounded down to a quarter of a second */
     bool was_read; /* since its value was last replaced */
 };
-void key_uses_note(struct key_uses *u, const struct node *node, uint32_t shard, uint64_t key_hash, struct key_usage usage);
+void key_uses_note(struct key_uses *u, struct node *node, uint32_t shard, uint64_t key_hash, struct key_usage usage);
 struct key_usage key_uses_find(const struct key_uses *u, uint32_t shard, uint64_t key_hash);
 /* True if to note a read at this time would change nothing. */
 bool key_uses_has_read(const struct key_uses *u, uint32_t shard, uint64_t key_hash, int64_t now_us);

@@ -1,11 +1,11 @@
 #include "net/clients/scripts.h"
 
 #include <assert.h>
-#include <openssl/sha.h>
 
 #include "lattice/values/hash.h"
 #include "net/clients/counts.h"
 #include "net/clients/libraries.h"
+#include "net/script/sha1.h"
 
 /* -------------------------------------------------------------------- texts */
 
@@ -20,18 +20,12 @@ static uint64_t hash_of(struct bytes sha) {
 
 static bool has_sha(void *item, const void *sha) { return bytes_is(*(const struct bytes *)sha, ((struct script *)item)->sha); }
 
-static void write_sha(struct bytes body, char sha[SHA_BYTES]) {
-    uint8_t digest[SHA_DIGEST_LENGTH];
-    SHA1(body.data, body.len, digest);
-    for (size_t i = 0; i < SHA_BYTES; i++) sha[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
-}
-
 struct script *script_new(struct bytes body) {
     struct script *script = mem_alloc(sizeof *script + body.len);
     *script = (struct script){.body = bytes_of(script + 1, body.len)};
     atomic_init(&script->refs, 1);
     if (body.len) memcpy(script + 1, body.data, body.len);
-    write_sha(body, script->sha);
+    sha1_hex(body, script->sha);
     script->hash = hash_of(bytes_str(script->sha));
     return script;
 }

@@ -2,6 +2,7 @@
 
 #include "core/log.h"
 #include "net/decider/reign.h"
+#include "net/defrag.h"
 
 #define MS INT64_C(1000)
 #define FOLLOW_MS 20
@@ -19,6 +20,7 @@ struct decider {
     bool is_broken;
     int64_t tell_us;
     uint64_t told_rule;
+    struct defrag_aside defrag;
 };
 
 static struct gossip *gossip_of(const struct decider *d) { return node_wide(d->config.host->node); }
@@ -119,6 +121,7 @@ int64_t decider_step(struct decider *d) {
         return now_us;
     }
     if (d->config.backup && d->reign && d->replica.rule_number && !reign_has_new_rule(d->reign)) backup_begin(d->config.backup, d->elected);
+    if (defrag_follow(d->config.host->node->defrag, d->replica.node->shards[0], &d->defrag) && next_us > now_us + MS) next_us = now_us + MS;
     if (make_snapshot(d, &view)) next_us = now_us;
     tell(d, now_us);
     gossip_lines_flush(gossip_of(d));

@@ -13,6 +13,7 @@
 #define LEAVING_MS 1500 /* for errands that have begun */
 #define KEPT_BYTES (256U << 10)
 #define BACKLOG_BYTES (256U << 20) /* of a node that takes no notices */
+#define BACKLOG_BYTES_LEAST (4U << 20)
 
 struct guests {
     struct doors doors; /* it comes first, so it leads to its guests */
@@ -27,13 +28,21 @@ static struct gossip *mesh_of(const struct guests *g) { return node_wide(g->host
 
 /* ------------------------------------------------------------------ notices */
 
+/* Waiting notices count in used_memory beyond the budget of queues. */
+static size_t backlog_bytes_max(const struct guests *g) {
+    uint64_t most = atomic_load(&g->host->node->room.most), share = BACKLOG_BYTES_LEAST + most / 8;
+    return most && share < BACKLOG_BYTES ? share : BACKLOG_BYTES;
+}
+
 static void tell_change(struct door *door, const struct bytes *key) {
     pack_number(&door->stale, ITEM_STALE);
     pack_number(&door->stale, key ? slot_of(*key) : SLOTS);
     if (!(door->wants & WANT_TOLD)) return;
+    size_t before = door->out.len;
     pack_number(&door->out, key ? ITEM_CHANGED : ITEM_FLUSHED);
     if (key) pack_number(&door->out, 0);
     if (key) pack_text(&door->out, *key);
+    door->notice_bytes += door->out.len - before;
 }
 
 /* The message is "invalidate", with an array of one key or a null. */
@@ -55,7 +64,7 @@ static void listen_for(struct guests *g, struct door *door) {
     if (now ? door->wants && now->bcast == wanted.bcast : !door->wants) return;
     if (!door->listener) {
         door->listener = session_new_visitor(&g->worker, &g->no_visit, "listener:0");
-        door->listener->outbox = outbox_new(&g->worker.outboxes, door, BACKLOG_BYTES);
+        door->listener->outbox = outbox_new(&g->worker.outboxes, door, backlog_bytes_max(g));
     }
     if (now) tell_change(door, NULL);
     tracking_off(door->listener);
@@ -117,8 +126,12 @@ static bool tend(struct guests *g, struct door *door, int64_t now_us) {
 static void send_out(struct guests *g, struct door *door) {
     if (door->stale.len) gossip_line_send(mesh_of(g), door->line, buf_bytes(&door->stale));
     if (door->out.len) gossip_line_send(mesh_of(g), door->line, buf_bytes(&door->out));
-    if (door->out.len && door->wants | door->wanted_events)
-        door->has_failed |= gossip_line_backlog(mesh_of(g), door->line) > BACKLOG_BYTES + g->host->out_bytes_max;
+    door->notice_bytes += door->stale.len;
+    if (door->notice_bytes) { /* the rest of the backlog are replies, which their clients limit */
+        size_t backlog = gossip_line_backlog(mesh_of(g), door->line);
+        if (door->notice_bytes > backlog) door->notice_bytes = backlog;
+        door->has_failed |= door->notice_bytes > backlog_bytes_max(g);
+    }
     buf_empty(&door->stale, KEPT_BYTES);
     buf_empty(&door->out, KEPT_BYTES);
 }
@@ -135,7 +148,10 @@ int64_t guests_step(struct guests *g) {
     bool has_others = false;
     for (struct door *door = g->doors.first, *next; door; door = next) {
         next = door->next;
-        if (door->wanted_events && door->stage == DOOR_WELCOME) buf_put_bytes(&door->out, buf_bytes(&events));
+        if (door->wanted_events && door->stage == DOOR_WELCOME) {
+            buf_put_bytes(&door->out, buf_bytes(&events));
+            door->notice_bytes += events.len;
+        }
         bool is_changing = tend(g, door, now_us), holds = detours_hold(g->host->node, door, now_us);
         if ((is_changing || holds) && next_us > now_us + MS) next_us = now_us + MS;
         if (!door->has_failed) send_out(g, door);

@@ -9,8 +9,10 @@
 
 #include "net/mesh.h"
 #include "net/peers/address.h"
+#include "net/tier/tier.h"
 
 #define EVENTS_AT_ONCE 256 /* then gossip may do what is due */
+#define SSD_WAIT_US 200000 /* after one frame at most, so that heartbeats go on */
 
 struct replicator {
     struct peers *peers;
@@ -91,15 +93,27 @@ static struct gossip_event event_of(const struct peer_event *e) {
     return (struct gossip_event){.kind = kinds[e->kind], .link = e->link, .frame = e->bytes};
 }
 
+/* Frames stay unread meanwhile, so peers send more slowly, or this node pulls their writes later. True if it has waited. */
+static bool await_ssd(struct node *node) {
+    if (!node->tier || !tier_lags(node->tier)) return false;
+    for (int64_t until_us = node_now(node).mono_us + SSD_WAIT_US; tier_lags(node->tier) && node_now(node).mono_us < until_us;) {
+        usleep(1000);
+        room_follow(node);
+    }
+    return true;
+}
+
 /* The events of links are for `owner`, and each frame is for the gossip whose tag it has. */
 static void take_events(struct peers *peers, struct node *owner) {
     struct peer_event e;
     for (int i = 0; i < EVENTS_AT_ONCE && peers_next(peers, &e); i++) {
         struct gossip_event event = event_of(&e);
         struct node *node = e.kind == PEER_FRAME ? node_of_frame(owner, e.bytes) : owner;
+        uint64_t bytes = node->tier ? node_mem_about(node) : UINT64_MAX;
         gossip_step(node->gossip, &event, node_now(node));
         peers_release(&e);
         room_follow(node);
+        if (node_mem_about(node) > bytes && await_ssd(node)) return;
     }
 }
 

@@ -1,9 +1,9 @@
 /* The table `redis` that scripts use: redis.call and its kin. */
 #include <math.h>
-#include <openssl/sha.h>
 #include <stdio.h>
 
 #include "core/log.h"
+#include "net/script/sha1.h"
 #include "net/script/state.h"
 
 /* ------------------------------------------------------------ calling commands */
@@ -91,13 +91,11 @@ static int redis_setresp(lua_State *L) {
 /* -------------------------------------------------------------------- others */
 
 static int redis_sha1hex(lua_State *L) {
-    uint8_t digest[SHA_DIGEST_LENGTH];
-    char hex[2 * SHA_DIGEST_LENGTH];
+    char hex[SHA1_HEX_BYTES];
     size_t len = 0;
     if (lua_gettop(L) != 1) return raise_text(L, "wrong number of arguments");
     const char *text = lua_tolstring(L, 1, &len);
-    SHA1((const uint8_t *)(text ? text : ""), len, digest);
-    for (size_t i = 0; i < sizeof hex; i++) hex[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
+    sha1_hex(bytes_of(text, len), hex);
     lua_pushlstring(L, hex, sizeof hex);
     return 1;
 }

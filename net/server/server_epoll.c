@@ -692,6 +692,7 @@ static void *run(void *arg) {
     bool checks_due = false;
     this_thread = t;
     lane_of_thread = (unsigned)t->index + 1;
+    mem_own_arena((unsigned)t->index);
     for (;;) {
         int64_t wait = t->resumed || t->dirty || atomic_load(&t->woken) ? 0 : t->tick_ms - t->now_ms;
         int n = epoll_wait(t->epoll, events, EVENTS, wait > 0 ? (int)wait : 0);

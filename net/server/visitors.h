@@ -26,6 +26,7 @@ struct door {
     struct door *next;
     uint64_t line, node;
     struct buf out, stale; /* the latter goes first */
+    size_t notice_bytes;   /* at most so many bytes of events and invalidations wait for its node */
     /* From HELLO and WANT. */
     uint64_t origin, seen;
     struct lineage lineage;

@@ -13,6 +13,7 @@ void tier_let_go(struct tier *t) {
 
 void tier_make_room(void *tier) {
     struct tier *t = tier;
+    loading_tidy(t->node->room.loading);
     for (unsigned vain = 0; vain < 2 && room_spill(t->node) == ROOM_SPILL_REFUSED;) {
         uint64_t put_bytes = ssd_status(t->ssd).put_bytes;
         vain = put_bytes == atomic_exchange(&t->refused_at, put_bytes) ? vain + 1 : 0;

@@ -47,6 +47,10 @@ struct tier {
     int64_t checkpoint_ends_us; /* when it gives up; 0: it has not set sync_to */
     int64_t written_us;         /* the writer's: when nothing waited last */
     pthread_rwlock_t outside;   /* read-locked by the janitor and the readers while they may use the keeper or the archive */
+    struct ssd_progress {
+        uint64_t bytes;
+        int64_t at_us;
+    } progress; /* when tier_lags first saw so many written bytes */
 
     pthread_mutex_t lock; /* is taken last, and guards these: */
     struct buf wishes, put_aside;

@@ -6,7 +6,8 @@
 
 #define BACKGROUND_WISHES 64U /* no more may wait when one is added that no client needs */
 #define READ_TRIES 3U
-#define KEPT_BYTES (256U << 10)
+#define KEPT_BYTES (16U << 10) /* of each buffer of each reader */
+#define HUNG_MS 2000
 #define KEY_BYTES_MAX (RECORD_MESSAGE_BYTES_MAX / 8 * 5) /* the longest string fits */
 #define WRITE_MS 20                                      /* a short piece waits so long for more records */
 
@@ -46,8 +47,8 @@ static void port_read_now(void *tier, uint32_t shard, uint64_t key_hash) { tier_
 
 enum status tier_open(struct node *node, const struct tier_config *config, struct buf *error) {
     struct tier *t = mem_zero(1, sizeof *t);
-    struct ssd_config files = {config->disk,      config->keys,        gossip_self(node->gossip).node,
-                               config->bytes_max, .wake = ring_writer, .arg = t};
+    struct ssd_config files = {config->disk,        config->keys, gossip_self(node->gossip).node, config->bytes_max,
+                               .wake = ring_writer, .arg = t,     .queues = &node->queues};
     keyring_cluster(&files.keys, bytes_str(node->cluster_name), node->shard_count);
     for (size_t i = 0; i < 2; i++) files.entropy[i] = node->clock.entropy(node->clock.self);
     t->node = node;
@@ -221,6 +222,15 @@ void tier_reset_hits(struct tier *t) {
 }
 
 void tier_count_hit(struct tier *t) { atomic_fetch_add_explicit(&t->hits, 1, memory_order_relaxed); }
+
+bool tier_lags(struct tier *t) {
+    uint64_t most = atomic_load(&t->node->room.most);
+    if (!most || room_evicts(t->node) || room_bytes_over(t->node, most) <= budget_slack(t->node) || !ssd_is_congested(t->ssd)) return false;
+    uint64_t written = ssd_status(t->ssd).written_bytes;
+    if (written != t->progress.bytes || !t->progress.at_us) t->progress = (struct ssd_progress){written, tier_now_us(t)};
+    return tier_now_us(t) - t->progress.at_us < HUNG_MS * MS;
+}
+
 bool tier_expects_room(const struct tier *t) { return !atomic_load(&t->is_stuck); }
 bool tier_takes_more(const struct tier *t) { return atomic_load(&t->takes_more); }
 uint64_t tier_bytes_max(const struct tier *t) { return t->config.bytes_max; }

@@ -6,7 +6,7 @@
 #include "persist/ssd/state.h"
 
 #define HEADER_BYTES_MOST 256U
-#define WINDOW_BYTES (1U << 20)
+#define WINDOW_BYTES (256U << 10)
 
 /* Slots are taken in turn, so that a place seldom comes again while a reader still has it. */
 struct file *file_add(struct ssd *s, uint64_t number, enum ssd_file_state state) {

@@ -11,14 +11,21 @@
 
 static uint64_t within(uint64_t number, uint64_t least, uint64_t most) { return number < least ? least : number > most ? most : number; }
 
+static uint64_t waiting_bytes_max(const struct ssd *s) {
+    return queues_limit(s->config.queues, QUEUE_SSD, within(s->config.bytes_max / 32, WAITING_BYTES_LEAST, WAITING_BYTES_MOST));
+}
+
+static void set_waiting_bytes(struct ssd *s, uint64_t bytes) {
+    s->waiting_bytes = bytes;
+    queues_count(s->config.queues, QUEUE_SSD, &s->counted_bytes, bytes);
+}
+
 struct ssd *ssd_new(const struct ssd_config *config) {
     struct ssd *s = mem_zero(1, sizeof *s);
     s->config = *config;
     s->next_number = 1;
     s->status.limit_bytes = (int64_t)config->bytes_max;
     s->status.file_bytes = within(config->bytes_max / SSD_FILES, FILE_BYTES_LEAST, PLACE_OFFSET_MAX);
-    s->waiting_bytes_max = within(config->bytes_max / 32, WAITING_BYTES_LEAST, WAITING_BYTES_MOST);
-    s->piece_bytes = s->waiting_bytes_max / PIECES;
     pthread_mutex_init(&s->writing, NULL);
     pthread_mutex_init(&s->lock, NULL);
     return s;
@@ -27,7 +34,7 @@ struct ssd *ssd_new(const struct ssd_config *config) {
 static void drop_first_piece(struct ssd *s) {
     struct piece *p = s->first;
     if (!(s->first = p->next)) s->last = NULL;
-    s->waiting_bytes -= p->bytes.len;
+    set_waiting_bytes(s, s->waiting_bytes - p->bytes.len);
     buf_fini(&p->bytes);
     mem_free(p);
 }
@@ -50,6 +57,13 @@ struct ssd_status ssd_status(struct ssd *s) {
     pthread_mutex_unlock(&s->lock);
     status.read_bytes = atomic_load(&s->read_bytes);
     return status;
+}
+
+bool ssd_is_congested(struct ssd *s) {
+    pthread_mutex_lock(&s->lock);
+    bool is_congested = s->status.failure == STATUS_OK && s->waiting_bytes >= waiting_bytes_max(s);
+    pthread_mutex_unlock(&s->lock);
+    return is_congested;
 }
 
 void ssd_limit(struct ssd *s, uint64_t bytes) {
@@ -81,10 +95,10 @@ static bool append(struct ssd *s, enum ssd_stream stream, struct bytes bytes) {
     }
     buf_put_bytes(&p->bytes, bytes);
     f->shown.bytes += bytes.len;
-    s->waiting_bytes += bytes.len;
+    set_waiting_bytes(s, s->waiting_bytes + bytes.len);
     s->status.used_bytes += (int64_t)bytes.len;
     s->status.put_bytes += bytes.len;
-    if (p->bytes.len >= s->piece_bytes) s->streams[stream].piece = NULL;
+    if (p->bytes.len >= waiting_bytes_max(s) / PIECES) s->streams[stream].piece = NULL;
     return !s->streams[stream].piece;
 }
 
@@ -117,7 +131,7 @@ static bool has_room(struct ssd *s, enum ssd_stream stream, size_t bytes) {
     if (stream == SSD_COPIES) return true;
     bool fits = (uint64_t)s->status.used_bytes + bytes + 2 * s->status.file_bytes <= (uint64_t)s->status.limit_bytes;
     s->status.is_full |= !fits;
-    return fits && s->waiting_bytes < s->waiting_bytes_max;
+    return fits && s->waiting_bytes < waiting_bytes_max(s);
 }
 
 bool ssd_put(struct ssd *s, enum ssd_stream stream, const struct spill_record *record, uint64_t *place) {

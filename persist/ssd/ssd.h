@@ -9,6 +9,7 @@
 #define ANNEAL_PERSIST_SSD_SSD_H
 
 #include "core/metric.h"
+#include "core/queues.h"
 #include "persist/disk/disk.h"
 #include "persist/ssd/record.h"
 
@@ -23,6 +24,7 @@ struct ssd_config {
     uint64_t entropy[2];
     void (*wake)(void *arg); /* ssd_write has work; may be NULL */
     void *arg;
+    struct queues *queues; /* may be NULL */
 };
 
 struct ssd *ssd_new(const struct ssd_config *config);
@@ -55,6 +57,7 @@ bool ssd_is_unsafe(void *ssd, uint64_t place);
 /* Forgets the unsafe records. Nothing is put until ssd_probe has succeeded. */
 void ssd_recover(struct ssd *s);
 bool ssd_probe(struct ssd *s);
+bool ssd_is_congested(struct ssd *s);          /* fresh records are refused until waiting ones are written */
 void ssd_limit(struct ssd *s, uint64_t bytes); /* at most bytes_max */
 
 /* -------------------------------------------------------------------- files */

@@ -41,7 +41,7 @@ struct ssd {
         struct piece *piece; /* NULL: the next record begins a new one */
     } streams[SSD_STREAMS];
     struct piece *first, *last;
-    uint64_t waiting_bytes, waiting_bytes_max, piece_bytes;
+    uint64_t waiting_bytes, counted_bytes;
     struct ssd_status status;
 };
 

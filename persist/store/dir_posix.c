@@ -374,6 +374,7 @@ static void carry_out(struct dir_store *d, struct store_request *r) {
 
 static void *worker(void *self) {
     struct dir_store *d = self;
+    mem_drop_thread_cache();
     for (struct store_request *r; (r = work_queue_wait(&d->queue));) {
         carry_out(d, r);
         work_queue_answer(&d->queue, r);

@@ -1,25 +1,32 @@
 /* An SSD that hangs, for a server under test: LD_PRELOAD=hung_ssd.so HUNG_SSD=FOLDER anneal-server --ssd-dir FOLDER ...
  *
- * Reads of files in FOLDER wait for as long as the file FOLDER.hangs exists. */
+ * Reads of files in FOLDER wait for as long as the file FOLDER.hangs exists. Writes take 2 MB a second while FOLDER.slow exists. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <limits.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-static void hang(int fd) {
+static bool is_marked(int fd, const char *suffix) {
     char name[PATH_MAX], file[PATH_MAX] = "";
     const char *folder = getenv("HUNG_SSD");
     snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
-    if (!folder || readlink(name, file, sizeof file - 1) < 0 || strncmp(file, folder, strlen(folder)) != 0) return;
-    snprintf(name, sizeof name, "%s.hangs", folder);
-    while (access(name, F_OK) == 0) usleep(10000);
+    if (!folder || readlink(name, file, sizeof file - 1) < 0 || strncmp(file, folder, strlen(folder)) != 0) return false;
+    snprintf(name, sizeof name, "%s.%s", folder, suffix);
+    return access(name, F_OK) == 0;
 }
 
 ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset) {
     ssize_t (*next)(int, void *, size_t, off_t) = dlsym(RTLD_NEXT, "pread");
-    hang(fd);
+    while (is_marked(fd, "hangs")) usleep(10000);
     return next(fd, buf, nbytes, offset);
+}
+
+ssize_t write(int fd, const void *buf, size_t n) {
+    ssize_t (*next)(int, const void *, size_t) = dlsym(RTLD_NEXT, "write");
+    if (n > 1000 && is_marked(fd, "slow")) usleep((useconds_t)(n / 2));
+    return next(fd, buf, n);
 }

@@ -2,13 +2,14 @@
 import contextlib
 import os
 import pathlib
+import signal
 import socket
 
 import pytest
 import redis
 
 from groups import grouped
-from servers import Cluster, until
+from servers import Cluster, freeze, until
 
 MB = 1 << 20
 WRITE = "local v = ('x'):rep(ARGV[3]) for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. ':' .. i, v) end"
@@ -101,3 +102,44 @@ def test_forwarded_replies_stay_within_the_limit_on_both_nodes():
         assert len(replies[0]) == MB and all(reply == replies[0] or "maxmemory-clients" in str(reply) for reply in replies)
         for c in nodes:
             assert_peak(c, 16 + 32 + 2)
+
+
+def test_idle_times_count_and_go_with_their_keys():
+    with Cluster(*ONE_NODE, "--shards", "1", "--note-idle-times", "yes") as cluster:
+        c = client_of(cluster)
+        c.eval(WRITE, 0, "k", 10000, 1)
+        said = c.info("memory")
+        assert said["used_memory"] - said["used_memory_dataset"] - said["mem_replication_backlog"] == said["mem_idle_times"] > 80000
+        c.flushall()
+        c.set("k", 1)
+        assert c.info("memory")["mem_idle_times"] < 1000
+
+
+@pytest.mark.long
+def test_holes_between_decided_keys_are_won_back():
+    voter = "--decided-keys", "k:", "--voters", "1", "--voter", "yes"
+    with Cluster(*ONE_NODE, *voter, "--active-defrag-ignore-bytes", "2mb") as cluster:
+        c = client_of(cluster)
+        until(lambda: c.pipeline(False).set("k:0", 0).execute(raise_on_error=False) == [True])
+        for first in range(0, 30000, 1000):
+            c.mset({f"k:{i}": "x" * 600 for i in range(first, first + 1000)})
+        c.delete(*(f"k:{i}" for i in range(30000) if i % 10))
+        until(lambda: c.info()["allocator_frag_bytes"] < 6 * MB)
+        assert set(c.mget(f"k:{i}" for i in range(0, 30000, 10))) == {b"x" * 600}
+
+
+@pytest.mark.long
+def test_events_for_a_frozen_node_of_another_group_stay_within_the_bound():
+    cache = "--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru", "--notify-keyspace-events", "E$", "--threads", "1"
+    with grouped("ab", *cache) as (cluster, (listener, writer)), listener.pubsub(ignore_subscribe_messages=True) as events:
+        key, pid = "{a}" + "x" * 10000, cluster.nodes[0].pid()
+        events.subscribe("__keyevent@0__:set")
+        until(lambda: writer.set(key, 1) and events.get_message(timeout=0.1))
+        freeze(pid)
+        try:
+            for _ in range(200):
+                writer.eval("for i = 1, 40 do redis.call('SET', KEYS[1], i) end", 1, key)
+            assert_peak(redis.Redis("127.0.0.1", cluster.ports[1]), 8 * 1.25 + 32)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        until(lambda: writer.set("a", 1) and (events.get_message(timeout=0.1) or {}).get("data") in ("a", b"a"), 60)

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from made_up_aws import Aws
-from servers import CLOCK, Cluster, connected
+from servers import CLOCK, Cluster, agree, connected
 from stores import checkpointed, connect, flushed, on_directory, store_info, until, wipe
 
 pytestmark = pytest.mark.long
@@ -163,8 +163,10 @@ def test_a_cache_loads_a_file_that_is_larger_than_its_limit(source):
         assert client.dbsize() > LIMIT // PAGE // 2
 
 
-def test_a_log_of_short_lived_counters_costs_a_lone_cache_no_keys():
-    with Cluster(1, *OPTIONS, *CACHE, *LOG) as cluster:
+@pytest.mark.parametrize("has_ssd", [False, True])
+def test_a_log_of_short_lived_counters_costs_a_lone_cache_no_keys(tmp_path, has_ssd):
+    ssd = ["--ssd-dir", str(tmp_path / "ssd"), "--ssd-max-size", "64mb"] * has_ssd
+    with Cluster(1, *OPTIONS, *CACHE, *LOG, *ssd) as cluster:
         client = connect(cluster, 0)
         write_pages(client, range(100))
         for turn in range(400):
@@ -174,11 +176,45 @@ def test_a_log_of_short_lived_counters_costs_a_lone_cache_no_keys():
         assert_has_pages(client, range(100))
 
 
-def test_writes_are_stored_while_the_ssd_hangs_and_the_checkpoint_follows(tmp_path, monkeypatch):
+def test_a_small_node_keeps_its_log_short():
+    with Cluster(1, *CACHE, *LOG) as cluster:
+        client = connect(cluster, 0)
+        write_pages(client, [0] * (LIMIT // PAGE))
+        until("a checkpoint", lambda: client.info("persistence")["rdb_saves"])
+
+
+@pytest.fixture
+def faulty_ssd(tmp_path, monkeypatch):
     monkeypatch.setenv("LD_PRELOAD", os.path.join(os.path.dirname(CLOCK), "hung_ssd.so"), prepend=" ")
     monkeypatch.setenv("ASAN_OPTIONS", "verify_asan_link_order=0", prepend=":")
     monkeypatch.setenv("HUNG_SSD", str(tmp_path / "ssd"))
+    return ["--ssd-dir", str(tmp_path / "ssd")]
+
+
+def test_a_node_that_evicts_nothing_takes_the_writes_of_a_peer_at_the_pace_of_its_ssd(tmp_path, faulty_ssd):
+    (tmp_path / "ssd.slow").touch()
+    with Cluster(2, *OPTIONS, own={1: ["--maxmemory", "4mb", *faulty_ssd, "--ssd-max-size", "64mb"]}) as cluster:
+        writer, slow = clients = [connect(cluster, i) for i in range(2)]
+        connected(clients)
+        for turn in range(60):
+            writer.eval("for i = 1, 20 do redis.call('SET', ARGV[1] .. ':' .. i, ARGV[2]) end", 0, turn, page(turn))
+        agree(clients, 120)
+        until("all values", lambda: not slow.info("memory")["evicted_values"])
+        assert slow.info("memory")["used_memory_peak"] < 8 * MB
+        cluster.nodes[0].kill()
+        assert all(slow.get(f"{turn}:7") == page(turn) for turn in range(60))
+
+
+def test_idle_threads_and_libraries_leave_half_of_the_bound_to_queues_and_buffers(tmp_path):
     ssd = ["--maxmemory", "2mb", "--ssd-dir", str(tmp_path / "ssd"), "--ssd-max-size", "64mb"]
+    with Cluster(1, *OPTIONS, *ssd, *on_directory(tmp_path / "store")) as cluster:
+        client = connect(cluster, 0)
+        client.eval("return 1", 0)
+        assert client.info("memory")["used_memory_rss"] < 16 * MB or os.environ.get("SAN")
+
+
+def test_writes_are_stored_while_the_ssd_hangs_and_the_checkpoint_follows(tmp_path, faulty_ssd):
+    ssd = ["--maxmemory", "2mb", *faulty_ssd, "--ssd-max-size", "64mb"]
     with Cluster(1, *OPTIONS, *on_directory(tmp_path / "store"), own={0: ssd}) as cluster:
         client = connect(cluster, 0)
         write_pages(client, range(500))

@@ -30,7 +30,7 @@ static void times_outlive_the_growth_of_the_table_and_deleted_keys_leave_it(void
     talk(&a, "SET old 1", "+OK");
     mono_us += 2 * SECONDS + 1;
     for (int i = 0; i < 5000; i++) talk(&a, text_of("SET k%d 1; DEL k%d", i, i), "+OK :1");
-    assert_in_range(p->host.key_uses.bytes, 1, 4096);
+    assert_in_range(p->node->idle_bytes, 1, 4096);
     for (int i = 0; i < 2000; i++) talk(&a, text_of("SET k%d 1", i), "+OK");
     talk(&a, "OBJECT IDLETIME old; OBJECT IDLETIME k0; OBJECT IDLETIME k1999", ":2 :0 :0");
 }

@@ -2,6 +2,8 @@
 #define _GNU_SOURCE
 #include "test/unit/net_home.h"
 
+#include "net/room_loading.h"
+
 #define MOST 400000
 #define NEAR (MOST + MOST / 3) /* so small a node has a slack of an eighth, for resets and for other bookkeeping */
 #define LIMITED "maxmemory 400000\nmaxmemory-policy allkeys-lru\n"
@@ -233,6 +235,25 @@ TEST(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_
     for (int i = 0; i < 200; i++) assert_string_equal(ask(a, "EXISTS s%d", i), ":1\r\n");
 }
 
+TEST(a_load_that_counters_fill_does_not_search_all_keys_for_each_value) {
+    open_all("maxmemory-policy allkeys-lru\n", NULL, NULL);
+    count(a, 0, 8000);
+    struct room *room = &a->node->room;
+    struct loading *loading = loading_new(a->node);
+    uint64_t most = node_mem_about(a->node), rounds = room->rounds;
+    room->loading_spare = 0;
+    a->node->memory.step = 1;
+    for (int i = 0; i < 400; i++) {
+        ask(a, "SET p%d x%0500d", i, i);
+        room->most = most;
+        loading_kept_values(loading)->replay.make_room(loading);
+        room->most = 0;
+    }
+    assert_in_range(room->evicted, 200, 400);
+    assert_in_range(room->rounds - rounds, 1, 200);
+    loading_free(loading);
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -247,6 +268,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_limit, close_all),
         cmocka_unit_test_teardown(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes, close_all),
         cmocka_unit_test_teardown(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends, close_all),
+        cmocka_unit_test_teardown(a_load_that_counters_fill_does_not_search_all_keys_for_each_value, close_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
