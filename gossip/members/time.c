@@ -47,10 +47,12 @@ static bool shows_time(const struct gossip *g, const struct member *m) {
 }
 
 /* Collects the offsets of all members that are up, and of this node, and sorts them. Members that are down do not count. Otherwise a
- * node that crashes again and again, and starts under other ids, could form a majority with its wrong clock. */
+ * node that crashes again and again, and starts under other ids, could form a majority with its wrong clock. A clock that
+ * others tell may be this node's own, under its former id. So it does not count until another one is known. */
 static uint32_t take_offsets(struct gossip *g, int64_t *offsets) {
     struct cluster_time *t = &g->time;
     uint32_t known = 1;
+    bool all_may_be_own = true;
     t->others = 0;
     t->up = 1;
     offsets[0] = t->own_ms = offset_of(g->config.clock.now(g->config.clock.self));
@@ -61,7 +63,9 @@ static uint32_t take_offsets(struct gossip *g, int64_t *offsets) {
         if (member_status_of(g, m) >= MEMBER_DOWN) continue;
         t->up++;
         if (m->clock.known) offsets[known++] = m->clock.offset_ms;
+        if (m->clock.known && (!m->clock.told || llabs(m->clock.offset_ms - t->own_ms) > CLOCK_AGREE_MS)) all_may_be_own = false;
     }
+    if (all_may_be_own) known = 1;
     qsort(offsets, known, sizeof *offsets, by_size);
     return known;
 }

@@ -81,6 +81,15 @@ static bool all_have_confirmed(struct gossip *g) {
     return all;
 }
 
+/* The next pass over expired keys would tell the shards, too. A client may write such a key before that (revival.h). */
+static void tell_shards_of_members(struct gossip *g) {
+    for (uint32_t s = 0; s < g->config.shard_count; s++) {
+        if (!shard_view_enter(g, s)) continue;
+        shard_set_company(g->config.shards[s], true, 0);
+        shard_unlock(g->config.shards[s]);
+    }
+}
+
 /* A node that was cut off takes keys for expired that the others have prolonged. So it counts as one of a minority until it has caught
  * up. */
 void expired_look_at_members(struct gossip *g) {
@@ -95,7 +104,9 @@ void expired_look_at_members(struct gossip *g) {
     if (2 * (heard + 1) <= others + 1 || g->replication->pulls.running || !e->behind_us) e->behind_us = g->now.mono_us;
     bool slow = heard < others || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
     enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
+    bool was_alone = atomic_load(&e->wait) == EXPIRED_WAIT_FOR_NOBODY;
     atomic_store(&e->wait, grace_runs(g) ? in_vain : !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
+    if (was_alone && others) tell_shards_of_members(g);
 }
 
 void expired_tick(struct gossip *g) {

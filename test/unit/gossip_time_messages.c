@@ -91,6 +91,30 @@ static void a_clock_counts_when_it_is_heard_after_the_newest_member_was_found(vo
     expect_times("own -5000 0 0 1000");
 }
 
+/* Member 2 may be this node's former id. */
+static void a_told_clock_counts_only_beside_one_at_first_hand(void **state) {
+    (void)state;
+    start_with(2);
+    run(100);
+    tell_clock(1, 2, 0);
+    expect_times("own 0 0 0 1000 hides");
+    shows(1, -5000);
+    expect_times("undecided -5000 -5000 0 1000");
+}
+
+static void shards_know_of_members_before_the_first_pass_over_expired_keys(void **state) {
+    (void)state;
+    struct shard *shard = puppets.shards[0];
+    struct key_ref ref = shard_ref(shard, bytes_str("k"));
+    start_with(1);
+    run(1);
+    shard_lock(shard);
+    shard_set_until(shard, ref, bytes_str("v"), true_ms() + 1, true_ms());
+    size_t removed = shard_expire_due(shard, true_ms() + 1, 0, 1, &(int64_t){0});
+    shard_unlock(shard);
+    assert_int_equal(removed, 0);
+}
+
 static void the_clock_of_a_member_that_is_down_only_counts_for_the_extremes(void **state) {
     (void)state;
     start_with(2);
@@ -230,6 +254,8 @@ int main(void) {
         puppet_test(a_node_alone_follows_its_clock_in_steps_of_more_than_10_ms),
         puppet_test(the_time_is_the_median_if_most_clocks_are_within_a_second_of_it),
         puppet_test(a_clock_counts_when_it_is_heard_after_the_newest_member_was_found),
+        puppet_test(a_told_clock_counts_only_beside_one_at_first_hand),
+        puppet_test(shards_know_of_members_before_the_first_pass_over_expired_keys),
         puppet_test(the_clock_of_a_member_that_is_down_only_counts_for_the_extremes),
         puppet_test(any_message_raises_a_clock_and_only_a_new_answer_lowers_it),
         puppet_test(others_tell_the_clock_of_a_member_that_has_not_told_it_for_20_s),
