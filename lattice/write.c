@@ -35,7 +35,7 @@ static void write_own_expiry(struct shard *shard, struct key_ref ref, int64_t at
 static void set_keeping_expiry(struct shard *shard, struct key_ref ref, struct bytes value, const struct patch *patch, int64_t now_ms) {
     int64_t at_ms = EXPIRY_NEVER;
     bool evicted = shard_is_evicted(shard, ref, now_ms, &at_ms);
-    struct key *key = key_for_write(shard, ref, now_ms);
+    struct key *key = key_for_part(shard, ref, hll_is(value) ? KEY_STRING : KEY_NONE, now_ms);
     bool may_differ = evicted || (key && !key_is_plain(key));
     bool is_visible = may_differ && key && key_visible(key, now_ms), has_losers = is_visible && lifetime_has_losers(shard, key);
     if (evicted) choose_marks(shard, at_ms, now_ms);
@@ -83,18 +83,19 @@ void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int
 
 void shard_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_t now_ms) {
     if (!shortcut_increase(shard, ref, by, now_ms))
-        write_increase(shard, ref, key_for_write(shard, ref, now_ms), KIND_STRING_INC, (struct bytes){0}, by, now_ms);
+        write_increase(shard, ref, key_for_part(shard, ref, KEY_STRING, now_ms), KIND_STRING_INC, (struct bytes){0}, by, now_ms);
     part_written(shard, ref, now_ms);
 }
 
 /* ------------------------------------------------------------------ fields */
 
 /* Returns what the terms say of a field that is about to be written. One that has expired is removed first, so *key may change. */
-static struct field_life life_for_write(struct shard *shard, struct key_ref ref, struct key **key, struct bytes name, int64_t now_ms) {
+static struct field_life life_for_write(struct shard *shard, struct key_ref ref, struct key **key, struct bytes name, bool adds, int64_t now_ms) {
     const struct agenda *agenda = *key ? key_agenda(*key) : NULL;
     if (agenda) {
         struct field_life life = field_life(shard, *key, name);
         if (!life.term_hash || (life.is_live && life.end_ms > agenda->now_ms)) return life;
+        if (adds) revival_field_begins(shard, ref, *key, &life, now_ms);
         field_drop(shard, ref, name, now_ms);
         *key = shard_key_by_ref(shard, ref);
     }
@@ -108,11 +109,30 @@ static void write_kept_term(struct shard *shard, struct key_ref ref, struct byte
     if (cache_of(shard)->watched) watched_pause(shard, false);
 }
 
+static bool has_own_write(struct shard *shard, struct key_ref ref, struct key *key, enum kind kind, struct bytes name) {
+    struct handle handle;
+    if (!handle_find(shard, key, ref.hash, shard_field_hash(shard, kind, name), name, &handle)) return false;
+    for (uint32_t i = 0; i < handle.element->sibling_count; i++)
+        if (dot_is_own(handle.element->siblings[i].dot, shard)) return true;
+    return false;
+}
+
+/* A peer may still have a value of this node that a third one has removed. This node's next carried term replaces the expiry of that value
+ * there. So an empty write removes the value, too. */
+static void remove_former_value(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t now_ms) {
+    struct buf term = {0};
+    term_name(&term, name, TERM_CARRIED);
+    if (!has_own_write(shard, ref, key, KIND_TERM, buf_bytes(&term)) && !has_own_write(shard, ref, key, KIND_FIELD, name))
+        log_mutation(shard, next_dot(shard, now_ms), ref.hash, shard_field_hash(shard, KIND_FIELD, name), name);
+    buf_fini(&term);
+}
+
 void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, __int128 by, int64_t now_ms) {
     struct key *key = key_for_part(shard, ref, type, now_ms);
-    int64_t at_ms = type == KEY_HASH ? life_for_write(shard, ref, &key, name, now_ms).end_ms : EXPIRY_NEVER;
+    int64_t at_ms = type == KEY_HASH ? life_for_write(shard, ref, &key, name, true, now_ms).end_ms : EXPIRY_NEVER;
     if (at_ms != EXPIRY_NEVER) {
         struct buf text = {0};
+        if (cache_of(shard)->held.has_members) remove_former_value(shard, ref, key, name, now_ms);
         term_text(shard, key, name, TERM_CARRIED, at_ms, &text);
         write_kept_term(shard, ref, name, &text, false, now_ms);
         buf_fini(&text);
@@ -123,7 +143,7 @@ void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type t
 
 static void write_timed_field(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, struct bytes value, int64_t at_ms,
                               int64_t now_ms) {
-    struct field_life was = life_for_write(shard, ref, &key, name, now_ms);
+    struct field_life was = life_for_write(shard, ref, &key, name, false, now_ms);
     bool keeps = at_ms == FIELD_KEEPS_EXPIRY && life_is_timed(&was);
     struct buf text = {0};
     if (at_ms == FIELD_KEEPS_EXPIRY) at_ms = was.end_ms;
@@ -185,6 +205,7 @@ static void remove_field(struct shard *shard, struct key_ref ref, struct key *ke
 }
 
 bool shard_remove_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, int64_t now_ms) {
+    if (type == KEY_HASH) revival_field_deleted(shard, ref.hash, name, now_ms);
     if (partial_remove(shard, ref, type, name, now_ms)) return true;
     struct key *key = shard_find(shard, ref, now_ms);
     struct field *field = key ? key_field(shard, key, type, name) : NULL;

@@ -77,8 +77,30 @@ bool lacked_may_be_new(const struct shard *shard, uint64_t key_hash, int64_t now
     return lacks && key_begun_ms(key) >= end_ms;
 }
 
+/* True unless the writer of the value has given the key an expiry since. */
+static bool may_have_no_expiry(const struct shard *shard, const struct key *key, uint64_t key_hash, struct dot value) {
+    struct view view;
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == KIND_EXPIRY && dot_replica(ghost.dot) == dot_replica(value) && ghost.dot.v > value.v) return false;
+    return !key || !has_surely_seen(key_expiry_element(key, &view), value);
+}
+
+/* Ghosts have no clocks, so the expiry may be that of a concurrent SET which has lost. */
+static bool string_may_last(const struct shard *shard, const struct key *key, uint64_t key_hash) {
+    struct view view;
+    struct ghost ghost;
+    const struct element *string = key ? key_string_element(key, &view) : &(struct element){0};
+    for (uint32_t i = 0; i < string->sibling_count; i++)
+        if (!(string->siblings[i].clock & MARK_TIMED) && may_have_no_expiry(shard, key, key_hash, string->siblings[i].dot)) return true;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost.field_hash == KIND_STRING && !ghost.timed && may_have_no_expiry(shard, key, key_hash, ghost.dot)) return true;
+    return false;
+}
+
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (has_marks(shard) && shard_lacks_key(shard, key_hash) && string_may_last(shard, key, key_hash)) return true;
     if (shard_level(shard) < LEVEL_FAR_LINKS || !shard_lacks_values(shard) || !key || !key_has_expiry(key)) return false;
     bool has_later = lifetime_end(key, VERDICT_LATEST) > now_ms, may_last = lacked_may_be_new(shard, key_hash, now_ms);
     struct ghost ghost;

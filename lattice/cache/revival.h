@@ -1,4 +1,4 @@
-/* Brings back a collection that one node has begun anew, while another one had prolonged it. From format level 3 on.
+/* Brings back a key or field that one node has begun anew, while another one had prolonged it. From format level 3 on.
  *
  * Example: a prolongs a session in a partition. It expires on b, where a client then writes a field. That write must remove the old
  * fields, since b cannot know of the prolongation. So b first writes a **copy** of them, with its context. A node that gets the copy, and
@@ -11,8 +11,12 @@
  *   r id      the copy again      a node has revived it, so no other one needs to. This may arrive first
  *   x id      hashes of fields    a client had removed these before its node got the copy
  *   d         a time              the key was deleted or evicted. That goes for all copies up to then
+ *   f         a time              a field of the key was copied, so a DEL must write d
  *
- * The last two also remove what other nodes have revived meanwhile, so no logout is undone.
+ * x and d also remove what other nodes have revived meanwhile, so no logout is undone.
+ *
+ * A counter comes back as a value, to which the new increments add. Two nodes that revive it write equal values, so nothing counts twice.
+ * An expiring field has a hidden hash of its own. A write that replaces a whole string or field makes no copy, since it wins anyway.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_REVIVAL_H
@@ -28,10 +32,14 @@ struct revivals {
 
 /* A client's write of this type is about to remove the key. `key` is NULL if it is evicted. */
 void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms);
-bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* read the key back before that write */
+struct field_life;
+/* An increment is about to remove this expired field. */
+void revival_field_begins(struct shard *shard, struct key_ref ref, struct key *key, const struct field_life *life, int64_t now_ms);
+bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* read the key back before a write */
 /* This node is about to remove expired values that the maker of a copy had not seen. False: the key has no copy. */
 bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms);
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);
+void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes name, int64_t now_ms);
 void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
 void revival_write(struct shard *shard, int64_t now_ms);
 

@@ -60,7 +60,8 @@ static struct copied copied_from(const struct shard *shard, const struct handle 
     enum kind kind = kind_of(handle->field_hash);
     const struct type *type = &type_table[type_of_kind(kind)];
     const struct sibling *newest = element_newest(e, shard->config.replicas);
-    struct copied c = {.field_hash = handle->field_hash, .name = field_name(handle->field), .end_ms = EXPIRY_NEVER};
+    struct copied c = {.field_hash = handle->field_hash, .end_ms = EXPIRY_NEVER};
+    if (handle->field) c.name = field_name(handle->field);
     if (type->read)
         c.value = type->read(e, shard->config.replicas, scratch);
     else if (newest)
@@ -83,6 +84,7 @@ struct making {
 
 /* Terms name the writer of their value, so they are written anew from the field's end. */
 static bool is_copied(enum kind kind, enum key_type type) {
+    if (type == KEY_STRING) return kind == KIND_STRING;
     return kind == KIND_NOTE || (kind_has_field(kind) && !kind_adds(kind) && type != KEY_UNKNOWN && type_shown(kind) == type);
 }
 
@@ -130,15 +132,20 @@ static void copy_lacked(const struct lacked_write *write, void *arg) {
 #define KEY_BYTES_MOST (4U << 20)
 #define SAMPLES 8U
 
-bool copy_make(struct shard *shard, struct key *key, uint64_t key_hash, const struct copy_head *head, struct buf *out) {
+bool copy_make(struct shard *shard, struct key *key, struct copy_source of, const struct copy_head *head, struct buf *out) {
     struct making m = {.type = head->type, .before_ms = head->only_older ? head->end_ms : 0};
-    if (key && key_mem_bytes(key, SAMPLES) > KEY_BYTES_MOST) return false;
+    struct handle handle;
+    if (key && !of.field_hash && key_mem_bytes(key, SAMPLES) > KEY_BYTES_MOST) return false;
     wire_init(&m.wire, shard->config.replicas);
     write_head(&m.wire, head);
     wire_dot(&m.wire, dot_make(self_of(shard), shard_own(shard) + 1));
     wire_context(&m.wire, &shard->context);
-    if (key) key_each_live(shard, key, copy_element, &m);
-    lacked_each(shard, key_hash, copy_lacked, &m);
+    if (!of.field_hash) {
+        if (key) key_each_live(shard, key, copy_element, &m);
+        lacked_each(shard, of.key_hash, copy_lacked, &m);
+    } else if (handle_find(shard, key, of.key_hash, of.field_hash, IN_NO_RUN, &handle)) {
+        copy_element(shard, &handle, &m);
+    }
     wire_u64(&m.wire, 0);
     bool made = m.values && m.wire.body.len <= KEY_BYTES_MOST;
     if (made) wire_finish(&m.wire, out);
@@ -151,11 +158,12 @@ bool copy_make(struct shard *shard, struct key *key, uint64_t key_hash, const st
 struct comparing {
     struct shard *shard;
     struct key *key;
-    uint64_t key_hash;
+    uint64_t key_hash, field_hash;
     struct copy_head head;
     struct context seen;
     struct wire_reader copy;
     struct wire_writer plan;
+    bool is_first; /* no other copy is here */
     bool is_prolonged, lacks_value;
 };
 
@@ -165,22 +173,41 @@ static void look_at_expiry(const struct lacked_write *write, void *arg) {
 }
 
 /* The expiry of a key that was begun after the end is no prolongation, unless that key was revived. */
-static bool is_not_revived(struct write w, void *arg) { return (void)arg, marks_of(w.clock) != MARK_REVIVED; }
+static bool is_not_revived(struct write w, void *type) { return !is_revived(type_kind(*(enum key_type *)type), w.clock); }
 
 static void find_prolongation(struct comparing *c, int64_t begun_ms) {
     struct view view;
     const struct element *e = c->key ? key_expiry_element(c->key, &view) : &(struct element){0};
     bool is_new = (begun_ms >= c->head.end_ms || (c->key && key_begun_ms(c->key) >= c->head.end_ms)) &&
-                  (!c->key || each_write(c->key, is_not_revived, NULL));
+                  (!c->key || each_write(c->key, is_not_revived, &c->head.type));
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++)
         if (marks_of(s->clock) != MARK_WEAK && (!is_new || clock_ms(s->clock) < c->head.end_ms))
             look_at_expiry(&(struct lacked_write){KIND_EXPIRY, s->dot, expiry_time(s->data)}, c);
     if (!is_new) lacked_each(c->shard, c->key_hash, look_at_expiry, c);
 }
 
+/* Only HEXPIRE and HPERSIST prolong a field: other writes keep its end, or replace it. */
+static void find_field_prolongation(struct comparing *c, uint64_t field_hash, int64_t begun_ms) {
+    struct handle field, given;
+    struct buf name = {0};
+    uint64_t earliest = UINT64_MAX;
+    if (!c->key || !key_agenda(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
+    each_write_of(field.element, take_earliest, &earliest);
+    if (clock_ms(earliest) >= c->head.end_ms || field_expiry(c->shard, c->key, field.field) <= c->head.begun_ms) return;
+    bool is_new = begun_ms >= c->head.end_ms && each_write_of(field.element, is_not_revived, &c->head.type);
+    term_name(&name, field_name(field.field), TERM_GIVEN);
+    if (handle_find(c->shard, c->key, c->key_hash, shard_field_hash(c->shard, KIND_TERM, buf_bytes(&name)), IN_NO_RUN, &given))
+        for (uint32_t i = 0; i < given.element->sibling_count; i++) {
+            const struct sibling *s = &given.element->siblings[i];
+            c->is_prolonged |= !context_has(&c->seen, s->dot) && (!is_new || clock_ms(s->clock) < c->head.end_ms);
+        }
+    buf_fini(&name);
+}
+
 /* What this node has of the writes of one copied element. */
 struct presence {
-    bool any_is_new, any_is_here;
+    bool any_is_new, any_is_here, any_is_gone;
+    bool has_base; /* a value is new or here */
     const struct sibling *value;
 };
 
@@ -192,9 +219,13 @@ static struct presence read_dots(struct comparing *c, struct wire_reader *r, uin
         const struct increment *entry = first ? element_increment(e, dot_replica(dot)) : NULL;
         const struct sibling *value = first ? NULL : element_find(e, dot);
         if (value && (!p.value || clock_of(value->clock) > clock_of(p.value->clock))) p.value = value;
-        p.any_is_new |= !context_has(&c->shard->context, dot);
-        p.any_is_here |= value || (entry && entry->gen == first && entry->floor_n < dot_counter(dot)) ||
-                         dot_is_evicted(c->shard, c->key_hash, field_hash, dot);
+        bool is_new = !context_has(&c->shard->context, dot);
+        bool is_here = value || (entry && entry->gen == first && entry->floor_n < dot_counter(dot) && increment_live(entry)) ||
+                       dot_is_evicted(c->shard, c->key_hash, field_hash, dot);
+        p.any_is_new |= is_new;
+        p.any_is_here |= is_here;
+        p.any_is_gone |= !is_here && (first ? vclock_get(&c->shard->context.applied, dot_replica(dot)) >= first : !is_new);
+        p.has_base |= !first && (is_new || is_here);
     }
     return p;
 }
@@ -208,34 +239,40 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
     read_dots(c, &c->copy, field_hash, &nothing);
     bool has_value = read_value(&c->copy, &one);
     c->copy.bad |= !is_copied(kind_of(field_hash), c->head.type) ||
-                   (has_value && shard_field_hash(c->shard, kind_of(field_hash), one.name) != field_hash);
+                   (has_value && field_hash != KIND_STRING && shard_field_hash(c->shard, kind_of(field_hash), one.name) != field_hash);
+    c->copy.bad |=
+        (c->field_hash && field_hash != c->field_hash) || (c->head.type == KEY_STRING && (field_hash != KIND_STRING || one.name.len));
     if (c->copy.bad) return;
     bool found = c->key && handle_find(c->shard, c->key, c->key_hash, field_hash, one.name, &handle);
     struct presence p = read_dots(c, &dots, field_hash, found ? handle.element : &nothing);
-    if (!p.any_is_new && !p.any_is_here) {
+    bool was_reset = c->is_first && p.any_is_gone && !p.has_base; /* the sum has a part that a client has removed */
+    if ((!p.any_is_new && !p.any_is_here) || was_reset) {
         buf_put(removed, &(uint64_t){htobe64(field_hash)}, sizeof field_hash);
         return;
     }
-    if (p.value) {
+    if (p.value && !has_value) {
         struct sibling value = *p.value;
-        struct copied here = copied_from(c->shard, &handle, &(struct element){.siblings = &value, .sibling_count = 1}, &scratch);
-        if (!has_value) one = here;
-        if (here.end_ms != EXPIRY_NEVER && (one.end_ms == EXPIRY_NEVER || here.end_ms > one.end_ms)) one.end_ms = here.end_ms;
+        one = copied_from(c->shard, &handle, &(struct element){.siblings = &value, .sibling_count = 1}, &scratch);
+    }
+    if (found && kind_of(field_hash) == KIND_FIELD && key_agenda(c->key) && (p.any_is_here || c->field_hash)) {
+        struct field_life life = field_life(c->shard, c->key, field_name(handle.field));
+        if (life.has_end && (one.end_ms == EXPIRY_NEVER || life.end_ms > one.end_ms)) one.end_ms = life.end_ms;
     }
     c->lacks_value |= !has_value && !p.value;
     wire_u64(&c->plan, field_hash);
     write_value(&c->plan, &one);
 }
 
-void copy_compare(struct shard *shard, uint64_t key_hash, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed) {
-    struct comparing c = {.shard = shard, .key = shard_key_by_hash(shard, key_hash), .key_hash = key_hash};
+void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed) {
+    struct comparing c = {shard, shard_key_by_hash(shard, of.key_hash), of.key_hash, of.field_hash, .is_first = !begun_ms};
     if (!plan_open(shard, copy, &c.copy, &c.head)) return;
     struct dot made = wire_read_dot(&c.copy);
     c.copy.bad = c.copy.bad || context_has(&shard->context, made); /* it has come before, and the removal with it */
-    c.copy.bad = c.copy.bad || !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != key_hash;
+    c.copy.bad = c.copy.bad || !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != of.key_hash;
     wire_init(&c.plan, shard->config.replicas);
     write_head(&c.plan, &c.head);
-    if (!c.copy.bad) find_prolongation(&c, begun_ms);
+    if (!c.copy.bad && of.field_hash) find_field_prolongation(&c, of.field_hash, begun_ms);
+    if (!c.copy.bad && !of.field_hash) find_prolongation(&c, begun_ms);
     for (uint64_t field_hash; !c.copy.bad && (field_hash = wire_read_u64(&c.copy));) compare_element(&c, field_hash, removed);
     wire_u64(&c.plan, 0);
     if (c.is_prolonged && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, plan);

@@ -1,4 +1,4 @@
-/* The copy of an expired collection (revival.h).
+/* The copy of an expired key or field (revival.h).
  *
  *   copy    := key type end begun dot context element* 0
  *   element := field-hash count (dot first)* flags [name value clock adds-from end]
@@ -11,9 +11,13 @@
 #define ANNEAL_LATTICE_CACHE_REVIVAL_COPY_H
 
 #include "lattice/storage/keys.h"
+#include "lattice/values/revived.h"
 #include "lattice/values/wire.h"
 
-#define MARK_REVIVED (MARK_FIRST | MARK_TIMED) /* no other value of a collection has both */
+/* A key, or one expiring field of it. */
+struct copy_source {
+    uint64_t key_hash, field_hash; /* the latter is 0 for a key */
+};
 
 struct copy_head {
     struct bytes key;
@@ -30,11 +34,14 @@ struct copied {
     uint64_t adds_from; /* the value is a sum of increments from this clock on; 0: it is none */
 };
 
+/* The hash of the key that holds the copies of a field, or of a whole key if `field` is {0}. */
+uint64_t revival_hidden_hash(const struct shard *shard, uint64_t key_hash, struct bytes field);
+
 /* False if the key has another type, or is too large. */
-bool copy_make(struct shard *shard, struct key *key, uint64_t key_hash, const struct copy_head *head, struct buf *out);
+bool copy_make(struct shard *shard, struct key *key, struct copy_source of, const struct copy_head *head, struct buf *out);
 /* Compares a copy with the key, before the removal that comes with it. If the key is to be revived, `plan` gets what to write. `removed`
  * gets the big-endian hashes of the elements that are gone already. `begun_ms` is the time of the last copy that is here. */
-void copy_compare(struct shard *shard, uint64_t key_hash, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed);
+void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed);
 bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader *r, struct copy_head *head);
 bool plan_next(struct wire_reader *r, struct copied *out);
 

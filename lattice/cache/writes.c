@@ -90,6 +90,16 @@ static bool awaits_expiry(const struct shard *shard, const struct key *key, int6
     return key_verdict(key) == VERDICT_ORPHAN && (!held || now_ms - held->since_ms < ORPHAN_MS);
 }
 
+/* A hash loses its expiry when its last field ends. The fields are still held, since another node may have prolonged them. */
+static bool end_expiry_with_fields(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
+    if (!key_has_expiry(key) || key_has_notes(key) || !cache_of(shard)->held.has_members) return false;
+    if (!key_fields_ended(key, now_ms) || !key_is_whole(shard, ref.hash) || held_find(shard, ref.hash)) return false;
+    if (cache_of(shard)->watched) watched_pause(shard, true);
+    key_clear_expiry(shard, key, now_ms);
+    if (cache_of(shard)->watched) watched_pause(shard, false);
+    return true;
+}
+
 /* Returns the key for a write; NULL if it does not exist. If it has expired, has leftovers or is evicted, it is cleared first. Dead
  * increments may remain. */
 struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type type, int64_t now_ms) {
@@ -98,6 +108,10 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     bool keeps_terms = false;
     if (key && key_agenda(key)) {
         fields_hold(shard, key, ref.hash, now_ms);
+        if (type == KEY_HASH && at_ms > now_ms && end_expiry_with_fields(shard, ref, key, now_ms)) {
+            choose_marks(shard, INT64_MIN, now_ms);
+            return shard_key_by_ref(shard, ref);
+        }
         /* A write to one field must not end the others: another node may have prolonged them. */
         keeps_terms = type == KEY_HASH && !key_has_expiry(key) && !key_has_notes(key) && !key_verdict(key);
         if (key_fields_ended(key, now_ms) && !keeps_terms) at_ms = INT64_MIN;

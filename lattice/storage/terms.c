@@ -3,6 +3,7 @@
 #include "core/rng.h"
 #include "lattice/storage/state.h"
 #include "lattice/values/past.h"
+#include "lattice/values/revived.h"
 
 #define TIME_BYTES 6U
 #define TIE_BYTES 4U
@@ -104,7 +105,8 @@ static uint32_t tie_of(const struct elements *e, const struct sibling *value) {
     return (uint32_t)rng_mix(&state) | 1U;
 }
 
-/* The time is NO_END if no term is meant for this value. */
+/* The time is NO_END if no term is meant for this value. A revived value stands for the old field and the new one, so it takes any given
+ * time. */
 static struct entry end_of_value(const struct elements *e, const struct sibling *value) {
     uint32_t tie = tie_of(e, value);
     struct entry end = {NO_END, tie, tie}, one;
@@ -112,7 +114,7 @@ static struct entry end_of_value(const struct elements *e, const struct sibling 
         if (one.tie == tie && (one.at_ms > end.at_ms || (one.at_ms == end.at_ms && one.root > end.root))) end = one;
     int64_t given_ms = NO_END;
     for (struct entry_walk w = {.term = e->terms[TERM_GIVEN]}; next_entry(&w, &one);)
-        if (one.root == end.root && one.at_ms > given_ms) given_ms = one.at_ms;
+        if ((one.root == end.root || is_revived(KIND_FIELD, value->clock)) && one.at_ms > given_ms) given_ms = one.at_ms;
     if (given_ms != NO_END) end.at_ms = given_ms;
     return end;
 }

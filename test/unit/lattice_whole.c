@@ -6,7 +6,15 @@ static void evict(int at) {
     end_command(at);
 }
 
-static int size_at(int at) { return exists(at, "k") ? (int)key_field_count(stored(at, "k"), form->type) : 0; }
+/* Of a counter, its value. */
+static int size_at(int at) {
+    static struct scratch scratch;
+    if (!exists(at, "k")) return 0;
+    if (form->type != KEY_STRING) return (int)key_field_count(stored(at, "k"), form->type);
+    __int128 value = 0;
+    assert_int_equal(fixed_parse(key_string(node[at], stored(at, "k"), &scratch), &value), STATUS_OK);
+    return (int)(value / FIXED_ONE);
+}
 
 static void make_lasting_key(void) {
     for (int i = 0; i < form->size; i++) form->write(A, i);
@@ -128,7 +136,7 @@ static bool is_prolonged_at_home(void) {
     make_key_on_all();
     expire(A, "k", LATER_END);
     carry(A, C);
-    return form->type != KEY_STRING;
+    return form->write != append_to;
 }
 
 static void a_prolonged_session_survives_a_write_that_took_it_for_expired(void) {
@@ -162,13 +170,13 @@ static void it_keeps_the_writes_of_a_third_node_that_also_took_it_for_expired(vo
     write_more(D);
     begins_anew(B);
     carry(B, D);
-    check(size_at(D) == 1 || form->write == count_field, D, "an expired value shows");
+    check(size_at(D) == 1 || form->write == count_field || form->write == count_up, D, "an expired value shows");
     meet();
     has_size(form->size + 2);
 }
 
 static void the_expiry_of_a_new_key_revives_nothing(void) {
-    if (form->type == KEY_STRING || form->type == KEY_LIST) return;
+    if (form->write == append_to || form->type == KEY_LIST) return;
     make_key_on_all();
     form->write(D, 2000);
     begins_anew(B);
@@ -177,7 +185,7 @@ static void the_expiry_of_a_new_key_revives_nothing(void) {
     expire(B, "k", LATER_END);
     begins_anew(D);
     meet();
-    has_size(2);
+    has_size(form->write == count_up ? 3 : 2);
 }
 
 static void it_survives_if_either_node_has_evicted_the_values(void) {
@@ -194,7 +202,7 @@ static void it_survives_if_either_node_has_evicted_the_values(void) {
 }
 
 static void a_session_that_really_expired_stays_ended(void) {
-    if (form->type == KEY_STRING) return;
+    if (form->write == append_to) return;
     make_key_on_all();
     expire(A, "k", END + 50);
     begins_anew(B);
@@ -260,6 +268,176 @@ static void a_key_that_begins_anew_all_the_time_keeps_few_copies(void) {
     check(node[B]->elements < 20, B, "copies pile up");
 }
 
+static void a_counter_keeps_the_value_that_it_was_set_to(void) {
+    if (form->write != count_up) return;
+    shard_set_until(node[A], named("k"), bytes_str("100"), END, now);
+    is_prolonged_at_home();
+    begins_anew(B);
+    expire(B, "k", END + 1000);
+    meet();
+    reads("104");
+    lives_until(LATER_END);
+}
+
+static void increments_that_a_set_has_reset_stay_reset(void) {
+    for (int who = A; form->write == count_up && who <= C; who += C - A) {
+        begin();
+        is_prolonged_at_home();
+        shard_set_until(node[who], named("k"), bytes_str("100"), LATER_END, now += 10);
+        now += 10;
+        write_more(B);
+        begins_anew(B);
+        carry(B, A);
+        meet();
+        reads("101");
+    }
+}
+
+static void copies_of_one_millisecond_all_count(void) {
+    if (form->write != count_up || !is_prolonged_at_home()) return;
+    now = END + 1000;
+    set(B, "ahead", "v");
+    now = END;
+    for (int i = 0; i < 2; i++) {
+        begins_anew(B);
+        expire(B, "k", now + 50);
+    }
+    recount(B);
+    meet();
+    has_size(form->size + 2);
+}
+
+static void a_late_set_wins(void) {
+    if (form->type != KEY_STRING) return;
+    is_prolonged_at_home();
+    now = END;
+    set(B, "k", "new");
+    meet();
+    reads("new");
+}
+
+static struct bytes sketch(uint8_t first, uint8_t second) {
+    static uint8_t text[HLL_DENSE_BYTES];
+    return hll_write(&(struct hll_registers){{first, second}}, false, text);
+}
+
+static void a_hyperloglog_keeps_its_members(void) {
+    static struct scratch scratch;
+    if (form != forms) return;
+    shard_edit(node[A], named("k"), sketch(1, 0), now);
+    expire(A, "k", END);
+    meet();
+    expire(A, "k", LATER_END);
+    shard_edit(node[B], named("k"), sketch(0, 1), now = END);
+    meet();
+    assert_true(bytes_equal(key_string(node[D], stored(D, "k"), &scratch), sketch(1, 1)));
+}
+
+/* --------------------------------------------------- a write to an expired field */
+
+static void expire_field(int at, int i, int64_t at_ms) { shard_expire_field(node[at], named("k"), bytes_str(nth(i)), at_ms, now); }
+
+/* All fields are 1, and end at END. A and C know of a later end. */
+static bool fields_are_prolonged_at_home(int64_t until_ms) {
+    if (form->type != KEY_HASH) return false;
+    for (int i = 0; i < form->size; i++) {
+        if (form->write == count_field) hincr(A, "k", nth(i));
+        if (form->write == add_field) hset(A, "k", nth(i), "1");
+        expire_field(A, i, END);
+    }
+    meet();
+    now = 2000;
+    for (int i = 0; i < form->size; i++) expire_field(A, i, until_ms);
+    carry(A, C);
+    return true;
+}
+
+static void counts_anew(int at, int i) {
+    hincr(at, "k", nth(i));
+    assert_string_equal(field_at(at, nth(i)), "1");
+}
+
+static void prolonged_fields_keep_their_counts_until_their_latest_end(void) {
+    if (!fields_are_prolonged_at_home(LATER_END)) return;
+    now = END + 100;
+    for (int i = 0; i < form->size; i++) counts_anew(B, i);
+    expire_field(B, 0, now + 50);
+    now += 100;
+    counts_anew(B, 0);
+    expire_field(B, 1, LATER_END + 1);
+    expire_field(C, 2, LATER_END + 1);
+    carry(B, A);
+    meet();
+    for (int i = 0; i < form->size; i++) field_reads(nth(i), i ? "2" : "3");
+    now = LATER_END;
+    has_size(2);
+    now++;
+    is_gone_for_good();
+}
+
+static void a_field_lives_on_by_the_expiry_that_came_with_the_late_write(void) {
+    if (!fields_are_prolonged_at_home(END + 1000)) return;
+    now = END;
+    counts_anew(B, 0);
+    expire_field(B, 0, LATER_END);
+    now = END + 2000;
+    meet();
+    field_reads(nth(0), "2");
+}
+
+static void a_field_that_really_expired_stays_ended(void) {
+    if (!fields_are_prolonged_at_home(END + 50)) return;
+    now = END + 100;
+    counts_anew(B, 0);
+    counts_anew(D, 0);
+    expire_field(D, 0, LATER_END);
+    meet();
+    field_reads(nth(0), "2");
+}
+
+static void no_deleted_field_comes_back(void) {
+    for (int i = 0; i < 2 * ALL; i++) {
+        int who = i / 2;
+        begin();
+        if (!fields_are_prolonged_at_home(LATER_END)) return;
+        if (who >= C) i % 2 ? (void)del(who, "k") : hdel(who, "k", nth(0));
+        now = END + 100;
+        counts_anew(B, 0);
+        carry(B, A);
+        if (who == A) carry(B, C);
+        if (who < C) i % 2 ? (void)del(who, "k") : hdel(who, "k", nth(0));
+        meet();
+        field_reads(nth(0), who >= C ? "1" : "absent");
+    }
+}
+
+/* D does not hear B. */
+static void a_replaced_value_does_not_outlive_its_expiry(void) {
+    if (form->write != add_field || by_pull) return;
+    hset(A, "k", "other", "v");
+    shard_set_field_until(node[A], named("k"), bytes_str("f"), bytes_str("1"), END, now);
+    meet();
+    shard_set_field_until(node[B], named("k"), bytes_str("f"), bytes_str("5"), END, now += 10);
+    carry(B, A);
+    carry(B, C);
+    hincr(A, "k", "f");
+    carry(A, C);
+    carry(A, D);
+    hdel(C, "k", "f");
+    carry(C, D);
+    now = END;
+    assert_string_equal(field_at(D, "f"), "absent");
+}
+
+static void prolonged_fields_survive_a_write_to_a_hash_with_an_expiry(void) {
+    if (!fields_are_prolonged_at_home(LATER_END)) return;
+    expire(B, "k", LATER_END);
+    begins_anew(B);
+    check(key_expiry(stored(B, "k")) == EXPIRY_NEVER, B, "a new hash has the old expiry");
+    meet();
+    has_size(form->size + 1);
+}
+
 /* ----------------------------------------------------------------- overwrites */
 
 static void an_overwritten_key_is_never_absent_on_a_third_node(void) {
@@ -276,6 +454,25 @@ static void an_overwritten_key_is_never_absent_on_a_third_node(void) {
     push(B, D);
     meet();
     reads("third");
+}
+
+/* B has evicted the winner before the loser's expiry comes. The nodes with the value are slow to remove that expiry. */
+static void a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser(void) {
+    if (form != forms) return;
+    shard_set_until(node[C], named("k"), bytes_str("loser"), END, now);
+    now += 10;
+    set(A, "k", text_of("%0100d", 0));
+    carry(A, B);
+    evict_all(B);
+    push(C, B);
+    for (now = END; now < END + 3 * LONG_WAIT; now += LONG_WAIT) {
+        look(B);
+        confirm(B);
+    }
+    meet();
+    tidy();
+    check(exists(A, "k"), A, "a string without an expiry has ended");
+    check(!totals[B].held_keys, B, "a key is held");
 }
 
 /* ------------------------------------------------------------------------ all */
@@ -310,7 +507,19 @@ int main(void) {
         STORY(no_logout_is_undone),
         STORY(newer_values_removals_counts_and_ends_of_fields_stay),
         STORY(a_key_that_begins_anew_all_the_time_keeps_few_copies),
+        STORY(a_counter_keeps_the_value_that_it_was_set_to),
+        STORY(increments_that_a_set_has_reset_stay_reset),
+        STORY(copies_of_one_millisecond_all_count),
+        STORY(a_late_set_wins),
+        STORY(a_hyperloglog_keeps_its_members),
+        STORY(prolonged_fields_keep_their_counts_until_their_latest_end),
+        STORY(a_field_lives_on_by_the_expiry_that_came_with_the_late_write),
+        STORY(a_field_that_really_expired_stays_ended),
+        STORY(no_deleted_field_comes_back),
+        STORY(a_replaced_value_does_not_outlive_its_expiry),
+        STORY(prolonged_fields_survive_a_write_to_a_hash_with_an_expiry),
         STORY(an_overwritten_key_is_never_absent_on_a_third_node),
+        STORY(a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser),
     };
     story_level = LEVEL_FAR_LINKS;
     for (size_t i = 0; i < COUNT(tests); i++) tests[i].test_func = run_by_cells_too;
