@@ -24,7 +24,14 @@ static void judge_session(const struct visit *v) {
     bool shown = v->until_ms != ABSENT;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
     if (shown && !(writes & ~seen_by(s, deletes))) visit_fails(v, "is back after it was deleted");
-    if (excuse(EXCUSE_APP_AFTER_DEL, deletes)) return;
+    if (deletes) {
+        session_judge_survivors(v, writes & ~seen_by(s, deletes), deeds_shown(v));
+        return;
+    }
+    if (deeds_of(s, DEED_MAKE) > 1) {
+        if (v->healed) session_judge_late_write(v, deeds_shown(v));
+        writes = deed_bit(s->count - 1);
+    }
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     if (shown && v->until_ms != asked_ms) visit_fails(v, "has another expiry than was asked for last");
     if (visit_is_after(v, asked_ms)) return;
@@ -34,10 +41,8 @@ static void judge_session(const struct visit *v) {
 
 void field_judge(const struct visit *v) {
     const struct story *s = v->story;
-    excuse(EXCUSE_FIELD_OUTLIVES, !v->informed && is_limiter(s) && v->until_ms > latest_of(s, deeds_of(s, DEED_MAKE)));
-    if (!v->informed || !s->count) return;
     if (!is_limiter(s)) {
-        judge_session(v);
+        if (v->informed && s->count) judge_session(v);
         return;
     }
     if (v->until_ms > latest_of(s, deeds_of(s, DEED_MAKE))) visit_fails(v, "lives longer than any client has asked for");
@@ -68,19 +73,19 @@ static struct bytes expire(const struct visit *v, int64_t life_ms) {
     return client_ask(v->r, v->index, 6, (const char *[]){"HPEXPIRE", v->story->key, life.text, "FIELDS", "1", STORY_FIELD});
 }
 
-static void make(const struct visit *v) {
+static void make(const struct visit *v, int64_t life_ms, bool counts) {
     const struct story *s = v->story;
-    struct number life = number(s->life_ms), bit = number((int64_t)deed_bit(s->count));
+    struct number life = number(life_ms), bit = number((int64_t)deed_bit(s->count));
     struct bytes reply;
-    if (is_limiter(s) && rng_percent(world_rng(v->r->world), 70)) {
+    if (counts) {
         client_ask(v->r, v->index, 1, (const char *[]){"MULTI"});
         count(v);
-        expire(v, s->life_ms);
+        expire(v, life_ms);
         reply = client_ask(v->r, v->index, 1, (const char *[]){"EXEC"});
     } else {
         reply = client_ask(v->r, v->index, 8, (const char *[]){"HSETEX", s->key, "PX", life.text, "FIELDS", "1", STORY_FIELD, bit.text});
     }
-    visit_did(v, DEED_MAKE, v->from_ms + s->life_ms, reply);
+    visit_did(v, DEED_MAKE, v->from_ms + life_ms, reply);
 }
 
 static void drop(const struct visit *v) {
@@ -91,7 +96,10 @@ static void drop(const struct visit *v) {
 
 static void use_session(const struct visit *v, uint64_t what) {
     struct story *s = v->story;
-    if (v->until_ms <= v->now_ms + margin_ms(v->r)) {
+    if (what < 30 && session_seems_expired(v)) {
+        make(v, LONG_MS, true);
+        s->closed = true;
+    } else if (v->until_ms <= v->now_ms + margin_ms(v->r)) {
         s->closed = latest_of(s, UINT64_MAX) < v->now_ms || v->informed;
     } else if (what < 3 || s->count >= DEEDS_MAX - 10) {
         visit_did(v, DEED_TERM, v->from_ms + LONG_MS, expire(v, LONG_MS));
@@ -111,7 +119,7 @@ void field_acts(const struct visit *v) {
     struct story *s = v->story;
     uint64_t what = rng_below(world_rng(v->r->world), 100);
     if (!s->count || (is_limiter(s) && v->until_ms == ABSENT))
-        make(v);
+        make(v, s->life_ms, what < (is_limiter(s) ? 70 : 30));
     else if (!is_limiter(s))
         use_session(v, what);
     else if (what < 12)

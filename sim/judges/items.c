@@ -24,6 +24,7 @@ static const struct shape {
 
 unsigned items_shape(struct run *r) { return (unsigned)rng_below(world_rng(r->world), sizeof SHAPES / sizeof *SHAPES); }
 bool items_are_string(const struct story *s) { return SHAPES[s->shape].is_string; }
+bool items_add_up(const struct story *s) { return SHAPES[s->shape].shows != LAST; }
 
 struct words {
     char item[16], number[24];
@@ -48,7 +49,8 @@ void items_make(const struct visit *v, int64_t life_ms) {
     struct words w = {0};
     char life[24];
     (void)snprintf(life, sizeof life, "%lld", (long long)life_ms);
-    uint64_t how = rng_below(world_rng(r->world), items_are_string(s) ? 3 : 2);
+    bool is_late = s->app == APP_SESSION && s->count; /* a SET would replace the session */
+    uint64_t how = rng_below(world_rng(r->world), items_are_string(s) && !is_late ? 3 : 2);
     if (how == 0) {
         add_words(&w, s, SHAPES[s->shape].write, 5);
         client_ask(r, v->index, 1, (const char *[]){"MULTI"});
@@ -87,12 +89,16 @@ uint64_t items_shown(const struct visit *v) {
     return shown;
 }
 
-/* The earliest expiry that the key may have had since this deed. Expiries that were replaced before it do not count. */
-static int64_t lives_at_least_until(const struct story *s, uint32_t number) {
+/* A write lives by the expiry that its client saw, as long as that stands. Once a DEL, an EXPIRE or a SET has replaced it, the write
+ * belongs to the key that is there, as if it had come later. So any expiry may end it that was not replaced before the write. */
+int64_t deed_lives_until(const struct story *s, uint32_t number) {
     const struct deed *d = &s->deeds[number];
     uint64_t replacing = deeds_of(s, DEED_MAKE | DEED_TERM | DEED_DELETE) & (d->saw | deed_bit(number));
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, replacing);
+    uint64_t standing = terms & replacing & ~seen_by(s, deeds_of(s, DEED_MAKE | DEED_TERM | DEED_DELETE));
+    bool winner_decides = s->app == APP_FIELD || s->has_base || !items_add_up(s);
     int64_t until_ms = d->until_ms;
+    if (!winner_decides && latest_of(s, standing) >= until_ms) return until_ms;
     for (uint32_t i = 0; i < s->count; i++)
         if (terms & deed_bit(i) && s->deeds[i].until_ms < until_ms) until_ms = s->deeds[i].until_ms;
     return until_ms;
@@ -102,20 +108,20 @@ static int64_t lives_at_least_until(const struct story *s, uint32_t number) {
 void items_judge(const struct visit *v) {
     const struct story *s = v->story;
     uint64_t deletes = deeds_of(s, DEED_DELETE), makes = deeds_of(s, DEED_MAKE);
-    if (!v->informed || excuse(EXCUSE_APP_AFTER_DEL, deletes && !v->healed)) return;
+    if (!v->informed) return;
     uint64_t wanted = deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~seen_by(s, deletes | makes);
     if (SHAPES[s->shape].shows == LAST && deletes) wanted &= ~seen_by(s, deeds_of(s, DEED_CHANGE)); /* a later value has replaced it */
     bool plain = !deletes && makes == 1;
     if (plain && visit_is_after(v, latest_of(s, deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, deeds_of(s, DEED_TERM))))) return;
     uint64_t standing = wanted & ~seen_by(s, UINT64_MAX);
     for (uint32_t i = 0; i < s->count && !plain; i++) {
-        if (!(wanted & deed_bit(i)) || !visit_is_after(v, lives_at_least_until(s, i))) continue;
-        excuse(EXCUSE_APP_EARLIEST_EXPIRY, s->deeds[i].until_ms > v->now_ms + margin_ms(v->r));
+        if (!(wanted & deed_bit(i)) || !visit_is_after(v, deed_lives_until(s, i))) continue;
         /* Of concurrent SETs, the winner's expiry counts. */
         if (SHAPES[s->shape].shows == LAST && standing & deed_bit(i) && v->until_ms == ABSENT) return;
         wanted &= ~deed_bit(i);
     }
     if (!wanted) return;
+    if (excuse(EXCUSE_APP_AFTER_DEL, deletes && !v->healed && v->until_ms == ABSENT && !(wanted & makes))) return;
     uint64_t optional = s->has_base && !plain ? makes : 0; /* of concurrent SETs only one counts */
     if (v->until_ms == ABSENT || wanted & ~optional & ~items_shown(v))
         visit_fails(v, deletes ? "lacks a write that no DEL had seen" : v->until_ms == ABSENT ? "has ended early" : "is not whole");

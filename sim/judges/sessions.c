@@ -25,14 +25,26 @@ static bool is_kept_by_write(const struct story *s, uint64_t terms, int64_t unti
     return false;
 }
 
+/* The node with the prolongation brings the old items back. Others that hear of it only after the late write do not. */
+static bool has_lost_its_node(const struct visit *v, int64_t until_ms) {
+    const struct swarm *swarm = &v->r->swarm;
+    for (const struct deed *d = v->story->deeds; d < v->story->deeds + v->story->count; d++) {
+        const struct node *node = world_node(v->r->world, d->node);
+        if (d->kind != DEED_TERM || d->until_ms != until_ms || (node && replica_id_compare(self_of(node), d->by) == 0)) continue;
+        if (d->orphan || !swarm->disks || swarm->disks_lost) return true;
+    }
+    return false;
+}
+
 /* The last deed was made where the session seemed expired. */
-static void judge_late_write(const struct visit *v) {
+void session_judge_late_write(const struct visit *v, uint64_t shown) {
     const struct story *s = v->story;
     const struct deed *late = &s->deeds[s->count - 1];
-    uint64_t terms = deeds_of(s, DEED_TERM), shown = items_shown(v);
+    uint64_t terms = deeds_of(s, DEED_TERM);
     int64_t until_ms = latest_of(s, terms & ~seen_by(s, terms) & ~late->saw);
     if (until_ms > late->at_ms + margin_ms(v->r)) {
-        if (deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~shown) visit_fails(v, "was prolonged in time, and has not survived a late write");
+        if (deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~shown && !excuse(EXCUSE_APP_WRITE_LOST, has_lost_its_node(v, until_ms)))
+            visit_fails(v, "was prolonged in time, and has not survived a late write");
         v->r->app_counts.revived++;
     } else if (latest_of(s, terms & ~late->saw) < late->at_ms - margin_ms(v->r) && shown != UINT64_MAX && shown & late->saw) {
         visit_fails(v, "had expired, and is back");
@@ -47,6 +59,26 @@ static void judge_evicted(const struct visit *v) {
     if (shown && deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~shown) visit_fails(v, "was evicted, and a part of it is left");
 }
 
+/* Writes that no DEL had seen go on with an expiry that a client has asked for. If no DEL had seen a prolongation either, that one counts. */
+void session_judge_survivors(const struct visit *v, uint64_t wanted, uint64_t shown) {
+    const struct story *s = v->story;
+    uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM), deleted = seen_by(s, deeds_of(s, DEED_DELETE));
+    uint64_t standing = terms & ~seen_by(s, terms) & ~deleted;
+    bool was_asked = v->until_ms == ABSENT;
+    for (uint32_t i = 0; i < s->count; i++) {
+        was_asked |= terms & deed_bit(i) && s->deeds[i].until_ms == v->until_ms;
+        if (wanted & ~shown & deed_bit(i) && !visit_is_after(v, deed_lives_until(s, i)))
+            visit_fails(v, "lacks a write that no DEL had seen");
+    }
+    if (!was_asked) visit_fails(v, "has an expiry that no client has asked for");
+    if (v->until_ms != ABSENT && v->until_ms < latest_of(s, standing)) visit_fails(v, "has lost a prolongation that no DEL had seen");
+}
+
+bool session_seems_expired(const struct visit *v) {
+    return v->until_ms == ABSENT && v->here & 1 && latest_of(v->story, v->here) < v->now_ms &&
+           gossip_level(v->node->gossip) >= LEVEL_FAR_LINKS;
+}
+
 void session_judge(const struct visit *v) {
     struct story *s = v->story;
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM);
@@ -56,8 +88,11 @@ void session_judge(const struct visit *v) {
     if (v->evicted && evicts_whole_keys(v->r)) judge_evicted(v);
     if (!v->informed || !terms) return;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
-    if (excuse(EXCUSE_APP_AFTER_DEL, deeds_of(s, DEED_DELETE))) return;
-    if (v->healed && deeds_of(s, DEED_MAKE) > 1) judge_late_write(v);
+    if (deeds_of(s, DEED_DELETE)) {
+        session_judge_survivors(v, 0, 0);
+        return;
+    }
+    if (v->healed && deeds_of(s, DEED_MAKE) > 1) session_judge_late_write(v, items_shown(v));
     int64_t asked_ms = latest_of(s, terms & ~seen_by(s, terms));
     /* A string that is written after a PERSIST is a value without an expiry, which need not end by a concurrent EXPIRE. */
     bool may_stay = items_are_string(s) && latest_of(s, deeds_of(s, DEED_CHANGE)) == NEVER;
@@ -85,8 +120,7 @@ void session_acts(const struct visit *v) {
     uint64_t what = rng_below(world_rng(v->r->world), 100);
     if (!s->count) {
         items_make(v, s->life_ms);
-    } else if (v->until_ms == ABSENT && v->here & 1 && latest_of(s, v->here) < v->now_ms && what < 30 &&
-               gossip_level(v->node->gossip) >= LEVEL_FAR_LINKS && !items_are_string(s)) {
+    } else if (what < 30 && session_seems_expired(v) && items_add_up(s)) {
         items_make(v, LONG_MS);
         s->closed = true;
     } else if (v->until_ms <= v->now_ms + margin_ms(v->r)) {

@@ -52,20 +52,12 @@ static void judge_shown(const struct visit *v) {
     v->r->app_counts.winners += contested;
 }
 
-/* The manual does not promise that the earlier of two concurrent SETs survives, also when the later one is deleted. */
-static bool has_lost_to_deleted(const struct story *s, uint32_t number) {
-    uint64_t rivals = concurrent_with(s, number) & deeds_of(s, DEED_MAKE) & seen_by(s, deeds_of(s, DEED_DELETE));
-    for (uint32_t i = 0; i < s->count; i++)
-        if (rivals & deed_bit(i) && s->deeds[i].at_ms > s->deeds[number].at_ms) return true;
-    return false;
-}
-
 /* The key may be absent if any write that may have won has ended. With right clocks, one that is much older than another has lost. */
 static void judge_absent(const struct visit *v) {
     const struct story *s = v->story;
     const struct swarm *swarm = &v->r->swarm;
     uint64_t standing = deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~seen_by(s, UINT64_MAX);
-    bool has_lost = false, has_rival = false;
+    bool has_rival = false;
     int64_t last_ms = 0, much_ms = CLOCKS_AGREE_MS + 2 * (swarm->latency_us / 1000 + (swarm->slows ? SLOW_MS : 0));
     for (uint32_t i = 0; i < s->count; i++)
         if (standing & deed_bit(i)) last_ms = s->deeds[i].at_ms;
@@ -73,10 +65,9 @@ static void judge_absent(const struct visit *v) {
         const struct deed *d = &s->deeds[i];
         if (!(standing & deed_bit(i)) || (clocks_are_right(v->r) && d->at_ms + much_ms < last_ms)) continue;
         if (visit_is_after(v, d->until_ms)) return;
-        has_lost |= has_lost_to_deleted(s, i);
         has_rival |= d->kind == DEED_CHANGE && d->until_ms != NEVER && concurrent_with(s, i); /* limiters.c judges these */
     }
-    if (excuse(EXCUSE_SET_LOST_TO_DELETED, has_lost) || excuse(EXCUSE_APPEND_OTHER_EXPIRY, has_rival)) return;
+    if (excuse(EXCUSE_APPEND_OTHER_EXPIRY, has_rival)) return;
     if (standing) visit_fails(v, "has ended, though its last writer has not asked for that");
 }
 

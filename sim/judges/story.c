@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lattice/cache/revival_copy.h"
 #include "sim/judges/far_values.h"
 
 bool clocks_are_right(const struct run *r) { return !r->swarm.skew_ms && !r->swarm.drift; }
@@ -42,6 +43,23 @@ int64_t latest_of(const struct story *s, uint64_t deeds) {
     return latest;
 }
 
+/* A node without a limit evicts only expired keys that are beyond their budget, and what is left of keys that others have evicted. */
+static bool has_exceeded_budget(const struct run *r, uint64_t key) {
+    const struct mutation *first = NULL;
+    JOURNAL_EACH (m, key)
+        if (m->cause == CAUSE_EVICTION) first = m;
+    return first && !swarm_limit(&r->swarm, first->node);
+}
+
+/* After a write to an expired key, the budget holds a copy in its place. */
+static bool was_evicted(const struct run *r, const struct node *node, const struct story *s) {
+    const struct shard *shard = node->shards[s->shard];
+    uint64_t key = journal_key(node, 0, s->key);
+    uint64_t copy = revival_hidden_hash(shard, key, s->app == APP_FIELD ? bytes_str(STORY_FIELD) : (struct bytes){0});
+    if (swarm_deletes(&r->swarm) && journal_evicted(key)) return true;
+    return r->swarm.budget && (has_exceeded_budget(r, key) || has_exceeded_budget(r, copy));
+}
+
 struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
     const struct node *node = world_node(r->world, index);
     struct visit v = {.r = r, .index = index, .story = s, .now_ms = node_now(node).wall_ms, .own = shard_own(node->shards[s->shard])};
@@ -51,7 +69,7 @@ struct visit visit_of(struct run *r, uint32_t index, struct story *s) {
     for (uint32_t i = 0; i < s->count; i++)
         if (deed_is_at(r, s, &s->deeds[i], index)) v.here |= deed_bit(i);
     if (!s->excused && far_value_was_lost(r, index, s->key)) s->excused = EXCUSE_FAR_VALUE_LOST;
-    v.evicted = swarm_deletes(&r->swarm) && journal_evicted(journal_key(node, 0, s->key));
+    v.evicted = was_evicted(r, node, s);
     v.informed = !s->excused && !v.evicted && v.here == deed_bit(s->count) - 1;
     return v;
 }

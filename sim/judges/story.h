@@ -92,6 +92,8 @@ void visit_fails(const struct visit *v, const char *what);
 /* items.c: keys to which each deed adds an item */
 unsigned items_shape(struct run *r);
 bool items_are_string(const struct story *s);
+bool items_add_up(const struct story *s); /* false: each write replaces the value */
+int64_t deed_lives_until(const struct story *s, uint32_t number);
 void items_make(const struct visit *v, int64_t life_ms);
 void items_add(const struct visit *v);
 void items_judge(const struct visit *v);
@@ -100,6 +102,9 @@ uint64_t items_shown(const struct visit *v); /* the deeds whose items the node s
 /* sessions.c, limiters.c, settings.c, fields.c: the judge looks at the key, and then a client uses it */
 void session_judge(const struct visit *v);
 void session_acts(const struct visit *v);
+bool session_seems_expired(const struct visit *v);
+void session_judge_late_write(const struct visit *v, uint64_t shown);
+void session_judge_survivors(const struct visit *v, uint64_t wanted, uint64_t shown);
 void limiter_judge(const struct visit *v);
 void limiter_acts(const struct visit *v);
 void setting_judge(const struct visit *v);

@@ -25,7 +25,6 @@
     X(FAR_VALUE_COMING)                                                                                                                    \
     X(FAR_VALUE_LOST)                                                                                                                      \
     X(LIMIT_PUT_OFF)                                                                                                                       \
-    X(BUDGET_NOT_DRAWN)                                                                                                                    \
     X(HOT_KEYS_SSD)                                                                                                                        \
     X(HOT_KEYS_WITH_FAULTS)                                                                                                                \
     X(CLOCK_TOLERANCE)                                                                                                                     \
@@ -34,11 +33,8 @@
     X(APP_WRITE_LOST)                                                                                                                      \
     X(APP_WRITER_GONE)                                                                                                                     \
     X(APP_AFTER_DEL)                                                                                                                       \
-    X(APP_EARLIEST_EXPIRY)                                                                                                                 \
     X(SESSION_OUTLIVES)                                                                                                                    \
     X(APPEND_OTHER_EXPIRY)                                                                                                                 \
-    X(SET_LOST_TO_DELETED)                                                                                                                 \
-    X(FIELD_OUTLIVES)                                                                                                                      \
     X(EVENTS_UNJUDGED)                                                                                                                     \
     X(EVENTS_TIME_STEP)                                                                                                                    \
     X(REVOKE_WRONG_CLOCK)                                                                                                                  \

@@ -648,7 +648,6 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (out->groups && out->ssds) out->rooms = out->caps = 0;
     if (out->voters) expect_voters(out);
     if (out->caps) out->strands = 1;
-    if (out->budget && excuse(EXCUSE_BUDGET_NOT_DRAWN, out->apps || (out->rooms && !out->strands))) out->budget = 0; /* expired keys would be removed early, and members be given up */
     if (!out->apps) out->fields = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
