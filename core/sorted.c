@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
+#include "core/sorted_seek.h"
 #include "core/table.h"
 
 #define PAGE_MOST 16u /* records in a page, on average, before there are more pages; about */
@@ -127,6 +128,27 @@ void sorted_remove_if(struct sorted *s, uint64_t key, bool (*gone)(const void *r
     for (const void *record; (record = sorted_with(s, at, key)); at.at++)
         if (!gone(record, arg)) memmove(s->pages[at.page].records + (size_t)kept++ * s->width, record, s->width);
     if (kept != at.at) close_gap(s, &s->pages[at.page], kept, at.at, account);
+}
+
+struct sorted_at sorted_seek(const struct sorted *s, struct sorted_at at, uint64_t key, uint64_t mask, uint64_t bits) {
+    const uint64_t *words = sorted_with(s, at, key);
+    if (!words) return at;
+    uint32_t count = s->pages[at.page].count, place = at.at;
+    for (size_t step = s->width / sizeof *words; place < count && words[0] == key && (words[1] & mask) != bits; words += step) place++;
+    return (struct sorted_at){at.page, place};
+}
+
+/* A removal may merge pages, so the place is counted from the key's first record. */
+void sorted_remove_sought(struct sorted *s, uint64_t key, uint64_t second, bool (*gone)(const void *record, void *arg), void *arg,
+                          struct mem_account *account) {
+    for (uint32_t passed = 0;;) {
+        struct sorted_at first = sorted_find(s, key), at = sorted_seek(s, (struct sorted_at){first.page, first.at + passed}, key, UINT64_MAX, second);
+        const void *record = sorted_with(s, at, key);
+        if (!record) return;
+        passed = at.at - first.at;
+        if (gone(record, arg)) sorted_remove(s, at, account);
+        else passed++;
+    }
 }
 
 void sorted_fini(struct sorted *s, struct mem_account *account) {

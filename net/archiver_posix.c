@@ -13,7 +13,7 @@
 #include "persist/store/open.h"
 #include "persist/store/options.h"
 
-#define BUFFER_BYTES (6u << 20) /* the store's buffers take so much, and such a part of maxmemory */
+#define BUFFER_BYTES (3u << 20) /* the store's buffers take so much, and such a part of maxmemory */
 #define BUFFER_PART 16u
 #define SSD_PATIENCE_US 2000000
 

@@ -404,6 +404,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
 /* ----------------------------------------------------------------- spilling */
 
 #define SPILL_COMING_US 2000000 /* then the policy decides, although the files may only be slow */
+#define SPILL_RETRIES_US 1000000
 #define SPILL_WAITS_US 1000
 #define SEARCH_PART 16 /* of its time, a node searches in vain at most */
 
@@ -422,7 +423,9 @@ static void end_spilling(struct node *node, struct spill_news news, int64_t now_
     int64_t pause_us = is_slow ? 0 : may_come ? SPILL_WAITS_US : AGAIN_US + (now_us - short_us) / 16;
     atomic_store(&room->spill.had_room, false);
     atomic_store(&room->spill.is_refused, news.is_full);
-    atomic_store(&room->spill.coming_us, may_come ? short_us + SPILL_COMING_US : 0);
+    /* One search proves too little to refuse writes: it skips keys that were pinned a moment ago, and large ones that it has just looked at. */
+    bool tries_again = !news.is_full && !room_evicts(node);
+    atomic_store(&room->spill.coming_us, may_come ? short_us + SPILL_COMING_US : tries_again ? short_us + SPILL_RETRIES_US : 0);
     int64_t searched_us = is_slow ? 0 : node_now(node).mono_us - now_us; /* long where memory is full of keys that cannot spill */
     pause_us += SEARCH_PART * searched_us;
     atomic_store(&room->spill.again_us, now_us + (pause_us < AGAIN_US_MOST ? pause_us : AGAIN_US_MOST));

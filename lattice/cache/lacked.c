@@ -3,6 +3,7 @@
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/values/past.h"
+#include "lattice/storage/ghost_search.h"
 
 bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum kind kind, struct dot dot, const void *arg),
                 const void *arg) {
@@ -24,7 +25,7 @@ bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except)
 
 bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash) {
     struct ghost ghost;
-    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, field_hash, &ghost);)
         if (ghost.field_hash == field_hash) return true;
     return false;
 }

@@ -2,6 +2,7 @@
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/ghosts.h"
+#include "lattice/storage/ghost_search.h"
 
 #define PROBATION_PART 16U /* of the keys in memory */
 #define PROBATION_USES 2U  /* coming back is one, and the command that has asked for it another */
@@ -96,7 +97,7 @@ void spill_review(struct shard *shard, uint64_t key_hash) {
     struct spill_entry *e = key_hash == shard->spill->changing ? NULL : spill_find(shard, key_hash);
     if (!e) return;
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    struct ghosts_summary ghosts = ghosts_summarise(shard, key_hash);
+    struct ghosts_summary ghosts = ghosts_find_spilled(shard, key_hash);
     bool lives = key && key_live(key);
     if (!ghosts.spilled && !(e->is_resident && lives)) {
         spill_drop(shard, key_hash);

@@ -9,6 +9,7 @@
 #include "lattice/replication/lean.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
+#include "lattice/storage/ghost_search.h"
 
 static struct element_name name_of(const struct record *r) { return (struct element_name){r->key_hash, r->field_hash}; }
 
@@ -245,7 +246,7 @@ static void write_ghosts(const struct shard *shard, struct wire_writer *w, enum 
     struct ghost ghost;
     if (!ghosts_count(&shard->ghosts)) return;
     for (size_t i = 0; i < count; i++)
-        for (struct ghost_walk walk = ghosts_of(shard, records[i].key_hash); ghosts_next(shard, &walk, &ghost);)
+        for (struct ghost_walk walk = ghosts_of(shard, records[i].key_hash); ghosts_seek(shard, &walk, records[i].field_hash, &ghost);)
             if (kind_of(records[i].field_hash) == KIND_KEY || ghost.field_hash == records[i].field_hash) answer_write_ghost(w, &ghost);
     for (struct ghost_walk walk = ghosts_all(); scope != SCOPE_NAMED && ghosts_next(shard, &walk, &ghost);)
         if (scope == SCOPE_ALL || mask_has(mask, ghost.key_hash, ghost.field_hash)) answer_write_ghost(w, &ghost);

@@ -3,6 +3,8 @@
 #include <assert.h>
 #include <string.h>
 
+#include "lattice/storage/ghost_search.h"
+
 /* The time of an expiry stands where others have their field's hash, above the kind. */
 #define TIME_BITS 60u
 #define TIME_NEVER ((UINT64_C(1) << TIME_BITS) - 1)
@@ -123,7 +125,7 @@ bool ghosts_have_value(const struct shard *shard, uint64_t key_hash) {
 bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct dot dot) {
     struct ghost ghost;
     if (shard_is_whole(shard)) return false;
-    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, field_hash, &ghost);)
         if (ghost.dot.v == dot.v && ghost.field_hash == field_hash) return true;
     return false;
 }
@@ -131,7 +133,7 @@ bool dot_is_evicted(const struct shard *shard, uint64_t key_hash, uint64_t field
 int64_t ghosts_expiry(const struct shard *shard, uint64_t key_hash, uint32_t *origin) {
     int64_t latest = INT64_MIN;
     struct ghost ghost;
-    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);) {
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, KIND_EXPIRY, &ghost);) {
         if (ghost.field_hash != KIND_EXPIRY || ghost.at_ms <= latest) continue;
         latest = ghost.at_ms;
         *origin = dot_replica(ghost.dot);
@@ -240,15 +242,21 @@ static bool take_record(const void *record, void *arg) {
     return true;
 }
 
-size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg) {
+/* gone() is false for all elements but this one. KIND_KEY: any may go. */
+static size_t take(struct shard *shard, uint64_t key_hash, uint64_t element, bool (*gone)(const struct ghost *ghost, void *arg), void *arg) {
     struct taking t = {shard, false, gone, arg, 0, 0};
     sorted_remove_if(&shard->ghosts.strings, key_hash, take_record, &t, &shard->aside);
     t.others = true;
-    sorted_remove_if(&shard->ghosts.others, key_hash, take_record, &t, &shard->aside);
+    if (ghosts_can_seek(element)) sorted_remove_sought(&shard->ghosts.others, key_hash, element, take_record, &t, &shard->aside);
+    else sorted_remove_if(&shard->ghosts.others, key_hash, take_record, &t, &shard->aside);
     count_in_total(shard, 0 - (uint64_t)t.learned, true);
     count_in_total(shard, (uint64_t)t.learned - t.count, false);
     if (t.count && shard->ghosts.partial.count) forget_partial(shard, key_hash);
     return t.count;
+}
+
+size_t ghosts_take_if(struct shard *shard, uint64_t key_hash, bool (*gone)(const struct ghost *ghost, void *arg), void *arg) {
+    return take(shard, key_hash, KIND_KEY, gone, arg);
 }
 
 struct dropping {
@@ -269,7 +277,7 @@ static bool is_dropped(const struct ghost *ghost, void *arg) {
 
 static size_t drop(struct shard *shard, uint64_t key_hash, struct dropping *d) {
     d->kind = KIND_KEY;
-    size_t count = ghosts_take_if(shard, key_hash, is_dropped, d);
+    size_t count = take(shard, key_hash, d->element, is_dropped, d);
     if (count) shard->hooks->ghosts_removed(shard, key_hash, d->kind);
     return count;
 }

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "core/sorted.h"
+#include "core/sorted_seek.h"
 
 enum { MOST = 3000 };
 
@@ -146,6 +146,28 @@ static void some_records_of_a_key_are_removed_and_the_others_keep_their_order(vo
     assert_int_equal(account.bytes, 0);
 }
 
+static bool spares_each_third(const void *record, void *calls) {
+    (void)record;
+    return (*(unsigned *)calls)++ % 3;
+}
+
+static void only_sought_records_are_looked_at_while_pages_merge(void **state) {
+    (void)state;
+    struct sorted s = {.width = sizeof(struct record)};
+    struct mem_account account = {0};
+    sorted_add(&s, &(struct record){1, 0}, &account);
+    for (uint64_t i = 0; i < MOST; i++) sorted_add(&s, &(struct record){UINT64_MAX, i % 10}, &account);
+    for (unsigned left = MOST / 10; left > 1; left = (left + 2) / 3) {
+        for (uint64_t value = 0; value < 10; value++) {
+            unsigned calls = 0;
+            sorted_remove_sought(&s, UINT64_MAX, value, spares_each_third, &calls, &account);
+            assert_int_equal(calls, left);
+        }
+    }
+    assert_int_equal(s.count, 11);
+    sorted_fini(&s, &account);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_are_found_as_in_an_array),
@@ -153,6 +175,7 @@ int main(void) {
         cmocka_unit_test(pages_stay_short_and_memory_follows_the_records),
         cmocka_unit_test(tables_that_grow_alike_split_their_pages_at_different_sizes),
         cmocka_unit_test(some_records_of_a_key_are_removed_and_the_others_keep_their_order),
+        cmocka_unit_test(only_sought_records_are_looked_at_while_pages_merge),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

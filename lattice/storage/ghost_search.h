@@ -1,0 +1,29 @@
+/* Finds the ghosts of one element, and does not decode the others of a large collection. */
+#ifndef ANNEAL_LATTICE_STORAGE_GHOST_SEARCH_H
+#define ANNEAL_LATTICE_STORAGE_GHOST_SEARCH_H
+
+#include "core/sorted_seek.h"
+#include "lattice/storage/ghosts.h"
+
+/* The record of an expiry has its time in place of a hash, above three bits for the kind. */
+static inline bool ghosts_can_seek(uint64_t field_hash) { return kind_of(field_hash) != KIND_KEY && kind_of(field_hash) != KIND_EXPIRY; }
+
+/* ghosts_next for a walk from ghosts_of. It may skip ghosts of other elements, so the caller still compares `field_hash`. */
+static inline bool ghosts_seek(const struct shard *shard, struct ghost_walk *w, uint64_t field_hash, struct ghost *out) {
+    uint64_t mask = ghosts_can_seek(field_hash) ? UINT64_MAX : field_hash == KIND_EXPIRY ? KIND_SHORT_MASK : 0;
+    if (w->others) w->at = sorted_seek(&shard->ghosts.others, w->at, w->key_hash, mask, field_hash & mask);
+    return ghosts_next(shard, w, out);
+}
+
+/* Of ghosts_summarise only `expiry`, `has_spilled_value`, and whether `spilled` is 0. */
+static inline struct ghosts_summary ghosts_find_spilled(const struct shard *shard, uint64_t key_hash) {
+    struct ghosts_summary s = {.expiry = ghosts_expiry(shard, key_hash, &(uint32_t){0})};
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); !s.has_spilled_value && ghosts_next(shard, &w, &ghost);) {
+        s.spilled += !ghost.learned;
+        s.has_spilled_value = !ghost.learned && ghost_is_value(&ghost);
+    }
+    return s;
+}
+
+#endif
