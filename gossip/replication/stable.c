@@ -8,6 +8,7 @@
  *   3. With a majority, it declares the members gone that are down. */
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
+#include "gossip/replication/stable_pace.h"
 
 #define STABLE_MS 200
 #define PRESSED_MS 3  /* for each member, between two requests for digests */
@@ -296,7 +297,7 @@ static void give_up_members(struct gossip *g) {
 }
 
 static int64_t pause_us(const struct gossip *g, unsigned press) {
-    int64_t us = PRESSED_MS * MS * (g->member_count + 1);
+    int64_t us = stable_paced_us(g, PRESSED_MS * MS * (g->member_count + 1));
     return press & PRESS_ASK && us < STABLE_MS * MS ? us : STABLE_MS * MS;
 }
 
@@ -366,4 +367,5 @@ void stable_tick(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
     bool all_there = !members_need_resets(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, press);
+    stable_end_pass(g);
 }

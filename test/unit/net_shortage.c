@@ -254,6 +254,15 @@ TEST(a_load_that_counters_fill_does_not_search_all_keys_for_each_value) {
     loading_free(loading);
 }
 
+TEST(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round_trip) {
+    delay_steps = 15;
+    open_all(LIMITED, LIMITED, NULL);
+    count(a, 0, 8000);
+    int64_t began_us = clock_us, before = info(a, "gossip_digests_sent");
+    count(a, 8000, 20000);
+    assert_in_range(info(a, "gossip_digests_sent") - before, 1, (clock_us - began_us) / 20000);
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -269,6 +278,7 @@ int main(void) {
         cmocka_unit_test_teardown(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes, close_all),
         cmocka_unit_test_teardown(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends, close_all),
         cmocka_unit_test_teardown(a_load_that_counters_fill_does_not_search_all_keys_for_each_value, close_all),
+        cmocka_unit_test_teardown(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round_trip, close_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
