@@ -18,8 +18,9 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
             shard->paths.flush_resets++;
         }
     uint64_t n = next_dot(shard, now_ms);
+    context_copy(&flush->seen, &shard->context);
     while (count--) {
-        if (!keys[count]) continue;
+        if (!keys[count] || filling_spare(shard, keys[count], &flush->seen)) continue;
         bool was_live = key_live(keys[count]);
         uint64_t hash = key_hash(shard, keys[count]);
         if (shard->tallies) key_bury_large(shard, keys[count], NULL); /* the record has the context, so it needs no dots */
@@ -29,7 +30,6 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
     mem_free(keys);
     shard_drop_evicted(shard);
     if (cache_of(shard)->watched) watched_flush(shard, false);
-    context_copy(&flush->seen, &shard->context);
     shard_log_add(shard, &(struct record){.dot = dot_make(self_of(shard), n), .field_hash = KIND_FLUSH, .flush = flush});
     revoked_write(shard, &revocations, now_ms);
     purges_flushed(shard, now_ms);
@@ -53,7 +53,8 @@ void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms
     while ((key = table_next(table, &at))) keys[count++] = key;
     if (cache_of(shard)->watched) watched_flush(shard, true);
     while (count--)
-        if (key_live(keys[count]) || key_has_leftovers(keys[count])) key_clear(shard, keys[count], now_ms);
+        if ((key_live(keys[count]) || key_has_leftovers(keys[count])) && !key_is_unfinished(shard, keys[count]))
+            key_clear(shard, keys[count], now_ms);
     while (evicted && evicted_next_of(shard, database, &hash)) key_clear_all(shard, shard_key_by_hash(shard, hash), hash, now_ms);
     if (cache_of(shard)->watched) watched_flush(shard, false);
     mem_free(keys);

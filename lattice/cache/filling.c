@@ -1,8 +1,11 @@
 #include "lattice/cache/filling.h"
 
+#include <stdlib.h>
+
 #include "lattice/cache/writes.h"
 
 #define RENEW_MS 1000
+#define LISTED_MOST (1U << 20) /* other writes since a copy began, which a flush lists one by one */
 #define GRID_MS 256
 #define ON_GRID_MS 211
 #define AHEAD_MS_MOST 600000
@@ -13,15 +16,17 @@ static bool has_last_clock(uint64_t clock) { return !marks_of(clock) && (clock &
 
 uint64_t filling_avoid(uint64_t clock) { return clock - has_last_clock(clock); }
 
+static bool expiry_is_of_filling(const struct sibling *expiry) {
+    int64_t at_ms = expiry_time(expiry->data);
+    return has_last_clock(expiry->clock) && at_ms % GRID_MS == ON_GRID_MS && at_ms < clock_ms(expiry->clock) + AHEAD_MS_MOST;
+}
+
 /* 0: the key is not being filled. */
 static int64_t filled_until(const struct element *expiry) {
-    for (uint32_t i = 0; i < expiry->sibling_count; i++) {
-        int64_t at_ms = expiry_time(expiry->siblings[i].data);
-        if (has_last_clock(expiry->siblings[i].clock) && at_ms % GRID_MS == ON_GRID_MS &&
-            at_ms < clock_ms(expiry->siblings[i].clock) + AHEAD_MS_MOST)
-            return at_ms;
-    }
-    return 0;
+    int64_t until_ms = 0;
+    for (const struct sibling *one = expiry->siblings; one && one < expiry->siblings + expiry->sibling_count; one++)
+        if (expiry_is_of_filling(one) && expiry_time(one->data) > until_ms) until_ms = expiry_time(one->data);
+    return until_ms;
 }
 
 static int64_t key_filled_until(const struct key *key) {
@@ -31,43 +36,130 @@ static int64_t key_filled_until(const struct key *key) {
 
 bool key_is_being_filled(const struct key *key, int64_t now_ms) { return key_filled_until(key) > now_ms; }
 
-static uint64_t *noted(const struct shard *shard) { return (uint64_t *)(void *)cache_of(shard)->filled.data; }
-static size_t noted_count(const struct shard *shard) { return cache_of(shard)->filled.len / sizeof(uint64_t); }
+struct filled {
+    uint64_t hash;
+    int64_t replaced_ms; /* the expiry that the key had before; INT64_MIN: none */
+};
 
-bool shard_is_filling(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
-    return noted_count(shard) && key_is_being_filled(shard_key_by_hash(shard, key_hash), now_ms);
+static struct filled *noted(const struct shard *shard) { return (struct filled *)(void *)cache_of(shard)->filled.data; }
+static size_t noted_count(const struct shard *shard) { return cache_of(shard)->filled.len / sizeof(struct filled); }
+
+bool key_is_unfinished(const struct shard *shard, const struct key *key) {
+    int64_t until_ms = noted_count(shard) ? key_filled_until(key) : 0;
+    return until_ms && until_ms == key_expiry(key) && !shard_reserver(shard, key_hash(shard, key));
+}
+
+static void list_dots(struct shard *shard, struct handle *handle, void *dots) {
+    (void)shard;
+    for (uint32_t i = 0; i < handle->element->sibling_count; i++) buf_put(dots, &handle->element->siblings[i].dot, sizeof(struct dot));
+}
+
+static uint64_t seen_upto(const struct context *seen, uint32_t replica) {
+    uint64_t applied = vclock_get(&seen->applied, replica), prefix = vclock_get(&seen->prefix, replica);
+    return applied > prefix ? applied : prefix;
+}
+
+static void end_before(struct vclock *v, struct dot dot) {
+    if (vclock_get(v, dot_replica(dot)) < dot_counter(dot)) return;
+    vclock_drop(v, dot_replica(dot));
+    if (dot_counter(dot) > 1) vclock_raise(v, dot_replica(dot), dot_counter(dot) - 1);
+}
+
+/* The dots are sorted. False: too many others lie between them, and nothing has changed. */
+static bool take_out(struct context *seen, const struct dot *dots, size_t count) {
+    struct buf others = {0};
+    uint32_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint32_t replica = dot_replica(dots[i]);
+        uint64_t last = dot_make(replica, seen_upto(seen, replica)).v;
+        if (i + 1 < count && dots[i + 1].v <= last) last = dots[i + 1].v - 1;
+        if (last > dots[i].v && others.len / sizeof *dots + (last - dots[i].v) > LISTED_MOST) return buf_fini(&others), false;
+        for (struct dot dot = {dots[i].v + 1}; dot.v <= last; dot.v++) buf_put(&others, &dot, sizeof dot);
+    }
+    for (size_t i = 0; i < count; i++) {
+        end_before(&seen->applied, dots[i]);
+        end_before(&seen->prefix, dots[i]);
+    }
+    for (uint32_t i = 0; i < seen->extra_count; i++)
+        if (!bsearch(&seen->extra[i], dots, count, sizeof *dots, dot_compare)) seen->extra[kept++] = seen->extra[i];
+    seen->extra_count = kept;
+    context_add_all(seen, (const void *)others.data, (uint32_t)(others.len / sizeof *dots));
+    buf_fini(&others);
+    return true;
+}
+
+bool filling_spare(struct shard *shard, struct key *key, struct context *seen) {
+    struct buf dots = {0};
+    if (!key_is_unfinished(shard, key) || !key_is_whole(shard, key_hash(shard, key))) return false;
+    key_each_live(shard, key, list_dots, &dots);
+    if (!dots.data) return false;
+    qsort(dots.data, dots.len / sizeof(struct dot), sizeof(struct dot), dot_compare);
+    bool is_spared = take_out(seen, (const void *)dots.data, dots.len / sizeof(struct dot));
+    buf_fini(&dots);
+    return is_spared;
+}
+
+/* Its clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */
+static void renew(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
+    uint64_t n = next_dot(shard, now_ms), clock = clock_of(lifetime_expiry_clock(shard, key)) | UINT16_MAX;
+    write_expiry(shard, ref, key, (now_ms + FILLING_MS) / GRID_MS * GRID_MS - GRID_MS + ON_GRID_MS, n, clock);
+}
+
+bool shard_is_filling(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    struct key *key = noted_count(shard) ? shard_key_by_hash(shard, key_hash) : NULL;
+    struct buf name = {0};
+    if (key_filled_until(key) <= now_ms + FILLING_MS + FILLING_MS) return key_is_being_filled(key, now_ms);
+    if (!key_is_unfinished(shard, key)) return false;
+    buf_put_bytes(&name, key_name(key));
+    renew(shard, (struct key_ref){buf_bytes(&name), key_hash}, key, now_ms);
+    buf_fini(&name);
+    return true;
 }
 
 /* Forgets the keys that are whole, and `except`. */
 static void forget_filled(struct shard *shard, uint64_t except) {
     size_t kept = 0;
     for (size_t i = 0; i < noted_count(shard); i++) {
-        uint64_t hash = noted(shard)[i];
-        if (hash != except && key_filled_until(shard_key_by_hash(shard, hash))) noted(shard)[kept++] = hash;
+        uint64_t hash = noted(shard)[i].hash;
+        if (hash != except && key_filled_until(shard_key_by_hash(shard, hash))) noted(shard)[kept++] = noted(shard)[i];
     }
-    cache_of(shard)->filled.len = kept * sizeof(uint64_t);
+    cache_of(shard)->filled.len = kept * sizeof(struct filled);
 }
 
 bool shard_is_filling_any(struct shard *shard, int64_t now_ms) {
     forget_filled(shard, 0);
     for (size_t i = 0; i < noted_count(shard); i++)
-        if (shard_is_filling(shard, noted(shard)[i], now_ms)) return true;
+        if (shard_is_filling(shard, noted(shard)[i].hash, now_ms)) return true;
     return false;
 }
 
 void shard_keep_filling(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);
-    if (key_filled_until(key) > now_ms + FILLING_MS - RENEW_MS) return;
-    uint64_t n = next_dot(shard, now_ms);
-    /* Its clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */
-    write_expiry(shard, ref, key, (now_ms + FILLING_MS) / GRID_MS * GRID_MS - GRID_MS + ON_GRID_MS, n, shard->clock | UINT16_MAX);
+    if (key_filled_until(key) <= now_ms + FILLING_MS - RENEW_MS) renew(shard, ref, key, now_ms);
+}
+
+static int64_t replaced_ms(const struct shard *shard, uint64_t key_hash) {
+    for (size_t i = 0; i < noted_count(shard); i++)
+        if (noted(shard)[i].hash == key_hash) return noted(shard)[i].replaced_ms;
+    return INT64_MIN;
+}
+
+void filling_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry) {
+    if (!expiry_is_of_filling(expiry))
+        mend_expiry_lost(shard, key, key_hash, expiry);
+    else if (replaced_ms(shard, key_hash) != INT64_MIN)
+        mend_expiry_missed(shard, key_hash, replaced_ms(shard, key_hash));
 }
 
 void filling_noted(struct shard *shard, uint64_t key_hash, const struct element *expiry) {
     int64_t until_ms = has_last_clock(expiry->siblings->clock) || expiry->sibling_count > 1 ? filled_until(expiry) : 0;
     if (!until_ms) return;
+    const struct doubts *d = &cache_of(shard)->doubts;
+    struct filled one = {key_hash, INT64_MIN};
+    for (size_t i = d->sifted; i < d->count; i++)
+        if (d->items[i].key_hash == key_hash && d->items[i].lost_ms > one.replaced_ms) one.replaced_ms = d->items[i].lost_ms;
     forget_filled(shard, key_hash);
-    buf_put(&cache_of(shard)->filled, &key_hash, sizeof key_hash);
+    buf_put(&cache_of(shard)->filled, &one, sizeof one);
     if (!shard->config.total) return;
     int64_t was_ms = atomic_load(&shard->config.total->filled_until_ms);
     while (was_ms < until_ms && !atomic_compare_exchange_weak(&shard->config.total->filled_until_ms, &was_ms, until_ms)) {

@@ -4,6 +4,10 @@
  *   Clients of the key wait while it has that expiry, on every node. So nobody reads a part of the copy.
  *   If the writer stops, the key expires as any other. If the writer was only cut off, the key comes back whole (held.h).
  *
+ * DEL and flushes on other nodes would remove only the first slices. So they leave such a key alone, as if they had come before the copy.
+ *
+ * A key that is deleted in slices has the same expiry from level 3 on, so that no part of it is read or left.
+ *
  * Only its clock tells this expiry from others. Older nodes would show the parts, so it needs LEVEL_LIFETIMES.
  * Hold the shard's lock for every call. */
 #ifndef ANNEAL_LATTICE_CACHE_FILLING_H
@@ -15,11 +19,17 @@
 
 /* Call it after each slice. The key must be visible. shard_expire ends it. */
 void shard_keep_filling(struct shard *shard, struct key_ref ref, int64_t now_ms);
-bool key_is_being_filled(const struct key *key, int64_t now_ms); /* `key` may be NULL */
-bool shard_is_filling(const struct shard *shard, uint64_t key_hash, int64_t now_ms);
+bool key_is_being_filled(const struct key *key, int64_t now_ms);          /* `key` may be NULL */
+bool key_is_unfinished(const struct shard *shard, const struct key *key); /* it has that expiry, passed or not, and is not reserved */
+/* For a flush: if the key is an unfinished copy, takes its writes out of `seen` and returns true. */
+bool filling_spare(struct shard *shard, struct key *key, struct context *seen);
+/* These two shorten an expiry that a wrong clock has set far ahead, since clients wait for it. */
+bool shard_is_filling(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 bool shard_is_filling_any(struct shard *shard, int64_t now_ms);
 uint64_t filling_avoid(uint64_t clock); /* for all other expiries */
 /* For the hooks. It raises `filled_until_ms` of config.total. */
 void filling_noted(struct shard *shard, uint64_t key_hash, const struct element *expiry);
+/* mend_expiry_lost. Writes that outlive this expiry get back the one that it had replaced. */
+void filling_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_hash, const struct sibling *expiry);
 
 #endif

@@ -26,8 +26,21 @@ static void remove_one(struct shard *shard, struct handle *handle, void *now_ms)
     remove_element(shard, handle, handle->field ? field_name(handle->field) : (struct bytes){0}, *(const int64_t *)now_ms);
 }
 
+/* Peers get the slices one by one, and perhaps not all. An expired key is hidden already. */
+static void hide(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    const struct key *key = shard_peek_hash(shard, key_hash, now_ms);
+    struct buf name = {0};
+    if (!key || shard_level(shard) < LEVEL_FAR_LINKS) return;
+    buf_put_bytes(&name, key_name(key));
+    if (cache_of(shard)->watched) watched_pause(shard, true);
+    shard_keep_filling(shard, (struct key_ref){buf_bytes(&name), key_hash}, now_ms);
+    if (cache_of(shard)->watched) watched_pause(shard, false);
+    buf_fini(&name);
+}
+
 /* The end is no write to the whole key while its large collections have dead counters: the delta would list their floors again. */
 bool shard_thin(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    hide(shard, key_hash, now_ms);
     struct key *key = shard_key_by_hash(shard, key_hash);
     shard_assert_held(shard);
     size_t most = (shard_slice(shard) + 1) / 2; /* floors make a delta twice as long */

@@ -281,6 +281,7 @@ bool shard_delete(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     revival_key_deleted(shard, ref.hash, now_ms);
     if (!key && !evicted) return false;
     bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
+    if (!visible && key_is_unfinished(shard, key)) return false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
     if (visible || evicted || key_has_leftovers(key)) key_clear_all(shard, key, ref.hash, now_ms);
     return visible;

@@ -160,10 +160,9 @@ static bool enter(struct act *a, void (*act)(void *arg)) {
     return lives;
 }
 
-/* A flush that is concurrent to a copy removes the slices that it has seen, as it would remove fields that a client adds one by one. */
 void editions_act(struct run *r, uint32_t index) {
     struct act a = {r, index, &r->clients[index].publisher};
-    bool reads = rng_percent(world_rng(r->world), 30) && !excuse(EXCUSE_RENAME_WITH_FLUSH, r->swarm.flushes);
+    bool reads = rng_percent(world_rng(r->world), 30);
     int slices = 1 + (int)rng_below(world_rng(r->world), 6);
     if (reads) enter(&a, read_one);
     while (!reads && slices-- && enter(&a, publish)) {

@@ -11,7 +11,6 @@
     X(RESET_FORGOTTEN)                                                                                                                     \
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
     X(MISCONF_WROTE)                                                                                                                       \
-    X(RENAME_WITH_FLUSH)                                                                                                                   \
     X(MESSAGE_LOST)                                                                                                                        \
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \

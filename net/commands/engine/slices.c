@@ -114,7 +114,8 @@ static void cut_some(struct call *call, struct place *place, struct cuts *cuts, 
         uint64_t count = cut->to - cut->from < most ? cut->to - cut->from : most;
         if (cut->to > count_at(place)) cut->to = cut->from;
         if (cut->to == cut->from) continue;
-        remove(call, place, cut->from, cut->from + count);
+        uint64_t from = cut->from && cut->to == count_at(place) ? cut->to - count : cut->from; /* a trim that stops leaves no hole */
+        remove(call, place, from, from + count);
         call_place_again(call, place);
         cut->to -= count;
         most -= count;
