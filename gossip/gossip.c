@@ -63,6 +63,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     fetches_init(g);
     asks_init(g);
     express_init(g);
+    touched_init(g);
     receipts_init(g);
     struct clock_port *clock = &g->config.clock;
     rng_seed(&g->rng, clock->entropy(clock->self));
@@ -100,6 +101,7 @@ void gossip_free(struct gossip *g) {
     expired_forget(g);
     asks_free(g);
     express_free(g);
+    touched_free(g);
     retire_start_over(g);
     vclock_fini(&g->replication->grace.others);
     vclock_fini(&g->replication->stable.finished);

@@ -5,6 +5,7 @@
 
 #include "core/patient.h"
 #include "gossip/lines.h"
+#include "gossip/services/touched.h"
 #include "lattice/readers.h"
 #include "lattice/replication/conflicts.h"
 #include "net/express.h"
@@ -305,6 +306,7 @@ static struct node *make(const struct node_config *config) {
     pthread_mutex_init(&node->growing, NULL);
     node->code.shard = node_locate(node, bytes_str(NODE_CODE), &node->code.key);
     node->gossip = start_gossip(node, config, self, index);
+    touched_set_flag(node->gossip, &node->backs_up);
     return node;
 }
 

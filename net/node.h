@@ -87,6 +87,7 @@ struct node {
         _Atomic uint64_t changes;
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
+    atomic_bool backs_up; /* a backup runs (gossip/services/touched.h) */
     atomic_bool saves;   /* it writes a checkpoint when it stops (save) */
     atomic_uint leaves;  /* ANNEAL LEAVE commands that wait or have succeeded; writes get an error */
     atomic_bool refused; /* the cluster has no place for this node, or the node does not fit, so clients get an error */

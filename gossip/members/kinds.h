@@ -47,7 +47,8 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(36, SUFFIX, suffix_read, 0)                                                                                                          \
     X(37, EXPRESS, express_read, 0)                                                                                                        \
     X(38, CLOCK, clock_read, 0)                                                                                                            \
-    X(39, UNSENT, publish_read_unsent, 0)
+    X(39, UNSENT, publish_read_unsent, 0)                                                                                                  \
+    X(40, TOUCHED, touched_read, 0)
 
 #define X(number, name, reader, flags) MESSAGE_##name = (number),
 enum message_kind { MESSAGES(X) MESSAGE_KINDS };

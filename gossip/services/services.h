@@ -144,6 +144,7 @@ struct services {
         int64_t next_us;
     } trips;
     struct express express;
+    struct touched *touched;
     struct census *censuses;     /* questions to all peers (census.c) */
     struct {                     /* tokens.c */
         int64_t started_over_us; /* when this node last started over; 0: never */
@@ -218,6 +219,11 @@ void asks_free(struct gossip *g);
 
 /* trips.c: the round trip that waits follow. */
 void trips_tick(struct gossip *g);
+
+/* touched.c: keys that backups must read again. */
+void touched_init(struct gossip *g);
+void touched_free(struct gossip *g);
+message_reader touched_read;
 
 /* census.c: subscribers of channels on all nodes. */
 message_reader census_read, census_answer_read;

@@ -113,7 +113,7 @@ bool note_add_tag(struct note *note, struct tag tag) {
 struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_ms) { return shard_tag_of_hash(shard, shard_ref(shard, name).hash, now_ms); }
 
 struct tag shard_tag_of_hash(const struct shard *shard, uint64_t hash, int64_t now_ms) {
-    struct purge last = purges_of(shard->config.purges, hash);
+    struct purge last = shard_purges_of(shard, hash);
     uint64_t clock = last.clock[PURGE_HARD] > last.clock[PURGE_SOFT] ? last.clock[PURGE_HARD] : last.clock[PURGE_SOFT];
     return (struct tag){last.tag, hlc_tick(&clock, now_ms)};
 }
@@ -121,7 +121,7 @@ struct tag shard_tag_of_hash(const struct shard *shard, uint64_t hash, int64_t n
 struct purge note_purges(const struct shard *shard, const struct note *note) {
     struct purge all = {0};
     for (uint32_t i = 0; i < note->tag_count; i++) {
-        struct purge one = purges_of(shard->config.purges, note->tags[i].hash);
+        struct purge one = shard_purges_of(shard, note->tags[i].hash);
         if (one.heard > all.heard) all.heard = one.heard;
         for (enum purge_how how = 0; how < PURGE_HOWS; how++)
             if (one.clock[how] >= note->tags[i].clock && one.clock[how] > all.clock[how]) all.clock[how] = one.clock[how];

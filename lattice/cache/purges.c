@@ -104,6 +104,32 @@ static void raise_clock(struct purges *p, struct purge *one, enum purge_how how,
     saw_clock(p, clock);
 }
 
+/* ----------------------------------------------------------------------- views */
+
+void shard_view_purges(struct shard *shard, struct purges_view *view) { cache_of(shard)->sweep.view = view; }
+
+static struct purge *viewed(const struct purges_view *view, uint64_t tag) {
+    return view && view->tags.count ? sorted_with(&view->tags, sorted_find(&view->tags, tag), tag) : NULL;
+}
+
+struct purge shard_purges_of(const struct shard *shard, uint64_t tag) {
+    struct purges_view *view = cache_of(shard)->sweep.view;
+    const struct purge *seen = viewed(view, tag);
+    struct purge found = seen ? *seen : purges_of(shard->config.purges, tag);
+    if (seen || !view) return found;
+    view->tags.width = sizeof found;
+    sorted_add(&view->tags, &found, &view->account);
+    return found;
+}
+
+/* A transaction or script sees its own purges. */
+static void renew_view(const struct shard *shard, struct bytes name) {
+    struct purges_view *view = cache_of(shard)->sweep.view;
+    struct purge *seen = name.len == PURGE_NAME_BYTES ? viewed(view, take_big_endian(name.data + 1, 8)) : NULL;
+    if (seen) *seen = purges_of(shard->config.purges, seen->tag);
+    if (view && !name.len) purges_view_fini(view);
+}
+
 /* ---------------------------------------------------------------- other groups */
 
 void purges_share(struct purges *p) {
@@ -163,6 +189,7 @@ void purges_field_arrives(struct shard *shard, struct bytes name, struct bytes v
         raise_clock(p, find_or_add(p, take_big_endian(name.data + 1, 8)), name.data[0], clock);
     }
     lanes_unlock_all(&p->lock);
+    renew_view(shard, name);
 }
 
 uint64_t purges_bytes(const struct shard *shard) { return purges_fed_by(shard) ? shard->config.purges->account.held : 0; }

@@ -25,6 +25,7 @@
 
 #include <pthread.h>
 
+#include "core/sorted.h"
 #include "lattice/storage/keys.h"
 
 #define PURGES_KEY DATABASE_HEAD "\xff" "purges"
@@ -62,6 +63,18 @@ static inline uint64_t purges_heard(const struct purges *p) { return atomic_load
 struct purge purges_of(struct purges *p, uint64_t tag); /* with the floor */
 uint64_t purges_count(struct purges *p);                /* tags in the table */
 
+/* Another thread may hear of a purge while a transaction or script runs. Its view keeps each tag as it was at the first lookup, so that such
+ * a purge comes after it. Starts as {0}. */
+struct purges_view {
+    struct sorted tags; /* of struct purge */
+    struct mem_account account;
+};
+void shard_view_purges(struct shard *shard, struct purges_view *view); /* pass NULL before the shard is unlocked */
+static inline void purges_view_fini(struct purges_view *view) {
+    if (view->tags.pages) sorted_fini(&view->tags, &view->account);
+}
+struct purge shard_purges_of(const struct shard *shard, uint64_t tag); /* purges_of, through the shard's view */
+
 /* For nodes whose purges other groups share. Each bucket of tags has a sum of its purges that are later than the floor. */
 typedef void purge_visit(void *arg, uint64_t tag, enum purge_how how, uint64_t clock);
 void purges_share(struct purges *p);
@@ -96,6 +109,7 @@ struct sweep {
     uint64_t heard; /* purges_heard, when the last pass began */
     unsigned database;
     uint32_t cursor;
+    struct purges_view *view; /* of the thread that has the lock, or NULL */
 };
 
 #define PURGE_NAME_BYTES 9u

@@ -39,6 +39,19 @@ static bool sync_folder_of(struct tool *t, char *path) {
     return is_synced;
 }
 
+/* Only a reader can tell which keys later passes have replaced. */
+static bool count_keys(struct tool *t, struct taking *taking, const char *path) {
+    struct backup_reader reader;
+    int fd;
+    if (!taking->at.pass) return true;
+    if (!backup_open(path, &fd, &reader)) return fail_file(t);
+    bool is_sound = backup_verify(&reader) || tool_fail(t, path, bytes_str(reader.error));
+    taking->at.counts = reader.at.counts;
+    backup_reader_fini(&reader);
+    close(fd);
+    return is_sound;
+}
+
 static void print_result(const struct taking *taking) {
     struct buf text = {0};
     backup_counts_text(&taking->at.counts, &text);
@@ -56,7 +69,8 @@ bool tool_backup(struct tool *t) {
     buf_put_byte(&name, 0);
     char *temporary = (char *)name.data;
     int fd = mkstemp(temporary);
-    bool is_done = fd < 0 ? fail_file(t) : take_pages(t, &taking, fd) && (rename(temporary, t->path) == 0 || fail_file(t));
+    bool is_done = fd < 0 ? fail_file(t) : take_pages(t, &taking, fd) && count_keys(t, &taking, temporary);
+    is_done = is_done && (rename(temporary, t->path) == 0 || fail_file(t));
     if (fd >= 0) close(fd);
     if (fd >= 0 && !is_done) unlink(temporary);
     is_done = is_done && sync_folder_of(t, temporary);

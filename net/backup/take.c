@@ -2,6 +2,10 @@
  * groups. Every page says for which slots it speaks. A shard is complete if each group has spoken for the same slots on all its pages, and
  * each slot was spoken for exactly once. Otherwise keys have moved meanwhile, and the shard is read again.
  *
+ * Clients may move data from a key that is still to be read to one that was read, or back. So all nodes note the keys of such writes, and a
+ * **round** before and after each pass collects them. The next pass reads these keys again. The backup is whole after a pass without such
+ * writes. To get one on a busy cluster, short passes pause them. A pause that ends too early only costs another pass.
+ *
  * SWAPDB and a new rule of decided keys move keys in all shards at once. The whole backup then begins anew. */
 #include "net/backup/take.h"
 
@@ -9,11 +13,14 @@
 
 #define PAUSE_US 100000
 #define RESTARTS_MOST 5U
+#define PASSES_MOST 9U
+#define SHORT_PASS_SHARE 6 /* of the patience */
+#define PAUSE_MS_LEAST 500U
 #define MALFORMED "the node's reply is invalid, or of another release"
 
 /* The node that has last answered for a place. */
 struct source {
-    uint64_t place, process, window, lost;
+    uint64_t place, process, window, lost, round;
 };
 
 static bool has_code(struct bytes error, const char *code) { return bytes_is(bytes_take_word(&error), code); }
@@ -27,7 +34,21 @@ bool backup_error_passes(struct bytes error) {
 
 /* ------------------------------------------------------------------- asking */
 
-static bool is_at_decided(const struct taking *t) { return t->shard == t->outline.shards; }
+static bool is_in_round(const struct taking *t) { return t->stage == TAKE_ROUND || t->stage == TAKE_END; }
+static bool is_at_decided(const struct taking *t) { return is_in_round(t) ? !t->places_left.len : t->shard == t->outline.shards; }
+
+static struct bytes ranges_of_shard(const struct taking *t) {
+    size_t len = key_ranges_per_shard(t->outline.shards) / 8;
+    if (!t->at.pass) return (struct bytes){0};
+    return t->shard == t->outline.shards ? buf_bytes(&t->round.ranges) : bytes_of(t->round.ranges.data + t->shard * len, len);
+}
+
+static bool needs_shard(const struct taking *t) {
+    struct bytes ranges = ranges_of_shard(t);
+    for (size_t i = 0; i < ranges.len; i++)
+        if (ranges.data[i]) return true;
+    return !t->at.pass;
+}
 
 static struct bytes place_of(const struct taking *t) {
     return is_at_decided(t) ? bytes_str(BACKUP_DECIDED) : unpack_text(&(struct unpacker){t->places_left, false});
@@ -42,13 +63,22 @@ static struct source *source_of(struct taking *t) {
     }
 }
 
+static struct backup_question question_of(struct taking *t) {
+    if (t->stage == TAKE_END) return (struct backup_question){.is_partial = true, .backup = t->round.backup, .round = UINT64_MAX};
+    if (t->stage == TAKE_ROUND)
+        return (struct backup_question){.is_partial = t->is_partial, t->round.backup, t->round.number, .pause_ms = t->round.pause_ms};
+    const struct source *source = source_of(t);
+    uint64_t shard = is_at_decided(t) ? 0 : t->shard, process = source->round == t->round.number ? source->process : 0;
+    return (struct backup_question){shard, t->cursor, source->window, process, t->is_partial, .ranges = ranges_of_shard(t)};
+}
+
 size_t taking_command(struct taking *t, struct bytes argv[TAKE_ARGS]) {
+    bool asks_place = t->stage == TAKE_PAGES || is_in_round(t);
     argv[0] = bytes_str("ANNEAL");
     argv[1] = bytes_str("BACKUP");
-    argv[2] = t->stage == TAKE_PAGES ? place_of(t) : bytes_str(t->stage == TAKE_CODE ? BACKUP_CODE : BACKUP_OUTLINE);
-    if (t->stage != TAKE_PAGES) return TAKE_ARGS - 1;
-    const struct source *source = source_of(t);
-    struct backup_question question = {is_at_decided(t) ? 0 : t->shard, t->cursor, source->window, source->process, t->is_partial};
+    argv[2] = asks_place ? place_of(t) : bytes_str(t->stage == TAKE_CODE ? BACKUP_CODE : BACKUP_OUTLINE);
+    if (!asks_place) return TAKE_ARGS - 1;
+    struct backup_question question = question_of(t);
     t->question.len = 0;
     backup_question_pack(&question, &t->question);
     argv[3] = buf_bytes(&t->question);
@@ -83,10 +113,70 @@ static void begin_shard(struct taking *t) {
     t->places_left = t->outline.places;
     t->covered = (struct slot_set){0};
     t->cursor = 0;
-    t->stage = t->shard < t->outline.shards + (t->outline.rule != 0) ? TAKE_PAGES : TAKE_CODE;
+    while (t->shard < t->outline.shards && !needs_shard(t)) t->shard++;
+    t->stage = t->shard < t->outline.shards + (t->outline.rule != 0) ? TAKE_PAGES : t->at.pass ? TAKE_LAST_OUTLINE : TAKE_CODE;
 }
 
-static void take_outline(struct taking *t, struct bytes text) {
+static void skip_place(struct taking *t) {
+    struct unpacker places = {t->places_left, false};
+    unpack_text(&places);
+    t->places_left = places.rest;
+}
+
+/* A write may be under way when a pause begins, so two passes in a row have one. Clients go on during the third. */
+static void begin_round(struct taking *t, bool is_first, int64_t now_us) {
+    int64_t pass_us = now_us - t->round.began_us;
+    bool pauses = t->at.pass % 3 && pass_us <= t->patience_us / SHORT_PASS_SHARE;
+    if (!t->round.number++) t->round.backup = hash_content(buf_bytes(&t->outline_text), (uint64_t)now_us);
+    t->round.pause_ms = pauses ? PAUSE_MS_LEAST + 2 * (uint64_t)pass_us / 1000 : 0;
+    t->round.members_before = t->round.members;
+    t->round.members = t->round.ranges.len = 0;
+    t->round.is_first = is_first;
+    t->round.began_us = now_us;
+    t->places_left = t->outline.places;
+    t->stage = TAKE_ROUND;
+}
+
+static void end_round(struct taking *t) {
+    if (t->round.members != t->round.members_before) key_ranges_add_all(&t->round.ranges); /* a node has taken its notes along */
+    if (t->round.is_first || (t->round.ranges.len && t->at.pass < PASSES_MOST)) {
+        if (!t->round.is_first) backup_write_pass(&t->at, buf_bytes(&t->round.ranges), &t->out);
+        t->shard = 0;
+        begin_shard(t);
+        return;
+    }
+    if (t->round.ranges.len) t->gaps |= BACKUP_LACKS_MOVES;
+    t->places_left = t->outline.places;
+    t->stage = TAKE_END;
+}
+
+static void end_place_of_round(struct taking *t) {
+    bool was_decided = is_at_decided(t);
+    if (!was_decided) skip_place(t);
+    if (!was_decided && (t->places_left.len || t->outline.rule)) return;
+    if (t->stage == TAKE_ROUND) {
+        end_round(t);
+    } else if (t->gaps && !t->is_partial) {
+        fail(t, "clients move data between keys faster than the backup follows. More --patience lets it pause them for longer, and "
+                "--partial accepts the result");
+    } else {
+        backup_write_end(&t->at, t->gaps, &t->out);
+        t->stage = TAKE_DONE;
+    }
+}
+
+static void take_touched(struct taking *t, struct bytes text) {
+    struct backup_touched touched;
+    if (!backup_touched_unpack(text, &touched) || !key_ranges_join(&t->round.ranges, touched.ranges)) {
+        fail(t, MALFORMED);
+        return;
+    }
+    if (touched.is_behind) t->gaps |= BACKUP_LACKS_MEMBER;
+    t->round.members += touched.members;
+    end_place_of_round(t);
+}
+
+static void take_outline(struct taking *t, struct bytes text, int64_t now_us) {
     struct backup_outline was = t->outline, *now = &t->outline;
     t->outline_text.len = 0;
     buf_put_bytes(&t->outline_text, text);
@@ -97,11 +187,10 @@ static void take_outline(struct taking *t, struct bytes text) {
         t->shard = 0;
         t->shard_fails_us = 0;
         backup_write_head(&t->at, now->cluster, (int64_t)now->now_ms, &t->out);
-        begin_shard(t);
+        begin_round(t, true, now_us);
         if (t->restarts++ > RESTARTS_MOST) fail(t, "SWAPDB or a new rule of decided keys has come in between too often");
     } else if (t->stage == TAKE_LAST_OUTLINE) {
-        backup_write_end(&t->at, t->gaps, &t->out);
-        t->stage = TAKE_DONE;
+        begin_round(t, false, now_us);
     } else {
         begin_shard(t);
     }
@@ -111,7 +200,7 @@ static void note_source(struct taking *t, const struct backup_page *page) {
     struct source *source = source_of(t);
     if (page->lost_after > (source->process == page->process ? source->lost : page->lost_before)) t->gaps |= BACKUP_LACKS_VALUES;
     if (page->is_behind) t->gaps |= BACKUP_LACKS_MEMBER;
-    *source = (struct source){source->place, page->process, page->window, page->lost_after};
+    *source = (struct source){source->place, page->process, page->window, page->lost_after, t->round.number};
 }
 
 static bool fits_earlier_pages(struct taking *t, const struct backup_page *page) {
@@ -127,10 +216,8 @@ static bool fits_earlier_pages(struct taking *t, const struct backup_page *page)
 }
 
 static void end_place(struct taking *t, int64_t now_us) {
-    struct unpacker places = {t->places_left, false};
-    unpack_text(&places);
-    t->places_left = places.rest;
-    if (places.rest.len && !is_at_decided(t)) return;
+    skip_place(t);
+    if (t->places_left.len && !is_at_decided(t)) return;
     if (slot_set_count(&t->covered) < SLOTS) {
         repeat_shard(t, now_us);
         return;
@@ -158,6 +245,11 @@ static void take_page(struct taking *t, struct bytes text, int64_t now_us) {
 }
 
 static void take_error(struct taking *t, struct bytes error, int64_t now_us) {
+    if (has_code(error, BACKUP_NO_PLACE) && is_in_round(t)) {
+        t->round.members += t->round.number; /* so no other round has this checksum */
+        end_place_of_round(t);
+        return;
+    }
     if (has_code(error, BACKUP_NO_PLACE)) {
         repeat_shard(t, now_us);
         return;
@@ -173,12 +265,16 @@ void taking_reply(struct taking *t, struct bytes text, bool is_error, int64_t mo
     t->out.len = t->error.len = 0;
     t->pause_us = 0;
     if (!is_error) t->page_fails_us = 0;
-    if (is_error)
+    if (t->stage == TAKE_END)
+        end_place_of_round(t); /* after an error, too: notes and pauses also end with time */
+    else if (is_error)
         take_error(t, text, mono_us);
+    else if (t->stage == TAKE_ROUND)
+        take_touched(t, text);
     else if (t->stage == TAKE_PAGES)
         take_page(t, text, mono_us);
     else if (t->stage != TAKE_CODE)
-        take_outline(t, text);
+        take_outline(t, text, mono_us);
     else if (backup_write_entries(&t->at, text, &t->out))
         t->stage = TAKE_LAST_OUTLINE;
     else
@@ -191,4 +287,5 @@ void taking_fini(struct taking *t) {
     buf_fini(&t->outline_text);
     buf_fini(&t->question);
     buf_fini(&t->sources);
+    buf_fini(&t->round.ranges);
 }

@@ -18,7 +18,7 @@
 struct taking {
     int64_t patience_us; /* for a part that cannot be had */
     bool is_partial;     /* gaps are noted in the file, and are no failure */
-    enum { TAKE_OUTLINE, TAKE_PAGES, TAKE_CODE, TAKE_LAST_OUTLINE, TAKE_DONE, TAKE_FAILED } stage;
+    enum { TAKE_OUTLINE, TAKE_ROUND, TAKE_PAGES, TAKE_CODE, TAKE_LAST_OUTLINE, TAKE_END, TAKE_DONE, TAKE_FAILED } stage;
     struct buf out, error; /* error: why it has failed or pauses */
     int64_t pause_us;
     struct backup_position at, shard_at;
@@ -29,6 +29,13 @@ struct taking {
     struct bytes places_left; /* of this shard, with the present one */
     struct slot_set covered, slots;
     uint64_t decided_order;
+    struct {
+        uint64_t backup, number, pause_ms;
+        uint64_t members, members_before; /* checksums of the processes that have answered */
+        bool is_first;
+        int64_t began_us;
+        struct buf ranges; /* that the next pass reads */
+    } round;
     int64_t page_fails_us, shard_fails_us; /* when patience ends; 0: nothing has failed */
 };
 

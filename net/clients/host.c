@@ -56,7 +56,7 @@ static void init_for_keys(struct host *h) {
     key_uses_init(&h->key_uses, node);
     if (config_bool(h->config, OPTION_NOTE_IDLE_TIMES)) key_uses_begin(&h->key_uses, h->started.mono_us);
     h->trackers = trackers_new(h);
-    h->scripts = scripts_new();
+    h->scripts = scripts_new(h);
     for (int i = 0; i < 2; i++) h->run_id[i] = node->clock.entropy(node->clock.self);
     h->waiters = waiters_new(h);
     h->channels = channels_new(h);

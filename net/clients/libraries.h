@@ -19,7 +19,7 @@ struct function {
     bool has_description;
     unsigned flags; /* enum script_flag */
     vm_function function;
-    bool writes; /* it wrote when it ran last */
+    struct script_history history;
 };
 
 struct library {

@@ -38,6 +38,7 @@ struct subscriber {
         struct subscription *latest;
     } of[SUBJECTS];
     struct mem_account account;
+    size_t bytes; /* of its subscriptions and their topics */
     uint64_t marks; /* that are on their way to the client */
 };
 
@@ -122,6 +123,9 @@ static struct topic *find_or_add(struct channels *c, enum subject subject, struc
     return topic;
 }
 
+static size_t bytes_for(const struct topic *topic) { return mem_held(sizeof(struct subscription)) + mem_held(sizeof *topic + topic->len); }
+size_t pubsub_bytes(const struct session *s) { return s->subscriber->bytes + 2 * s->subscriber->account.held; }
+
 bool pubsub_subscribe(struct session *s, enum subject subject, struct bytes name) {
     struct channels *c = s->host->channels;
     if (find_own(s, subject, name)) return false;
@@ -136,6 +140,7 @@ bool pubsub_subscribe(struct session *s, enum subject subject, struct bytes name
     pthread_mutex_unlock(&c->lock);
     if (*latest) (*latest)->prev_own = one;
     *latest = one;
+    s->subscriber->bytes += bytes_for(topic);
     table_insert(&s->subscriber->of[subject].table, topic->hash, one, &s->subscriber->account);
     atomic_fetch_add(&s->shown.subscribed[subject], 1);
     return true;
@@ -156,6 +161,7 @@ static void leave_topic(struct channels *c, enum subject subject, struct subscri
 
 static void drop(struct session *s, enum subject subject, struct subscription *one) {
     struct subscriber *of = s->subscriber;
+    of->bytes -= bytes_for(one->topic);
     table_remove(&of->of[subject].table, one->topic->hash, one, &of->account);
     *(one->prev_own ? &one->prev_own->next_own : &of->of[subject].latest) = one->next_own;
     if (one->next_own) one->next_own->prev_own = one->prev_own;

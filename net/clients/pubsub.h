@@ -52,4 +52,6 @@ void pubsub_review(struct channels *c, void (*visit)(void *arg, struct session *
 uint64_t pubsub_subscribers(struct channels *c, enum subject subject, struct bytes name);
 uint64_t pubsub_names(struct channels *c, enum subject subject); /* how many have subscribers */
 
+size_t pubsub_bytes(const struct session *s); /* of a subscriber, as if no other client had its channels */
+
 #endif

@@ -4,8 +4,13 @@
 
 #include "lattice/values/hash.h"
 #include "net/clients/counts.h"
+#include "net/clients/host.h"
 #include "net/clients/libraries.h"
+#include "net/options.h"
 #include "net/script/sha1.h"
+
+#define FREE_BYTES (1u << 20) /* texts beyond these count in maxmemory-clients, */
+#define QUOTA_SHARE 8         /* and take at most this part of it */
 
 /* -------------------------------------------------------------------- texts */
 
@@ -39,16 +44,30 @@ struct script *script_keep(struct script *script) {
     return script;
 }
 
-struct scripts *scripts_new(void) {
+struct scripts *scripts_new(struct host *host) {
     struct scripts *s = mem_zero(1, sizeof *s);
+    s->host = host;
     pthread_mutex_init(&s->lock, NULL);
     return s;
+}
+
+static size_t counted(size_t bytes) { return bytes > FREE_BYTES ? bytes - FREE_BYTES : 0; }
+
+static bool are_too_long(const struct scripts *s, size_t bytes) {
+    size_t most = (size_t)config_integer(s->host->config, OPTION_MAXMEMORY_CLIENTS) / QUOTA_SHARE;
+    return most && counted(bytes) > most;
+}
+
+static void set_bytes(struct scripts *s, size_t bytes) {
+    atomic_fetch_add(&s->host->quota.bytes, counted(bytes) - counted(s->bytes));
+    s->bytes = bytes;
 }
 
 static void drop_oldest(struct scripts *s) {
     struct script *oldest = s->oldest;
     s->oldest = oldest->newer;
     s->count--;
+    set_bytes(s, s->bytes - oldest->body.len);
     table_remove(&s->texts, oldest->hash, oldest, &s->account);
     script_drop(oldest);
 }
@@ -114,8 +133,9 @@ struct script *scripts_add(struct scripts *s, struct bytes body) {
     struct script *script = script_new(body);
     pthread_mutex_lock(&s->lock);
     struct script *there = script_keep(find(s, bytes_str(script->sha)));
-    if (!there) {
-        if (s->count == SCRIPTS_MAX) drop_oldest(s);
+    if (!there && !are_too_long(s, body.len)) {
+        while (s->count == SCRIPTS_MAX || (s->count && are_too_long(s, s->bytes + body.len))) drop_oldest(s);
+        set_bytes(s, s->bytes + body.len);
         *(s->oldest ? &s->newest->newer : &s->oldest) = script;
         s->newest = script_keep(script);
         s->count++;
@@ -137,6 +157,7 @@ size_t scripts_count(struct scripts *s) {
 
 struct interpreter *interpreter_new(struct scripts *s) {
     struct interpreter *i = mem_zero(1, sizeof *i);
+    i->all = s;
     pthread_mutex_lock(&s->lock);
     i->next = s->interpreters;
     s->interpreters = i;
@@ -151,6 +172,7 @@ void interpreter_clear(struct interpreter *i) {
         script_drop(c->script);
         mem_free(c);
     }
+    i->bytes = 0;
     table_fini(&i->by_sha, &i->account);
     table_fini(&i->by_body, &i->account);
 }
@@ -163,6 +185,7 @@ void interpreter_free(struct scripts *s, struct interpreter *i) {
     pthread_mutex_unlock(&s->lock);
     interpreter_clear(i);
     vm_free(i->scripts);
+    if (i->copies) node_free(i->copies);
     libraries_free(i->libraries);
     if (i->packed_libraries) script_drop(i->packed_libraries);
     mem_free(i);
@@ -201,7 +224,8 @@ struct compiled *interpreter_find_sha(struct interpreter *i, struct bytes sha) {
 
 struct compiled *interpreter_add(struct interpreter *i, const struct compiled *c) {
     struct compiled *added = mem_alloc(sizeof *added);
-    if (i->by_sha.count >= 2 * SCRIPTS_MAX) interpreter_clear(i);
+    if (i->by_sha.count >= 2 * SCRIPTS_MAX || are_too_long(i->all, i->bytes)) interpreter_clear(i);
+    i->bytes += c->script->body.len;
     *added = *c;
     added->body_hash = hash_content(c->script->body, 0);
     table_insert(&i->by_sha, c->script->hash, added, &i->account);

@@ -40,7 +40,7 @@ struct compiled {
     vm_function function;
     unsigned flags; /* enum script_flag */
     bool declares;  /* it has a line "#!lua ..." */
-    bool writes;    /* it wrote when it ran last */
+    struct script_history history;
 };
 
 /* A script that runs for longer than SCRIPTS_QUICK_US. Guarded by scripts.lock. Its own thread writes `slow`, and reads it without the lock. */
@@ -55,6 +55,9 @@ struct running {
 struct counts;
 struct libraries;
 struct interpreter {
+    const struct scripts *all;
+    size_t bytes; /* of the texts that it has compiled */
+    struct node *copies; /* of dry runs (commands/admin/dry_run.h), or NULL */
     struct interpreter *next; /* in scripts.interpreters */
     struct interpreter *next_spare;
     struct vm *scripts; /* NULL until the first script */
@@ -71,6 +74,8 @@ struct interpreter {
 
 struct host;
 struct scripts {
+    struct host *host;
+    size_t bytes; /* of the texts */
     pthread_mutex_t lock;
     struct table texts;
     struct mem_account account;
@@ -85,7 +90,7 @@ struct scripts {
     atomic_bool ends; /* the server stops, and waits for scripts until busy-reply-threshold */
 };
 
-struct scripts *scripts_new(void);
+struct scripts *scripts_new(struct host *host);
 void scripts_free(struct scripts *s); /* free the interpreters first */
 /* Forgets all texts if the hash has changed. */
 void scripts_heard(struct scripts *s, uint64_t flushes_hash);

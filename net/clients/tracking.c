@@ -37,6 +37,7 @@ struct trackers {
     struct tracking *list;
     _Atomic uint64_t clients, broadcasts, keys;
     _Atomic uint64_t own_broadcasts; /* without listeners */
+    atomic_size_t bytes;             /* of the keys, as the quota counts them */
     uint64_t keys_max; /* of each shard */
     const struct session *_Atomic flushes; /* runs FLUSHALL; if several do, one of them */
     struct shard_keys {
@@ -46,6 +47,16 @@ struct trackers {
     pthread_mutex_t elsewhere_lock; /* is to `elsewhere` what a shard's lock is to its keys */
     struct shard_keys elsewhere;
 };
+
+#define QUOTA_SHARE 4 /* the keys take at most this part of maxmemory-clients */
+
+/* With its place in the table. */
+static size_t bytes_of_key(const struct read_key *key) { return mem_held(sizeof *key) + mem_held(key->name.cap) + (key->cap + 2) * sizeof(void *); }
+
+static void count_bytes(struct trackers *t, size_t more) {
+    atomic_fetch_add(&t->bytes, more);
+    atomic_fetch_add(&t->host->quota.bytes, more);
+}
 
 static _Thread_local const struct session *running_session; /* this thread runs commands of this client */
 static const struct tracking *running(void) { return running_session ? running_session->tracking : NULL; }
@@ -114,6 +125,7 @@ static void release(struct trackers *t, struct read_key *key, struct message *m)
         if (m && by->on && !by->choice.bcast && !(by->choice.noloop && by == running())) send(by, m);
         drop(by);
     }
+    count_bytes(t, -bytes_of_key(key));
     buf_fini(&key->name);
     mem_free(key->by);
     mem_free(key);
@@ -198,7 +210,11 @@ static size_t place_of(const struct read_key *key, const struct tracking *by) {
 static void add_reader(struct trackers *t, struct read_key *key, struct tracking *by) {
     size_t at = place_of(key, by);
     if (at < key->count && key->by[at] == by) return;
-    if (key->count == key->cap) key->by = mem_realloc(key->by, (key->cap = key->cap ? key->cap * 2 : 2) * sizeof(struct tracking *));
+    if (key->count == key->cap) {
+        size_t before = key->cap ? bytes_of_key(key) : 0;
+        key->by = mem_realloc(key->by, (key->cap = key->cap ? key->cap * 2 : 2) * sizeof(struct tracking *));
+        count_bytes(t, bytes_of_key(key) - before);
+    }
     memmove(key->by + at + 1, key->by + at, (key->count - at) * sizeof(struct tracking *));
     key->by[at] = by;
     key->count++;
@@ -207,10 +223,15 @@ static void add_reader(struct trackers *t, struct read_key *key, struct tracking
     pthread_mutex_unlock(&t->lock);
 }
 
-/* If the table is full, a random key makes room. Its clients are told that it has changed. */
+static bool is_full(const struct trackers *t, const struct shard_keys *keys) {
+    size_t most = (size_t)config_integer(t->host->config, OPTION_MAXMEMORY_CLIENTS) / QUOTA_SHARE;
+    if (most && t->bytes > most) return keys->table.count;
+    return keys->table.count / (keys == &t->elsewhere ? t->host->node->shard_count : 1) >= t->keys_max;
+}
+
+/* A random key makes room. Its clients are told that it has changed. */
 static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed) {
     struct rng rng;
-    if (keys->table.count / (keys == &t->elsewhere ? t->host->node->shard_count : 1) < t->keys_max) return;
     rng_seed(&rng, seed);
     struct read_key *key = table_random(&keys->table, &rng);
     struct message *m = key_message(buf_bytes(&key->name));
@@ -223,7 +244,7 @@ static void make_room(struct trackers *t, struct shard_keys *keys, uint64_t seed
 static void note_read(struct trackers *t, struct shard_keys *keys, struct tracking *by, uint64_t hash, struct bytes name) {
     struct read_key *key = find(keys, hash);
     if (!key) {
-        make_room(t, keys, hash);
+        while (is_full(t, keys)) make_room(t, keys, hash + keys->table.count);
         key = mem_zero(1, sizeof *key);
         key->hash = hash;
         buf_put_bytes(&key->name, name);

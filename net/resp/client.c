@@ -26,6 +26,7 @@ static bool is_http(struct bytes name) {
     return (name.len == 4 && bytes_is(name, "post")) || (name.len == 5 && bytes_is(name, "host:"));
 }
 
+#define IDLE_ARGS 1024u /* longer arrays are freed after a turn */
 #define AHEAD_ARGS 128u
 
 /* Requests that are parsed, and whose keys are prefetched. They point into the query. */
@@ -95,7 +96,7 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
     if (r == RESP_MORE && !s->authenticated && query->len - parser->start >= REQUEST_STRANGER_BYTES_MAX)
         request_refuse(&turn, "Protocol error: unauthenticated request is too long");
     turn_end(&turn);
-    if (!s->authenticated) resp_shrink(parser);
+    if (!s->authenticated || parser->cap > IDLE_ARGS) resp_shrink(parser);
     size_t taken = resp_take(parser);
     if (taken) *query = bytes_of(query->data + taken, query->len - taken);
     return !s->closing;
@@ -104,6 +105,11 @@ bool resp_client_data(struct resp_client *c, struct bytes *query, struct buf *ou
 static void *open_client(struct session *s) { return resp_client_new(s); }
 static void close_client(void *client) { resp_client_free(client); }
 static bool take_data(void *client, struct bytes *query, struct buf *out) { return resp_client_data(client, query, out); }
+
+static size_t argument_bytes(const void *client) {
+    const struct resp_parser *parser = &((const struct resp_client *)client)->parser;
+    return parser->cap > AHEAD_ARGS ? parser->cap * (sizeof *parser->spans + sizeof *parser->argv) : 0;
+}
 
 static bool begins(struct bytes text, const char *with) { return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0; }
 
@@ -141,7 +147,7 @@ static void *open_for_tls_clusters(struct session *s) {
     return resp_client_new(s);
 }
 
-#define RESP .close = close_client, .data = take_data, .message = put_message, .too_many = "-ERR max number of clients reached\r\n"
+#define RESP .close = close_client, .data = take_data, .message = put_message, .bytes = argument_bytes, .too_many = "-ERR max number of clients reached\r\n"
 const struct protocol resp_protocol = {.open = open_client, RESP};
 const struct protocol resp_cluster_protocol = {.open = open_for_clusters, RESP};
 const struct protocol resp_cluster_tls_protocol = {.open = open_for_tls_clusters, RESP};

@@ -260,3 +260,5 @@ bool vm_load(struct vm *vm, struct bytes code, vm_register *add, void *add_arg, 
     end(vm);
     return !failed;
 }
+
+uint64_t *vm_random(struct vm *vm) { return &vm->random; }

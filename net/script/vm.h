@@ -83,4 +83,13 @@ struct vm_run {
  * error then that says why. */
 bool vm_run(struct vm *vm, const struct vm_run *run, struct buf *out);
 
+uint64_t *vm_random(struct vm *vm); /* the state of math.random */
+
+/* For the users of a vm: what earlier runs of a function did. Starts as {0}. */
+struct script_history {
+    bool writes;         /* it wrote when it ran last */
+    bool had_dry_run;    /* see commands/admin/dry_run.h */
+    bool has_undeclared; /* it has used a key that KEYS lacked, while dry runs were needed */
+};
+
 #endif

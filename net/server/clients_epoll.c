@@ -164,13 +164,20 @@ static bool begins_with_tls(struct client *client, struct bytes query) {
     return !link->listener->kind->handshake && hint_if_tls(query, node_now(client->session->host->node).mono_us, link);
 }
 
+/* Beside the buffers of its connection. */
+static size_t kept_bytes(const struct client *client) {
+    const struct session *s = client->session;
+    size_t bytes = (s->transaction ? s->transaction->bytes : 0) + (s->subscriber ? pubsub_bytes(s) : 0);
+    return bytes + (client->protocol->bytes ? client->protocol->bytes(client->protocol_client) : 0);
+}
+
 static bool on_data(void *session, struct connection *connection, struct bytes *query, struct buf *out) {
     struct client *client = session;
     if (!client->has_spoken && begins_with_tls(client, *query)) return false;
     bool stays = client->protocol->data(client->protocol_client, query, out);
     if (client->aside) come_back(client);
     set_limit(client);
-    connection_keeps(connection, client->session->transaction ? client->session->transaction->bytes : 0);
+    connection_keeps(connection, kept_bytes(client));
     if (client->session->yields) connection_yield(connection);
     if (stays && client->session->wait.parked) {
         connection_pause(connection);

@@ -50,6 +50,7 @@ struct connection_kind {
     int (*unacked)(const struct link *link);
     /* Closes the socket, and frees the state. `cut`: replies are left, and the client should notice that. */
     void (*close)(struct link *link, bool cut);
+    size_t state_bytes; /* about so much memory stays with each connection */
 };
 
 #endif

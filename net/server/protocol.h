@@ -15,6 +15,7 @@ struct protocol {
     /* Appends a message that another thread sent (outbox.h). It comes between two replies. */
     void (*message)(void *client, struct bytes message, struct buf *out);
     const char *too_many; /* the reply to a client that is refused because of maxclients; may be NULL */
+    size_t (*bytes)(const void *client); /* memory of a request that has arrived in part; may be NULL */
 };
 
 #endif

@@ -963,7 +963,7 @@ void connection_limit_replies(struct connection *c, size_t hard, size_t soft, in
 }
 void connection_never_evict(struct connection *c, bool never) { c->never_evicted = never; }
 void connection_never_idle(struct connection *c, bool never) { c->never_idle = never; }
-void connection_keeps(struct connection *c, size_t bytes) { c->kept = bytes; }
+void connection_keeps(struct connection *c, size_t bytes) { c->kept = bytes + c->link.listener->kind->state_bytes; }
 bool connection_turn_over(const struct connection *c) { return c->out.len > c->turn_end; }
 void connection_yield(struct connection *c) { resume_later(c); }
 

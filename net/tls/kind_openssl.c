@@ -142,6 +142,7 @@ static void tls_end(struct link *link, bool cut) {
 }
 
 const struct connection_kind tls_kind = {.listen = tls_listen,
+                                         .state_bytes = 16U << 10,
                                          .open = tls_begin,
                                          .handshake = tls_handshake,
                                          .read = tls_read,

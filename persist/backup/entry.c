@@ -14,6 +14,7 @@ void backup_entry_pack(const struct backup_entry *e, struct buf *out) {
     pack_number(out, e->is_stale);
     pack_text(out, e->tags);
     pack_text(out, e->value);
+    pack_number(out, e->range);
 }
 
 bool backup_entry_unpack(struct unpacker *u, struct backup_entry *out) {
@@ -26,6 +27,7 @@ bool backup_entry_unpack(struct unpacker *u, struct backup_entry *out) {
     out->is_stale = unpack_at_most(u, 1);
     out->tags = unpack_text(u);
     out->value = unpack_text(u);
+    out->range = (uint32_t)unpack_at_most(u, KEY_RANGES - 1);
     if (out->tags.len % BACKUP_TAG_BYTES || out->tags.len / BACKUP_TAG_BYTES > NOTE_TAGS_MAX) unpack_fail(u);
     return !u->bad;
 }

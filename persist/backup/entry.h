@@ -4,6 +4,7 @@
 
 #include "core/pack.h"
 #include "core/status.h"
+#include "lattice/values/key_ranges.h"
 
 enum backup_kind { BACKUP_STRING, BACKUP_DUMP, BACKUP_REVOCATION, BACKUP_LIBRARY, BACKUP_SCRIPT };
 
@@ -18,6 +19,7 @@ struct backup_entry {
     bool is_stale;
     struct bytes tags; /* their hashes, which depend on the cluster's name */
     struct bytes value;
+    uint32_t range; /* of a key (lattice/values/key_ranges.h) */
 };
 
 void backup_entry_pack(const struct backup_entry *e, struct buf *out);

@@ -8,12 +8,13 @@
 #define FRAME_BYTES 9U /* kind and length */
 #define CRC_BYTES 4U
 
-enum block { BLOCK_BAD, BLOCK_HEAD, BLOCK_ENTRIES, BLOCK_END };
+enum block { BLOCK_BAD, BLOCK_HEAD, BLOCK_ENTRIES, BLOCK_END, BLOCK_PASS };
 
 const char *backup_gaps_text(unsigned gaps) {
     static const char *const texts[] = {"nothing is missing", "it lacks the writes that only an unreachable member had",
                                         "it lacks keys whose values no node had any more",
                                         "it lacks the writes that only an unreachable member had, and keys whose values no node had"};
+    if (gaps == BACKUP_LACKS_MOVES) return "data that clients moved between keys meanwhile may be missing, or there twice";
     return texts[gaps & (BACKUP_LACKS_MEMBER | BACKUP_LACKS_VALUES)];
 }
 
@@ -50,6 +51,11 @@ bool backup_write_entries(struct backup_position *at, struct bytes entries, stru
     return true;
 }
 
+void backup_write_pass(struct backup_position *at, struct bytes ranges, struct buf *out) {
+    put_block(at, BLOCK_PASS, ranges, out);
+    at->pass++;
+}
+
 void backup_write_end(struct backup_position *at, unsigned gaps, struct buf *out) {
     put_block(at, BLOCK_END, bytes_of(&(uint8_t){(uint8_t)gaps}, 1), out);
 }
@@ -76,7 +82,7 @@ static bool take_checked(struct backup_reader *r, uint64_t len) {
 static enum block take_block(struct backup_reader *r) {
     if (!take_checked(r, FRAME_BYTES)) return BLOCK_BAD;
     uint8_t kind = r->block.data[0];
-    return kind <= BLOCK_END && take_checked(r, take_big_endian(r->block.data + 1, FRAME_BYTES - 1)) ? (enum block)kind : BLOCK_BAD;
+    return kind <= BLOCK_PASS && take_checked(r, take_big_endian(r->block.data + 1, FRAME_BYTES - 1)) ? (enum block)kind : BLOCK_BAD;
 }
 
 static bool take_head(struct backup_reader *r) {
@@ -92,8 +98,42 @@ static bool take_head(struct backup_reader *r) {
     return !u.bad;
 }
 
+static bool peek(struct backup_reader *r, uint64_t at, size_t len) {
+    r->block.len = 0;
+    if (at > r->size || len > r->size - at) return false;
+    return (r->read(r->arg, at, len, &r->block) && r->block.len == len) || fail(r, "it cannot be read");
+}
+
+/* Skips from block to block. Damage shows later, when these are read with their checksums. */
+static bool find_passes(struct backup_reader *r) {
+    uint8_t pass = 0;
+    for (uint64_t at = r->at.bytes, len = 0; len < r->size && peek(r, at, FRAME_BYTES); at += FRAME_BYTES + len + CRC_BYTES + CRC_BYTES) {
+        len = take_big_endian(r->block.data + 1, FRAME_BYTES - 1);
+        if (r->block.data[0] != BLOCK_PASS || !peek(r, at + FRAME_BYTES + CRC_BYTES, KEY_RANGES_BYTES)) continue;
+        if (!++pass || len != KEY_RANGES_BYTES) return false;
+        if (!r->last_pass) r->last_pass = mem_zero(KEY_RANGES, 1);
+        for (uint32_t range = 0; range < KEY_RANGES; range++)
+            if (key_ranges_have(buf_bytes(&r->block), range)) r->last_pass[range] = pass;
+    }
+    return !r->error;
+}
+
+static bool drop_replaced(struct backup_reader *r) {
+    struct unpacker u = {buf_bytes(&r->block), false};
+    struct bytes from = u.rest;
+    r->block.len = 0;
+    for (struct backup_entry e; backup_entry_unpack(&u, &e); from = u.rest) {
+        if (e.kind <= BACKUP_DUMP && r->last_pass[e.range] != r->at.pass) continue;
+        memmove(r->block.data + r->block.len, from.data, from.len - u.rest.len);
+        r->block.len += from.len - u.rest.len;
+    }
+    return !u.bad;
+}
+
 bool backup_read(struct backup_reader *r, struct bytes *entries) {
-    enum block kind = r->at.bytes || take_head(r) ? take_block(r) : BLOCK_BAD;
+    enum block kind = r->at.bytes || (take_head(r) && find_passes(r)) ? take_block(r) : BLOCK_BAD;
+    for (; kind == BLOCK_PASS; kind = take_block(r)) r->at.pass++;
+    if (kind == BLOCK_ENTRIES && r->last_pass && !drop_replaced(r)) kind = BLOCK_BAD;
     *entries = buf_bytes(&r->block);
     if (kind == BLOCK_ENTRIES && backup_count(*entries, &r->at.counts)) return true;
     if (kind != BLOCK_END || entries->len != 1) return fail(r, "a block is invalid");
@@ -109,4 +149,5 @@ bool backup_verify(struct backup_reader *r) {
 void backup_reader_fini(struct backup_reader *r) {
     buf_fini(&r->cluster);
     buf_fini(&r->block);
+    mem_free(r->last_pass);
 }

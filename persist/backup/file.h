@@ -5,19 +5,22 @@
 #include "persist/backup/entry.h"
 
 /* Why a backup is partial. */
-enum backup_gap { BACKUP_LACKS_MEMBER = 1, BACKUP_LACKS_VALUES = 2 };
+enum backup_gap { BACKUP_LACKS_MEMBER = 1, BACKUP_LACKS_VALUES = 2, BACKUP_LACKS_MOVES = 4 };
 const char *backup_gaps_text(unsigned gaps);
 
 /* A place in the file. Starts as {0}. To take blocks back, return to a copy, and cut the file at `bytes`. */
 struct backup_position {
     uint64_t bytes;
     uint32_t crc;
+    uint8_t pass;
     struct backup_counts counts;
 };
 
 /* These append the file's next bytes to `out`. */
 void backup_write_head(struct backup_position *at, struct bytes cluster, int64_t began_ms, struct buf *out);
 bool backup_write_entries(struct backup_position *at, struct bytes entries, struct buf *out) MUST_CHECK; /* false: they are malformed */
+/* Begins another pass, whose keys replace all earlier ones of these ranges. Only a reader's counts leave those out. */
+void backup_write_pass(struct backup_position *at, struct bytes ranges, struct buf *out);
 void backup_write_end(struct backup_position *at, unsigned gaps, struct buf *out);
 
 /* The caller sets the first three. The rest starts as 0. */
@@ -27,6 +30,7 @@ struct backup_reader {
     uint64_t size;
     struct backup_position at;
     struct buf cluster, block;
+    uint8_t *last_pass; /* for each range of keys; NULL: the file has one pass */
     int64_t began_ms;
     unsigned gaps;
     const char *error; /* NULL: all is well so far */

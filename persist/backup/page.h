@@ -2,6 +2,7 @@
  *
  *   ANNEAL BACKUP @outline           the places that have keys
  *   ANNEAL BACKUP @code              the entries of all libraries and scripts
+ *   ANNEAL BACKUP place question     with a `round`: the keys to read again (gossip/services/touched.h)
  *   ANNEAL BACKUP place question     a page of one shard. The place is a group, @merged in a cluster without groups, or @decided */
 #ifndef ANNEAL_PERSIST_BACKUP_PAGE_H
 #define ANNEAL_PERSIST_BACKUP_PAGE_H
@@ -27,6 +28,13 @@ struct backup_question {
     uint64_t window;        /* of the place's last page */
     uint64_t process;       /* of the place's last page. Any other process first catches up with its peers */
     uint64_t is_partial;    /* 1: it goes on if it cannot catch up */
+    uint64_t backup, round, pause_ms;
+    struct bytes ranges; /* the shard's part of a set of key ranges; empty: all keys and revocations */
+};
+
+struct backup_touched {
+    uint64_t members, is_behind;
+    struct bytes ranges;
 };
 
 struct backup_page {
@@ -44,6 +52,8 @@ void backup_outline_pack(const struct backup_outline *o, struct buf *out);
 bool backup_outline_unpack(struct bytes packed, struct backup_outline *out) MUST_CHECK;
 void backup_question_pack(const struct backup_question *q, struct buf *out);
 bool backup_question_unpack(struct bytes packed, struct backup_question *out) MUST_CHECK;
+void backup_touched_pack(const struct backup_touched *t, struct buf *out);
+bool backup_touched_unpack(struct bytes packed, struct backup_touched *out) MUST_CHECK;
 void backup_page_pack(const struct backup_page *p, struct buf *out); /* the entries are the rest, and the caller appends them */
 bool backup_page_unpack(struct bytes packed, struct backup_page *out) MUST_CHECK;
 

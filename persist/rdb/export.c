@@ -103,6 +103,7 @@ enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, str
     unsigned databases = DATABASES_MAX; /* those behind have no more keys */
     uint64_t evicted;
     uint32_t end = rdb_export_evicted(e, shard, &evicted, 1) ? table_tag(evicted) : TABLE_TAGS;
+    if (e->until && e->until < end) end = e->until;
     for (unsigned d = 0; d < databases; d++) next[d] = e->cursor;
     for (unsigned tags = 0; e->cursor < end; tags++) {
         uint32_t least = end;
@@ -115,7 +116,7 @@ enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, str
         while (databases && next[databases - 1] == TABLE_TAGS) databases--;
         e->cursor = least;
     }
-    if (end < TABLE_TAGS) return RDB_EVICTED;
+    if (end < TABLE_TAGS) return end == e->until ? RDB_GOES_ON : RDB_EVICTED;
     e->cursor = 0;
     return RDB_SHARD_DONE;
 }

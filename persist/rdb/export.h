@@ -30,6 +30,7 @@ struct rdb_export {
     void *taker;
     unsigned version;  /* that the data need */
     uint32_t cursor;   /* within the present shard, as for shard_key_scan */
+    uint32_t until;    /* if not 0, the cursor stops at this tag */
     unsigned database; /* that the file has selected */
     uint64_t keys, crc;
 };

@@ -5,6 +5,7 @@
 
 #define PATIENCE_US (120 * SECOND_US)
 #define LOGOUTS 8U
+#define RENAMED 16U
 #define SKEW_US (2 * SECOND_US) /* a revocation ends at a time, which all nodes must have reached */
 
 /* ------------------------------------------------------- commands with any bytes */
@@ -45,11 +46,47 @@ static struct bytes text_of(struct bytes reply) {
 
 /* ------------------------------------------------------------------ backups */
 
+/* Clients rename these keys during the backup, unless the new name is in another group. Members tell of that from level 3 on. */
+static unsigned make_renamed(struct trial *t, uint32_t index) {
+    if (gossip_level(world_node(t->world, 0)->gossip) < LEVEL_FAR_LINKS) return 0;
+    calm_ask(t, index, "SELECT 0");
+    for (unsigned i = 0; i < RENAMED; i++) calm_expect(t, calm_ask(t, index, "SET ~%c 1", 'a' + i), "+OK", "for a key to rename");
+    return RENAMED;
+}
+
+static void rename_one(struct trial *t, unsigned number) {
+    uint32_t index = trial_draw(t, t->nodes);
+    calm_ask(t, index, "SELECT 0");
+    calm_ask(t, index, "RENAME ~%c ~%c2", 'a' + number, 'a' + number);
+}
+
+static bool is_renamed(const struct backup_entry *e) { return e->kind == BACKUP_STRING && reply_begins(e->name, "~"); }
+
+static bool read_file(void *file, uint64_t at, size_t len, struct buf *out) {
+    buf_put(out, ((struct buf *)file)->data + at, len);
+    return true;
+}
+
+static void check_renamed(struct trial *t, struct buf *file, unsigned count) {
+    struct backup_reader reader = {read_file, file, .size = file->len};
+    unsigned found[RENAMED] = {0};
+    for (struct bytes entries; backup_read(&reader, &entries);) {
+        struct unpacker u = {entries, false};
+        for (struct backup_entry e; backup_entry_unpack(&u, &e);)
+            if (is_renamed(&e)) found[e.name.data[1] - 'a']++;
+    }
+    for (unsigned i = 0; i < count; i++)
+        if (found[i] != 1) trial_fail(t, "a backup has the renamed key ~%c %u times", 'a' + i, found[i]);
+    backup_reader_fini(&reader);
+}
+
 void backups_take(struct trial *t, struct buf *file) {
     struct taking taking = {.patience_us = PATIENCE_US};
     struct bytes argv[TAKE_ARGS];
     uint32_t index = trial_draw(t, t->nodes);
+    unsigned count = make_renamed(t, index), left = count;
     while (taking.stage < TAKE_DONE) {
+        while (left && !taking.at.pass && taking.shard >= taking.outline.shards / 2 && trial_draw(t, 3)) rename_one(t, --left);
         struct bytes reply = ask(t, index, argv, taking_command(&taking, argv));
         taking_reply(&taking, text_of(reply), !reply_begins(reply, "$"), trial_now(t));
         file->len = taking.at.bytes - taking.out.len;
@@ -57,12 +94,8 @@ void backups_take(struct trial *t, struct buf *file) {
         world_run(t->world, trial_now(t) + taking.pause_us + trial_draw(t, 10000));
     }
     if (taking.stage == TAKE_FAILED) trial_fail(t, "a backup through n%u fails: %.*s", index, (int)taking.error.len, taking.error.data);
+    check_renamed(t, file, count);
     taking_fini(&taking);
-}
-
-static bool read_file(void *file, uint64_t at, size_t len, struct buf *out) {
-    buf_put(out, ((struct buf *)file)->data + at, len);
-    return true;
 }
 
 void backups_restore(struct trial *t, struct buf *file) {
@@ -72,6 +105,7 @@ void backups_restore(struct trial *t, struct buf *file) {
         struct unpacker u = {entries, false};
         for (struct backup_entry e; !t->has_failed && backup_entry_unpack(&u, &e); entries = u.rest) {
             struct bytes argv[] = {bytes_str("ANNEAL"), bytes_str("RESTORE"), e.name, bytes_of(entries.data, entries.len - u.rest.len)};
+            if (is_renamed(&e)) continue;
             calm_ask(t, index, "SELECT %u", e.database);
             if (e.kind <= BACKUP_REVOCATION) calm_expect(t, ask(t, index, argv, sizeof argv / sizeof *argv), ":", "for a restore");
         }

@@ -1,6 +1,7 @@
 """anneal-server --backup and --restore, and copies that lack values: a backup is whole, or the tools say that it is not."""
 import glob
 import os
+import random
 import shutil
 import socket
 import subprocess
@@ -226,3 +227,18 @@ def test_a_store_that_has_only_ghosts_of_some_values_does_not_verify(monkeypatch
 
         until(reports_ghosts)
         cluster.nodes[0].kill()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("prefix", ["list", "lock"])
+def test_items_that_clients_keep_moving_are_there_once(path, prefix):
+    lists, items = [f"{prefix}:{n}" for n in range(40)], [f"{n:04}" * 500 for n in range(400)]
+    with voting(3, 3) as (cluster, (_, c, _)):
+        run(c, [("RPUSH", lists[n % len(lists)], item) for n, item in enumerate(items)])
+        with subprocess.Popen([SERVER, "--backup", path, f"redis://127.0.0.1:{cluster.ports[0]}"]) as backup:
+            while backup.poll() is None:
+                c.execute_command("BLMOVE", *random.sample(lists, 2), "LEFT", "RIGHT", 0.01)
+        assert backup.returncode == 0
+    with Cluster(1, *FEW) as new:
+        tool("restore", path, new.ports[0])
+        assert sorted(item for name in lists for item in client(new, 0).lrange(name, 0, -1)) == items

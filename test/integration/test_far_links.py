@@ -126,7 +126,6 @@ def test_a_worker_gets_large_jobs_in_order_while_more_come_than_the_link_carries
             assert [int(distant.ask("BLPOP", "jobs", 0)[1].partition(":")[0]) for _ in range(200)] == list(range(200))
 
 
-@pytest.mark.xfail(strict=True, reason="a known failure: test/hunt/known-failures.md")
 def test_a_script_is_not_left_half_done_by_an_undeclared_value_beyond_a_partition():
     with make_regions("ab") as regions:
         near, distant = start_all(regions)

@@ -143,3 +143,14 @@ def test_events_for_a_frozen_node_of_another_group_stay_within_the_bound():
         finally:
             os.kill(pid, signal.SIGCONT)
         until(lambda: writer.set("a", 1) and (events.get_message(timeout=0.1) or {}).get("data") in ("a", b"a"), 60)
+
+
+@pytest.mark.parametrize("request_", [b"*999999\r\n" + b"$0\r\n\r\n" * 150000, b"".join(b"SUBSCRIBE %d\n" % n for n in range(40000))],
+                         ids=["arguments", "subscriptions"])
+def test_what_a_client_holds_beside_its_buffers_counts(request_):
+    with Cluster(1, "--shards", "8", "--maxmemory-clients", "4mb") as cluster:
+        with socket.create_connection(("127.0.0.1", cluster.ports[0]), 30) as s, contextlib.suppress(ConnectionError):
+            s.sendall(request_)
+            while s.recv(1 << 20):
+                pass
+        assert redis.Redis("127.0.0.1", cluster.ports[0]).info("stats")["evicted_clients"] == 1

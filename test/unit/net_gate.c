@@ -57,7 +57,7 @@ static const char *draw_words(struct line *l, const char *at) { // NOLINT(misc-n
             chosen = !draw(++choices);
             if (chosen) l->argc = begin;
         } else if (!strcmp(word, "entry")) {
-            add_word(l, "\0\0\0\0\0\0\0\1v", 9); /* of a backup: the string v */
+            add_word(l, "\0\0\0\0\0\0\0\1v\0", 10); /* of a backup: the string v */
         } else if (len && *at != '.') {
             const char *text = islower((unsigned char)*at) ? example_of(word) : word;
             add_word(l, text, strlen(text));

@@ -72,6 +72,31 @@ static void other_clients_take_the_room_of_long_reads_only(void **state) {
     assert_like(ask(h, "EVAL \"return #redis.call('GET', 'huge')\" 0"), "-ERR the reply would exceed script-memory-max~");
 }
 
+static void working_memory_must_fit_too(void **state) {
+    (void)state;
+    static const char *const commands[] = {"SORT set LIMIT 0 1", "SUNIONSTORE to set set", "ZUNION 2 set set",
+                                           "DUMP huge",          "LCS page s LEN",         "SORT list BY none GET # GET # GET # STORE to"};
+    ask(h, "SET s short\nEVAL \"for i = 1, 60000 do redis.call('SADD', 'set', i) end\" 0");
+    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+        assert_like(ask(h, "%s\nEXISTS to", commands[i]), "-ERR the working memory~clients\r\n:0\r\n");
+        assert_int_equal(h->host.quota.bytes, 0);
+    }
+    assert_like(ask(h, "SINTERCARD 2 set set\nMULTI\nSUNIONSTORE to set set\nEXEC"), ":60000\r\n~*1\r\n:60000\r\n");
+    assert_int_equal(h->host.quota.bytes, 0);
+}
+
+static void tracked_keys_and_scripts_take_a_share_at_most(void **state) {
+    (void)state;
+    ask(h, "HELLO 3\nCLIENT TRACKING ON");
+    for (int i = 0; i < 900; i++) ask(h, "GET %03000d", i);
+    assert_in_range(h->host.quota.bytes, LIMIT / 5, LIMIT / 3);
+    ask(h, "CLIENT TRACKING OFF");
+    for (int i = 0; i < 900; i++) ask(h, "EVAL --%03000d 0", i);
+    assert_in_range(h->host.quota.bytes, LIMIT / 9, LIMIT / 8);
+    ask(h, "SCRIPT FLUSH");
+    assert_int_equal(h->host.quota.bytes, 0);
+}
+
 static uint64_t a_gigabyte(void) { return 1000000000; }
 
 static void limits_may_be_percentages(void **state) {
@@ -97,6 +122,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(reads_are_refused_and_the_connection_goes_on, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(a_transaction_is_done_as_a_whole, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(other_clients_take_the_room_of_long_reads_only, open_filled, close_filled),
+        cmocka_unit_test_setup_teardown(working_memory_must_fit_too, open_filled, close_filled),
+        cmocka_unit_test_setup_teardown(tracked_keys_and_scripts_take_a_share_at_most, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(limits_may_be_percentages, open_filled, close_filled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -112,7 +112,7 @@ static void threads_share_texts_until_a_flush(void **state) {
     talk(&a, "EVALSHA E0E1F9FABFC9D4800C877A703B823AC0578FF8DB 0; SCRIPT EXISTS " SHA_OF_1 "0; SCRIPT FLUSH; SCRIPT EXISTS " SHA_OF_1, ":1 [:0] +OK [:0]");
     talk(&a, "EVAL 'return 1' 0; EVAL \"redis.call('DEL', 'k')\" 0; EVAL '' 0", ":1 nil nil");
     assert_int_equal(p->worker.interpreter->by_sha.count, 3);
-    assert_true(interpreter_find_body(p->worker.interpreter, bytes_str("redis.call('DEL', 'k')"))->writes);
+    assert_true(interpreter_find_body(p->worker.interpreter, bytes_str("redis.call('DEL', 'k')"))->history.writes);
     code_count_flush(&(struct call){.node = p->node, .now_ms = 1000}); /* as if it came from another node */
     talk(&a, "SCRIPT EXISTS " SHA_OF_1, "[:0]");
     end_parting();

@@ -124,7 +124,7 @@ static void cmd_fcall(struct call *call) {
     else if (!bytes_to_i64(call->argv[2], &count)) resp_error(call->out, "ERR Bad number of keys provided");
     if (!f || !bytes_to_i64(call->argv[2], &count) || !call_script_keys(call)) return;
     call_script(call, &(struct script_run){.vm = all->vm, .function = f->function, .name = (const char *)f->name.data, .flags = f->flags, .declares = true,
-                                           .read_only = call->command->flags & COMMAND_READ, .is_function = true, .writes = &f->writes,
+                                           .read_only = call->command->flags & COMMAND_READ, .is_function = true, .history = &f->history,
                                            .hash = hash_content(call->argv[1], FUNCTION_SEED)});
 }
 

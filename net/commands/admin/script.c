@@ -7,6 +7,7 @@
 #include "net/clients/job.h"
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
+#include "net/commands/admin/dry_run.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/gate.h"
@@ -17,6 +18,7 @@
 #include "net/commands/engine/spread.h"
 #include "net/options.h"
 
+#define DRY_LOOKS_MOST 1000 /* a script that computes for long does not do so twice */
 #define LOAD_US 500000 /* a library has so long to register its functions */
 
 /* A script while it runs. */
@@ -29,6 +31,9 @@ struct execution {
     bool moves;       /* it was stopped because it takes long, and must go on in a thread of its own */
     unsigned goes_to; /* it was stopped because its first key is not here: see fence_sends_script */
     int64_t first_us; /* when it first asked whether it may go on */
+    bool may_lack_keys, is_dry;
+    struct dry_run dry;
+    unsigned dry_looks; /* how often the dry run has asked whether it may go on */
     bool reads_only;
     bool full;        /* the data take more than maxmemory */
     bool loads; /* it is the code of a library that registers its functions; `run`, `interpreter` and `holding` are not set */
@@ -54,19 +59,22 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     if (gate_admit(&call) != GATE_RUN) return NULL;
     if (is_unplaced(e) && (e->goes_to = fence_sends_script(&call))) return "The script goes to the group of its keys.";
     e->held = holding_add(&e->holding, &call);
-    if (e->held == HELD) {
+    bool goes_on = e->held == HELD;
+    if (e->may_lack_keys && !e->run->history->has_undeclared) e->run->history->has_undeclared = !dry_run_is_declared(e->call, &call);
+    if (goes_on) {
         resp_speak(resp3);
         if (s->timing.is_seen) command_ran_in_script(&call);
         struct resp_guard outer = resp_guard;
         fitting_begin(&call);
-        gate_run_locked(&call);
+        if (e->is_dry && e->holding.writes) goes_on = dry_run_command(&e->dry, &e->interpreter->copies, &call);
+        else gate_run_locked(&call);
         fitting_end(&call);
         resp_guard = outer;
         resp_guard.writes |= e->holding.writes;
         resp_speak(s->resp3);
     }
     names_forget(&s->names, names);
-    return e->held == HELD ? NULL : "The script begins anew.";
+    return goes_on ? NULL : "The script begins anew.";
 }
 
 static int may_call(void *arg, const struct bytes *argv, size_t argc) {
@@ -143,6 +151,7 @@ static const char *stops(void *arg) {
         if (e->moves) return "The script moves to another thread.";
         begin_slow(e);
     }
+    if (e->dry.commands && ++e->dry_looks > DRY_LOOKS_MOST) return "The dry run ends.";
     if (r->slow && e->holding.writes) atomic_store(&r->has_written, true);
     if (atomic_load(&h->scripts->ends) && is_too_slow(r, h, now_us)) return "The server stops.";
     return atomic_load(&r->killed) ? "Script killed by user with SCRIPT KILL..." : NULL;
@@ -329,6 +338,29 @@ bool call_collects(struct call *call) {
     return true;
 }
 
+/* A script that has only used declared keys so far needs no more dry runs. */
+static void run_locked(struct execution *e, const struct vm_run *described) {
+    struct call *call = e->call;
+    struct script_history *history = e->run->history;
+    unsigned selected = atomic_load(&call->session->database);
+    uint64_t random = *vm_random(e->run->vm);
+    size_t before = call->out->len;
+    e->may_lack_keys = !e->reads_only && dry_run_is_needed(call);
+    e->is_dry = e->may_lack_keys && !e->full && (history->has_undeclared || !history->had_dry_run);
+    vm_run(e->run->vm, described, call->out);
+    if (!e->dry.commands) return;
+    history->had_dry_run = true;
+    call->out->len = before;
+    resp_guard.is_refused = false;
+    buf_put_bytes(call->out, buf_bytes(&e->dry.refusal));
+    dry_run_fini(&e->dry, e->interpreter->copies);
+    e->is_dry = false;
+    call->session->script_lines.len = 0;
+    atomic_store(&call->session->database, selected);
+    *vm_random(e->run->vm) = random;
+    if (call->out->len == before) vm_run(e->run->vm, described, call->out);
+}
+
 /* Runs it once. Returns false if it must begin anew. */
 static bool run_once(struct execution *e, const struct vm_run *described, bool heavy) {
     struct call *call = e->call;
@@ -342,8 +374,8 @@ static bool run_once(struct execution *e, const struct vm_run *described, bool h
         holding_end(&e->holding);
         return true;
     }
-    vm_run(e->run->vm, described, call->out);
-    *e->run->writes = e->holding.writes;
+    run_locked(e, described);
+    e->run->history->writes = e->holding.writes;
     holding_end(&e->holding);
     if (e->holding.slow) wake_others(call->session->host);
     atomic_store(&call->session->database, selected); /* SELECT in a script holds for the script only */
@@ -374,7 +406,7 @@ void call_script(struct call *call, const struct script_run *run) {
         return;
     }
     struct vm_run described = describe(&e);
-    bool heavy = *run->writes && !e.reads_only;
+    bool heavy = run->history->writes && !e.reads_only;
     while (!run_once(&e, &described, heavy)) {
         call->out->len = before;
         heavy = true;
@@ -463,7 +495,7 @@ static struct compiled *compile(struct call *call, struct bytes body) {
 static void run_compiled(struct call *call, struct compiled *c) {
     bool read_only = call->command->flags & COMMAND_READ; /* EVAL_RO, EVALSHA_RO */
     call_script(call, &(struct script_run){.vm = scripts_vm(call), .function = c->function, .name = c->script->sha, .flags = c->flags,
-                                           .declares = c->declares, .read_only = read_only, .writes = &c->writes, .hash = c->script->hash});
+                                           .declares = c->declares, .read_only = read_only, .history = &c->history, .hash = c->script->hash});
 }
 
 /* SCRIPT FLUSH may have been called in another thread. */

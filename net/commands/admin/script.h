@@ -20,7 +20,7 @@ struct script_run {
     bool declares;    /* it has said which flags it has; scripts without "#!lua" have not */
     bool read_only;   /* EVAL_RO and its kin */
     bool is_function;
-    bool *writes;     /* whether it wrote when it ran last */
+    struct script_history *history;
     uint64_t hash;    /* for scripts_is_quick */
 };
 /* False: argv[2] is no valid number of keys. An error was appended. */

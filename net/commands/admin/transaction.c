@@ -7,6 +7,7 @@
  * Commands that cannot run while shards are locked, such as INFO, run after that. Their replies stand where they belong. */
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/timed.h"
+#include "net/commands/engine/touching.h"
 
 static void cmd_multi(struct call *call) {
     if (transaction_is_open(call->session->transaction)) {
@@ -186,6 +187,16 @@ static void look_at_database(struct call *call) {
     call->first_ref = (struct key_ref){0};
 }
 
+static void view_purges(const struct node *node, const struct command_locks *locks, struct purges_view *view) {
+    for (size_t i = 0; i < locks->count; i++) shard_view_purges(node->shards[locks->index[i]], view);
+}
+
+static void tell_backups(const struct execution *e) {
+    struct touching t = {0};
+    for (size_t i = 1; i <= e->count; i++) touching_add(&t, &e->calls[i]);
+    touching_end(&t, e->calls);
+}
+
 /* Returns false if the transaction cannot run now. The session has it back then. */
 static bool execute(struct call *exec, struct transaction *t) {
     struct execution e = prepare(exec, t);
@@ -203,6 +214,8 @@ static bool execute(struct call *exec, struct transaction *t) {
         mem_free(e.calls);
         return false;
     }
+    struct purges_view view = {0};
+    view_purges(exec->node, &locks, &view);
     bool broken = transaction_is_broken(t, exec->now_ms) || is_swapped(&e);
     transaction_unwatch(t, true);
     if (broken) resp_null_array(e.out);
@@ -215,6 +228,9 @@ static bool execute(struct call *exec, struct transaction *t) {
         if (!is_alone(&e.calls[i])) run_one(&e, &e.calls[i]);
         if (ends) ends[i] = e.out->len;
     }
+    if (touching_matters(exec) && !broken) tell_backups(&e);
+    view_purges(exec->node, &locks, NULL);
+    purges_view_fini(&view);
     command_unlock(e.calls, &locks);
     if (ends && !broken) run_others(&e, ends);
     resp_guard.is_refused = e.lacks_room;

@@ -1,6 +1,7 @@
 #include "net/commands/engine/fitting.h"
 
 #include "net/clients/session.h"
+#include "net/commands/engine/holding.h"
 #include "net/options.h"
 
 #define UNLIMITED (SIZE_MAX / 4)
@@ -61,6 +62,31 @@ bool fitting_grow(struct buf *out, size_t more) {
     out->data = mem_realloc(out->data, cap > room / 3 ? room : cap);
     out->cap = cap;
     return true;
+}
+
+static size_t counted(size_t work) { return beyond(work, RESP_SHORT_BYTES); }
+
+bool fitting_take(struct call *call, size_t *work, size_t bytes) {
+    const struct session *s = call->session;
+    size_t more = counted(*work + bytes) - counted(*work);
+    if (s && more) {
+        size_t most = (size_t)config_integer(s->host->config, OPTION_MAXMEMORY_CLIENTS);
+        size_t total = atomic_fetch_add(&front_of(call)->quota.bytes, more) + more;
+        bool must_run = s->imports || s->no_evict || (call->holding ? call->holding->writes : resp_guard.writes);
+        if (most && total > most + QUOTA_OVERDRAFT_BYTES && !must_run) {
+            atomic_fetch_sub(&front_of(call)->quota.bytes, more);
+            atomic_fetch_add(&front_of(call)->quota.shortages, *work + bytes <= most);
+            atomic_fetch_add(&front_of(call)->replies_refused, 1);
+            resp_error(call->out, "ERR the working memory of the command would exceed maxmemory-clients");
+            return false;
+        }
+    }
+    *work += bytes;
+    return true;
+}
+
+void fitting_give(const struct call *call, size_t work) {
+    if (call->session && counted(work)) atomic_fetch_sub(&front_of(call)->quota.bytes, counted(work));
 }
 
 static void put_refusal(struct call *call) {

@@ -23,4 +23,9 @@ static inline void fitting_end(struct call *call) {
 size_t fitting_room(const struct call *call);
 void fitting_refuse(const struct call *call, uint64_t bytes); /* since it would be so long */
 
+/* Counts memory that a handler is about to allocate beside its reply, and adds it to *work, which starts as 0. False: it does not fit, and the
+ * error was appended. A transaction or script that writes is not refused, since it would be left half done. */
+bool fitting_take(struct call *call, size_t *work, size_t bytes) MUST_CHECK;
+void fitting_give(const struct call *call, size_t work);
+
 #endif

@@ -16,6 +16,7 @@
 #include "net/commands/engine/slices.h"
 #include "net/commands/engine/spread.h"
 #include "net/commands/engine/steps.h"
+#include "net/commands/engine/touching.h"
 #include "net/options.h"
 #include "persist/disk/keeper.h"
 
@@ -188,17 +189,25 @@ static bool evicts(const struct call *call) { return atomic_load_explicit(&call-
 static bool may_be_partial(const struct call *call) { return evicts(call) && call->command->partial.rule; }
 static bool asks(const struct call *call) { return atomic_load_explicit(&call->node->asks, memory_order_relaxed); }
 static bool has_revoked(const struct call *call) { return node_has_revoked(call->node); }
-static bool has_purges(const struct call *call) { return purges_heard(&call->node->purges); }
+static bool has_purges(const struct call *call) {
+    const struct purges *p = &call->node->purges;
+    return purges_heard(p) || (call->in_transaction && p->newest); /* its view must note that a tag is not purged yet */
+}
 static bool deletes_finally(const struct call *call) {
     return call->command->flags & COMMAND_WRITE && call->session && config_integer(call->session->host->config, OPTION_FINAL_DELETES);
 }
 
 /* Removes the keys that are purged (lattice/cache/purges.h). */
 static enum verdict purged_prepare(struct call *call, const struct description *d) {
+    struct purges_view view = {0};
+    bool needs_view = d->keys > 1 && !call->in_transaction;
     for (size_t i = 0; i < d->keys; i++) {
         struct place place = use_locate(call, &d->at[i]);
+        if (needs_view) shard_view_purges(place.shard, &view);
         shard_remove_purged(place.shard, place.ref, call->now_ms);
+        if (needs_view) shard_view_purges(place.shard, NULL);
     }
+    if (needs_view) purges_view_fini(&view);
     if (events_collected && call->session) command_notify_plainly(call);
     return GATE_RUN;
 }
@@ -207,6 +216,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
  * false. */
 #define PREPARATIONS(X)                                                                                                                    \
     X(fence_matters, fence_prepare, false)                                                                                                 \
+    X(touching_matters, touching_prepare, true)                                                                                            \
     X(has_busy, busy_prepare, false)                                                                                                       \
     X(evicts, evicted_prepare, true)                                                                                                       \
     X(asks, ask_prepare, true)                                                                                                             \
@@ -227,6 +237,7 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
     enum verdict verdict =
         waiter->session && fence_matters(waiter) && !waiter->session->wait.begun ? fence_gather(waiter, calls, count) : GATE_RUN;
     if (verdict != GATE_RUN) return verdict;
+    if (touching_matters(waiter) && touching_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (has_busy(waiter) && busy_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (asks(waiter) && ask_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     return evicts(waiter) ? evicted_gather(waiter, calls, count) : GATE_RUN;
@@ -280,6 +291,7 @@ static void report_reads(struct call *call, const struct description *d) {
 #define FINISHES(X)                                                                                                                        \
     X(has_opened, partial_finish)                                                                                                          \
     X(has_finals, final_finish)                                                                                                            \
+    X(touching_matters, touching_finish)                                                                                                   \
     X(has_events, tell_events)                                                                                                             \
     X(is_tracked, track_reads)                                                                                                             \
     X(is_tracked_elsewhere, report_reads)                                                                                                  \

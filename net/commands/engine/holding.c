@@ -9,6 +9,7 @@ static bool holds(const struct holding *h, uint32_t shard) { return h->every || 
 static void note(struct holding *h, uint32_t shard) {
     h->held[shard / 64] |= UINT64_C(1) << (shard % 64);
     h->shards[h->count++] = shard;
+    shard_view_purges(h->call->node->shards[shard], &h->purges);
 }
 
 /* If the shard's clock is later than that of the script, all its shards go on with the later one. */
@@ -79,6 +80,9 @@ enum held holding_begin(struct holding *h, struct call *call, bool heavy, bool w
     h->writes = h->slow = false;
     h->clock = 0;
     h->count = 0;
+    h->backed_up = touching_matters(call);
+    h->touching = (struct touching){.has_several = h->backed_up && h->every};
+    h->purges = (struct purges_view){0};
     memset(h->held, 0, (call->node->shard_count + 63) / 64 * sizeof *h->held);
     if (h->every) return HELD;
     if (h->heavy && waits) pthread_mutex_lock(&call->node->growing);
@@ -103,6 +107,7 @@ enum held holding_add(struct holding *h, struct call *command) {
         for (size_t i = 0; i < locks.count && held == HELD; i++) held = lock_one(h, locks.index[i]);
         command_chosen(&locks);
     }
+    if (h->backed_up) touching_add(&h->touching, command);
     bool acts = command->command->flags & (COMMAND_WRITE | COMMAND_PUBSUB); /* what reaches others must not happen twice */
     return held == HELD && acts && !begin_writing(h) ? HELD_NOT : held;
 }
@@ -121,14 +126,23 @@ void holding_slow(struct holding *h) {
     if (h->call->session && h->call->session->takes_long) h->call->session->takes_long(h->call->session->owner);
 }
 
+static void tell_backups(struct holding *h) {
+    for (uint32_t i = 0; i < h->call->node->shard_count && h->writes && !h->backed_up; i++)
+        if (holds(h, i)) touching_add_shard(&h->touching, h->call->node, i);
+    touching_end(&h->touching, h->call);
+}
+
 void holding_end(struct holding *h) {
     struct node *node = h->call->node;
+    if (h->backed_up || touching_matters(h->call)) tell_backups(h);
     if (h->every && h->slow) say_all_slow(h, false);
     while (h->count) {
         uint32_t shard = h->shards[--h->count];
         if (h->slow) say_slow(h, shard, false);
+        shard_view_purges(node->shards[shard], NULL);
         session_unlock(h->call->session, node, shard);
     }
+    purges_view_fini(&h->purges);
     if (h->heavy && h->slow) node_set_slow_growing(node, false);
     if (h->heavy) pthread_mutex_unlock(&node->growing);
     h->heavy = false;

@@ -18,7 +18,7 @@
 #ifndef ANNEAL_NET_COMMANDS_HOLDING_H
 #define ANNEAL_NET_COMMANDS_HOLDING_H
 
-#include "net/commands/engine/command.h"
+#include "net/commands/engine/touching.h"
 
 struct holding {
     struct call *call; /* EVAL and its kin */
@@ -28,6 +28,9 @@ struct holding {
     bool slow;         /* it has said so */
     bool waits;        /* it may wait for slow scripts: it has a thread of its own */
     uint64_t clock;    /* of its writes */
+    bool backed_up;    /* a backup ran when it began, so `touching` has all its keys */
+    struct touching touching;
+    struct purges_view purges;
     size_t count;
     uint32_t shards[NODE_SHARDS_MAX];        /* in the order in which they were locked */
     uint64_t held[(NODE_SHARDS_MAX + 63) / 64]; /* one bit for each shard */

@@ -1,4 +1,4 @@
-/* The steps of the gate that have files of their own. Only gate.c runs them. The shards of the call are locked. */
+/* The steps of the gate that have files of their own. Only gate.c and dry runs use them. The shards of the call are locked. */
 #ifndef ANNEAL_NET_COMMANDS_STEPS_H
 #define ANNEAL_NET_COMMANDS_STEPS_H
 

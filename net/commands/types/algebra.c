@@ -5,6 +5,7 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "net/commands/engine/fitting.h"
 #include "net/commands/types/members.h"
 
 enum algebra { UNION, INTER, DIFF };
@@ -25,6 +26,7 @@ struct algebra_call {
     size_t count;
     size_t most; /* members wanted */
     struct members found;
+    size_t work; /* see fitting_take */
 };
 
 static uint64_t size_of(const struct source *s) { return s->place.key ? key_field_count(s->place.key, s->place.type) : 0; }
@@ -108,11 +110,27 @@ static void subtract(struct algebra_call *a) {
     members_fini(&others);
 }
 
-static void calculate(struct algebra_call *a) {
+/* At most. A difference may make the union of the other sets first. */
+static size_t bytes_needed(const struct algebra_call *a) {
+    uint64_t all = 0, least = a->most, first = size_of(a->sources), found = sizeof(struct scored_member), united = found + 4 * sizeof(size_t);
+    for (const struct source *s = a->sources; s < a->sources + a->count; s++) {
+        all += size_of(s);
+        if (size_of(s) < least) least = size_of(s);
+    }
+    if (a->op == DIFF) return first * found + (all < first * a->count ? (all - first) * united : 0);
+    return a->op == INTER ? least * found : all * united;
+}
+
+/* Returns false after an error. */
+static bool calculate(struct algebra_call *a) {
+    size_t names = 0; /* these are copied before they are stored */
+    if (!fitting_take(a->call, &a->work, bytes_needed(a))) return false;
     a->found.seed = &a->call->node->seed;
     if (a->op == UNION) unite(a, 0, &a->found);
     if (a->op == INTER) intersect(a);
     if (a->op == DIFF) subtract(a);
+    for (size_t i = 0; i < a->found.count && a->call->command->flags & COMMAND_WRITE; i++) names += a->found.at[i].name.len;
+    return fitting_take(a->call, &a->work, names);
 }
 
 /* Finds the sets argv[first ...]. Returns false after the error WRONGTYPE. */
@@ -129,6 +147,7 @@ static bool find_sources(struct algebra_call *a, size_t first, size_t count) {
 }
 
 static void algebra_fini(struct algebra_call *a) {
+    fitting_give(a->call, a->work);
     mem_free(a->sources);
     members_fini(&a->found);
 }
@@ -138,8 +157,7 @@ static void algebra_fini(struct algebra_call *a) {
 static void sets(struct call *call, enum algebra op, bool stores) {
     struct algebra_call a = {.call = call, .op = op, .sets = true, .most = SIZE_MAX};
     size_t first = stores ? 2 : 1;
-    if (find_sources(&a, first, call->argc - first)) {
-        calculate(&a);
+    if (find_sources(&a, first, call->argc - first) && calculate(&a)) {
         if (stores) {
             members_copy(&a.found);
             store_members(call, call->argv[1], &a.found, KEY_SET);
@@ -180,8 +198,7 @@ static void cmd_sintercard(struct call *call) {
         }
     }
     struct algebra_call a = {.call = call, .op = INTER, .sets = true, .most = limit ? (size_t)limit : SIZE_MAX};
-    if (find_sources(&a, 2, (size_t)keys)) {
-        calculate(&a);
+    if (find_sources(&a, 2, (size_t)keys) && calculate(&a)) {
         resp_integer(call->out, (int64_t)a.found.count);
     }
     algebra_fini(&a);
@@ -271,8 +288,7 @@ static void sorted_sets(struct call *call, enum algebra op, enum outcome outcome
         resp_error(call->out, text);
     } else if ((uint64_t)keys > call->argc - at - 1) {
         reply_syntax(call);
-    } else if (find_sources(&a, at + 1, (size_t)keys) && read_options(&a, at + 1 + (size_t)keys, outcome, &scores)) {
-        calculate(&a);
+    } else if (find_sources(&a, at + 1, (size_t)keys) && read_options(&a, at + 1 + (size_t)keys, outcome, &scores) && calculate(&a)) {
         if (outcome == REPLY) reply_scored(&a, scores);
         if (outcome == COUNT) resp_integer(call->out, (int64_t)a.found.count);
         if (outcome == STORE) members_copy(&a.found);

@@ -1,11 +1,12 @@
 /* ANNEAL BACKUP: the data of one place, a page at a time (persist/backup/page.h). net/backup puts the pages together.
  *
- * The node keeps nothing between two pages, so any node of a group can give the next one. A shard's keys come in the order of their hashes,
+ * The node keeps no cursor between two pages, so any node of a group can give the next one. A shard's keys come in the order of their hashes,
  * and then its revocations. Evicted values are fetched for one page and dropped again, so that they push no other keys out. */
 #include <inttypes.h>
 
 #include "core/big_endian.h"
 #include "gossip/services/catch_up.h"
+#include "gossip/services/touched.h"
 #include "gossip/trips.h"
 #include "lattice/cache/note.h"
 #include "lattice/cache/revoked.h"
@@ -83,7 +84,9 @@ struct paging {
     struct slot_set slots;
     bool has_slots, catches_up;
     struct catch_up catch_up;
-    struct buf entries;
+    struct touched_poll poll;
+    struct buf entries, ranges;
+    uint32_t shards;
     int64_t moved_us;
     uint64_t pinned[PINS_MOST];
     size_t pins;
@@ -109,6 +112,7 @@ static bool put_key(void *paging, const struct rdb_key *k) {
     shard_read_note(k->shard, k->key, &note);
     for (uint32_t i = 0; i < note.tag_count; i++) put_big_endian(tags[i], note.tags[i].hash, BACKUP_TAG_BYTES);
     e.until_ms = key_expiry(k->key) == EXPIRY_NEVER ? 0 : key_expiry(k->key);
+    e.range = key_range_of(p->asked.shard, p->shards, p->walk.cursor);
     e.number = note.flags;
     e.is_stale = note.stale || note_purges(k->shard, &note).clock[PURGE_SOFT];
     e.tags = bytes_of(tags, note.tag_count * sizeof *tags);
@@ -124,6 +128,25 @@ static void put_revocation(void *paging, const struct revoked_key *r) {
     if (r->until_ms > p->walk.now_ms && name_entry(p, r->name, &e)) backup_entry_pack(&e, &p->entries);
 }
 
+static bool is_asked_for(const struct paging *p, uint32_t tag) {
+    return !p->ranges.len || key_ranges_have(buf_bytes(&p->ranges), key_range_of(0, p->shards, tag));
+}
+
+/* rdb_export_keys, for the ranges that were asked for. */
+static enum rdb_progress take_keys(struct paging *p, struct shard *shard) {
+    uint32_t count = key_ranges_per_shard(p->shards);
+    if (!p->ranges.len) return rdb_export_keys(&p->walk, shard, &p->entries);
+    for (uint32_t nth = key_range_of(0, p->shards, p->walk.cursor); nth < count; nth++) {
+        if (!key_ranges_have(buf_bytes(&p->ranges), nth)) continue;
+        if (p->walk.cursor < key_range_start(nth, p->shards)) p->walk.cursor = key_range_start(nth, p->shards);
+        while (nth + 1 < count && key_ranges_have(buf_bytes(&p->ranges), nth + 1)) nth++;
+        p->walk.until = key_range_start(nth + 1, p->shards);
+        enum rdb_progress progress = rdb_export_keys(&p->walk, shard, &p->entries);
+        if (progress != RDB_GOES_ON || p->walk.cursor < p->walk.until) return progress;
+    }
+    return RDB_SHARD_DONE;
+}
+
 /* ------------------------------------------------------------- evicted values */
 
 /* Asks for the evicted key at the cursor, and for the next ones. False: they are left to the next page. */
@@ -136,7 +159,8 @@ static bool fetch(const struct call *call, struct paging *p, const struct shard 
         is_beyond &= table_tag(p->pinned[i]) < table_tag(hashes[0]);
     }
     if (!is_pinned && (is_beyond || p->pins == PINS_MOST || p->entries.len >= RDB_EXPORT_BYTES)) return false;
-    for (size_t i = 0; i < count && !is_pinned; i++) room_pin(&call->node->room, p->pinned[p->pins++] = hashes[i]);
+    for (size_t i = 0; i < count && !is_pinned; i++)
+        if (is_asked_for(p, table_tag(hashes[i]))) room_pin(&call->node->room, p->pinned[p->pins++] = hashes[i]);
     for (size_t i = 0; i < p->pins; i++)
         if (shard_has_ghosts(shard, p->pinned[i])) node_fetch(call->node, (uint32_t)p->asked.shard, p->pinned[i], call->mono_us);
     return true;
@@ -159,6 +183,9 @@ static void end_paging(struct session *s, void *paging) {
         for (size_t i = 0; i < p->pins; i++) room_drop_fetched(node, index, p->pinned[i]);
         node_unlock(node, index);
     }
+    if (p->asked.round) touched_poll_stop(node->gossip, &p->poll);
+    buf_fini(&p->poll.ranges);
+    buf_fini(&p->ranges);
     buf_fini(&p->catch_up.tokens);
     buf_fini(&p->entries);
 }
@@ -197,13 +224,16 @@ static const char *fill(const struct call *call, struct paging *p, struct shard 
     if (call_meets_busy(call, shard)) return WAITS;
     p->walk.now_ms = call->now_ms;
     if (p->page.cursor < TABLE_TAGS) {
-        enum rdb_progress progress = rdb_export_keys(&p->walk, shard, &p->entries);
+        enum rdb_progress progress = take_keys(p, shard);
         if (progress == RDB_UNKNOWN_TYPE) return "ERR a key has a type that this version of anneal does not know; use a newer node";
         if (p->walk.cursor != p->page.cursor) p->moved_us = call->mono_us;
         p->page.cursor = progress == RDB_SHARD_DONE ? TABLE_TAGS : p->walk.cursor;
         if (progress != RDB_SHARD_DONE) return progress == RDB_EVICTED && fetch(call, p, shard) ? WAITS : NULL;
     }
-    p->page.cursor = TABLE_TAGS + shard_scan_revocations(shard, p->page.cursor % TABLE_TAGS, REVOCATIONS_A_PAGE, put_revocation, p);
+    if (p->ranges.len)
+        p->page.cursor = CURSOR_END;
+    else
+        p->page.cursor = TABLE_TAGS + shard_scan_revocations(shard, p->page.cursor % TABLE_TAGS, REVOCATIONS_A_PAGE, put_revocation, p);
     return NULL;
 }
 
@@ -240,7 +270,9 @@ static bool has_missed_cluster(const struct node *node) {
 
 /* False: the client waits, or has an error. */
 static bool has_caught_up(struct call *call, struct paging *p) {
-    uint64_t member = gossip_catch_up(call->node->gossip, &p->catch_up, (struct now){call->now_ms, call->mono_us}, deadline_of(call, p));
+    struct gossip *g = call->node->gossip;
+    uint64_t member = p->asked.round ? touched_poll(g, &p->poll, call->mono_us)
+                                     : gossip_catch_up(g, &p->catch_up, (struct now){call->now_ms, call->mono_us}, deadline_of(call, p));
     if (member && call->mono_us < deadline_of(call, p)) {
         look_later(call, p);
     } else if (member && !p->asked.is_partial) {
@@ -257,6 +289,15 @@ static bool has_caught_up(struct call *call, struct paging *p) {
         p->catches_up = false;
     }
     return !p->catches_up;
+}
+
+static void reply_touched(struct call *call, struct paging *p) {
+    struct buf packed = {0};
+    if (!has_caught_up(call, p)) return;
+    touched_poll_stop(call->node->gossip, &p->poll);
+    backup_touched_pack(&(struct backup_touched){p->poll.members, p->page.is_behind, buf_bytes(&p->poll.ranges)}, &packed);
+    resp_bulk(call->out, buf_bytes(&packed));
+    buf_fini(&packed);
 }
 
 static void go_on(struct call *call, struct paging *p) {
@@ -289,7 +330,10 @@ static void begin_page(struct call *call, struct backup_question asked) {
                                   .cursor = (uint32_t)asked.cursor};
     p->page = (struct backup_page){asked.cursor, .process = process_of(call->node), .order = hash_of_order(p->walk.order),
                                    .lost_before = lost_keys(call->node)};
-    p->catches_up = p->page.process != asked.process && !h->front;
+    p->catches_up = asked.round || (p->page.process != asked.process && !h->front);
+    p->poll = (struct touched_poll){asked.backup, asked.round, .pause_ms = asked.pause_ms};
+    p->shards = call->node->shard_count;
+    buf_put_bytes(&p->ranges, asked.ranges);
 }
 
 static const char *own_place(const struct host *h) {
@@ -302,7 +346,7 @@ static void cmd_backup(struct call *call) {
     if (!permit_reads_all(call))
         resp_error(call->out, "NOPERM this user has no permissions to read all keys, and a backup has all of them");
     else if (p)
-        go_on(call, p);
+        (p->asked.round ? reply_touched : go_on)(call, p);
     else if (call->argc == 3 && bytes_is(call->argv[2], BACKUP_OUTLINE))
         reply_outline(call);
     else if (call->argc == 3 && bytes_is(call->argv[2], BACKUP_CODE))

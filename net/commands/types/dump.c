@@ -7,8 +7,11 @@
 #include "net/commands/types/dump.h"
 #include "net/commands/types/field_expiry.h"
 #include "net/commands/types/group.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/rdb/rdb.h"
 #include "persist/rdb/value.h"
+
+#define SIZE_SAMPLES 16U
 
 bool dump_value(const struct rdb_key *key, struct buf *out) {
     struct rdb_form form;
@@ -22,6 +25,8 @@ bool dump_value(const struct rdb_key *key, struct buf *out) {
 static void cmd_dump(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
     struct buf out = {0};
+    size_t work = 0;
+    if (place.key && !fitting_take(call, &work, key_mem_bytes(place.key, SIZE_SAMPLES))) return;
     if (!place.key) {
         resp_null(call->out);
     } else if (dump_value(&(struct rdb_key){place.shard, place.key, call->node->replicas, call->now_ms}, &out)) {
@@ -30,6 +35,7 @@ static void cmd_dump(struct call *call) {
         resp_error(call->out, "ERR the value has a type that this version of anneal does not know, so it cannot be dumped here");
     }
     buf_fini(&out);
+    fitting_give(call, work);
 }
 
 /* ------------------------------------------------------------------- RESTORE */

@@ -1,6 +1,7 @@
 /* Parts of strings: GETRANGE, SETRANGE, LCS. */
 #include <stdlib.h>
 
+#include "net/commands/engine/fitting.h"
 #include "net/commands/engine/command.h"
 
 /* Turns the start and end of a command into offsets. Negative ones count from the end, and both are included. Returns false for an
@@ -158,6 +159,8 @@ static void reply_matches(struct call *call, const struct match *matches, size_t
 }
 
 static void reply_lcs(struct call *call, struct lcs *l, const struct lcs_options *o) {
+    size_t work = 0;
+    if (!fitting_take(call, &work, (l->a.len + 1) * (l->b.len + 1) * sizeof *l->table)) return;
     fill(l);
     uint32_t len = at(l, l->a.len, l->b.len);
     if (o->len) {
@@ -174,6 +177,7 @@ static void reply_lcs(struct call *call, struct lcs *l, const struct lcs_options
         mem_free(matches);
     }
     mem_free(l->table);
+    fitting_give(call, work);
 }
 
 static void cmd_lcs(struct call *call) {
