@@ -1,5 +1,8 @@
 #include "persist/decided/ledger_file.h"
 
+#include "persist/decided/flip.h"
+
+#define CORRECTED_BYTES_MAX 1024U /* a longer record might be a torn one that only looks flipped */
 #define VERSION 1
 #define NEXT_FILE LEDGER_FILE ".new"
 #define PART_BYTES (2U << 20) /* take a disk some milliseconds, so the voter's heartbeats go on */
@@ -77,12 +80,29 @@ static void note_file(void *arg, const char *name, uint64_t size) {
     ((struct reading *)arg)->exists |= strcmp(name, LEDGER_FILE) == 0;
 }
 
+/* A batch with a flipped bit may have been acknowledged, so it must not be left out as a torn one is. */
+static enum status read_tail(struct reading *r, const struct journal_report *report) {
+    const struct disk_port *disk = &r->file->disk;
+    struct buf tail = {0};
+    struct bytes batch;
+    int file;
+    enum status status = disk->open(disk->self, LEDGER_FILE, &file);
+    if (status != STATUS_OK) return status;
+    status = disk->read(disk->self, file, report->bytes, report->torn_bytes, &tail);
+    disk->close(disk->self, file);
+    if (status == STATUS_OK && flip_undo(&tail, &batch) && (batch.len > CORRECTED_BYTES_MAX || !read_record(r, BATCH, batch)))
+        r->status = STATUS_ERR_MALFORMED;
+    buf_fini(&tail);
+    return status;
+}
+
 enum status ledger_file_read(struct ledger_file *f, struct ledger *out) {
     struct reading r = {.file = f, .ledger = out};
     struct journal_report report = {0};
     enum status status = f->disk.list(f->disk.self, note_file, &r);
     if (status != STATUS_OK || !r.exists) return status;
     status = journal_read(&f->disk, LEDGER_FILE, read_record, note_damage, &r, &report);
+    if (status == STATUS_OK && r.status == STATUS_OK && r.last == BATCH && report.torn_bytes) status = read_tail(&r, &report);
     buf_fini(&r.data);
     if (r.last != BATCH) { /* the snapshot is not whole */
         struct lineage lineage = out->lineage;

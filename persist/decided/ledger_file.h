@@ -7,7 +7,8 @@
  *
  * The file is written under another name up to its first BATCH, and then takes the place of the old one. That happens at each start, for each
  * snapshot, and after each error. Later batches are appended and synced one at a time. So only the last record can be torn, and a whole record
- * behind a broken one proves that the disk has changed what it had synced.
+ * behind a broken one proves that the disk has changed what it had synced. One flipped bit in the last record is found by its checksum: a
+ * short record is corrected, and a long one counts as damage. More damage to that record looks like a torn write.
  *
  * Threads: one. The functions that take a ledger do not touch the disk, and the others do not touch the ledger, so no lock is held while the
  * disk works. */

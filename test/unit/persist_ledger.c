@@ -164,7 +164,7 @@ static struct buf bytes_of_file(void) {
     struct buf bytes = {0};
     int fd;
     assert_int_equal(file.disk.open(disk, LEDGER_FILE, &fd), STATUS_OK);
-    assert_int_equal(file.disk.read(disk, fd, 0, 1000, &bytes), STATUS_OK);
+    assert_int_equal(file.disk.read(disk, fd, 0, 2000, &bytes), STATUS_OK);
     file.disk.close(disk, fd);
     return bytes;
 }
@@ -227,6 +227,26 @@ static void a_changed_byte_before_the_last_batch_is_damage(void **state) {
     }
     assert_int_equal(ledger_last(&ledger), 5); /* recovery can use what came before the damage */
     buf_fini(&whole);
+}
+
+static void a_flipped_bit_in_the_last_batch_is_not_taken_for_a_torn_write(void **state) {
+    static char text[1100];
+    (void)state;
+    for (int is_long = 0; is_long < 2; is_long++) {
+        new_disk(1);
+        write_sample();
+        size_t before = disk_sim_bytes(disk);
+        put(7, 3, 1, is_long ? memset(text, 'x', sizeof text - 1) : "seven");
+        assert_int_equal(save(7, ledger_file_append), STATUS_OK);
+        struct buf whole = bytes_of_file();
+        for (size_t bit = 8 * before; bit < 8 * whole.len; bit += is_long ? 37 : 1) {
+            whole.data[bit / 8] ^= (uint8_t)(1U << bit % 8);
+            assert_int_equal(read_bytes(buf_bytes(&whole)), is_long ? STATUS_ERR_MALFORMED : STATUS_OK);
+            if (!is_long) assert_string_equal(described(&ledger), SAMPLE SAMPLE_END " 7/3/1 seven");
+            whole.data[bit / 8] ^= (uint8_t)(1U << bit % 8);
+        }
+        buf_fini(&whole);
+    }
 }
 
 static void a_batch_that_leaves_a_gap_or_reaches_into_the_snapshot_is_damage(void **state) {
@@ -360,6 +380,7 @@ int main(void) {
         CASE(the_file_of_the_first_release_with_voters_is_read),
         CASE(a_torn_batch_is_left_out_and_a_file_without_a_batch_is_damaged),
         CASE(a_changed_byte_before_the_last_batch_is_damage),
+        CASE(a_flipped_bit_in_the_last_batch_is_not_taken_for_a_torn_write),
         CASE(a_batch_that_leaves_a_gap_or_reaches_into_the_snapshot_is_damage),
         CASE(the_file_of_another_cluster_or_a_later_release_is_refused),
         CASE(a_batch_ends_near_its_limit_but_has_at_least_one_entry),
