@@ -187,6 +187,11 @@ struct bytes matcher_rule(const struct matcher *m, struct bytes key) {
     return term ? term->text : bytes_str("");
 }
 
+struct bytes matcher_next_rule(const struct matcher *m, size_t *at) {
+    while (*at < m->term_count && m->terms[*at].kind == EXCEPTION) ++*at;
+    return *at < m->term_count ? m->terms[(*at)++].text : bytes_str("");
+}
+
 static bool is_wild(uint8_t c) { return c == '*' || c == '?' || c == '[' || c == '\\'; }
 
 /* The bytes with which all keys begin that fit the pattern. */

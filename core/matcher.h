@@ -37,6 +37,7 @@ size_t matcher_rule_count(const struct matcher *matcher);
 /* The number of the rule that counts for this key; 0 if no rule fits. */
 int64_t matcher_number(const struct matcher *matcher, struct bytes key);
 struct bytes matcher_rule(const struct matcher *matcher, struct bytes key); /* its prefix or pattern; empty if no rule fits */
+struct bytes matcher_next_rule(const struct matcher *matcher, size_t *at);  /* start with 0; empty behind the last one */
 /* How many of the keys that fit a pattern (glob.h) have a rule. If in doubt, MATCHES_SOME. */
 enum matcher_share { MATCHES_NONE, MATCHES_SOME, MATCHES_ALL };
 enum matcher_share matcher_share(const struct matcher *matcher, struct bytes pattern);

@@ -18,11 +18,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/mem.h"
+
 /* Part of a node. */
 struct budget {
     uint64_t least_bytes; /* without a limit */
     _Atomic int64_t trimmed_us;
-    int64_t warns_us; /* see budget_warns; 0: the node keeps its limit */
+    int64_t warns_us;                            /* see budget_warns; 0: the node keeps its limit */
+    atomic_bool is_overfull;                     /* as the last REVOKE found it */
+    _Atomic uint64_t revoked_before[MEM_OWNERS]; /* mem_total.revoked_by, when that began */
 };
 #define BUDGET_LEAST_BYTES (UINT64_C(64) << 20)
 

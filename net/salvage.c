@@ -3,15 +3,22 @@
 #include <stdio.h>
 
 #include "core/log.h"
+#include "gossip/replication/resync.h"
+#include "lattice/cache/deleted.h"
 #include "lattice/cache/revoked.h"
 #include "lattice/replication/drops.h"
+#include "lattice/storage/evicted_dots.h"
+#include "lattice/values/past.h"
 #include "net/node.h"
+#include "net/tier/tier.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 #include "persist/rdb/export.h"
 
 #define COUNTS_BYTES_MAX (2U << 20) /* further increments are only counted, until the file is written */
+#define READ_TOGETHER 8U
 #define GATHER_US 1000000
+#define BYTES_A_TICK (32U << 20) /* of shards that are searched for deleted keys */
 
 struct salvage {
     struct node *node;
@@ -25,18 +32,24 @@ struct salvage {
         int64_t due_us;
     } counts;
     _Atomic uint64_t dropped;
-    struct buf kept; /* a struct kept and its name, for each revocation and purge */
+    struct carried {
+        struct buf at_once, later; /* a struct kept and its name, for each revocation and purge */
+        struct deleted deleted;
+    } * carried;       /* for each shard; NULL: the node has never started over */
+    uint32_t finished; /* shards that have got all of it */
 };
 
 /* --------------------------------------------------------------------- files */
 
 struct file {
     struct rdb_export export;
+    struct node *node;
     struct disk_port *dir;
     char name[64];
     int handle;
     enum status status;
     uint64_t left_out;
+    struct vclock spared; /* of the present shard: see list_spared */
 };
 
 static void write_out(struct file *f, struct buf *out) {
@@ -44,10 +57,49 @@ static void write_out(struct file *f, struct buf *out) {
     out->len = 0;
 }
 
-static void export_shard(struct file *f, struct shard *shard, struct buf *out) {
+/* An SSD may hold far more than fits into `dir`. So a key is only read for a write of this node that the cluster may lack. */
+static void list_spared(const struct node *node, const struct shard *shard, uint32_t index, struct vclock *out) {
+    uint32_t self = shard_self(shard);
+    bool was_alone = resync_went_on_alone(node->gossip);
+    for (uint32_t i = 1; i < replicas_count(node->replicas); i++) {
+        bool is_own = replicas_id(node->replicas, i).node == replicas_id(node->replicas, self).node;
+        if (!is_own || (!was_alone && vclock_get(shard_applied(shard), i) == DOT_COUNTER_MAX)) vclock_raise(out, i, DOT_COUNTER_MAX);
+    }
+    if (!was_alone) vclock_raise(out, self, resync_shared(node->gossip, index));
+}
+
+static void note_found(struct key *key, void *found) { *(bool *)found = key; }
+
+/* An evicted key that is left out takes all keys of its tag along. */
+static bool has_tag_in_memory(const struct file *f, struct shard *shard) {
+    bool found = false;
+    for (unsigned d = 0; d < DATABASES_MAX && !found; d++)
+        shard_key_scan(shard, d, f->export.cursor, 0, f->export.now_ms, note_found, &found);
+    return found;
+}
+
+/* Keys on the SSD come back for one call, so memory does not grow. All keys of one tag must be there together. */
+static enum rdb_progress export_some(struct file *f, struct shard *shard, uint32_t index, struct buf *out) {
+    uint64_t hashes[READ_TOGETHER];
+    enum rdb_progress progress = rdb_export_keys(&f->export, shard, out);
+    if (progress != RDB_EVICTED || !f->node->tier) return progress;
+    uint32_t tag = f->export.cursor;
+    size_t found = rdb_export_evicted(&f->export, shard, hashes, READ_TOGETHER), count = 0;
+    bool is_wanted = false;
+    while (count < found && table_tag(hashes[count]) == tag) is_wanted |= evicted_dots_exceed(shard, hashes[count++], &f->spared);
+    if (!is_wanted && !has_tag_in_memory(f, shard)) return RDB_EVICTED;
+    for (size_t i = 0; i < count; i++) tier_read_now(f->node->tier, index, hashes[i]);
+    progress = rdb_export_keys(&f->export, shard, out);
+    struct eviction how = {.how = EVICT_SPILL, .all_sizes = true, .news = &(struct spill_news){0}};
+    while (count) shard_evict_key(shard, &how, hashes[--count], f->export.now_ms);
+    return progress == RDB_EVICTED && f->export.cursor != tag ? RDB_GOES_ON : progress;
+}
+
+static void export_shard(struct file *f, struct shard *shard, uint32_t index, struct buf *out) {
     for (enum rdb_progress progress = RDB_GOES_ON; progress != RDB_SHARD_DONE && f->status == STATUS_OK;) {
         shard_lock(shard);
-        progress = rdb_export_keys(&f->export, shard, out);
+        if (!f->export.cursor && f->node->tier && shard == f->node->shards[index]) list_spared(f->node, shard, index, &f->spared);
+        progress = export_some(f, shard, index, out);
         shard_unlock(shard);
         if (out) write_out(f, out);
         if (progress != RDB_EVICTED && progress != RDB_UNKNOWN_TYPE) continue;
@@ -55,21 +107,23 @@ static void export_shard(struct file *f, struct shard *shard, struct buf *out) {
         if (++f->export.cursor == TABLE_TAGS) break;
     }
     f->export.cursor = 0;
+    vclock_fini(&f->spared);
 }
 
 /* Needs dir_lock. Leaves no file if it fails, or if there is no key. */
 static struct file save(struct salvage *s, const char *what, struct shard *const *shards, uint32_t count) {
     int64_t now_ms = node_now(s->node).wall_ms;
     struct file f = {.export = {.replicas = s->node->replicas, .order = databases_order(&s->node->databases), .now_ms = now_ms},
+                     .node = s->node,
                      .dir = &s->dir};
     struct buf out = {0};
     s->named_ms = now_ms > s->named_ms ? now_ms : s->named_ms + 1;
     snprintf(f.name, sizeof f.name, "anneal-dropped-%s.%lld.rdb", what, (long long)s->named_ms);
     f.status = s->dir.open(s->dir.self, f.name, &f.handle);
     if (f.status != STATUS_OK) return f;
-    for (uint32_t i = 0; i < count; i++) export_shard(&f, shards[i], NULL);
+    for (uint32_t i = 0; i < count; i++) export_shard(&f, shards[i], i, NULL);
     rdb_export_begin(&f.export, &out);
-    for (uint32_t i = 0; i < count; i++) export_shard(&f, shards[i], &out);
+    for (uint32_t i = 0; i < count; i++) export_shard(&f, shards[i], i, &out);
     rdb_export_end(&f.export, &out);
     write_out(&f, &out);
     buf_fini(&out);
@@ -142,30 +196,39 @@ uint64_t salvage_dropped_count(const struct salvage *s) { return atomic_load(&s-
 /* ------------------------------------------------------------- starting over */
 
 struct kept {
-    uint32_t shard;
     bool is_purge;
     uint64_t clock;
     int64_t until_ms; /* of a revocation */
+    struct dot dot;   /* of one that the cluster may have had */
+    uint64_t writes;  /* of that dot's replica, in all shards; 0: the dot was stable */
     size_t len;
 };
 
 struct keeping {
-    struct buf *list;
+    struct carried *to;
     struct shard *shard;
-    uint32_t index;
+    const struct vclock *writes; /* NULL: all revocations are kept */
+    uint64_t shared;             /* resync_shared */
 };
 
 static void keep(const struct keeping *k, struct kept one, struct bytes name) {
-    one.shard = k->index;
+    struct buf *list = one.dot.v ? &k->to->later : &k->to->at_once;
     one.len = name.len;
-    buf_put(k->list, &one, sizeof one);
-    buf_put_bytes(k->list, name);
+    buf_put(list, &one, sizeof one);
+    buf_put_bytes(list, name);
 }
 
 static void keep_revocation(void *keeping, const struct revoked_key *key) {
     const struct keeping *k = keeping;
     const struct revocation *one = revoked_find(k->shard, shard_ref(k->shard, key->name).hash);
-    if (one && one->stamp) keep(k, (struct kept){.clock = one->stamp, .until_ms = key->until_ms}, key->name);
+    struct kept kept = {.clock = one ? one->stamp : 0, .until_ms = key->until_ms};
+    bool is_own = dot_replica(key->dot) == shard_self(k->shard);
+    if (!kept.clock) return;
+    if (k->writes && (!is_own || dot_counter(key->dot) <= k->shared)) {
+        kept.dot = key->dot;
+        kept.writes = is_own ? 0 : vclock_get(k->writes, dot_replica(key->dot));
+    }
+    keep(k, kept, key->name);
 }
 
 static void keep_purges(const struct keeping *k, int64_t now_ms) {
@@ -187,35 +250,89 @@ static void save_keys(struct salvage *s) {
     else if (f.export.keys)
         log_line(LOG_WARNING, "%llu keys that this node drops are saved in %s. The cluster may lack some of their writes",
                  (unsigned long long)f.export.keys, f.name);
-    if (f.left_out) log_line(LOG_WARNING, "%llu keys are not saved, since their values are not in memory", (unsigned long long)f.left_out);
+    if (f.left_out)
+        log_line(LOG_WARNING,
+                 "%llu keys are not saved: their values are evicted, or on the SSD without a write of this node that the cluster may lack",
+                 (unsigned long long)f.left_out);
 }
 
+static void count_writes(const struct node *node, struct vclock *out) {
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        shard_lock(node->shards[i]);
+        VCLOCK_EACH(e, shard_applied(node->shards[i])) vclock_raise(out, e->replica, vclock_get(out, e->replica) + e->counter);
+        shard_unlock(node->shards[i]);
+    }
+}
+
+/* A process that was never a member deletes nothing: an operator may have flushed its directory in order to join anew. */
 void salvage_before_reset(struct salvage *s) {
     struct node *node = s->node;
+    struct vclock writes = {0};
+    bool has_level = gossip_level(node->gossip) >= LEVEL_FAR_LINKS, sifts = has_level && !resync_went_on_alone(node->gossip);
+    if (!s->carried) s->carried = mem_zero(node->shard_count, sizeof *s->carried);
     save_keys(s);
+    count_writes(node, &writes);
     for (uint32_t i = 0; i < node->shard_count; i++) {
-        struct keeping k = {&s->kept, node->shards[i], i};
+        struct keeping k = {&s->carried[i], node->shards[i], sifts ? &writes : NULL, resync_shared(node->gossip, i)};
         shard_lock(k.shard);
         shard_scan_revocations(k.shard, 0, SIZE_MAX, keep_revocation, &k);
         if (i == node->purges.shard) keep_purges(&k, node_now(node).wall_ms);
+        if (has_level && resync_was_member(node->gossip)) deleted_note(&k.to->deleted, k.shard);
         shard_unlock(k.shard);
     }
+    vclock_fini(&writes);
+}
+
+/* A vector covers all writes of a retired replica, also those that never arrived. Only their number tells. */
+static bool cluster_has_had(const struct node *node, const struct shard *shard, const struct kept *one) {
+    uint32_t replica = dot_replica(one->dot);
+    uint64_t point, writes;
+    if (!one->dot.v || dot_counter(one->dot) > vclock_get(shard_applied(shard), replica)) return false;
+    if (!replica_is_retired(node->replicas, replica) || !one->writes) return true;
+    return past_recalls(node->replicas, replica, &point, &writes) && writes >= one->writes;
+}
+
+/* Empties the list. The shard is locked. */
+static void write_kept(struct node *node, struct shard *shard, struct buf *list) {
+    int64_t now_ms = node_now(node).wall_ms;
+    struct kept one;
+    for (size_t at = 0; at < list->len; at += sizeof one + one.len) {
+        memcpy(&one, list->data + at, sizeof one);
+        struct bytes name = bytes_of(list->data + at + sizeof one, one.len);
+        if (one.is_purge)
+            shard_join_purge(shard, name, one.clock, now_ms);
+        else if (!cluster_has_had(node, shard, &one))
+            shard_join_revocation(shard, name, one.until_ms, one.clock, now_ms);
+    }
+    if (list->len) shard_remove_void(shard, now_ms, gossip_removes_expired(node->gossip));
+    buf_fini(list);
+}
+
+static bool finish_resync(void *salvage) {
+    struct salvage *s = salvage;
+    struct node *node = s->node;
+    for (uint64_t bytes = 0; s->finished < node->shard_count; s->finished++) {
+        struct shard *shard = node->shards[s->finished];
+        struct carried *c = &s->carried[s->finished];
+        if (bytes >= BYTES_A_TICK || !node_enter(node, s->finished)) return false;
+        bytes += shard_mem_about(shard);
+        write_kept(node, shard, &c->later);
+        deleted_repeat(&c->deleted, shard, node_now(node).wall_ms);
+        deleted_fini(&c->deleted);
+        node_unlock(node, s->finished);
+    }
+    return true;
 }
 
 void salvage_after_reset(struct salvage *s) {
     struct node *node = s->node;
-    struct kept one;
-    for (size_t at = 0; at < s->kept.len; at += sizeof one + one.len) {
-        memcpy(&one, s->kept.data + at, sizeof one);
-        struct bytes name = bytes_of(s->kept.data + at + sizeof one, one.len);
-        node_lock(node, one.shard);
-        if (one.is_purge)
-            shard_join_purge(node->shards[one.shard], name, one.clock, node_now(node).wall_ms);
-        else
-            shard_join_revocation(node->shards[one.shard], name, one.until_ms, one.clock, node_now(node).wall_ms);
-        node_unlock(node, one.shard);
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        node_lock(node, i);
+        write_kept(node, node->shards[i], &s->carried[i].at_once);
+        node_unlock(node, i);
     }
-    buf_fini(&s->kept);
+    s->finished = 0;
+    resync_begin(node->gossip, finish_resync, s);
 }
 
 /* ---------------------------------------------------------------- life cycle */
@@ -237,6 +354,11 @@ void salvage_save_to(struct salvage *s, const struct disk_port *dir) {
 }
 
 void salvage_free(struct salvage *s) {
+    for (uint32_t i = 0; s->carried && i < s->node->shard_count; i++) {
+        buf_fini(&s->carried[i].later);
+        deleted_fini(&s->carried[i].deleted);
+    }
+    mem_free(s->carried);
     if (s->counts.shard) shard_free(s->counts.shard);
     pthread_mutex_destroy(&s->dir_lock);
     pthread_mutex_destroy(&s->counts_lock);

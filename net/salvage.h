@@ -3,7 +3,8 @@
  *   anneal-dropped-keys.TIME.rdb       all keys of a node that starts over
  *   anneal-dropped-counts.TIME.rdb     increments whose reset was forgotten (lattice/replication/drops.h)
  *
- * A node that starts over also keeps its revocations and purges. These merge whatever else the cluster has forgotten. */
+ * A node that starts over also keeps its revocations and purges. These merge whatever else the cluster has forgotten. It leaves
+ * out the revocations that the cluster has had, since UNREVOKE may have ended them. When it has caught up, it repeats its deletes. */
 #ifndef ANNEAL_NET_SALVAGE_H
 #define ANNEAL_NET_SALVAGE_H
 

@@ -18,6 +18,7 @@ struct sighting {
     enum member_status status;
     bool is_ours;  /* of this node's group */
     bool has_mesh; /* it was started with a group */
+    bool is_expelled;
     char address[GOSSIP_ADDRESS_MAX];
 };
 
@@ -45,6 +46,7 @@ static void look_at_member(const struct gossip *g, const struct member *m, struc
     struct sighting *s = &out->members[out->count++];
     *s = (struct sighting){.node = m->id.node, .epoch = m->epoch, .status = member_status_of(g, m), .is_ours = is_ours};
     s->has_mesh = *m->group;
+    s->is_expelled = member_is_expelled(g, m);
     memcpy(s->address, m->address, sizeof s->address);
 }
 
@@ -72,10 +74,11 @@ static void outlook_fini(struct outlook *o) {
 
 /* ------------------------------------------------------------------ learning */
 
-/* A verdict on an earlier process says nothing of a later one. */
+/* A verdict on an earlier process says nothing of a later one. A member that full nodes have expelled stays in the mesh, so
+ * moves wait for it: its writes could not follow their keys to another group. */
 static void follow_verdict(struct gossip *g, const struct sighting *s) {
     struct member *m = member_of_node(g, s->node);
-    bool has_ended = s->status == MEMBER_GONE || (s->status == MEMBER_LEFT && g->config.is_mesh);
+    bool has_ended = (s->status == MEMBER_GONE && !s->is_expelled) || (s->status == MEMBER_LEFT && g->config.is_mesh);
     if (!has_ended || !m || member_status_of(g, m) != MEMBER_DOWN || m->epoch > s->epoch + SAME_START_MS) return;
     if (!g->config.is_mesh || strcmp(m->group, g->config.group) == 0) members_give_up(g, m);
 }

@@ -201,7 +201,7 @@ static void find_replaced(struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
         m->place.state = PLACE_OPEN;
-        any = any || (member_counts(m) && m->place.disk == DISK_NONE && has_fallen_silent(g, m));
+        any = any || ((member_counts(m) || m->grace.runs) && m->place.disk == DISK_NONE && has_fallen_silent(g, m));
     }
     if (!any) return;
     struct turn *turns = mem_alloc((2 * g->known_count + 1) * sizeof *turns);
@@ -238,6 +238,12 @@ bool member_is_replaced(const struct gossip *g, const struct member *m) {
 
 bool member_is_replaced_for_good(const struct gossip *g, const struct member *m) {
     return member_is_replaced(g, m) && (has_lost_address(m) || (g->now.mono_us - m->place.taken_us) / MS >= g->config.replaced_ms);
+}
+
+bool member_is_expelled(const struct gossip *g, const struct member *m) {
+    bool has_lost_place = m->place.state == PLACE_TAKEN && (g->now.mono_us - m->place.taken_us) / MS >= g->config.replaced_ms;
+    if (!m->grace.runs || (m->place.disk == DISK_NONE && has_lost_place)) return false;
+    return member_silence_us(g, m, m->heard_us) / MS < g->config.gone_ms;
 }
 
 /* An earlier process that is not retired yet would be taken for one of an unknown node, which may be cut off. */

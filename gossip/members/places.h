@@ -34,6 +34,8 @@ bool member_is_replaced(const struct gossip *g, const struct member *m);
 bool member_is_replaced_for_good(const struct gossip *g, const struct member *m);
 /* The member's data are lost: it had no disk, and another node has its address. */
 bool member_has_ended(const struct member *m);
+/* The member is in its grace period, although it was neither replaced nor silent for gone_ms. */
+bool member_is_expelled(const struct gossip *g, const struct member *m);
 /* The member's record is not needed any more. */
 bool member_is_history(const struct gossip *g, const struct member *m);
 

@@ -2,7 +2,8 @@
  * no node reads its tables. Running times are compared, not clocks.
  *
  * A restart looks like a copy, and must be quick. So a new process gets the record of a member at once, unless the old one is alive: its connection
- * stands, and it is heard. The old one may only be cut off, though. Resets are remembered for it for replaced_ms, and it gets its record back:
+ * stands, and it is heard. The old one may only be cut off, though. It is waited for during replaced_ms, and then has a grace period
+ * (replication/grace.c). In that time it gets its record back:
  *
  *   original                 third node                  copy
  *      | --- any frame -------> |                          |      The frame may be a late one of a process that has ended.
@@ -227,8 +228,14 @@ bool twins_takes_over(const struct gossip *g, const struct member *m, struct rep
     return m->twin.senior && m->twin.senior == id.incarnation && g->now.mono_us >= m->twin.senior_us;
 }
 
+/* A restart in the same directory clears `former` as soon as the new process is heard. */
+bool twins_in_grace(const struct gossip *g, const struct member *m) {
+    if (!m->twin.former.incarnation || !m->twin.former.until_us || g->now.mono_us < m->twin.former.until_us) return false;
+    return m->twin.former.process.told && m->process.told && !g->config.is_mesh && gossip_level(g) >= LEVEL_FAR_LINKS;
+}
+
 bool twins_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {
-    return is_former(m, id) && g->now.mono_us < m->twin.former.until_us;
+    return is_former(m, id) && (g->now.mono_us < m->twin.former.until_us || twins_in_grace(g, m));
 }
 
 /* A process that yields has had its time to send its writes. */
@@ -237,6 +244,7 @@ struct twin twins_displace(const struct gossip *g, const struct member *m, struc
     if (!g->config.home || m->unidentified || !member_counts(m) || is_at(m, address)) return twin;
     twin.former.incarnation = m->id.incarnation;
     twin.former.process = m->process;
+    twin.former.writers = 0;
     twin.former.until_us = m->twin.senior ? 0 : g->now.mono_us + g->config.replaced_ms * MS;
     memcpy(twin.former.address, m->address, sizeof m->address);
     return twin;

@@ -11,6 +11,7 @@ struct twin {
         struct process process;
         char address[GOSSIP_ADDRESS_MAX];
         int64_t until_us; /* it may be alive, so resets are remembered for it until then */
+        uint32_t writers; /* as in struct member_grace */
     } former;             /* the process before; its incarnation is 0 if it has ended for sure */
     uint64_t senior;      /* a process that has shown that it was there first, */
     int64_t senior_us;    /* and when it gets the record */
@@ -40,6 +41,7 @@ bool twins_awaited(const struct gossip *g, const struct member *m, struct replic
 struct twin twins_displace(const struct gossip *g, const struct member *m,
                            struct bytes address); /* for the record of a process at this address */
 bool twins_need_resets(const struct gossip *g);   /* a process that is no member may be alive, with writes that nobody has */
+bool twins_in_grace(const struct gossip *g, const struct member *m); /* the member's former process has a grace period */
 void twins_tick(struct gossip *g);
 
 #endif

@@ -18,9 +18,15 @@
 #define STARTS_LEAST 32U /* besides two for each member: rolling restarts */
 #define ENDED_BYTES_A_SHARD (UINT64_C(64) << 10)
 
+static bool is_in_grace(const struct gossip *g, const struct member *m) { return m->grace.runs || twins_in_grace(g, m); }
+
+static int64_t lasted_ms(const struct gossip *g, const struct member *m) {
+    return (g->now.mono_us - (m->grace.runs ? m->grace.since_us : m->twin.former.until_us)) / MS;
+}
+
 static uint32_t count_in_grace(const struct gossip *g) {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < g->known_count; i++) count += g->known[i]->grace.runs;
+    for (uint32_t i = 0; i < g->known_count; i++) count += is_in_grace(g, g->known[i]);
     return count;
 }
 
@@ -30,8 +36,8 @@ int64_t grace_since_ms(const struct gossip *g) {
     int64_t latest_ms = 0;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        int64_t since_ms = g->now.wall_ms - (g->now.mono_us - m->grace.since_us) / MS;
-        if (m->grace.runs && since_ms > latest_ms) latest_ms = since_ms;
+        int64_t since_ms = g->now.wall_ms - lasted_ms(g, m);
+        if (is_in_grace(g, m) && since_ms > latest_ms) latest_ms = since_ms;
     }
     return latest_ms;
 }
@@ -39,6 +45,11 @@ int64_t grace_since_ms(const struct gossip *g) {
 /* ------------------------------------------------------------------- its end */
 
 static void end_grace(struct gossip *g, struct member *m, const char *why) {
+    m->twin.former.until_us = 0;
+    if (!m->grace.runs) {
+        gossip_note(g, "the earlier process of member %016llx is not waited for any more: %s", (unsigned long long)m->id.node, why);
+        return;
+    }
     gossip_note(g, "member %016llx has no grace period any more, and starts over if it comes back: %s", (unsigned long long)m->id.node,
                 why);
     members_declare_gone(g, m);
@@ -67,12 +78,14 @@ bool grace_allows_giving_up(struct gossip *g) {
 }
 
 /* NULL: it goes on. Where members are killed all the time, some grace period would always run. So all starts have a limit, too. */
-static const char *why_over(const struct gossip *g, const struct member *m, uint32_t writers, unsigned press) {
+static const char *why_over(const struct gossip *g, struct member *m, uint32_t writers, unsigned press) {
+    uint32_t *at_first = m->grace.runs ? &m->grace.writers : &m->twin.former.writers;
     uint32_t starts_max = STARTS_LEAST + 2 * g->member_count;
-    if (member_has_ended(m)) return "it had no disk, and another node has its address";
-    if ((g->now.mono_us - m->grace.since_us) / MS >= GRACE_MS) return "a week has passed";
+    if (!*at_first) *at_first = writers;
+    if (m->grace.runs && member_has_ended(m)) return "it had no disk, and another node has its address";
+    if (lasted_ms(g, m) >= GRACE_MS) return "a week has passed";
     if (count_in_grace(g) > 2 * starts_max && m->place.disk == DISK_NONE) return "too many members are gone";
-    if (g->config.retire.after_ms && (writers > m->grace.writers + starts_max || writers > 2 * starts_max + g->member_count))
+    if (g->config.retire.after_ms && (writers > *at_first + starts_max || writers > 2 * starts_max + g->member_count))
         return "too many past starts wait to be retired";
     return revocations_press(g, press) ? "too many revocations are kept for it" : NULL;
 }
@@ -82,8 +95,7 @@ static void end_overdue(struct gossip *g, unsigned press) {
     bool may_end = g->own.joined && !atomic_load(&g->paused) && members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count && may_end; i++) {
         struct member *m = g->known[i];
-        if (!m->grace.runs || m->present) continue;
-        if (!m->grace.writers) m->grace.writers = writers;
+        if (!is_in_grace(g, m) || (m->grace.runs && m->present)) continue;
         const char *why = why_over(g, m, writers, press);
         if (why) end_grace(g, m, why);
     }
@@ -93,7 +105,7 @@ static void end_overdue(struct gossip *g, unsigned press) {
 void gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
     pthread_mutex_lock(&g->lock);
     for (uint32_t i = 0; i < g->known_count; i++)
-        if (g->known[i]->grace.runs && (!node || g->known[i]->id.node == node)) end_grace(g, g->known[i], why);
+        if (is_in_grace(g, g->known[i]) && (!node || g->known[i]->id.node == node)) end_grace(g, g->known[i], why);
     members_save(g);
     pthread_mutex_unlock(&g->lock);
 }
@@ -104,8 +116,9 @@ uint32_t gossip_count_in_grace(const struct gossip *g) { return atomic_load(&g->
 
 static void list_others(struct gossip *g, struct vclock *out) {
     for (uint32_t i = 1, count = replicas_count(g->config.replicas); i < count; i++) {
-        const struct member *m = member_of_node(g, replicas_id(g->config.replicas, i).node);
-        if (!m || !m->grace.runs || replica_is_retired(g->config.replicas, i)) vclock_raise(out, i, 1);
+        struct replica_id id = replicas_id(g->config.replicas, i);
+        const struct member *m = member_of_node(g, id.node);
+        if (!m || !(m->grace.runs || twins_awaited(g, m, id)) || replica_is_retired(g->config.replicas, i)) vclock_raise(out, i, 1);
     }
 }
 

@@ -28,6 +28,7 @@ struct pull {
 /* One shard, as gossip sees it. */
 struct shard_view {
     uint64_t published;                 /* own writes up to this counter were sent to peers */
+    uint64_t shared;                    /* and up to this one, all members have had them (resync.c) */
     uint64_t changed;                   /* number of its last change (digests.changes) */
     struct vclock applied;              /* what it had applied when shard_view_look was last called */
     struct vclock changed_at;           /* for each counter of `applied`, the number of the change with which it last grew */
@@ -188,6 +189,12 @@ struct replication {
         unsigned last_press; /* a heartbeat ago */
         int64_t next_us;
     } grace;
+    struct resync { /* resync.c */
+        bool (*then)(void *arg);
+        void *arg;
+        int64_t since_us;
+        bool was_member;
+    } resync;
     struct copying { /* joining.c */
         int64_t progress_us, noted_us;
         int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest */

@@ -9,6 +9,7 @@
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/stable_pace.h"
+#include "gossip/replication/resync.h"
 
 #define STABLE_MS 200
 #define PRESSED_MS 3  /* for each member, between two requests for digests */
@@ -310,6 +311,7 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
         stable_vector(g, s, &stable);
     else
         shard_view_look(g, s);
+    resync_note_stable(g, s, &stable);
     if (shard_view_enter(g, s)) {
         if (all_there && grace_stable(g, g->config.shards[s], &stable))
             g->replication->shards[s].resets_us = 0;
@@ -364,6 +366,7 @@ void stable_tick(struct gossip *g) {
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
     if (press & PRESS_GIVE_UP && !atomic_load(&g->paused) && grace_allows_giving_up(g)) give_up_members(g);
     grace_tick(g, press);
+    resync_tick(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
     bool all_there = !members_need_resets(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, press);

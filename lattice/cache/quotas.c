@@ -19,6 +19,10 @@ unsigned owner_of_user(struct bytes name) { return OWNER_FIRST + (unsigned)(hash
 unsigned owner_of_rule(struct bytes text) { return owner_of_user(text) + OWNERS / 2; }
 bool owner_is_rule(unsigned owner) { return owner >= OWNER_FIRST + OWNERS / 2; }
 
+unsigned owner_second(unsigned owner, struct bytes name) {
+    return OWNER_FIRST + (owner_is_rule(owner) ? OWNERS / 2 : 0) + (unsigned)(hash_content(name, 1) % (OWNERS / 2));
+}
+
 unsigned owner_of_clock(uint64_t clock) {
     unsigned low = clock & UINT16_MAX;
     return low - OWNER_FIRST < OWNERS ? low : OWNER_UNKNOWN;
@@ -78,15 +82,15 @@ static bool shard_has_room(const struct quotas *q, unsigned owner, bool of_unkno
 bool quotas_allow_count(const struct quotas *q, unsigned owner) { return shard_has_room(q, owner, false); }
 bool quotas_allow_unknown(const struct quotas *q, unsigned owner) { return shard_has_room(q, owner, true); }
 
-uint64_t quotas_bytes_of(const struct mem_total *total, unsigned owner) {
+uint64_t quotas_bytes_of(const _Atomic uint64_t revoked_by[MEM_OWNERS], unsigned owner) {
     uint64_t bytes = 0;
     bool has_free = false;
     for (unsigned i = 0; i < MEM_OWNERS; i++) {
-        uint64_t slot = atomic_load_explicit(&total->revoked_by[i], memory_order_relaxed);
+        uint64_t slot = atomic_load_explicit(&revoked_by[i], memory_order_relaxed);
         bytes += slot >> OWNER_AT == owner ? slot & BYTES_MASK : 0;
         has_free |= !(slot & BYTES_MASK);
     }
-    return bytes || has_free ? bytes : atomic_load(&total->revoked_by[owner % MEM_OWNERS]) & BYTES_MASK;
+    return bytes || has_free ? bytes : atomic_load(&revoked_by[owner % MEM_OWNERS]) & BYTES_MASK;
 }
 
 bool quotas_allow_bytes(const struct mem_total *total, unsigned owner, uint64_t pending_bytes) {
@@ -94,5 +98,5 @@ bool quotas_allow_bytes(const struct mem_total *total, unsigned owner, uint64_t 
     uint64_t quota = here && there ? least(here, there) : here + there, all = pending_bytes;
     if (!quota || atomic_load(&total->revoked_bytes) + pending_bytes < quota) return true;
     for (unsigned i = 0; i < MEM_OWNERS; i++) all += least(atomic_load(&total->revoked_by[i]) & BYTES_MASK, quota);
-    return has_room(quotas_bytes_of(total, owner) + pending_bytes, all, quota);
+    return has_room(quotas_bytes_of(total->revoked_by, owner) + pending_bytes, all, quota);
 }

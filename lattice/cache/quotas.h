@@ -15,7 +15,8 @@
 
 /* An owner is a short hash, which the low bits of a revocation's clock carry. */
 unsigned owner_of_user(struct bytes name);
-unsigned owner_of_rule(struct bytes text); /* of final-deletes, for the default user */
+unsigned owner_of_rule(struct bytes text);                /* of final-deletes, for the default user */
+unsigned owner_second(unsigned owner, struct bytes name); /* another hash, for two names with the same owner */
 bool owner_is_rule(unsigned owner);
 unsigned owner_of_clock(uint64_t clock);
 
@@ -38,6 +39,6 @@ bool quotas_allow_count(const struct quotas *q, unsigned owner);
 bool quotas_allow_unknown(const struct quotas *q, unsigned owner);
 /* Any thread may call these two. */
 bool quotas_allow_bytes(const struct mem_total *total, unsigned owner, uint64_t pending_bytes);
-uint64_t quotas_bytes_of(const struct mem_total *total, unsigned owner);
+uint64_t quotas_bytes_of(const _Atomic uint64_t revoked_by[MEM_OWNERS], unsigned owner);
 
 #endif

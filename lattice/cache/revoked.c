@@ -423,7 +423,10 @@ static void list_one(void *revocation, void *listing) {
     const struct revocation *one = revocation;
     const struct listing *l = listing;
     const struct key *key = one->stamp ? shard_key_by_hash(l->shard, one->own_hash) : NULL;
-    if (key) l->visit(l->arg, &(struct revoked_key){database_shown(key_name(key)), one->until_ms, owner_of_clock(one->stamp)});
+    struct view view;
+    const struct element *e = key ? key_expiry_element(key, &view) : NULL;
+    struct dot dot = e && e->sibling_count == 1 ? e->siblings->dot : (struct dot){0};
+    if (key) l->visit(l->arg, &(struct revoked_key){database_shown(key_name(key)), one->until_ms, owner_of_clock(one->stamp), dot});
 }
 
 uint32_t shard_scan_revocations(const struct shard *shard, uint32_t cursor, size_t want, revoked_visit *visit, void *arg) {

@@ -78,6 +78,7 @@ struct revoked_key {
     struct bytes name; /* as stored */
     int64_t until_ms;  /* may have passed */
     unsigned owner;
+    struct dot dot; /* of the revocation; {0}: it has several */
 };
 typedef void revoked_visit(void *arg, const struct revoked_key *key);
 /* Cursors are those of table_scan. `visit` must not write. */

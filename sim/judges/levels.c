@@ -1,7 +1,8 @@
 /* Checks format levels, in runs that begin at the first one.
  *
- * An operator sends ANNEAL UPGRADE to some node now and then, while faults go on, until one says OK. The level of a node never falls, also not by
- * a restart with a sound disk. When all is well again, all nodes have the same level. */
+ * An operator sends ANNEAL UPGRADE to some node now and then, while faults go on, until one says OK. The level of a node never falls. It outlasts
+ * a restart once the node's log takes writes at that level. When all is well again, all nodes have the same level. */
+#include "persist/disk/keeper.h"
 #include "sim/judges/run.h"
 
 #define SPREAD_BEATS 5 /* a new level travels with the tables of members */
@@ -15,6 +16,7 @@ static void look(struct run *r, uint32_t index) {
     unsigned level = level_of(r, index);
     if (level < r->levels.seen[index]) run_fail(r, index, "its format level fell from %u to %u", r->levels.seen[index], level);
     r->levels.seen[index] = level;
+    if (node->keeper && keeper_failure(node->keeper) == STATUS_OK) r->levels.logged[index] = level;
     for (uint32_t s = 0; s < node->shard_count; s++)
         if (shard_level(node->shards[s]) != level) run_fail(r, index, "shard %u is not at the node's format level", s);
 }
@@ -41,10 +43,11 @@ void levels_finish(struct run *r) {
 }
 
 void levels_restarted(struct run *r, uint32_t index) {
-    const struct swarm *s = &r->swarm;
-    bool keeps = s->disks && !s->disk_fails && !s->fulls && !s->leaves && !s->disks_lost && !world_has_rotted(r->world, index);
-    excuse(EXCUSE_LEVEL_FALLS, !keeps && s->disks && level_of(r, index) < r->levels.seen[index]);
-    if (!keeps) r->levels.seen[index] = 0;
+    unsigned level = level_of(r, index), logged = r->levels.logged[index];
+    if (level < logged && !excuse(EXCUSE_BIT_FLIP, world_has_rotted(r->world, index)))
+        run_fail(r, index, "restarts at format level %u, and had logged level %u", level, logged);
+    if (level < logged) r->levels.logged[index] = 0;
+    r->levels.seen[index] = 0;
 }
 
 void levels_agree(struct run *r) {

@@ -268,7 +268,7 @@ struct run {
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
     uint64_t revoked_next;
     struct {
-        unsigned seen[WORLD_NODES_MAX];
+        unsigned seen[WORLD_NODES_MAX], logged[WORLD_NODES_MAX];
         bool upgraded;
     } levels; /* see levels.c */
     struct long_strings *long_strings; /* NULL: none was used yet */

@@ -15,7 +15,6 @@
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \
     X(LOG_DISCARDED)                                                                                                                       \
-    X(LEVEL_FALLS)                                                                                                                         \
     X(GONE_FOR_NEWCOMER)                                                                                                                   \
     X(GONE_FOR_MEMORY)                                                                                                                     \
     X(MISFIT_WITH_STORE_FAULTS)                                                                                                            \
@@ -39,7 +38,6 @@
     X(REVOKE_WRONG_CLOCK)                                                                                                                  \
     X(PURGE_WRONG_CLOCK)                                                                                                                   \
     X(LOCK_WRONG_CLOCK)                                                                                                                    \
-    X(VOTER_LOG_FLIP)                                                                                                                      \
     X(RECOVERY_TWO_LEADERS)                                                                                                                \
     X(GROUP_WRITE_LOST)                                                                                                                    \
     X(GROUP_SSD_VALUE_LOST)                                                                                                                \

@@ -106,14 +106,21 @@ static void black_out(struct world *w) {
     disk_sim_dark(n->disk, 1 + rng_below(&w->rare, UINT64_C(1) << rng_below(&w->rare, 8)));
 }
 
-#define HEAD_BYTES 32 /* of a voter's file, which has a whole record behind them */
+#define TAIL_BYTES 40 /* about one record of a voter's file */
 
-/* A voter would take a flipped bit in its last record for a torn write. So only the head of its file is hit, just before it starts again. */
+static void note_votes(void *bytes, const char *name, uint64_t size) {
+    if (strcmp(name, LEDGER_FILE) == 0) *(uint64_t *)bytes = size;
+}
+
+/* Flips a bit of a voter's file, just before it starts again. */
 static void rot_votes(struct world *w, struct sim_node *n) {
     if (!n->disk || !n->node || !disk_may_be_lost(n)) return;
     world_crash(w, n->index, world_between(w, 1000, 3000000));
-    excuse(EXCUSE_VOTER_LOG_FLIP, true);
-    disk_sim_rot_at(n->disk, LEDGER_FILE, rng_below(&w->rng, HEAD_BYTES));
+    struct disk_port disk = disk_sim_port(n->disk);
+    uint64_t bytes = 0, draw = rng_next(&w->rng);
+    if (disk.list(disk.self, note_votes, &bytes) != STATUS_OK || !bytes) return;
+    uint64_t span = draw >> 63 && bytes > TAIL_BYTES ? TAIL_BYTES : bytes;
+    disk_sim_rot_at(n->disk, LEDGER_FILE, bytes - 1 - draw % span);
 }
 
 static void rot(struct world *w) {

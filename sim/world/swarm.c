@@ -300,10 +300,10 @@ static void pick_store_habits(uint64_t seed, struct swarm *s) {
     s->store_locked = rng_percent(&rng, 10);
 }
 
-/* A copy is a peer that the judges do not know, and its original is waited for as long as any cut lasts. */
+/* A copy is a peer that the judges do not know. Below level 3 its original has no grace period, and is waited for as long as any cut lasts. */
 static void expect_copies(struct swarm *s) {
     s->waits = s->pods = 0;
-    s->replaced_ms = 1000000;
+    if (s->upgrade || s->level || s->founds || !s->replaced_ms) s->replaced_ms = 1000000;
 }
 
 #define APPS_PERCENT 35 /* of the runs */

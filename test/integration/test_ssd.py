@@ -534,3 +534,18 @@ def test_cold_keys_are_listed_through_another_group_and_move_with_their_slots(tm
         check(b, values)
         assert sorted(b.keys()) == sorted(values)
         until(lambda: is_within_memory(a) and number(b, "ssd_keys") == 0)
+
+
+@pytest.mark.long
+def test_a_node_that_starts_over_saves_its_unsent_values_from_the_ssd(tmp_path):
+    with nodes([], ssd(tmp_path)) as (cluster, a, b):
+        a.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        values = write(b, pages(SOME))
+        cool(b)
+        node = b.execute_command("ANNEAL", "NODES")[0][1]
+        until(lambda: a.pipeline(transaction=False).execute_command("ANNEAL", "FORGET", node, "FINAL").execute(False) == [b"OK"])
+        a.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: f"{SOME} keys that this node drops are saved" in cluster.nodes[1].output())
+        with open(*glob.glob(f"{cluster.nodes[1].dir}/anneal-dropped-keys.*.rdb"), "rb") as file:
+            saved = file.read()
+        assert all(value in saved for value in list(values.values())[::20])

@@ -359,6 +359,21 @@ static void a_member_that_its_group_declares_gone_is_gone_in_the_mesh(void **sta
     assert_int_equal(line_of(mesh_of(0), 3).status, MEMBER_GONE);
 }
 
+static void an_expelled_member_stays_in_the_mesh_for_its_full_time_so_that_moves_wait(void **state) {
+    (void)state;
+    next.gone_ms = 40000;
+    start_two_groups();
+    start_node(4, "b", "0");
+    live(1000);
+    cut_node(3, true);
+    gossip_press(sides[2].gossip, PRESS_GIVE_UP);
+    live(30000);
+    assert_int_equal(line_of(&sides[4], 3).status, MEMBER_GONE);
+    assert_int_equal(line_of(mesh_of(0), 3).status, MEMBER_DOWN);
+    live(15000);
+    assert_int_equal(line_of(mesh_of(0), 3).status, MEMBER_GONE);
+}
+
 static void join_counts_as_given_unless_it_leads_only_to_the_node_itself(void **state) {
     (void)state;
     start_node(0, "a", "");
@@ -394,6 +409,7 @@ int main(void) {
         TEST(a_node_that_starts_over_in_the_mesh_keeps_its_data),
         TEST(a_member_that_its_group_declares_gone_is_gone_in_the_mesh),
         TEST(join_counts_as_given_unless_it_leads_only_to_the_node_itself),
+        TEST(an_expelled_member_stays_in_the_mesh_for_its_full_time_so_that_moves_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

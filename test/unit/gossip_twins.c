@@ -1,6 +1,7 @@
 /* Two processes with one node id (gossip/members/twins.c). The nodes at 0, 1 and 2 are a cluster, and the one at 1 is copied. */
 #define SIDES 8
 #define STEP_MS 20
+#include "gossip/replication/grace.h"
 #include "test/unit/gossip_sides.h"
 
 enum { ORIGINAL = 1, COPY = 3, NODE = ORIGINAL + 1 };
@@ -72,7 +73,7 @@ static void a_copy_is_refused_whatever_its_clock_and_whom_it_joins(void **state)
 
 static void an_original_that_was_cut_off_gets_its_place_back_with_all_writes(void **state) {
     (void)state;
-    for (int64_t cut_ms = 500; cut_ms < 60000; cut_ms *= 3) {
+    for (int64_t cut_ms = 500; cut_ms < 400000; cut_ms *= 3) {
         start_cluster();
         write_to(&sides[ORIGINAL], "before");
         run(100);
@@ -158,6 +159,8 @@ static void a_directory_that_the_cluster_has_gone_on_without_is_logged(void **st
         gossip_write_members(sides[ORIGINAL].gossip, &table);
         kill_side(&sides[ORIGINAL]);
         if (copied) start_as(COPY, NODE);
+        run(70000);
+        for (int i = 0; i < 3; i += 2) gossip_end_grace(sides[i].gossip, 0, "");
         run(100000);
         kill_side(&sides[COPY]);
         gossip_recovered(start_as(ORIGINAL, NODE)->gossip, buf_bytes(&table));

@@ -161,6 +161,40 @@ TEST(a_member_that_starts_over_keeps_its_revocations_and_purges) {
     close_all();
 }
 
+TEST(a_member_that_starts_over_repeats_its_deletes_of_keys_that_no_node_has_written_since) {
+    for (int away_s = 0; away_s <= 150; away_s += 150) { /* then its replica is retired */
+        open_all("");
+        ask(a, "MSET of-a 1 again 1 changed 1\nHSET grown f 1\nINCR n");
+        ask(c, "HSET of-c f 1\nEXPIRE of-c 999\nSET kept 1");
+        cut_off();
+        ask(c, "DEL of-a of-c again grown n\nSET changed 2");
+        forget("FINAL");
+        ask(a, "MSET again 2 new 1\nHSET grown g 1");
+        live_s(away_s);
+        come_back(1);
+        assert_all_say("EXISTS of-a of-c\nEXISTS again changed kept new\nHLEN grown\nGET n", ":0\r\n:4\r\n:2\r\n" NIL);
+        close_all();
+    }
+}
+
+TEST(a_member_that_starts_over_brings_back_no_revocation_that_was_ended) {
+    open_all("");
+    EACH_HOME(h) ask(h, "REVOKE of%d EX 9999", (int)(h - a));
+    live_s(3);
+    cut_off();
+    ask(c, "REVOKE late EX 9999");
+    forget("FINAL");
+    assert_string_equal(ask(a, "UNREVOKE *\nMSET of0 1 of1 1 of2 1 late 1"), ":3\r\n+OK\r\n");
+    live_s(2);
+    close_home(b);
+    open_home(2, "");
+    live_s(200);
+    assert_int_equal(info(a, "bookkeeping_revocations_bytes"), 0);
+    come_back(1);
+    assert_all_say("EXISTS of0 of1 of2\nEXISTS late", ":3\r\n:0\r\n");
+    close_all();
+}
+
 static void pass_a_week(void) { clock_us += INT64_C(7) * 86400 * 1000000; }
 
 static void restart_often(void) {
@@ -230,6 +264,8 @@ int main(void) {
         cmocka_unit_test(the_grace_period_ends_when_it_costs_too_much),
         cmocka_unit_test(a_node_that_leaves_takes_no_writes_unless_that_fails),
         cmocka_unit_test(the_removal_of_an_expired_key_is_no_write_that_a_stop_loses),
+        cmocka_unit_test(a_member_that_starts_over_repeats_its_deletes_of_keys_that_no_node_has_written_since),
+        cmocka_unit_test(a_member_that_starts_over_brings_back_no_revocation_that_was_ended),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

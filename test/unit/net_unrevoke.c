@@ -117,6 +117,30 @@ TEST(revocations_do_not_outgrow_a_node_that_evicts_nothing) {
     close_all();
 }
 
+TEST(a_node_that_another_application_has_filled_takes_logouts) {
+    open_all(RULES "maxmemory 800000\n", RULES);
+    for (int i = 0; i < 2000; i++) ask(a, "DEL sess:old%d", i);
+    flood(a, "shop", 3000);
+    for (int i = 0; i < 50; i++) assert_like(ask(a, "DEL sess:%d", i), ":0\r\n");
+    close_all();
+}
+
+TEST(names_with_the_same_hash_do_not_block_each_other) {
+    char twin[16] = "", options[200];
+    for (int i = 0; owner_of_user(bytes_str(twin)) != owner_of_user(bytes_str("shop")); i++) snprintf(twin, sizeof twin, "u%d", i);
+    snprintf(options, sizeof options, LIMITED "final-deletes shop 60 %s 60\n", twin);
+    open_all(options, options);
+    ask(a, "ACL SETUSER %s on >p ~* +@all", twin);
+    flood(a, twin, 9);
+    says(a, "AUTH shop p\nREVOKE k EX 9\nRESET", DONE ":0\r\n~");
+    assert_like(await(a, "UNREVOKE k USER shop"), ":1\r\n");
+    close_all();
+    open_all(options, options);
+    for (int i = 0; *ask(a, "DEL %s:%d", twin, i) == ':'; i++) assert_true(i < 2000);
+    LOGS_OUT(a, "shop:1");
+    close_all();
+}
+
 /* ------------------------------------------------------- listing and ending */
 
 TEST(revocations_are_listed_and_ended_by_database_pattern_user_and_rights) {
@@ -227,6 +251,8 @@ int main(void) {
         cmocka_unit_test(a_write_from_before_the_end_stays_void),
         cmocka_unit_test(a_write_after_the_end_survives_on_a_node_that_hears_its_writer_first),
         cmocka_unit_test(stored_data_that_skip_the_end_of_a_revocation_keep_the_later_write),
+        cmocka_unit_test(a_node_that_another_application_has_filled_takes_logouts),
+        cmocka_unit_test(names_with_the_same_hash_do_not_block_each_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,6 +5,7 @@
 #include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/owners.h"
 #include "net/voters/rule.h"
 
 #define COUNT_USUAL 100
@@ -39,15 +40,11 @@ static bool read_options(struct call *call, struct search *s) {
     return is_good;
 }
 
-static bool is_of_user(struct bytes user, unsigned owner) {
-    return bytes_equal(user, bytes_str(USER_DEFAULT)) ? owner_is_rule(owner) : owner == owner_of_user(user);
-}
-
 static bool is_wanted(const struct search *s, const struct revoked_key *r) {
     const struct call *call = s->call;
     struct bytes key = database_shown(r->name);
     if (r->until_ms <= call->now_ms || database_of(r->name) != call->database || !glob_match(s->pattern, key, false)) return false;
-    if (s->user.len && !is_of_user(s->user, r->owner)) return false;
+    if (s->user.len && !owners_include(call->session, s->user, r->owner)) return false;
     return user_may(login_user(call->session), call->command->name, &key, s->ends ? MAY_WRITE : MAY_READ);
 }
 
@@ -76,7 +73,7 @@ static void scan(struct search *s, uint32_t index, revoked_visit *visit) {
 static void put_user(struct search *s, const struct revoked_key *r) {
     size_t count, at = 0;
     struct account **accounts = users_list(&host_of_clients(s->call)->accounts->users, &count);
-    while (at < count && !is_of_user(accounts[at]->name, r->owner)) at++;
+    while (at < count && !owners_include(s->call->session, accounts[at]->name, r->owner)) at++;
     if (at < count)
         resp_bulk(&s->found, accounts[at]->name);
     else

@@ -6,31 +6,51 @@
 #include "lattice/cache/revoked.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/final.h"
+#include "net/commands/engine/owners.h"
 #include "net/commands/engine/steps.h"
-#include "net/options.h"
 
 #define FULL_BYTES_LEAST (64u << 10)
 
-/* Applications without users of their own differ by their rules of final-deletes. */
-static unsigned owner_of(const struct call *call, const struct place *place) {
-    struct session *s = call->session;
-    if (!s) return owner_of_rule(bytes_str(""));
-    if (s->login.account && !bytes_equal(s->login.account->name, bytes_str(USER_DEFAULT))) return owner_of_user(s->login.account->name);
-    return owner_of_rule(matcher_rule(config_matcher(s->host->config, OPTION_FINAL_DELETES, &s->final_keys), database_shown(place->ref.name)));
+/* A node that evicts nothing has no quota of bytes while it has room. Logouts go on when it is full, but must not let it grow for ever.
+ * Only the growth since then counts, since another application may have filled the node. */
+static bool outgrows_node(struct node *node, unsigned owner, uint64_t pending_bytes) {
+    struct budget *b = &node->budget;
+    uint64_t most = atomic_load(&node->room.most), used = node_mem_about(node) + pending_bytes;
+    bool is_overfull = most && used > most + most / 32 && !atomic_load(&node->memory.revoked_bytes_max);
+    if (is_overfull != atomic_load(&b->is_overfull)) {
+        for (unsigned i = 0; i < MEM_OWNERS; i++) atomic_store(&b->revoked_before[i], atomic_load(&node->memory.revoked_by[i]));
+        atomic_store(&b->is_overfull, is_overfull);
+    }
+    if (!is_overfull) return false;
+    uint64_t own = quotas_bytes_of(node->memory.revoked_by, owner) + pending_bytes;
+    return own > FULL_BYTES_LEAST && own > quotas_bytes_of(b->revoked_before, owner) + (used > most + most / 8 ? most / 64 : most / 16);
 }
 
-/* A node that evicts nothing has no quota of bytes while it has room. Logouts go on when it is full, but must not let it grow for ever. */
-static bool outgrows_node(const struct node *node, unsigned owner, uint64_t pending_bytes) {
-    uint64_t most = atomic_load(&node->room.most), used = node_mem_about(node) + pending_bytes;
-    if (!most || used <= most + most / 32 || atomic_load(&node->memory.revoked_bytes_max)) return false;
-    uint64_t own = quotas_bytes_of(&node->memory, owner) + pending_bytes;
-    return own > FULL_BYTES_LEAST && own > (used > most + most / 8 ? most / 64 : most / 16);
+static enum shard_revocable admit_as(const struct call *call, const struct place *place, unsigned owner, uint64_t *pending_bytes) {
+    enum shard_revocable may = shard_may_revoke(place->shard, place->ref, owner, pending_bytes, call->now_ms);
+    return may == REVOCABLE && *pending_bytes && outgrows_node(call->node, owner, *pending_bytes) ? REVOKED_TOO_LARGE : may;
+}
+
+static enum shard_revocable admit(const struct call *call, const struct place *place, uint64_t *pending_bytes, unsigned *owner) {
+    struct bytes key = database_shown(place->ref.name);
+    uint64_t before = *pending_bytes;
+    *owner = owners_first(call->session, key);
+    enum shard_revocable may = admit_as(call, place, *owner, pending_bytes);
+    unsigned second = may == REVOCABLE ? OWNER_UNKNOWN : owners_second(call->session, key);
+    if (second == OWNER_UNKNOWN) return may;
+    *pending_bytes = before;
+    *owner = second;
+    return admit_as(call, place, second, pending_bytes);
 }
 
 enum shard_revocable place_revocable(const struct call *call, const struct place *place, uint64_t *pending_bytes) {
-    unsigned owner = owner_of(call, place);
-    enum shard_revocable may = shard_may_revoke(place->shard, place->ref, owner, pending_bytes, call->now_ms);
-    return may == REVOCABLE && *pending_bytes && outgrows_node(call->node, owner, *pending_bytes) ? REVOKED_TOO_LARGE : may;
+    return admit(call, place, pending_bytes, &(unsigned){0});
+}
+
+static unsigned owner_of(const struct call *call, const struct place *place) {
+    unsigned owner;
+    admit(call, place, &(uint64_t){0}, &owner);
+    return owner;
 }
 
 bool place_may_revoke_more(struct call *call, const struct place *place, uint64_t *pending_bytes) {

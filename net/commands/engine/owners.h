@@ -1,0 +1,15 @@
+/* The application that a revocation counts for: a user, or for the default user a rule of final-deletes (lattice/cache/quotas.h).
+ * Two names may have the same owner. Each of them then has a second one, which it uses when the shared quota is full. */
+#ifndef ANNEAL_NET_COMMANDS_ENGINE_OWNERS_H
+#define ANNEAL_NET_COMMANDS_ENGINE_OWNERS_H
+
+#include "core/bytes.h"
+
+struct session;
+
+/* `s` may be NULL. `key` is the name that clients know. */
+unsigned owners_first(struct session *s, struct bytes key);
+unsigned owners_second(struct session *s, struct bytes key); /* OWNER_UNKNOWN: it has none. It reads all names */
+bool owners_include(struct session *s, struct bytes user, unsigned owner);
+
+#endif
