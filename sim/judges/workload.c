@@ -380,7 +380,9 @@ static void forget(struct run *r) {
     char id[20];
     snprintf(id, sizeof id, "%016x", 1 + (unsigned)rng_below(rng, world_node_count(r->world)));
     if (!world_node(r->world, index) || world_stands_still(r->world, index)) return;
-    struct bytes reply = client_ask(r, index, world_now_us(r->world) % 3 ? 3 : 4, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
+    /* FINAL is for one node only: two sides that have given each other up for good no longer dial each other. */
+    bool is_final = strtoul(id, NULL, 16) == world_node_count(r->world) && world_now_us(r->world) % 2;
+    struct bytes reply = client_ask(r, index, is_final ? 4 : 3, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
     if (reply.data[0] != '+') return;
     r->counts.forgotten++;
     if (gossip_level(world_node(r->world, index)->gossip) < LEVEL_FAR_LINKS) world_gives_up(r->world, (uint32_t)strtoul(id, NULL, 16) - 1);

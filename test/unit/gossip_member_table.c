@@ -558,6 +558,18 @@ static void the_stream_of_a_former_process_is_closed_10_s_after_its_node_is_gone
     assert_true(members_need_resets(g));
 }
 
+static void the_stream_of_a_forgotten_member_stays_open_during_its_grace_period(void **state) {
+    (void)state;
+    start_with_store(0);
+    meet(2);
+    write_arrives(2, 0, "k");
+    run_until(15000);
+    watch(CALLS);
+    assert_int_equal(gossip_forget(g, 2), STATUS_OK);
+    run(60000);
+    expect("");
+}
+
 static void a_node_closes_the_streams_of_its_own_former_processes(void **state) {
     (void)state;
     start_with_store(0);
@@ -845,6 +857,7 @@ int main(void) {
         puppet_test(a_node_cannot_start_over_without_a_free_replica_id),
         puppet_test(resets_are_kept_for_an_unknown_writer_until_its_stream_is_closed),
         puppet_test(the_stream_of_a_former_process_is_closed_10_s_after_its_node_is_gone),
+        puppet_test(the_stream_of_a_forgotten_member_stays_open_during_its_grace_period),
         puppet_test(a_node_closes_the_streams_of_its_own_former_processes),
         puppet_test(at_most_32_unknown_writers_are_listed),
         puppet_test(an_unknown_writer_is_not_gone_while_it_may_be_at_an_address_to_join),
