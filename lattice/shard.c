@@ -44,6 +44,7 @@ static void shard_clear(struct shard *shard) {
     assert(shard->account.bytes == 0);
     revoked_fini(shard);
     heat_fini(&cache_of(shard)->heat, &shard->aside);
+    forget_fini(shard);
     assert(shard->aside.bytes == 0);
     vclock_fini(&cache_of(shard)->elsewhere);
     dot_set_fini(&cache_of(shard)->dots_elsewhere);
@@ -51,7 +52,6 @@ static void shard_clear(struct shard *shard) {
     mem_free(replication_of(shard)->removed);
     buf_fini(&cache_of(shard)->position);
     buf_fini(&shard->doubted_notes);
-    forget_fini(shard);
     buf_fini(&replication_of(shard)->planned_resets);
     buf_fini(&replication_of(shard)->refills.hashes);
     buf_fini(&cache_of(shard)->uses.untold);
@@ -190,7 +190,7 @@ uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&sh
 
 bool shard_remembers(const struct shard *shard) {
     shard_assert_held(shard);
-    return replication_of(shard)->log.count || dead_bytes(shard) || cache_of(shard)->revoked.waiting || replication_of(shard)->remainders.cause;
+    return replication_of(shard)->log.count || dead_bytes(shard) || replication_of(shard)->floors || cache_of(shard)->revoked.waiting || replication_of(shard)->remainders.cause;
 }
 
 bool shard_stable(struct shard *shard, const struct vclock *stable) {

@@ -100,6 +100,7 @@ void shortage_limit_residue(struct node *node, uint64_t most, struct eviction ho
 static bool delete_for_rest(struct node *node, uint64_t most, struct eviction how) {
     uint64_t aim = aim_of(node, most);
     bool helps = !has_larger_member(node) || estimate_residue(node, node_now(node).mono_us) >= aim / 2 + room_bytes_over(node, aim);
+    how.own_only = false; /* which would spare hot keys, and a few large collections may all be hot */
     return helps && may_delete(node, most) && delete_oldest(node, aim, how);
 }
 

@@ -15,6 +15,7 @@
 #include "sim/judges/decided.h"
 #include "sim/judges/far_values.h"
 #include "sim/judges/fitting.h"
+#include "sim/judges/resets.h"
 #include "sim/judges/returns.h"
 #include "sim/judges/run.h"
 #include "sim/judges/stopping.h"
@@ -156,6 +157,7 @@ static struct {
 
 static void begin_run(const struct command_line *line, uint64_t seed, struct swarm *swarm) {
     excuses_reset();
+    resets_watch();
     swarm_pick(seed, &line->given, swarm);
     now_running.seed = seed;
     now_running.given = &line->given;

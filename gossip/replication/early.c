@@ -4,10 +4,13 @@
  * string overtake it. Without them the node would be behind again, and would pull the string for as long as clients change it.
  *
  * So a shard keeps its early deltas from the first one with a patch on, until it has caught up. It keeps all from other regions, since
- * these overtake every answer (members/flow.h). */
+ * these overtake every answer (members/flow.h).
+ *
+ * It also keeps a delta that awaits a reset by another node (lattice/replication/resets.h). That reset is mostly on its way, so no pull is needed. */
 #include "gossip/replication/replication.h"
 
-#define EARLY_BYTES_MAX ((size_t)16 << 20) /* of all shards. Beyond it, a shard drops those that it has */
+#define EARLY_BYTES_MAX ((size_t)16 << 20)   /* of all shards. Beyond it, a shard drops those that it has */
+#define RETRIED_BYTES_MAX ((size_t)64 << 10) /* each try reads them all, so a pull is cheaper for more */
 
 struct early_head {
     struct replica_id from;
@@ -44,4 +47,12 @@ void early_apply(struct gossip *g, uint32_t shard) {
         if (from && from->up && member_counts(from)) publish_read_again(g, bytes_of(early.data + at + sizeof head, head.len), from);
     }
     buf_fini(&early);
+}
+
+void early_retry(struct gossip *g, uint32_t shard) {
+    const struct buf *early = &g->replication->shards[shard].early;
+    for (size_t before = RETRIED_BYTES_MAX; early->len && early->len < before;) {
+        before = early->len;
+        early_apply(g, shard);
+    }
 }

@@ -8,13 +8,15 @@
  * connected, no delta is made: peers will see in the next digest what they lack, and pull it. The same happens if a delta is larger
  * than peers accept, such as four values of 400 MB.
  *
- * Deltas of different nodes may be applied in any order. Only one that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
+ * Deltas of different nodes may be applied in any order, but not before a reset that their sender had (lattice/replication/resets.h).
+ * One that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "gossip/members/bundles.h"
 #include "gossip/replication/grace.h"
 #include "gossip/replication/prefixes.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/missed_patches.h"
+#include "lattice/replication/resets.h"
 #include "lattice/cache/purges.h"
 
 #define BATCH_BYTES (64u << 10)
@@ -24,6 +26,7 @@
 #define LARGE_BYTES (64u << 10)
 #define PACE_BYTES_US 10 /* 10 MB/s */
 #define PACE_MS_MAX 1000
+#define RESET_MS 20 /* a delta waits so long for a reset, before both are pulled */
 #define SLOW_MS 10 /* a shard that a slow script has is tried again after so long */
 #define MESSAGE_BYTES_MAX ((size_t)(MESSAGE_FRAMES_MAX - 1) * (GOSSIP_FRAME_BYTES_MAX / 2)) /* what does not fit is pulled, in pieces */
 
@@ -232,7 +235,8 @@ static void note_patches(struct gossip *g, const struct shard *shard, struct wir
     if (shard_lacks_values(shard)) missed_patches_note(missed, shard, delta);
 }
 
-static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message) {
+/* `unblocked` gets the numbers of the shards to which an awaited reset has come. It may be NULL. */
+static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *from, struct bytes message, struct buf *unblocked) {
     bool any = false;
     struct sifted sifted = {.rest = message.data};
     struct bytes front = bytes_of(message.data, (size_t)(r->at - message.data));
@@ -249,7 +253,10 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         uint64_t patches = shard_paths(shard)->patches_read;
         struct wire_reader delta = *r;
         shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
+        bool awaited = shard_awaits_reset(shard);
         enum status status = shard_offer_delta(shard, r, g->now.wall_ms);
+        bool awaits = shard_awaits_reset(shard);
+        if (unblocked && awaited && !awaits) buf_put(unblocked, &index, sizeof index);
         shard_set_prefix_sink(shard, (struct prefix_sink){0});
         bool has_patches = shard_paths(shard)->patches_read != patches, keeps = has_patches || !from->near || g->replication->shards[index].early.len;
         uint64_t have = vclock_get(shard_applied(shard), from->replica);
@@ -264,9 +271,9 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         } else if (status == STATUS_ERR_GAP) {
             g->stats.deltas_gap++;
             leave_out(&sifted, begun, r->at);
-            if (keeps) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
+            if (keeps || awaits) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
             vclock_raise(&from->replication->digests.latest[index], from->replica, have + 1);
-            shard_view_behind(g, index, from->flow ? 0 : round_trip_us(from)); /* without a flow, it may only be late */
+            shard_view_behind(g, index, (awaits ? RESET_MS * MS : 0) + (from->flow ? 0 : round_trip_us(from))); /* without a flow, it may only be late */
         } else {
             r->bad = true;
         }
@@ -278,7 +285,10 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
 }
 
 void publish_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    read_deltas(g, r, from, message_with(r)->bytes);
+    struct buf unblocked = {0};
+    read_deltas(g, r, from, message_with(r)->bytes, &unblocked);
+    for (size_t i = 0; i < unblocked.len / sizeof(uint32_t); i++) early_retry(g, ((const uint32_t *)(const void *)unblocked.data)[i]);
+    buf_fini(&unblocked);
     if (!r->bad && r->at < r->end) receipts_answer(g, r, from);
 }
 
@@ -286,7 +296,7 @@ void publish_read_again(struct gossip *g, struct bytes message, struct member *f
     struct wire_reader r;
     if (wire_open(&r, message, g->config.replicas) != STATUS_OK) return;
     wire_read_u64(&r); /* its kind */
-    read_deltas(g, &r, from, message);
+    read_deltas(g, &r, from, message, NULL);
     wire_close(&r);
 }
 
@@ -320,7 +330,7 @@ void publish_read_after(struct gossip *g, struct wire_reader *r, struct member *
     r->bad = r->bad || index >= g->config.shard_count || wire_open(&inner, deltas, g->config.replicas) != STATUS_OK;
     if (!r->bad) {
         if (wire_read_u64(&inner) != MESSAGE_DELTAS) inner.bad = true;
-        else if (has_caught_up(g, (uint32_t)index, &theirs, from)) read_deltas(g, &inner, from, deltas);
+        else if (has_caught_up(g, (uint32_t)index, &theirs, from)) read_deltas(g, &inner, from, deltas, NULL);
         r->bad = inner.bad;
         wire_close(&inner);
     }

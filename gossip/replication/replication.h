@@ -174,6 +174,7 @@ struct replication {
         _Atomic unsigned press;
         int64_t pull_us;       /* see stable_delays_pull */
         int64_t many_until_us; /* resets press until then, since a shard has got many */
+        int64_t compacted_until_us;
         _Atomic enum resets_wait wait;
         bool stores;             /* this node or a member streams to an object store */
         bool others_need_resets; /* needs_resets, for another reason than that this node is not durable */
@@ -274,6 +275,7 @@ void publish_read_again(struct gossip *g, struct bytes message, struct member *f
 /* early.c. `front` is the delta's message up to its first delta. */
 void early_keep(struct gossip *g, uint32_t shard, const struct member *from, struct bytes front, struct bytes delta);
 void early_apply(struct gossip *g, uint32_t shard); /* an answer has come. Those that are still early stay */
+void early_retry(struct gossip *g, uint32_t shard); /* a reset has come that some of them await */
 void early_drop(struct gossip *g, uint32_t shard);
 
 /* receipts.c: peers say at once that they have applied this node's writes. */

@@ -5,11 +5,13 @@
  *   1. It asks for digests all the time, so resets are forgotten within some milliseconds.
  *   2. It waits for prompt members only, and forgets only the increments of these (lattice/replication/forget.c). An object store that
  *      is not prompt gets an image of the shard, since it must not get a later write without the reset.
- *   3. With a majority, it declares the members gone that are down. */
+ *   3. It makes the resets compact that wait for absent or late members (lattice/replication/floors.h).
+ *   4. When these are too many and it has a majority, it declares the members gone that are down. */
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/stable_pace.h"
 #include "gossip/replication/resync.h"
+#include "lattice/replication/floors.h"
 
 #define STABLE_MS 200
 #define PRESSED_MS 3  /* for each member, between two requests for digests */
@@ -20,6 +22,8 @@
 #define PULL_MS 25      /* between two pulls that only add resets. A shard needs two, so 256 take 13 s */
 #define PULLS_PRESSED 4U
 #define OVER_BYTES (UINT64_C(2) << 20)
+#define COMPACT_PART 3U /* of its memory, a node takes for compact floors at most */
+#define COMPACTED_MS 500
 #define WRITES_ON_THE_WAY 128U
 #define LAGGING_TIMES 10 /* a member that was waited for in vain is not waited for so many times as long */
 
@@ -269,10 +273,12 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
     vclock_fini(&among);
 }
 
+static uint64_t limit_of(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g); }
+
 /* After a partition, a full node deletes a counter for each one that it pulls. The resets stay until the member has pulled that shard too.
  * So a node that is beyond its limit does not run ahead of the member. Both may be beyond theirs, so neither stops altogether. */
 bool stable_delays_pull(struct gossip *g, uint32_t shard, const struct member *m) {
-    uint64_t most = gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g);
+    uint64_t most = limit_of(g);
     uint64_t used = g->config.memory ? atomic_load_explicit(&g->config.memory->bytes, memory_order_relaxed) : 0;
     if (!(atomic_load(&g->replication->stable.press) & PRESS_AT_ONCE) || used <= most || used - most <= most / 32 + OVER_BYTES)
         return false;
@@ -297,9 +303,31 @@ static void give_up_members(struct gossip *g) {
     }
 }
 
+/* True if that has made room lately. The press takes a moment to follow. */
+static bool compact_resets(struct gossip *g) {
+    const struct mem_total *memory = g->config.memory;
+    uint64_t most = limit_of(g);
+    uint64_t before = memory ? atomic_load(&memory->stuck_bytes) : 0;
+    for (uint32_t s = 0; before && s < g->config.shard_count; s++) {
+        if (!shard_view_enter(g, s)) continue;
+        shard_compact_resets(g->config.shards[s], most / COMPACT_PART / g->config.shard_count);
+        shard_unlock(g->config.shards[s]);
+    }
+    uint64_t after = before ? atomic_load(&memory->stuck_bytes) : 0;
+    if (after < before && before - after > (before + atomic_load(&memory->ended_bytes)) / 8)
+        g->replication->stable.compacted_until_us = g->now.mono_us + COMPACTED_MS * MS;
+    return g->now.mono_us < g->replication->stable.compacted_until_us;
+}
+
 static int64_t pause_us(const struct gossip *g, unsigned press) {
     int64_t us = stable_paced_us(g, PRESSED_MS * MS * (g->member_count + 1));
     return press & PRESS_ASK && us < STABLE_MS * MS ? us : STABLE_MS * MS;
+}
+
+/* Writes of peers cannot wait, so their resets pile up on a node that lags. */
+static bool is_far_over(const struct gossip *g) {
+    uint64_t used = g->config.memory ? atomic_load_explicit(&g->config.memory->bytes, memory_order_relaxed) : 0, most = limit_of(g);
+    return used > most && used - most > most / 16;
 }
 
 static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned press) {
@@ -318,6 +346,7 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
         else if (early)
             forget_early(g, s, press);
         if (early) forget_late(g, s, all_there ? &stable : NULL);
+        if (press & PRESS_AT_ONCE && is_far_over(g)) shard_compact_late_resets(g->config.shards[s]);
         shard_unlock(g->config.shards[s]);
     }
     vclock_fini(&stable);
@@ -364,6 +393,7 @@ void stable_tick(struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++)
         if (member_is_away(g, g->known[i])) g->known[i]->replication->digests.away_us = g->now.mono_us;
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
+    if (press & PRESS_GIVE_UP && compact_resets(g)) press &= ~(unsigned)PRESS_GIVE_UP;
     if (press & PRESS_GIVE_UP && !atomic_load(&g->paused) && grace_allows_giving_up(g)) give_up_members(g);
     grace_tick(g, press);
     resync_tick(g);

@@ -289,6 +289,7 @@ static void clear_mixed(struct shard *shard, struct key_ref ref, uint64_t field_
     handle_make(shard, ref, shard_key_by_ref(shard, ref), field_hash, name, &handle);
     if (may_clear_mixed(shard, handle.element, part)) {
         uint64_t n = next_dot(shard, part->now_ms);
+        resets_note_own(shard);
         handle_begin_change(shard, &handle);
         handle_drop_if(shard, &handle, dot_is_own, shard);
         for (uint32_t i = 0; i < handle.element->increment_count; i++) {

@@ -3,7 +3,7 @@
 #include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 
-#define ELEMENTS_MOST 64U   /* a larger key is not read, and counts as young */
+#define ELEMENTS_MOST 64U   /* a larger key counts as young unless it is read */
 #define USES_BYTES 4U       /* of each key, about (heat.h) */
 #define KEY_BYTES_MOST 512U /* one large key in a sample must not stand for many */
 
@@ -24,8 +24,12 @@ static bool is_many(const struct key *key) { return key_has_fields(key) && key_l
 static uint64_t age_of(struct shard *shard, struct key *key, uint64_t hash) {
     uint64_t age = UINT64_MAX, count = 0;
     struct ghost ghost;
-    if (key && is_many(key)) return 0;
-    if (key) key_each(shard, key, note_element, &age);
+    struct handle expiry;
+    const struct tally *first = key ? tally_next(key, NULL) : NULL;
+    for (const struct tally *tally = first; tally; tally = tally_next(key, tally))
+        for (uint32_t i = 0; i < tally->writer_count; i++) note_write(shard, tally->writers[i].replica, tally->writers[i].newest, &age);
+    if (first && handle_find(shard, key, hash, KIND_EXPIRY, (struct bytes){0}, &expiry)) note_element(shard, &expiry, &age);
+    if (key && !first) key_each(shard, key, note_element, &age);
     for (struct ghost_walk w = ghosts_of(shard, hash); ghosts_next(shard, &w, &ghost);) {
         if (++count > ELEMENTS_MOST) return 0;
         note_write(shard, dot_replica(ghost.dot), dot_counter(ghost.dot), &age);
@@ -33,14 +37,23 @@ static uint64_t age_of(struct shard *shard, struct key *key, uint64_t hash) {
     return age;
 }
 
+/* Reading many elements pays if many will be deleted. Beside small keys, it is done only now and then. */
+static bool is_worth_reading(const struct oldest *oldest, const struct shard *shard, const struct key *key, uint64_t hash) {
+    if (!key || !is_many(key) || tally_next(key, NULL) || !oldest->is_found || (oldest->key && is_many(oldest->key))) return true;
+    return oldest->age < key_live_elements(key) || (hash + shard_own(shard)) % (key_live_elements(key) / ELEMENTS_MOST) == 0;
+}
+
 void oldest_offer(struct oldest *oldest, struct shard *shard, struct key *key, uint64_t hash) {
+    if (!is_worth_reading(oldest, shard, key, hash)) return;
     uint64_t age = age_of(shard, key, hash);
     if (!oldest->is_found || age > oldest->age) *oldest = (struct oldest){true, key, hash, age};
 }
 
+/* Fields with increments are not sampled, since a few keys may have most of them. */
 static void add_value_bytes(struct shard *shard, struct handle *handle, void *sum) {
     const struct element *e = handle->element;
     (void)shard;
+    *(uint64_t *)sum += field_counted_bytes(handle);
     for (uint32_t i = 0; i < e->sibling_count && !e->increment_count; i++) *(uint64_t *)sum += e->siblings[i].len;
 }
 
@@ -72,7 +85,7 @@ static uint64_t residue_in(struct shard *shard, const struct table *table, struc
 
 uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slots) {
     shard_assert_held(shard);
-    uint64_t bytes = residue_in(shard, &shard->keys, rng, slots);
+    uint64_t bytes = shard->counted_bytes + residue_in(shard, &shard->keys, rng, slots);
     for (const struct base *base = shard->bases; base; base = base->next)
         if (base->database < DATABASES_MAX) bytes += residue_in(shard, &base->keys, rng, slots);
     if (bytes > shard->account.held) bytes = shard->account.held;

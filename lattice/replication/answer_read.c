@@ -12,6 +12,7 @@ struct answer {
     enum record_cause cause; /* of the evictions that it brings without records */
     struct context context;
     struct bytes mask;
+    struct wire_reader floors; /* `at` is NULL if it has none */
     struct record *records;
     size_t record_count, record_cap;
     void *names; /* of elements that the records name by hashes */
@@ -88,11 +89,18 @@ bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed
 
 static bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
     a->scope = wire_read_u64(r);
+    bool has_resets = a->scope & SCOPE_RESETS;
+    a->scope &= ~(uint64_t)SCOPE_RESETS;
     if (a->scope >> CAUSE_SHIFT > CAUSE_EVICTED) return false;
     a->cause = (enum record_cause)(a->scope >> CAUSE_SHIFT);
     a->scope -= a->cause << CAUSE_SHIFT;
     if (r->bad || a->scope > SCOPE_ALL || !wire_read_context(r, &a->context)) return false;
     a->clock = wire_read_u64(r);
+    if (has_resets) {
+        wire_read_vclock(r, &a->parsed.resets);
+        a->floors = *r;
+        floors_skip(r);
+    }
     if (a->scope == SCOPE_CELLS) a->mask = wire_read_bytes(r);
     if (r->bad || (a->scope == SCOPE_CELLS && a->mask.len != mask_bytes(&a->asked->refinement))) return false;
     uint64_t records = wire_read_u64(r);
@@ -444,6 +452,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     shard_observe(shard, a.clock, now_ms);
     answer_comes(shard, &a);
     remove_unsent(shard, &a);
+    if (a.floors.at) floors_merge(shard, a.floors, &a.context.applied);
     if (gathered) gathered_move(gathered, shard);
     else add_parsed(shard, &a.parsed);
     add_ghosts(shard, &a);
@@ -453,6 +462,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     tables_trim(shard); /* room was made for keys that were removed before they came */
     log_answer(shard, &a);
     shard_join_context(shard, &a.context);
+    resets_join(shard, &a.parsed.resets);
     drops_end(shard, now_ms);
 out:
     context_fini(&a.context);

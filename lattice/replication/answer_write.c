@@ -1,6 +1,6 @@
 /* Writes answers to pulls: all writes that the asker lacks, by any replica, whole or in pieces.
  *
- *   answer  := scope context clock records* units*
+ *   answer  := scope context clock [resets floors] records* units*
  *   records := dot key-hash field-hash              what the receiver adds to its own log */
 #include <assert.h>
 #include <stdlib.h>
@@ -292,6 +292,7 @@ struct rest {
     struct shard_refinement refinement;
     struct mask mask;
     struct unit_marks *marks; /* not sent; see answer_write_slice */
+    const struct vclock *asker; /* not sent; writes that the asker is known to have */
     bool omits_spilled;       /* not sent; as in the summary */
     enum record_cause cause;  /* not sent; of the evictions that the asker may lack */
 };
@@ -410,9 +411,14 @@ static void write_records(struct wire_writer *w, const struct record *records, s
  * for all of them. */
 static void write_head(const struct shard *shard, struct wire_writer *w, const struct rest *r, const struct record *records, size_t count) {
     struct buf bases = {0};
-    wire_u64(w, r->scope | (r->scope == SCOPE_NAMED ? 0 : r->cause << CAUSE_SHIFT));
+    const struct vclock *resets = resets_to_tell(shard, 0);
+    wire_u64(w, r->scope | (resets ? SCOPE_RESETS : 0) | (r->scope == SCOPE_NAMED ? 0 : r->cause << CAUSE_SHIFT));
     wire_context(w, &shard->context);
     wire_u64(w, shard->clock);
+    if (resets) {
+        wire_vclock(w, resets);
+        floors_write(shard, w, r->asker);
+    }
     if (r->mask.bits) wire_bytes(w, bytes_of(r->mask.bits, mask_bytes(&r->refinement)));
     struct record *all = r->pass && !r->marks ? records_beyond(shard, &r->first, &count) : NULL;
     if (all) records = all;
@@ -529,6 +535,7 @@ enum status answer_write_slice(struct shard *shard, struct wire_writer *w, const
     struct rest r = {.marks = marks, .omits_spilled = shard->spill && asker->omits_spilled};
     enum status status = rest->len ? rest_continue(shard, buf_bytes(rest), &r) : rest_begin(shard, asker, &r);
     r.mask.refinement = &r.refinement;
+    r.asker = !rest->len ? &asker->context.applied : r.scope == SCOPE_NAMED ? &r.first : &(struct vclock){0};
     r.cause = remainders_cause_for(shard, rest->len ? &(struct vclock){0} : &asker->context.applied);
     rest->len = 0;
     if (status == STATUS_OK && write_pass(shard, w, &r, bytes_max)) write_rest(shard, &r, rest);

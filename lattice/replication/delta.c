@@ -1,6 +1,6 @@
 /* Deltas: own writes of a shard, as they are sent to peers.
  *
- *   delta := origin:hi lo clock units*           of the origin's writes (lo, hi]
+ *   delta := origin:hi lo clock units* [resets]  of the origin's writes (lo, hi]
  *   unit  := n-lo kind flags name [clock value | clock patch [hash] | clock hash] [removed dots] [increments] [until] [base] [cause]
  *
  * A unit with a hash in place of the value is a ghost (lean.h).
@@ -151,6 +151,15 @@ static void write_record(struct shard *shard, struct delta_writer *d, const stru
     wire_context(d->wire, &record->flush->seen);
 }
 
+static void write_last_resets(const struct shard *shard, struct delta_writer *d) {
+    const struct vclock *resets = resets_to_tell(shard, d->lo);
+    if (!resets) return;
+    wire_u64(d->wire, 1);
+    wire_u64(d->wire, KIND_FLUSH);
+    wire_u64(d->wire, FLAG_RESETS);
+    wire_vclock(d->wire, resets);
+}
+
 /* Reads up to LOOK_AHEAD own records that belong to the delta. */
 static size_t next_own(struct records_at *at, const struct delta_writer *d, struct record records[LOOK_AHEAD]) {
     size_t count = 0;
@@ -185,6 +194,7 @@ enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_
         }
     }
     write_resets(shard, &d);
+    write_last_resets(shard, &d);
     if (d.trail.steps) patch_trail_fini(&d.trail);
     if (d.evicted) return STATUS_ERR_GAP; /* receivers would take it for removed */
     if (!wire_has_room(writer, 0)) return STATUS_ERR_TOO_LARGE;
@@ -205,6 +215,10 @@ bool delta_read_unit(const struct shard *shard, struct wire_reader *r, struct de
     if (r->bad || !kind_exists(kind) || u->flags & ~known || u->n > d->hi) return false;
     u->field_hash = kind;
     if (u->flags & FLAG_PATCH && (kind != KIND_STRING || !(u->flags & FLAG_LIVE))) return false;
+    if (kind == KIND_FLUSH && u->flags == FLAG_RESETS) {
+        wire_read_vclock(r, &d->parsed.resets);
+        return !r->bad;
+    }
     if (kind == KIND_FLUSH) {
         u->flush = mem_zero(1, sizeof *u->flush);
         return wire_read_context(r, &u->flush->seen) && (d->parsed.is_only_copied || !context_claims_our_future(shard, &u->flush->seen));
@@ -258,6 +272,8 @@ static bool parse_delta(const struct shard *shard, struct wire_reader *r, struct
         if (r->bad) return false;
         if (past == 0) return true;
         if (!delta_read_unit(shard, r, d, past)) return false;
+        const struct unit *u = &d->parsed.units[d->parsed.unit_count - 1];
+        if (u->field_hash == KIND_FLUSH && !u->flush) d->parsed.unit_count--; /* the resets are no write */
     }
 }
 
@@ -354,6 +370,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     }
     uint64_t applied = vclock_get(&shard->context.applied, d.origin);
     bool gap = applied < d.lo || (may_wait && applied < d.hi && (meets_reserved(shard, &d.parsed) || lacks_base(shard, &d.parsed)));
+    gap = gap || (may_wait && applied < d.hi && resets_delay(shard, &d.parsed.resets, d.origin));
     for (size_t i = 0; i < d.parsed.unit_count && !gap; i++)
         gap = d.parsed.units[i].flush && shard_judge_steps(shard, reader, &d.parsed.units[i].flush->seen) == STATUS_ERR_GAP;
     if (d.parsed.has_patchables && !patches_find_bases(shard, &d.parsed, reader->source, bases, !gap)) gap = true;
@@ -383,6 +400,7 @@ static enum status read_delta(struct shard *shard, struct wire_reader *reader, s
     remainders_merge_ends(shard, NULL);
     add_removed(shard, &d.parsed);
     context_apply(&shard->context, d.origin, d.hi);
+    resets_join(shard, &d.parsed.resets);
 out:
     parsed_fini(&d.parsed);
     return status;

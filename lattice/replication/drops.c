@@ -31,6 +31,9 @@ struct increment drops_sift(struct shard *shard, const struct element *here, con
 /* The dot has no record. So peers compare cells, which brings all floors, and logs write an image. */
 void drops_end(struct shard *shard, int64_t now_ms) {
     struct shard_replication *r = replication_of(shard);
-    if (r->drops.has_dropped) vclock_raise(&r->forgotten, self_of(shard), next_dot(shard, now_ms));
+    if (r->drops.has_dropped) {
+        vclock_raise(&r->forgotten, self_of(shard), next_dot(shard, now_ms));
+        resets_note_own(shard);
+    }
     r->drops.sifts = r->drops.has_dropped = false;
 }

@@ -50,6 +50,13 @@ static void join_entries(struct shard *shard, const struct unit *u, const struct
     handle_settle(shard, &handle, was_live);
 }
 
+void fold_join_entry(struct shard *shard, struct element_name name, const struct increment *entry) {
+    struct named named = {0};
+    struct handle handle;
+    if (find_named(shard, name, &handle, &named)) join_entries(shard, &named.unit, entry, 1);
+    buf_fini(&named.names);
+}
+
 /* ------------------------------------------------------------------- resets */
 
 void fold_note_reset(struct shard *shard, const struct handle *handle) {
@@ -151,6 +158,8 @@ void shard_take_step(struct shard *shard, struct dot step) {
     vclock_raise(&replication_of(shard)->forgotten, dot_replica(step), dot_counter(step)); /* the log has no record of it */
     vclock_inherit(&replication_of(shard)->forgotten, shard->config.replicas);
     shard_join_context(shard, &f.after);
+    if (f.elements.len)
+        resets_join(shard, &(struct vclock){.at = &(struct vclock_entry){dot_replica(step), dot_counter(step)}, .count = 1});
     context_fini(&f.after);
     buf_fini(&f.elements);
     buf_fini(&named.names);
@@ -168,6 +177,7 @@ void shard_join_context(struct shard *shard, const struct context *other) {
     }
     context_merge(&shard->context, other);
     context_merge_applied(&shard->context, other);
+    resets_drop_retired(shard);
 }
 
 enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) {

@@ -7,7 +7,7 @@
  * Only `a` can add to its entry. So a shard that is short of memory waits for `a` alone (shard_forget_among). A member that was not waited
  * for drops the entry when it pulls, since the answer has none (answer_read.c). Entries of replicas that are not heard are **stuck**.
  *
- *   recent -> waiting -> late, recent -> late, waiting -> stuck
+ *   recent -> waiting -> late, recent -> late, waiting -> stuck -> compact (floors.h)
  *
  * The first two lists take turns at the pace of the prompt members. A member that is far or busy never confirms in time for that. So its
  * entries go through two more lists, at the pace of the slowest member that is heard. */
@@ -74,8 +74,10 @@ struct forgetting {
     struct element_names awaiting; /* elements whose floors wait for their increments */
     bool is_late;                  /* only `late_waiting_at` is confirmed */
     bool expects_more;             /* entries that stay become late, not stuck */
+    bool compacts;                 /* the floors of the entries that go are kept */
 };
 
+#define COMPACTED_LEAST 16u /* fewer are not worth a table */
 #define NAMED_LEAST 64u
 #define NAMED_PART 32u
 
@@ -108,6 +110,8 @@ static void forget_resets(struct shard *shard, const struct element_name *name, 
     struct handle handle;
     if (!key || !handle_find(shard, key, name->key_hash, name->field_hash, IN_NO_RUN, &handle) || !handle.element->increment_count) return;
     bool was_live = key_live(key);
+    for (uint32_t i = 0; f->compacts && i < handle.element->increment_count; i++)
+        if (may_forget(&handle.element->increments[i], f)) floors_keep(shard, &handle, &handle.element->increments[i], f->expects_more);
     handle_forget_if(shard, &handle, may_forget, f);
     bool awaits = element_awaits(handle.element, f->applied);
     shard->paths.resets_forgotten += !awaits;
@@ -156,6 +160,7 @@ static void forget_stuck(struct shard *shard, struct forgetting *f) {
 
 static void forget_oldest(struct shard *shard, struct forgetting *f) {
     struct shard_replication *r = replication_of(shard);
+    floors_forget(shard, f->among, f->is_late ? &r->late_waiting_at : &r->dead_waiting_at);
     forget_stuck(shard, f);
     forget_listed(shard, &r->late_waiting, f);
     vclock_fini(&r->late_waiting_at);
@@ -206,7 +211,14 @@ void shard_forget_prompt(struct shard *shard, const struct vclock *among) {
 
 const struct vclock *shard_late_resets_await(const struct shard *shard) {
     const struct shard_replication *r = replication_of(shard);
-    return r->late_recent.bytes || r->late_waiting.bytes || r->dead_stuck.bytes ? &r->late_waiting_at : NULL;
+    return r->late_recent.bytes || r->late_waiting.bytes || r->dead_stuck.bytes || r->floors ? &r->late_waiting_at : NULL;
+}
+
+static void end_late(struct shard *shard, struct forgetting *f) {
+    for (size_t i = 0; i < f->awaiting.count; i++)
+        add_name(&replication_of(shard)->dead_recent, f->awaiting.names[i], f->awaiting.bytes / f->awaiting.count);
+    mem_free(f->awaiting.names);
+    shard->told_quick = UINT64_MAX / 2;
 }
 
 void shard_forget_late(struct shard *shard, const struct vclock *among) {
@@ -218,13 +230,38 @@ void shard_forget_late(struct shard *shard, const struct vclock *among) {
     forget_oldest(shard, &f);
     r->late_waiting = r->late_recent;
     r->late_recent = (struct element_names){0};
-    for (size_t i = 0; i < f.awaiting.count; i++) add_name(&r->dead_recent, f.awaiting.names[i], f.awaiting.bytes / f.awaiting.count);
-    mem_free(f.awaiting.names);
-    shard->told_quick = UINT64_MAX / 2;
+    end_late(shard, &f);
+}
+
+void shard_compact_resets(struct shard *shard, uint64_t bytes_max) {
+    shard_assert_held(shard);
+    struct shard_replication *r = replication_of(shard);
+    struct forgetting f = {.applied = &shard->context.applied, .is_late = true, .compacts = true};
+    if (!r->dead_stuck.bytes || !resets_to_tell(shard, 0) || floors_bytes(shard) >= bytes_max) return;
+    sort_names(&r->dead_recent);
+    sort_names(&r->late_recent);
+    forget_stuck(shard, &f);
+    end_late(shard, &f);
+}
+
+void shard_compact_late_resets(struct shard *shard) {
+    shard_assert_held(shard);
+    struct shard_replication *r = replication_of(shard);
+    struct forgetting f = {.applied = &shard->context.applied, .is_late = true, .expects_more = true, .compacts = true};
+    struct element_names recent = r->late_recent;
+    if (recent.count + r->late_waiting.count < COMPACTED_LEAST || !resets_to_tell(shard, 0)) return;
+    r->late_recent = (struct element_names){0};
+    sort_names(&r->dead_recent);
+    sort_names(&recent);
+    forget_listed(shard, &recent, &f);
+    forget_listed(shard, &r->late_waiting, &f);
+    end_late(shard, &f);
 }
 
 void forget_fini(struct shard *shard) {
     struct shard_replication *r = replication_of(shard);
+    floors_forget(shard, NULL, NULL);
+    resets_fini(&r->resets);
     mem_free(r->dead_recent.names);
     mem_free(r->dead_waiting.names);
     mem_free(r->late_recent.names);

@@ -64,7 +64,10 @@ bool dot_is_own(struct dot dot, const void *shard) { return dot_replica(dot) == 
 void clear_element(struct shard *shard, struct handle *handle, void *arg) {
     (void)arg;
     if (!element_live(handle->element)) return;
-    if (handle->element->increment_count) fold_note_reset(shard, handle);
+    if (handle->element->increment_count) {
+        fold_note_reset(shard, handle);
+        resets_note_own(shard);
+    }
     handle_begin_change(shard, handle);
     handle_drop_if(shard, handle, see_and_remove, &shard);
     handle_reset_increments(handle);

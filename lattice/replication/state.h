@@ -5,9 +5,11 @@
 #include "lattice/replication/drops.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/feed.h"
+#include "lattice/replication/floors.h"
 #include "lattice/replication/overtaken.h"
 #include "lattice/replication/records.h"
 #include "lattice/replication/remainders.h"
+#include "lattice/replication/resets.h"
 #include "lattice/storage/remove.h"
 
 /* The dots of other replicas that the current write removes. They go into its log record. */
@@ -84,6 +86,9 @@ struct shard_replication {
     struct {
         uint64_t after, upto;
     } expiring; /* the last run of own writes that no client has asked for */
+    struct resets resets;
+    struct floors *floors;
+    uint64_t late_floor_bytes;
     struct refills refills;
     struct overtaken overtaken;
     struct remainders remainders;
@@ -147,11 +152,13 @@ bool fold_is_among(const struct shard *shard, const struct increment *entries, u
 void shard_join_context(struct shard *shard, const struct context *other);                      /* all writes of `other` are applied now */
 /* STATUS_ERR_GAP: the context has a step that the history lacks. STATUS_ERR_STALE: it is from before a forgotten step. */
 enum status shard_judge_steps(const struct shard *shard, const struct wire_reader *reader, const struct context *theirs) MUST_CHECK;
-void forget_later(struct shard *shard, const struct handle *handle); /* the element has dead increments */
+void fold_join_entry(struct shard *shard, struct element_name name, const struct increment *entry); /* if the element exists */
+void forget_later(struct shard *shard, const struct handle *handle);                                /* the element has dead increments */
 void forget_fini(struct shard *shard);
 static inline uint64_t dead_bytes(const struct shard *shard) {
     const struct shard_replication *r = replication_of(shard);
-    return r->dead_recent.bytes + r->dead_waiting.bytes + r->late_recent.bytes + r->late_waiting.bytes + r->dead_stuck.bytes;
+    return r->dead_recent.bytes + r->dead_waiting.bytes + r->late_recent.bytes + r->late_waiting.bytes + r->dead_stuck.bytes +
+           r->late_floor_bytes;
 }
 static inline uint64_t dead_listed_bytes(const struct shard *shard) {
     const struct shard_replication *r = replication_of(shard);

@@ -205,7 +205,9 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
     bool folds = u->increments_count > 1 && fold_is_among(shard, &p->increments[u->increments_at], u->increments_count);
     __int128 sum = folds ? element_sum(handle.element) : 0;
     for (uint32_t i = 0; i < u->increments_count; i++) {
-        struct arrived_increment one = {u->key, u->field, kind_of(u->field_hash), &p->increments[u->increments_at + i]};
+        struct increment from = p->increments[u->increments_at + i];
+        if (replication_of(shard)->floors) floors_apply(shard, &handle, &from);
+        struct arrived_increment one = {u->key, u->field, kind_of(u->field_hash), &from};
         struct increment entry = drops_sift(shard, handle.element, &one);
         handle_join_increment(shard, &handle, &entry);
     }
@@ -250,6 +252,7 @@ void parsed_fini(struct parsed *p) {
     mem_free(p->removed_dots);
     mem_free(p->increments);
     mem_free(p->ghosts);
+    vclock_fini(&p->resets);
 }
 
 void *array_more(void *items, size_t *count, size_t *cap, size_t size) {
@@ -263,7 +266,7 @@ void *array_more(void *items, size_t *count, size_t *cap, size_t size) {
 
 bool misses_reset(struct shard *shard, reset_check *misses, uint64_t key_hash, uint64_t field_hash, const struct increment *from) {
     uint64_t applied = vclock_get(&shard->context.applied, from->replica);
-    if (!misses(NULL, from, applied)) return false;
+    if (!misses(NULL, from, applied) || floors_have(shard, from->replica, key_hash, field_hash)) return false;
     struct key *key = shard_key_by_hash(shard, key_hash);
     struct handle handle;
     bool found = key && handle_find(shard, key, key_hash, field_hash, IN_NO_RUN, &handle);

@@ -23,6 +23,8 @@ enum unit_flag {
     FLAG_BASE = 2048,    /* an older write of the key follows (remainders.h); from format level 3 on */
     FLAG_CAUSE = 4096,   /* the key was evicted, and the cause follows; from format level 3 on */
 };
+#define FLAG_RESETS 1u   /* with KIND_FLUSH, in a delta: no flush, but the vector of resets.h; from format level 3 on */
+#define SCOPE_RESETS 4u /* added to an answer's scope: that vector and compact floors (floors.h) follow the clock */
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
 struct unit {
@@ -63,6 +65,7 @@ struct parsed {
     struct parsed_patch *splices;
     struct parsed_range *ranges;
     size_t splice_count, splice_cap, range_count, range_cap;
+    struct vclock resets;
     bool has_patchables;
     bool is_fetched;
     bool is_logged;      /* the disk log gets the message if it has a value that was never here */

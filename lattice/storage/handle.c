@@ -398,6 +398,7 @@ void handle_begin_change(struct shard *shard, struct handle *handle) {
     ages_begin_change(shard, handle);
     if (!handle->field || !has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
+    if (handle->element->increment_count) shard->counted_bytes -= field_counted_bytes(handle);
     if (part->tally) tally_leave(part->tally, handle, handle->was_hash);
     if (handle->was_live && kind_has_order(part->kind) && !is_in_run(handle->field)) part_leave_order(shard, part, handle->field);
 }
@@ -420,6 +421,7 @@ static void count_field(struct shard *shard, struct handle *handle, bool live, u
     ages_end_change(shard, handle);
     if (!has_loose_key(handle)) return;
     struct part *part = key_part(handle->key, kind_of(handle->field_hash));
+    if (handle->element->increment_count) shard->counted_bytes += field_counted_bytes(handle);
     part->timed += (uint32_t)element_is_timed(handle->element) - handle->was_timed;
     if (live && !handle->was_live) part->live++;
     if (!live && handle->was_live) {

@@ -7,7 +7,7 @@ struct recount {
     struct shard_facts *facts;
     const char *wrong; /* the first mistake that was found */
     uint64_t cells[SHARD_CELLS];
-    uint64_t bytes, pieces, live, elements, expiring, timed;
+    uint64_t bytes, pieces, live, elements, counted_bytes, expiring, timed;
     uint64_t parts_live;           /* of the present key */
     bool newest_seen[TYPE_AGES_MAX]; /* an element is as new as the cache says of its type */
 };
@@ -70,6 +70,7 @@ static void check_element(struct shard *shard, struct handle *handle, void *arg)
     bool live = element_live(e);
     r->cells[cell_index(handle->key_hash, handle->field_hash)] += handle_hash(shard, handle);
     r->elements += live;
+    r->counted_bytes += field_counted_bytes(handle);
     r->parts_live += live && handle->field;
     r->facts->concurrent += e->sibling_count > 1;
     for (uint32_t i = 0; i < e->sibling_count; i++) {
@@ -258,6 +259,7 @@ const char *keys_recount(struct shard *shard, struct shard_facts *facts) {
     graves_count(shard, &r.bytes, &r.pieces);
     must(&r, memcmp(r.cells, shard_cells(shard), sizeof r.cells) == 0, "the sum of a cell");
     must(&r, r.live == shard->live, "the count of keys");
+    must(&r, r.counted_bytes == shard->counted_bytes, "the bytes of fields with increments");
     must(&r, r.elements == shard->elements, "the count of elements");
     must(&r, r.expiring == shard->expiring, "the count of keys with an expiry");
     must(&r, r.timed == shard->timed, "the count of keys that expire");

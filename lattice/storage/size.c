@@ -2,6 +2,8 @@
 #include "lattice/storage/state.h"
 
 #define RANK_BYTES 9u /* about, for each item of an order. Runs are too few to matter */
+#define SLOT_BYTES 12u /* in a table, with its share of the free ones */
+#define ENTRY_BYTES 20u /* of a counter, in the packed form */
 
 static uint64_t held(size_t size) { return size ? mem_held(size) : 0; }
 
@@ -16,6 +18,16 @@ static uint64_t field_bytes(const struct field *field) {
     if (run) return mem_held(run->bytes) / run->live;
     if (form_of(field) != FORM_LOOSE) return mem_held(packed_size(field));
     return mem_held(sizeof *field + field->name_len) + element_bytes(&field->element);
+}
+
+/* It must not depend on the form or on dead entries, since these change without handle_begin_change. */
+uint64_t field_counted_bytes(const struct handle *handle) {
+    const struct element *e = handle->element;
+    uint64_t live = 0;
+    for (uint32_t i = 0; i < e->increment_count; i++) live += increment_live(&e->increments[i]);
+    if (!live || !handle->field) return 0;
+    uint64_t entries = live > PACKED_COUNTS_MAX ? sizeof(struct field) + live * sizeof *e->increments : (live + e->sibling_count) * ENTRY_BYTES;
+    return SLOT_BYTES + (kind_has_order(kind_of(handle->field_hash)) ? RANK_BYTES : 0) + mem_held(4 + field_name(handle->field).len + entries);
 }
 
 static uint64_t part_bytes(const struct part *part, uint64_t samples) {

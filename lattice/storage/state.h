@@ -86,15 +86,16 @@ struct shard {
     } homes;
     struct spill *spill; /* cache/spill.h; NULL: no value goes to a file */
     uint64_t clock;
-    struct table keys;     /* of database 0. shard_reset clears this and all that follows */
-    uint64_t live;         /* keys that clients see, of all databases; read without the lock, so atomic */
-    uint64_t elements;     /* live elements */
-    uint64_t expiring;     /* keys with an expiry */
-    uint64_t timed;        /* of these, the ones without PERSIST */
-    struct hidden hidden;  /* of `live` and `timed`, the keys that are held */
-    struct hidden spilled; /* keys that clients see, of which nothing lives in memory */
-    bool tells_keys;       /* the hooks want every change of a key */
-    bool touched;          /* an element has changed since the hooks cleared this */
+    struct table keys;      /* of database 0. shard_reset clears this and all that follows */
+    uint64_t live;          /* keys that clients see, of all databases; read without the lock, so atomic */
+    uint64_t elements;      /* live elements */
+    uint64_t counted_bytes; /* the sum of field_counted_bytes */
+    uint64_t expiring;      /* keys with an expiry */
+    uint64_t timed;         /* of these, the ones without PERSIST */
+    struct hidden hidden;   /* of `live` and `timed`, the keys that are held */
+    struct hidden spilled;  /* keys that clients see, of which nothing lives in memory */
+    bool tells_keys;        /* the hooks want every change of a key */
+    bool touched;           /* an element has changed since the hooks cleared this */
     struct context context;
     uint64_t retired_writes; /* that its vector has ceased to count */
     struct mem_account account;
@@ -236,6 +237,7 @@ void handle_drop_increments_if(struct shard *shard, struct handle *handle, bool 
 /* The same for dead increments. They are in no sum, so it needs no handle_begin_change. */
 void handle_forget_if(struct shard *shard, struct handle *handle, bool (*gone)(const struct increment *i, const void *arg),
                       const void *arg);
+uint64_t field_counted_bytes(const struct handle *handle); /* about the memory of a field or member with live increments; else 0 */
 void handle_reset_increments(struct handle *handle);
 /* For the dropped string of a key for which key_changes_in_place is true: adds zeros to its bytes, and returns them for handle_add with `dot`. */
 struct bytes handle_lengthen(struct shard *shard, struct handle *handle, size_t len, struct dot dot);

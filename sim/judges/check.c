@@ -6,7 +6,9 @@
 
 #include "core/mem.h"
 #include "sim/judges/far_values.h"
+#include "sim/judges/resets.h"
 #include "sim/judges/retired.h"
+#include "sim/judges/returns.h"
 #include "sim/judges/run.h"
 #include "sim/judges/streams.h"
 
@@ -79,7 +81,7 @@ static bool has_all_of(const struct run *r, uint32_t index, uint32_t other) {
 
 /* A node is behind after it came back with less than it had, or started over in a run with an object store, which may have more writes of
  * some nodes than of others. It is behind until it has all that the store and the other nodes have, and all of these are up. */
-static bool is_behind(struct run *r, uint32_t index) {
+static void note_behind(struct run *r, uint32_t index) {
     struct footing *s = &r->standings[index];
     const struct node *node = world_node(r->world, index);
     struct replica_id self = self_of(node);
@@ -88,14 +90,6 @@ static bool is_behind(struct run *r, uint32_t index) {
     bool level = s->behind && stored_is_here(r, node);
     for (uint32_t i = 0; i < world_node_count(r->world) && level; i++) level = has_all_of(r, index, i);
     if (level) s->behind = false;
-    return s->behind;
-}
-
-/* A node that is short of memory forgets resets that a member still lacks. */
-static bool has_forgotten_early(const struct run *r, uint32_t shard) {
-    for (uint32_t i = 0; i < world_node_count(r->world); i++)
-        if (world_node(r->world, i) && shard_paths(world_node(r->world, i)->shards[shard])->resets_early) return true;
-    return r->paths.resets_early;
 }
 
 static struct bytes read_whole(struct run *r, uint32_t index, const char *type, const char *key) {
@@ -116,15 +110,11 @@ static bool reply_is_allowed(const struct run *r, const struct model_cut *cut, u
     return read_pairs(reply, &fields, values) && model_allows_values(r->model, cut, key, of, fields, values);
 }
 
-static void count_model_excuse(const struct run *r, struct model_cut cut, uint32_t key, const char *type, struct bytes reply) {
-    static const enum excuse refused_at[] = {
-        [MODEL_NO_BEHIND] = EXCUSE_RESET_AFTER_DATA_LOSS,
-        [MODEL_NO_FORGETFUL] = EXCUSE_RESET_FORGOTTEN,       [MODEL_NO_LOST_RESET] = EXCUSE_RESET_LOST,
-        [MODEL_NO_OVERWRITTEN] = EXCUSE_OVERWRITTEN_MISSING};
-    enum excuse needed = EXCUSE_NONE;
-    for (cut.rigour = MODEL_RIGOURS - 1; cut.rigour != MODEL_LENIENT && !reply_is_allowed(r, &cut, key, type, reply); cut.rigour--)
-        needed = refused_at[cut.rigour];
-    excuse(needed, needed != EXCUSE_NONE);
+static bool is_excused(struct run *r, uint32_t index, struct model_cut cut, uint32_t key, const char *type, struct bytes reply) {
+    cut.lacks_resets |= (r->swarm.stores || r->swarm.rots) && resets_were_skipped(cut.shard);
+    if (excuse(EXCUSE_RESET_LOST, reply_is_allowed(r, &cut, key, type, reply))) return true;
+    cut.behind = r->standings[index].behind && returns_may_have_outsider(r);
+    return excuse(EXCUSE_RESET_AFTER_DATA_LOSS, reply_is_allowed(r, &cut, key, type, reply));
 }
 
 /* Reads the key on this node. Does the model allow the result for the writes that the node has applied? */
@@ -136,9 +126,7 @@ static bool key_is_allowed(struct run *r, uint32_t index, const struct model_cut
     if (!next_text(&reply, type, sizeof type)) return false;
     reply = read_whole(r, index, type, name);
     if (was_missing(reply) && far_value_is_coming(r, index, name)) return true;
-    if (!reply_is_allowed(r, cut, key, type, reply)) return false;
-    count_model_excuse(r, *cut, key, type, reply);
-    return true;
+    return reply_is_allowed(r, cut, key, type, reply) || is_excused(r, index, *cut, key, type, reply);
 }
 
 void check_key(struct run *r, uint32_t index, uint32_t key) {
@@ -151,8 +139,8 @@ void check_key(struct run *r, uint32_t index, uint32_t key) {
     uint32_t shard = node_shard_of(node, bytes_str(name)), count = vector_of(node, shard, seen);
     struct model_cut cut = model_cut(r->model, shard, seen, count);
     cut.node = self_of(node).node;
-    cut.behind = is_behind(r, index);
-    cut.forgetful = !r->is_over && has_forgotten_early(r, shard);
+    note_behind(r, index);
+    cut.lacks_resets = resets_were_untold() && (!r->is_over || r->counts.rolled_back);
     bool checking = r->checking;
     r->counts.reads++;
     if (!r->failed && !key_is_allowed(r, index, &cut, key, name) && world_node(r->world, index)) {

@@ -161,33 +161,12 @@ static bool was_seen(const struct model *m, const struct model_cut *cut, const s
  * and forgotten. Until it learns that it was declared gone, it goes on adding to them. */
 static bool is_brought_back(const struct model_op *a, const struct model_cut *cut) { return KINDS[a->kind].adds_up && a->at.node == cut->node; }
 
-/* Did b's node know of the reset c, from a write that the cut lacks? That is c itself, or a later write to the key, which may repeat the reset. */
-static bool knew_of_reset(const struct model *m, const struct model_cut *cut, const struct model_op *b, const struct numbers *later, size_t place_of_c) {
-    const struct model_op *c = &m->ops[later->at[place_of_c].number];
-    for (size_t k = place_of_c; k < later->count; k++) {
-        const struct model_op *x = &m->ops[later->at[k].number];
-        if (x->shard == b->shard && (x == c || (x->lost && had(x, c))) && !in_cut(x, cut) && had(b, x)) return true;
-    }
-    return false;
-}
-
-/* b removed an increment that had been reset before. Was that earlier reset lost by a node, and is it missing in the cut? */
-static bool lacks_reset(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
-    const struct numbers *later = &m->of_key[m->ops[number].key];
-    for (size_t k = numbers_after(later, number); k < later->count; k++) {
-        const struct model_op *c = &m->ops[later->at[k].number];
-        if (c->lost && c->shard == b->shard && took(c, number) && !in_cut(c, cut) && knew_of_reset(m, cut, b, later, k)) return true;
-    }
-    return false;
-}
-
 /* Is the write surely gone because b removed it? Not if b removed an increment that had been reset before, and the node may not know of
  * that earlier reset. */
 static bool is_gone_by(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
     if (!in_cut(b, cut) || !took(b, number)) return false;
-    bool behind = cut->behind && cut->rigour < MODEL_NO_BEHIND, forgetful = cut->forgetful && cut->rigour < MODEL_NO_FORGETFUL;
-    if (behind && is_brought_back(&m->ops[number], cut)) return false;
-    return !took_dead(b, number) || !(behind || forgetful || (cut->rigour < MODEL_NO_LOST_RESET && lacks_reset(m, cut, b, number)));
+    if (cut->behind && is_brought_back(&m->ops[number], cut)) return false;
+    return !took_dead(b, number) || !cut->lacks_resets;
 }
 
 static bool races_eviction(const struct model *m, const struct model_op *a) {
@@ -211,7 +190,7 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
             if (!took_dead(b, number)) m->gone_by[number] = later->at[k].number;
             return GONE;
         }
-        if ((cut->rigour >= MODEL_NO_OVERWRITTEN || !KINDS[a->kind].adds_up) && !KINDS[b->kind].takes_away && !in_cut(b, cut)) continue;
+        if ((!cut->lacks_resets || !KINDS[a->kind].adds_up) && !KINDS[b->kind].takes_away && !in_cut(b, cut)) continue;
         /* A delta has its elements as they are when it is sent. What b had removed by then is missing before b is in the cut. */
         if (took(b, number)) life = OPEN;
         if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;
@@ -219,7 +198,9 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
     return life == LIVES && races_eviction(m, a) ? OPEN : life;
 }
 
-static struct model_cut before_of(const struct model_op *b) { return (struct model_cut){.shard = b->shard, .upto = b->had, .count = b->had_count}; }
+static struct model_cut before_of(const struct model_op *b) {
+    return (struct model_cut){.shard = b->shard, .upto = b->had, .count = b->had_count, .lacks_resets = true};
+}
 
 static bool takes(const struct model *m, const struct model_op *b, size_t number) {
     const struct model_op *a = &m->ops[number];
@@ -271,14 +252,6 @@ void model_drop(struct model *m, const struct model_op *like) {
         struct model_op *op = &m->ops[i];
         bool is_of_replica = op->at.node == like->at.node && op->at.incarnation == like->at.incarnation && op->at.counter <= like->at.counter;
         op->dropped |= is_of_replica && op->kind == like->kind && op->key == like->key && op->field == like->field;
-    }
-}
-
-void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_t count) {
-    uint32_t origin = origin_of(m, &upto);
-    for (size_t i = 0; i < m->count; i++) {
-        struct model_op *op = &m->ops[i];
-        if (op->shard == shard && op->origin == origin && op->at.counter > count && op->at.counter <= upto.counter) op->lost = true;
     }
 }
 

@@ -68,7 +68,6 @@ struct model_op {
     uint32_t removed_count;
     uint32_t *dead; /* the increments in `removed` that another write had already reset; sorted */
     uint32_t dead_count;
-    bool lost; /* see model_lose */
     bool dropped; /* see model_drop */
 };
 
@@ -78,34 +77,17 @@ void model_free(struct model *m);
 /* Adds a write. op.seen is copied. */
 void model_add(struct model *m, struct model_op op);
 
-/* Notes that a node has lost data. It had applied the writes of one replica to a shard up to upto.counter, and now has them only up to
- * `count`. A lost write may have reset increments, and other nodes do not repeat that reset when they remove these increments again. So
- * the increments are open in every cut that does not have the lost write. */
-void model_lose(struct model *m, uint32_t shard, struct model_seen upto, uint64_t count);
 /* A node has dropped the increments with this kind, key and field, of one replica up to like->at. They are open from now on. */
 void model_drop(struct model *m, const struct model_op *like);
-
-/* Each level also refuses the results of one more excuse (test/hunt/excuses.md). Reads are judged at MODEL_LENIENT. The other levels
- * only tell which excuse a read has needed. */
-enum model_rigour {
-    MODEL_LENIENT,
-    MODEL_NO_BEHIND,
-    MODEL_NO_FORGETFUL,
-    MODEL_NO_LOST_RESET,
-    MODEL_NO_OVERWRITTEN,
-    MODEL_RIGOURS
-};
 
 /* The writes to one shard that a node has applied. */
 struct model_cut {
     uint32_t shard, count;
     uint64_t *upto; /* counters, by origin */
     uint64_t node;  /* the node's id; only used if it is behind */
-    /* The node has lost data that others may think it has. If a write removed increments that had been reset before, these are open until
-     * that earlier reset is in the cut. */
-    bool behind;
-    bool forgetful; /* the same holds since nodes forget resets early */
-    enum model_rigour rigour;
+    bool behind;    /* it may have own increments whose reset the others have forgotten */
+    /* The cut may have a write without a reset that its node had seen. The increments of that reset are then open. */
+    bool lacks_resets;
 };
 struct model_cut model_cut(struct model *m, uint32_t shard, const struct model_seen *seen, uint32_t count);
 void model_cut_fini(struct model_cut *cut);

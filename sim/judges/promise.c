@@ -108,7 +108,7 @@ void promises_kept(struct run *r, uint32_t index, bool well) {
     p->next_us = world_now_us(r->world);
 }
 
-/* Tells the model which writes the node had when it ended, and has no more. */
+/* Notes whether the node lacks writes that it had when it ended. */
 static void note_lost(struct run *r, uint32_t index) {
     const struct whole *had = &r->promises[index].had;
     const struct node *node = world_node(r->world, index);
@@ -117,9 +117,7 @@ static void note_lost(struct run *r, uint32_t index) {
         for (uint32_t i = 0; i < had->of[s].count; i++) {
             struct model_seen seen = had->of[s].seen[i];
             uint64_t has = applied_of(node, s, (struct replica_id){seen.node, seen.incarnation});
-            if (has >= seen.counter) continue;
-            model_lose(r->model, s, seen, has);
-            less = true;
+            less |= has < seen.counter;
         }
     r->counts.rolled_back += less;
     r->standings[index].behind = r->standings[index].behind || less;

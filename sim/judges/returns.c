@@ -12,7 +12,7 @@ void returns_watch(struct run *r) {
 }
 
 /* True if the cluster may have lost all records of a member, or has given it up for good. */
-static bool may_have_outsider(const struct run *r) {
+bool returns_may_have_outsider(const struct run *r) {
     const struct swarm *s = &r->swarm;
     bool keeps_tables = s->disks ? !s->disks_lost && !s->rots && !s->disk_fails && !s->fulls : world_has_first_process(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
@@ -22,9 +22,9 @@ static bool may_have_outsider(const struct run *r) {
 
 void returns_check(struct run *r) {
     const struct swarm *s = &r->swarm;
-    if (r->gossip.resets && !excuse(EXCUSE_DECLARED_GONE, may_have_outsider(r)))
+    if (r->gossip.resets && !excuse(EXCUSE_DECLARED_GONE, returns_may_have_outsider(r)))
         run_fail(r, 0, "a node has started over, although no grace period had ended");
-    if (drops && !excuse(EXCUSE_DECLARED_GONE, may_have_outsider(r) || s->budget || s->caps || s->rooms || s->ssds || s->crashes))
+    if (drops && !excuse(EXCUSE_DECLARED_GONE, returns_may_have_outsider(r) || s->budget || s->caps || s->rooms || s->ssds || s->crashes))
         run_fail(r, 0, "increments were dropped, although there was room to remember their reset");
 }
 

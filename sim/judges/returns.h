@@ -6,6 +6,7 @@
 #include "sim/judges/run.h"
 
 void returns_watch(struct run *r); /* NULL: the run is over */
+bool returns_may_have_outsider(const struct run *r);
 void returns_check(struct run *r); /* after the counts of all nodes were added up */
 
 #endif

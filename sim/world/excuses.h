@@ -6,9 +6,7 @@
 #include <stdbool.h>
 
 #define EXCUSES(X)                                                                                                                         \
-    X(OVERWRITTEN_MISSING)                                                                                                                 \
     X(RESET_LOST)                                                                                                                          \
-    X(RESET_FORGOTTEN)                                                                                                                     \
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
     X(MISCONF_WROTE)                                                                                                                       \
     X(MESSAGE_LOST)                                                                                                                        \

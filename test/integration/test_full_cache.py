@@ -156,16 +156,16 @@ def test_info_shows_the_budget_and_each_share():
         until(lambda: sum(map(a.info("everything").get, SHARES)) <= 2 * MB // 8)
 
 
-def test_a_majority_declares_a_member_gone_whose_counters_cannot_be_forgotten():
+def test_resets_of_a_dead_members_counters_keep_to_their_budget():
     with Cache(2 * MB, 2 * MB, 2 * MB) as cache:
         a, b, c = cache.clients
         for_each(c, range(8000), "redis.call('INCR', 'tries:' .. i)")
         agree(cache.clients)
         cache.nodes[2].kill()
         for_each(a, range(8000), "redis.call('DEL', 'tries:' .. i)")
-        store_pages(a, range(2000))  # a node that has room need not give up a member
-        until(lambda: all("gone" in str(client.execute_command("ANNEAL", "NODES")) for client in (a, b)))
+        store_pages(a, range(2000))  # a node that has room keeps them as they are
         until(lambda: field(a, "bookkeeping_resets_bytes") <= field(a, "bookkeeping_budget_bytes"))
+        assert not field(a, "gossip_members_given_up")
 
 
 @pytest.mark.parametrize("logout", [lambda key: ("REVOKE", key, "EX", 3600), lambda key: ("DEL", key)], ids=["REVOKE", "final DEL"])

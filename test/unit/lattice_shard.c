@@ -13,6 +13,8 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
+#include "lattice/replication/floors.h"
+#include "lattice/storage/level.h"
 #include "lattice/values/score.h"
 #include "lattice/values/element.h"
 #include "lattice/cache/note.h"
@@ -225,6 +227,7 @@ static void run_op(struct shard *s, const struct op *op, struct key_ref ref, str
 static int64_t number_for(struct world *w, enum what what) {
     if (what == SET || what == HSET || what == ZADD) return (w->op_count + 1) * 1000000;
     if (what != EXPIRE) return (int64_t)rng_below(&w->rng, 19) - 9;
+    if (shard_level(w->shard[0]) > LEVEL_FIRST) return EXPIRY_NEVER; /* the model has the first level's rules of expiry */
     if (rng_percent(&w->rng, 25)) return EXPIRY_NEVER;
     return w->now + (int64_t)rng_below(&w->rng, 3000);
 }
@@ -411,7 +414,8 @@ static void forget_early(struct world *w, int at) {
         if (of == at || confirms) vclock_raise(&among, index_at(w, at, of), 1);
     }
     uint64_t before = shard_paths(w->shard[at])->resets_early;
-    shard_forget_among(w->shard[at], &among);
+    (rng_percent(&w->rng, 30) ? shard_forget_prompt : shard_forget_among)(w->shard[at], &among);
+    if (rng_percent(&w->rng, 50)) shard_compact_resets(w->shard[at], UINT64_MAX);
     w->forgotten_early += (int)(shard_paths(w->shard[at])->resets_early - before);
     vclock_fini(&among);
 }
@@ -578,12 +582,13 @@ static uint64_t count_with_expired(struct shard *s) {
     return count;
 }
 
-enum { EVICTS = 1, FORGETS_EARLY = 2 };
+enum { EVICTS = 1, FORGETS_EARLY = 2, COMPACTS = 4 };
 
 static int run(uint64_t seed, unsigned ways) {
     bool evicts = ways & EVICTS;
     struct world *w = test_malloc(sizeof *w);
     world_init(w, seed);
+    for (int i = 0; ways & COMPACTS && i < w->nodes; i++) shard_set_level(w->shard[i], LEVEL_FAR_LINKS);
     w->evicts = evicts;
     int ops = 20 + (int)rng_below(&w->rng, OPS_MOST - 20);
     while (ops-- > 0) {
@@ -631,7 +636,7 @@ static bool seed_runs;
 static void settle(unsigned ways) {
     int covered = 0;
     const char *one = getenv("SEED"), *many = getenv("SEEDS");
-    uint64_t first = one ? strtoull(one, NULL, 10) : 1, count = one ? 1 : many ? strtoull(many, NULL, 10) : ways & FORGETS_EARLY ? 1000 : 3000;
+    uint64_t first = one ? strtoull(one, NULL, 10) : 1, count = one ? 1 : many ? strtoull(many, NULL, 10) : ways & COMPACTS ? 200 : ways & FORGETS_EARLY ? 1000 : 3000;
     for (seed_now = first; seed_now < first + count; seed_now++) {
         if (one) print_message("seed %llu\n", (unsigned long long)seed_now);
         seed_runs = true;
@@ -654,6 +659,11 @@ static void replicas_that_evict_values_settle_on_the_same(void **state) {
 static void replicas_that_forget_resets_early_settle_on_the_same(void **state) {
     (void)state;
     settle(FORGETS_EARLY);
+}
+
+static void replicas_with_compact_floors_settle_on_the_same(void **state) {
+    (void)state;
+    settle(FORGETS_EARLY | COMPACTS);
 }
 
 /* A shard with something of every type, and the delta that tells of it. */
@@ -960,6 +970,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(replicas_settle_on_what_causality_demands, tell_seed),
         cmocka_unit_test_teardown(replicas_that_evict_values_settle_on_the_same, tell_seed),
+        cmocka_unit_test_teardown(replicas_with_compact_floors_settle_on_the_same, tell_seed),
         cmocka_unit_test_teardown(replicas_that_forget_resets_early_settle_on_the_same, tell_seed),
         cmocka_unit_test(a_reset_keeps_an_earlier_one_that_covers_more),
         cmocka_unit_test(damaged_messages_are_refused_whole),

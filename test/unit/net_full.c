@@ -86,7 +86,7 @@ TEST(counters_push_out_cold_counters_only_also_while_a_member_is_away) {
     }
 }
 
-TEST(a_member_whose_resets_are_stuck_is_given_up_by_full_nodes_unless_it_is_larger) {
+TEST(full_nodes_make_stuck_resets_compact_and_give_up_no_member_for_them) {
     enum { HAS_ROOM, FULL, FULL_BESIDE_LARGER };
     for (int how = HAS_ROOM; how <= FULL_BESIDE_LARGER; how++) {
         open_all(LIMITED, LIMITED, how == FULL_BESIDE_LARGER ? "" : LIMITED);
@@ -100,8 +100,8 @@ TEST(a_member_whose_resets_are_stuck_is_given_up_by_full_nodes_unless_it_is_larg
             if (i % 200 == 0) live_ms(100);
         }
         live_ms(12000);
-        assert_int_equal(info(a, "gossip_members_given_up") + info(b, "gossip_members_given_up") > 0, how == FULL);
-        assert_int_equal(info(a, "bookkeeping_resets_bytes") > MOST / 8 * 3 / 4, how != FULL);
+        assert_int_equal(info(a, "gossip_members_given_up") + info(b, "gossip_members_given_up"), 0);
+        assert_int_equal(info(a, "bookkeeping_resets_bytes") > MOST / 8 * 3 / 4, how == HAS_ROOM);
         close_all();
     }
 }
@@ -263,7 +263,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_log_for_a_member_that_is_away_stays_within_the_budget_and_evicts_nothing),
         cmocka_unit_test(counters_push_out_cold_counters_only_also_while_a_member_is_away),
-        cmocka_unit_test(a_member_whose_resets_are_stuck_is_given_up_by_full_nodes_unless_it_is_larger),
+        cmocka_unit_test(full_nodes_make_stuck_resets_compact_and_give_up_no_member_for_them),
         cmocka_unit_test(revocations_beyond_their_share_are_refused_and_delete_nothing),
         cmocka_unit_test(a_key_that_all_nodes_have_evicted_is_absent_for_every_command),
         cmocka_unit_test(a_write_is_refused_while_the_node_with_the_value_is_away),

@@ -134,13 +134,35 @@ static bool have_saved(const char *text) {
     return has;
 }
 
+TEST(full_nodes_keep_the_floors_of_an_absent_member_and_its_later_increments_count) {
+    for (int is_gone = 0; is_gone < 2; is_gone++, close_all()) {
+        open_all(LIMITED);
+        for (int i = 0; i < 1200; i++) ask(c, "INCRBY n%d 5", i);
+        cut_off();
+        ask(c, "INCR n0\nINCR n1");
+        if (is_gone) forget("");
+        for (int i = 1; i < 1200; i++) ask(a, "DEL n%d", i);
+        for (int turn = 0; turn < 4; turn++, live_s(4))
+            for (int i = 0; i < 1500; i++) ask(a, "SET k%d:%d %0100d", turn, i, i);
+        assert_int_equal(info(a, "bookkeeping_resets_bytes") + info(a, "gossip_members_given_up"), 0);
+        come_back(0);
+        assert_all_say("GET n0\nGET n1\nGET n2", "$1\r\n6\r\n$1\r\n1\r\n" NIL);
+    }
+}
+
 TEST(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_have_deleted) {
-    open_all(LIMITED);
+    open_all("maxmemory-policy volatile-lru\n");
+    for (int i = 0; i < 5500; i++) ask(c, "DECR old%d", i);
     for (int i = 0; i < 1200; i++) ask(c, "INCRBY n%d 5", i);
+    for (int i = 0; i < 1000; i++) ask(a, "SET k%d %0100d", i, i);
+    live_s(2);
+    EACH_HOME(h) ask(h, "CONFIG SET maxmemory 400000");
+    live_s(2);
     cut_off();
-    ask(c, "INCR n0\nINCR n1\nSET new 1");
+    ask(c, "CONFIG SET maxmemory 0\nINCR n0\nINCR n1\nSET new 1");
+    for (int i = 0; i < 5500; i++) ask(a, "DEL old%d", i); /* these take all the room for compact floors */
+    live_s(8);
     for (int i = 1; i < 1200; i++) ask(a, "DEL n%d", i);
-    for (int i = 0; i < 4000; i++) ask(a, "SET k%d %0100d", i, i);
     live_s(16);
     assert_true(info(a, "gossip_members_given_up") + info(b, "gossip_members_given_up"));
     come_back(0);
@@ -259,6 +281,7 @@ int main(void) {
         cmocka_unit_test(keys_and_fields_that_it_has_prolonged_are_there_and_newer_ones_are_not_held),
         cmocka_unit_test(a_revocation_that_has_ended_long_ago_wins_against_its_write),
         cmocka_unit_test(two_sides_that_have_forgotten_each_other_merge),
+        cmocka_unit_test(full_nodes_keep_the_floors_of_an_absent_member_and_its_later_increments_count),
         cmocka_unit_test(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_have_deleted),
         cmocka_unit_test(a_member_that_starts_over_keeps_its_revocations_and_purges),
         cmocka_unit_test(the_grace_period_ends_when_it_costs_too_much),

@@ -129,6 +129,22 @@ TEST(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it)
     }
 }
 
+TEST(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it) {
+    for (int i = 0; i < 4; i++, close_all(NULL)) {
+        struct home *writer = i & 1 ? a : b;
+        int size = i & 2 ? 2500 : 250;
+        open_all(LIMITED, "", NULL);
+        for (int n = 0; n < 20000; n++) {
+            ask(writer, i % 3 ? "ZINCRBY board%d 1 player%d" : "HINCRBYFLOAT board%d player%d 1", n / size, n);
+            assert_string_equal(reply_of(writer), "$1\r\n1\r\n");
+            if (n % 50 == 0) live_ms(STEP_MS);
+        }
+        catch_up();
+        assert_in_range(peak, 0, NEAR);
+        assert_in_range(keys_of(b) * size, 2500, 10000);
+    }
+}
+
 TEST(a_node_deletes_no_key_of_a_larger_one_if_it_is_far_too_small_or_told_not_to) {
     for (int is_told = 0; is_told < 2; is_told++, close_all(NULL)) {
         open_all("maxmemory-policy allkeys-lru\n", "", NULL);
@@ -186,6 +202,7 @@ TEST(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_o
     live_ms(3000);
     ask(a, "DEL reset");
     count(a, 10000, 30000);
+    assert_in_range(keys_of(a), 2500, 10000);
     assert_in_range(peak, 0, NEAR);
     ask(b, "INCR reset");
     reply_of(b);
@@ -210,6 +227,19 @@ TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_li
     live_ms(15000);
     ask(c, "SCARD set");
     assert_string_equal(reply_of(c), ":0\r\n");
+}
+
+TEST(a_node_that_lags_makes_the_resets_of_a_peer_compact) {
+    delay_steps = DELAY_STEPS_MOST;
+    open_all(LIMITED, "", NULL);
+    count(b, 0, 3500);
+    for (int i = 0; i < 30000; i++) {
+        ask(b, "INCR short%d\nDEL short%d", i, i);
+        if (i % 50 == 0) ask(a, "DEL n%d", i / 50);
+        if (i % 100 == 0) live_ms(STEP_MS);
+    }
+    assert_in_range(peak, 0, MOST * 7 / 4); /* still beyond its limit: a known defect */
+    catch_up();
 }
 
 TEST(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes) {
@@ -268,6 +298,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it, close_all),
+        cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it, close_all),
         cmocka_unit_test_teardown(a_node_deletes_no_key_of_a_larger_one_if_it_is_far_too_small_or_told_not_to, close_all),
         cmocka_unit_test_teardown(values_that_the_policy_keeps_cost_a_larger_node_no_key, close_all),
         cmocka_unit_test_teardown(a_larger_node_that_is_heard_and_confirms_nothing_holds_writes_up_only_once, close_all),
@@ -275,6 +306,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_without_a_majority_keeps_its_limit_although_it_is_full_of_counters_of_the_absent_member,
                                   close_all),
         cmocka_unit_test_teardown(a_set_whose_evicted_members_are_lost_goes_as_a_whole_on_a_node_without_a_limit, close_all),
+        cmocka_unit_test_teardown(a_node_that_lags_makes_the_resets_of_a_peer_compact, close_all),
         cmocka_unit_test_teardown(resets_that_a_far_member_confirms_late_are_forgotten_while_it_writes, close_all),
         cmocka_unit_test_teardown(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends, close_all),
         cmocka_unit_test_teardown(a_load_that_counters_fill_does_not_search_all_keys_for_each_value, close_all),

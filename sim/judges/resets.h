@@ -1,0 +1,12 @@
+/* Watches for the two ways in which a node gets a write before a reset that its writer had (lattice/replication/resets.h). */
+#ifndef ANNEAL_SIM_RESETS_H
+#define ANNEAL_SIM_RESETS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+void resets_watch(void);                  /* a run begins */
+bool resets_were_skipped(uint32_t shard); /* a node has applied such a write from a store or a log */
+bool resets_were_untold(void);            /* a node has sent writes below format level 3, which promises no such order */
+
+#endif
