@@ -21,6 +21,7 @@ struct loading {
     struct keeper_values kept;
     struct replay_values stored;
     struct vclock *droppable; /* by shard, guarded by its lock */
+    struct vclock *earlier;   /* what each shard had when own writes last became droppable */
     atomic_bool is_over;
     _Atomic uint64_t reserved;      /* of the limit, for objects that a larger node has written */
     pthread_mutex_t lock;           /* guards what follows; taken before a shard's */
@@ -95,14 +96,17 @@ static bool drop_values(struct loading *l) {
     return true;
 }
 
-/* Makes the next writes droppable, of this node or of the others. False: all were. */
-static bool allow_more(struct loading *l, bool own, unsigned part) {
+enum writes { OF_OTHERS, OWN_EARLIER, OWN };
+
+/* Makes the next of these writes droppable. False: all were. */
+static bool allow_more(struct loading *l, enum writes which, unsigned part) {
     const struct node *node = l->node;
-    bool any = false;
+    bool any = false, own = which != OF_OTHERS;
     for (uint32_t s = 0; s < node->shard_count; s++) {
         shard_lock(node->shards[s]);
         l->droppable[s].heirs = shard_applied(node->shards[s])->heirs;
-        VCLOCK_EACH(e, shard_applied(node->shards[s])) {
+        const struct vclock *all = which == OWN_EARLIER ? &l->earlier[s] : shard_applied(node->shards[s]);
+        VCLOCK_EACH(e, all) {
             uint64_t upto = vclock_get(&l->droppable[s], e->replica);
             if (upto >= e->counter || own != (node_of(node, e->replica) == node_of(node, shard_self(node->shards[s])))) continue;
             vclock_raise(&l->droppable[s], e->replica, upto + (e->counter - upto + part - 1) / part);
@@ -114,10 +118,22 @@ static bool allow_more(struct loading *l, bool own, unsigned part) {
 }
 
 /* Each try visits all keys, so the part grows to a half. */
-static bool drop_oldest(struct loading *l, bool own) {
-    for (unsigned part = AGE_PART; allow_more(l, own, part); part = part > 2 ? part / 2 : 2)
+static bool drop_oldest(struct loading *l, enum writes which) {
+    for (unsigned part = AGE_PART; allow_more(l, which, part); part = part > 2 ? part / 2 : 2)
         if (drop_values(l)) return true;
     return false;
+}
+
+/* Counters tell ages only within a shard, and the oldest value of a shard with few keys may be the newest of the node. */
+static bool drop_own(struct loading *l) {
+    bool fits = drop_oldest(l, OWN_EARLIER) || drop_oldest(l, OWN);
+    for (uint32_t s = 0; s < l->node->shard_count; s++) {
+        shard_lock(l->node->shards[s]);
+        vclock_fini(&l->earlier[s]);
+        vclock_copy(&l->earlier[s], shard_applied(l->node->shards[s]));
+        shard_unlock(l->node->shards[s]);
+    }
+    return fits;
 }
 
 static void trim_logs(struct loading *l) {
@@ -161,7 +177,7 @@ static void make_room(struct loading *l, bool reads_disk) {
     pthread_mutex_lock(&l->lock);
     trim_logs(l);
     if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + limit_of(node) / SPARE_PART) {
-        bool fits = drop_values(l) || (reads_disk && (drop_oldest(l, false) || drop_oldest(l, true)));
+        bool fits = drop_values(l) || (reads_disk && (drop_oldest(l, OF_OTHERS) || drop_own(l)));
         l->vain_bytes = fits ? 0 : node_mem_about(node);
     }
     pthread_mutex_unlock(&l->lock);
@@ -204,12 +220,14 @@ struct loading *loading_new(struct node *node) {
     l->stored = (struct replay_values){
         .make_room = make_room_for_store, .has_read = note_stored, .reserve = reserve, .wants_dropped = wants_dropped, .self = l};
     l->droppable = mem_zero(node->shard_count, sizeof *l->droppable);
+    l->earlier = mem_zero(node->shard_count, sizeof *l->earlier);
     pthread_mutex_init(&l->lock, NULL);
     return l;
 }
 
 void loading_free(struct loading *l) {
-    for (uint32_t s = 0; s < l->node->shard_count; s++) vclock_fini(&l->droppable[s]);
+    for (uint32_t s = 0; s < l->node->shard_count; s++) vclock_fini(&l->droppable[s]), vclock_fini(&l->earlier[s]);
+    mem_free(l->earlier);
     mem_free(l->droppable);
     pthread_mutex_destroy(&l->lock);
     mem_free(l);
