@@ -96,7 +96,8 @@ bool visit_is_after(const struct visit *v, int64_t until_ms) {
 /* A node takes writes whatever happens to the others. Only its own disk or memory, or a value that it lacks, is a reason not to. */
 static bool may_refuse(const struct visit *v, struct bytes reply) {
     if (!world_node(v->r->world, v->index)) return true;
-    if (was_missing(reply)) return far_value_is_coming(v->r, v->index, v->story->key) || client_lacks(v->r, v->index, v->story->key);
+    if (was_missing(reply) || reply_begins(reply, "-EXECABORT Transaction discarded because of: TRYAGAIN"))
+        return far_value_is_coming(v->r, v->index, v->story->key) || client_lacks(v->r, v->index, v->story->key);
     return v->r->refusal_has_cause;
 }
 
