@@ -1,3 +1,4 @@
+#include "sim/connection/connection.h"
 #include "sim/judges/story.h"
 
 #include <stdio.h>
