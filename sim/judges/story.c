@@ -1,10 +1,10 @@
-#include "sim/connection/connection.h"
 #include "sim/judges/story.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "lattice/cache/revival_copy.h"
+#include "sim/connection/connection.h"
 #include "sim/judges/far_values.h"
 
 bool clocks_are_right(const struct run *r) { return !r->swarm.skew_ms && !r->swarm.drift; }
