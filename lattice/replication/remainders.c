@@ -209,7 +209,10 @@ bool remainders_next(struct shard *shard, uint64_t *key_hash) {
         struct sorted_at at = {0};
         memcpy(key_hash, sorted_next(found, &at), sizeof *key_hash);
         sorted_remove(found, at, &shard->aside);
-        if (is_remainder(shard, *key_hash, NULL)) return true;
+        if (!is_remainder(shard, *key_hash, NULL)) continue;
+        /* Peers must apply the first eviction before this one, or they would show the key without its last writes. */
+        resets_join(shard, &remainders_of(shard)->evictions);
+        return true;
     }
     return false;
 }

@@ -150,6 +150,17 @@ static inline void make_key(void) {
     end_command(A);
 }
 
+/* As gossip does it: the delta may have to wait for others. */
+static inline enum status offer(int from, int to) {
+    struct buf message = {0};
+    delta(&cast, from, to, &message);
+    struct wire_reader r = opened(to, &message);
+    enum status status = shard_offer_delta(node[to], &r, now);
+    wire_close(&r);
+    buf_fini(&message);
+    return status;
+}
+
 static inline void make_key_on_all(void) {
     make_key();
     meet();

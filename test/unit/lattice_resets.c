@@ -3,16 +3,6 @@
 #include "lattice/replication/resets.h"
 #include "test/unit/lattice_lifetimes.h"
 
-static enum status offer(int from, int to) {
-    struct buf message = {0};
-    delta(&cast, from, to, &message);
-    struct wire_reader r = opened(to, &message);
-    enum status status = shard_offer_delta(node[to], &r, now);
-    wire_close(&r);
-    buf_fini(&message);
-    return status;
-}
-
 static void add(int at, __int128 by) { shard_increase(node[at], named("k"), by, now); }
 
 static void begin_with(unsigned level, __int128 total) {

@@ -119,8 +119,8 @@ static void large_keys_that_were_sent_become_ghosts_and_all_others_are_deleted(v
 
 static void make_ghosts(int count) {
     for (int i = 0; i < count; i++) set(A, nth(i), zeros(LARGE));
-    evict_all(A);
     share(A, (struct sharing){.hears = true});
+    evict_all(A);
 }
 
 static void the_hand_deletes_the_ghosts_that_no_peer_uses(void **state) {

@@ -76,6 +76,21 @@ static void a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull(void) 
     check(!exists(B, "k"), B, "a remainder shows");
 }
 
+static void the_eviction_of_a_remainder_does_not_overtake_that_of_its_key(void) {
+    if (form->write == append_to) return;
+    make_lasting_key();
+    write_more(B);
+    carry(B, C);
+    evict(A);
+    carry(A, B);
+    check(!exists(B, "k"), B, "a remainder shows");
+    int size = size_at(C);
+    offer(B, C);
+    check(size_at(C) == size, C, "the key lacks its last write");
+    meet();
+    is_gone_for_good();
+}
+
 static void a_key_that_is_made_anew_outlives_a_second_eviction_of_the_old_one(void) {
     make_lasting_key();
     evict(A);
@@ -492,6 +507,7 @@ int main(void) {
     struct CMUnitTest tests[] = {
         STORY(a_write_goes_with_its_evicted_key),
         STORY(a_write_goes_with_its_evicted_session_although_it_prolongs_it),
+        STORY(the_eviction_of_a_remainder_does_not_overtake_that_of_its_key),
         STORY(a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull),
         STORY(a_key_that_is_made_anew_outlives_a_second_eviction_of_the_old_one),
         STORY(a_write_wins_over_del_while_other_keys_are_evicted),
