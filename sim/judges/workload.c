@@ -380,8 +380,8 @@ static void forget(struct run *r) {
     char id[20];
     snprintf(id, sizeof id, "%016x", 1 + (unsigned)rng_below(rng, world_node_count(r->world)));
     if (!world_node(r->world, index) || world_stands_still(r->world, index)) return;
-    /* FINAL is for one node only: two sides that have given each other up for good no longer dial each other. */
-    bool is_final = strtoul(id, NULL, 16) == world_node_count(r->world) && world_now_us(r->world) % 2;
+    /* FINAL spares the first node: two sides that have given each other up for good no longer dial each other. */
+    bool is_final = strtoul(id, NULL, 16) != 1 && world_now_us(r->world) % 2;
     struct bytes reply = client_ask(r, index, is_final ? 4 : 3, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
     if (reply.data[0] != '+') return;
     r->counts.forgotten++;

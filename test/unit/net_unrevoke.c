@@ -133,7 +133,8 @@ TEST(names_with_the_same_hash_do_not_block_each_other) {
     ask(a, "ACL SETUSER %s on >p ~* +@all", twin);
     flood(a, twin, 9);
     says(a, "AUTH shop p\nREVOKE k EX 9\nRESET", DONE ":0\r\n~");
-    assert_like(await(a, "UNREVOKE k USER shop"), ":1\r\n");
+    assert_like(await(a, "UNREVOKE * USER shop"), "-ERR another user~");
+    assert_like(await(a, "UNREVOKE k"), ":1\r\n");
     close_all();
     open_all(options, options);
     for (int i = 0; *ask(a, "DEL %s:%d", twin, i) == ':'; i++) assert_true(i < 2000);

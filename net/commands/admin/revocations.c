@@ -150,6 +150,10 @@ static void cmd_unrevoke(struct call *call) {
     bool may_pause = !call->session->host->front, may_rise = gossip_level_may_rise(gossip),
          has_level = gossip_level(gossip) >= LEVEL_FAR_LINKS;
     if (!read_options(call, &s)) return;
+    if (s.user.len && owners_are_shared(call->session, s.user)) {
+        resp_error(call->out, "ERR another user's name has the same hash, so its revocations would end too; use a pattern without USER");
+        return;
+    }
     if (!has_level && !(may_rise && may_pause)) {
         resp_error(call->out, "ERR UNREVOKE needs format level 3; send ANNEAL UPGRADE when all nodes run this release");
         return;

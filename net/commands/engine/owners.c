@@ -44,6 +44,8 @@ unsigned owners_second(struct session *s, struct bytes key) {
     return owner_second(first, name_of(s, key));
 }
 
+bool owners_are_shared(struct session *s, struct bytes user) { return !is_default(user) && user_collides(s, user); }
+
 bool owners_include(struct session *s, struct bytes user, unsigned owner) {
     if (is_default(user)) return owner_is_rule(owner);
     return owner == owner_of_user(user) || (owner == owner_second(owner_of_user(user), user) && user_collides(s, user));

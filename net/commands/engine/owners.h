@@ -9,7 +9,8 @@ struct session;
 
 /* `s` may be NULL. `key` is the name that clients know. */
 unsigned owners_first(struct session *s, struct bytes key);
-unsigned owners_second(struct session *s, struct bytes key); /* OWNER_UNKNOWN: it has none. It reads all names */
+unsigned owners_second(struct session *s, struct bytes key);  /* OWNER_UNKNOWN: it has none. It reads all names */
+bool owners_are_shared(struct session *s, struct bytes user); /* with another user */
 bool owners_include(struct session *s, struct bytes user, unsigned owner);
 
 #endif
