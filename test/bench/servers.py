@@ -1,6 +1,7 @@
 """The servers compared: one table says how each starts; processes, memory and CPU by pid."""
 import functools
 import os
+import random
 import shutil
 import socket
 import subprocess
@@ -76,11 +77,13 @@ def version(name):
 
 
 def free_port():
-    """Gossip listens on the next port, and 1000 above that: these are free as well."""
+    """Gossip listens on the next port, and 1000 above that: these are free as well.
+
+    They are below the ports that the kernel gives to connections, which could take one before the server listens."""
     while True:
         with socket.socket() as a, socket.socket() as b, socket.socket() as c:
-            a.bind(("127.0.0.1", 0))
             try:
+                a.bind(("127.0.0.1", random.SystemRandom().randrange(2000, 5000, 2)))
                 b.bind(("127.0.0.1", a.getsockname()[1] + 1))
                 c.bind(("127.0.0.1", a.getsockname()[1] + 1001))
                 return a.getsockname()[1]
@@ -98,8 +101,9 @@ class Server:
         command = ["setpriv", "--pdeathsig", "TERM", "taskset", "-c", cpus] + make(find(name))(self.port, self.folder, join) + list(options)
         began = time.monotonic()
         try:
-            self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            self.await_answer(began + patience_s)
+            with tempfile.TemporaryFile() as self.log:
+                self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
+                self.await_answer(began + patience_s)
         except BaseException:
             self.stop()
             raise
@@ -128,7 +132,8 @@ class Server:
             if self.process.poll() is not None:
                 break
             time.sleep(0.001)
-        raise RuntimeError("%s does not answer" % self.name)
+        self.log.seek(0)
+        raise RuntimeError("%s does not answer (exit code %s): %r" % (self.name, self.process.poll(), self.log.read()[-1000:]))
 
     def cpu_us(self):
         """User and system time so far, by the clock that clock_getcpuclockid gives for the process."""
