@@ -169,6 +169,10 @@ static void flush(struct run *r, uint32_t index, const char *command, uint32_t s
         memcpy(at[s].seen, seen, at[s].count * sizeof *seen);
     }
     client_ask(r, index, 1, &command);
+    for (uint32_t number = r->attempt + 1; number <= journal_count(); number++) { /* it may first shorten the expiry of an unfinished copy */
+        const struct mutation *m = journal_at(number);
+        at[m->shard].before += m->node == index && m->key && !m->deletes && m->counter == at[m->shard].before + 1;
+    }
     lifetimes_end(r);
     for (uint32_t s = 0; s < node->shard_count; s++) {
         record_flush(r, node, s, &at[s], shown);
