@@ -14,5 +14,5 @@ NAMES = (
     'command-repeated',
     # Lives that skip a check, or get a gentler load.
     'gentler-with-groups',
-    'features-after-upgrade', 'rss-under-sanitizer', 'no-network-faults',
+    'features-after-upgrade', 'rss-under-sanitizer', 'no-network-faults', 'link-not-overloaded',
 )

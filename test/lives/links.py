@@ -90,7 +90,11 @@ def link_overloaded(life: Any, rng: random.Random) -> None:
             return False
         is_late = time.monotonic() > late
         articles.burst = min(articles.burst + 8 * is_late, BURST_MOST)
-        return bool(backlog() >= (wanted / 2 if is_late else wanted))
+        if backlog() >= (wanted / 2 if is_late else wanted):
+            return True
+        is_slowed = time.monotonic() > late + FILLING_S and all(life.plan.limits[i] for i in life.plan.far_writers)
+        life.tally.count('link-not-overloaded', is_slowed)
+        return is_slowed
 
     writer, wanted = life.nodes[rng.choice(life.plan.far_writers)], BACKLOG_S * life.plan.link_bytes_per_s
     keys = {f'logout:{change}:{n}': change for change in CHANGES for n in range(3)}
