@@ -541,6 +541,13 @@ bool room_is_coming(const struct node *node) {
     return node_now(node).mono_us - short_us < shortage_patience_us(node) + COMING_US;
 }
 
+/* Decided keys may fill maxmemory, so the snapshots that grow with them must not stop them halfway. */
+static bool is_over_limit(const struct node *node) {
+    uint64_t most = atomic_load(&node->room.most);
+    bool has_many_decided = atomic_load(&node->beside_bytes) > most / 4;
+    return bytes_over(node, most) && (!has_many_decided || bytes_over(node, most + atomic_load(&node->queues.excess)));
+}
+
 /* A slow script may never end. A write beside it goes to a shard that the next round can evict from. */
 enum room_admits room_admits(const struct node *node) {
     enum company company = gossip_company(node->gossip);
@@ -548,7 +555,7 @@ enum room_admits room_admits(const struct node *node) {
     if (room_evicts(node) && shortage_is_below_floor(node) && (is_smaller || (takes_any && (company == COMPANY_LARGEST || (company == COMPANY_ALONE && node->tier))))) return ROOM_TAKES;
     if (room_evicts(node) && takes_any && node_has_slow(node)) return ROOM_TAKES;
     if (room_is_coming(node)) return ROOM_WAITS;
-    return shortage_resets_are_overdue(node) || bytes_over(node, atomic_load(&node->room.most)) ? ROOM_REFUSES : ROOM_TAKES;
+    return shortage_resets_are_overdue(node) || is_over_limit(node) ? ROOM_REFUSES : ROOM_TAKES;
 }
 
 #define WARN_US 60000000

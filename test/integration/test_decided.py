@@ -219,7 +219,7 @@ def test_decided_keys_are_never_evicted_and_are_refused_when_memory_is_full():
             while written < 300:
                 c.set(f"q:{written}", "x" * 50_000)
                 written += 1
-        assert written > 100
+        assert written > 120
         assert (c.get("lock:a"), len(c.keys("q:*"))) == ("1", written)
         assert c.delete(*c.keys("q:*")) == written
         until(lambda: status(c)["decided_memory"] < 1_000_000)
