@@ -16,7 +16,7 @@
  * That is remembered for a while, so that clients that ask again get their answer at once. But where all nodes evict, a value is safe
  * nowhere, and a member that is away counts as lacking it, unless it has more room than all the others, or the value has yet to cross from its region.
  *
- * Such a member may yet come back with the value, and so may one in its grace period. So the key is then deleted only if it is **needed**, as by
+ * A member that is away, or in its grace period, may come back with the value. So the key is then deleted only if it is **needed**, as by
  * a write, which would be refused otherwise. For a plain read, and for filling, the fetch was in vain.
  *
  * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself.
