@@ -146,9 +146,10 @@ static bool sleep_until(struct replicator *r, int64_t due_us, int64_t now_us, in
     return !(fds[2].revents & (POLLIN | POLLHUP | POLLERR));
 }
 
-/* Called by the thread that reads frames. */
+/* Called by the thread that reads frames, which must not wait for the SSD. */
 static bool take_urgent(void *arg, struct bytes frame) {
     struct node *node = node_of_frame(arg, frame);
+    if (node->tier && tier_has_backlog(node->tier)) return false;
     bool taken = gossip_urgent(node->gossip, frame, node_now(node));
     if (taken) room_follow(node);
     return taken;

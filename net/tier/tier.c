@@ -223,9 +223,13 @@ void tier_reset_hits(struct tier *t) {
 
 void tier_count_hit(struct tier *t) { atomic_fetch_add_explicit(&t->hits, 1, memory_order_relaxed); }
 
-bool tier_lags(struct tier *t) {
+bool tier_has_backlog(const struct tier *t) {
     uint64_t most = atomic_load(&t->node->room.most);
-    if (!most || room_evicts(t->node) || room_bytes_over(t->node, most) <= budget_slack(t->node) || !ssd_is_congested(t->ssd)) return false;
+    return most && !room_evicts(t->node) && room_bytes_over(t->node, most) > budget_slack(t->node);
+}
+
+bool tier_lags(struct tier *t) {
+    if (!tier_has_backlog(t) || !ssd_is_congested(t->ssd)) return false;
     uint64_t written = ssd_status(t->ssd).written_bytes;
     if (written != t->progress.bytes || !t->progress.at_us) t->progress = (struct ssd_progress){written, tier_now_us(t)};
     return tier_now_us(t) - t->progress.at_us < HUNG_MS * MS;

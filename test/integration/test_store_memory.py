@@ -4,6 +4,7 @@ import os
 import random
 import re
 import subprocess
+import time
 
 import pytest
 
@@ -191,13 +192,15 @@ def faulty_ssd(tmp_path, monkeypatch):
     return ["--ssd-dir", str(tmp_path / "ssd")]
 
 
-def test_a_node_that_evicts_nothing_takes_the_writes_of_a_peer_at_the_pace_of_its_ssd(tmp_path, faulty_ssd):
+@pytest.mark.parametrize("pause_s", [0, 0.02], ids=["a flood", "frames that the reading thread could apply"])
+def test_a_node_that_evicts_nothing_takes_the_writes_of_a_peer_at_the_pace_of_its_ssd(tmp_path, faulty_ssd, pause_s):
     (tmp_path / "ssd.slow").touch()
     with Cluster(2, *OPTIONS, own={1: ["--maxmemory", "4mb", *faulty_ssd, "--ssd-max-size", "64mb"]}) as cluster:
         writer, slow = clients = [connect(cluster, i) for i in range(2)]
         connected(clients)
         for turn in range(60):
             writer.eval("for i = 1, 20 do redis.call('SET', ARGV[1] .. ':' .. i, ARGV[2]) end", 0, turn, page(turn))
+            time.sleep(pause_s)
         agree(clients, 120)
         until("all values", lambda: not slow.info("memory")["evicted_values"])
         assert slow.info("memory")["used_memory_peak"] < 8 * MB
