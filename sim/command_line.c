@@ -18,7 +18,7 @@ int command_line_usage(int code) {
            "  --shrink     search for the smallest settings with which the first seed still fails\n"
            "  --stop       stop after the first seed that fails\n"
            "  --speed      measure client operations a second: 20 seeds with three nodes, with faults and without disks\n"
-           "  --watch KEY  print what each node shows for a key whenever it changes\n"
+           "  --watch KEY  print the writes that each node holds of a key, whenever they change\n"
            "  --show       print what each seed picked\n"
            "  --tally      print the features of each run, and how often its judges used each excuse\n"
            "  --draws      print the names of all excuses and the features of each run, and run nothing\n"
