@@ -4,7 +4,7 @@
 
 /* FLUSHALL is one write that carries this shard's context, and so removes all siblings. Increments need floors, which only
  * a DEL of their key carries. So keys with increments are deleted first, one by one. */
-void shard_flush(struct shard *shard, int64_t now_ms) {
+static void flush_context(struct shard *shard, int64_t now_ms) {
     size_t count;
     struct key **keys = keys_list(shard, &count);
     struct flush *flush = mem_zero(1, sizeof *flush);
@@ -20,7 +20,7 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
     uint64_t n = next_dot(shard, now_ms);
     context_copy(&flush->seen, &shard->context);
     while (count--) {
-        if (!keys[count] || filling_spare(shard, keys[count], &flush->seen)) continue;
+        if (!keys[count]) continue;
         bool was_live = key_live(keys[count]);
         uint64_t hash = key_hash(shard, keys[count]);
         if (shard->tallies) key_bury_large(shard, keys[count], NULL); /* the record has the context, so it needs no dots */
@@ -35,28 +35,53 @@ void shard_flush(struct shard *shard, int64_t now_ms) {
     purges_flushed(shard, now_ms);
 }
 
-/* A shard has one context for all databases, and so it cannot tell which writes of the context were to this one. But if it holds no key of
- * another database, not even a hidden one, the writes to these are all dead, and one flush does. (It writes revocations again.) Otherwise each key is deleted. */
-void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms) {
+static const struct table *table_of(struct shard *shard, unsigned database) {
     static const struct table empty;
     const struct base *base = database ? base_find(shard, database) : NULL;
-    const struct table *table = base ? &base->keys : database ? &empty : &shard->keys;
-    uint64_t hash = 0;
-    bool evicted = evicted_next_of(shard, database, &hash);
-    if (database && !table->count && !evicted) return;
-    if (table->count + revoked_keys(shard) == shard_key_total(shard) && evicted_are_all_of(shard, database)) {
-        shard_flush(shard, now_ms);
-        return;
-    }
+    return base ? &base->keys : database ? &empty : &shard->keys;
+}
+
+static void delete_each(struct shard *shard, unsigned database, int64_t now_ms) {
+    const struct table *table = table_of(shard, database);
     struct key **keys = mem_alloc((table->count + 1) * sizeof(void *)), *key;
     size_t count = 0, at = 0;
     while ((key = table_next(table, &at))) keys[count++] = key;
-    if (cache_of(shard)->watched) watched_flush(shard, true);
     while (count--)
         if ((key_live(keys[count]) || key_has_leftovers(keys[count])) && !key_is_unfinished(shard, keys[count]))
             key_clear(shard, keys[count], now_ms);
-    while (evicted && evicted_next_of(shard, database, &hash)) key_clear_all(shard, shard_key_by_hash(shard, hash), hash, now_ms);
-    if (cache_of(shard)->watched) watched_flush(shard, false);
     mem_free(keys);
+}
+
+/* Deletes the keys of the databases from `first` to `last`, one by one. */
+static void delete_databases(struct shard *shard, unsigned first, unsigned last, int64_t now_ms) {
+    if (cache_of(shard)->watched) watched_flush(shard, true);
+    for (unsigned database = first; database <= last; database++) delete_each(shard, database, now_ms);
+    for (uint64_t hash = 0; evicted_next_of(shard, first, last, &hash);) {
+        struct key *key = shard_key_by_hash(shard, hash);
+        if (!key_is_unfinished(shard, key))
+            key_clear_all(shard, key, hash, now_ms);
+        else if (!++hash)
+            break;
+    }
+    if (cache_of(shard)->watched) watched_flush(shard, false);
     shard->paths.databases_deleted++;
+}
+
+/* A context cannot leave out an unfinished copy (filling.h): a peer may still hide that by an expiry which this node has forgotten. */
+void shard_flush(struct shard *shard, int64_t now_ms) {
+    if (shard_has_unfinished(shard))
+        delete_databases(shard, 0, DATABASES_MAX - 1, now_ms);
+    else
+        flush_context(shard, now_ms);
+}
+
+/* A shard has one context for all databases, and so it cannot tell which writes of the context were to this one. But if it holds no key of
+ * another database, not even a hidden one, the writes to these are all dead, and one flush does. (It writes revocations again.) Otherwise each key is deleted. */
+void shard_flush_database(struct shard *shard, unsigned database, int64_t now_ms) {
+    size_t count = table_of(shard, database)->count;
+    if (database && !count && !evicted_next_of(shard, database, database, &(uint64_t){0})) return;
+    if (count + revoked_keys(shard) == shard_key_total(shard) && evicted_are_all_of(shard, database))
+        shard_flush(shard, now_ms);
+    else
+        delete_databases(shard, database, database, now_ms);
 }

@@ -1,11 +1,8 @@
 #include "lattice/cache/filling.h"
 
-#include <stdlib.h>
-
 #include "lattice/cache/writes.h"
 
 #define RENEW_MS 1000
-#define LISTED_MOST (1U << 20) /* other writes since a copy began, which a flush lists one by one */
 #define GRID_MS 256
 #define ON_GRID_MS 211
 #define AHEAD_MS_MOST 600000
@@ -49,54 +46,10 @@ bool key_is_unfinished(const struct shard *shard, const struct key *key) {
     return until_ms && until_ms == key_expiry(key) && !shard_reserver(shard, key_hash(shard, key));
 }
 
-static void list_dots(struct shard *shard, struct handle *handle, void *dots) {
-    (void)shard;
-    for (uint32_t i = 0; i < handle->element->sibling_count; i++) buf_put(dots, &handle->element->siblings[i].dot, sizeof(struct dot));
-}
-
-static uint64_t seen_upto(const struct context *seen, uint32_t replica) {
-    uint64_t applied = vclock_get(&seen->applied, replica), prefix = vclock_get(&seen->prefix, replica);
-    return applied > prefix ? applied : prefix;
-}
-
-static void end_before(struct vclock *v, struct dot dot) {
-    if (vclock_get(v, dot_replica(dot)) < dot_counter(dot)) return;
-    vclock_drop(v, dot_replica(dot));
-    if (dot_counter(dot) > 1) vclock_raise(v, dot_replica(dot), dot_counter(dot) - 1);
-}
-
-/* The dots are sorted. False: too many others lie between them, and nothing has changed. */
-static bool take_out(struct context *seen, const struct dot *dots, size_t count) {
-    struct buf others = {0};
-    uint32_t kept = 0;
-    for (size_t i = 0; i < count; i++) {
-        uint32_t replica = dot_replica(dots[i]);
-        uint64_t last = dot_make(replica, seen_upto(seen, replica)).v;
-        if (i + 1 < count && dots[i + 1].v <= last) last = dots[i + 1].v - 1;
-        if (last > dots[i].v && others.len / sizeof *dots + (last - dots[i].v) > LISTED_MOST) return buf_fini(&others), false;
-        for (struct dot dot = {dots[i].v + 1}; dot.v <= last; dot.v++) buf_put(&others, &dot, sizeof dot);
-    }
-    for (size_t i = 0; i < count; i++) {
-        end_before(&seen->applied, dots[i]);
-        end_before(&seen->prefix, dots[i]);
-    }
-    for (uint32_t i = 0; i < seen->extra_count; i++)
-        if (!bsearch(&seen->extra[i], dots, count, sizeof *dots, dot_compare)) seen->extra[kept++] = seen->extra[i];
-    seen->extra_count = kept;
-    context_add_all(seen, (const void *)others.data, (uint32_t)(others.len / sizeof *dots));
-    buf_fini(&others);
-    return true;
-}
-
-bool filling_spare(struct shard *shard, struct key *key, struct context *seen) {
-    struct buf dots = {0};
-    if (!key_is_unfinished(shard, key) || !key_is_whole(shard, key_hash(shard, key))) return false;
-    key_each_live(shard, key, list_dots, &dots);
-    if (!dots.data) return false;
-    qsort(dots.data, dots.len / sizeof(struct dot), sizeof(struct dot), dot_compare);
-    bool is_spared = take_out(seen, (const void *)dots.data, dots.len / sizeof(struct dot));
-    buf_fini(&dots);
-    return is_spared;
+bool shard_has_unfinished(const struct shard *shard) {
+    for (size_t i = 0; i < noted_count(shard); i++)
+        if (key_is_unfinished(shard, shard_key_by_hash(shard, noted(shard)[i].hash))) return true;
+    return false;
 }
 
 /* Its clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */

@@ -21,8 +21,7 @@
 void shard_keep_filling(struct shard *shard, struct key_ref ref, int64_t now_ms);
 bool key_is_being_filled(const struct key *key, int64_t now_ms);          /* `key` may be NULL */
 bool key_is_unfinished(const struct shard *shard, const struct key *key); /* it has that expiry, passed or not, and is not reserved */
-/* For a flush: if the key is an unfinished copy, takes its writes out of `seen` and returns true. */
-bool filling_spare(struct shard *shard, struct key *key, struct context *seen);
+bool shard_has_unfinished(const struct shard *shard);
 /* These two shorten an expiry that a wrong clock has set far ahead, since clients wait for it. */
 bool shard_is_filling(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 bool shard_is_filling_any(struct shard *shard, int64_t now_ms);

@@ -369,11 +369,11 @@ size_t shard_evicted_keys(const struct shard *shard, uint64_t from, uint64_t *ou
     return count;
 }
 
-bool evicted_next_of(const struct shard *shard, unsigned database, uint64_t *key_hash) {
+bool evicted_next_of(const struct shard *shard, unsigned first, unsigned last, uint64_t *key_hash) {
     struct ghost ghost;
     while (ghosts_next_key(shard, *key_hash, key_hash)) {
         struct ghost_walk w = ghosts_of(shard, *key_hash);
-        if (ghosts_next(shard, &w, &ghost) && ghost.database == database) return true;
+        if (ghosts_next(shard, &w, &ghost) && ghost.database >= first && ghost.database <= last) return true;
         if (!++*key_hash) break;
     }
     return false;

@@ -164,7 +164,7 @@ bool shard_sweep(struct shard *shard, size_t most);
     X(learned_late, "writes that came after a pull, and that its answer removed")                                                          \
     X(flushes_heard, "FLUSHALLs of other nodes")                                                                                           \
     X(flush_resets, "keys with increments that a FLUSHALL here reset")                                                                     \
-    X(databases_deleted, "FLUSHDBs that deleted each key of their database")                                                               \
+    X(databases_deleted, "flushes that deleted each key of their databases")                                                               \
     X(buried, "large collections that were removed in one step")                                                                           \
     X(survivors, "of these, the ones that had concurrent writes")                                                                          \
     X(slices, "slices of large collections that were removed or evicted")                                                                  \

@@ -314,8 +314,8 @@ static inline bool key_lacks_values(const struct shard *shard, const struct key 
     if (!ghosts_count(&shard->ghosts) || (key && key_live(key) && !key_is_partial(shard, hash))) return false;
     return shard_has_ghosts(shard, hash);
 }
-/* Moves *key_hash on to the next evicted key of the database, unless it is one. False: there is none. */
-bool evicted_next_of(const struct shard *shard, unsigned database, uint64_t *key_hash);
+/* Moves *key_hash on to the next evicted key of these databases, unless it is one. False: there is none. */
+bool evicted_next_of(const struct shard *shard, unsigned first, unsigned last, uint64_t *key_hash);
 bool evicted_are_all_of(const struct shard *shard, unsigned database);
 bool key_lacks_notes(const struct shard *shard, uint64_t key_hash);
 bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, const struct key *key); /* see shard_expiry_is_unsure */

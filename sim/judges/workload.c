@@ -143,7 +143,7 @@ struct flushed {
 
 /* Tells the model which of its keys were deleted: all that the node had seen, also if they were gone already. That is one write. FLUSHALL then
  * writes the node's own settings again, such as libraries. But where the shard had keys of
- * other databases, FLUSHDB deletes only the keys that are there, and of its own database. */
+ * other databases, FLUSHDB deletes only the keys that are there, and of its own database. So does any flush beside an unfinished copy. */
 static void record_flush(struct run *r, struct node *node, uint32_t shard, const struct flushed *f, uint32_t shown) {
     struct model_op op = {.kind = MODEL_DEL, .key = MODEL_KEYS, .shard = shard};
     uint64_t after = shard_own(node->shards[shard]);
@@ -185,7 +185,7 @@ static void flush(struct run *r, uint32_t index, const char *command, uint32_t s
 static void flush_some(struct run *r, uint32_t index) {
     /* FLUSHALL would end all histories of decided keys, so verdicts.c sends it last. */
     bool one = r->swarm.voters || (r->swarm.databases && rng_percent(world_rng(r->world), 50));
-    uint32_t shown = one ? shown_keys(r, index) : 0;
+    uint32_t shown = one || r->swarm.large ? shown_keys(r, index) : 0;
     if (!world_node(r->world, index)) return;
     apps_flush_begins(r, index);
     flush(r, index, one ? "FLUSHDB" : "FLUSHALL", shown);

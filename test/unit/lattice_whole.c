@@ -492,6 +492,20 @@ static void a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser(vo
 
 /* ------------------------------------------------------------------------ all */
 
+static void a_flush_leaves_an_unfinished_copy_hidden_on_a_third_node(void) {
+    if (form->type == KEY_STRING) return;
+    for (int slice = 0; slice < 2; slice++, now += 2000) {
+        form->write(A, slice);
+        shard_keep_filling(node[A], named("k"), now);
+        carry(A, slice ? B : C);
+    }
+    set(B, "other", "v");
+    shard_flush(node[B], now);
+    carry(B, C);
+    check(shard_is_filling(node[C], named("k").hash, now), C, "the first slice shows");
+    check(!exists(C, "other"), C, "another key is left");
+}
+
 static void run_by_cells_too(void **state) {
     void (*const *story)(void) = *state;
     by_cells_only = false;
@@ -536,6 +550,7 @@ int main(void) {
         STORY(prolonged_fields_survive_a_write_to_a_hash_with_an_expiry),
         STORY(an_overwritten_key_is_never_absent_on_a_third_node),
         STORY(a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser),
+        STORY(a_flush_leaves_an_unfinished_copy_hidden_on_a_third_node),
     };
     story_level = LEVEL_FAR_LINKS;
     for (size_t i = 0; i < COUNT(tests); i++) tests[i].test_func = run_by_cells_too;
