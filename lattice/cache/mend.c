@@ -350,10 +350,18 @@ static bool may_write_weak(const struct shard *shard, const struct key *key, int
 /* A node whose clock was far ahead has begun the key. Then that write may be older than all others, whatever its clock says. */
 static bool begins_in_future(const struct key *key, int64_t now_ms) { return key_begun_ms(key) > now_ms + CLOCKS_AGREE_MS; }
 
+static bool is_after(struct write w, void *ms) { return clock_ms(w.clock) > *(const int64_t *)ms; }
+
+/* Writes that came after the lost expiry had passed were made under another one. */
+static bool is_of_old_life(const struct key *key, int64_t lost_ms) {
+    return key_has_expiry(key) && key_expiry(key) != EXPIRY_NEVER && each_write(key, is_after, &lost_ms);
+}
+
 /* False if the key does not need the lost expiry. */
 static bool restore_lost(struct shard *shard, struct key *key, const struct doubt *one, int64_t now_ms) {
     uint64_t survivor = one->survivor; /* later merges may have replaced the whole value, as when a log is read */
     if (each_write(key, is_later, &survivor)) return false;
+    if (is_of_old_life(key, one->lost_ms)) return false;
     bool covers = !lifetime_lacks_expiry(shard, key);
     if (covers ? !was_covered(shard, key, one) : !may_write_weak(shard, key, one->lost_ms)) return false;
     uint64_t clock = lifetime_weak_clock(shard, key, covers ? clock_ms(one->lost_clock) : now_ms, covers);
