@@ -394,21 +394,20 @@ static void write_record(struct wire_writer *w, uint32_t replica, const char *ad
     wire_u64(w, flags);
 }
 
-/* Which members a table lists: all, or those that are present or have changed. */
-enum named { NAMES_ALL, NAMES_NEWS };
 #define NEWS_BEATS 10
 #define ABSENT_TOLD 16u /* so many of the other absent members are listed too, in turn: a node may have missed that they left or are gone */
 
+/* After a restart, dead members of the saved table are present for a while, too. */
+static bool has_been_heard(const struct member *m) { return m->present && (m->last_message_us || m->heard_us > m->found_us); }
+
 /* Unidentified members are never listed. */
-static bool is_named(const struct gossip *g, uint32_t at, enum named named) {
+bool member_is_named(const struct gossip *g, uint32_t at, enum named named) {
     const struct member *m = g->known[at];
     if (m->unidentified || member_is_history(g, m)) return false;
-    if (named == NAMES_ALL || m->present || g->now.mono_us - m->changed_us < NEWS_BEATS * g->config.heartbeat_ms * MS) return true;
-    return (at + g->known_count - g->own.next_absent % g->known_count) % g->known_count < ABSENT_TOLD;
+    if (named == NAMES_ALL || (named == NAMES_NEWS ? m->present : has_been_heard(m))) return true;
+    if (named >= NAMES_CHANGED && g->now.mono_us - m->changed_us < NEWS_BEATS * g->config.heartbeat_ms * MS) return true;
+    return named == NAMES_NEWS && (at + g->known_count - g->own.next_absent % g->known_count) % g->known_count < ABSENT_TOLD;
 }
-
-static bool is_among_all(const struct gossip *g, uint32_t at) { return is_named(g, at, NAMES_ALL); }
-static bool is_among_news(const struct gossip *g, uint32_t at) { return is_named(g, at, NAMES_NEWS); }
 
 bool members_section(struct wire_reader *r, enum section section) {
     struct wire_reader ahead = *r;
@@ -431,12 +430,12 @@ void members_write_own(struct gossip *g, struct wire_writer *w) {
 /* Present members come first, since a node that starts with this table dials them in this order. */
 static void write_records(struct gossip *g, struct wire_writer *w, enum named named) {
     uint64_t count = 1;
-    for (uint32_t i = 0; i < g->known_count; i++) count += is_named(g, i, named);
+    for (uint32_t i = 0; i < g->known_count; i++) count += member_is_named(g, i, named);
     wire_u64(w, count);
     members_write_own(g, w);
     for (int present = 1; present >= 0; present--)
         for (uint32_t i = 0; i < g->known_count; i++)
-            if (g->known[i]->present == present && is_named(g, i, named)) write_other(g, w, g->known[i]);
+            if (g->known[i]->present == present && member_is_named(g, i, named)) write_other(g, w, g->known[i]);
 }
 
 static void write_members(struct gossip *g, struct wire_writer *w, enum named named, uint64_t asks, uint64_t token, uint64_t answered) {
@@ -447,10 +446,8 @@ static void write_members(struct gossip *g, struct wire_writer *w, enum named na
     write_records(g, w, named);
     clocks_write(g, w);
     card_write(g, w, NULL);
-    places_write(g, w, named == NAMES_ALL ? is_among_all : is_among_news);
+    places_write(g, w, named);
 }
-
-void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token) { write_members(g, w, NAMES_NEWS, ASKS_ANSWER, token, 0); }
 
 void members_write_probe(struct gossip *g, struct wire_writer *w) {
     message_begin(g, w, MESSAGE_MEMBERS);
@@ -461,15 +458,38 @@ void members_write_probe(struct gossip *g, struct wire_writer *w) {
     write_record(w, g->config.self_index, g->config.address, "", "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
 }
 
-#define FAR_TABLE_RECORDS 32u /* a table with more goes to another region in full only after a pause: */
-#define FAR_RECORD_MS 50      /* about 1 kB/s. Requests are repeated while their answers stand in a queue */
+#define FAR_RECORD_MS 25 /* absent members take about 2 kB/s in the tables that a node sends to other regions */
+#define FEW_CHANGES 4u
 
+static uint32_t absent_named(const struct gossip *g, enum named named) {
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < g->known_count; i++) count += !has_been_heard(g->known[i]) && member_is_named(g, i, named);
+    return count;
+}
+
+/* It is repeated at each heartbeat, and the address may be in another region. The whole table follows when the nodes have met. */
+void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token) {
+    bool is_long = *g->config.region && absent_named(g, NAMES_NEWS) > ABSENT_TOLD;
+    write_members(g, w, is_long ? NAMES_HEARD : NAMES_NEWS, ASKS_ANSWER, token, 0);
+}
+
+static bool is_owed_table(const struct gossip *g, const struct member *m) { return m->full_table.is_owed && g->now.mono_us >= m->full_table.next_us; }
+
+/* A long queue makes members suspect each other, and ask for more tables. So hundreds of absent members could keep a link full for ever. */
 static enum named named_for(struct gossip *g, struct member *m, enum named named) {
-    if (named != NAMES_ALL || m->near || g->known_count <= FAR_TABLE_RECORDS) return named;
-    if (m->full_table.replica == m->replica && g->now.mono_us < m->full_table.next_us) return NAMES_NEWS;
-    m->full_table.replica = m->replica;
-    m->full_table.next_us = g->now.mono_us + g->known_count * FAR_RECORD_MS * MS;
-    return NAMES_ALL;
+    uint32_t far = 1;
+    if (m->present && is_owed_table(g, m)) named = NAMES_ALL, m->full_table.is_owed = false;
+    if (m->near || absent_named(g, NAMES_ALL) <= ABSENT_TOLD) return named;
+    bool is_first = named == NAMES_ALL && m->full_table.replica != m->replica;
+    if (!is_first && g->now.mono_us < m->full_table.next_us) {
+        bool has_many = absent_named(g, NAMES_CHANGED) > FEW_CHANGES;
+        m->full_table.is_owed |= has_many || named == NAMES_ALL;
+        return has_many ? NAMES_HEARD : NAMES_CHANGED;
+    }
+    for (uint32_t i = 0; i < g->member_count; i++) far += g->members[i] != m && !g->members[i]->near && g->members[i]->up;
+    if (is_first) m->full_table.replica = m->replica;
+    m->full_table.next_us = g->now.mono_us + (int64_t)absent_named(g, named) * far * FAR_RECORD_MS * MS;
+    return named;
 }
 
 static void send_table(struct gossip *g, struct member *m, enum named named, bool wants_answer) {
@@ -586,7 +606,7 @@ void members_write(struct gossip *g, struct buf *out) {
     struct wire_writer w;
     wire_init(&w, g->config.replicas);
     write_records(g, &w, NAMES_ALL);
-    places_write(g, &w, is_among_all);
+    places_write(g, &w, NAMES_ALL);
     groups_save(g, &w);
     levels_save(g, &w);
     wire_finish(&w, out);
@@ -762,7 +782,7 @@ static void send_tables(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         bool chosen = g->member_count <= TABLES_TO_ALL || rng_below(&g->rng, g->member_count) < TABLES_AT_ONCE;
-        if (m->up && (i == any || m->gone || (chosen && (news || m->misses_members)))) send_table(g, m, NAMES_NEWS, false);
+        if (m->up && (i == any || m->gone || is_owed_table(g, m) || (chosen && (news || m->misses_members)))) send_table(g, m, NAMES_NEWS, false);
         m->misses_members = false;
     }
     g->own.next_absent += ABSENT_TOLD;

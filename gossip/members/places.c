@@ -51,17 +51,17 @@ static void write_place(const struct gossip *g, struct wire_writer *w, uint32_t 
     wire_u64(w, p->arrival.known ? age_ms(g, p->arrival.at_us) + 1 : 0);
 }
 
-void places_write(struct gossip *g, struct wire_writer *w, bool (*is_named)(const struct gossip *g, uint32_t at)) {
+void places_write(struct gossip *g, struct wire_writer *w, enum named named) {
     uint64_t count = 1;
     if (!is_on(g)) return;
     if (!g->own.place.disk || !g->own.place.arrival.known) look_at_self(g);
-    for (uint32_t i = 0; i < g->known_count; i++) count += is_named(g, i);
+    for (uint32_t i = 0; i < g->known_count; i++) count += member_is_named(g, i, named);
     wire_u64(w, SECTION_PLACES);
     wire_u64(w, count);
     write_place(g, w, g->config.self_index, &g->own.place, g->own.heartbeat, g->now.mono_us);
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (is_named(g, i)) write_place(g, w, m->replica, &m->place, m->heartbeat, last_heard_us(m));
+        if (member_is_named(g, i, named)) write_place(g, w, m->replica, &m->place, m->heartbeat, last_heard_us(m));
     }
 }
 

@@ -25,7 +25,11 @@ struct member_place {
     int64_t taken_us;
 };
 
-void places_write(struct gossip *g, struct wire_writer *w, bool (*is_named)(const struct gossip *g, uint32_t at));
+/* Which members a table lists. Each includes the ones before: NEWS adds a few other absent members, in turn. */
+enum named { NAMES_HEARD, NAMES_CHANGED, NAMES_NEWS, NAMES_ALL };
+bool member_is_named(const struct gossip *g, uint32_t at, enum named named);
+
+void places_write(struct gossip *g, struct wire_writer *w, enum named named);
 void places_read(struct gossip *g, struct wire_reader *r);
 void places_met(struct gossip *g);  /* a node has become a member */
 void places_tick(struct gossip *g); /* called at every heartbeat */

@@ -136,7 +136,8 @@ struct member {
     uint64_t owed_token; /* the token of its join message, which must be answered; 0: none */
     struct {
         uint32_t replica; /* that got the last one */
-        int64_t next_us;
+        int64_t next_us;  /* before then, its tables leave absent members out */
+        bool is_owed;
     } full_table;
     struct {
         uint32_t replica; /* 0: nothing was measured */
