@@ -295,6 +295,7 @@ enum {
     COMPANY_PEERS = 1,     /* some member is heard */
     COMPANY_ALL_EVICT = 2, /* all members have a limit */
     COMPANY_BACKED = 4,    /* a member without a limit is heard, and has all values */
+    COMPANY_GONE = 8,      /* the only larger members are gone, and have their grace period */
 };
 unsigned gossip_company_traits(const struct gossip *g);
 

@@ -73,6 +73,11 @@ uint64_t room_of(const struct member *m) { return m->replication->room.known ? m
 
 bool member_may_hold(const struct member *m) { return member_counts(m) && !m->replaced; }
 
+/* The small nodes must not take themselves for the largest: they would delete the keys that this member brings back. */
+static bool may_return_with_all(const struct member *m) {
+    return m->grace.runs && !m->replaced && m->replication->room.known && room_of(m) == NO_LIMIT;
+}
+
 /* A member that was just found has had no time to say something. */
 bool member_is_away(const struct gossip *g, const struct member *m) {
     int64_t since_us = m->transfer.fresh_us > m->found_us ? m->transfer.fresh_us : m->found_us;
@@ -154,10 +159,11 @@ static void find_elsewhere(const struct gossip *g, uint32_t shard, struct vclock
 /* A member that has not told its maxmemory counts as one without. A node that has just started may not know yet who has more room: it deletes nothing
  * for good until it has joined. */
 static void find_company(struct gossip *g) {
-    uint32_t others = 0, larger = 0, larger_heard = 0;
+    uint32_t others = 0, larger = 0, larger_heard = 0, gone = 0;
     unsigned traits = all_evict(g) ? COMPANY_ALL_EVICT : 0;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
+        gone += may_return_with_all(m);
         if (!member_may_hold(m)) continue;
         bool heard = !member_is_away(g, m), is_larger = room_of(m) > room_of_self(g);
         others++;
@@ -167,10 +173,11 @@ static void find_company(struct gossip *g) {
         if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
             traits |= COMPANY_BACKED;
     }
+    if (gone && !larger) traits |= COMPANY_GONE;
     enum company company = larger_heard          ? COMPANY_HEARD
                            : !joining_is_over(g) ? COMPANY_UNKNOWN
+                           : larger || gone      ? COMPANY_CUT_OFF
                            : !others             ? COMPANY_ALONE
-                           : larger              ? COMPANY_CUT_OFF
                                                  : COMPANY_LARGEST;
     if (company != gossip_company(g) || traits != gossip_company_traits(g)) g->replication->elsewhere.next_us = 0;
     atomic_store(&g->replication->elsewhere.company, company);
@@ -203,7 +210,7 @@ static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, c
     }
     for (uint32_t i = 0, told = 0; i < g->known_count && told < TOLD_MAX; i++) {
         const struct member *m = g->known[i];
-        if (!member_may_hold(m) || !m->replication->room.known || (m->up && !member_is_away(g, m))) continue;
+        if (!(member_may_hold(m) || may_return_with_all(m)) || !m->replication->room.known || (m->up && !member_is_away(g, m))) continue;
         wire_u64(w, m->id.node);
         wire_u64(w, m->replication->room.bytes);
         told++;

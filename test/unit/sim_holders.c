@@ -21,6 +21,14 @@ static int close_all(void **state) {
     return 0;
 }
 
+static void fill(struct home *h, int first, int last) {
+    char command[256];
+    for (int i = first; i < last; i++) {
+        snprintf(command, sizeof command, "SET p%d x%0200d", i, i);
+        assert_string_equal(await(h, command), "+OK\r\n");
+    }
+}
+
 static void drop_values(void) {
     live_ms(3000);
     assert_string_equal(ask(a, "DEBUG EVICT\nDBSIZE"), ":0\r\n:0\r\n");
@@ -93,6 +101,21 @@ TEST(only_a_write_gives_up_a_key_whose_holder_may_come_back) {
     }
 }
 
+TEST(a_full_node_deletes_no_key_of_a_large_one_that_was_forgotten_and_comes_back) {
+    leave_values_to_b("", "");
+    for (int i = 0; i < 3000; i += 100) fill(b, i, i + 100), live_ms(100);
+    b->cut_off = true;
+    live_ms(15000);
+    assert_string_equal(ask(a, "ANNEAL FORGET 2"), "+OK\r\n");
+    live_ms(40000);
+    fill(a, 3000, 8000);
+    assert_string_equal(await(a, "SET written v NX"), "+OK\r\n");
+    b->cut_off = false;
+    live_ms(40000);
+    assert_int_equal(gossip_digest(a->node->gossip, -1), gossip_digest(b->node->gossip, -1));
+    for (int i = 0; i < 3000; i++) assert_string_equal(ask(b, "STRLEN p%d", i), ":201\r\n");
+}
+
 TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_in_a_region) {
     leave_values_to_b("eu", "");
     ask(b, "SADD read late");
@@ -106,14 +129,6 @@ TEST(a_set_whose_evicted_members_are_lost_goes_as_a_whole_in_a_region) {
 }
 
 /* ---------------------------------------------------------------- a departure */
-
-static void fill(struct home *h, int first, int last) {
-    char command[256];
-    for (int i = first; i < last; i++) {
-        snprintf(command, sizeof command, "SET p%d x%0200d", i, i);
-        assert_string_equal(await(h, command), "+OK\r\n");
-    }
-}
 
 static void use_hot_keys(void) {
     for (int i = 0; i < 200; i++) assert_string_equal(ask(c, "STRLEN p%d", i % 50), ":201\r\n");
@@ -155,6 +170,7 @@ int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_small_node_drops_only_values_that_the_large_one_has_logged, close_all),
+        cmocka_unit_test_teardown(a_full_node_deletes_no_key_of_a_large_one_that_was_forgotten_and_comes_back, close_all),
         cmocka_unit_test_teardown(only_a_write_gives_up_a_key_whose_holder_may_come_back, close_all),
         cmocka_unit_test_teardown(a_set_whose_evicted_members_are_lost_goes_as_a_whole_in_a_region, close_all),
         cmocka_unit_test_teardown(keys_that_are_hot_on_a_peer_stay_when_the_last_larger_node_leaves, close_all),

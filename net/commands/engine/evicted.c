@@ -36,7 +36,8 @@
 enum lack { LACKS_NOTHING, LACKS_PROOF, LACKS_VALUE };
 
 static bool may_be_lost(const struct node *node) {
-    return !(gossip_company_traits(node->gossip) & COMPANY_BACKED) && gossip_company(node->gossip) != COMPANY_CUT_OFF;
+    unsigned traits = gossip_company_traits(node->gossip);
+    return traits & COMPANY_GONE || (!(traits & COMPANY_BACKED) && gossip_company(node->gossip) != COMPANY_CUT_OFF);
 }
 
 /* A write that only asks whether the key exists goes by the expiry that is here. */
