@@ -24,7 +24,7 @@
 #define HOT_USES ROOM_HOT_USES
 _Static_assert(HOT_USES == HEAT_COUNT_MAX / 2, "half of the greatest count");
 #define SPARING_MOST 8u     /* shards in a row with only warm keys, before one of those goes */
-#define VAIN_MOST 32u       /* shards in a row where nothing can go, before all are tried in turn */
+#define VAIN_MOST 32u       /* shards in a row with only hot keys, before any key goes */
 
 /* LRU and LFU are the same here: test/bench/hits.c shows that this finds more keys than either of Redis's. */
 static bool goes_by_use(uint32_t policy) {
@@ -213,7 +213,7 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
         if (!how.replays && node_reclaim(node, true)) continue;
         uint64_t step = atomic_load_explicit(&node->memory.step, memory_order_relaxed);
-        uint32_t shard = vain < VAIN_MOST ? any_shard(node, rng) : first++ % node->shard_count;
+        uint32_t shard = vain < SPARING_MOST ? any_shard(node, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
         size_t evicted = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES);
@@ -379,7 +379,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     struct rng rng;
     if (company != atomic_load(&node->room.company)) atomic_store(&node->room.company, company);
     how.culls = !node->tier ? 0 : atomic_load(&node->room.spill.is_refused) ? HOT_USES : WARM_USES;
-    how.own_only = now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
+    how.own_only = company != COMPANY_ALONE && now_us - atomic_load_explicit(&node->room.heard_us, memory_order_relaxed) < USES_US;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     if (company == COMPANY_LARGEST && how.own_only) evict_without_uses(node, most, how, &rng);
     else if (company == COMPANY_LARGEST || company == COMPANY_ALONE) limit_ghosts(node, most, how, &rng);
@@ -491,13 +491,19 @@ static bool await_spill(struct node *node, uint64_t most, uint32_t policy) {
     return over <= most / SLACK_PART;
 }
 
+/* Writes come in again, so a search that was in vain says nothing about the next one. Returns true. */
+static bool note_room(struct room *room) {
+    if (atomic_load_explicit(&room->short_us, memory_order_relaxed)) atomic_store(&room->short_us, 0);
+    return true;
+}
+
 static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
     while (node_mem_about(node) > most && node_reclaim(node, true)) continue;
     budget_keep(node);
     if (node->tier && room_spill(node) == ROOM_SPILL_DONE) return true;
     if (spill_is_coming(node)) return await_spill(node, most, policy);
     if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) limit_expired(node, most, policy);
-    if (!bytes_over(node, most)) return true;
+    if (!bytes_over(node, most)) return note_room(&node->room);
     if (policy == ROOM_NOEVICTION) return false;
     int64_t now_us = node_now(node).mono_us;
     bool is_due = now_us >= atomic_load_explicit(&node->room.again_us, memory_order_relaxed) || gossip_company(node->gossip) != atomic_load(&node->room.company);
@@ -509,7 +515,7 @@ bool room_make(struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
     if (most) mem_share_arena();
     if (most) defrag_keep_up(node->defrag);
-    if (!most || node_mem_about(node) <= most) return true;
+    if (!most || node_mem_about(node) <= most) return !most || note_room(&node->room);
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     bool fits = fit_data(node, most, policy);
     return (policy == ROOM_NOEVICTION || shortage_limit_resets(node, most)) && fits;
@@ -552,7 +558,7 @@ static bool is_over_limit(const struct node *node) {
 enum room_admits room_admits(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     bool takes_any = atomic_load(&node->room.policy) > ROOM_VOLATILE_TTL, is_smaller = company == COMPANY_HEARD || company == COMPANY_CUT_OFF;
-    if (room_evicts(node) && shortage_is_below_floor(node) && (is_smaller || (takes_any && (company == COMPANY_LARGEST || (company == COMPANY_ALONE && node->tier))))) return ROOM_TAKES;
+    if (room_evicts(node) && shortage_is_below_floor(node) && (is_smaller || (takes_any && (company != COMPANY_ALONE || node->tier)))) return ROOM_TAKES;
     if (room_evicts(node) && takes_any && node_has_slow(node)) return ROOM_TAKES;
     if (room_is_coming(node)) return ROOM_WAITS;
     return shortage_resets_are_overdue(node) || is_over_limit(node) ? ROOM_REFUSES : ROOM_TAKES;
@@ -584,6 +590,6 @@ void room_follow(struct node *node) {
     if (used <= most - most / 8) shortage_end(&room->shortage);
     if (used <= most && atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) atomic_store(&room->spill.had_room, true);
     if (gossip_company(node->gossip) == COMPANY_HEARD) atomic_store_explicit(&room->heard_us, node_now(node).mono_us, memory_order_relaxed);
-    if (used <= most && atomic_load_explicit(&room->short_us, memory_order_relaxed)) atomic_store(&room->short_us, 0);
+    if (used <= most) note_room(room);
     say_whether_it_fills(node, most);
 }

@@ -55,7 +55,7 @@ void tier_reset_hits(struct tier *t);
 bool tier_seeks(struct tier *t, uint32_t shard);
 bool tier_expects_room(const struct tier *t); /* for a record that was refused */
 bool tier_takes_more(const struct tier *t);   /* values that no client has asked for */
-bool tier_has_backlog(const struct tier *t); /* the node may evict nothing, and is beyond its limit */
+bool tier_has_backlog(const struct tier *t);  /* the node may evict nothing, and is beyond its limit */
 /* True if there is a backlog since the SSD is slow. False for an SSD that hangs. One thread calls it. */
 bool tier_lags(struct tier *t);
 uint64_t tier_bytes_max(const struct tier *t);

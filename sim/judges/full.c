@@ -17,6 +17,7 @@
 
 #define OTHER_DATABASE 6U
 #define PAGE_BYTES 600U
+#define FEW_KEYS 3U
 #define LASTING_EVERY 64U
 #define LIFE_S "10000000" /* beyond any wrong clock */
 
@@ -131,7 +132,36 @@ static bool is_calm(const struct swarm *s) {
            s->latency_us < s->pause_us;
 }
 
+struct cold {
+    struct shard *shard;
+    unsigned keys;
+};
+
+static void count_cold(struct key *key, void *arg) {
+    struct cold *cold = arg;
+    cold->keys += shard_key_uses(cold->shard, key) < (int)ROOM_WARM_USES;
+}
+
+/* True if keys that are in use fill some node, so that one write may cost it all the others. */
+static bool is_crowded(struct run *r) {
+    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
+        struct node *node = world_node(r->world, i);
+        struct cold cold = {0};
+        if (!node || node_mem_about(node) < node->room.most / 2) continue;
+        for (uint32_t s = 0; s < node->shard_count; s++) {
+            shard_lock(cold.shard = node->shards[s]);
+            shard_key_scan(cold.shard, 0, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
+            shard_key_scan(cold.shard, OTHER_DATABASE, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
+            shard_unlock(cold.shard);
+        }
+        if (cold.keys <= FEW_KEYS) return true;
+    }
+    return false;
+}
+
 static void use_hot(struct run *r) {
+    bool was_crowded = r->full.was_crowded;
+    r->full.was_crowded = is_crowded(r);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) client_expires(r, i); /* the server's tick */
     if (!world_node(r->world, 0)) return;                  /* it still reads the store */
@@ -142,6 +172,8 @@ static void use_hot(struct run *r) {
         if (!r->full.has_hot[i]) {
             r->full.has_hot[i] = write_one(r, 0, &c).data[0] != '-';
         } else if (!exists(r, 0, &c)) {
+            r->full.has_hot[i] = false;
+            if (excuse(EXCUSE_HOT_KEYS_FILL_NODE, was_crowded || r->full.was_crowded)) continue;
             run_fail(r, 0, "%s is gone, although it is read all the time", c.key);
         }
         read_one(r, 0, &c);

@@ -222,6 +222,7 @@ struct traveller {
 struct full {
     unsigned fresh_names;
     bool has_hot[3];
+    bool was_crowded; /* at the last use of the hot keys */
 };
 
 struct run {

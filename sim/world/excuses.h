@@ -21,6 +21,7 @@
     X(FAR_VALUE_COMING)                                                                                                                    \
     X(FAR_VALUE_LOST)                                                                                                                      \
     X(LIMIT_PUT_OFF)                                                                                                                       \
+    X(HOT_KEYS_FILL_NODE)                                                                                                                  \
     X(HOT_KEYS_SSD)                                                                                                                        \
     X(HOT_KEYS_WITH_FAULTS)                                                                                                                \
     X(CLOCK_TOLERANCE)                                                                                                                     \

@@ -101,6 +101,26 @@ static void catch_up(void) {
     assert_int_equal(info(a, "gossip_resets") + info(b, "gossip_resets"), 0);
 }
 
+TEST(a_search_in_vain_refuses_no_write_after_there_was_room_again) {
+    open_all("maxmemory 400000\nmaxmemory-policy volatile-lru\n", NULL, NULL);
+    ask(a, "SETRANGE lasting 500000 x");
+    assert_memory_equal(ask(a, "SET k v"), "-OOM", 4);
+    ask(a, "DEL lasting");
+    for (int i = 0; i < 500; i++) {
+        ask(a, "SET p%d x%01000d EX 999", i, i);
+        assert_string_equal(reply_of(a), "+OK\r\n");
+    }
+}
+
+TEST(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone) {
+    open_all(LIMITED, NULL, NULL);
+    for (int i = 0; i < 50; i++) {
+        a->node->room.heard_us = node_now(a->node).mono_us;
+        ask(a, "EVAL \"redis.call('SETRANGE', KEYS[1], 20000, 'x') for i = 1, 30 do redis.call('GET', KEYS[1]) end\" 1 k%d", i);
+        assert_string_equal(reply_of(a), "$-1\r\n");
+    }
+}
+
 TEST(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write) {
     open_all(LIMITED, NULL, NULL);
     ask(a, "EVAL \"for i = 1, 500 do redis.call('SET', i, string.rep('v', 1000)) end\" 0");
@@ -296,6 +316,8 @@ TEST(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_search_in_vain_refuses_no_write_after_there_was_room_again, close_all),
+        cmocka_unit_test_teardown(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone, close_all),
         cmocka_unit_test_teardown(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it, close_all),
