@@ -1,5 +1,6 @@
 /* Replies are held to maxmemory-clients while they are made, and both limits of memory may be percentages. */
 #define _GNU_SOURCE
+#include "persist/rdb/value.h"
 #include "test/unit/net_home.h"
 
 #define REFUSED "-ERR the reply would exceed maxmemory-clients\r\n"
@@ -74,8 +75,16 @@ static void other_clients_take_the_room_of_long_reads_only(void **state) {
 
 static void working_memory_must_fit_too(void **state) {
     (void)state;
-    static const char *const commands[] = {"SORT set LIMIT 0 1", "SUNIONSTORE to set set", "ZUNION 2 set set",
-                                           "DUMP huge",          "LCS page s LEN",         "SORT list BY none GET # GET # GET # STORE to"};
+    static const char *const commands[] = {"SORT set LIMIT 0 1",
+                                           "SUNIONSTORE to set set",
+                                           "ZUNION 2 set set",
+                                           "DUMP huge",
+                                           "LCS page s LEN",
+                                           "SORT list BY none GET # GET # GET # STORE to",
+                                           "ZRANGESTORE to places 0 -1",
+                                           "GEOSEARCH places FROMLONLAT 1 1 BYRADIUS 9 km COUNT 1",
+                                           "GEORADIUS places 1 1 9 km STORE to"};
+    ask(h, "EVAL \"for i = 1, 130000 do redis.call('GEOADD', 'places', 1, 1, i) end\" 0");
     ask(h, "SET s short\nEVAL \"for i = 1, 60000 do redis.call('SADD', 'set', i) end\" 0");
     for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
         assert_like(ask(h, "%s\nEXISTS to", commands[i]), "-ERR the working memory~clients\r\n:0\r\n");
@@ -83,6 +92,24 @@ static void working_memory_must_fit_too(void **state) {
     }
     assert_like(ask(h, "SINTERCARD 2 set set\nMULTI\nSUNIONSTORE to set set\nEXEC"), ":60000\r\n~*1\r\n:60000\r\n");
     assert_int_equal(h->host.quota.bytes, 0);
+}
+
+static void a_short_dump_of_many_items_must_fit_when_it_is_read(void **state) {
+    (void)state;
+    struct buf dump = {0}, query = {0};
+    buf_put(&dump, "\x01\x80\x00\x02\x00\x00", 6); /* a list of 131,072 items */
+    for (int i = 0; i < 1 << 17; i++) buf_put_str(&dump, "\x01x");
+    rdb_end(&dump, RDB_OF_REDIS_7_0);
+    buf_put_str(&query, "*4\r\n$7\r\nRESTORE\r\n$2\r\nto\r\n$1\r\n0\r\n");
+    resp_bulk(&query, buf_bytes(&dump));
+    h->out.len = 0;
+    assert_true(resp_client_data(h->client, &(struct bytes){query.data, query.len}, &h->out));
+    buf_put_byte(&h->out, 0);
+    assert_like((char *)h->out.data, "-ERR the working memory~clients\r\n");
+    assert_string_equal(ask(h, "EXISTS to"), ":0\r\n");
+    assert_int_equal(h->host.quota.bytes, 0);
+    buf_fini(&dump);
+    buf_fini(&query);
 }
 
 static void tracked_keys_and_scripts_take_a_share_at_most(void **state) {
@@ -122,6 +149,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(reads_are_refused_and_the_connection_goes_on, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(a_transaction_is_done_as_a_whole, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(other_clients_take_the_room_of_long_reads_only, open_filled, close_filled),
+        cmocka_unit_test_setup_teardown(a_short_dump_of_many_items_must_fit_when_it_is_read, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(working_memory_must_fit_too, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(tracked_keys_and_scripts_take_a_share_at_most, open_filled, close_filled),
         cmocka_unit_test_setup_teardown(limits_may_be_percentages, open_filled, close_filled),

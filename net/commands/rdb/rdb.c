@@ -78,7 +78,13 @@ static int64_t take_signed(struct rdb_source *s, unsigned size) {
     return (int64_t)(take_little_endian(s, size) << (64 - 8 * size)) >> (64 - 8 * size);
 }
 
+static bool may_take(struct rdb_source *s, size_t bytes) {
+    struct rdb_quota quota = s->value->quota;
+    return !quota.takes || quota.takes(quota.arg, bytes) || (rdb_fail(s), false);
+}
+
 uint8_t *rdb_room(struct rdb_source *s, size_t len) {
+    if (!may_take(s, sizeof(struct rdb_chunk) + len)) return NULL;
     if (len > s->value->chunk_bytes_max - s->value->chunk_bytes) return rdb_fail(s), NULL;
     struct rdb_chunk *chunk = mem_alloc(sizeof *chunk + len + 1);
     chunk->next = s->value->chunks;
@@ -150,6 +156,7 @@ static void add(struct rdb_source *s, struct bytes text) {
         v->half = false;
         return;
     }
+    if (v->count == v->cap && !may_take(s, v->cap * sizeof *v->elements)) return;
     if (v->count == v->cap) v->elements = mem_realloc(v->elements, (v->cap = v->cap ? 2 * v->cap : 8) * sizeof *v->elements);
     v->elements[v->count++] = (struct rdb_element){.name = text};
     v->half = v->kind == RDB_HASH || v->kind == RDB_ZSET;
@@ -325,9 +332,11 @@ void rdb_add_value(struct rdb_source *s, unsigned type, unsigned version) {
     if (s->value->half) rdb_fail(s);
 }
 
-bool rdb_read(struct bytes dump, struct rdb_value *out) {
+bool rdb_read(struct bytes dump, struct rdb_value *out) { return rdb_read_within(dump, (struct rdb_quota){0}, out); }
+
+bool rdb_read_within(struct bytes dump, struct rdb_quota quota, struct rdb_value *out) {
     assert(dump.len >= RDB_FOOTER_BYTES);
-    *out = (struct rdb_value){.chunk_bytes_max = RDB_EXPANSION_MAX * (uint64_t)dump.len};
+    *out = (struct rdb_value){.chunk_bytes_max = RDB_EXPANSION_MAX * (uint64_t)dump.len, .quota = quota};
     struct rdb_source s = {.at = dump.data, .end = dump.data + dump.len - RDB_FOOTER_BYTES, .value = out};
     unsigned type = take_byte(&s);
     rdb_add_value(&s, type, (unsigned)(s.end[0] | s.end[1] << 8));

@@ -25,6 +25,12 @@ struct rdb_element {
     int64_t expires_ms; /* of a field, in Unix time; 0: never */
 };
 
+/* Is asked before memory is taken. If it says no, the reading fails. */
+struct rdb_quota {
+    bool (*takes)(void *arg, size_t bytes);
+    void *arg;
+};
+
 struct rdb_value {
     enum rdb_kind kind;
     struct rdb_element *elements; /* at least one. No two have the same name, except in a list */
@@ -35,12 +41,14 @@ struct rdb_value {
     size_t group_count;
     struct rdb_chunk *chunks; /* memory for texts that are not in the dump as they are */
     uint64_t chunk_bytes, chunk_bytes_max;
+    struct rdb_quota quota; /* {0}: none */
 };
 
 /* True if the version is known and the checksum is right. */
 bool rdb_is_intact(struct bytes dump);
 /* Reads a dump that is intact. The texts point into it, or into *out. False: it is malformed, and `out` needs no fini. */
 bool rdb_read(struct bytes dump, struct rdb_value *out);
+bool rdb_read_within(struct bytes dump, struct rdb_quota quota, struct rdb_value *out);
 void rdb_value_fini(struct rdb_value *value);
 /* Reads only what rdb_put_groups wrote. */
 bool rdb_read_groups(struct bytes text, struct rdb_value *out);

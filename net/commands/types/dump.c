@@ -94,11 +94,25 @@ static bool find_expiry(struct call *call, int64_t ttl, bool absolute, int64_t *
     return good;
 }
 
-static bool read_value(struct call *call, struct rdb_value *value) {
+struct reading {
+    struct call *call;
+    size_t work; /* see fitting_take */
+    bool is_refused;
+};
+
+static bool take_memory(void *arg, size_t bytes) {
+    struct reading *r = arg;
+    r->is_refused = r->is_refused || !fitting_take(r->call, &r->work, bytes);
+    return !r->is_refused;
+}
+
+static bool read_value(struct reading *r, struct rdb_value *value) {
+    struct call *call = r->call;
     if (!rdb_is_intact(call->argv[3])) {
         resp_error(call->out, "ERR DUMP payload version or checksum are wrong");
-    } else if (!rdb_read(call->argv[3], value)) {
-        resp_error(call->out, "ERR Bad data format");
+    } else if (!rdb_read_within(call->argv[3], (struct rdb_quota){take_memory, r}, value)) {
+        if (!r->is_refused) resp_error(call->out, "ERR Bad data format");
+        fitting_give(call, r->work);
     } else {
         return true;
     }
@@ -169,6 +183,7 @@ void restore_value(struct call *call, struct place *place, const struct rdb_valu
 static void cmd_restore(struct call *call) {
     struct restore_options o;
     struct rdb_value read;
+    struct reading reading = {.call = call};
     int64_t ttl, at_ms;
     if (!read_options(call, &o)) return;
     struct place place = call_place(call, call->argv[1]);
@@ -177,7 +192,7 @@ static void cmd_restore(struct call *call) {
         return;
     }
     const struct rdb_value *value = call->session ? call->session->restores : NULL;
-    if (!read_ttl(call, &ttl) || (!value && !read_value(call, &read))) return;
+    if (!read_ttl(call, &ttl) || (!value && !read_value(&reading, &read))) return;
     if (!value) value = &read;
     bool may = !value->fields_expire || call_may_expire_fields(call, place.shard);
     if (may && find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY))) {
@@ -185,6 +200,7 @@ static void cmd_restore(struct call *call) {
         resp_status(call->out, "OK");
     }
     if (value == &read) rdb_value_fini(&read);
+    fitting_give(call, reading.work);
 }
 
 static const struct command rows[] = {

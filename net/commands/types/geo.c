@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "net/commands/engine/fitting.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/zset.h"
 
@@ -323,9 +324,13 @@ struct found {
         size_t at; /* its index before sorting, which decides between equal distances */
     } *at;
     size_t count, cap;
+    size_t work; /* see fitting_take */
+    bool is_refused;
 };
 
-static void add_found(struct found *f, struct found_place one) {
+static void add_found(struct call *call, struct found *f, struct found_place one) {
+    f->is_refused = f->count == f->cap && !fitting_take(call, &f->work, f->cap * sizeof one);
+    if (f->is_refused) return;
     if (f->count == f->cap) f->at = mem_realloc(f->at, (f->cap = f->cap ? 2 * f->cap : 16) * sizeof *f->at);
     one.at = f->count;
     f->at[f->count++] = one;
@@ -334,11 +339,11 @@ static void add_found(struct found *f, struct found_place one) {
 /* Adds the places with scores in the range that are in the area, until there are `most`. */
 static void search_range(const struct search *s, struct geo_range range, size_t most, struct found *out) {
     struct ranked_walk walk = ranked_walk(key_order(s->set.key, KEY_ZSET), zset_below(&s->set, range.from));
-    for (const struct field *member; out->count < most && (member = ranked_next(&walk));) {
+    for (const struct field *member; out->count < most && !out->is_refused && (member = ranked_next(&walk));) {
         struct found_place one = {.name = field_name(member), .score = field_score(s->set.shard, member)};
         if (one.score >= range.to) return;
         one.place = geo_place_of(one.score);
-        if (geo_contains(&s->area, one.place, &one.distance_m)) add_found(out, one);
+        if (geo_contains(&s->area, one.place, &one.distance_m)) add_found(s->call, out, one);
     }
 }
 
@@ -452,8 +457,11 @@ static void find_places(const struct search *s, struct found *out) {
     if (out->count > most) out->count = most;
 }
 
-static void store_places(const struct search *s, const struct found *f) {
+static void store_places(const struct search *s, struct found *f) {
     struct members members = {0};
+    size_t name_bytes = 0;
+    for (size_t i = 0; i < f->count; i++) name_bytes += f->at[i].name.len;
+    if (!members_fit(s->call, &f->work, f->count, name_bytes)) return;
     for (size_t i = 0; i < f->count; i++) {
         const struct found_place *p = &f->at[i];
         members_add(&members, p->name, s->store_distance ? p->distance_m / s->unit_m : p->score);
@@ -482,11 +490,10 @@ static void search(struct search *s, size_t at) {
     struct found found = {0};
     if (!read_options(s, at) || !check_options(s)) return;
     if (s->set.key) find_places(s, &found);
-    if (s->store)
-        store_places(s, &found);
-    else
-        reply_places(s, &found);
+    if (!found.is_refused && s->store) store_places(s, &found);
+    if (!found.is_refused && !s->store) reply_places(s, &found);
     mem_free(found.at);
+    fitting_give(s->call, found.work);
 }
 
 /* key FROMMEMBER|FROMLONLAT ... BYRADIUS|BYBOX ... */

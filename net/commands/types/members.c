@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "lattice/values/score.h"
+#include "net/commands/engine/fitting.h"
 
 void members_fini(struct members *m) {
     mem_free(m->at);
@@ -62,6 +63,10 @@ static int by_score(const void *a, const void *b) {
 
 void members_sort(struct members *m) {
     if (m->count) qsort(m->at, m->count, sizeof *m->at, by_score);
+}
+
+bool members_fit(struct call *call, size_t *work, size_t count, size_t name_bytes) {
+    return fitting_take(call, work, count * sizeof(struct scored_member) + name_bytes);
 }
 
 void store_members(struct call *call, struct bytes key, const struct members *m, enum key_type type) {

@@ -9,6 +9,7 @@
 #include "lattice/values/fixed.h"
 #include "lattice/values/score.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/take.h"
@@ -417,16 +418,26 @@ static void take_members(struct members *m, const struct place *place, struct ra
     members_copy(m);
 }
 
+static size_t name_bytes(const struct place *place, struct ranks r) {
+    size_t bytes = 0;
+    if (r.from == r.to) return 0;
+    struct walk walk = walk_from(place, r, false);
+    for (struct field *field; (field = walk_next(&walk));) bytes += field_name(field).len;
+    return bytes;
+}
+
 /* ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count] */
 static void cmd_zrangestore(struct call *call) {
     struct zrange z = {.by_is_open = true, .reverse_is_open = true, .stores = true};
     struct place from;
     struct ranks ranks;
-    if (!find_zrange(call, 2, &z, &from, &ranks)) return;
+    size_t work = 0;
+    if (!find_zrange(call, 2, &z, &from, &ranks) || !members_fit(call, &work, ranks.to - ranks.from, name_bytes(&from, ranks))) return;
     struct members found = {0};
     take_members(&found, &from, ranks, false);
     store_members(call, call->argv[1], &found, KEY_ZSET);
     members_fini(&found);
+    fitting_give(call, work);
 }
 
 static void remove_ranks(struct call *call, struct place *place, struct ranks r) {
