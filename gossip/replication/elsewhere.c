@@ -126,8 +126,9 @@ static const struct vclock *confirmed_by(const struct gossip *g, const struct me
 
 /* The shard is locked. */
 static void find_held(const struct gossip *g, const struct member *m, uint32_t shard, struct vclock *out) {
+    bool awaits_log = m->replication->logged && gossip_company(g) == COMPANY_HEARD;
     if (has_only_some(g, m))
-        holdings_join(m, shard, out, shard_dots_elsewhere(g->config.shards[shard]));
+        holdings_join(m, shard, awaits_log ? logged_by(m, shard) : NULL, out, shard_dots_elsewhere(g->config.shards[shard]));
     else
         vclock_join(out, confirmed_by(g, m, shard));
 }

@@ -91,9 +91,21 @@ void holdings_find_gaps(const struct gossip *g, const struct member *m, uint32_t
     dot_set_add_except(gaps, beyond_whole(g, m, shard, range), dots_of(m, shard));
 }
 
-void holdings_join(const struct member *m, uint32_t shard, struct vclock *whole, struct dot_set *dots) {
-    if (m->replication->holdings) vclock_join(whole, &m->replication->holdings->shards[shard].whole);
-    dot_set_join(dots, dots_of(m, shard));
+void holdings_join(const struct member *m, uint32_t shard, const struct vclock *upto, struct vclock *whole, struct dot_set *dots) {
+    struct vclock had = {0};
+    struct dot_set within = {0};
+    if (m->replication->holdings) vclock_copy(&had, &m->replication->holdings->shards[shard].whole);
+    if (upto) vclock_meet(&had, upto);
+    vclock_join(whole, &had);
+    for (size_t i = 0; upto && i < dots_of(m, shard)->count; i++) {
+        struct dot_range range = dots_of(m, shard)->at[i];
+        uint64_t last = vclock_get(upto, dot_replica(range.last));
+        if (last < dot_counter(range.last)) range.last = dot_make(dot_replica(range.last), last);
+        if (range.first.v <= range.last.v) dot_set_add(&within, range);
+    }
+    dot_set_join(dots, upto ? &within : dots_of(m, shard));
+    dot_set_fini(&within);
+    vclock_fini(&had);
 }
 
 uint64_t holdings_applied(const struct member *m, uint32_t shard) {

@@ -15,7 +15,8 @@ bool holdings_cover(const struct gossip *g, const struct member *m, uint32_t sha
 /* Adds the dots of the range for which that is not known. */
 void holdings_find_gaps(const struct gossip *g, const struct member *m, uint32_t shard, struct dot_range range, struct dot_set *gaps);
 /* Adds all that a member with partial holdings has had. */
-void holdings_join(const struct member *m, uint32_t shard, struct vclock *whole, struct dot_set *dots);
+void holdings_join(const struct member *m, uint32_t shard, const struct vclock *upto /* NULL: all */, struct vclock *whole,
+                   struct dot_set *dots);
 uint64_t holdings_applied(const struct member *m, uint32_t shard); /* writes of this node, by the member's answers */
 bool holdings_are_surveyed(const struct member *m);                /* it has answered for all that is here */
 bool member_is_full(const struct member *m);                       /* by its last answer, it has no room for more values */

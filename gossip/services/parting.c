@@ -100,7 +100,7 @@ static bool speaks(const struct gossip *g, const struct member *m) {
 }
 
 static void add_values_of(const struct gossip *g, const struct member *m, uint32_t s, struct vclock *whole, struct dot_set *had) {
-    holdings_join(m, s, whole, had);
+    holdings_join(m, s, NULL, whole, had);
     if (!holdings_are_partial(g, m)) vclock_join(whole, &m->replication->digests.latest[s]);
     if (m->replication->receipts) dot_set_add(had, dots_after(g->config.self_index, 0, m->replication->receipts[s]));
 }

@@ -241,12 +241,32 @@ TEST(a_node_evicts_the_values_that_the_far_node_has_and_no_others) {
     }
 }
 
+static bool is_lagging;
+static bool log_lags(void *node, uint32_t shard) { return (void)node, (void)shard, is_lagging; }
+static bool has_log(void *node) { return (void)node, true; }
+
+TEST(a_node_keeps_the_values_that_the_far_node_has_yet_to_log) {
+    open_both(SMALL, LARGE);
+    b->node->gossip->config.applied.lags = log_lags;
+    b->node->gossip->config.retire.logs = has_log;
+    is_lagging = true;
+    for (int i = 0; i < 12; i++) send_ghost(page_name(i), false);
+    finish(b, "MGET page2 page5 page8 page11");
+    live_ms(3000);
+    assert_string_equal(ask(a, "DEBUG EVICT"), ":12\r\n");
+    is_lagging = false;
+    live_ms(3000);
+    assert_string_equal(ask(a, "DEBUG EVICT"), ":8\r\n");
+    close_both();
+}
+
 TEST(values_of_retired_replicas_are_told_apart_too) {
     open_both(SMALL, LARGE);
     for (int i = 0; i < 8; i++) set_page(b, page_name(i), false), live_ms(500);
     close_home(b);
     live_ms(1000);
     open_home_in(2, "us", LARGE)->node->room.stays_empty = true;
+    b->node->gossip->config.retire.logs = has_log;
     for (int s = 0; !info(a, "gossip_replicas_retired"); s++, live_ms(1000)) assert_true(s < 100);
     live_ms(3000);
     finish(b, "MGET page1 page2 page3 page4 page5 page6");
@@ -372,6 +392,7 @@ int main(void) {
         cmocka_unit_test(a_node_that_stops_counts_ghosts_as_unconfirmed_until_they_are_fetched),
         cmocka_unit_test(handing_over_waits_for_an_answer_that_is_slow),
         cmocka_unit_test(a_node_evicts_the_values_that_the_far_node_has_and_no_others),
+        cmocka_unit_test(a_node_keeps_the_values_that_the_far_node_has_yet_to_log),
         cmocka_unit_test(values_of_retired_replicas_are_told_apart_too),
         cmocka_unit_test(a_full_writer_deletes_pages_that_are_nowhere_else_and_takes_small_writes),
         cmocka_unit_test(a_writer_that_is_full_of_hot_small_values_deletes_no_page_that_is_on_its_way),
