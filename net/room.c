@@ -117,6 +117,16 @@ bool room_seeks(struct node *node, uint32_t index, uint64_t key_hash) {
     return node->archive && !room_evicts(node) && archive_seeks(node->archive, index, key_hash);
 }
 
+/* A miss costs less than the key. But where no node evicts, a gone member's last element must not hide the rest of a collection for days. */
+bool room_fetch_to_read(struct node *node, uint32_t index, uint64_t key_hash, int64_t now_us) {
+    bool is_needed = !gossip_has_met_eviction(node->gossip) && lacked_has_rest(node->shards[index], key_hash);
+    return (is_needed ? node_fetch : node_fetch_optional)(node, index, key_hash, now_us);
+}
+
+bool room_is_out_of_reach(struct node *node, uint32_t index, uint64_t key_hash) {
+    return gossip_value_is_away(node->gossip, key_hash) && shard_lacks_key(node->shards[index], key_hash) && !room_seeks(node, index, key_hash);
+}
+
 bool room_end_lost(struct node *node, uint32_t index, uint64_t key_hash, uint64_t sum) {
     struct shard *shard = node->shards[index];
     if (!shard_lacks_key(shard, key_hash)) return true;

@@ -151,6 +151,15 @@ bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash) {
     return is_crossing;
 }
 
+bool gossip_value_is_away(struct gossip *g, uint64_t key_hash) {
+    struct fetches *f = &g->services->fetches;
+    pthread_mutex_lock(&f->lock);
+    const struct fetch *fetch = find(f, key_hash);
+    bool is_away = fetch && fetch->is_kept;
+    pthread_mutex_unlock(&f->lock);
+    return is_away;
+}
+
 uint32_t fetches_filling(struct gossip *g) {
     struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);

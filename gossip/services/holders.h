@@ -16,6 +16,8 @@ bool gossip_gets_ghosts(const struct gossip *g);     /* the cluster has several 
 bool gossip_gets_all_values(const struct gossip *g); /* this node has room, and fetches the values of all ghosts */
 /* fetch.c: true while a member of another region is sending its first answer for the key. */
 bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash);
+/* fetch.c: true if an optional fetch has just found that only members which are not waited for may have the value. */
+bool gossip_value_is_away(struct gossip *g, uint64_t key_hash);
 /* True if no peer of this region is heard, so a write that was sent may have arrived only as a ghost. */
 bool gossip_peers_are_far(const struct gossip *g);
 /* True if all larger members that are heard are far and lack values, and have said which. Waiting for them may then never make room. */

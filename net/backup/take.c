@@ -235,7 +235,9 @@ static void take_page(struct taking *t, struct bytes text, int64_t now_us) {
     }
     note_source(t, &page);
     if (t->gaps && !t->is_partial) {
-        fail(t, "no node has the values of some keys any more (evicted_keys_lost); --partial saves the rest");
+        fail(t, "no node has the values of some keys any more (evicted_keys_lost), or only a member that is gone has; --partial saves the "
+                "rest. "
+                "If that member will not come back, send ANNEAL FORGET ID FINAL");
     } else if (!fits_earlier_pages(t, &page)) {
         repeat_shard(t, now_us);
     } else {

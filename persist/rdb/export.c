@@ -77,6 +77,7 @@ static void take_key(struct key *key, void *arg) {
     struct rdb_export *e = v->export;
     struct rdb_key k = {v->shard, key, e->replicas, e->now_ms};
     struct rdb_form form;
+    if (e->passed && shard_has_ghosts(v->shard, shard_ref(v->shard, key_name(key)).hash)) return; /* only a part of it is here */
     if (e->skips && e->skips(e->arg, database_selected(&e->order, database_of(key_name(key))), database_shown(key_name(key)))) return;
     if (e->takes) {
         v->unknown |= !e->takes(e->taker, &k);
@@ -92,7 +93,8 @@ static void take_key(struct key *key, void *arg) {
 }
 
 size_t rdb_export_evicted(const struct rdb_export *e, const struct shard *shard, uint64_t *out, size_t most) {
-    return shard_evicted_keys(shard, (uint64_t)e->cursor << (64 - TABLE_TAG_BITS), out, most);
+    uint64_t from = (uint64_t)e->cursor << (64 - TABLE_TAG_BITS);
+    return shard_evicted_keys(shard, from > e->passed ? from : e->passed, out, most);
 }
 
 /* The databases advance together, since evicted keys are found by their hashes alone. A scan for no keys visits those with the cursor's
@@ -117,7 +119,7 @@ enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, str
         e->cursor = least;
     }
     if (end < TABLE_TAGS) return end == e->until ? RDB_GOES_ON : RDB_EVICTED;
-    e->cursor = 0;
+    e->passed = e->cursor = 0;
     return RDB_SHARD_DONE;
 }
 

@@ -31,6 +31,7 @@ struct rdb_export {
     unsigned version;  /* that the data need */
     uint32_t cursor;   /* within the present shard, as for shard_key_scan */
     uint32_t until;    /* if not 0, the cursor stops at this tag */
+    uint64_t passed;   /* the caller may set it: evicted keys of the present shard with a lower hash are left out */
     unsigned database; /* that the file has selected */
     uint64_t keys, crc;
 };

@@ -107,6 +107,35 @@ static void back_up_beside_moves(int64_t patience_us, bool is_whole) {
 TEST(a_backup_has_each_key_once_that_another_node_keeps_moving) { back_up_beside_moves(30000000, true); }
 TEST(a_backup_that_may_not_pause_such_moves_fails) { back_up_beside_moves(0, false); }
 
+TEST(a_backup_deletes_no_key_that_a_forgotten_member_brings_back) {
+    open_home(1, "maxmemory 1mb\nmaxmemory-policy allkeys-lru\nenable-debug-command yes\n");
+    open_home(2, "");
+    live_s(3);
+    for (int i = 0; i < 50; i++) ask(b, "SADD A%d %0300d", i + 1, i);
+    live_s(3);
+    assert_string_equal(ask(a, "DEBUG EVICT\nDBSIZE"), ":0\r\n:0\r\n");
+    ask(b, "SADD A1 half-there\nSADD A0 whole");
+    live_s(1);
+    b->cut_off = true;
+    live_s(15);
+    assert_string_equal(ask(a, "ANNEAL FORGET 2"), "+OK\r\n");
+    for (int is_partial = 0; is_partial < 2; is_partial++) {
+        struct taking t = {.is_partial = is_partial};
+        struct buf file = {0};
+        for (live_s(2); t.stage < TAKE_DONE; talk_ms(100)) backup_step(&t, &file);
+        assert_int_equal(t.stage, is_partial ? TAKE_DONE : TAKE_FAILED);
+        assert_true(t.gaps & BACKUP_LACKS_VALUES);
+        assert_true(!is_partial || t.at.counts.keys == 1);
+        taking_fini(&t);
+        buf_fini(&file);
+    }
+    b->cut_off = false;
+    live_s(40);
+    assert_string_equal(await(a, "SCARD A1"), ":2\r\n");
+    assert_string_equal(ask(b, "DBSIZE"), ":51\r\n");
+    close_both();
+}
+
 /* ------------------------------------------------------------------ scripts */
 
 static struct shard *shard_with(const struct home *h, const char *key) { return h->node->shards[node_shard_of(h->node, bytes_str(key))]; }
@@ -244,6 +273,7 @@ TEST(a_copy_whose_clock_was_hours_ahead_blocks_its_key_for_seconds) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_backup_has_each_key_once_that_another_node_keeps_moving),
+        cmocka_unit_test(a_backup_deletes_no_key_that_a_forgotten_member_brings_back),
         cmocka_unit_test(a_backup_that_may_not_pause_such_moves_fails),
         cmocka_unit_test(a_script_that_cannot_get_an_undeclared_key_writes_nothing),
         cmocka_unit_test(a_purge_of_another_client_comes_after_a_transaction_or_script),

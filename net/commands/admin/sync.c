@@ -104,7 +104,8 @@ static bool fetch(const struct call *call, struct sync *sync) {
         unpin(call->node, sync);
         for (; sync->pins < count; sync->pins++) room_pin(&call->node->room, sync->pinned[sync->pins] = hashes[sync->pins]);
     }
-    for (size_t i = 0; i < count; i++) node_fetch(call->node, sync->shard, hashes[i], call->mono_us);
+    for (size_t i = 0; i < count; i++) room_fetch_to_read(call->node, sync->shard, hashes[i], call->mono_us);
+    if (room_is_out_of_reach(call->node, sync->shard, hashes[0])) sync->export.passed = hashes[0] + 1;
     return true;
 }
 

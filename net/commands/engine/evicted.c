@@ -112,12 +112,6 @@ struct missing {
     struct awaited_values *pins; /* if not NULL, the keys are pinned and nothing else is done */
 };
 
-/* A miss costs less than the key. But where no node evicts, a gone member's last element must not hide the rest of a collection for days. */
-static bool fetch(const struct call *call, uint32_t index, uint64_t hash, bool strict) {
-    bool is_needed = strict || (!gossip_has_met_eviction(call->node->gossip) && lacked_has_rest(call->node->shards[index], hash));
-    return (is_needed ? node_fetch : node_fetch_optional)(call->node, index, hash, call->mono_us);
-}
-
 static void look_at_key(const struct call *call, const struct key_use *use, struct missing *m) {
     struct key_ref ref;
     uint32_t index = use_shard(call, use, &ref);
@@ -134,7 +128,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     if (lack != LACKS_NOTHING && partial_is_enough(call, use)) lack = LACKS_NOTHING;
     bool is_spilled = lack != LACKS_NOTHING && shard_is_spilled(shard, ref.hash), strict = is_spilled || (lack != LACKS_NOTHING && is_strict(call, use->flags));
     if (is_spilled && call->command->flags & COMMAND_READ && !shard_wants(shard, ref.hash)) tier_count_hit(call->node->tier);
-    bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && fetch(call, index, ref.hash, strict);
+    bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && (strict ? node_fetch : room_fetch_to_read)(call->node, index, ref.hash, call->mono_us);
     if (locks) node_unlock(call->node, index);
     m->strict = m->strict || (strict && lack == LACKS_VALUE);
     m->coming = m->coming || coming;

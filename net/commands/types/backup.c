@@ -23,6 +23,7 @@
 #include "persist/rdb/export.h"
 
 #define WINDOW_MOST 32U
+#define LOOKS_MOST 4096U
 #define PINS_MOST 64U /* keys may be evicted while the page waits */
 #define REVOCATIONS_A_PAGE 512U
 #define BULK_FRAME_BYTES 32U
@@ -90,6 +91,7 @@ struct paging {
     int64_t moved_us;
     uint64_t pinned[PINS_MOST];
     size_t pins;
+    uint64_t left_out; /* keys whose values are out of reach */
 };
 
 /* False: clients do not see the key here. */
@@ -149,20 +151,32 @@ static enum rdb_progress take_keys(struct paging *p, struct shard *shard) {
 
 /* ------------------------------------------------------------- evicted values */
 
+/* A later pass wants few keys, which lie far apart. They still fill the window, or each would cost a round trip. */
+static size_t next_evicted(const struct paging *p, const struct shard *shard, uint64_t *hashes, size_t most) {
+    size_t count = rdb_export_evicted(&p->walk, shard, hashes, 1);
+    for (uint64_t hash = hashes[0], looks = 0; count < most && looks < LOOKS_MOST && ++hash && shard_evicted_keys(shard, hash, &hash, 1);
+         looks++)
+        if (is_asked_for(p, table_tag(hash))) hashes[count++] = hash;
+    return count;
+}
+
 /* Asks for the evicted key at the cursor, and for the next ones. False: they are left to the next page. */
 static bool fetch(const struct call *call, struct paging *p, const struct shard *shard) {
     uint64_t hashes[WINDOW_MOST];
-    size_t count = rdb_export_evicted(&p->walk, shard, hashes, p->pins ? 1 : p->asked.window);
+    size_t count = next_evicted(p, shard, hashes, p->pins ? 1 : p->asked.window);
     bool is_pinned = false, is_beyond = p->pins > 0;
     for (size_t i = 0; i < p->pins; i++) {
         is_pinned |= p->pinned[i] == hashes[0];
         is_beyond &= table_tag(p->pinned[i]) < table_tag(hashes[0]);
     }
     if (!is_pinned && (is_beyond || p->pins == PINS_MOST || p->entries.len >= RDB_EXPORT_BYTES)) return false;
-    for (size_t i = 0; i < count && !is_pinned; i++)
-        if (is_asked_for(p, table_tag(hashes[i]))) room_pin(&call->node->room, p->pinned[p->pins++] = hashes[i]);
+    for (size_t i = 0; i < count && !is_pinned; i++) room_pin(&call->node->room, p->pinned[p->pins++] = hashes[i]);
     for (size_t i = 0; i < p->pins; i++)
-        if (shard_has_ghosts(shard, p->pinned[i])) node_fetch(call->node, (uint32_t)p->asked.shard, p->pinned[i], call->mono_us);
+        if (shard_has_ghosts(shard, p->pinned[i])) room_fetch_to_read(call->node, (uint32_t)p->asked.shard, p->pinned[i], call->mono_us);
+    if (room_is_out_of_reach(call->node, (uint32_t)p->asked.shard, hashes[0])) {
+        p->walk.passed = hashes[0] + 1;
+        p->left_out++;
+    }
     return true;
 }
 
@@ -199,10 +213,9 @@ static uint64_t process_of(const struct node *node) {
     return hash_content(bytes_of(&self, sizeof self), 0) | 1;
 }
 
-static uint64_t lost_keys(const struct node *node) {
-    return atomic_load(&node->room.policy) != ROOM_NOEVICTION && gossip_company_traits(node->gossip) & COMPANY_ALL_EVICT
-               ? 0
-               : atomic_load(&node->room.lost);
+static uint64_t lost_keys(const struct node *node, const struct paging *p) {
+    bool all_evict = (gossip_company_traits(node->gossip) & (COMPANY_ALL_EVICT | COMPANY_GONE)) == COMPANY_ALL_EVICT;
+    return atomic_load(&node->room.policy) != ROOM_NOEVICTION && all_evict ? 0 : atomic_load(&node->room.lost) + p->left_out;
 }
 
 /* False: keys of the shard have moved since the page began. */
@@ -241,7 +254,7 @@ static void reply_page(struct call *call, struct paging *p) {
     struct buf head = {0};
     p->page.window = next_window(p);
     p->page.cursor %= CURSOR_END;
-    p->page.lost_after = lost_keys(call->node);
+    p->page.lost_after = lost_keys(call->node, p);
     p->page.slots = bytes_of(&p->slots, sizeof p->slots);
     backup_page_pack(&p->page, &head);
     if (resp_reserve(call->out, head.len + p->entries.len + BULK_FRAME_BYTES)) {
@@ -329,7 +342,7 @@ static void begin_page(struct call *call, struct backup_question asked) {
                                   .taker = p,
                                   .cursor = (uint32_t)asked.cursor};
     p->page = (struct backup_page){asked.cursor, .process = process_of(call->node), .order = hash_of_order(p->walk.order),
-                                   .lost_before = lost_keys(call->node)};
+                                   .lost_before = lost_keys(call->node, p)};
     p->catches_up = asked.round || (p->page.process != asked.process && !h->front);
     p->poll = (struct touched_poll){asked.backup, asked.round, .pause_ms = asked.pause_ms};
     p->shards = call->node->shard_count;
