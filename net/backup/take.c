@@ -14,6 +14,7 @@
 #define PAUSE_US 100000
 #define RESTARTS_MOST 5U
 #define PASSES_MOST 9U
+#define VAIN_PASSES_MOST 3U
 #define SHORT_PASS_SHARE 6 /* of the patience */
 #define PAUSE_MS_LEAST 500U
 #define MALFORMED "the node's reply is invalid, or of another release"
@@ -126,7 +127,9 @@ static void skip_place(struct taking *t) {
 /* A write may be under way when a pause begins, so two passes in a row have one. Clients go on during the third. */
 static void begin_round(struct taking *t, bool is_first, int64_t now_us) {
     int64_t pass_us = now_us - t->round.began_us;
-    bool pauses = t->at.pass % 3 && pass_us <= t->patience_us / SHORT_PASS_SHARE;
+    bool is_short = pass_us <= t->patience_us / SHORT_PASS_SHARE, pauses = t->at.pass % 3 && is_short;
+    t->round.vain = t->at.pass ? t->round.vain + (!is_short && pass_us > t->round.pass_us / 10 * 9) : 0;
+    t->round.pass_us = pass_us;
     if (!t->round.number++) t->round.backup = hash_content(buf_bytes(&t->outline_text), (uint64_t)now_us);
     t->round.pause_ms = pauses ? PAUSE_MS_LEAST + 2 * (uint64_t)pass_us / 1000 : 0;
     t->round.members_before = t->round.members;
@@ -139,7 +142,7 @@ static void begin_round(struct taking *t, bool is_first, int64_t now_us) {
 
 static void end_round(struct taking *t) {
     if (t->round.members != t->round.members_before) key_ranges_add_all(&t->round.ranges); /* a node has taken its notes along */
-    if (t->round.is_first || (t->round.ranges.len && t->at.pass < PASSES_MOST)) {
+    if (t->round.is_first || (t->round.ranges.len && t->at.pass < PASSES_MOST && t->round.vain < VAIN_PASSES_MOST)) {
         if (!t->round.is_first) backup_write_pass(&t->at, buf_bytes(&t->round.ranges), &t->out);
         t->shard = 0;
         begin_shard(t);
@@ -157,7 +160,8 @@ static void end_place_of_round(struct taking *t) {
     if (t->stage == TAKE_ROUND) {
         end_round(t);
     } else if (t->gaps && !t->is_partial) {
-        fail(t, "clients move data between keys faster than the backup follows. More --patience lets it pause them for longer, and "
+        fail(t, "clients move data between keys faster than the backup follows. It is quicker through a node without maxmemory. "
+                "More --patience lets it pause them for longer, and "
                 "--partial accepts the result");
     } else {
         backup_write_end(&t->at, t->gaps, &t->out);

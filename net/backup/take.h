@@ -33,7 +33,8 @@ struct taking {
         uint64_t backup, number, pause_ms;
         uint64_t members, members_before; /* checksums of the processes that have answered */
         bool is_first;
-        int64_t began_us;
+        int64_t began_us, pass_us;
+        unsigned vain;     /* passes that were too long for a pause, and hardly shorter than the one before */
         struct buf ranges; /* that the next pass reads */
     } round;
     int64_t page_fails_us, shard_fails_us; /* when patience ends; 0: nothing has failed */
