@@ -1,16 +1,14 @@
 /* Keeps deltas that have come before the writes on which they build, until a pull has brought these.
  *
- * Other deltas can be dropped, since each further pull is shorter. But an answer has a long string whole. While it travels, patches of that
- * string overtake it. Without them the node would be behind again, and would pull the string for as long as clients change it.
+ * Deltas overtake the answer. Without them the node would be behind again after each pull. It would never catch up if that takes longer than
+ * the peer's log reaches back, as on full nodes, or if each answer has a long string that clients keep patching.
  *
- * So a shard keeps its early deltas from the first one with a patch on, until it has caught up. It keeps all from other regions, since
- * these overtake every answer (members/flow.h).
- *
- * It also keeps a delta that awaits a reset by another node (lattice/replication/resets.h). That reset is mostly on its way, so no pull is needed. */
+ * A delta may also await a reset by another node (lattice/replication/resets.h). That reset is mostly on its way, so no pull is needed. */
 #include "gossip/replication/replication.h"
 
 #define EARLY_BYTES_MAX ((size_t)16 << 20)   /* of all shards. Beyond it, a shard drops those that it has */
-#define RETRIED_BYTES_MAX ((size_t)64 << 10) /* each try reads them all, so a pull is cheaper for more */
+#define RETRIED_BYTES_MAX ((size_t)64 << 10) /* each try reads them all, so more wait for an answer */
+#define PASSES_MOST 8U
 
 struct early_head {
     struct replica_id from;
@@ -36,7 +34,7 @@ void early_keep(struct gossip *g, uint32_t shard, const struct member *from, str
     g->replication->pulls.early_bytes += bytes;
 }
 
-void early_apply(struct gossip *g, uint32_t shard) {
+static void apply_once(struct gossip *g, uint32_t shard) {
     struct buf early = g->replication->shards[shard].early;
     struct early_head head;
     g->replication->pulls.early_bytes -= early.len;
@@ -49,10 +47,16 @@ void early_apply(struct gossip *g, uint32_t shard) {
     buf_fini(&early);
 }
 
-void early_retry(struct gossip *g, uint32_t shard) {
+/* A delta may await a later one of another writer. */
+void early_apply(struct gossip *g, uint32_t shard) {
     const struct buf *early = &g->replication->shards[shard].early;
-    for (size_t before = RETRIED_BYTES_MAX; early->len && early->len < before;) {
+    for (size_t before = SIZE_MAX, passes = 0; early->len && early->len < before; passes++) {
+        if (passes >= PASSES_MOST && early->len >= RETRIED_BYTES_MAX) return;
         before = early->len;
-        early_apply(g, shard);
+        apply_once(g, shard);
     }
+}
+
+void early_retry(struct gossip *g, uint32_t shard) {
+    if (g->replication->shards[shard].early.len < RETRIED_BYTES_MAX) early_apply(g, shard);
 }

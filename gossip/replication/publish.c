@@ -248,6 +248,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         if (is_late || !shard_view_enter(g, index)) {
             r->bad = shard_skip_delta(shard, r) != STATUS_OK;
             leave_out(&sifted, begun, r->at);
+            if (!is_late && !r->bad) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
             continue; /* unless they are late, the next digest of the peer tells that these writes are missing, and they are pulled */
         }
         uint64_t patches = shard_paths(shard)->patches_read;
@@ -258,7 +259,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         bool awaits = shard_awaits_reset(shard);
         if (unblocked && awaited && !awaits) buf_put(unblocked, &index, sizeof index);
         shard_set_prefix_sink(shard, (struct prefix_sink){0});
-        bool has_patches = shard_paths(shard)->patches_read != patches, keeps = has_patches || !from->near || g->replication->shards[index].early.len;
+        bool has_patches = shard_paths(shard)->patches_read != patches;
         uint64_t have = vclock_get(shard_applied(shard), from->replica);
         stable_note_resets(g, shard);
         if (has_patches && from->near) bundles_note_patches(g, (size_t)(r->at - begun));
@@ -271,7 +272,7 @@ static void read_deltas(struct gossip *g, struct wire_reader *r, struct member *
         } else if (status == STATUS_ERR_GAP) {
             g->stats.deltas_gap++;
             leave_out(&sifted, begun, r->at);
-            if (keeps || awaits) early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
+            early_keep(g, index, from, front, bytes_of(begun, (size_t)(r->at - begun)));
             vclock_raise(&from->replication->digests.latest[index], from->replica, have + 1);
             shard_view_behind(g, index, (awaits ? RESET_MS * MS : 0) + (from->flow ? 0 : round_trip_us(from))); /* without a flow, it may only be late */
         } else {

@@ -38,6 +38,7 @@ static void pull_end(struct gossip *g, struct shard_view *v) {
     count_pieces(g, &v->pull, 0);
     if (v->pull.token) g->replication->pulls.running--;
     shard_summary_fini(&v->pull.asked);
+    vclock_fini(&v->pull.wanted);
     if (v->pull.received) shard_free(v->pull.received);
     buf_fini(&v->pull.rest);
     v->pull = (struct pull){0};
@@ -123,6 +124,7 @@ static void write_pull(struct gossip *g, struct wire_writer *w, uint32_t s, cons
     struct shard_view *v = &g->replication->shards[s];
     struct shard *shard = g->config.shards[s];
     v->pull = (struct pull){.token = next_token(g), .peer = m->id, .asked_us = g->now.mono_us};
+    vclock_copy(&v->pull.wanted, &m->replication->digests.latest[s]);
     g->replication->pulls.running++;
     g->stats.pulls_sent++;
     if (v->wants_cells && v->refinement.bits) long_hold_begin(shard, 0);
@@ -191,6 +193,7 @@ static void check_behind(struct gossip *g, uint32_t s) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (member_counts(g->members[i]) && is_ahead(g, g->members[i], s)) return;
     v->behind_since_us = 0;
+    v->wants_cells = false;
     if (g->relay.region_count)
         early_apply(g, s);
     else
@@ -414,6 +417,19 @@ static uint64_t sum_steps(const struct gossip *g, const struct shard *shard) {
     return sum;
 }
 
+/* A busy node is always a little behind the digests. A comparison of cells reads the whole shard on both nodes, and would put it further behind.
+ * So that is only done if the deltas of some writer have not moved during the pull. */
+static bool is_stuck(struct gossip *g, uint32_t s) {
+    struct shard_view *v = &g->replication->shards[s];
+    early_apply(g, s);
+    shard_view_look(g, s);
+    VCLOCK_EACH(e, &v->pull.wanted) {
+        uint64_t have = vclock_get(&v->applied, e->replica);
+        if (have < e->counter && have == vclock_get(&v->pull.asked.context.applied, e->replica)) return true;
+    }
+    return v->wants_everything;
+}
+
 /* Returns false if the rest of the message cannot be read. */
 static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uint64_t token, struct member *from) {
     struct shard_view *v = &g->replication->shards[s];
@@ -435,10 +451,11 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
     from->replication->pulls.answered_asked_us = v->pull.asked_us;
     if (form == ANSWER_PIECE) return read_piece(g, r, s, from);
     if (form != ANSWER_FOLLOWS) {
+        v->wants_cells = form == ANSWER_NEEDS_FINER || is_stuck(g, s);
         pull_end(g, v);
-        v->wants_cells = true;
         v->refinement = finer;
-        shard_view_behind(g, s, 0);
+        if (!v->wants_cells) v->behind_since_us = 0;
+        shard_view_behind(g, s, v->wants_cells ? 0 : took_us);
         return true;
     }
     if (!shard_view_enter(g, s) || waits_for_command(g, s))

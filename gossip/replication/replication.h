@@ -19,6 +19,7 @@ struct pull {
     struct replica_id peer;
     int64_t asked_us;
     struct shard_summary asked;
+    struct vclock wanted;   /* what the peer had said that it has */
     struct shard *received; /* the pieces of a long answer so far; NULL: none */
     uint64_t counted;       /* their memory: see queues_count */
     struct buf rest;        /* what to send to get the next piece */

@@ -9,7 +9,6 @@
  *   4. When these are too many and it has a majority, it declares the members gone that are down. */
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
-#include "gossip/replication/stable_pace.h"
 #include "gossip/replication/resync.h"
 #include "lattice/replication/floors.h"
 
@@ -303,6 +302,22 @@ static void give_up_members(struct gossip *g) {
     }
 }
 
+#define PASSES_A_ROUND_TRIP 4
+
+/* Lengthens a pause to a part of the quickest member's round trip, which grows when nodes are short of CPU time. More passes would find no
+ * more confirmations, and each asks all members for digests. */
+static int64_t paced_us(const struct gossip *g, int64_t pause_us) {
+    int64_t least_us = INT64_MAX;
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (m->up && member_counts(m) && m->ack_us < least_us) least_us = m->ack_us;
+    }
+    return least_us != INT64_MAX && least_us / PASSES_A_ROUND_TRIP > pause_us ? least_us / PASSES_A_ROUND_TRIP : pause_us;
+}
+
+/* The pause begins at the end of a pass. A slow one would else be due again after each frame. */
+static void end_pass(struct gossip *g) { g->replication->stable.last_us = g->config.clock.now(g->config.clock.self).mono_us; }
+
 /* True if that has made room lately. The press takes a moment to follow. */
 static bool compact_resets(struct gossip *g) {
     const struct mem_total *memory = g->config.memory;
@@ -320,7 +335,7 @@ static bool compact_resets(struct gossip *g) {
 }
 
 static int64_t pause_us(const struct gossip *g, unsigned press) {
-    int64_t us = stable_paced_us(g, PRESSED_MS * MS * (g->member_count + 1));
+    int64_t us = paced_us(g, PRESSED_MS * MS * (g->member_count + 1));
     return press & PRESS_ASK && us < STABLE_MS * MS ? us : STABLE_MS * MS;
 }
 
@@ -400,5 +415,5 @@ void stable_tick(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);
     bool all_there = !members_need_resets(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) forget_in(g, s, all_there, press);
-    stable_end_pass(g);
+    end_pass(g);
 }

@@ -16,14 +16,15 @@ static unsigned delay_steps, steps;
 static struct home *deaf; /* it is heard, and gets no large frames */
 static uint64_t peak;     /* of node a */
 
-static void drop_large_frames(struct home *h) {
-    struct buf kept = {0};
+static struct buf take_large_frames(struct home *h) {
+    struct buf kept = {0}, taken = {0};
     for (size_t at = 0, len; at < h->frames.len; at += sizeof len + len) {
         memcpy(&len, h->frames.data + at, sizeof len);
-        if (len < 2000) buf_put(&kept, h->frames.data + at, sizeof len + len);
+        buf_put(len < 2000 ? &kept : &taken, h->frames.data + at, sizeof len + len);
     }
     buf_fini(&h->frames);
     h->frames = kept;
+    return taken;
 }
 
 static void live_ms(int ms) {
@@ -35,7 +36,7 @@ static void live_ms(int ms) {
                 h->frames = *slot;
                 *slot = sent;
             }
-            if (h == deaf) drop_large_frames(h);
+            if (h == deaf) mem_free(take_large_frames(h).data);
             step_home(h);
             room_shrink(h->node);
             room_follow(h->node);
@@ -119,6 +120,23 @@ TEST(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone) {
         ask(a, "EVAL \"redis.call('SETRANGE', KEYS[1], 20000, 'x') for i = 1, 30 do redis.call('GET', KEYS[1]) end\" 1 k%d", i);
         assert_string_equal(reply_of(a), "$-1\r\n");
     }
+}
+
+TEST(a_node_catches_up_although_deltas_overtake_each_answer) {
+    open_all(LIMITED, LIMITED, NULL);
+    long long answers = 0;
+    for (int step = 0; step < 600; step++, live_ms(STEP_MS)) {
+        struct buf *slot = &on_the_way[1][step % DELAY_STEPS_MOST], late = *slot;
+        ask(b, "SET p%d x%0500d", step % 100, step);
+        if (step / 10 == 5) a->frames.len = 0;
+        *slot = take_large_frames(a);
+        buf_put_bytes(&a->frames, buf_bytes(&late));
+        buf_fini(&late);
+        if (step == 400) answers = info(a, "gossip_answers_received");
+    }
+    assert_true(answers > 0);
+    assert_int_equal(info(a, "gossip_answers_received"), answers);
+    catch_up();
 }
 
 TEST(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write) {
@@ -318,6 +336,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_search_in_vain_refuses_no_write_after_there_was_room_again, close_all),
         cmocka_unit_test_teardown(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone, close_all),
+        cmocka_unit_test_teardown(a_node_catches_up_although_deltas_overtake_each_answer, close_all),
         cmocka_unit_test_teardown(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it, close_all),
