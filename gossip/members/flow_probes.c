@@ -128,6 +128,7 @@ bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, in
     int64_t echo_us = f->echoed_us + f->round_trip_us, since_us = echo_us > asked_us + patience_us ? echo_us : asked_us + patience_us;
     f->wants_probe = true;
     if (f->answered_us[answer] - asked_us >= patience_us) return true;
+    if (!f->echoed_us && g->now.mono_us - asked_us < g->config.down_ms * MS) return false; /* the round trip is not known yet */
     return member_silence_us(g, m, since_us) >= g->config.suspect_ms * MS && region_silence_us(g, m, since_us) >= g->config.suspect_ms * MS;
 }
 

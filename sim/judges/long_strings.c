@@ -25,6 +25,8 @@ struct long_strings {
         char name[8];
         uint32_t count;
         struct long_write writes[WRITES_MAX];
+        struct model_seen seen[ORIGINS_MAX]; /* by the last writer */
+        uint32_t seen_count;
     } keys[KEYS];
 };
 
@@ -37,6 +39,14 @@ static uint64_t hash_of(const struct text *text) { return hash_content(bytes_of(
 
 static bool is_at(const struct node *node, const struct long_key *key, const struct long_write *write) {
     return applied_of(node, node_shard_of(node, bytes_str(key->name)), write->by) >= write->counter;
+}
+
+/* The last write has not replaced values that a flush or an eviction had taken from its node. They show until that arrives. */
+static bool awaits_removal(struct run *r, uint32_t index, const struct long_key *key) {
+    for (const struct model_seen *s = key->seen; s < key->seen + key->seen_count; s++)
+        if (!is_at(world_node(r->world, index), key, &(struct long_write){.by = {s->node, s->incarnation}, .counter = s->counter}))
+            return !r->is_over && key_removed(r, index, key->name);
+    return false;
 }
 
 static void judge(struct run *r, uint32_t index, const struct long_key *key, const struct text *shown) {
@@ -52,7 +62,8 @@ static void judge(struct run *r, uint32_t index, const struct long_key *key, con
     for (uint32_t i = 0; i < key->count; i++)
         if (!is_at(world_node(r->world, index), key, &key->writes[i])) return;
     if (hash != last->hash && !shown->len && far_value_was_lost(r, index, key->name)) return;
-    if (hash != last->hash && !may_be_gone) run_fail(r, index, "%s is not what its last write has left", key->name);
+    if (hash != last->hash && !may_be_gone && !awaits_removal(r, index, key))
+        run_fail(r, index, "%s is not what its last write has left", key->name);
     r->counts.long_last += !may_be_gone;
 }
 
@@ -128,7 +139,9 @@ static void write_key(struct run *r, uint32_t index, struct long_key *key, struc
     change(r, index, key->name, text);
     write.counter = shard_own(shard);
     write.hash = hash_of(text);
-    if (client_wrote(r, key_of(r, index, key->name))) key->writes[key->count++] = write;
+    if (!client_wrote(r, key_of(r, index, key->name))) return;
+    key->writes[key->count++] = write;
+    key->seen_count = vector_of(node, node_shard_of(node, bytes_str(key->name)), key->seen);
 }
 
 void long_strings_act(struct run *r, uint32_t index) {
