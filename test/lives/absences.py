@@ -7,6 +7,7 @@ import time
 
 from apps.baskets import TTL_S
 from history import SLACK_S
+from limits import Outage
 from nodes import Broken, info, until
 from users import Client
 
@@ -52,9 +53,13 @@ def member_outstays_full_nodes(life, rng):
 
 def member_forgotten(life, rng):
     """The operator takes it for lost. It comes back, and must bring its writes and deletes."""
+    def forget():
+        life.outages.append(Outage('forgotten', [far.name], time.monotonic()))
+        life.forget(home, node_id)
+
     home, far = two_fellows(life, rng)
     node_id = info(far)['node_id']
-    keep_apart(life, home, far, operate=lambda: life.forget(home, node_id))
+    keep_apart(life, home, far, operate=forget)
 
 
 def refuse_writes(temporary, aside):

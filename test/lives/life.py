@@ -356,8 +356,8 @@ class Life:
 
     def history(self):
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
-        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages, self.stalls + self.overloads,
-                        self.members().values(), self.plan.reads_wait_s)
+        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages, self.stalls,
+                        self.members().values(), self.plan.reads_wait_s, self.overloads)
         voters = [node.name for node in self.nodes[:self.plan.voters]]
         history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since)
         return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves) if self.members() else history

@@ -13,7 +13,8 @@ RECOVERY_S = 2  # a node remembers for a while that it asked for a value in vain
 
 class Outage:
     """Some nodes are away. `how`: stop, kill, wipe, damage, freeze or cut. `ended`: when all nodes had all writes again.
-    With `how` outgrown no node is away, and a small one has had no room for the names of all keys.
+    With `how` outgrown no node is away, and a small one has had no room for the names of all keys. With `how` forgotten, the
+    operator has given up the node that is away.
 
     `divides_users`: both sides of a cut have users. `logged`: the node that is away keeps a log."""
 
@@ -28,13 +29,15 @@ class Outage:
 class Limits:
     """`maxmemory` has the bytes of each node by its name, 0 for a large one. The limits hold from the moment `since`.
 
-    `delays` has (began, ended) for each stall of the machine and each overload of a link. `groups` has sets of names."""
+    `delays` has (began, ended) for each stall of the machine, and `overloads` for each overload of a link. `groups` has sets of names."""
 
-    def __init__(self, maxmemory=(), policy=None, since=-math.inf, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S):
+    def __init__(self, maxmemory=(), policy=None, since=-math.inf, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S,
+                 overloads=()):
         self.maxmemory, self.policy, self.since, self.outages = dict(maxmemory), policy, since, list(outages)
         self.small = {name for name, limit in self.maxmemory.items() if limit}
         self.large = set(self.maxmemory) - self.small
-        self.delays, self.groups, self.reads_wait_s = list(delays), list(groups) or [set(self.maxmemory)], reads_wait_s
+        self.overloads = list(overloads)
+        self.delays, self.groups, self.reads_wait_s = [*delays, *overloads], list(groups) or [set(self.maxmemory)], reads_wait_s
         self.is_volatile = bool(self.small) and policy.startswith('volatile')
 
     def __bool__(self):
@@ -70,9 +73,18 @@ class Limits:
         sides = [set(self.maxmemory) - outage.away] + [outage.away] * (outage.how in ('cut', 'freeze'))
         return any(side & group and not side & group & self.large for side in sides for group in self.groups)
 
+    def gives_up(self, op, is_large):
+        """The excuse by which a small node may delete the key of a request, or None. `is_large`: the request writes a large value."""
+        if op.start.node not in self.small:
+            return None
+        if is_large and any(began <= op.sent <= ended for began, ended in self.overloads):
+            return 'evicted-behind-full-link'
+        is_alone = any(o.how == 'forgotten' and o.away == self.large and o.began <= op.ran_by and op.sent <= o.ended for o in self.outages)
+        return 'lost-with-forgotten-node' if is_alone else None
+
     def danger(self, outage, write, spread):
         """The excuse by which an outage may cost the key of a write, or None. `spread` is the moment by which all nodes had the write."""
-        if write.sent > outage.ended:
+        if write.sent > outage.ended or outage.how == 'forgotten':
             return None
         if outage.how == 'outgrown':
             return 'evicted-everywhere'

@@ -690,6 +690,13 @@ def test_a_session_in_a_full_cache_is_whole_or_absent(tale, reply, faults):
     assert tale.faults() == faults
 
 
+def test_a_forgotten_large_node_brings_back_the_keys_that_nobody_has_used(tale):
+    tale.limit(ONE_LARGE, Outage('forgotten', 'a', 4, 6))
+    store_record(tale)
+    tale.ask(9, 'b', 'script', RECORD, ABSENT, ())
+    assert tale.faults() == {'record lost'}
+
+
 def test_a_volatile_policy_keeps_keys_without_an_expiry(tale):
     tale.limit(ALL_SMALL, policy='volatile-lru')
     store_record(tale)
@@ -720,6 +727,7 @@ def test_a_basket_has_the_changes_of_both_sides(tale, kinds, fields, faults):
     (ONE_LARGE, [Outage('cut', 'a', 8, 10)], 'plain', ABSENT, 'miss-during-outage'),
     (ONE_LARGE, [Outage('outgrown', '', 5, 8)], 'script', ABSENT, 'evicted-everywhere'),
     (ONE_LARGE, [Outage('wipe', 'a', 5, 8)], 'script', ABSENT, 'lost-with-large-node'),
+    (ONE_LARGE, [Outage('forgotten', 'a', 8, 10)], 'script', ABSENT, 'lost-with-forgotten-node'),
     (TWO_LARGE, [Outage('cut', 'b', 0, 3)], 'script', ABSENT, 'evicted-while-stranded'),
     (TWO_LARGE, [Outage('kill', 'a', 2, 3)], 'script', ABSENT, 'evicted-before-replicated')])
 def test_an_excuse_counts_only_if_a_check_needs_it(tale, maxmemory, outages, kind, reply, name):
