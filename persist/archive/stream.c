@@ -165,7 +165,7 @@ static bool take_pending(struct archive *a, struct segment_head *head, struct bu
     size_t bytes = batch.deltas.wire.body.len;
     memmove(s->batches, s->batches + 1, --s->batch_count * sizeof *s->batches);
     s->batch_bytes -= bytes;
-    if (*is_all) buf_reserve(&s->pending.wire.body, bytes); /* the next segment will probably have the same size */
+    if (*is_all && bytes <= KEPT_SEGMENTS * archive_segment_bytes(a)) buf_reserve(&s->pending.wire.body, bytes); /* the next segment will probably have the same size */
     head->series = series_add(&s->series, head->number, bytes, a->now.mono_us);
     if (*is_all && series_is_over(&s->series, a->config.series_us, a->now.mono_us)) series_end(&s->series, s->flushed, a->config.shard_count);
     pthread_mutex_unlock(&s->lock);

@@ -83,17 +83,24 @@ void ssd_encode(struct ssd *s, const struct spill_record *record, struct buf *ou
     record_write(record, &s->config.keys, nonce, out);
 }
 
-/* Returns true if a piece has become long enough to be written. */
-static bool append(struct ssd *s, enum ssd_stream stream, struct bytes bytes) {
+/* Returns true if a piece has become long enough to be written. A long record is a piece by itself, which takes over its buffer. */
+static bool append(struct ssd *s, enum ssd_stream stream, struct buf *record) {
+    struct bytes bytes = buf_bytes(record);
+    bool is_long = bytes.len >= waiting_bytes_max(s) / PIECES;
     struct file *f = s->streams[stream].file;
     struct piece *p = s->streams[stream].piece;
-    if (!p) {
+    if (!p || is_long) {
         p = s->streams[stream].piece = mem_alloc(sizeof *p);
         *p = (struct piece){.file = f, .offset = f->shown.bytes};
         *(s->last ? &s->last->next : &s->first) = p;
         s->last = p;
     }
-    buf_put_bytes(&p->bytes, bytes);
+    if (is_long) {
+        p->bytes = *record;
+        *record = (struct buf){0};
+    } else {
+        buf_put_bytes(&p->bytes, bytes);
+    }
     f->shown.bytes += bytes.len;
     set_waiting_bytes(s, s->waiting_bytes + bytes.len);
     s->status.used_bytes += (int64_t)bytes.len;
@@ -106,7 +113,7 @@ static bool begin_file(struct ssd *s, enum ssd_stream stream) {
     struct buf header = {0};
     if (!(s->streams[stream].file = file_add(s, s->next_number++, SSD_FILE_OPEN))) return false;
     ssd_encode(s, &(struct spill_record){SSD_HEADER_SHARD, s->config.node, s->config.keys.tag, bytes_str(SSD_FORMAT)}, &header);
-    append(s, stream, buf_bytes(&header));
+    append(s, stream, &header);
     buf_fini(&header);
     return true;
 }
@@ -143,10 +150,10 @@ bool ssd_put(struct ssd *s, enum ssd_stream stream, const struct spill_record *r
     if (is_put) {
         struct ssd_file *f = &s->streams[stream].file->shown;
         *place = place_make(f->slot, f->bytes, bytes.len);
-        wakes = append(s, stream, buf_bytes(&bytes)) || was_idle;
         f->live_bytes += bytes.len;
         s->status.live_bytes += (int64_t)bytes.len;
         s->status.moved_bytes += stream == SSD_FRESH ? bytes.len : 0;
+        wakes = append(s, stream, &bytes) || was_idle;
         if (f->bytes >= s->status.file_bytes) end_file(s, stream);
     }
     pthread_mutex_unlock(&s->lock);
