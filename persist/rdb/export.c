@@ -109,7 +109,7 @@ enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, str
     for (unsigned d = 0; d < databases; d++) next[d] = e->cursor;
     for (unsigned tags = 0; e->cursor < end; tags++) {
         uint32_t least = end;
-        if (tags == TAGS_A_CALL || (out && out->len >= RDB_EXPORT_BYTES)) return RDB_GOES_ON;
+        if (tags == TAGS_A_CALL || (out && out->len >= RDB_EXPORT_BYTES + e->more_bytes)) return RDB_GOES_ON;
         for (unsigned d = 0; d < databases; d++) {
             if (next[d] == e->cursor) next[d] = shard_key_scan(shard, d, e->cursor, 0, e->now_ms, take_key, &v);
             if (next[d] < least) least = next[d];

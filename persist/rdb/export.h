@@ -16,7 +16,7 @@
 
 #define RDB_EXPORT_BYTES (128U << 10) /* rdb_export_keys returns when `out` is so long. It ends the key that it has begun */
 
-/* The caller sets the first eight. The rest starts as 0. */
+/* The caller sets the first nine. The rest starts as 0. */
 struct rdb_export {
     const struct replicas *replicas;
     struct database_order order;
@@ -28,6 +28,7 @@ struct rdb_export {
     /* If set, it gets the keys, and appends them to `out` in a format of its own. False: it does not know the key's type. */
     bool (*takes)(void *taker, const struct rdb_key *key);
     void *taker;
+    size_t more_bytes; /* that `out` may take beyond RDB_EXPORT_BYTES */
     unsigned version;  /* that the data need */
     uint32_t cursor;   /* within the present shard, as for shard_key_scan */
     uint32_t until;    /* if not 0, the cursor stops at this tag */

@@ -6,6 +6,7 @@
 
 #include "core/big_endian.h"
 #include "gossip/services/catch_up.h"
+#include "gossip/services/holders.h"
 #include "gossip/services/touched.h"
 #include "gossip/trips.h"
 #include "lattice/cache/note.h"
@@ -22,9 +23,11 @@
 #include "persist/backup/page.h"
 #include "persist/rdb/export.h"
 
-#define WINDOW_MOST 32U
+#define WINDOW_NEAR 32U
+#define FAR_TIMES 4U
+#define WINDOW_MOST (FAR_TIMES * WINDOW_NEAR)
 #define LOOKS_MOST 4096U
-#define PINS_MOST 64U /* keys may be evicted while the page waits */
+#define PINS_MOST 160U /* keys may be evicted while the page waits */
 #define REVOCATIONS_A_PAGE 512U
 #define BULK_FRAME_BYTES 32U
 #define CURSOR_END (2 * (uint64_t)TABLE_TAGS)
@@ -151,6 +154,14 @@ static enum rdb_progress take_keys(struct paging *p, struct shard *shard) {
 
 /* ------------------------------------------------------------- evicted values */
 
+/* A page may cost a round trip to another region. Short ones would be read more slowly than clients write. */
+static uint64_t page_times(const struct node *node) {
+    uint64_t fit = atomic_load(&node->room.most) / 8 / RDB_EXPORT_BYTES;
+    return !fit || !gossip_gets_ghosts(node->gossip) ? 1 : fit < FAR_TIMES ? fit : FAR_TIMES;
+}
+
+static bool is_full(const struct paging *p) { return p->entries.len >= RDB_EXPORT_BYTES + p->walk.more_bytes; }
+
 /* A later pass wants few keys, which lie far apart. They still fill the window, or each would cost a round trip. */
 static size_t next_evicted(const struct paging *p, const struct shard *shard, uint64_t *hashes, size_t most) {
     size_t count = rdb_export_evicted(&p->walk, shard, hashes, 1);
@@ -169,7 +180,7 @@ static bool fetch(const struct call *call, struct paging *p, const struct shard 
         is_pinned |= p->pinned[i] == hashes[0];
         is_beyond &= table_tag(p->pinned[i]) < table_tag(hashes[0]);
     }
-    if (!is_pinned && (is_beyond || p->pins == PINS_MOST || p->entries.len >= RDB_EXPORT_BYTES)) return false;
+    if (!is_pinned && (is_beyond || p->pins == PINS_MOST || is_full(p))) return false;
     for (size_t i = 0; i < count && !is_pinned; i++) room_pin(&call->node->room, p->pinned[p->pins++] = hashes[i]);
     for (size_t i = 0; i < p->pins; i++)
         if (shard_has_ghosts(shard, p->pinned[i])) room_fetch_to_read(call->node, (uint32_t)p->asked.shard, p->pinned[i], call->mono_us);
@@ -185,7 +196,8 @@ static uint64_t next_window(const struct paging *p) {
     uint64_t used = 0;
     for (size_t i = 0; i < p->pins; i++) used += table_tag(p->pinned[i]) < p->page.cursor;
     if (!p->pins) return p->asked.window;
-    return p->entries.len >= RDB_EXPORT_BYTES ? used : p->asked.window + (p->pins >= p->asked.window);
+    uint64_t step = 1 + (p->walk.more_bytes ? p->asked.window / 4 : 0);
+    return is_full(p) ? used : p->asked.window + (p->pins >= p->asked.window ? step : 0);
 }
 
 static void end_paging(struct session *s, void *paging) {
@@ -334,12 +346,14 @@ static void go_on(struct call *call, struct paging *p) {
 static void begin_page(struct call *call, struct backup_question asked) {
     struct host *h = call->session->host;
     struct paging *p = call_park(call, &PAGING, call->mono_us);
-    asked.window = asked.window > WINDOW_MOST ? WINDOW_MOST : asked.window + !asked.window;
+    uint64_t times = page_times(call->node);
+    asked.window = asked.window > times * WINDOW_NEAR ? times * WINDOW_NEAR : asked.window + !asked.window;
     *p = (struct paging){asked, .hiding = h->front ? NULL : atomic_load(&h->rule), .moved_us = call->mono_us};
     p->walk = (struct rdb_export){.replicas = call->node->replicas,
                                   .order = databases_order(&call->node->databases),
                                   .takes = put_key,
                                   .taker = p,
+                                  .more_bytes = (times - 1) * RDB_EXPORT_BYTES,
                                   .cursor = (uint32_t)asked.cursor};
     p->page = (struct backup_page){asked.cursor, .process = process_of(call->node), .order = hash_of_order(p->walk.order),
                                    .lost_before = lost_keys(call->node, p)};
