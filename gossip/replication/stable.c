@@ -334,9 +334,16 @@ static bool compact_resets(struct gossip *g) {
     return g->now.mono_us < g->replication->stable.compacted_until_us;
 }
 
+/* Digests cross a link before the answers to pulls. Many of them would keep out the writes that they are to confirm. */
+static bool regions_catch_up(const struct gossip *g) {
+    bool any = g->own.stance.catches_up;
+    for (uint32_t i = 0; i < g->member_count; i++) any |= g->members[i]->up && g->members[i]->stance.catches_up;
+    return any && g->relay.region_count;
+}
+
 static int64_t pause_us(const struct gossip *g, unsigned press) {
     int64_t us = paced_us(g, PRESSED_MS * MS * (g->member_count + 1));
-    return press & PRESS_ASK && us < STABLE_MS * MS ? us : STABLE_MS * MS;
+    return press & PRESS_ASK && us < STABLE_MS * MS && !regions_catch_up(g) ? us : STABLE_MS * MS;
 }
 
 /* Writes of peers cannot wait, so their resets pile up on a node that lags. */

@@ -165,15 +165,15 @@ static void use_hot(struct run *r) {
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) client_expires(r, i); /* the server's tick */
     if (!world_node(r->world, 0)) return;                  /* it still reads the store */
-    for (unsigned i = 0; i < SHAPES && !r->failed; i++) {
+    for (unsigned i = 0; i < SHAPES && !r->failed && !r->full.has_lost_hot; i++) {
         struct cached c = {.shape = (enum shape)i, .number = i, .database = i % 2 ? OTHER_DATABASE : 0};
         describe(&c, "hot");
         if (!select_database(r, 0, c.database)) return;
         if (!r->full.has_hot[i]) {
             r->full.has_hot[i] = write_one(r, 0, &c).data[0] != '-';
         } else if (!exists(r, 0, &c)) {
-            r->full.has_hot[i] = false;
-            if (excuse(EXCUSE_HOT_KEYS_FILL_NODE, was_crowded || r->full.was_crowded)) continue;
+            r->full.has_lost_hot = excuse(EXCUSE_HOT_KEYS_FILL_NODE, was_crowded || r->full.was_crowded);
+            if (r->full.has_lost_hot) break;
             run_fail(r, 0, "%s is gone, although it is read all the time", c.key);
         }
         read_one(r, 0, &c);

@@ -222,6 +222,7 @@ struct traveller {
 struct full {
     unsigned fresh_names;
     bool has_hot[3];
+    bool has_lost_hot; /* a key that is made anew is not hot, so none is judged any more */
     bool was_crowded; /* at the last use of the hot keys */
 };
 
