@@ -344,7 +344,8 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
     uint64_t budget = budget_for_expired(node);
     if (policy == ROOM_NOEVICTION && wait >= EXPIRED_WAIT_IN_MAJORITY) most += shortage_overdraft(most);
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) {
-        drop_expired(node, most, policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget);
+        uint64_t kept = policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget;
+        drop_expired(node, most, node->tier && policy == ROOM_NOEVICTION && tier_takes_more(node->tier) ? budget : kept); /* the SSD is only late */
         return;
     }
     if (expired_over(node, most, budget_bytes(node))) evict_expired(node, most, budget_bytes(node));

@@ -38,6 +38,7 @@ void expired_forget(struct gossip *g) {
     while (e->shard_count) vclock_fini(&e->shards[--e->shard_count].applied);
     mem_free(e->shards);
     e->shards = NULL;
+    e->has_missed = false;
     vclock_fini(&e->points);
 }
 
@@ -102,7 +103,8 @@ void expired_look_at_members(struct gossip *g) {
     }
     int64_t patience_us = g->config.down_ms * MS;
     if (2 * (heard + 1) <= others + 1 || g->replication->pulls.running || !e->behind_us) e->behind_us = g->now.mono_us;
-    bool slow = heard < others || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
+    e->has_missed = heard < others || (e->has_missed && e->shard_count); /* it is heard again before its prolongations are here */
+    bool slow = e->has_missed || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
     enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
     bool was_alone = atomic_load(&e->wait) == EXPIRED_WAIT_FOR_NOBODY;
     atomic_store(&e->wait, grace_runs(g) ? in_vain : !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);

@@ -234,6 +234,7 @@ struct replication {
         int64_t began_us;     /* and the monotonic clock */
         int64_t asked_us;     /* when slow members were last asked for a digest */
         struct vclock points; /* for each member: the point of its digest with 1 and 2 */
+        bool has_missed;      /* some member was not heard during this round */
         int64_t behind_us;    /* when this node last heard no majority, or was pulling */
         int64_t next_us;
         _Atomic enum expired_wait wait;

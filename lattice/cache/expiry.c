@@ -4,6 +4,7 @@
 
 #define KEYS_READ_A_STEP 4U /* to read the next key of a table is so much quicker than to look one up */
 #define TRIES_A_STEP 4U     /* entries of a heap that are looked at for each key that may be removed, since many are out of date */
+#define UNSURE_MOST 256U    /* held keys whose evicted value may have no expiry. They stay, also when memory is short */
 #define READ_BACK_MS 10
 
 /* One call of shard_expire_due. */
@@ -134,16 +135,23 @@ size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, s
     struct pass p = {.shard = shard, .now_ms = now_ms};
     uint64_t hash, aim = cache_of(shard)->held.bytes > bytes ? cache_of(shard)->held.bytes - bytes : 0;
     uint64_t of_fields = bytes - (cache_of(shard)->held.bytes - aim);
-    size_t tries = SIZE_MAX;
+    size_t tries = SIZE_MAX, unsure_count = 0;
+    struct due unsure[UNSURE_MOST];
     *unconfirmed = 0;
-    while (cache_of(shard)->held.bytes > aim && (next_ripe(shard, EXPIRY_NEVER, &tries, &hash) || held_next(shard, false, &tries, &hash))) {
+    while (cache_of(shard)->held.bytes > aim && unsure_count < UNSURE_MOST &&
+           (next_ripe(shard, EXPIRY_NEVER, &tries, &hash) || held_next(shard, false, &tries, &hash))) {
         struct key *key = shard_key_by_hash(shard, hash);
         bool has_value = (key && key_live(key) && key_verdict(key) != VERDICT_NEVER) || !key_is_whole(shard, hash);
         held_changed(shard, key, hash);
         if (!held_find(shard, hash)) continue;
+        if (cache_of(shard)->held.has_members && lacked_may_last(shard, hash, now_ms)) {
+            unsure[unsure_count++] = (struct due){held_find(shard, hash)->ticket, hash};
+            continue;
+        }
         p.is_early = has_value && !held_is_confirmed(&cache_of(shard)->held, held_find(shard, hash)->ticket);
         *unconfirmed += p.is_early;
         finish(&p, key, hash);
     }
+    while (unsure_count) due_push(&cache_of(shard)->held.waiting, unsure[--unsure_count]);
     return p.removed + fields_expire_early(shard, of_fields, now_ms, unconfirmed);
 }

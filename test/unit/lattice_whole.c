@@ -482,6 +482,7 @@ static void a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser(vo
     push(C, B);
     for (now = END; now < END + 3 * LONG_WAIT; now += LONG_WAIT) {
         look(B);
+        remove_early(B, UINT64_MAX);
         confirm(B);
     }
     meet();

@@ -139,6 +139,21 @@ TEST(a_node_catches_up_although_deltas_overtake_each_answer) {
     catch_up();
 }
 
+TEST(a_full_node_that_evicts_nothing_holds_expired_keys_until_it_has_caught_up) {
+    delay_steps = DELAY_STEPS_MOST;
+    open_all("maxmemory 400000\n", "", NULL);
+    ask(b, "SET session v EX 2");
+    live_ms(500);
+    b->cut_off = true;
+    live_ms(500);
+    ask(b, "EXPIRE session 999");
+    live_ms(5000);
+    assert_string_equal(ask(a, "SETRANGE page 400000 x\nEXISTS session"), ":400001\r\n:0\r\n");
+    b->cut_off = false;
+    catch_up();
+    assert_string_equal(ask(b, "GET session"), "$1\r\nv\r\n");
+}
+
 TEST(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write) {
     open_all(LIMITED, NULL, NULL);
     ask(a, "EVAL \"for i = 1, 500 do redis.call('SET', i, string.rep('v', 1000)) end\" 0");
@@ -337,6 +352,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_search_in_vain_refuses_no_write_after_there_was_room_again, close_all),
         cmocka_unit_test_teardown(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone, close_all),
         cmocka_unit_test_teardown(a_node_catches_up_although_deltas_overtake_each_answer, close_all),
+        cmocka_unit_test_teardown(a_full_node_that_evicts_nothing_holds_expired_keys_until_it_has_caught_up, close_all),
         cmocka_unit_test_teardown(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_keys_when_their_ghosts_or_counters_fill_it, close_all),
         cmocka_unit_test_teardown(a_small_node_deletes_the_oldest_collections_of_counters_when_they_fill_it, close_all),
