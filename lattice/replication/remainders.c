@@ -162,9 +162,12 @@ void remainders_evictions_come(struct shard *shard, const struct context *theirs
         uint64_t hash = key_hash(shard, key);
         if (cause == CAUSE_EVICTED || !all_values(shard, hash, is_untimed, NULL)) remainders_eviction_comes(shard, hash, theirs);
     }
-    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
-        if (kind_has_field(kind_of(ghost.field_hash)) && (cause == CAUSE_EVICTED || ghost.timed) && !context_has(theirs, ghost.dot))
-            remainders_eviction_comes(shard, ghost.key_hash, theirs);
+    uint64_t looked_at = 0; /* each look reads all ghosts of the key */
+    for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);) {
+        if (ghost.key_hash == looked_at || !kind_has_field(kind_of(ghost.field_hash))) continue;
+        if ((cause == CAUSE_EVICTED || ghost.timed) && !context_has(theirs, ghost.dot))
+            remainders_eviction_comes(shard, looked_at = ghost.key_hash, theirs);
+    }
 }
 
 /* The suspects are sorted, and differ. */
