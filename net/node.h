@@ -90,6 +90,7 @@ struct node {
     atomic_bool backs_up; /* a backup runs (gossip/services/touched.h) */
     atomic_bool saves;   /* it writes a checkpoint when it stops (save) */
     atomic_uint leaves;  /* ANNEAL LEAVE commands that wait or have succeeded; writes get an error */
+    atomic_bool has_handed_on; /* peers had all writes of clients when it left. Expiry and eviction still write */
     atomic_bool refused; /* the cluster has no place for this node, or the node does not fit, so clients get an error */
     struct {
         size_t (*write)(void *arg, uint64_t numbers[GOSSIP_REPORT_MAX]); /* see gossip_config.report; NULL: nothing is told */

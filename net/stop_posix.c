@@ -122,7 +122,7 @@ static bool log_values(const struct stop *s) {
 static bool log_writes(const struct stop *s, bool had_left, struct durable_end end) {
     unsigned long long count = s->news.unconfirmed;
     bool kept = end.stored || (end.on_disk && !had_left); /* a node that has left must drop its data when it comes back */
-    if (!count) return false;
+    if (!count || (had_left && atomic_load(&s->app->node->has_handed_on))) return false;
     if (kept)
         log_line(LOG_NOTICE, "no other node has confirmed %llu writes. They are %s", count,
                  end.stored ? "in the object store" : "on the disk, and are sent when this node starts again");
@@ -138,7 +138,7 @@ static bool log_writes(const struct stop *s, bool had_left, struct durable_end e
 enum stop_code stop_node(struct app *a, struct parting *parting, int signals) {
     bool leaves = !durable_keeps(a->durable), had_left = gossip_has_left(a->node->gossip);
     int64_t timeout_us = config_integer(a->config, OPTION_SHUTDOWN_TIMEOUT) * SECOND_US;
-    struct stop s = {.app = a, .parting = parting, .signals = signals, .hands_over = leaves};
+    struct stop s = {.app = a, .parting = parting, .signals = signals, .hands_over = leaves && !had_left}; /* LEAVE has done that */
     s.end_us = now_us(&s) + (timeout_us ? timeout_us : GRACE_US);
     s.log_us = now_us(&s) + SECOND_US;
     durable_hurry(a->durable);

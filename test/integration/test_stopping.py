@@ -115,6 +115,16 @@ def test_a_node_leaves_only_when_a_peer_has_its_writes():
         assert cluster.nodes[0].stop() == 0
 
 
+def test_what_a_node_removes_by_itself_after_it_has_left_is_no_lost_write():
+    with Cluster(2, *PATIENT, "--maxmemory-policy", "allkeys-lru", own={0: ["--maxmemory", "64mb"], 1: ["--maxmemory", "2mb"]}) as cluster:
+        a, _ = clients_of(cluster)
+        write(a, 5000, 2000)
+        assert a.execute_command("ANNEAL", "LEAVE") == b"OK"
+        a.config_set("maxmemory", "2mb")
+        until(lambda: a.info("memory")["used_memory"] < 3 << 20)
+        assert cluster.nodes[0].stop() == 0
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("kept_in", ["log", "store", "both"])
 def test_a_restart_after_cuts_that_have_healed_logs_no_warning(kept_in, tmp_path):

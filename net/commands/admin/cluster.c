@@ -317,7 +317,8 @@ static bool may_leave(struct call *call) {
     struct parting **kept = wait_state(s, &LEAVE), *parting = kept ? *kept : parting_new(g);
     int64_t timeout_s = config_integer(s->host->config, OPTION_SHUTDOWN_TIMEOUT), now_us = node_now(call->node).mono_us;
     int64_t deadline_us = kept ? s->wait.deadline_us : now_us + timeout_s * 1000000;
-    if (!kept) atomic_fetch_add(&call->node->leaves, 1);
+    if (!kept && !atomic_fetch_add(&call->node->leaves, 1)) /* a command in slices goes on writing */
+        atomic_store(&call->node->has_handed_on, !atomic_load(&call->node->memory.reserved));
     /* Again at the second look, since other threads may have admitted writes just before. */
     if (now_us < deadline_us - timeout_s * 1000000 + 2 * LEAVE_LOOK_US) parting_mark(parting);
     struct parting_news news = parting_look(parting);
@@ -331,12 +332,14 @@ static bool may_leave(struct call *call) {
     struct gossip_handover values = *parting_values(parting);
     bool leaves = !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed, &values);
     if (leaves) atomic_fetch_add(&call->node->leaves, 1);
+    if (!timeout_s && !gossip_has_left(g)) atomic_store(&call->node->has_handed_on, false);
     if (!kept) drop_parting(s, &parting);
     return leaves;
 }
 
 static void anneal_leave(struct call *call) {
     if (call->session && !may_leave(call)) return; /* only a client can wait */
+    if (!call->session) atomic_store(&call->node->has_handed_on, false);
     node_leave(call->node);
     resp_status(call->out, "OK");
 }
