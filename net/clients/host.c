@@ -23,7 +23,7 @@ static size_t hard_limit(const struct config *config, int64_t limit) {
 
 #define MESSAGE_ROOM_BYTES (5U << 20) /* for the longest message of PUBLISH */
 
-/* Messages between threads count for no connection yet, so they get only a part of maxmemory-clients. */
+/* No eviction of a client frees the messages that wait for another thread, so they get only a part of maxmemory-clients. */
 size_t host_outbox_limit(const struct host *h, size_t hard) {
     size_t part = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS) / 8;
     return part && part + MESSAGE_ROOM_BYTES < hard ? part + MESSAGE_ROOM_BYTES : hard;

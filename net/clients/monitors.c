@@ -37,6 +37,7 @@ void monitors_remove(struct session *s) {
 void monitors_tell(struct monitors *m, struct bytes line) {
     struct message *message = message_new(line);
     pthread_mutex_lock(&m->lock);
+    if (m->first) message_count(message, &m->first->host->quota.bytes);
     for (const struct session *s = m->first; s; s = s->next_monitor) outbox_send(s->outbox, message);
     pthread_mutex_unlock(&m->lock);
     message_drop(message);

@@ -19,6 +19,7 @@
 struct message {
     atomic_size_t refs;
     size_t len;
+    atomic_size_t *counted;
     uint8_t data[];
 };
 
@@ -44,8 +45,14 @@ struct message *message_new(struct bytes bytes) {
     struct message *m = mem_alloc(sizeof *m + bytes.len);
     atomic_init(&m->refs, 1);
     m->len = bytes.len;
+    m->counted = NULL;
     if (bytes.len) memcpy(m->data, bytes.data, bytes.len);
     return m;
+}
+
+void message_count(struct message *m, atomic_size_t *bytes) {
+    m->counted = bytes;
+    atomic_fetch_add(bytes, m->len);
 }
 
 void message_keep(struct message *m) { atomic_fetch_add_explicit(&m->refs, 1, memory_order_relaxed); }
@@ -53,7 +60,9 @@ void message_keep(struct message *m) { atomic_fetch_add_explicit(&m->refs, 1, me
 void message_drop(struct message *m) {
     size_t before = atomic_fetch_sub(&m->refs, 1);
     assert(before > 0);
-    if (before == 1) mem_free(m);
+    if (before > 1) return;
+    if (m->counted) atomic_fetch_sub(m->counted, m->len);
+    mem_free(m);
 }
 
 struct outbox *outbox_new(struct outboxes *thread, void *client, size_t bytes_max) {

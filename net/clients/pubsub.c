@@ -79,6 +79,7 @@ static struct message *message_of(const char *kind, const struct bytes *parts, s
 
 static uint64_t send_all(const struct topic *topic, const char *kind, const struct bytes *parts, size_t count) {
     struct message *m = message_of(kind, parts, count);
+    message_count(m, &topic->first->session->host->quota.bytes);
     for (const struct subscription *one = topic->first; one; one = one->next) outbox_send(one->session->outbox, m);
     message_drop(m);
     return topic->count;

@@ -100,7 +100,6 @@ struct thread {
     int index, epoll, wake;
     struct list live, lingering;
     unsigned over; /* connections for which more waits than their soft limit allows */
-    size_t evicted_bytes; /* since the last purge */
     unsigned shortages; /* of the quota, at the last check */
     struct connection *dirty, *resumed, *resuming; /* resuming: the resumed ones whose turn has come */
     unsigned aside; /* connections that have stepped aside */
@@ -137,6 +136,7 @@ struct server {
     _Atomic uint64_t sequence;
     atomic_size_t clients;
     _Atomic uint64_t rejected;
+    atomic_size_t freed_bytes; /* of large buffers, since the last purge */
     struct quota own_quota;
     struct thread threads[];
 };
@@ -222,16 +222,29 @@ static void unlist_resumed(struct connection *c) {
     c->resumed = false;
 }
 
+/* Freed pages stay resident for a second, in the arena of their thread. Near the limit, other threads must not use the room meanwhile. */
+static void count_memory(struct connection *c, size_t memory) {
+    struct server *s = c->thread->server;
+    size_t was = c->counted.memory, most = s->options.buffer_bytes_max;
+    size_t others = atomic_fetch_add(&s->options.quota->bytes, memory - was) - was; /* unsigned: may go down */
+    c->counted.memory = memory;
+    if (!most) return;
+    if (was > POOL_BYTES_MAX && (memory < was || memory > was + was / 4)) atomic_fetch_add(&s->freed_bytes, was); /* one that grows moves */
+    if (others + (was > memory ? was : memory) <= most / 2 || atomic_load(&s->freed_bytes) < QUOTA_OVERDRAFT_BYTES) return;
+    atomic_store(&s->freed_bytes, 0);
+    mem_purge();
+}
+
 static void destroy(struct connection *c) {
     struct server *s = c->thread->server;
     if (s->ops.close) s->ops.close(c->session, c->why);
-    atomic_fetch_sub(&s->options.quota->bytes, c->counted.memory);
     if (c->resumed) unlist_resumed(c);
     list_remove(c);
     if (c->over_ms) c->thread->over--;
     c->kind->close(&c->link, c->sent < c->out.len || c->why == CONNECTION_EVICTED);
     buf_fini(&c->query);
     buf_fini(&c->out);
+    count_memory(c, 0);
     mem_free(c);
     atomic_fetch_sub(&s->clients, 1);
 }
@@ -416,7 +429,7 @@ static void count_buffers(struct connection *c) {
     struct connection_bytes now = {.requests = c->query.len - c->handled, .requests_free = c->query.cap - c->query.len,
                                    .replies = unsent(c), .memory = c->query.cap + c->out.cap + c->kept};
     if (memcmp(&now, &c->counted, sizeof now) == 0) return;
-    if (now.memory != c->counted.memory) atomic_fetch_add(&s->options.quota->bytes, now.memory - c->counted.memory); /* unsigned: may go down */
+    if (now.memory != c->counted.memory) count_memory(c, now.memory);
     c->counted = now;
     if (s->ops.counted) s->ops.counted(c->session, &now);
 }
@@ -570,12 +583,8 @@ static void evict_one(struct connection *c) {
     c->why = CONNECTION_EVICTED;
     doom(c);
     buf_fini(&c->out);
-    atomic_fetch_sub(&c->thread->server->options.quota->bytes, c->counted.memory);
-    c->thread->evicted_bytes += c->counted.memory;
-    c->sent = c->counted.memory = 0;
-    if (c->thread->evicted_bytes < QUOTA_OVERDRAFT_BYTES) return;
-    c->thread->evicted_bytes = 0;
-    mem_purge(); /* else its pages stay resident for a second, while other threads use the room */
+    c->sent = 0;
+    count_memory(c, 0);
 }
 
 /* While the buffers of all connections take too much memory, closes the connection of this thread that uses most. If it uses less than its
