@@ -1,4 +1,4 @@
-/* Verifies the file of a backup. Only one block is in memory at a time. */
+/* Verifies or exports the file of a backup. Only one block is in memory at a time. */
 #include <errno.h>
 #include <inttypes.h>
 #include <sys/stat.h>
@@ -33,8 +33,8 @@ static enum inspect_exit verify(struct inspect *i, struct backup_reader *r) {
         buf_printf(&i->error, "%s: Not a directory, and %s", i->where, r->error);
         return INSPECT_UNREADABLE;
     }
-    if (i->action != INSPECT_VERIFY && i->action != INSPECT_LIST) {
-        buf_printf(&i->error, "%s: a backup can only be verified. To see its keys, restore it into a new node", i->where);
+    if (i->action == INSPECT_DUMP) {
+        buf_printf(&i->error, "%s: a backup can only be verified or exported. To see its keys, restore it into a new node", i->where);
         return INSPECT_UNREADABLE;
     }
     if (r->error) {
@@ -43,7 +43,8 @@ static enum inspect_exit verify(struct inspect *i, struct backup_reader *r) {
     } else if (r->gaps) {
         inspect_problem(i, i->where, "it was made with --partial", backup_gaps_text(r->gaps));
     }
-    print_summary(i, r);
+    if (i->action != INSPECT_RDB) print_summary(i, r);
+    if (i->action == INSPECT_RDB && !r->error && !backup_export(i, r)) return INSPECT_UNREADABLE;
     return i->found ? INSPECT_DAMAGED : INSPECT_WELL;
 }
 

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "persist/backup/file.h"
 #include "persist/inspect/inspect.h"
 
 static void print(struct buf *out) {
@@ -59,4 +60,42 @@ bool state_export(const struct state *s, struct inspect *i, int64_t now_ms) {
     print(&out);
     buf_fini(&out);
     return true;
+}
+
+/* The values of a backup are in Redis's format already. False: the entry is malformed. */
+static bool take_entry(struct rdb_export *e, const struct backup_entry *entry, struct buf *out) {
+    struct rdb_name key = {entry->database, entry->name, entry->until_ms ? entry->until_ms : EXPIRY_NEVER};
+    if (entry->kind == BACKUP_LIBRARY) rdb_export_library(e, entry->value, out);
+    if (entry->kind == BACKUP_STRING) rdb_export_string(e, key, entry->value, out);
+    return entry->kind != BACKUP_DUMP || rdb_export_dump(e, key, entry->value, out);
+}
+
+static bool pass_backup(struct inspect *i, const struct backup_reader *file, struct rdb_export *e, struct buf *out) {
+    struct backup_reader r = {file->read, file->arg, .size = file->size};
+    for (struct bytes entries; !r.error && backup_read(&r, &entries); print(out)) {
+        struct unpacker u = {entries, false};
+        for (struct backup_entry entry; backup_entry_unpack(&u, &entry);)
+            if (!take_entry(e, &entry, out)) r.error = "a value is invalid";
+    }
+    bool is_sound = !r.error;
+    if (!is_sound) buf_printf(&i->error, "%s: %s", i->where, r.error);
+    backup_reader_fini(&r);
+    return is_sound;
+}
+
+bool backup_export(struct inspect *i, const struct backup_reader *file) {
+    struct rdb_export e = {0};
+    struct buf out = {0};
+    if (!pass_backup(i, file, &e, NULL)) return false;
+    if (i->valkey && e.version > RDB_OF_REDIS_7_0) {
+        buf_put_str(&i->error,
+                    "a backup has fields that expire in Redis's form. For Valkey, restore it into a new node, and export its directory");
+        return false;
+    }
+    rdb_export_begin(&e, &out);
+    bool is_done = pass_backup(i, file, &e, &out);
+    if (is_done) rdb_export_end(&e, &out);
+    print(&out);
+    buf_fini(&out);
+    return is_done;
 }

@@ -59,7 +59,7 @@ static int help(struct config *config) {
     printf("anneal-inspect %s: what a node or a cluster has stored, and whether it is whole. It changes nothing.\n\n"
            "  anneal-inspect URL|DIR [list]           prints a line for each object or file\n"
            "  anneal-inspect URL|DIR verify           reads everything, and reports what is damaged or missing and which data that costs\n"
-           "  anneal-inspect FILE verify              checks a backup that anneal-server --backup has made\n"
+           "  anneal-inspect FILE verify|rdb          checks or exports a backup of anneal-server --backup\n"
            "  anneal-inspect URL|DIR dump             prints all keys and values as a node would recover them, a line of JSON each\n"
            "  anneal-inspect URL|DIR dump NAME        prints the contents of one object or file\n"
            "  anneal-inspect URL|DIR rdb > dump.rdb   writes all keys and libraries as a file that Redis loads\n\n"

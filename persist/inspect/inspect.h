@@ -117,5 +117,7 @@ void state_decided_file(struct state *s, struct inspect *i, struct bytes cluster
 
 /* False: the file could not have all keys, so nothing was printed. */
 bool state_export(const struct state *s, struct inspect *i, int64_t now_ms);
+struct backup_reader;
+bool backup_export(struct inspect *i, const struct backup_reader *file); /* false: i->error says why */
 
 #endif

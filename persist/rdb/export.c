@@ -2,7 +2,7 @@
 
 #include "core/version.h"
 
-enum { OP_LIBRARY = 0xf5, OP_AUX = 0xfa, OP_EXPIRY_MS = 0xfc, OP_DATABASE = 0xfe, OP_END = 0xff };
+enum { TYPE_STRING = 0, OP_LIBRARY = 0xf5, OP_AUX = 0xfa, OP_EXPIRY_MS = 0xfc, OP_DATABASE = 0xfe, OP_END = 0xff };
 
 /* The hash that has the libraries, and the first letter of their fields (net/commands/engine/code.h). */
 #define CODE_KEY                                                                                                                           \
@@ -11,6 +11,7 @@ enum { OP_LIBRARY = 0xf5, OP_AUX = 0xfa, OP_EXPIRY_MS = 0xfc, OP_DATABASE = 0xfe
 #define CODE_OF_LIBRARY 'l'
 
 #define TAGS_A_CALL 1024U
+#define DUMP_FOOTER_BYTES 10U
 
 static void need(struct rdb_export *e, unsigned version) {
     if (version > e->version) e->version = version;
@@ -30,19 +31,22 @@ void rdb_export_begin(struct rdb_export *e, struct buf *out) {
     add_to_checksum(e, out, from);
 }
 
+void rdb_export_library(struct rdb_export *e, struct bytes code, struct buf *out) {
+    need(e, RDB_OF_REDIS_7_0);
+    if (!out) return;
+    size_t from = out->len;
+    buf_put_byte(out, OP_LIBRARY);
+    rdb_put_text(out, code);
+    add_to_checksum(e, out, from);
+}
+
 void rdb_export_libraries(struct rdb_export *e, struct shard *shard, struct buf *out) {
     const struct key *key = shard_peek(shard, shard_ref(shard, bytes_str(CODE_KEY)), e->now_ms);
     struct scratch scratch;
     size_t at = 0;
     for (const struct field *field; key && (field = key_field_next(key, KEY_HASH, &at));) {
         struct bytes name = field_name(field);
-        if (!name.len || name.data[0] != CODE_OF_LIBRARY) continue;
-        need(e, RDB_OF_REDIS_7_0);
-        if (!out) return;
-        size_t from = out->len;
-        buf_put_byte(out, OP_LIBRARY);
-        rdb_put_text(out, field_value(shard, KEY_HASH, field, &scratch));
-        add_to_checksum(e, out, from);
+        if (name.len && name.data[0] == CODE_OF_LIBRARY) rdb_export_library(e, field_value(shard, KEY_HASH, field, &scratch), out);
     }
 }
 
@@ -53,23 +57,47 @@ struct visit {
     bool unknown;
 };
 
+static void put_name(struct rdb_export *e, struct rdb_name key, uint8_t type, struct buf *out) {
+    if (key.database != e->database || !e->keys) {
+        buf_put_byte(out, OP_DATABASE);
+        rdb_put_length(out, key.database);
+    }
+    if (key.expiry != EXPIRY_NEVER) {
+        buf_put_byte(out, OP_EXPIRY_MS);
+        rdb_put_little_endian(out, (uint64_t)key.expiry, 8);
+    }
+    buf_put_byte(out, type);
+    rdb_put_text(out, key.name);
+    e->database = key.database;
+    e->keys++;
+}
+
+void rdb_export_string(struct rdb_export *e, struct rdb_name key, struct bytes value, struct buf *out) {
+    if (!out) return;
+    size_t from = out->len;
+    put_name(e, key, TYPE_STRING, out);
+    rdb_put_text(out, value);
+    add_to_checksum(e, out, from);
+}
+
+/* dump := type value version (2) checksum (8) */
+bool rdb_export_dump(struct rdb_export *e, struct rdb_name key, struct bytes dump, struct buf *out) {
+    if (dump.len <= DUMP_FOOTER_BYTES) return false;
+    need(e, dump.data[dump.len - DUMP_FOOTER_BYTES]);
+    if (!out) return true;
+    size_t from = out->len;
+    put_name(e, key, dump.data[0], out);
+    buf_put(out, dump.data + 1, dump.len - 1 - DUMP_FOOTER_BYTES);
+    add_to_checksum(e, out, from);
+    return true;
+}
+
 static void put_key(struct rdb_export *e, const struct rdb_key *k, const struct rdb_form *form, struct buf *out) {
     unsigned database = database_selected(&e->order, database_of(key_name(k->key)));
     size_t from = out->len;
-    if (database != e->database || !e->keys) {
-        buf_put_byte(out, OP_DATABASE);
-        rdb_put_length(out, database);
-    }
-    if (key_expiry(k->key) != EXPIRY_NEVER) {
-        buf_put_byte(out, OP_EXPIRY_MS);
-        rdb_put_little_endian(out, (uint64_t)key_expiry(k->key), 8);
-    }
-    buf_put_byte(out, form->type);
-    rdb_put_text(out, database_shown(key_name(k->key)));
+    put_name(e, (struct rdb_name){database, database_shown(key_name(k->key)), key_expiry(k->key)}, form->type, out);
     rdb_put_value(out, k, form);
     add_to_checksum(e, out, from);
-    e->database = database;
-    e->keys++;
 }
 
 static void take_key(struct key *key, void *arg) {

@@ -51,6 +51,15 @@ void rdb_export_libraries(struct rdb_export *e, struct shard *shard, struct buf 
 enum rdb_progress rdb_export_keys(struct rdb_export *e, struct shard *shard, struct buf *out) MUST_CHECK;
 /* Stores the hashes of the next evicted keys, and returns how many. */
 size_t rdb_export_evicted(const struct rdb_export *e, const struct shard *shard, uint64_t *out, size_t most);
+/* These take what is in no shard. */
+struct rdb_name {
+    unsigned database; /* as clients select it */
+    struct bytes name;
+    int64_t expiry;
+};
+void rdb_export_library(struct rdb_export *e, struct bytes code, struct buf *out);
+void rdb_export_string(struct rdb_export *e, struct rdb_name key, struct bytes value, struct buf *out);
+bool rdb_export_dump(struct rdb_export *e, struct rdb_name key, struct bytes dump, struct buf *out) MUST_CHECK; /* false: too short */
 /* Takes the keys that another export has written, which had no begin and no end. They must be the last ones. */
 void rdb_export_keys_of(struct rdb_export *e, unsigned version, uint64_t count, struct bytes keys, struct buf *out);
 void rdb_export_end(struct rdb_export *e, struct buf *out);

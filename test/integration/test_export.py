@@ -172,6 +172,8 @@ def files():
         run(c, [("FUNCTION", "LOAD", LIBRARY), ("SWAPDB", 3, 7), *absent_data()])
         until(lambda: b"object_store_behind_ms:0\r" in c.execute_command("INFO", "persistence"))
         made = {"node": exported(port), "functions": exported(port, "--functions-rdb"), "directory": inspected(cluster.nodes[0].dir)}
+        subprocess.run([SERVER, "--backup", f"{cluster.dir}/backup", f"redis://127.0.0.1:{port}"], check=True, timeout=120)
+        made["backup"] = inspected(f"{cluster.dir}/backup")
         state = state_in(port)
         cluster.nodes[0].stop()
         made["store"] = inspected(f"file://{store}")
@@ -179,7 +181,7 @@ def files():
 
 
 @pytest.mark.parametrize("name", [None, *CURRENT])
-@pytest.mark.parametrize("source", ["node", "directory", "store"])
+@pytest.mark.parametrize("source", ["node", "directory", "store", "backup"])
 def test_a_server_that_loads_the_file_has_what_the_node_has(files, source, name):
     state, made = files
     assert made[source].startswith(b"REDIS0010") and state[7, b"born in"][1] == b"3" and (0, b"purged") not in state
