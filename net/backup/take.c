@@ -16,6 +16,7 @@
 #define PASSES_MOST 9U
 #define VAIN_PASSES_MOST 3U
 #define SHORT_PASS_SHARE 6 /* of the patience */
+#define SHARDS_AHEAD 64U
 #define PAUSE_MS_LEAST 500U
 #define MALFORMED "the node's reply is invalid, or of another release"
 
@@ -38,14 +39,15 @@ bool backup_error_passes(struct bytes error) {
 static bool is_in_round(const struct taking *t) { return t->stage == TAKE_ROUND || t->stage == TAKE_END; }
 static bool is_at_decided(const struct taking *t) { return is_in_round(t) ? !t->places_left.len : t->shard == t->outline.shards; }
 
-static struct bytes ranges_of_shard(const struct taking *t) {
+static struct bytes ranges_of_shards(const struct taking *t, uint64_t count) {
     size_t len = key_ranges_per_shard(t->outline.shards) / 8;
     if (!t->at.pass) return (struct bytes){0};
-    return t->shard == t->outline.shards ? buf_bytes(&t->round.ranges) : bytes_of(t->round.ranges.data + t->shard * len, len);
+    if (count > t->outline.shards - t->shard) count = t->outline.shards - t->shard;
+    return t->shard == t->outline.shards ? buf_bytes(&t->round.ranges) : bytes_of(t->round.ranges.data + t->shard * len, count * len);
 }
 
 static bool needs_shard(const struct taking *t) {
-    struct bytes ranges = ranges_of_shard(t);
+    struct bytes ranges = ranges_of_shards(t, 1);
     for (size_t i = 0; i < ranges.len; i++)
         if (ranges.data[i]) return true;
     return !t->at.pass;
@@ -70,7 +72,7 @@ static struct backup_question question_of(struct taking *t) {
         return (struct backup_question){.is_partial = t->is_partial, t->round.backup, t->round.number, .pause_ms = t->round.pause_ms};
     const struct source *source = source_of(t);
     uint64_t shard = is_at_decided(t) ? 0 : t->shard, process = source->round == t->round.number ? source->process : 0;
-    return (struct backup_question){shard, t->cursor, source->window, process, t->is_partial, .ranges = ranges_of_shard(t)};
+    return (struct backup_question){shard, t->cursor, source->window, process, t->is_partial, .ranges = ranges_of_shards(t, SHARDS_AHEAD)};
 }
 
 size_t taking_command(struct taking *t, struct bytes argv[TAKE_ARGS]) {
@@ -161,8 +163,7 @@ static void end_place_of_round(struct taking *t) {
         end_round(t);
     } else if (t->gaps && !t->is_partial) {
         fail(t, "clients move data between keys faster than the backup follows. It is quicker through a node without maxmemory. "
-                "More --patience lets it pause them for longer, and "
-                "--partial accepts the result");
+                "More --patience lets it pause them for longer, and --partial accepts the result");
     } else {
         backup_write_end(&t->at, t->gaps, &t->out);
         t->stage = TAKE_DONE;
@@ -240,8 +241,7 @@ static void take_page(struct taking *t, struct bytes text, int64_t now_us) {
     note_source(t, &page);
     if (t->gaps && !t->is_partial) {
         fail(t, "no node has the values of some keys any more (evicted_keys_lost), or only a member that is gone has; --partial saves the "
-                "rest. "
-                "If that member will not come back, send ANNEAL FORGET ID FINAL");
+                "rest. If that member will not come back, send ANNEAL FORGET ID FINAL");
     } else if (!fits_earlier_pages(t, &page)) {
         repeat_shard(t, now_us);
     } else {

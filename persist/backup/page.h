@@ -29,7 +29,7 @@ struct backup_question {
     uint64_t process;       /* of the place's last page. Any other process first catches up with its peers */
     uint64_t is_partial;    /* 1: it goes on if it cannot catch up */
     uint64_t backup, round, pause_ms;
-    struct bytes ranges; /* the shard's part of a set of key ranges; empty: all keys and revocations */
+    struct bytes ranges; /* a set of key ranges, from this shard on; empty: all keys and revocations */
 };
 
 struct backup_touched {

@@ -94,6 +94,8 @@ struct paging {
     int64_t moved_us;
     uint64_t pinned[PINS_MOST];
     size_t pins;
+    size_t ahead; /* keys of the next shards that it has asked for */
+    bool has_looked_ahead;
     uint64_t left_out; /* keys whose values are out of reach */
 };
 
@@ -133,8 +135,8 @@ static void put_revocation(void *paging, const struct revoked_key *r) {
     if (r->until_ms > p->walk.now_ms && name_entry(p, r->name, &e)) backup_entry_pack(&e, &p->entries);
 }
 
-static bool is_asked_for(const struct paging *p, uint32_t tag) {
-    return !p->ranges.len || key_ranges_have(buf_bytes(&p->ranges), key_range_of(0, p->shards, tag));
+static bool is_asked_for(const struct paging *p, uint32_t shards_ahead, uint32_t tag) {
+    return !p->ranges.len || key_ranges_have(buf_bytes(&p->ranges), key_range_of(shards_ahead, p->shards, tag));
 }
 
 /* rdb_export_keys, for the ranges that were asked for. */
@@ -167,7 +169,7 @@ static size_t next_evicted(const struct paging *p, const struct shard *shard, ui
     size_t count = rdb_export_evicted(&p->walk, shard, hashes, 1);
     for (uint64_t hash = hashes[0], looks = 0; count < most && looks < LOOKS_MOST && ++hash && shard_evicted_keys(shard, hash, &hash, 1);
          looks++)
-        if (is_asked_for(p, table_tag(hash))) hashes[count++] = hash;
+        if (is_asked_for(p, 0, table_tag(hash))) hashes[count++] = hash;
     return count;
 }
 
@@ -191,11 +193,28 @@ static bool fetch(const struct call *call, struct paging *p, const struct shard 
     return true;
 }
 
+/* Fills the window from the next shards, or each shard of a later pass would cost a round trip. No shard is locked. */
+static void fetch_ahead(const struct call *call, struct paging *p) {
+    uint32_t shards = (uint32_t)(p->ranges.len * 8 / key_ranges_per_shard(p->shards)), looks = 0;
+    p->has_looked_ahead = true;
+    for (uint32_t n = 1, index; n < shards && (index = (uint32_t)p->asked.shard + n) < p->shards && node_enter(call->node, index); n++) {
+        const struct shard *shard = call->node->shards[index];
+        for (uint64_t hash = 0; p->pins + p->ahead < p->asked.window && looks++ < LOOKS_MOST && shard_evicted_keys(shard, hash, &hash, 1);
+             hash++)
+            p->ahead += is_asked_for(p, n, table_tag(hash)) && room_fetch_to_read(call->node, index, hash, call->mono_us);
+        node_unlock(call->node, index);
+    }
+}
+
 /* As many as fill a page, since the size of an evicted value is not known. */
 static uint64_t next_window(const struct paging *p) {
     uint64_t used = 0;
     for (size_t i = 0; i < p->pins; i++) used += table_tag(p->pinned[i]) < p->page.cursor;
     if (!p->pins) return p->asked.window;
+    if (p->ahead && !is_full(p)) {
+        uint64_t fit = used * (RDB_EXPORT_BYTES + p->walk.more_bytes) / (p->entries.len + 1);
+        return fit < 2 * p->asked.window ? fit : 2 * p->asked.window;
+    }
     uint64_t step = 1 + (p->walk.more_bytes ? p->asked.window / 4 : 0);
     return is_full(p) ? used : p->asked.window + (p->pins >= p->asked.window ? step : 0);
 }
@@ -333,6 +352,7 @@ static void go_on(struct call *call, struct paging *p) {
         error = fill(call, p, call->node->shards[index]);
         node_unlock(call->node, index);
     }
+    if (p->pins && !p->has_looked_ahead && gossip_gets_ghosts(call->node->gossip)) fetch_ahead(call, p);
     if (!error && process_of(call->node) != p->page.process) error = "TRYAGAIN this node has dropped its data, and gets them anew";
     if (!error && !p->page.cursor) error = WAITS;
     if (!error)
