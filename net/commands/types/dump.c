@@ -106,14 +106,15 @@ static bool take_memory(void *arg, size_t bytes) {
     return !r->is_refused;
 }
 
-static bool read_value(struct reading *r, struct rdb_value *value) {
-    struct call *call = r->call;
-    if (!rdb_is_intact(call->argv[3])) {
+bool restore_read(struct call *call, struct bytes dump, struct rdb_value *value, size_t *work) {
+    struct reading r = {.call = call};
+    if (!rdb_is_intact(dump)) {
         resp_error(call->out, "ERR DUMP payload version or checksum are wrong");
-    } else if (!rdb_read_within(call->argv[3], (struct rdb_quota){take_memory, r}, value)) {
-        if (!r->is_refused) resp_error(call->out, "ERR Bad data format");
-        fitting_give(call, r->work);
+    } else if (!rdb_read_within(dump, (struct rdb_quota){take_memory, &r}, value)) {
+        if (!r.is_refused) resp_error(call->out, "ERR Bad data format");
+        fitting_give(call, r.work);
     } else {
+        *work = r.work;
         return true;
     }
     return false;
@@ -183,7 +184,7 @@ void restore_value(struct call *call, struct place *place, const struct rdb_valu
 static void cmd_restore(struct call *call) {
     struct restore_options o;
     struct rdb_value read;
-    struct reading reading = {.call = call};
+    size_t work = 0;
     int64_t ttl, at_ms;
     if (!read_options(call, &o)) return;
     struct place place = call_place(call, call->argv[1]);
@@ -192,7 +193,7 @@ static void cmd_restore(struct call *call) {
         return;
     }
     const struct rdb_value *value = call->session ? call->session->restores : NULL;
-    if (!read_ttl(call, &ttl) || (!value && !read_value(&reading, &read))) return;
+    if (!read_ttl(call, &ttl) || (!value && !restore_read(call, call->argv[3], &read, &work))) return;
     if (!value) value = &read;
     bool may = !value->fields_expire || call_may_expire_fields(call, place.shard);
     if (may && find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY))) {
@@ -200,7 +201,7 @@ static void cmd_restore(struct call *call) {
         resp_status(call->out, "OK");
     }
     if (value == &read) rdb_value_fini(&read);
-    fitting_give(call, reading.work);
+    fitting_give(call, work);
 }
 
 static const struct command rows[] = {

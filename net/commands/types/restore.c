@@ -2,6 +2,7 @@
 #include "core/big_endian.h"
 #include "lattice/cache/note.h"
 #include "lattice/cache/quotas.h"
+#include "net/commands/engine/fitting.h"
 #include "net/commands/rdb/rdb.h"
 #include "net/commands/types/dump.h"
 #include "net/commands/types/field_expiry.h"
@@ -18,16 +19,15 @@ static void restore_note(const struct call *call, const struct place *to, const 
 /* False: the client waits, or has an error. */
 static bool restore_dump(struct call *call, struct place *to, struct bytes dump, int64_t at_ms) {
     struct rdb_value value;
-    if (!rdb_is_intact(dump) || !rdb_read(dump, &value)) {
-        resp_error(call->out, "ERR Bad data format");
-        return false;
-    }
+    size_t work;
+    if (!restore_read(call, dump, &value, &work)) return false;
     bool may = !value.fields_expire || call_may_expire_fields(call, to->shard);
     if (may) {
         shard_delete(to->shard, to->ref, call->now_ms);
         restore_value(call, to, &value, at_ms);
     }
     rdb_value_fini(&value);
+    fitting_give(call, work);
     return may;
 }
 
