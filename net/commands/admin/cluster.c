@@ -285,12 +285,18 @@ static void anneal_hotkeys(struct call *call) {
 
 #define LEAVE_LOOK_US 50000
 
+struct departure {
+    struct parting *parting;
+    int64_t admitted_us; /* until then, other threads may run writes that they had admitted before */
+    bool may_write;      /* that was so at the last look, or a command in slices ran */
+};
+
 static void drop_parting(struct session *s, void *state) {
     atomic_fetch_sub(&s->host->node->leaves, 1);
-    parting_free(*(struct parting **)state);
+    parting_free(((struct departure *)state)->parting);
 }
 
-static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct parting *), .in_handler = true, .cancel = drop_parting};
+static const struct wait_reason LEAVE = {.name = "leave", .state_bytes = sizeof(struct departure), .in_handler = true, .cancel = drop_parting};
 
 /* False: the call has an error. */
 static bool has_handed_on(struct call *call, uint64_t unconfirmed, const struct gossip_handover *values) {
@@ -314,32 +320,33 @@ static bool has_handed_on(struct call *call, uint64_t unconfirmed, const struct 
 static bool may_leave(struct call *call) {
     struct session *s = call->session;
     struct gossip *g = call->node->gossip;
-    struct parting **kept = wait_state(s, &LEAVE), *parting = kept ? *kept : parting_new(g);
+    struct departure *kept = wait_state(s, &LEAVE);
     int64_t timeout_s = config_integer(s->host->config, OPTION_SHUTDOWN_TIMEOUT), now_us = node_now(call->node).mono_us;
     int64_t deadline_us = kept ? s->wait.deadline_us : now_us + timeout_s * 1000000;
-    if (!kept && !atomic_fetch_add(&call->node->leaves, 1)) /* a command in slices goes on writing */
-        atomic_store(&call->node->has_handed_on, !atomic_load(&call->node->memory.reserved));
-    /* Again at the second look, since other threads may have admitted writes just before. */
-    if (now_us < deadline_us - timeout_s * 1000000 + 2 * LEAVE_LOOK_US) parting_mark(parting);
+    struct departure l = kept ? *kept : (struct departure){parting_new(g), now_us + (s->host->ports.run ? LEAVE_LOOK_US : 0), true};
+    struct parting *parting = l.parting;
+    if (!kept) atomic_fetch_add(&call->node->leaves, 1);
+    bool has_slices = atomic_load(&call->node->memory.reserved);
+    if (l.may_write) parting_mark(parting);
+    l.may_write = has_slices || now_us < l.admitted_us;
     struct parting_news news = parting_look(parting);
     bool may_wait = now_us < deadline_us && !call->in_transaction;
-    if (may_wait && (news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting) || news.fetching)) {
+    if (may_wait && (l.may_write || news.lagging || (news.unconfirmed && news.may_come) || parting_hand_over(parting) || news.fetching)) {
         gossip_request_acks(g);
-        *(struct parting **)call_park(call, &LEAVE, deadline_us) = parting;
+        *(struct departure *)call_park(call, &LEAVE, deadline_us) = l;
         if (s->wait.due_us > now_us + LEAVE_LOOK_US) s->wait.due_us = now_us + LEAVE_LOOK_US;
         return false;
     }
     struct gossip_handover values = *parting_values(parting);
-    bool leaves = !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed, &values);
+    bool leaves = !timeout_s || gossip_has_left(g) || has_handed_on(call, news.unconfirmed + has_slices, &values);
     if (leaves) atomic_fetch_add(&call->node->leaves, 1);
-    if (!timeout_s && !gossip_has_left(g)) atomic_store(&call->node->has_handed_on, false);
-    if (!kept) drop_parting(s, &parting);
+    if (leaves && timeout_s && !gossip_has_left(g)) atomic_store(&call->node->has_handed_on, true);
+    if (!kept) drop_parting(s, &l);
     return leaves;
 }
 
 static void anneal_leave(struct call *call) {
     if (call->session && !may_leave(call)) return; /* only a client can wait */
-    if (!call->session) atomic_store(&call->node->has_handed_on, false);
     node_leave(call->node);
     resp_status(call->out, "OK");
 }
