@@ -152,6 +152,9 @@ size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, s
         *unconfirmed += p.is_early;
         finish(&p, key, hash);
     }
-    while (unsure_count) due_push(&cache_of(shard)->held.waiting, unsure[--unsure_count]);
+    for (size_t i = 0; i < unsure_count; i++) {
+        if (unsure_count < UNSURE_MOST) due_push(&cache_of(shard)->held.waiting, unsure[i]);
+        else held_put_last(shard, unsure[i].key_hash); /* or the next call would get no further */
+    }
     return p.removed + fields_expire_early(shard, of_fields, now_ms, unconfirmed);
 }

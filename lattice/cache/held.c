@@ -46,6 +46,8 @@ static void give_ticket(struct shard *shard, struct held_key *one) {
     due_push(&cache_of(shard)->held.waiting, (struct due){one->ticket, one->key_hash});
 }
 
+void held_put_last(struct shard *shard, uint64_t key_hash) { give_ticket(shard, held_find(shard, key_hash)); }
+
 void held_add(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     if (held_find(shard, key_hash)) return;
     struct held_key one = {.key_hash = key_hash, .since_ms = now_ms};

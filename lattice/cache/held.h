@@ -65,6 +65,7 @@ static inline bool held_is_confirmed(const struct held_keys *h, int64_t ticket) 
 /* Takes the key with the oldest ticket out of the queue; it is still held. False: there is none, or it is not confirmed, or *tries has
  * come to 0. Each entry of the queue takes one, also those of keys that are gone. */
 bool held_next(struct shard *shard, bool confirmed_only, size_t *tries, uint64_t *key_hash);
+void held_put_last(struct shard *shard, uint64_t key_hash); /* back into the queue, with a new ticket */
 /* Keys with a write from before this time stay held when their tickets are confirmed, since a member that is gone may have prolonged them.
  * They go when memory is short. 0: none stay. */
 void shard_spare_expired(struct shard *shard, int64_t written_before_ms);
