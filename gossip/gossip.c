@@ -64,6 +64,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     asks_init(g);
     express_init(g);
     touched_init(g);
+    key_names_init(g);
     receipts_init(g);
     struct clock_port *clock = &g->config.clock;
     rng_seed(&g->rng, clock->entropy(clock->self));
@@ -102,6 +103,7 @@ void gossip_free(struct gossip *g) {
     asks_free(g);
     express_free(g);
     touched_free(g);
+    key_names_free(g);
     retire_start_over(g);
     vclock_fini(&g->replication->grace.others);
     vclock_fini(&g->replication->stable.finished);
@@ -200,6 +202,7 @@ static int64_t do_what_is_due(struct gossip *g) {
     next = earlier(next, elsewhere_tick(g));
     next = earlier(next, fill_tick(g));
     next = earlier(next, fetches_tick(g));
+    next = earlier(next, key_names_tick(g));
     next = earlier(next, outdated_tick(g));
     next = earlier(next, tokens_tick(g));
     next = earlier(next, transfers_tick(g));
@@ -333,7 +336,7 @@ void gossip_dirty(struct gossip *g, uint32_t shard) {
 static int64_t due_after_flush(struct gossip *g) {
     if (g->transfer.interrupted) return g->now.mono_us;
     int64_t next = earlier(earlier(publish_held(g), earlier(g->services->fetches.next_us, g->services->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
-    next = earlier(next, express_send(g));
+    next = earlier(next, earlier(express_send(g), key_names_tick(g)));
     return atomic_load(&g->pace.any_dirty) ? earlier(next, g->pace.not_before_us) : next;
 }
 

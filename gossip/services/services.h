@@ -145,6 +145,7 @@ struct services {
     } trips;
     struct express express;
     struct touched *touched;
+    struct key_names *key_names;
     struct census *censuses;     /* questions to all peers (census.c) */
     struct {                     /* tokens.c */
         int64_t started_over_us; /* when this node last started over; 0: never */
@@ -224,6 +225,12 @@ void trips_tick(struct gossip *g);
 void touched_init(struct gossip *g);
 void touched_free(struct gossip *g);
 message_reader touched_read;
+
+/* key_names.c: the names of evicted keys. */
+void key_names_init(struct gossip *g);
+void key_names_free(struct gossip *g);
+int64_t key_names_tick(struct gossip *g);
+message_reader key_names_read_question, key_names_read_answer;
 
 /* census.c: subscribers of channels on all nodes. */
 message_reader census_read, census_answer_read;

@@ -428,19 +428,29 @@ static bool is_all_timed(const struct shard *shard, uint64_t key_hash, const str
     return !key || !key_live(key) || key_verdict(key) == VERDICT_ORPHAN;
 }
 
-bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry) {
-    shard_assert_held(shard);
-    if (!ghosts_count(&shard->ghosts)) return false;
-    const struct key *key = shard_key_by_ref(shard, ref);
+static bool is_evicted(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms, int64_t *expiry) {
     bool here = key && key_live(key);
-    if (here && !key_is_partial(shard, ref.hash)) return false;
-    if (!ghosts_have(shard, ref.hash) || (!here && !ghosts_have_value(shard, ref.hash))) return false;
+    if (here && !key_is_partial(shard, key_hash)) return false;
+    if (!ghosts_have(shard, key_hash) || (!here && !ghosts_have_value(shard, key_hash))) return false;
     uint32_t origin;
-    int64_t at = ghosts_expiry(shard, ref.hash, &origin), other = key && key_has_expiry(key) ? key_expiry(key) : INT64_MIN;
+    int64_t at = ghosts_expiry(shard, key_hash, &origin), other = key && key_has_expiry(key) ? key_expiry(key) : INT64_MIN;
     if (other > at) at = other;
-    if (at == INT64_MIN && is_all_timed(shard, ref.hash, key)) return false;
+    if (at == INT64_MIN && is_all_timed(shard, key_hash, key)) return false;
     *expiry = at == INT64_MIN ? EXPIRY_NEVER : at;
     return *expiry > now_ms;
+}
+
+bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry) {
+    shard_assert_held(shard);
+    return ghosts_count(&shard->ghosts) && is_evicted(shard, shard_key_by_ref(shard, ref), ref.hash, now_ms, expiry);
+}
+
+bool shard_is_evicted_in(struct shard *shard, unsigned database, uint64_t key_hash, int64_t now_ms) {
+    struct ghost_walk w = ghosts_of(shard, key_hash);
+    struct ghost ghost;
+    int64_t expiry;
+    return ghosts_next(shard, &w, &ghost) && ghost.database == database &&
+           is_evicted(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms, &expiry);
 }
 
 /* A hash with terms ends with its last field. */

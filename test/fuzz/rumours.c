@@ -364,6 +364,8 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_FETCHED: put_fetch(&r, true); break;
     case MESSAGE_ROOM: put_number(&r), put_number(&r); break;
     case MESSAGE_ASK: put_ask(&r); break;
+    case MESSAGE_NAME:
+    case MESSAGE_NAMED:
     case MESSAGE_TOUCHED: put_number(&r), put_number(&r), put_number(&r), put_number(&r); break;
     case MESSAGE_EXPRESS: put_express(&r); break;
     case MESSAGE_TOLD: put_told(&r); break;

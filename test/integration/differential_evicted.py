@@ -156,8 +156,8 @@ class Sides:
         judge(command, self.small.ask(*command), self.redis["small"].ask(*command), self.allowed, [])
 
     def held_keys(self):
-        """The keys of the client's database that are in the small node's memory."""
-        return self.small.client.ask(b"KEYS", b"*")
+        """Some of the keys of the client's database that are in the small node's memory."""
+        return [self.small.client.ask(b"RANDOMKEY")] if self.small.client.ask(b"DBSIZE") != b":0" else []
 
 
 # ------------------------------------------------------------------- clients that wait
@@ -208,7 +208,7 @@ def check_that_all_is_evicted(r, sides):
         sides.stock("small", [[b"SELECT", database], *itertools.chain(*values(r))])
         sides.small.evict()
         held = sides.held_keys()
-        must(held == [], words(b"KEYS *"), held, "(the small node still holds these keys of database %s)" % database.decode())
+        must(held == [], words(b"RANDOMKEY"), held, "(the small node still holds these keys of database %s)" % database.decode())
 
 
 def difference_in(connect, protocol, steps):

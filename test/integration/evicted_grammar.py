@@ -10,7 +10,7 @@ from grammar import ALL_KEYS, KEYS, POOLS, WAITS, Generator, parse, without_scri
 Step = collections.namedtuple("Step", "who command is_stock", defaults=[False])
 
 DATABASES = [b"0", b"1", b"2", b"15"]
-OF_HELD_KEYS = {b"KEYS", b"SCAN", b"DBSIZE", b"RANDOMKEY"}  # these show only the keys that a node holds
+OF_HELD_KEYS = {b"DBSIZE", b"RANDOMKEY"}  # these show only the keys that a node holds
 # Runs several commands, and returns their replies. ARGV has the number of words of each command, and then these words.
 SEVERAL = (b"local replies, at = {}, 1 while at <= #ARGV do local words = tonumber(ARGV[at]) "
            b"replies[#replies + 1] = redis.pcall(unpack(ARGV, at + 1, at + words)) at = at + words + 1 end return replies")

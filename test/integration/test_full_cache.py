@@ -359,6 +359,49 @@ def try_again():
 APPEND_UNDECLARED = "return redis.call('SET', ARGV[1], (redis.call('GET', ARGV[1]) or '') .. '+')"
 
 
+def test_evicted_keys_are_listed_without_their_values(pair):
+    store_pages(pair.large, range(3000), size=100)
+    pair.evict()
+    fetched, names = field(pair.small, "gossip_fetches_sent"), sorted(pair.large.keys())
+    assert sorted(pair.small.keys()) == sorted(pair.small.scan_iter(count=50)) == sorted(pair.small.pipeline().keys().execute()[0]) == names
+    assert sorted(pair.small.scan_iter(_type="set", count=1000)) == ["left", "right"]
+    assert pair.cache.client(1, 7).keys() == []
+    assert field(pair.small, "gossip_fetches_sent") == fetched
+    assert pair.small.eval("return redis.call('DEL', unpack(redis.call('KEYS', 'page:*')))", 0) == 3000
+    agree(pair.cache.clients)
+    assert pair.large.keys("page:*") == []
+    with pair.cut():
+        assert pair.small.keys() == []
+
+
+def test_evicted_keys_are_listed_while_the_peer_has_them_on_its_ssd(tmp_path):
+    own = {0: ["--maxmemory", "50mb", "--ssd-dir", str(tmp_path), "--ssd-max-size", "50mb"],
+           1: ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"]}
+    with Cluster(2, "--shards", "4", "--evicted-reads-ms", str(PATIENT_MS), own=own) as cluster:
+        large, small = clients = [redis.Redis("127.0.0.1", port, decode_responses=True) for port in cluster.ports]
+        connected(clients)
+        store_pages(large, range(50))
+        agree(clients)
+        for keys in small.keys, lambda: small.pipeline().keys().execute()[0]:
+            evict_all(small)
+            evict_all(large)
+            assert sorted(keys()) == sorted(f"page:{i}" for i in range(50))
+
+
+@pytest.mark.long
+def test_reads_delete_no_key_of_a_forgotten_member():
+    with Cache(LARGE, 8 * MB) as cache:
+        pair = Pair(cache, 0)
+        pair.large.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        until(lambda: pair.small.pipeline(False).execute_command("ANNEAL", "FORGET", "0000000100000001").execute(False) == ["OK"], 60)
+        assert pair.small.sinter("left", "right") == set()
+        assert pair.small.pipeline().get("text").scard("left").execute() == [None, 0]
+        assert pair.small.execute_command("EVAL_RO", "return redis.call('GET', KEYS[1])", 1, "text") is None
+        pair.large.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: pair.small.get("text") == page(1), 60)
+        until(lambda: pair.small.sinter("left", "right") == {page(2)})
+
+
 def test_a_script_acts_on_the_true_value_of_a_declared_key(pair):
     assert pair.small.eval("return redis.call('APPEND', KEYS[1], redis.call('SCARD', KEYS[2]))", 2, "text", "left") == 1001
     agree(pair.cache.clients)
@@ -399,7 +442,7 @@ def test_a_consumer_that_waits_for_an_evicted_stream_gets_the_next_entry(pair):
     pair.evict()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         waiting = pool.submit(pair.small.xreadgroup, "workers", "one", {"jobs": ">"}, block=PATIENT_MS)
-        until(lambda: field(pair.small, "blocked_clients") and pair.small.keys("jobs"))
+        until(lambda: field(pair.small, "blocked_clients") and pair.small.dbsize())
         pair.evict()
         entry = pair.large.xadd("jobs", {"job": "2"})
         assert waiting.result() == [["jobs", [(entry, {"job": "2"})]]]

@@ -87,6 +87,12 @@ static struct bytes watched_now(const struct call *exec, const struct course *c,
     return now.database == database_of(w->ref.name) ? w->ref.name : call_stored(&now, database_shown(w->ref.name));
 }
 
+static bool only_reads(const struct transaction *t) {
+    for (const struct queued *q = t->first; q; q = q->next)
+        if (q->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT)) return false;
+    return true;
+}
+
 static struct execution prepare(const struct call *exec, const struct transaction *t) {
     struct execution e = {.count = t->count, .out = exec->out};
     struct course course = {databases_order(&exec->node->databases), atomic_load(&exec->session->database)};
@@ -101,10 +107,12 @@ static struct execution prepare(const struct call *exec, const struct transactio
     e.calls[0] = call_for(exec, command_named(e.watched[0]), e.watched, at);
     e.calls[0].has_stored_names = true;
     at = 1;
+    bool reads_only = only_reads(t);
     for (const struct queued *q = t->first; q; q = q->next) {
         struct call *call = &e.calls[at++];
         *call = call_for(exec, q->command, q->argv, q->argc);
         call->database = course.order.stored[course.selected];
+        call->reads_only = reads_only;
         follow(&course, call);
         if (!q->located || call->database) continue;
         call->first_ref = (struct key_ref){q->argv[1], q->hash};

@@ -49,7 +49,7 @@ struct call {
     bool in_script;
     bool no_touch;          /* it does not count as a use of its keys: CLIENT NO-TOUCH */
     bool passes_secret;     /* its script has called a command with a password, which may stand in any of its own arguments */
-    bool reads_only, is_full; /* its script may not write, or may not begin to add data */
+    bool reads_only, is_full; /* its script or transaction writes nothing; its script may not begin to add data */
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
     enum { LATE_HERE, LATE_COMING, LATE_FAILED } late : 8; /* see call_has_late */
     bool has_opened;        /* partial keys (partial.c) */
@@ -303,6 +303,9 @@ bool place_exists(const struct call *call, const struct place *place, int64_t *e
  * that all such keys are asked for together, and changes nothing. In the end it takes its reply back, and calls call_await_late. */
 bool call_has_late(struct call *call, struct bytes key);
 void call_await_late(struct call *call); /* parks the client, whose command begins anew, or appends an error */
+/* For a call of a transaction or script, which keeps its shards locked. These wait for peers, for at most evicted-writes-ms. */
+void call_wait_in_place(const struct call *call, bool (*is_over)(const void *arg), const void *arg);
+bool call_fetch_in_place(const struct call *call, uint32_t index, uint64_t hash); /* false: the value has not come */
 /* call_place for the destination of COPY and MOVE, which may be in another stored database. It counts as no hit or miss. */
 struct place call_place_in(const struct call *call, unsigned database, struct bytes key);
 /* Only finds the shard, for writes that need not know the old value: key stays NULL. */

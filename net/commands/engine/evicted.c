@@ -59,6 +59,12 @@ static bool is_strict(const struct call *call, unsigned use_flags) {
     return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || (t && t->watches);
 }
 
+/* Nothing is written because of what such a call sees. So it takes a value for absent that only a gone member has, and deletes no key. */
+static bool only_reads(const struct call *call) {
+    const struct transaction *t = call->session ? call->session->transaction : NULL;
+    return call->in_transaction ? call->reads_only : call->command->flags & COMMAND_READ && !(t && t->watches);
+}
+
 /* 0: the client does not wait. */
 static int64_t patience_us(const struct call *call, bool strict) {
     if (!call->session) return 0;
@@ -128,7 +134,9 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     if (lack != LACKS_NOTHING && partial_is_enough(call, use)) lack = LACKS_NOTHING;
     bool is_spilled = lack != LACKS_NOTHING && shard_is_spilled(shard, ref.hash), strict = is_spilled || (lack != LACKS_NOTHING && is_strict(call, use->flags));
     if (is_spilled && call->command->flags & COMMAND_READ && !shard_wants(shard, ref.hash)) tier_count_hit(call->node->tier);
-    bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && (strict ? node_fetch : room_fetch_to_read)(call->node, index, ref.hash, call->mono_us);
+    bool is_needed = strict && !only_reads(call);
+    bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && (is_needed ? node_fetch : room_fetch_to_read)(call->node, index, ref.hash, call->mono_us);
+    if (strict && !is_needed && !coming && room_is_out_of_reach(call->node, index, ref.hash)) strict = false;
     if (locks) node_unlock(call->node, index);
     m->strict = m->strict || (strict && lack == LACKS_VALUE);
     m->coming = m->coming || coming;
@@ -217,10 +225,29 @@ static bool gives_up(const struct call *call, uint64_t hash, int64_t waited_us) 
            !gossip_value_is_crossing(call->node->gossip, hash);
 }
 
-/* Only a server has other threads, which can fetch meanwhile. False: the value has not come. */
-static bool fetch_in_place(const struct call *call, uint32_t index, uint64_t hash) {
+/* Only a server has other threads, which can fetch meanwhile. */
+static bool may_wait_in_place(const struct call *call) {
+    return patience_us(call, true) && call->session->host->ports.run && (call->holding || call->locks);
+}
+
+/* Returns the time afterwards. */
+static int64_t sleep_a_little(const struct node *node, int64_t waited_us) {
+    int64_t sleep_us = IN_PLACE_US_LEAST + waited_us / 8;
+    nanosleep(&(struct timespec){.tv_nsec = 1000 * (sleep_us < IN_PLACE_US_MOST ? sleep_us : IN_PLACE_US_MOST)}, NULL);
+    return mono_us(node);
+}
+
+void call_wait_in_place(const struct call *call, bool (*is_over)(const void *arg), const void *arg) {
+    if (!may_wait_in_place(call)) return;
+    int64_t began_us = mono_us(call->node), now_us = began_us;
+    say_slow(call, true);
+    while (!is_over(arg) && now_us - began_us < patience_us(call, true)) now_us = sleep_a_little(call->node, now_us - began_us);
+    say_slow(call, false);
+}
+
+bool call_fetch_in_place(const struct call *call, uint32_t index, uint64_t hash) {
     struct node *node = call->node;
-    bool has_others = patience_us(call, true) && call->session->host->ports.run && (call->holding || call->locks);
+    bool has_others = may_wait_in_place(call);
     if (shard_is_spilled(node->shards[index], hash)) {
         if (has_others) say_slow(call, true);
         tier_read_now(node->tier, index, hash);
@@ -231,11 +258,8 @@ static bool fetch_in_place(const struct call *call, uint32_t index, uint64_t has
     int64_t began_us = mono_us(node), now_us = began_us;
     enum fetch_news news;
     say_slow(call, true);
-    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, gives_up(call, hash, now_us - began_us))) == FETCH_COMING) {
-        int64_t sleep_us = IN_PLACE_US_LEAST + (now_us - began_us) / 8;
-        nanosleep(&(struct timespec){.tv_nsec = 1000 * (sleep_us < IN_PLACE_US_MOST ? sleep_us : IN_PLACE_US_MOST)}, NULL);
-        now_us = mono_us(node);
-    }
+    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, gives_up(call, hash, now_us - began_us))) == FETCH_COMING)
+        now_us = sleep_a_little(node, now_us - began_us);
     say_slow(call, false);
     return tidy_up(call, index, news == FETCH_IS_LOST ? room_end_lost(node, index, hash, 0) : news != FETCH_FAILED);
 }
@@ -248,9 +272,10 @@ enum verdict evicted_prepare(struct call *call, const struct description *d) {
         uint32_t index = use_shard(call, use, &ref);
         enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
         if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
+        if (call->reads_only && room_is_out_of_reach(call->node, index, ref.hash)) continue;
         bool can_run = partial_effect_of(call, use) != PARTIAL_WRONG;
         if (can_run && (!call->in_script || partial_is_enough(call, use))) continue; /* EXEC has waited for its keys */
-        if (!fetch_in_place(call, index, ref.hash) && !(can_run && has_written(call))) return refuse(call);
+        if (!call_fetch_in_place(call, index, ref.hash) && !(can_run && has_written(call))) return refuse(call);
     }
     return GATE_RUN;
 }
@@ -266,7 +291,7 @@ bool call_has_late(struct call *call, struct bytes key) {
     if (v) pin(call->node, v, ref.hash);
     if (lack_of(call, NEEDS_VALUE, call->node->shards[index], ref) == LACKS_NOTHING) return true;
     if (call->late == LATE_FAILED) return false;
-    if (call->in_transaction && fetch_in_place(call, index, ref.hash)) return true;
+    if (call->in_transaction && call_fetch_in_place(call, index, ref.hash)) return true;
     bool coming = !call->in_transaction && patience_us(call, true) && node_fetch(call->node, index, ref.hash, call->mono_us);
     call->late = coming ? LATE_COMING : LATE_FAILED;
     return false;

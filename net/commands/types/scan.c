@@ -6,11 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "gossip/services/holders.h"
 #include "net/clients/grouped.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/fitting.h"
-#include "net/commands/types/scan_spilled.h"
+#include "net/commands/types/scan_evicted.h"
 #include "core/glob.h"
 
 #define COUNT_DEFAULT 10
@@ -80,8 +81,8 @@ struct found {
 
 static bool matches(const struct scan_options *o, struct bytes name) { return !o->has_match || glob_match(o->match, name, false); }
 
-static bool is_shown(const struct call *call, const struct key *key) {
-    return !call->session || grouped_shows(call->session->host->grouped, key_name(key));
+static bool is_shown(const struct call *call, struct bytes stored_name) {
+    return !call->session || grouped_shows(call->session->host->grouped, stored_name);
 }
 
 /* The replies are copied once their number is known, so they must fit twice. */
@@ -96,13 +97,17 @@ static void put_found(struct call *call, const struct found *f) {
     resp_put(call->out, buf_bytes(&f->replies));
 }
 
-static void list_key(struct shard *shard, struct key *key, void *arg) {
+static void list_name(struct bytes stored_name, enum key_type type, void *arg) {
     struct found *f = arg;
-    struct bytes name = database_shown(key_name(key));
-    if (!matches(f->options, name) || !is_shown(f->call, key)) return;
-    if (f->options->has_type && !bytes_is(f->options->type, type_table[key_type(shard, key)].name)) return;
+    struct bytes name = database_shown(stored_name);
+    if (!matches(f->options, name) || !is_shown(f->call, stored_name)) return;
+    if (f->options->has_type && !bytes_is(f->options->type, type_table[type].name)) return;
     add_found(f, name);
     f->count++;
+}
+
+static void list_key(struct shard *shard, struct key *key, void *arg) {
+    list_name(key_name(key), ((struct found *)arg)->options->has_type ? key_type(shard, key) : KEY_NONE, arg);
 }
 
 static void visit_key(struct shard *shard, struct key *key, void *arg) {
@@ -153,6 +158,7 @@ void call_scan_fields(struct call *call, enum key_type type) {
 struct scan {
     struct found found;
     struct met_keys met;
+    struct unnamed_keys unnamed;
     uint64_t cursor;
     uint8_t database; /* the stored one: SWAPDB may come in between */
     bool is_spent;    /* it has looked at enough keys for now, although some had expired */
@@ -162,6 +168,7 @@ static void drop_scan(struct session *s, void *state) {
     struct scan *scan = state;
     buf_fini(&scan->found.replies);
     met_keys_fini(&scan->met, s->host->node);
+    unnamed_fini(&scan->unnamed, s->host->node);
 }
 
 static const struct wait_reason LISTING = {.name = "keys", .state_bytes = sizeof(struct scan), .in_handler = true, .cancel = drop_scan};
@@ -183,9 +190,14 @@ static void pause_scan(struct call *call, const struct scan *scan, int64_t for_u
     *(struct scan *)call_park(call, &LISTING, call->mono_us + for_us) = *scan;
 }
 
-/* Lists the keys that were met on the SSD. False: the client waits for them, or has an error. */
+/* Lists the keys that are not in memory. False: the client waits for them, or has an error. */
 static bool has_met_all(struct call *call, struct scan *scan) {
-    enum met_news news = met_keys_visit(&scan->met, call, may_pause(call), list_key, &scan->found);
+    enum met_news news;
+    while ((news = met_keys_visit(&scan->met, call, may_pause(call), list_key, &scan->found)) == MET_ALL && unnamed_count(&scan->unnamed)) {
+        if (unnamed_visit_some(&scan->unnamed, call, may_pause(call), &scan->met, list_name, &scan->found)) continue;
+        news = MET_WAITS;
+        break;
+    }
     if (news == MET_WAITS) pause_scan(call, scan, MET_LOOK_US);
     if (news == MET_LATE) drop_scan(call->session, scan);
     return news == MET_ALL;
@@ -194,11 +206,15 @@ static bool has_met_all(struct call *call, struct scan *scan) {
 static bool scan_shard(struct call *call, uint32_t index, void *arg) {
     struct scan *scan = arg;
     struct found *found = &scan->found;
-    uint32_t next = met_keys_scan(&scan->met, call, index, (uint32_t)(scan->cursor % TABLE_TAGS), found->options->count - found->seen, visit_key, found,
-                                  &found->seen);
+    size_t want = found->options->count - found->seen;
+    uint32_t cursor = (uint32_t)(scan->cursor % TABLE_TAGS), end = unnamed_find_end(call, index, cursor, want);
+    uint32_t next = met_keys_scan(&scan->met, call, index, cursor, end, want, visit_key, found, &found->seen);
+    size_t unnamed = unnamed_add(&scan->unnamed, call, index, cursor, next);
+    found->seen += unnamed;
     scan->cursor = (uint64_t)index * TABLE_TAGS + next;
-    scan->is_spent = next != TABLE_TAGS && !scan->met.keys.len && found->options->count != SIZE_MAX;
-    return next == TABLE_TAGS && found->seen < found->options->count && !met_keys_are_enough(&scan->met, call->node);
+    scan->is_spent = next != TABLE_TAGS && !scan->met.keys.len && !unnamed && found->options->count != SIZE_MAX;
+    return next == TABLE_TAGS && found->seen < found->options->count && !met_keys_are_enough(&scan->met, call->node) &&
+           unnamed_count(&scan->unnamed) < UNNAMED_MOST;
 }
 
 static uint64_t end_of_keys(const struct call *call) { return (uint64_t)call->node->shard_count * TABLE_TAGS; }
@@ -216,6 +232,8 @@ static void cmd_scan(struct call *call) {
     struct scan_options options;
     uint64_t cursor;
     if (!call_scan_cursor(call, call->argv[1], end_of_keys(call), &cursor) || !call_scan_options(call, 2, true, &options)) return;
+    bool may_ask_far = call->node->memory.ghosts && gossip_gets_ghosts(call->node->gossip); /* each call then takes a round trip */
+    if (may_ask_far && options.count < UNNAMED_MOST / 2) options.count = UNNAMED_MOST / 2;
     struct scan scan = resume(call, cursor, &options);
     if (scan_on(call, &scan)) reply_found(call, &scan.found, scan.cursor >= end_of_keys(call) ? 0 : scan.cursor);
 }

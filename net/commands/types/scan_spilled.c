@@ -20,12 +20,21 @@ static bool is_enough(size_t count, uint64_t bytes, const struct node *node) {
 
 bool met_keys_are_enough(const struct met_keys *m, const struct node *node) { return is_enough(count_of(m), m->bytes, node); }
 
+static void pin(struct met_keys *m, const struct call *call, uint32_t shard, uint64_t hash) {
+    buf_put(&m->keys, &(struct met_key){hash, shard}, sizeof(struct met_key));
+    room_pin(&call->node->room, hash);
+    m->since_us = call->mono_us;
+}
+
+void met_keys_fetch(struct met_keys *m, const struct call *call, uint32_t shard, uint64_t hash) {
+    pin(m, call, shard, hash);
+    if (!call->in_transaction) room_fetch_to_read(call->node, shard, hash, call->mono_us);
+}
+
 static void add(struct met_keys *m, const struct call *call, uint32_t shard, struct spilled_key key) {
-    buf_put(&m->keys, &(struct met_key){key.key_hash, shard}, sizeof(struct met_key));
-    room_pin(&call->node->room, key.key_hash);
+    pin(m, call, shard, key.key_hash);
     shard_want(call->node->shards[shard], key.key_hash, true);
     m->bytes += place_bytes(key.place);
-    m->since_us = call->mono_us;
 }
 
 static uint64_t first_hash(uint32_t tag) { return (uint64_t)tag << (64 - TABLE_TAG_BITS); }
@@ -58,16 +67,18 @@ struct passing {
 
 static void pass_on(struct key *key, void *passing) {
     const struct passing *p = passing;
-    uint64_t hash = p->has_spilled ? shard_ref(p->shard, key_name(key)).hash : 0;
-    if (!p->has_spilled || (table_tag(hash) < p->end && !shard_is_spilled(p->shard, hash))) p->visit(p->shard, key, p->arg);
+    bool takes_all = !p->has_spilled && p->end == TABLE_TAGS;
+    uint64_t hash = !takes_all ? shard_ref(p->shard, key_name(key)).hash : 0;
+    if (takes_all || (table_tag(hash) < p->end && !shard_is_spilled(p->shard, hash))) p->visit(p->shard, key, p->arg);
 }
 
-uint32_t met_keys_scan(struct met_keys *m, const struct call *call, uint32_t shard, uint32_t cursor, size_t want, met_visit *visit,
-                       void *arg, size_t *seen) {
+uint32_t met_keys_scan(struct met_keys *m, const struct call *call, uint32_t shard, uint32_t cursor, uint32_t end, size_t want,
+                       met_visit *visit, void *arg, size_t *seen) {
     struct passing p = {call->node->shards[shard], .end = TABLE_TAGS, .visit = visit, .arg = arg};
     struct spilled_key key;
     p.has_spilled = shard_spilled_next(p.shard, call->database, first_hash(cursor), &key);
     if (p.has_spilled) p.end = find_end(m, call, p.shard, key, want);
+    if (end < p.end) p.end = end;
     uint32_t next = shard_key_scan(p.shard, call->database, cursor, p.end < TABLE_TAGS && want > KEYS_MOST ? KEYS_MOST : want, call->now_ms,
                                    pass_on, &p);
     if (next > p.end) next = p.end;
@@ -93,16 +104,17 @@ struct looking {
     void *arg;
 };
 
-/* A command that cannot pause gives nobody a chance to make room. So it spills the key again, unless it has been used. */
+/* A command that cannot pause gives nobody a chance to make room. So it spills or evicts the key again. */
 static bool look_at(struct call *call, uint32_t index, void *looking) {
     const struct looking *l = looking;
     struct shard *shard = call->node->shards[index];
-    if (!l->pauses) tier_read_now(call->node->tier, index, l->hash);
-    if (l->pauses && shard_has_ghosts(shard, l->hash) && node_fetch(call->node, index, l->hash, call->mono_us)) return false;
+    if (!l->pauses && call->node->tier) tier_read_now(call->node->tier, index, l->hash);
+    if (!l->pauses && shard_lacks_key(shard, l->hash)) call_fetch_in_place(call, index, l->hash);
+    if (l->pauses && shard_has_ghosts(shard, l->hash) && room_fetch_to_read(call->node, index, l->hash, call->mono_us)) return false;
     struct key *key = shard_listed_key(shard, l->hash, call->now_ms);
     if (key) l->visit(shard, key, l->arg);
     room_unpin(&call->node->room, l->hash);
-    if (!l->pauses) room_spill_key(call->node, index, l->hash);
+    if (!l->pauses) room_drop_fetched(call->node, index, l->hash);
     return true;
 }
 
@@ -111,7 +123,7 @@ enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses,
         struct met_key key = keys_of(m)[m->seen];
         if (call_shard(call, key.shard, look_at, &(struct looking){key.hash, pauses, visit, arg})) continue;
         if (call->mono_us - m->since_us < PATIENCE_US) return MET_WAITS;
-        resp_error(call->out, "TRYAGAIN the names of some keys are on the SSD, and it has not given them in time");
+        resp_error(call->out, "TRYAGAIN the names of some keys are on the SSD or on another node, and have not come in time");
         return MET_LATE;
     }
     met_keys_fini(m, call->node);

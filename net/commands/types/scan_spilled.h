@@ -16,9 +16,11 @@ typedef void met_visit(struct shard *shard, struct key *key, void *arg);
 
 static inline bool met_keys_wait(const struct met_keys *m) { return m->keys.len; }
 bool met_keys_are_enough(const struct met_keys *m, const struct node *node); /* to be read at one time */
-/* shard_key_scan, with the shard locked. Keys on the SSD are added to *m, and *seen counts them. */
-uint32_t met_keys_scan(struct met_keys *m, const struct call *call, uint32_t shard, uint32_t cursor, size_t want, met_visit *visit,
-                       void *arg, size_t *seen);
+/* shard_key_scan up to the tag `end`, with the shard locked. Keys on the SSD are added to *m, and *seen counts them. */
+uint32_t met_keys_scan(struct met_keys *m, const struct call *call, uint32_t shard, uint32_t cursor, uint32_t end, size_t want,
+                       met_visit *visit, void *arg, size_t *seen);
+/* Adds an evicted key of the locked shard, whose value a peer has. */
+void met_keys_fetch(struct met_keys *m, const struct call *call, uint32_t shard, uint64_t hash);
 /* Adds a random key of the locked shard. False: it has none on the SSD. */
 bool met_keys_draw(struct met_keys *m, const struct call *call, uint32_t shard, struct rng *rng);
 

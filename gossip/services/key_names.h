@@ -1,0 +1,23 @@
+/* Asks members for the names of evicted keys, since a ghost has only their hashes. Any thread, with any shards locked. */
+#ifndef ANNEAL_GOSSIP_SERVICES_KEY_NAMES_H
+#define ANNEAL_GOSSIP_SERVICES_KEY_NAMES_H
+
+#include "lattice/shard.h"
+
+struct gossip;
+
+/* The caller sets the first two, and frees `name`. The rest starts as 0. */
+struct key_name {
+    uint64_t hash;
+    uint32_t shard;
+    enum key_type type; /* KEY_NONE: no member has named it */
+    bool needs_value;   /* a member may have it, but could not name it, as when it is on an SSD */
+    struct buf name;    /* the stored one */
+};
+
+/* The caller must not touch the keys until key_names_end. */
+struct key_names_poll *key_names_ask(struct gossip *g, struct key_name *keys, size_t count);
+bool key_names_have_come(const struct key_names_poll *p); /* all have a name, or all members that are heard have answered */
+void key_names_end(struct gossip *g, struct key_names_poll *p);
+
+#endif

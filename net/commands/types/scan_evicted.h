@@ -1,0 +1,27 @@
+/* Evicted keys that SCAN and KEYS meet. Peers tell their names, so no value is fetched. A key that no heard member has is left out, as
+ * GET misses it. */
+#ifndef ANNEAL_NET_COMMANDS_TYPES_SCAN_EVICTED_H
+#define ANNEAL_NET_COMMANDS_TYPES_SCAN_EVICTED_H
+
+#include "net/commands/types/scan_spilled.h"
+
+#define UNNAMED_MOST 512U /* that are asked for at a time */
+
+/* Starts as {0}. */
+struct unnamed_keys {
+    struct buf keys; /* struct key_name */
+    size_t seen;
+    struct key_names_poll *poll;
+    int64_t asked_us; /* 0: not yet */
+};
+typedef void unnamed_visit(struct bytes stored_name, enum key_type type, void *arg);
+
+size_t unnamed_count(const struct unnamed_keys *u);
+/* These two need the shard locked. The first returns the tag before which it has at most about `want` evicted keys. */
+uint32_t unnamed_find_end(const struct call *call, uint32_t index, uint32_t cursor, size_t want);
+size_t unnamed_add(struct unnamed_keys *u, const struct call *call, uint32_t index, uint32_t cursor, uint32_t end); /* returns how many */
+/* Visits some keys, and adds those to `met` that only their values can name. False: the client has to wait for the names. */
+bool unnamed_visit_some(struct unnamed_keys *u, struct call *call, bool pauses, struct met_keys *met, unnamed_visit *visit, void *arg);
+void unnamed_fini(struct unnamed_keys *u, struct node *node);
+
+#endif
