@@ -545,7 +545,11 @@ void room_shrink(struct node *node) {
     else atomic_compare_exchange_strong(&node->room.spare, &spare, less < spare ? less : spare);
 }
 
-/* Where keys may be deleted, a volatile policy that finds none will find none in a moment either. */
+/* Where any key may be deleted, a volatile policy that finds none will find none in a moment either. */
+static bool has_had_all_choice(const struct node *node, enum company company) {
+    return company == COMPANY_ALONE || (company == COMPANY_LARGEST && node->room.tried_us - node->room.heard_us >= USES_US);
+}
+
 bool room_is_coming(const struct node *node) {
     if (shortage_resets_are_overdue(node)) return false;
     if (node->tier && (!atomic_load(&node->room.spill.short_us) || spill_is_coming(node) || atomic_load(&node->room.spill.had_room))) return true;
@@ -553,7 +557,7 @@ bool room_is_coming(const struct node *node) {
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     int64_t short_us = atomic_load_explicit(&node->room.short_us, memory_order_relaxed);
     if (policy == ROOM_NOEVICTION || !short_us || company != atomic_load(&node->room.company)) return policy != ROOM_NOEVICTION;
-    if (company != COMPANY_HEARD && company != COMPANY_UNKNOWN && policy <= ROOM_VOLATILE_TTL) return false;
+    if (policy <= ROOM_VOLATILE_TTL && has_had_all_choice(node, company)) return false;
     if (company == COMPANY_ALONE && !node->tier && !atomic_load(&node->room.pins.count) && !node_has_reclaims(node)) return false;
     return node_now(node).mono_us - short_us < shortage_patience_us(node) + COMING_US;
 }

@@ -123,7 +123,7 @@ void misfits_frame(struct gossip *g, struct replica_id sender, struct bytes fram
     } else if (f->unfit == UNFIT_UNANSWERED) {
         become(g, UNFIT_NOT);
     }
-    f->knocked_us = 0; /* the silence has its cause */
+    f->knocked_us = f->turned_away_us = 0; /* the silence has its cause */
     if (card.process.told && card.asks & ASKS_ANSWER) calls_make(g, card.address, &(struct notice){0});
 }
 
@@ -142,7 +142,11 @@ static bool is_unanswered(const struct gossip *g, int link) {
     return g->links.member[link] ? !g->misfits.accepted : g->links.join[link] && g->links.join[link]->unanswered;
 }
 
-/* The other side is there again at once, so it has not ended the connection because it stopped. */
+static bool suspects_key(const struct gossip *g) {
+    return g->misfits.turned_away_us && since_ms(g, g->misfits.turned_away_us) < DROPPED_MS_MOST + UNANSWERED_MS;
+}
+
+/* The other side is there again at once. A frozen peer that restarts looks the same, but not twice in a row. */
 static void on_turned_away(struct gossip *g, int link) {
     struct misfits *f = &g->misfits;
     if (is_time_to_note(g, &f->noted_link_us))
@@ -151,7 +155,13 @@ static void on_turned_away(struct gossip *g, int link) {
                     "b70f733, which "
                     "does so for another name or shard count as well)",
                     g->links.member[link] ? g->links.member[link]->address : g->links.join[link]->address);
-    if (f->knocked_us && !f->accepted && !has_other_options(g)) become(g, UNFIT_KEY);
+    if (f->accepted || has_other_options(g) || f->unfit == UNFIT_KEY) return;
+    if (suspects_key(g) && since_ms(g, f->turned_away_us) >= DROPPED_MS_LEAST) {
+        become(g, UNFIT_KEY);
+    } else if (f->knocked_us && !suspects_key(g)) {
+        f->turned_away_us = g->now.mono_us;
+        become(g, UNFIT_UNANSWERED);
+    }
 }
 
 void misfits_link(struct gossip *g, int link, bool up) {
@@ -204,6 +214,7 @@ void misfits_tick(struct gossip *g) {
     } else if (f->unfit != UNFIT_KEY || f->accepted) {
         enum unfit unfit = f->accepted ? UNFIT_NOT : judge_silence(g);
         if (f->is_one_way && unfit != UNFIT_KEY) unfit = UNFIT_ONE_WAY;
+        if (!f->accepted && unfit != UNFIT_KEY && suspects_key(g)) unfit = UNFIT_UNANSWERED;
         if (unfit != f->unfit) become(g, unfit);
     }
 }

@@ -476,6 +476,37 @@ static bool shows_as_node_0(struct run *r, uint32_t index) {
     return false;
 }
 
+static bool lists(struct bytes keys, const char *wanted) {
+    char key[64];
+    while (next_text(&keys, key, sizeof key))
+        if (!strcmp(key, wanted)) return true;
+    return false;
+}
+
+/* A node lists the keys that it has evicted. The whole node is asked later, since keys expire. */
+static void check_listing(struct run *r, uint32_t index, uint32_t whole) {
+    struct buf keys = {0};
+    char key[64];
+    uint64_t digest = digest_of(r, index);
+    buf_put_bytes(&keys, client_await(r, index, 2, (const char *[]){"KEYS", "*"}));
+    world_run(r->world, world_now_us(r->world) + 2000 * same_time_ms(r));
+    if (all_agree(r) && digest_of(r, index) == digest && !evicted_on(r, whole)) {
+        r->counts.listings++;
+        for (struct bytes all = client_ask(r, whole, 2, (const char *[]){"KEYS", "*"}); !r->failed && next_text(&all, key, sizeof key);)
+            if (!lists(buf_bytes(&keys), key)) run_fail(r, index, "KEYS lacks %s, which n%u has", key, whole);
+    }
+    buf_fini(&keys);
+}
+
+static void check_listings(struct run *r) {
+    uint32_t nodes = world_node_count(r->world), whole = 0, small = 0;
+    world_run(r->world, world_now_us(r->world) + 10 * r->swarm.heartbeat_ms * 1000);
+    while (whole < nodes && evicted_on(r, whole)) whole++;
+    while (small < nodes && !evicted_on(r, small)) small++;
+    if (whole < nodes && small < nodes && all_agree(r) && gossip_level(world_node(r->world, small)->gossip) >= LEVEL_FAR_LINKS)
+        check_listing(r, small, whole);
+}
+
 void limits_end(struct run *r) {
     r->is_over = true;
     for (uint32_t i = 0; i < world_node_count(r->world) && (r->swarm.rooms || r->swarm.caps); i++) client_limit(r, i, 0);
@@ -486,6 +517,7 @@ void check_settled(struct run *r) {
     editions_finish(r);
     r->checking = true;
     world_heal(r->world);
+    if (r->swarm.rooms && !r->swarm.voters) check_listings(r);
     limits_end(r);
     for (uint32_t i = 0; i < nodes; i++)
         if (world_node(r->world, i)) client_expires(r, i);

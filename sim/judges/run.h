@@ -28,6 +28,7 @@
     X(waited, "commands that waited for an evicted value or for room")                                 \
     X(evictions, "keys that eviction deleted")                                                         \
     X(cached, "values that clients of a full cache read")                                              \
+    X(listings, "lists of keys that were checked on a node with evicted ones")                         \
     X(hot_keys, "keys that stayed because they were used all the time")                                \
     X(expired, "keys removed because they expired")                                                    \
     X(flushes, "FLUSHALLs")                                                                            \

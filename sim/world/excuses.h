@@ -15,7 +15,6 @@
     X(LOG_DISCARDED)                                                                                                                       \
     X(GONE_FOR_NEWCOMER)                                                                                                                   \
     X(GONE_FOR_MEMORY)                                                                                                                     \
-    X(MISFIT_WITH_STORE_FAULTS)                                                                                                            \
     X(USER_CHANGE_LOST)                                                                                                                    \
     X(EVICTED_NOT_AWAITED)                                                                                                                 \
     X(FAR_VALUE_COMING)                                                                                                                    \

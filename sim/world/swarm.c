@@ -661,8 +661,6 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (!out->disks && !out->stores && !out->voters) out->crashes_all = 0;
     if (out->disks || out->stores) out->pods = 0;
     if (out->nodes == WORLD_NODES_MAX) out->misfits = out->copies = 0;
-    /* A known limit (troubleshooting.md): a peer that restarts while it waits for its store looks like one with another key. */
-    if (out->stores && (out->store_fails || out->store_outs) && out->crashes && excuse(EXCUSE_MISFIT_WITH_STORE_FAULTS, out->misfits)) out->misfits = 0;
     if (out->copies || out->misfits) out->rekeys = 0; /* the operator does not know of guests, so their keys would grow old */
     if (out->stores || out->rooms || out->caps) out->copies = 0;
     if (out->copies) expect_copies(out);

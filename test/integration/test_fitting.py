@@ -61,7 +61,7 @@ def newcomer(directory, contact, *options):
 
 
 def assert_does_not_fit(node, option, words):
-    until(lambda: get(node.http, "/readyz")[1].startswith(option + ":"))
+    until(lambda: get(node.http, "/readyz")[1].startswith(option + ":"), 40)
     assert get(node.http, "/readyz")[0] == 503
     assert node.client.info("replication")["unfit"] == option
     assert words in json.loads(get(node.http, "/state.json")[1])["unfit"]

@@ -72,6 +72,12 @@ class Backups:
         spare.ask('PURGE', 'saved')
         self.expect(spare, [0], 'EXISTS', *self.saved)
 
+    def judge_listing(self, node: Any) -> None:
+        """An operator who deletes by a pattern needs the evicted keys, too."""
+        listed = self.answer(node, 'KEYS', 'saved:*')
+        for key in self.saved.keys() - set(listed):
+            self.expect(node, [[]], 'LRANGE', key, 0, -1)
+
     def act(self) -> None:
         """All nodes hear each other. Earlier releases have neither backups nor UNREVOKE."""
         life = self.life
@@ -88,6 +94,7 @@ class Backups:
         try:
             spare.start()
             self.run_tool('--restore', spare)
+            self.judge_listing(node)
             self.judge_copy(node, spare)
         finally:
             spare.end()

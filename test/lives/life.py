@@ -474,7 +474,7 @@ class Life:
                 for node, of in said.items()]
 
     def delete_ballast(self):
-        """A node lists only the keys that it holds."""
+        """Below format level 3, a node lists only the keys that it holds."""
         for node, db, pattern in itertools.product(self.nodes, DATABASES, BALLAST):
             keys = node.ask_all([['SELECT', db], ['KEYS', pattern]])[1]
             if isinstance(keys, list):

@@ -74,7 +74,7 @@ class Limits:
         return any(side & group and not side & group & self.large for side in sides for group in self.groups)
 
     def gives_up(self, op, is_large):
-        """The excuse by which a small node may delete the key of a request, or None. `is_large`: the request writes a large value."""
+        """The excuse by which a small node may delete the key of a write or script, or None. `is_large`: it writes a large value."""
         if op.start.node not in self.small:
             return None
         if is_large and any(began <= op.sent <= ended for began, ended in self.overloads):

@@ -122,6 +122,15 @@ TEST(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone) {
     }
 }
 
+TEST(a_volatile_policy_refuses_no_write_just_after_the_large_node_is_gone) {
+    open_all("maxmemory 400000\nmaxmemory-policy volatile-lru\n", LIMITED, NULL);
+    for (int i = 0; i < 30; i++) {
+        a->node->room.heard_us = node_now(a->node).mono_us;
+        ask(a, "EVAL \"redis.call('SETEX', KEYS[1], 999, ('x'):rep(20000)) for i = 1, 30 do redis.call('GET', KEYS[1]) end\" 1 k%d", i);
+        assert_string_equal(reply_of(a), "$-1\r\n");
+    }
+}
+
 TEST(a_node_catches_up_although_deltas_overtake_each_answer) {
     open_all(LIMITED, LIMITED, NULL);
     long long answers = 0;
@@ -350,6 +359,7 @@ int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_search_in_vain_refuses_no_write_after_there_was_room_again, close_all),
+        cmocka_unit_test_teardown(a_volatile_policy_refuses_no_write_just_after_the_large_node_is_gone, close_all),
         cmocka_unit_test_teardown(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone, close_all),
         cmocka_unit_test_teardown(a_node_catches_up_although_deltas_overtake_each_answer, close_all),
         cmocka_unit_test_teardown(a_full_node_that_evicts_nothing_holds_expired_keys_until_it_has_caught_up, close_all),
