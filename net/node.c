@@ -98,11 +98,14 @@ static void keep_deltas(void *self, struct bytes message) {
     struct keeper *keeper = ((struct node *)self)->keeper;
     if (keeper) keeper_deltas(keeper, message);
 }
+static void finish_merge(struct node *node, uint32_t shard);
 static void keep_changed(void *self, uint32_t shard) {
     note_code(self, shard);
     struct keeper *keeper = ((struct node *)self)->keeper;
     databases_look(self, shard);
-    if (keeper) keeper_changed(keeper, shard);
+    if (!keeper) return;
+    finish_merge(self, shard);
+    keeper_changed(keeper, shard);
 }
 static bool log_lags(void *self, uint32_t shard) {
     struct keeper *keeper = ((struct node *)self)->keeper;
@@ -497,12 +500,23 @@ void node_set_slow(struct node *node, uint32_t shard, bool slow) {
 
 void node_set_slow_growing(struct node *node, bool slow) { atomic_store(&node->slow_growing, slow); }
 
+static void keep_own_writes(struct node *node, uint32_t shard) {
+    if (node->keeper) keeper_dirty(node->keeper, shard);
+    if (node->archive) archive_dirty(node->archive, shard);
+}
+
+/* The log gets an image, from which a restart could not tell which writes the merge has called for (lattice/cache/revival.h). */
+static void finish_merge(struct node *node, uint32_t shard) {
+    locked(node, shard);
+    if (!shard_wrote_since_mark(node->shards[shard])) return;
+    gossip_dirty(node->gossip, shard);
+    keep_own_writes(node, shard);
+}
+
 bool node_unlock(struct node *node, uint32_t shard) {
     bool wrote = shard_wrote_since_mark(node->shards[shard]);
     if (wrote) gossip_dirty(node->gossip, shard); /* before others can read it, for tokens */
     shard_unlock(node->shards[shard]);
-    if (!wrote) return false;
-    if (node->keeper) keeper_dirty(node->keeper, shard);
-    if (node->archive) archive_dirty(node->archive, shard);
-    return true;
+    if (wrote) keep_own_writes(node, shard);
+    return wrote;
 }

@@ -82,6 +82,7 @@ void calm_await(struct trial *t, const char *after) {
         trial_run(t, LOOK_US);
         while (index < t->nodes && !lack_of(t, index)) index++;
         if (index == t->nodes) return;
+        if (trial_now(t) > end_us - SETTLE_US / 2) operators_end_grace(t, index);
         if (trial_now(t) < end_us) continue;
         trial_fail(t, "long after %s, n%u %s", after, index, lack_of(t, index));
         explain(t, index);

@@ -46,6 +46,18 @@ void operators_forget_replaced(struct trial *t) {
     if (t->swarm->pods && server_up(t, index)) forget_replaced_in(t, index, trial_draw(t, 2));
 }
 
+void operators_end_grace(struct trial *t, uint32_t index) {
+    struct member_line members[4 * WORLD_NODES_MAX];
+    size_t most = sizeof members / sizeof *members;
+    if (!t->swarm->pods || !server_up(t, index) || !world_node(t->world, index)->memory.ghosts) return;
+    size_t count = gossip_roll(world_node(t->world, index)->gossip, members, most);
+    for (const struct member_line *m = members; m < members + count && m < members + most; m++) {
+        char words[48];
+        snprintf(words, sizeof words, "ANNEAL FORGET %016llx FINAL", (unsigned long long)m->id.node);
+        if (m->status == MEMBER_GONE && m->id.node != world_node_id(t->world, (uint32_t)m->id.node - 1)) tell(t, index, words);
+    }
+}
+
 /* -------------------------------------------------------------------- stops */
 
 static void hand_over(void *server) { grouped_stop(((struct server *)server)->host.grouped); }

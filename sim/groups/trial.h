@@ -158,6 +158,7 @@ int64_t losses_agreed_us(const struct trial *t); /* all nodes have all writes fr
 /* operators.c */
 void operators_act(struct trial *t);
 void operators_forget_replaced(struct trial *t);
+void operators_end_grace(struct trial *t, uint32_t index); /* of replaced members, if the node still waits for values */
 
 /* calm.c */
 void calm_await(struct trial *t, const char *after);

@@ -49,6 +49,10 @@ class Op:
         return isinstance(self.reply, Error)
 
     @property
+    def is_after_leave(self):
+        return self.refused and 'has got ANNEAL LEAVE' in self.reply
+
+    @property
     def answered(self):
         return self.done is not None and not self.refused
 

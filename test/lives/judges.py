@@ -25,8 +25,7 @@ def judge_key(history, key, ops, verdict):
 def is_due(history, op):
     """Whether a request has ended as promised. A connection ends with its process."""
     is_cut_short = op.done is None and op.start.ended is not None and op.start.ending <= op.broke
-    is_too_late = op.refused and 'has got ANNEAL LEAVE' in op.reply
-    return op.answered or is_cut_short or is_too_late or APPLICATIONS[op.key.split(':')[0]].may_fail(history, op)
+    return op.answered or is_cut_short or op.is_after_leave or APPLICATIONS[op.key.split(':')[0]].may_fail(history, op)
 
 
 def excuse_for(history, op):

@@ -53,7 +53,7 @@ class Favourites(Application):
         """TRYAGAIN counts as a miss: the node has evicted the key."""
         if not cls.promised(history.limits) and history.allows('hot-key-evicted-at-random'):
             return
-        for _, uses in by(lambda op: op.start, [op for op in ops if op.kind == 'use' and op.done is not None]):
+        for _, uses in by(lambda op: op.start, [op for op in ops if op.kind == 'use' and op.done is not None and not op.is_after_leave]):
             is_own = not uses[0].key.endswith(':shared')
             cold_until = -FOR_EVER if is_own else uses[0].sent
             for before, use in zip(uses, uses[1:]):
