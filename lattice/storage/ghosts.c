@@ -445,14 +445,6 @@ bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, i
     return ghosts_count(&shard->ghosts) && is_evicted(shard, shard_key_by_ref(shard, ref), ref.hash, now_ms, expiry);
 }
 
-bool shard_is_evicted_in(struct shard *shard, unsigned database, uint64_t key_hash, int64_t now_ms) {
-    struct ghost_walk w = ghosts_of(shard, key_hash);
-    struct ghost ghost;
-    int64_t expiry;
-    return ghosts_next(shard, &w, &ghost) && ghost.database == database &&
-           is_evicted(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms, &expiry);
-}
-
 /* A hash with terms ends with its last field. */
 static bool has_terms(const struct shard *shard, uint64_t key_hash, const struct key *key) {
     struct ghost ghost;
@@ -471,6 +463,15 @@ bool evicted_expiry_is_unsure(const struct shard *shard, uint64_t key_hash, cons
 
 bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref) {
     return shard_has_ghosts(shard, ref.hash) && evicted_expiry_is_unsure(shard, ref.hash, shard_key_by_ref(shard, ref));
+}
+
+bool shard_may_be_evicted(struct shard *shard, unsigned database, uint64_t key_hash, int64_t now_ms) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    struct ghost_walk w = ghosts_of(shard, key_hash);
+    struct ghost ghost;
+    int64_t expiry;
+    return ghosts_next(shard, &w, &ghost) && ghost.database == database &&
+           (key || is_evicted(shard, key, key_hash, now_ms, &expiry) || evicted_expiry_is_unsure(shard, key_hash, key));
 }
 
 int64_t evicted_due(const struct shard *shard, uint64_t key_hash, const struct key *key, uint32_t *origin) {

@@ -123,7 +123,8 @@ bool shard_lacks_values(const struct shard *shard);
 uint64_t shard_evicted_count(const struct shard *shard); /* ghosts; a hash has one for each field */
 /* True if the key exists, and something of it is evicted. *expiry is when it expires. */
 bool shard_is_evicted(struct shard *shard, struct key_ref ref, int64_t now_ms, int64_t *expiry);
-bool shard_is_evicted_in(struct shard *shard, unsigned database, uint64_t key_hash, int64_t now_ms);
+/* True if a key of this database has ghosts, unless these show that it has expired. */
+bool shard_may_be_evicted(struct shard *shard, unsigned database, uint64_t key_hash, int64_t now_ms);
 /* True if only the evicted parts of the key can tell when it ends: its values are concurrent, or their expiry is missing or may be of another value. */
 bool shard_expiry_is_unsure(struct shard *shard, struct key_ref ref);
 bool shard_has_ghosts(const struct shard *shard, uint64_t key_hash); /* something of the key is evicted */

@@ -128,7 +128,8 @@ static bool clear(struct mover *m, struct task *t) {
 static bool unload(struct mover *m, struct task *t) {
     uint64_t keys = 0;
     if (!is_taker(m)) return fail(t, "knows that the attempt has ended");
-    if (t->text.len && !room_make(m->node)) return !room_is_coming(m->node) && fail(t, "has no room for more keys (maxmemory)");
+    enum room_admits admits = !t->text.len || room_make(m->node) ? ROOM_TAKES : room_admits(m->node);
+    if (admits != ROOM_TAKES) return admits == ROOM_REFUSES && fail(t, "has no room for more keys (maxmemory)");
     enum walk_news news = cargo_write(m->node, m->witness.attempt.done, t->text, &keys);
     atomic_fetch_add(&m->grouped->moved_keys_received, keys);
     return news == WALK_FAILED ? fail(t, "cannot read the keys") : news == WALK_DONE;

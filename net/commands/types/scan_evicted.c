@@ -34,7 +34,7 @@ size_t unnamed_add(struct unnamed_keys *u, const struct call *call, uint32_t ind
     size_t before = unnamed_count(u);
     uint64_t hash;
     for (bool has_one = first_evicted(call, shard, cursor, &hash); has_one && table_tag(hash) < end; has_one = next_evicted(shard, &hash)) {
-        if (shard_is_spilled(shard, hash) || !shard_is_evicted_in(shard, call->database, hash, call->now_ms)) continue;
+        if (shard_is_spilled(shard, hash) || !shard_may_be_evicted(shard, call->database, hash, call->now_ms)) continue;
         struct key_name key = {.hash = hash, .shard = index};
         if (!shard_listed_key(shard, hash, call->now_ms)) buf_put(&u->keys, &key, sizeof key); /* a part that is here has the name */
     }
@@ -74,7 +74,7 @@ static bool look_at(struct call *call, uint32_t index, void *naming) {
     uint64_t hash = n->key->hash;
     const struct key *key = shard_listed_key(shard, hash, call->now_ms);
     if (key) n->visit(key_name(key), key_type(shard, key), n->arg);
-    if (key || !shard_is_evicted_in(shard, call->database, hash, call->now_ms) || shard_lacked_purged(shard, hash) == PURGED_SURELY)
+    if (key || !shard_may_be_evicted(shard, call->database, hash, call->now_ms) || shard_lacked_purged(shard, hash) == PURGED_SURELY)
         return false;
     if (n->key->type != KEY_NONE) n->visit(buf_bytes(&n->key->name), n->key->type, n->arg);
     if (n->key->needs_value) met_keys_fetch(n->met, call, index, hash);
