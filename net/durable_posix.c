@@ -266,6 +266,7 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     d->keeper = keeper_new(&config);
     bell_init(&d->bell);
     follow_options(d);
+    room_begin_replay(&host->node->room);
     if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error)) {
         node_has_loaded(host->node);
         room_end_replay(&host->node->room);

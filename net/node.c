@@ -98,14 +98,17 @@ static void keep_deltas(void *self, struct bytes message) {
     struct keeper *keeper = ((struct node *)self)->keeper;
     if (keeper) keeper_deltas(keeper, message);
 }
-static void finish_merge(struct node *node, uint32_t shard);
 static void keep_changed(void *self, uint32_t shard) {
     note_code(self, shard);
     struct keeper *keeper = ((struct node *)self)->keeper;
     databases_look(self, shard);
-    if (!keeper) return;
-    finish_merge(self, shard);
-    keeper_changed(keeper, shard);
+    if (keeper) keeper_changed(keeper, shard);
+}
+static void finish_merge(struct node *node, uint32_t shard);
+/* Not for the store, whose streams come one by one, and so show parts of keys. */
+static void keep_pulled(void *self, uint32_t shard) {
+    if (((struct node *)self)->keeper) finish_merge(self, shard);
+    keep_changed(self, shard);
 }
 static bool log_lags(void *self, uint32_t shard) {
     struct keeper *keeper = ((struct node *)self)->keeper;
@@ -258,7 +261,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.may_forget = may_forget;
     gossip.applied.arriving = keep_arriving;
     gossip.applied.deltas = keep_deltas;
-    gossip.applied.changed = keep_changed;
+    gossip.applied.changed = keep_pulled;
     gossip.applied.lags = log_lags;
     gossip.applied.flush = flush_log;
     gossip.applied.resetting = keep_resetting;
@@ -435,7 +438,7 @@ uint64_t node_write_count(const struct node *node) {
 }
 
 static void remove_void(struct node *node, uint32_t shard) {
-    if (atomic_load(&node->room.replays)) return; /* values spill while a log or the store is read, whose rest may change what is void */
+    if (atomic_load(&node->room.replays)) return; /* the rest of the log or the store may change what is void */
     shard_remove_void(node->shards[shard], node_now(node).wall_ms, gossip_removes_expired(node->gossip));
 }
 

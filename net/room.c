@@ -90,6 +90,8 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     if (in_steps) atomic_store(&node->room.spare, spare_for(node, most));
 }
 
+void room_begin_replay(struct room *room) { atomic_store(&room->replays, true); }
+
 void room_end_replay(struct room *room) {
     atomic_store(&room->replays, false);
     loading_end(room->loading);
@@ -527,6 +529,7 @@ bool room_make(struct node *node) {
     if (most) mem_share_arena();
     if (most) defrag_keep_up(node->defrag);
     if (!most || node_mem_about(node) <= most) return !most || note_room(&node->room);
+    if (atomic_load(&node->room.replays)) return true; /* a delete would take only the writes that are loaded so far; room_loading.c makes room */
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     bool fits = fit_data(node, most, policy);
     return (policy == ROOM_NOEVICTION || shortage_limit_resets(node, most)) && fits;

@@ -76,6 +76,7 @@ void room_init(struct room *room);
 void room_fini(struct room *room);
 void room_set(struct node *node, uint64_t most, enum room_policy policy);
 void room_end_replay(struct room *room);   /* the node has read its `dir` and the object store, and may mend what it has */
+void room_begin_replay(struct room *room); /* no key is deleted until its end */
 bool room_evicts(const struct node *node); /* it has a limit, and a policy that may drop keys */
 /* Evicts until the data take no more than maxmemory. False: they still do, and room_admits tells what becomes of a write. */
 bool room_make(struct node *node);

@@ -61,7 +61,7 @@ enum status tier_open(struct node *node, const struct tier_config *config, struc
     pthread_rwlock_init(&t->outside, NULL);
     outside_init(t);
     node->tier = t;
-    atomic_store(&node->room.replays, true);
+    room_begin_replay(&node->room);
     for (uint32_t i = 0; i < node->shard_count; i++) shard_spill_to(node->shards[i], &t->port);
     return ssd_find_files(t->ssd, error);
 }

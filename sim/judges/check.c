@@ -588,19 +588,13 @@ static bool was_folded(struct run *r, uint32_t shard) {
     return false;
 }
 
-static bool is_of_running_node(struct run *r, const struct model_seen *seen) {
-    for (uint32_t i = 0; i < world_node_count(r->world); i++)
-        if (!replica_id_compare(self_of(world_node(r->world, i)), (struct replica_id){seen->node, seen->incarnation})) return true;
-    return false;
-}
-
-/* The shard must have exactly the writes that it had, with the same content. The new processes may mend lifetimes by writes of their own. */
+/* The shard must have exactly the writes that it had, with the same content. */
 static void compare(struct run *r, const struct was *was, uint32_t shard) {
     const struct node *node = world_node(r->world, 0);
     struct model_seen seen[ORIGINS_MAX];
-    uint64_t before = 0, now = 0, new_writes = 0;
+    uint64_t before = 0, now = 0;
     uint32_t count = vector_of(node, shard, seen);
-    for (uint32_t i = 0; i < count; i++) *(is_of_running_node(r, &seen[i]) ? &new_writes : &now) += seen[i].counter;
+    for (uint32_t i = 0; i < count; i++) now += seen[i].counter;
     for (uint32_t i = 0; i < was->count; i++) {
         uint64_t has = applied_of(node, shard, (struct replica_id){was->seen[i].node, was->seen[i].incarnation});
         before += was->seen[i].counter;
@@ -609,7 +603,7 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
     if (now > before) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
-    if (now == before && !new_writes && gossip_digest(node->gossip, shard) != was->digest && !(was->is_back && was_folded(r, shard)))
+    if (now == before && gossip_digest(node->gossip, shard) != was->digest && !(was->is_back && was_folded(r, shard)))
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);
 }
 

@@ -147,6 +147,7 @@ static void start(void *arg) {
     const struct starting *s = arg;
     struct sim_node *n = s->n;
     n->node = node_new(s->config);
+    room_begin_replay(&n->node->room);
     ssd_open(n);
     const struct swarm *swarm = n->world->swarm; /* with a store, the large nodes may still load, and in the end all must hold what it has */
     bool is_limited_later = swarm->groups || (n->world->now_us && !n->world->hostile) || (swarm->stores && ((swarm->rooms && !swarm->strands) || !n->world->hostile));

@@ -131,6 +131,16 @@ TEST(a_volatile_policy_refuses_no_write_just_after_the_large_node_is_gone) {
     }
 }
 
+TEST(a_write_that_a_loading_node_refuses_evicts_no_key) {
+    open_all("", NULL, NULL);
+    store(a, 0, 200, 3000);
+    room_begin_replay(&a->node->room);
+    room_set(a->node, MOST, ROOM_ALLKEYS_LRU);
+    a->host.loading = true;
+    assert_memory_equal(ask(a, "SET k v"), "-LOADING", 8);
+    assert_int_equal(node_database_counts(a->node, 0).keys, 200);
+}
+
 TEST(a_node_catches_up_although_deltas_overtake_each_answer) {
     open_all(LIMITED, LIMITED, NULL);
     long long answers = 0;
@@ -360,6 +370,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_search_in_vain_refuses_no_write_after_there_was_room_again, close_all),
         cmocka_unit_test_teardown(a_volatile_policy_refuses_no_write_just_after_the_large_node_is_gone, close_all),
+        cmocka_unit_test_teardown(a_write_that_a_loading_node_refuses_evicts_no_key, close_all),
         cmocka_unit_test_teardown(a_node_with_only_hot_keys_takes_writes_just_after_the_large_one_is_gone, close_all),
         cmocka_unit_test_teardown(a_node_catches_up_although_deltas_overtake_each_answer, close_all),
         cmocka_unit_test_teardown(a_full_node_that_evicts_nothing_holds_expired_keys_until_it_has_caught_up, close_all),
