@@ -71,7 +71,7 @@ LUA_LIBS = $(or $(call in_system,liblua5.1.a),$(call libs,$(LUA)))
 LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
 
 # nng >= 1.10 has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. The static library is
-# preferred, since only with that --wrap has an effect: net/peers/peer_nng.c, endings_nng.c and pub_limit_nng.c explain it.
+# preferred, since only with that --wrap has an effect: the files net/peers/*_nng.c explain it.
 NNG     ?= build/nng
 NNG_ROOT = $(patsubst %/include/nng/nng.h,%,$(firstword $(wildcard $(NNG)/include/nng/nng.h $(NNG)/usr/include/nng/nng.h)))
 beside_nng = $(if $(NNG_ROOT),$(firstword $(wildcard $(addprefix $(NNG_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
@@ -83,7 +83,7 @@ RAFT    ?= $(NNG)
 RAFT_ROOT = $(patsubst %/include/raft.h,%,$(firstword $(wildcard $(RAFT)/include/raft.h $(RAFT)/usr/include/raft.h)))
 beside_raft = $(if $(RAFT_ROOT),$(firstword $(wildcard $(addprefix $(RAFT_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
 RAFT_FILE = $(call once,RAFT_FILE,$(or $(call beside_raft,libraft.a),$(call beside_raft,libraft.so)))
-NNG_LIBS = $(NNG_FILE) -Wl,--wrap=nni_task_abort,--wrap=nni_task_prep,--wrap=nni_task_dispatch,--wrap=nni_lmq_put,--wrap=nng_tls_engine_init_mbed,--wrap=nng_tls_engine_fini_mbed
+NNG_LIBS = $(NNG_FILE) -Wl,--wrap=nni_task_abort,--wrap=nni_task_prep,--wrap=nni_task_dispatch,--wrap=nni_lmq_put,--wrap=nni_sock_proto_pipe_ops,--wrap=nng_tls_engine_init_mbed,--wrap=nng_tls_engine_fini_mbed
 NNG_LDFLAGS = $(if $(and $(NNG_ROOT),$(NNG_SHARED)),-Wl$(comma)-rpath$(comma)$(abspath $(dir $(NNG_FILE))))
 
 obj     = $(patsubst %.c,$(BUILD)/obj/%.o,$(1))
@@ -541,7 +541,7 @@ $(BUILD)/anneal-sim: $(call obj,$(SIM))
 $(BUILD)/anneal-maelstrom: $(call obj,$(MAELSTROM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(BUILD)/test/bench/%: $(BUILD)/obj/test/bench/%.o $(call obj,$(CORE) net/resp/parser.c net/server/server_epoll.c net/server/greeter_epoll.c net/server/tcp_posix.c net/peers/peer_nng.c net/peers/detours.c net/peers/endings_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
+$(BUILD)/test/bench/%: $(BUILD)/obj/test/bench/%.o $(call obj,$(CORE) net/resp/parser.c net/server/server_epoll.c net/server/greeter_epoll.c net/server/tcp_posix.c net/peers/peer_nng.c net/peers/detours.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(LDLIBS)
 

@@ -82,7 +82,6 @@ def test_a_node_of_another_cluster_is_not_ready_and_both_logs_name_the_option(tm
 
 
 @pytest.mark.long
-@pytest.mark.hunt  # a race may crash the node: see known-failures.md
 def test_a_node_with_another_key_is_never_ready(tmp_path):
     (tmp_path / "key").write_text("ab" * 32)
     with Cluster(1) as cluster, newcomer(tmp_path, cluster.gossip[0], "--cluster-key-file", str(tmp_path / "key")) as node:

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <netdb.h>
 #include <nng/nng.h>
+#include <nng/protocol/pipeline0/push.h>
 #include <poll.h>
 #include <pthread.h>
 #include <setjmp.h>
@@ -20,6 +21,7 @@
 #include <cmocka.h>
 
 #include "core/clock_posix.h"
+#include "net/peers/endings_nng.h"
 #include "net/peers/peer.h"
 
 #define PATIENCE_MS 60000 /* only guards against a hang */
@@ -682,6 +684,44 @@ static void nng_waits_for_an_operation_that_cannot_be_cancelled(void **state) {
     assert_true(waited);
 }
 
+static void note_pipe(nng_pipe pipe, nng_pipe_ev what, void *id) {
+    (void)what;
+    *(_Atomic uint32_t *)id = pipe.id;
+}
+
+static void a_connection_that_closes_as_a_send_ends_is_not_used_again(void **state) {
+    (void)state;
+    struct peers *to = open_with(small());
+    _Atomic uint32_t newest = 0;
+    nng_socket push;
+    nng_aio *aio;
+    char url[64];
+    (void)snprintf(url, sizeof url, "tcp://127.0.0.1:%u", peers_ports(to).direct);
+    assert_int_equal(nng_push0_open(&push), 0);
+    assert_int_equal(nng_socket_set_ms(push, NNG_OPT_RECONNMINT, 1), 0);
+    assert_int_equal(nng_pipe_notify(push, NNG_PIPE_EV_ADD_POST, note_pipe, &newest), 0);
+    assert_int_equal(nng_aio_alloc(&aio, NULL, NULL), 0);
+    assert_int_equal(nng_dial(push, url, NULL, NNG_FLAG_NONBLOCK), 0);
+    nng_pipe closed = {0};
+    for (int i = 0; i < 5; i++) {
+        nng_msg *frame;
+        UNTIL(newest != closed.id);
+        closed.id = newest;
+        assert_int_equal(nng_msg_alloc(&frame, 0), 0);
+        assert_int_equal(nng_msg_append(frame, "last", 4), 0);
+        nng_aio_set_msg(aio, frame);
+        endings_collect();
+        nng_send_aio(push, aio);
+        expect_text(to, "last");
+        assert_int_equal(nng_pipe_close(closed), 0);
+        endings_run();
+        nng_aio_wait(aio);
+    }
+    nng_close(push);
+    nng_aio_free(aio);
+    peers_close(to);
+}
+
 static void closing_under_traffic_ends(void **state) {
     (void)state;
     struct peers *b = open_with(small());
@@ -921,6 +961,7 @@ int main(void) {
         cmocka_unit_test(a_link_may_be_hung_up_and_dialled_under_traffic),
         cmocka_unit_test(a_link_may_be_hung_up_while_it_dials),
         cmocka_unit_test(nng_waits_for_an_operation_that_cannot_be_cancelled),
+        cmocka_unit_test(a_connection_that_closes_as_a_send_ends_is_not_used_again),
         cmocka_unit_test(closing_under_traffic_ends),
         cmocka_unit_test(no_frame_overtakes_another),
         cmocka_unit_test(the_taker_is_not_called_after_it_was_removed),

@@ -1,0 +1,40 @@
+/* Mends a race in nng's PUSH socket. Closing a connection takes it off the socket's list of idle ones. But a send or a handshake that ends
+ * just then puts it back, and the next send uses freed memory. So the connection is closed once more, when all its callbacks have ended.
+ *
+ * nng asks for a protocol's functions when it makes a connection. The linker sends that call here (--wrap in the Makefile). */
+#include <stddef.h>
+#include <stdint.h>
+
+#define PROTOCOL_PUSH 0x50
+
+/* Laid out as nni_proto_pipe_ops of nng 1. */
+struct pipe_functions {
+    size_t pipe_bytes;
+    void (*others[3])(void);
+    void (*close)(void *pipe);
+    void (*stop)(void *pipe);
+};
+
+/* Weak, since a shared nng hides them. Nothing calls the wrapper then. */
+__attribute__((weak)) const struct pipe_functions *__real_nni_sock_proto_pipe_ops(void *socket);
+__attribute__((weak)) uint16_t nni_sock_proto_id(void *socket);
+const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket);
+
+typedef void pipe_function(void *pipe);
+static pipe_function *_Atomic push_close, *_Atomic push_stop;
+
+static void stop_and_close(void *pipe) {
+    push_stop(pipe);
+    push_close(pipe);
+}
+
+const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket) {
+    static _Thread_local struct pipe_functions mended; /* the caller copies it */
+    const struct pipe_functions *own = __real_nni_sock_proto_pipe_ops(socket);
+    if (nni_sock_proto_id(socket) != PROTOCOL_PUSH) return own;
+    push_close = own->close;
+    push_stop = own->stop;
+    mended = *own;
+    mended.stop = stop_and_close;
+    return &mended;
+}
