@@ -252,7 +252,7 @@ bool gossip_has_met_eviction(const struct gossip *g);
 /* The same for a thread that keeps the key's shard locked, and has said that it is slow. Call it again while the value is COMING. The caller ends a
  * key that IS_LOST, with shard_end_lost. */
 enum fetch_news { FETCH_COMING, FETCH_CAME, FETCH_IS_LOST, FETCH_FAILED };
-enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool gives_up);
+enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool is_needed, bool gives_up);
 /* Says whether there is room for evicted values. While there is, gossip fetches them. A node without a limit always has room. Any thread. */
 void gossip_fills(struct gossip *g, bool has_room);
 /* False while a node without a limit has just started, and has not asked all members for the values of its ghosts. */

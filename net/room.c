@@ -120,9 +120,12 @@ bool room_seeks(struct node *node, uint32_t index, uint64_t key_hash) {
 }
 
 /* A miss costs less than the key. But where no node evicts, a gone member's last element must not hide the rest of a collection for days. */
+bool room_read_needs(struct node *node, uint32_t index, uint64_t key_hash) {
+    return !gossip_has_met_eviction(node->gossip) && lacked_has_rest(node->shards[index], key_hash);
+}
+
 bool room_fetch_to_read(struct node *node, uint32_t index, uint64_t key_hash, int64_t now_us) {
-    bool is_needed = !gossip_has_met_eviction(node->gossip) && lacked_has_rest(node->shards[index], key_hash);
-    return (is_needed ? node_fetch : node_fetch_optional)(node, index, key_hash, now_us);
+    return (room_read_needs(node, index, key_hash) ? node_fetch : node_fetch_optional)(node, index, key_hash, now_us);
 }
 
 bool room_is_out_of_reach(struct node *node, uint32_t index, uint64_t key_hash) {

@@ -114,6 +114,7 @@ void room_unpin(struct room *room, uint64_t key_hash);
 bool room_end_lost(struct node *node, uint32_t shard, uint64_t key_hash, uint64_t sum);
 /* node_fetch for a reader that can do without the key. The shard is locked. */
 bool room_fetch_to_read(struct node *node, uint32_t index, uint64_t key_hash, int64_t now_us);
+bool room_read_needs(struct node *node, uint32_t index, uint64_t key_hash); /* that fetch is not optional */
 /* After that: only a member that is not waited for may have the value. The key stays, since that member may come back. */
 bool room_is_out_of_reach(struct node *node, uint32_t index, uint64_t key_hash);
 /* True if the node may yet find the key's values on its SSD or in the object store. It then looks for them. The shard is locked. */

@@ -654,12 +654,12 @@ static bool take_mail(struct gossip *g, struct fetch *fetch, int64_t now_us) {
 }
 
 /* Only the thread that has the shard's lock can wait for mail of its keys. A fetch is not dropped while it does. */
-enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool gives_up) {
+enum fetch_news gossip_fetch_locked(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us, bool is_needed, bool gives_up) {
     struct fetches *f = &g->services->fetches;
     pthread_mutex_lock(&f->lock);
     struct fetch *fetch = find(f, key_hash);
     if (!fetch || !fetch->by_mail) {
-        fetch = find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS, true);
+        fetch = find_or_begin(f, shard, key_hash, now_us, now_us - REMEMBER_MS * MS, is_needed);
         if (!is_over(fetch)) begin_anew(f, fetch, now_us);
     }
     fetch->by_mail = true;

@@ -374,6 +374,21 @@ def test_evicted_keys_are_listed_without_their_values(pair):
         assert pair.small.keys() == []
 
 
+def test_a_listing_in_a_transaction_is_refused_while_the_peer_runs_an_endless_script(shared_pair):
+    pair = Pair(shared_pair, 0)
+    pair.wait_for_values(300)
+    pair.large.config_set("busy-reply-threshold", 100)
+    runner = pair.large.connection_pool.make_connection()
+    runner.send_command("EVAL", "while true do end", 1, "text")
+    try:
+        until(lambda: "TRYAGAIN" in str(pair.small.pipeline().keys().execute(False)[0]))
+    finally:
+        until(lambda: pair.large.pipeline(False).script_kill().execute(False) == [True])
+        pair.large.config_set("busy-reply-threshold", 5000)
+        runner.disconnect()
+    until(lambda: pair.small.pipeline().keys("t*").execute(False) == [["text"]])
+
+
 def test_evicted_keys_are_listed_while_the_peer_has_them_on_its_ssd(tmp_path):
     own = {0: ["--maxmemory", "50mb", "--ssd-dir", str(tmp_path), "--ssd-max-size", "50mb"],
            1: ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"]}
@@ -392,12 +407,18 @@ def test_evicted_keys_are_listed_while_the_peer_has_them_on_its_ssd(tmp_path):
 def test_reads_delete_no_key_of_a_forgotten_member():
     with Cache(LARGE, 8 * MB) as cache:
         pair = Pair(cache, 0)
+        pair.large.mset({"undeclared": page(3), "sorted": page(4)})
+        pair.evict()
         pair.large.execute_command("DEBUG", "GOSSIP", "PAUSE")
         until(lambda: pair.small.pipeline(False).execute_command("ANNEAL", "FORGET", "0000000100000001").execute(False) == ["OK"], 60)
         assert pair.small.sinter("left", "right") == set()
         assert pair.small.pipeline().get("text").scard("left").execute() == [None, 0]
         assert pair.small.execute_command("EVAL_RO", "return redis.call('GET', KEYS[1])", 1, "text") is None
+        assert pair.small.execute_command("EVAL_RO", "return redis.call('GET', 'undeclared')", 0) is None
+        pair.small.rpush("names", "sorted")
+        assert pair.small.execute_command("SORT_RO", "names", "ALPHA", "GET", "*") == [None]
         pair.large.execute_command("DEBUG", "GOSSIP", "RESUME")
+        until(lambda: pair.small.mget("undeclared", "sorted") == [page(3), page(4)], 60)
         until(lambda: pair.small.get("text") == page(1), 60)
         until(lambda: pair.small.sinter("left", "right") == {page(2)})
 

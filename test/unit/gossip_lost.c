@@ -247,7 +247,7 @@ static void a_node_says_what_it_lacks_under_the_number_of_the_question(void **st
 }
 
 static enum fetch_news script_waits(bool gives_up) {
-    enum fetch_news news = gossip_fetch_locked(g, 1, key, stage.now_us, gives_up);
+    enum fetch_news news = gossip_fetch_locked(g, 1, key, stage.now_us, true, gives_up);
     tick();
     return news;
 }

@@ -65,6 +65,10 @@ static bool only_reads(const struct call *call) {
     return call->in_transaction ? call->reads_only : call->command->flags & COMMAND_READ && !(t && t->watches);
 }
 
+static bool takes_for_absent(const struct call *call, uint32_t index, uint64_t hash) {
+    return only_reads(call) && room_is_out_of_reach(call->node, index, hash);
+}
+
 /* 0: the client does not wait. */
 static int64_t patience_us(const struct call *call, bool strict) {
     if (!call->session) return 0;
@@ -136,7 +140,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     if (is_spilled && call->command->flags & COMMAND_READ && !shard_wants(shard, ref.hash)) tier_count_hit(call->node->tier);
     bool is_needed = strict && !only_reads(call);
     bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && (is_needed ? node_fetch : room_fetch_to_read)(call->node, index, ref.hash, call->mono_us);
-    if (strict && !is_needed && !coming && room_is_out_of_reach(call->node, index, ref.hash)) strict = false;
+    if (strict && !coming && takes_for_absent(call, index, ref.hash)) strict = false;
     if (locks) node_unlock(call->node, index);
     m->strict = m->strict || (strict && lack == LACKS_VALUE);
     m->coming = m->coming || coming;
@@ -256,12 +260,14 @@ bool call_fetch_in_place(const struct call *call, uint32_t index, uint64_t hash)
     }
     if (!has_others) return false;
     int64_t began_us = mono_us(node), now_us = began_us;
+    bool is_needed = !only_reads(call) || room_read_needs(node, index, hash);
     enum fetch_news news;
     say_slow(call, true);
-    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, gives_up(call, hash, now_us - began_us))) == FETCH_COMING)
+    while ((news = gossip_fetch_locked(node->gossip, index, hash, now_us, is_needed, gives_up(call, hash, now_us - began_us))) == FETCH_COMING)
         now_us = sleep_a_little(node, now_us - began_us);
     say_slow(call, false);
-    return tidy_up(call, index, news == FETCH_IS_LOST ? room_end_lost(node, index, hash, 0) : news != FETCH_FAILED);
+    if (news == FETCH_FAILED) return tidy_up(call, index, takes_for_absent(call, index, hash));
+    return tidy_up(call, index, news != FETCH_IS_LOST || room_end_lost(node, index, hash, 0));
 }
 
 enum verdict evicted_prepare(struct call *call, const struct description *d) {
@@ -272,7 +278,7 @@ enum verdict evicted_prepare(struct call *call, const struct description *d) {
         uint32_t index = use_shard(call, use, &ref);
         enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
         if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
-        if (call->reads_only && room_is_out_of_reach(call->node, index, ref.hash)) continue;
+        if (takes_for_absent(call, index, ref.hash)) continue;
         bool can_run = partial_effect_of(call, use) != PARTIAL_WRONG;
         if (can_run && (!call->in_script || partial_is_enough(call, use))) continue; /* EXEC has waited for its keys */
         if (!call_fetch_in_place(call, index, ref.hash) && !(can_run && has_written(call))) return refuse(call);
@@ -292,7 +298,9 @@ bool call_has_late(struct call *call, struct bytes key) {
     if (lack_of(call, NEEDS_VALUE, call->node->shards[index], ref) == LACKS_NOTHING) return true;
     if (call->late == LATE_FAILED) return false;
     if (call->in_transaction && call_fetch_in_place(call, index, ref.hash)) return true;
-    bool coming = !call->in_transaction && patience_us(call, true) && node_fetch(call->node, index, ref.hash, call->mono_us);
+    bool coming = !call->in_transaction && patience_us(call, true) &&
+                  (only_reads(call) ? room_fetch_to_read : node_fetch)(call->node, index, ref.hash, call->mono_us);
+    if (!coming && takes_for_absent(call, index, ref.hash)) return true;
     call->late = coming ? LATE_COMING : LATE_FAILED;
     return false;
 }

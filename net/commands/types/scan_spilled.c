@@ -109,7 +109,8 @@ static bool look_at(struct call *call, uint32_t index, void *looking) {
     const struct looking *l = looking;
     struct shard *shard = call->node->shards[index];
     if (!l->pauses && call->node->tier) tier_read_now(call->node->tier, index, l->hash);
-    if (!l->pauses && shard_lacks_key(shard, l->hash)) call_fetch_in_place(call, index, l->hash);
+    bool is_unnamed = !l->pauses && shard_lacks_key(shard, l->hash) && !shard_listed_key(shard, l->hash, call->now_ms);
+    if (is_unnamed && !call_fetch_in_place(call, index, l->hash)) return false;
     if (l->pauses && shard_has_ghosts(shard, l->hash) && room_fetch_to_read(call->node, index, l->hash, call->mono_us)) return false;
     struct key *key = shard_listed_key(shard, l->hash, call->now_ms);
     if (key) l->visit(shard, key, l->arg);
@@ -122,7 +123,7 @@ enum met_news met_keys_visit(struct met_keys *m, struct call *call, bool pauses,
     for (; m->seen < count_of(m); m->seen++, m->since_us = call->mono_us) {
         struct met_key key = keys_of(m)[m->seen];
         if (call_shard(call, key.shard, look_at, &(struct looking){key.hash, pauses, visit, arg})) continue;
-        if (call->mono_us - m->since_us < PATIENCE_US) return MET_WAITS;
+        if (pauses && call->mono_us - m->since_us < PATIENCE_US) return MET_WAITS;
         resp_error(call->out, "TRYAGAIN the names of some keys are on the SSD or on another node, and have not come in time");
         return MET_LATE;
     }
