@@ -395,13 +395,16 @@ struct candidate {
 
 #define FRESH_TICKS 2u
 #define FRESH_COUNT 12u
+#define YOUNG_TICKS (HEAT_TICKS / 2)
 
 /* How often it was used lately. A key that was used a moment ago counts as used often, since it has had no time to be. Of
  * equal ones, the youngest goes: if the oldest went, nothing would be left of a loop that is a little too long. But the oldest
- * spills, since a few old values would keep all pages of the allocator while the index of spilled keys needs them. */
-static unsigned worth_of_use(const struct heat *heat, uint16_t note, bool spills) {
-    unsigned age = heat_age(heat, note);
-    if (age >= FRESH_TICKS) return heat_count(note) * (HEAT_TICK_MAX + 1) + (spills ? HEAT_TICK_MAX - age : age);
+ * spills, since a few old values would keep all pages of the allocator while the index of spilled keys needs them. And where
+ * uses of peers count, a young key goes last, since its next use may not have been heard yet. */
+static unsigned worth_of_use(const struct shard_cache *cache, uint16_t note, bool spills) {
+    unsigned age = heat_age(&cache->heat, note);
+    bool oldest_goes = spills || (cache->uses.sharing.hears && age < YOUNG_TICKS);
+    if (age >= FRESH_TICKS) return heat_count(note) * (HEAT_TICK_MAX + 1) + (oldest_goes ? HEAT_TICK_MAX - age : age);
     return (FRESH_COUNT + heat_count(note)) * (HEAT_TICK_MAX + 1) - age;
 }
 
@@ -409,7 +412,7 @@ static uint64_t worth_of(const struct shard *shard, const struct table *t, const
     if (how->by == EVICT_TTL) return (uint64_t)key_expiry(key);
     if (how->by == EVICT_RANDOM) return rng_next(rng);
     if (!t->notes) return rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
-    return worth_of_use(&cache_of(shard)->heat, t->notes[at], how->how == EVICT_SPILL);
+    return worth_of_use(cache_of(shard), t->notes[at], how->how == EVICT_SPILL);
 }
 
 /* Adds up to `most` neighbours, from the slot *next on, and moves that behind them. */

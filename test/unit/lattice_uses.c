@@ -65,6 +65,19 @@ static void a_key_that_only_the_clients_of_a_peer_read_stays(void **state) {
     }
 }
 
+static void a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read(void **state) {
+    (void)state;
+    share(A, (struct sharing){.hears = true});
+    for (int i = 10; i < 400; i++) set(B, nth(i), "old");
+    push(B, A);
+    pass_ticks(A, 40);
+    for (int i = 0; i < 10; i++) set(B, nth(i), "new");
+    push(B, A);
+    pass_ticks(A, 4);
+    evict_down_to(A, 300);
+    for (int i = 0; i < 10; i++) assert_true(exists(A, nth(i)));
+}
+
 static void a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch(void **state) {
     (void)state;
     for (int repeats = 0; repeats < 2; repeats++, start_again()) {
@@ -185,6 +198,7 @@ static void a_database_that_is_no_longer_used_makes_room_for_another(void **stat
 
 int main(void) {
     const struct CMUnitTest tests[] = {
+        CASE(a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read),
         CASE(a_key_that_only_the_clients_of_a_peer_read_stays),
         CASE(a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch),
         CASE(uses_that_nobody_collects_take_a_bounded_memory),
