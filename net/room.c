@@ -452,7 +452,7 @@ static struct eviction spilling(struct room *room, struct spill_news *news) {
                              .news = news, .is_pinned = is_pinned, .arg = room};
 }
 
-void room_spill_key(struct node *node, uint32_t shard, uint64_t key_hash) {
+static void spill_key(struct node *node, uint32_t shard, uint64_t key_hash) {
     struct spill_news news = {0};
     struct eviction how = spilling(&node->room, &news);
     shard_spill_unused(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
@@ -462,7 +462,7 @@ void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash) {
     struct eviction how = spilling(&node->room, NULL);
     how.how = EVICT_VALUES;
     if (node->tier)
-        room_spill_key(node, shard, key_hash);
+        spill_key(node, shard, key_hash);
     else if (atomic_load(&node->room.most) && atomic_load(&node->room.policy) != ROOM_NOEVICTION)
         shard_evict_key(node->shards[shard], &how, key_hash, node_now(node).wall_ms);
 }

@@ -91,7 +91,6 @@ uint64_t room_bytes_over(const struct node *node, uint64_t most);
 enum room_spill { ROOM_SPILL_DONE, ROOM_SPILL_REFUSED, ROOM_SPILL_SHORT };
 enum room_spill room_spill(struct node *node);
 void room_drop_fetched(struct node *node, uint32_t shard, uint64_t key_hash); /* evicts it again; the shard is locked */
-void room_spill_key(struct node *node, uint32_t shard, uint64_t key_hash); /* if it was only read back. The shard is locked */
 struct eviction room_eviction(struct node *node); /* what the policy does to cold keys now */
 /* A node that must evict many keys, as after maxmemory was lowered, does so in steps, since clients would wait otherwise. room_shrink allows the next one, which
  * room_make then takes in a few milliseconds. */

@@ -185,11 +185,24 @@ static void make_room(const struct replay_sink *s) {
     if (s->to.values && s->to.values->make_room) s->to.values->make_room(s->to.values->self);
 }
 
+struct filling {
+    const struct replay_sink *sink;
+    struct shard *shard;
+};
+
+static void pause_filling(void *filling) {
+    const struct filling *f = filling;
+    shard_unlock(f->shard);
+    make_room(f->sink);
+    shard_lock(f->shard);
+}
+
 static enum status fill(const struct replay_sink *s, struct wire_reader *reader, uint32_t index, bool image) {
     struct shard *shard = s->to.shards[index];
     if (!s->only_fills[index]) return image ? STATUS_OK : shard_skip_delta(shard, reader);
     shard_lock(shard);
-    enum status status = image ? shard_refill_from_image(shard, reader) : shard_refill_from_delta(shard, reader, s->bases);
+    enum status status = image ? shard_refill_from_image(shard, reader, pause_filling, &(struct filling){s, shard})
+                               : shard_refill_from_delta(shard, reader, s->bases);
     shard_unlock(shard);
     make_room(s);
     return status;

@@ -14,7 +14,7 @@ struct misfits {
     bool is_one_way;        /* peers cannot dial this node (replication/one_way.c) */
     int64_t knocked_us;     /* when a connection was made while this node was starting; 0: none was */
     int64_t locked_us;      /* when a frame of this cluster last came that no key opens */
-    int64_t turned_away_us; /* when that last seemed to happen to this node; 0: never */
+    int64_t turned_away_us; /* since when this node suspects that its own key is the wrong one; 0: it does not */
     int64_t noted_frames_us, noted_link_us;
     struct misfit {
         uint64_t node;

@@ -414,12 +414,12 @@ static bool is_gathered_void(struct shard *shard, struct shard *gathered) {
     return search.found;
 }
 
-enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader) {
+enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader, void (*pause)(void *arg), void *arg) {
     shard_assert_held(shard);
     static const struct shard_summary nothing;
     struct answer a = {.asked = &nothing};
     bool good = parse_answer(shard, reader, &a);
-    if (good) refill(shard, &a.parsed);
+    if (good) refill_with_pauses(shard, &a.parsed, pause, arg);
     if (good) shard->hooks->merge_ends(shard);
     context_fini(&a.context);
     parsed_fini(&a.parsed);

@@ -113,7 +113,8 @@ enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, c
 
 /* These read a delta or an image only for the values of ghosts. The delta may be this node's own. */
 enum status shard_refill_from_delta(struct shard *shard, struct wire_reader *reader, struct patch_bases *bases) MUST_CHECK;
-enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader) MUST_CHECK;
+/* `pause` is called between keys now and then. It may unlock the shard meanwhile, to make room. */
+enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader, void (*pause)(void *arg), void *arg) MUST_CHECK;
 
 /* Writes the next piece of an answer that is too long for one message. A piece has about bytes_max bytes, or one large
  * value. *rest is empty before the first piece. Each call stores there what the next call needs. If *rest is empty

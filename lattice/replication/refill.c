@@ -11,6 +11,8 @@
 #define REFILLS_NOTED_MAX 4096U
 
 /* A value of a message whose key has ghosts. */
+#define SLICE_BYTES (256U << 10)
+
 struct offer {
     struct dot dot;
     const struct unit *unit;
@@ -91,7 +93,10 @@ static void refill_key(struct offers *o) {
     count_refill(shard, key_hash);
 }
 
-void refill(struct shard *shard, const struct parsed *p) {
+void refill(struct shard *shard, const struct parsed *p) { refill_with_pauses(shard, p, NULL, NULL); }
+
+void refill_with_pauses(struct shard *shard, const struct parsed *p, void (*pause)(void *arg), void *arg) {
+    uint64_t held = shard->account.held;
     struct offers all = {0};
     if (shard_is_whole(shard)) return;
     for (size_t i = 0; i < p->unit_count; i++) {
@@ -104,6 +109,10 @@ void refill(struct shard *shard, const struct parsed *p) {
     for (size_t from = 0, to = 0; from < all.offer_count; from = to) {
         while (to < all.offer_count && all.offers[to].unit->key_hash == all.offers[from].unit->key_hash) to++;
         refill_key(&(struct offers){.shard = shard, .message = p, .offers = all.offers + from, .offer_count = to - from});
+        if (!pause || shard->account.held < held + SLICE_BYTES) continue;
+        shard->hooks->merge_ends(shard);
+        pause(arg);
+        held = shard->account.held;
     }
     mem_free(all.offers);
 }

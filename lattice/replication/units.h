@@ -151,6 +151,7 @@ void gathered_add(struct shard *gathered, struct parsed *p); /* each element rep
 
 /* Replaces ghosts by the values of the message that are exactly theirs. */
 void refill(struct shard *shard, const struct parsed *p);
+void refill_with_pauses(struct shard *shard, const struct parsed *p, void (*pause)(void *arg), void *arg);
 /* An answer in pieces is on its way: from now on the shard notes at which keys values come back. */
 void refills_note(struct shard *shard);
 /* The keys at which values have come back since refills.count was `since`. False: the shard has not noted all of them. */

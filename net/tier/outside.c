@@ -126,10 +126,29 @@ void outside_follow_store(struct tier *t) {
     if (!t->store_runs && archive) begin_search(t, archive);
 }
 
+/* What the files have no room for is dropped as on a node without them. */
+static void spill_or_drop(struct tier *t, const struct replay_values *memory) {
+    tier_make_room(t);
+    if (atomic_load(&t->node->room.spill.is_refused) && atomic_load(&t->node->room.spill.short_us)) memory->make_room(memory->self);
+}
+
+static struct loading *loading_of(const struct tier *t) { return t->node->room.loading; }
+static void make_room_for_disk(void *tier) { spill_or_drop(tier, &loading_kept_values(loading_of(tier))->replay); }
+static void make_room_for_store(void *tier) { spill_or_drop(tier, loading_stored_values(loading_of(tier))); }
+
+static void note_stored(void *tier, uint32_t shard, const struct vclock *before) {
+    const struct replay_values *memory = loading_stored_values(loading_of(tier));
+    memory->has_read(memory->self, shard, before);
+}
+
 void outside_init(struct tier *t) {
-    t->kept_values = (struct keeper_values){{.make_room = tier_make_room, .self = t}, begin_checkpoint, secure_checkpoint};
-    t->stored_values =
-        (struct replay_values){.make_room = tier_make_room, .hold = hold_files, .expect = expect_record, .read = read_for_image, .self = t};
+    t->kept_values = (struct keeper_values){{.make_room = make_room_for_disk, .self = t}, begin_checkpoint, secure_checkpoint};
+    t->stored_values = (struct replay_values){.make_room = make_room_for_store,
+                                              .has_read = note_stored,
+                                              .hold = hold_files,
+                                              .expect = expect_record,
+                                              .read = read_for_image,
+                                              .self = t};
 }
 
 const struct keeper_values *node_kept_values(const struct node *node) {

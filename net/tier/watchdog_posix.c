@@ -82,6 +82,11 @@ static void hold(void *self, bool holds) {
     ssd->hold(ssd->self, holds);
 }
 
+static void has_read(void *self, uint32_t shard, const struct vclock *before) {
+    const struct replay_values *ssd = ((struct watchdog *)self)->ssd;
+    ssd->has_read(ssd->self, shard, before);
+}
+
 static void expect(void *self, const struct spilled_key *keys, size_t count) {
     struct watchdog *w = self;
     assert(count <= REPLAY_SLICE_KEYS);
@@ -116,8 +121,8 @@ struct watchdog *watchdog_open(const struct replay_values *ssd, const atomic_boo
     w->ssd = ssd;
     w->is_loading = is_loading;
     w->patience_us = patience_us;
-    w->values =
-        (struct replay_values){.make_room = make_room, .hold = hold, .expect = expect, .read = read_next, .hangs = hangs, .self = w};
+    w->values = (struct replay_values){
+        .make_room = make_room, .has_read = has_read, .hold = hold, .expect = expect, .read = read_next, .hangs = hangs, .self = w};
     pthread_mutex_init(&w->callers, NULL);
     bell_init(&w->begun);
     bell_init(&w->ended);

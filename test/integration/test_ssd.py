@@ -504,6 +504,28 @@ def test_an_edge_does_not_load_all_values_of_the_store(tmp_path):
 
 
 @pytest.mark.long
+def test_a_store_that_outgrows_the_ssd_is_not_loaded_into_memory(tmp_path):
+    with nodes([], options=stores.on_directory(tmp_path / "store")) as (cluster, a):
+        values = write(a, pages(100 * MB // VALUE))
+        stores.flushed(a)
+        a = restored(cluster, EDGE + ssd(tmp_path / "ssd", 16 * MB))
+        assert 0 < len(present(a, values)) < len(values)
+        assert number(a, "used_memory_peak") < 2 * MEMORY + 2 * 100 * MB / SHARDS
+
+
+@pytest.mark.long
+def test_a_log_that_outgrows_the_ssd_is_not_loaded_into_memory(tmp_path):
+    with nodes([], EDGE + LOG + ssd(tmp_path, 16 * MB)) as (cluster, large, edge):
+        edge.config_set("auto-aof-rewrite-percentage", 0)
+        values = write(edge, pages(50 * MB // VALUE))
+        until(lambda: large.dbsize() == len(values))
+        cluster.nodes[1].kill()
+        edge = started(cluster, 1)
+        assert number(edge, "used_memory_peak") < 2 * MEMORY + 2 * 50 * MB / SHARDS
+        assert present(edge, values) == set(values)
+
+
+@pytest.mark.long
 def test_the_store_has_the_keys_that_a_full_node_alone_has_kept(tmp_path):
     with nodes(EDGE, options=stores.on_directory(tmp_path)) as (cluster, a):
         values = write(a, pages(SOME))
