@@ -166,8 +166,8 @@ static bool may_be_prolonged(const struct shard *shard, const struct key *key, u
     return end_ms > EXPIRY_OF_ORPHAN && (one ? !held_is_confirmed(held, one->ticket) : end_ms <= now_ms);
 }
 
-bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
-    return shard_is_spilled(shard, key_hash) && may_be_prolonged(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
+bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
+    return shard_has_ghosts(shard, key_hash) && may_be_prolonged(shard, shard_key_by_hash(shard, key_hash), key_hash, now_ms);
 }
 
 static void write_copy(struct shard *shard, struct key *key, struct copy_source of, const struct copy_head *head, int64_t now_ms) {

@@ -35,7 +35,7 @@ void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key
 struct field_life;
 /* An increment is about to remove this expired field. */
 void revival_field_begins(struct shard *shard, struct key_ref ref, struct key *key, const struct field_life *life, int64_t now_ms);
-bool revival_needs_spilled(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* read the key back before a write */
+bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms); /* get them before a write */
 /* This node is about to remove expired values that the maker of a copy had not seen. False: the key has no copy. */
 bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms);
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);

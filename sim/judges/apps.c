@@ -174,6 +174,8 @@ static bool await_key(struct run *r, uint32_t index, const struct story *s) {
     if (swarm_limit(&r->swarm, index))
         full_judge_refusal(r, index, client_may_await(r, index, 4, (const char *[]){"SET", "nothing", "", "XX"}));
     if (world_node(r->world, index) && client_lacks(r, index, s->key)) client_may_await(r, index, 2, (const char *[]){"DUMP", s->key});
+    if (world_node(r->world, index) && client_lacks(r, index, s->key)) /* only a write waits for an expired value */
+        client_may_await(r, index, 4, (const char *[]){"EVAL", "return", "1", s->key});
     apps_tick(r);
     return world_node(r->world, index) && !world_stands_still(r->world, index) && makes_promises(world_node(r->world, index));
 }

@@ -269,6 +269,24 @@ def test_a_small_node_does_not_end_what_a_large_one_has_prolonged():
             assert [c.get(f"key:{i}") for i in range(0, 5000, 5)] == [VALUE, None] * 500
 
 
+@pytest.mark.long
+def test_a_late_write_on_a_node_that_has_evicted_the_session_keeps_its_values():
+    """A member that has prolonged the session may have evicted them, too."""
+    with nodes(3, "--evicted-reads-ms", "30000") as cluster:
+        large, small, _ = clients = cluster.clients
+        small.execute_command("CONFIG", "SET", "maxmemory", "10mb", "maxmemory-policy", "allkeys-lru")
+        large.hset("session", "user", 100 * VALUE)
+        agree(clients)
+        with cut_off(cluster, 2):
+            large.pexpire("session", 200)
+            agree([large, small])
+            until(lambda: small.pipeline(False).execute_command("DEBUG", "EVICT").execute(False) == [0])
+            until(lambda: not large.exists("session"))
+            small.hset("session", "page", 1)
+            until(lambda: large.hkeys("session") == [b"page"])
+            until(lambda: stat(large, "expired_keys_held_bytes") > 100 * len(VALUE))
+
+
 def test_a_node_that_starts_from_its_log_still_waits_for_the_others():
     with nodes(2, "--appendonly", "yes", "--appendfsync", "always") as cluster:
         a, b = clients = cluster.clients

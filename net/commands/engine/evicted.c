@@ -46,7 +46,8 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     if (!shard_has_ghosts(shard, ref.hash) || shard_lacked_purged(shard, ref.hash) == PURGED_SURELY) return LACKS_NOTHING;
     bool evicted = shard_is_evicted(shard, ref, call->now_ms, &expiry);
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
-    if (need == NEEDS_VALUE && call->command->flags & COMMAND_WRITE && revival_needs_spilled(shard, ref.hash, call->now_ms)) return LACKS_VALUE;
+    bool changes = need == NEEDS_VALUE && call->command->flags & COMMAND_WRITE;
+    if (changes && shard_is_spilled(shard, ref.hash) && revival_needs_values(shard, ref.hash, call->now_ms)) return LACKS_VALUE;
     bool needs_expiry = need == NEEDS_VALUE || call->command->flags & COMMAND_READ;
     if (needs_expiry && (shard_expiry_is_unsure(shard, ref) || lacked_may_be_new(shard, ref.hash, call->now_ms))) return LACKS_VALUE;
     if (evicted && gossip_hears_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;
@@ -122,6 +123,15 @@ struct missing {
     struct awaited_values *pins; /* if not NULL, the keys are pinned and nothing else is done */
 };
 
+/* Another member may have prolonged the expired key, and evicted it too. Then only this write can bring it the values. */
+static bool fetches_expired(const struct call *call, const struct key_use *use, uint32_t index, uint64_t hash) {
+    struct node *node = call->node;
+    if (use_need(use) != NEEDS_VALUE || !(call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT))) return false;
+    if (!(gossip_company_traits(node->gossip) & COMPANY_BACKED)) return false;
+    return revival_needs_values(node->shards[index], hash, call->now_ms) && patience_us(call, false) &&
+           node_fetch_optional(node, index, hash, call->mono_us);
+}
+
 static void look_at_key(const struct call *call, const struct key_use *use, struct missing *m) {
     struct key_ref ref;
     uint32_t index = use_shard(call, use, &ref);
@@ -141,6 +151,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     bool is_needed = strict && !only_reads(call);
     bool coming = lack != LACKS_NOTHING && patience_us(call, strict) && (is_needed ? node_fetch : room_fetch_to_read)(call->node, index, ref.hash, call->mono_us);
     if (strict && !coming && takes_for_absent(call, index, ref.hash)) strict = false;
+    if (lack == LACKS_NOTHING) coming = fetches_expired(call, use, index, ref.hash);
     if (locks) node_unlock(call->node, index);
     m->strict = m->strict || (strict && lack == LACKS_VALUE);
     m->coming = m->coming || coming;
