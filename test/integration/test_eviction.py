@@ -50,7 +50,7 @@ def test_redis_cli_finds_the_hottest_keys(lone):
     fill(lone, 100)
     for _ in range(20):
         lone.get("popular")
-    assert frequency(lone, "popular") > frequency(lone, "key:7")
+    assert frequency(lone, "popular") > frequency(lone, "key:7") == frequency(lone, "key:7")
     port = lone.connection_pool.connection_kwargs["port"]
     said = subprocess.run(["redis-cli", "-p", str(port), "--hotkeys"], stdout=subprocess.PIPE, text=True, timeout=60, check=True).stdout
     assert "hot key found with counter" in said and '"popular"' in said

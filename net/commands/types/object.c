@@ -119,6 +119,7 @@ static void object_refcount(struct call *call) {
 
 static void object_freq(struct call *call) {
     struct place place;
+    call->no_touch = true;
     if (!object_at(call, &place)) return;
     int uses = shard_key_uses(place.shard, place.key);
     if (uses >= 0)
