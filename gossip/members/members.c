@@ -263,6 +263,15 @@ void members_add_unidentified(struct gossip *g, struct replica_id id, uint32_t r
     if (count < UNIDENTIFIED_MAX) member_add(g, &(struct record){.id = id, .replica = replica, .unidentified = true});
 }
 
+/* A flow names the sender only when a message leaves it. So messages about the dropped data would pass for those of the new replica. */
+static void drop_flows(struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        if (!g->members[i]->flow) continue;
+        transfer_forget(g, g->members[i]);
+        members_tell(g, MEMBER_CUT_OFF, g->members[i]);
+    }
+}
+
 /* This node is gone for good. Its data may lack resets that the others have forgotten. So it drops the data, and goes on as a new replica. */
 void members_start_over(struct gossip *g) {
     struct clock_port *clock = &g->config.clock;
@@ -274,6 +283,7 @@ void members_start_over(struct gossip *g) {
     }
     gossip_note(g, "the cluster has declared this node gone: it starts over, empty, and copies the data of the others");
     g->stats.resets++;
+    drop_flows(g);
     g->config.self = id;
     g->config.self_index = index;
     g->own.epoch++;
