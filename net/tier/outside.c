@@ -89,10 +89,18 @@ void tier_doubt(struct tier *t, uint32_t shard) {
         atomic_store(&t->searches[shard], SEARCH_WANTED);
 }
 
+/* The store has all values of a larger member, and reading them would push out the hot ones. That member searches it by itself. */
+static bool leaves_search_to_larger(const struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF) &&
+           !(gossip_company_traits(node->gossip) & (COMPANY_GONE | COMPANY_ALL_EVICT));
+}
+
 bool tier_seeks(struct tier *t, uint32_t shard) {
     uint8_t was = SEARCH_DOUBTED;
     if (atomic_load(&t->claims) != CLAIMS_OVER) return true;
-    if (!t->node->archive) return false;
+    if (!t->node->archive || leaves_search_to_larger(t->node)) return false;
+    if (room_evicts(t->node) && gossip_company(t->node->gossip) == COMPANY_UNKNOWN) return atomic_load(&t->searches[shard]) != SEARCH_NONE;
     if (atomic_compare_exchange_strong(&t->searches[shard], &was, SEARCH_WANTED)) t->config.ring(t->config.arg, TIER_JANITOR);
     return was != SEARCH_NONE;
 }

@@ -196,7 +196,8 @@ static bool fetch_by(__typeof__(gossip_fetch) *ask_peers, struct node *node, uin
     if (!t) return ask_peers(node->gossip, shard, key_hash, now_us);
     bool is_read = shard_want(node->shards[shard], key_hash, true);
     if (!shard_lacks_key(node->shards[shard], key_hash)) return is_read;
-    if (atomic_load(&t->searches[shard]) >= SEARCH_WANTED || atomic_load(&t->claims) == CLAIMS_RUN) return true;
+    bool awaits_store = atomic_load(&t->searches[shard]) >= SEARCH_WANTED && !(gossip_company_traits(node->gossip) & COMPANY_BACKED);
+    if (awaits_store || atomic_load(&t->claims) == CLAIMS_RUN) return true;
     return ask_peers(node->gossip, shard, key_hash, now_us) || tier_seeks(t, shard) || is_read;
 }
 
