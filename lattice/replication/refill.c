@@ -9,10 +9,9 @@
 #include "lattice/storage/ghosts.h"
 
 #define REFILLS_NOTED_MAX 4096U
-
-/* A value of a message whose key has ghosts. */
 #define SLICE_BYTES (256U << 10)
 
+/* A value of a message whose key has ghosts. */
 struct offer {
     struct dot dot;
     const struct unit *unit;

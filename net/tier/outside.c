@@ -134,7 +134,7 @@ void outside_follow_store(struct tier *t) {
     if (!t->store_runs && archive) begin_search(t, archive);
 }
 
-/* What the files have no room for is dropped as on a node without them. */
+/* Values that do not fit on the SSD are evicted, as on a node without an SSD. */
 static void spill_or_drop(struct tier *t, const struct replay_values *memory) {
     tier_make_room(t);
     if (atomic_load(&t->node->room.spill.is_refused) && atomic_load(&t->node->room.spill.short_us)) memory->make_room(memory->self);
