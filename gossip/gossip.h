@@ -197,6 +197,8 @@ void gossip_write_members(struct gossip *g, struct buf *out);
 void gossip_declared_gone(struct gossip *g, struct replica_id self);
 /* Adds the members of a table that another node saved in the object store. Resets are remembered for them until they are heard, or gone. */
 void gossip_add_members(struct gossip *g, struct bytes table);
+/* True if the options, or such a table, name another node that may be alive. Takes no lock. */
+bool gossip_names_others(struct gossip *g, struct bytes table);
 /* Data from the object store was applied to a shard. */
 void gossip_shard_changed(struct gossip *g, uint32_t shard);
 
@@ -333,7 +335,7 @@ bool gossip_is_stranded(struct gossip *g, struct buf *why);
     X(KEY, "cluster-key-file", "is turned away by the nodes that it has reached; give it their cluster-key-file")                      \
     X(NODE_ID, "node-id", "has the node id of a process that was there before it; start it with an empty dir, and without node-id") \
     X(GROUP, "group", "has a group that does not fit its cluster; its log says why")                                                   \
-    X(ONE_WAY, "gossip-advertise", "reaches its peers, but they cannot dial it; check its gossip-advertise and the firewall")          \
+    X(ONE_WAY, "gossip-advertise", "reaches its peers, but they still load or cannot dial it; check its gossip-advertise and the firewall") \
     X(FULL, "refused", "has no place among the nodes of all groups")
 #define X(name, word, text) UNFIT_##name,
 enum unfit { UNFITS(X) };

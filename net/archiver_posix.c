@@ -43,6 +43,8 @@ static void say(void *arg, const char *text) {
     log_line(LOG_WARNING, "object store: %s", text);
 }
 
+static const char *finish_shedding(void *node) { return shedding_finish(node); }
+
 /* ----------------------------------------------------------------- options */
 
 bool archiver_read_keys(const struct host *h, const char *cluster, struct keyring *keys, struct buf *error) {
@@ -190,6 +192,7 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     config.level_found = node_found_level;
     config.disk_data_checked = node_judged;
     if (!r->past.submit) config.members_read = node_heard_members; /* a new cluster does not wait for the members of the old one */
+    config.all_read = finish_shedding;
     config.note = say;
     config.arg = node;
     r->archive = archive_new(&config);

@@ -267,8 +267,8 @@ struct durable *durable_open(struct host *host, const char *dir, const char *clu
     bell_init(&d->bell);
     follow_options(d);
     room_begin_replay(&host->node->room);
-    if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error)) {
-        node_has_loaded(host->node);
+    if (recover(d, &any, error) && find_values(d, any, interrupted, arg, error) && open_archive(d, dir, cluster, any, interrupted, arg, error) &&
+        node_has_loaded(host->node, error)) {
         room_end_replay(&host->node->room);
         marks_end_warm(&config.disk, d->keeper, config.logs || config_integer(host->config, OPTION_SAVE));
         if (thread_start(&d->thread, run, d)) return d;

@@ -2,8 +2,10 @@
 #ifndef ANNEAL_NET_LOADED_H
 #define ANNEAL_NET_LOADED_H
 
+#include "core/bytes.h"
+
 struct node;
-/* Warns of values that the stored data lack, and settles the revocations. Call it before room_end_replay. */
-void node_has_loaded(struct node *node);
+/* Warns of values that the stored data lack, and settles the revocations. Call it before room_end_replay. False: the node must not start. */
+bool node_has_loaded(struct node *node, struct buf *error);
 
 #endif

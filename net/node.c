@@ -153,7 +153,7 @@ static bool logs(void *self) {
     if (node->keeper) keeper_status(node->keeper, &status);
     return status.logs;
 }
-static bool has_disk(void *self) {
+bool node_has_disk(void *self) {
     struct node *node = self;
     struct keeper_status status = {0};
     if (node->keeper) keeper_status(node->keeper, &status);
@@ -231,7 +231,10 @@ void node_read_shard(void *self, uint32_t shard) { gossip_shard_changed(((struct
 
 void node_was_closed(void *self, struct replica_id id) { gossip_declared_gone(((struct node *)self)->gossip, id); }
 void node_found_level(void *self, unsigned level) { gossip_level_found(((struct node *)self)->gossip, level); }
-void node_heard_members(void *self, struct bytes table) { gossip_add_members(((struct node *)self)->gossip, table); }
+void node_heard_members(void *self, struct bytes table) {
+    if (atomic_load(&((struct node *)self)->room.replays)) shedding_read_members(self, table);
+    gossip_add_members(((struct node *)self)->gossip, table);
+}
 
 static struct gossip *start_gossip(struct node *node, const struct node_config *config, struct replica_id self,
                                    uint32_t index) {
@@ -256,7 +259,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.subscribers = subscribers_of;
     gossip.report = on_report;
     gossip.is_durable = is_sure;
-    gossip.has_disk = has_disk;
+    gossip.has_disk = node_has_disk;
     gossip.stored = stored;
     gossip.may_forget = may_forget;
     gossip.applied.arriving = keep_arriving;

@@ -120,6 +120,7 @@ void node_heard_members(void *node, struct bytes table);  /* archive_config.memb
 void node_found_level(void *node, unsigned level);        /* archive_config.level_found */
 void node_was_closed(void *node, struct replica_id self); /* archive_config.stream_closed */
 void node_judged(void *node);                             /* archive_config.disk_data_checked */
+bool node_has_disk(void *self); /* it keeps a log or checkpoints */
 /* The gossip that reaches all nodes of the cluster. */
 static inline struct gossip *node_wide(const struct node *node) { return node->mesh ? node->mesh->gossip : node->gossip; }
 struct now node_now(const struct node *node); /* the cluster's time, and this node's monotonic clock */

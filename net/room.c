@@ -40,6 +40,7 @@ static uint64_t step_for(const struct node *node, uint64_t most) {
 void room_init(struct room *room) {
     pthread_mutex_init(&room->pins.lock, NULL);
     shortage_init(&room->shortage);
+    shedding_init(&room->shedding);
     room->pins.hashes.width = sizeof(uint64_t);
     room->loading_spare = LOADING_SPARE;
 }
@@ -47,6 +48,7 @@ void room_init(struct room *room) {
 void room_fini(struct room *room) {
     sorted_fini(&room->pins.hashes, &room->pins.account);
     pthread_mutex_destroy(&room->pins.lock);
+    shedding_fini(&room->shedding);
 }
 
 static bool watches_use(const struct node *node) {

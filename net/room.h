@@ -24,6 +24,7 @@
 #include "core/lanes.h"
 #include "core/sorted.h"
 #include "lattice/shard.h"
+#include "net/room_shedding.h"
 #include "net/shortage.h"
 #include "persist/replay.h"
 
@@ -62,6 +63,7 @@ struct room {
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
     uint64_t loading_spare;   /* so much beyond maxmemory may be loaded (room_loading.h). The simulator lowers it */
     struct loading *loading;
+    struct shedding shedding;
     struct {                  /* hashes of keys that stay, since clients wait for them. `lock` is taken last */
         pthread_mutex_t lock;
         struct sorted hashes;

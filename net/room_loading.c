@@ -1,4 +1,4 @@
-/* Nothing can be deleted while a node loads: the rest of the log may need the key, and a larger node may have room for it. So values
+/* A node that loads deletes keys only as a last resort (room_shedding.h), since a larger node may have room for them. Before that, values
  * become ghosts, if their writes are **droppable**:
  *
  *   from the store   all, since the store keeps them
@@ -45,7 +45,7 @@ static uint64_t node_of(const struct node *node, uint32_t replica) { return repl
 /* False if the shard has writes of several nodes. */
 static bool find_only_writer(const struct node *node, const struct shard *shard, struct vclock *replicas) {
     VCLOCK_EACH(e, shard_applied(shard)) {
-        if (replica_is_past(node->replicas, e->replica)) continue;
+        if (replica_is_past(node->replicas, e->replica) || e->replica == shard_self(shard)) continue;
         if (replicas->count && node_of(node, replicas->at->replica) != node_of(node, e->replica)) return false;
         vclock_raise(replicas, e->replica, 1);
     }
@@ -173,10 +173,10 @@ static void make_room(struct loading *l, bool reads_disk) {
     struct node *node = l->node;
     if (limit_of(node)) mem_share_arena();
     loading_tidy(l);
-    if (!limit_of(node) || !is_beyond(l) || (atomic_load(&l->is_over) && room_make(node))) return;
+    if (!limit_of(node) || !is_beyond(l) || (atomic_load(&l->is_over) && room_make(node)) || shedding_make_room(node)) return;
     pthread_mutex_lock(&l->lock);
     trim_logs(l);
-    if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + limit_of(node) / SPARE_PART) {
+    if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + l->vain_bytes / SPARE_PART) {
         bool fits = drop_values(l) || (reads_disk && (drop_oldest(l, OF_OTHERS) || drop_own(l)));
         l->vain_bytes = fits ? 0 : node_mem_about(node);
     }
@@ -185,6 +185,8 @@ static void make_room(struct loading *l, bool reads_disk) {
 
 static void make_room_for_disk(void *self) { make_room(self, true); }
 static void make_room_for_store(void *self) { make_room(self, false); }
+
+static void read_members(void *self, struct bytes table) { shedding_read_members(((struct loading *)self)->node, table); }
 
 static void reserve(void *self, uint64_t bytes) {
     struct loading *l = self;
@@ -217,6 +219,7 @@ struct loading *loading_new(struct node *node) {
     struct loading *l = mem_zero(1, sizeof *l);
     l->node = node;
     l->kept.replay = (struct replay_values){.make_room = make_room_for_disk, .self = l};
+    l->kept.members_read = read_members;
     l->stored = (struct replay_values){
         .make_room = make_room_for_store, .has_read = note_stored, .reserve = reserve, .wants_dropped = wants_dropped, .self = l};
     l->droppable = mem_zero(node->shard_count, sizeof *l->droppable);

@@ -80,6 +80,8 @@ static uint64_t estimate_residue(struct node *node, int64_t now_us) {
     return bytes;
 }
 
+uint64_t shortage_residue_bytes(struct node *node) { return estimate_residue(node, node_now(node).mono_us); }
+
 void shortage_limit_residue(struct node *node, uint64_t most, struct eviction how) {
     struct shortage *s = &node->room.shortage;
     if (most < s->floor_bytes) return;
@@ -99,7 +101,7 @@ void shortage_limit_residue(struct node *node, uint64_t most, struct eviction ho
 /* The rest may be what fills the node, such as a large value that a client waits for. So keys of larger nodes keep half of the room. */
 static bool delete_for_rest(struct node *node, uint64_t most, struct eviction how) {
     uint64_t aim = aim_of(node, most);
-    bool helps = !has_larger_member(node) || estimate_residue(node, node_now(node).mono_us) >= aim / 2 + room_bytes_over(node, aim);
+    bool helps = !has_larger_member(node) || shortage_residue_bytes(node) >= aim / 2 + room_bytes_over(node, aim);
     how.own_only = false; /* which would spare hot keys, and a few large collections may all be hot */
     return helps && may_delete(node, most) && delete_oldest(node, aim, how);
 }

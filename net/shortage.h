@@ -35,6 +35,7 @@ struct node;
 struct eviction;
 void shortage_init(struct shortage *s);
 void shortage_set(struct shortage *s, int64_t evicted_writes_ms, bool deletes);
+uint64_t shortage_residue_bytes(struct node *node); /* about what would stay if all values were evicted */
 int64_t shortage_patience_us(const struct node *node);
 uint64_t shortage_overdraft(uint64_t most);
 bool shortage_is_below_floor(const struct node *node);

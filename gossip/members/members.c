@@ -643,6 +643,21 @@ struct replica_id members_owner(struct gossip *g, struct bytes table) {
     return any && record.id.node == g->config.self.node ? record.id : (struct replica_id){0};
 }
 
+bool gossip_names_others(struct gossip *g, struct bytes table) {
+    struct wire_reader r;
+    bool any = false;
+    for (uint32_t i = 0; i < g->joins.count; i++) any |= !g->joins.entries[i].is_self;
+    if (!table.len) return any;
+    if (wire_open(&r, table, g->config.replicas) != STATUS_OK) return true;
+    for (uint64_t left = wire_read_u64(&r); left && !any; left--) {
+        struct record one;
+        any = !parse_record(g, &r, &one) || (one.id.node != g->config.self.node && !bytes_equal(one.address, bytes_str(g->config.address)) &&
+                                             (says_grace(&one) || !(one.flags & (FLAG_LEFT | FLAG_GONE))));
+    }
+    wire_close(&r);
+    return any;
+}
+
 void members_restore(struct gossip *g, struct bytes table, bool is_own) {
     struct wire_reader r;
     if (!table.len || wire_open(&r, table, g->config.replicas) != STATUS_OK) return;

@@ -65,10 +65,11 @@ static void note_self(struct gossip *g, const char *silent) {
     char theirs[GOSSIP_ADDRESS_MAX], own[GOSSIP_ADDRESS_MAX];
     address_show(silent, theirs);
     address_show(g->config.address, own);
-    gossip_note(g,
-                "this node reaches %s, but nothing comes back. Unless that node stands still, it cannot dial this one at %s: correct "
-                "gossip-advertise, or open that port in the firewall",
-                theirs, own);
+    gossip_note(
+        g,
+        "this node reaches %s, but nothing comes back. Unless that node loads or stands still, it cannot dial this one at %s: correct "
+        "gossip-advertise, or open that port in the firewall",
+        theirs, own);
 }
 
 /* While more and more members are heard, the silent one may just be slow. */

@@ -123,9 +123,9 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
     handle_end_change(shard, handle);
 }
 
-/* Ghosts have no marks, so the latest expiry of a key with a verdict would count. */
+/* Ghosts have no marks, so the latest expiry of a key with a verdict would count, and a DEL would not spare an unfinished copy. */
 static bool may_have_ghosts(const struct shard *shard, const struct key *key) {
-    return !key_verdict(key) && ghost_takes_database(shard, database_of(key_name(key)));
+    return !key_verdict(key) && !key_is_unfinished(shard, key) && ghost_takes_database(shard, database_of(key_name(key)));
 }
 
 static bool gains(const struct key *key, const struct look *l) { return l->takes < (l->counts ? l->frees : key_mem_bytes(key, 2)); }
@@ -245,7 +245,7 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
     if (!how->stored && goes_in_slices(shard, key)) look_at_large(shard, key, l);
     else if (now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS) return FATE_STAYS;
     else key_each(shard, key, look_at_element, l);
-    if (how->replays && l->has_patchable) return FATE_STAYS;
+    if (how->replays && (l->has_patchable || shed_is_patched(shard, key_hash(shard, key)))) return FATE_STAYS;
     if (worth && ghosts_in(l) && !l->unconfirmed && !l->unfit && (how->all_sizes || gains(key, l))) return FATE_GHOSTS;
     bool is_kept = how->keeps_counters && (l->counts || l->counts_some);
     if (key_live(key) && !is_kept && (deletes || (how->how == EVICT_UNSHARED && l->unshared))) return FATE_DELETED;

@@ -55,6 +55,10 @@ bool shard_has_unfinished(const struct shard *shard) {
 /* Its clock must not be before those of the elements, or peers would take it for a leftover (mend.h). */
 static void renew(struct shard *shard, struct key_ref ref, struct key *key, int64_t now_ms) {
     uint64_t n = next_dot(shard, now_ms), clock = clock_of(lifetime_expiry_clock(shard, key)) | UINT16_MAX;
+    struct view view;
+    const struct element *old = key_expiry_element(key, &view);
+    for (uint32_t i = 0; i < old->sibling_count; i++)
+        if (expiry_is_of_filling(&old->siblings[i]) && old->siblings[i].clock > clock) clock = old->siblings[i].clock;
     write_expiry(shard, ref, key, (now_ms + FILLING_MS) / GRID_MS * GRID_MS - GRID_MS + ON_GRID_MS, n, clock);
 }
 

@@ -267,7 +267,8 @@ static void clear_if_expired(struct shard *shard, struct handle *handle, void *a
         if (increment_live(&e->increments[i])) *(clock_ms(e->increments[i].clock) < part->counts_ms ? &before : &after) = true;
     if (before && !after) {
         remove_element(shard, handle, name, part->now_ms);
-    } else if (before && handle->field_hash != KIND_EXPIRY) {
+    } else if (before && (handle->field_hash != KIND_EXPIRY || part->counts_ms == NO_TIME)) {
+        /* Old increments that stay get new ones added. The old expiry would end them all once the copy has gone. */
         buf_put(&part->mixed, &handle->field_hash, sizeof handle->field_hash);
         buf_put(&part->mixed, &name.len, sizeof name.len);
         buf_put_bytes(&part->mixed, name);

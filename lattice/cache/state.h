@@ -14,6 +14,7 @@
 #include "lattice/cache/reclaim.h"
 #include "lattice/cache/revival.h"
 #include "lattice/cache/revoked.h"
+#include "lattice/cache/shed.h"
 #include "lattice/cache/spill_state.h"
 #include "lattice/cache/uses.h"
 #include "lattice/replication/reserved.h"
@@ -29,6 +30,7 @@ struct shard_cache {
     struct watched *watched; /* keys that clients watch, the tracker and the observer; NULL: none of them */
     struct unread *unread;   /* what groups of streams have not read; NULL: there are no notes */
     uint64_t told; /* the tracker was told last of the key with this hash; 0: since the shard was locked, nobody was told of a change */
+    struct shed shed;
     struct due_heap due;  /* when keys expire. shard_reset clears this and all that follows */
     uint32_t hints_tag;   /* keys from this tag on are still to be read for `due`; 0: none are */
     uint64_t expiry_work; /* see shard_expiry_work */

@@ -24,6 +24,8 @@ bool shard_has_many_resets(const struct shard *shard); /* to forget more of them
 /* For a shard whose resets take too much memory: only the replicas that have 1 in `among` have applied these writes. The shard forgets
  * the reset increments of these replicas. */
 void shard_forget_among(struct shard *shard, const struct vclock *among);
+/* For a node without peers: forgets the resets of the keys that a load deletes, and the whole log, since a delta would need them. */
+void shard_forget_shed(struct shard *shard);
 /* As shard_forget_among, but more replicas will confirm soon. The resets that are left are **late**. */
 void shard_forget_prompt(struct shard *shard, const struct vclock *among);
 /* shard_resets_await and shard_forget_among for late resets. `among` is NULL if the awaited writes are stable. */

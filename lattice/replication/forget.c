@@ -233,6 +233,22 @@ void shard_forget_late(struct shard *shard, const struct vclock *among) {
     end_late(shard, &f);
 }
 
+void shard_forget_shed(struct shard *shard) {
+    shard_assert_held(shard);
+    struct shard_replication *r = replication_of(shard);
+    struct forgetting f = {.applied = &shard->context.applied};
+    for (struct dot dot; records_peek(&r->log, &dot);) shard_log_drop(shard);
+    sort_names(&r->dead_recent);
+    struct element_names all = r->dead_recent;
+    r->dead_recent = (struct element_names){0};
+    for (size_t i = all.count; i--;) {
+        if (shard->hooks->is_shed(shard, all.names[i].key_hash)) forget_resets(shard, &all.names[i], &f);
+        else add_name(&r->dead_recent, all.names[i], all.bytes / all.count);
+    }
+    mem_free(all.names);
+    end_late(shard, &f);
+}
+
 void shard_compact_resets(struct shard *shard, uint64_t bytes_max) {
     shard_assert_held(shard);
     struct shard_replication *r = replication_of(shard);

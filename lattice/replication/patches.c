@@ -199,7 +199,10 @@ bool patches_find_bases(struct shard *shard, struct parsed *p, enum wire_source 
     for (struct unit *u = p->units; u < p->units + p->unit_count; u++) {
         if (u->flags & FLAG_PATCH) {
             const struct kept_base *kept = bases ? keep_patched(bases, p, u) : NULL;
-            found = found && (!is_due || find_base(shard, p, u, source, kept));
+            bool is_next = found && is_due,
+                 has_base = is_next && (find_base(shard, p, u, source, kept) || shard->hooks->is_shed(shard, u->key_hash));
+            if (!has_base && !bases && source == WIRE_STORED) shard->hooks->misses_patch(shard, u->key_hash, is_next);
+            found = found && (has_base || !is_due);
             shard->paths.patches_read++;
         } else if (bases && u->dots_count && p->payloads[u->dots_at].clock & MARK_PATCHABLE) {
             keep_whole(bases, u->key_hash, &p->payloads[u->dots_at]);

@@ -267,6 +267,7 @@ void *array_more(void *items, size_t *count, size_t *cap, size_t size) {
 bool misses_reset(struct shard *shard, reset_check *misses, uint64_t key_hash, uint64_t field_hash, const struct increment *from) {
     uint64_t applied = vclock_get(&shard->context.applied, from->replica);
     if (!misses(NULL, from, applied) || floors_have(shard, from->replica, key_hash, field_hash)) return false;
+    if (shard->hooks->is_shed(shard, key_hash)) return false;
     struct key *key = shard_key_by_hash(shard, key_hash);
     struct handle handle;
     bool found = key && handle_find(shard, key, key_hash, field_hash, IN_NO_RUN, &handle);

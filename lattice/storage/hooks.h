@@ -57,6 +57,8 @@ struct hooks {
     /* Evicted values are about to come back, or have come back, at this key. No client has changed it. */
     void (*refills)(struct shard *shard, uint64_t key_hash, bool begins);
     void (*needs_base)(struct shard *shard, uint64_t key_hash); /* a patch from the log changes this string, which may have spilled */
+    void (*misses_patch)(struct shard *shard, uint64_t key_hash, bool is_due); /* it lacks its base, or the deltas before it */
+    bool (*is_shed)(const struct shard *shard, uint64_t key_hash); /* the load deletes this key, so no delta is refused for its sake */
     /* A write has removed ghosts. `kind` is that of one of their values; KIND_KEY: they were all expiries and notes. */
     void (*ghosts_removed)(struct shard *shard, uint64_t key_hash, enum kind kind);
     void (*folds)(struct shard *shard, bool begins); /* the next change of an element leaves its value as it is (replication/fold.c) */

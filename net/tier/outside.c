@@ -137,7 +137,10 @@ void outside_follow_store(struct tier *t) {
 /* Values that do not fit on the SSD are evicted, as on a node without an SSD. */
 static void spill_or_drop(struct tier *t, const struct replay_values *memory) {
     tier_make_room(t);
-    if (atomic_load(&t->node->room.spill.is_refused) && atomic_load(&t->node->room.spill.short_us)) memory->make_room(memory->self);
+    if (atomic_load(&t->node->room.spill.is_refused) && atomic_load(&t->node->room.spill.short_us))
+        memory->make_room(memory->self);
+    else if (atomic_load(&t->node->room.spill.short_us))
+        shedding_make_room(t->node);
 }
 
 static struct loading *loading_of(const struct tier *t) { return t->node->room.loading; }
@@ -149,8 +152,11 @@ static void note_stored(void *tier, uint32_t shard, const struct vclock *before)
     memory->has_read(memory->self, shard, before);
 }
 
+static void read_members(void *tier, struct bytes table) { shedding_read_members(((struct tier *)tier)->node, table); }
+
 void outside_init(struct tier *t) {
-    t->kept_values = (struct keeper_values){{.make_room = make_room_for_disk, .self = t}, begin_checkpoint, secure_checkpoint};
+    t->kept_values =
+        (struct keeper_values){{.make_room = make_room_for_disk, .self = t}, begin_checkpoint, secure_checkpoint, read_members};
     t->stored_values = (struct replay_values){.make_room = make_room_for_store,
                                               .has_read = note_stored,
                                               .hold = hold_files,

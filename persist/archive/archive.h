@@ -92,6 +92,7 @@ struct archive_config {
     /* The data on the disk is safe to continue from: either the cluster never gave up the process that wrote it, or
      * the data has been dropped. Only now may the node record this process as the writer of that data. */
     void (*disk_data_checked)(void *arg);
+    const char *(*all_read)(void *arg); /* nothing has been stored yet. Returns why the archive must stop, or NULL. May be NULL */
     /* Other nodes closed the stream of this process, or of the one before it, because the cluster gave up the node.
      * Drop all data and call archive_reset. */
     void (*stream_closed)(void *arg, struct replica_id self);

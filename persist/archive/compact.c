@@ -242,7 +242,7 @@ static void end_part(struct archive *a) {
     char key[LAYOUT_KEY_BYTES] = {0};
     layout_part_key(key, a->config.self, c->began_ms, part->first);
     buf_put(&c->keys, key, sizeof key);
-    creation_begin(a, &c->creation, key, OBJECT_PART, (struct bytes){0}, buf_bytes(&c->body));
+    creation_begin_taking(a, &c->creation, key, OBJECT_PART, (struct bytes){0}, &c->body);
     part->bytes = c->creation.object.len;
     buf_fini(&c->body);
     c->has_part = false;

@@ -4,7 +4,7 @@
  *   1/2   the segment that is being stored: these writes and some images, before and after compression
  *   1/4   an object of a checkpoint, twice; or objects that are read ahead
  *
- * An image of a shard is never divided, so one that is larger exceeds its share. */
+ * An image of a shard is never divided, so one that is larger exceeds its share. Its object is not copied for a poor compression. */
 #include "persist/archive/state.h"
 
 static uint64_t share(const struct archive *a, uint64_t most, unsigned part) {
@@ -16,6 +16,7 @@ uint64_t archive_waiting_bytes(const struct archive *a) { return share(a, a->con
 uint64_t archive_segment_bytes(const struct archive *a) { return share(a, a->config.segment_bytes, 10); }
 uint64_t archive_part_bytes(const struct archive *a) { return share(a, a->config.part_bytes, 10); }
 uint64_t archive_ahead_bytes(const struct archive *a) { return share(a, UINT64_MAX, 4); }
+bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes) { return bytes > share(a, UINT64_MAX, 2); }
 
 void archive_count_buffers(struct archive *a) {
     const struct compactor *c = &a->compactor;

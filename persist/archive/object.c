@@ -8,6 +8,7 @@
 #include <lz4.h>
 #include <sodium.h>
 
+#include "core/buf_taken.h"
 #include "core/compress.h"
 #include "core/mem.h"
 #include "persist/crc32c.h"
@@ -17,6 +18,8 @@ enum { LEVEL_AT = 4, KIND_AT = 5, FLAGS_AT = 6, CLUSTER_AT = 8, HEAD_AT = 32, BO
 enum { FLAG_LZ4 = 1, FLAG_SEALED = 2, FLAG_ZSTD = 4, FLAG_ALL = 7 };
 static const uint8_t FLAG_OF[] = {[CODEC_NONE] = 0, [CODEC_LZ4] = FLAG_LZ4, [CODEC_ZSTD] = FLAG_ZSTD};
 #define CRC_BYTES 4u
+#define SAMPLES 8u
+#define SAMPLE_BYTES 16384u
 #define SEAL_BYTES crypto_aead_xchacha20poly1305_ietf_ABYTES
 #define RATIO_MAX 255u /* LZ4 never compresses better than this, and Zstandard is not allowed to */
 _Static_assert(CRC_AT + CRC_BYTES == OBJECT_FIXED_BYTES, "the parts of the fixed part");
@@ -97,8 +100,22 @@ static void seal(struct buf *out, size_t start, size_t body_at, const uint8_t no
     out->len += SEAL_BYTES;
 }
 
+bool object_compresses_well(struct bytes plain) {
+    struct buf packed = {0};
+    size_t step = plain.len / SAMPLES, len = step < SAMPLE_BYTES ? step : SAMPLE_BYTES;
+    for (size_t i = 0; i < SAMPLES; i++) put_body(OBJECT_SEGMENT, bytes_of(plain.data + i * step, len), &packed);
+    bool is_well = packed.len <= SAMPLES * len / 2;
+    buf_fini(&packed);
+    return is_well;
+}
+
 void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                   const struct keyring *keys, struct buf *out) {
+    object_write_taking(level, kind, nonce, head, plain, NULL, keys, out);
+}
+
+void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+                         struct buf *taken, const struct keyring *keys, struct buf *out) {
     bool sealed = keys->count > 0;
     uint8_t fixed[OBJECT_FIXED_BYTES] = {0};
     assert(head.len <= OBJECT_HEAD_BYTES_MAX && plain.len <= OBJECT_PLAIN_BYTES_MAX);
@@ -106,7 +123,8 @@ void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJ
     buf_put(out, fixed, sizeof fixed); /* filled in below */
     buf_put_bytes(out, head);
     size_t body_at = out->len;
-    enum object_codec codec = put_body(kind, plain, out);
+    enum object_codec codec = taken ? CODEC_NONE : put_body(kind, plain, out);
+    if (taken) buf_put_taken(out, taken);
     size_t body_bytes = out->len - body_at;
     memcpy(fixed, MAGIC, sizeof MAGIC);
     fixed[LEVEL_AT] = (uint8_t)level;

@@ -64,6 +64,10 @@ struct object {
 /* Appends an object to *out. If `keys` has no key, the object is not encrypted, but still has the tag of the cluster. */
 void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                   const struct keyring *keys, struct buf *out);
+/* `taken`, unless it is NULL, holds `plain`. Its memory becomes that of the object, which is not compressed then. */
+void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+                         struct buf *taken, const struct keyring *keys, struct buf *out);
+bool object_compresses_well(struct bytes plain); /* to a half, by some samples */
 /* Reads the head from the first bytes of an object. ERR_MALFORMED, ERR_VERSION: the bytes are damaged, or from a
  * newer version. ERR_CLUSTER: the object belongs to another cluster than `keys` say; NULL accepts any. ERR_GAP:
  * `bytes` ends within the head; at least *need bytes are needed. */

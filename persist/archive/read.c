@@ -98,8 +98,11 @@ static bool is_known_part(struct archive *a, const struct manifest_part *part) {
 bool read_part(struct archive *a, const struct listed *item, struct fetch *f) {
     struct object object;
     struct buf plain = {0};
-    bool whole = fetched(a, f, OBJECT_PART, &object, &plain) && read_body(a, item->key, buf_bytes(&plain));
+    bool whole = fetched(a, f, OBJECT_PART, &object, &plain), is_large = archive_exceeds_buffers(a, plain.len);
+    if (is_large) buf_fini(&f->request.data), mem_purge();
+    whole = whole && read_body(a, item->key, buf_bytes(&plain));
     buf_fini(&plain);
+    if (is_large) mem_purge();
     return whole;
 }
 
@@ -397,6 +400,11 @@ static bool end(struct archive *a) {
         return false;
     }
     if (r->vanished) damaged(a, "an object", "it is missing, and no newer manifest replaces it");
+    const char *why = a->config.all_read ? a->config.all_read(a->config.arg) : NULL;
+    if (why) {
+        archive_stop(a, "%s", why);
+        return false;
+    }
     if (a->source == &a->config.store) streams_were_read(a);
     owe_rest(a);
     count_gaps_left(a);

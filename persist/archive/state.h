@@ -62,6 +62,8 @@ struct creation {
     struct buf object;
 };
 void creation_begin(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct bytes plain);
+/* May leave `plain` empty. */
+void creation_begin_taking(struct archive *a, struct creation *c, const char *key, enum object_kind kind, struct bytes head, struct buf *plain);
 bool creation_over(struct archive *a, struct creation *c);
 void creation_fini(struct creation *c);
 
@@ -263,6 +265,7 @@ void stream_drop_waiting(struct archive *a); /* call with the stream's lock */
 uint64_t archive_waiting_bytes(const struct archive *a);
 uint64_t archive_segment_bytes(const struct archive *a);
 uint64_t archive_part_bytes(const struct archive *a);
+bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes);
 uint64_t archive_ahead_bytes(const struct archive *a); /* of the objects that a sweep asks for at the same time */
 void archive_count_buffers(struct archive *a);
 

@@ -250,13 +250,13 @@ static void gather_owed(struct archive *a, struct segment_head *head, struct buf
     }
 }
 
-static void create_segment(struct archive *a, const struct segment_head *head, struct bytes body) {
+static void create_segment(struct archive *a, const struct segment_head *head, struct buf *body) {
     struct stream *s = &a->stream;
     char key[LAYOUT_KEY_BYTES];
     struct buf text = {0};
     segment_head_write(head, a->config.replicas, &text);
     layout_segment_key(key, head->writer, s->number++);
-    creation_begin(a, &s->creation, key, OBJECT_SEGMENT, buf_bytes(&text), body);
+    creation_begin_taking(a, &s->creation, key, OBJECT_SEGMENT, buf_bytes(&text), body);
     s->in_flight = true;
     buf_fini(&text);
 }
@@ -312,7 +312,7 @@ static bool send_segment(struct archive *a) {
     atomic_store(&a->out_us, since_us);
     bool has_rest = gather(a, since_us);
     if (fill_segment(a, &head, body, &members)) {
-        create_segment(a, &head, buf_bytes(body));
+        create_segment(a, &head, body);
         memcpy(s->sending, head.upto, a->config.shard_count * sizeof *s->sending);
         s->images_before = segment_images_before(&head);
         s->force_next = false;

@@ -23,6 +23,7 @@
 
 #include "core/mem.h"
 #include "core/order.h"
+#include "lattice/cache/shed.h"
 #include "lattice/storage/level.h"
 #include "lattice/values/past.h"
 #include "persist/disk/backlog.h"
@@ -102,6 +103,8 @@ void keeper_file_name(char out[KEEPER_NAME_BYTES], const char *what, uint64_t nu
     snprintf(out, KEEPER_NAME_BYTES, "%s.%0*" PRIu64, what, NUMBER_DIGITS, number);
 }
 
+static bool spills(const struct keeper *k) { return k->config.values && k->config.values->begin; }
+
 struct keeper *keeper_new(const struct keeper_config *config) {
     struct keeper *k = mem_zero(1, sizeof *k);
     size_t words = (config->shard_count + 63) / 64;
@@ -109,7 +112,6 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     if (!config->slice_elements) k->config.slice_elements = REPLAY_SLICE_ELEMENTS;
     if (!config->image_bytes_max) k->config.image_bytes_max = IMAGE_BYTES;
     k->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values ? &config->values->replay : NULL};
-    if (config->values && !config->values->begin) k->config.values = NULL;
     if (!config->batch_bytes || config->batch_bytes > BATCH_BYTES) k->config.batch_bytes = BATCH_BYTES;
     k->log = journal_new(&config->disk);
     journal_count_in(k->log, config->queues);
@@ -541,7 +543,7 @@ static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     k->healing = k->config.logs && keeper_failure(k) != STATUS_OK;
     k->image_shard = 0;
     k->image_synced = 0;
-    if (k->config.values) k->config.values->begin(k->config.values->replay.self);
+    if (spills(k)) k->config.values->begin(k->config.values->replay.self);
     /* The images are taken after the new log has begun, so they contain everything from the old logs. If an earlier
      * attempt to recover has already begun a log, that one is used. */
     bool begun = k->healing && journal_status(k->log) == STATUS_OK;
@@ -588,7 +590,7 @@ static void continue_checkpoint(struct keeper *k, int64_t now_ms) {
         if (status != STATUS_OK) end_checkpoint(k, status, now_ms);
         return;
     }
-    status = k->config.values ? k->config.values->secure(k->config.values->replay.self) : STATUS_OK;
+    status = spills(k) ? k->config.values->secure(k->config.values->replay.self) : STATUS_OK;
     if (status == STATUS_ERR_BUSY) return;
     if (status == STATUS_ERR_STALE) { /* the last image of a shard counts, and fills the ghosts of the one before */
         k->config.values->begin(k->config.values->replay.self);
@@ -667,7 +669,7 @@ int64_t keeper_step(struct keeper *k, struct now now) {
     else if (wants_checkpoint(k, now.mono_us))
         begin_checkpoint(k, now.wall_ms);
     queues_count(k->config.queues, QUEUE_DISK, &k->image_counted, k->slices.wire.body.len);
-    if (k->image && k->config.values && k->image_shard == k->config.shard_count) return SECURE_US;
+    if (k->image && spills(k) && k->image_shard == k->config.shard_count) return SECURE_US;
     return k->slices.image ? REPLAY_PAUSE_US : k->image ? 0 : STEP_US;
 }
 
@@ -783,6 +785,7 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
         break;
     case RECORD_MEMBERS:
         set_members(r->k, payload);
+        if (r->k->config.values && r->k->config.values->members_read) r->k->config.values->members_read(r->k->config.values->replay.self, payload);
         past_read_appended(r->k->config.replicas, payload);
         break;
     case RECORD_END: r->ended = true; break;
@@ -899,6 +902,23 @@ static void read_files(struct recovering *r, const char *what, const uint64_t *n
     for (size_t i = 0; i < count && r->status == STATUS_OK; i++) read_file(r, what, numbers[i], visit);
 }
 
+static bool apply_again(void *arg, uint16_t kind, struct bytes payload) { return apply_record(arg, kind, payload); }
+
+/* A small node may have dropped a string that a later patch changes, and all that follows in its shard is then left out. */
+static void read_again_for_bases(struct recovering *r) {
+    bool lacks = false;
+    for (uint32_t s = 0; s < r->k->config.shard_count; s++) {
+        shard_lock(r->k->config.shards[s]);
+        lacks |= shard_lacks_base(r->k->config.shards[s]);
+        shard_unlock(r->k->config.shards[s]);
+    }
+    if (!lacks) return;
+    r->counts = (struct replay_counts){0};
+    replay_gaps_fini(&r->gaps);
+    read_files(r, KEEPER_CHECKPOINT, r->checkpoints, r->checkpoint_count, apply_again);
+    read_files(r, KEEPER_LOG, r->logs, r->log_count, apply_again);
+}
+
 /* Reads all checkpoints, then all logs, each in the order of their numbers. Before anything is applied, all headers
  * are checked, to refuse files of another cluster. */
 static void read_directory(struct recovering *r) {
@@ -908,6 +928,7 @@ static void read_directory(struct recovering *r) {
     read_files(r, KEEPER_LOG, r->logs, r->log_count, check_header);
     read_files(r, KEEPER_CHECKPOINT, r->checkpoints, r->checkpoint_count, apply_record);
     read_files(r, KEEPER_LOG, r->logs, r->log_count, apply_record);
+    read_again_for_bases(r);
 }
 
 /* Syncs the logs of earlier processes. From here on the node relies on them, but a killed process may have written

@@ -40,8 +40,9 @@ enum keeper_sync { SYNC_NO, SYNC_EVERYSEC, SYNC_ALWAYS };
 /* For shards that spill. Their images have ghosts, so a checkpoint is complete only when the records of these are safe. */
 struct keeper_values {
     struct replay_values replay;
-    void (*begin)(void *self);        /* a checkpoint begins. NULL: no shard spills, and only `replay` is used */
+    void (*begin)(void *self);        /* a checkpoint begins. NULL: no shard spills, and `secure` is not used either */
     enum status (*secure)(void *self); /* its images are written. ERR_BUSY: ask again. ERR_STALE: write them again */
+    void (*members_read)(void *self, struct bytes table); /* during the load; may be NULL */
 };
 
 struct keeper_config {

@@ -7,6 +7,7 @@
 #include "sim/judges/fitting.h"
 
 #define GUEST_US INT64_C(40000000)
+#define LOADED_US INT64_C(5000000) /* a node that has loaded dials its peers by then */
 #define LISTED_MAX 2001
 
 static uint32_t any_node(struct run *r) { return (uint32_t)rng_below(world_rng(r->world), world_node_count(r->world)); }
@@ -16,9 +17,10 @@ static void wait_us(struct run *r, int64_t us) {
         world_run(r->world, world_now_us(r->world) + 500000);
 }
 
-/* A new node is rightly unfit while its peers cannot reach it. */
+/* A new node is rightly unfit while its peers cannot reach it, or have yet to load the store. */
 static bool is_wrongly_out_of_reach(const struct run *r, const struct node *node) {
-    return (r->is_over || !(r->swarm.cuts || r->swarm.stops)) && gossip_unfit(node->gossip) == UNFIT_ONE_WAY;
+    return (r->is_over || !(r->swarm.cuts || r->swarm.stops || world_has_loaded_within(r->world, LOADED_US))) &&
+           gossip_unfit(node->gossip) == UNFIT_ONE_WAY;
 }
 
 void fitting_look(struct run *r) {

@@ -167,7 +167,7 @@ static void start(void *arg) {
 
 void node_is_up(struct sim_node *n) {
     struct world *w = n->world;
-    node_has_loaded(n->node);
+    if (!node_has_loaded(n->node, &(struct buf){0})) abort();
     room_end_replay(&n->node->room);
     n->is_up = true;
     schedule_tick(n, w->now_us);

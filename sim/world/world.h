@@ -143,6 +143,7 @@ bool world_stands_still(const struct world *w, uint32_t index);
 uint64_t world_node_id(const struct world *w, uint32_t index); /* a restart may have changed it */
 uint32_t world_others_before(const struct world *w, uint32_t index); /* how many other ids the node had before */
 uint32_t world_node_count(const struct world *w);
+bool world_has_loaded_within(const struct world *w, int64_t us); /* some node has read the store for its start */
 struct rng *world_rng(struct world *w);
 int64_t world_now_us(const struct world *w);
 int64_t world_time_ms(const struct world *w); /* the right time: what a clock without faults shows */

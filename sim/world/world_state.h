@@ -86,6 +86,7 @@ struct world {
     const struct swarm *swarm;
     bool hostile; /* faults happen */
     int64_t now_us;
+    int64_t loaded_us; /* when a node last ended its load of the store */
     uint64_t seq;
     struct event *heap;
     size_t count, cap;

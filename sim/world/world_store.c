@@ -177,6 +177,7 @@ void node_archives(struct sim_node *n) {
     }
     if (n->loading && now.phase == ARCHIVE_STREAMING) {
         n->loading = false;
+        w->loaded_us = w->now_us;
         node_is_up(n);
     }
     if (!n->loading && w->ports.stored && archive_is_flushed(n->archive)) w->ports.stored(w->ports.arg, n->index);
@@ -195,4 +196,10 @@ bool world_is_flushed(struct world *w) {
     for (uint32_t i = 0; i < w->node_count; i++)
         if (!world_has_stored(w, i)) return false;
     return true;
+}
+
+bool world_has_loaded_within(const struct world *w, int64_t us) {
+    for (uint32_t i = 0; i < w->node_count; i++)
+        if (w->nodes[i].loading) return true;
+    return w->loaded_us && w->now_us - w->loaded_us < us;
 }

@@ -507,6 +507,36 @@ static void a_flush_leaves_an_unfinished_copy_hidden_on_a_third_node(void) {
     check(!exists(C, "other"), C, "another key is left");
 }
 
+static void a_full_node_that_deletes_an_unfinished_copy_leaves_no_part_of_it(void) {
+    if (form->type == KEY_STRING) return;
+    form->write(A, 0);
+    shard_keep_filling(node[A], named("k"), now);
+    carry(A, B);
+    form->write(A, 1);
+    expire(A, "k", EXPIRY_NEVER);
+    now += FILLING_MS;
+    evict_all_by(B, (struct eviction){.how = EVICT_VALUES, .all_sizes = true, .trust = TRUST_WRITERS});
+    shard_delete(node[B], named("k"), now);
+    end_command(B);
+    meet();
+    check(size_at(C) != 1, C, "the last slice is left alone");
+}
+
+static void a_copy_that_a_clock_far_ahead_has_left_unfinished_ends(void) {
+    if (form->type == KEY_STRING) return;
+    int64_t ahead_ms = (int64_t)CLOCK_AHEAD_MS_MAX * 10;
+    now += ahead_ms;
+    form->write(A, 0);
+    shard_keep_filling(node[A], named("k"), now);
+    now -= ahead_ms;
+    carry(A, B);
+    check(shard_is_filling(node[B], named("k").hash, now), B, "the first slice shows");
+    now += ahead_ms;
+    carry(A, C);
+    carry(B, C);
+    check(!exists(C, "k"), C, "the first slice stays");
+}
+
 static void run_by_cells_too(void **state) {
     void (*const *story)(void) = *state;
     by_cells_only = false;
@@ -552,6 +582,8 @@ int main(void) {
         STORY(an_overwritten_key_is_never_absent_on_a_third_node),
         STORY(a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser),
         STORY(a_flush_leaves_an_unfinished_copy_hidden_on_a_third_node),
+        STORY(a_full_node_that_deletes_an_unfinished_copy_leaves_no_part_of_it),
+        STORY(a_copy_that_a_clock_far_ahead_has_left_unfinished_ends),
     };
     story_level = LEVEL_FAR_LINKS;
     for (size_t i = 0; i < COUNT(tests); i++) tests[i].test_func = run_by_cells_too;

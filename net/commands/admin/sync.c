@@ -68,6 +68,7 @@ struct sync {
     int64_t moved_us; /* when the export last went on */
     int64_t asked_us; /* since when it waits for the value with the hash `awaited`; 0: it does not */
     uint64_t awaited;
+    uint64_t writes; /* node_write_count when the file began */
     uint64_t pinned[FETCHED_TOGETHER];
     size_t pins;
     char mark[MARK_BYTES + 1];
@@ -191,6 +192,7 @@ static void begin_file(const struct call *call, struct sync *sync) {
     take_decided(call, sync, NULL);
     rdb_export_begin(&sync->export, call->out);
     sync->stage = SYNC_SENDS;
+    sync->writes = node_write_count(call->node);
     sync->has_libraries = false;
 }
 
@@ -200,6 +202,8 @@ static void end_file(const struct call *call, struct sync *sync) {
     buf_put_str(call->out, sync->mark);
     sync->stage = SYNC_SENT;
     log_line(LOG_NOTICE, "exported %" PRIu64 " keys to %s", sync->export.keys, call->session->peer);
+    if (sync->export.keys && node_write_count(call->node) != sync->writes)
+        log_line(LOG_WARNING, "keys were written during that export, so it may lack one that was renamed. --backup takes a whole copy");
 }
 
 static void fail(const struct call *call, const struct sync *sync, const char *error) {

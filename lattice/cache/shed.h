@@ -1,0 +1,31 @@
+/* What a shard needs that evicts while it is being loaded (net/room_loading.h). Hold the shard's lock for every call. */
+#ifndef ANNEAL_LATTICE_CACHE_SHED_H
+#define ANNEAL_LATTICE_CACHE_SHED_H
+
+#include "core/sorted.h"
+
+#define SHED_ALL (1U << 24)
+
+struct shard;
+
+/* Part of a shard. Starts as {0}, and outlasts a reset in the log. */
+struct shed {
+    uint32_t gone;         /* such a share of SHED_ALL */
+    struct sorted patched; /* hashes of the keys whose patches in the log were left out. Their values are not dropped again */
+    struct mem_account account;
+    bool lacks_base; /* one was left out since its base had been dropped */
+};
+
+/* Deletes all keys but a share of `kept` in SHED_ALL, and returns how many. A key that goes would also go for any smaller share.
+ * The last call also deletes the keys whose values were dropped, since these would keep checkpoints from being made.
+ * The deletes leave neither a log nor resets, so the node must have no peers. Its disk and store get an image of the shard. */
+size_t shard_shed(struct shard *shard, uint32_t kept, bool is_last, int64_t now_ms);
+bool shard_lacks_base(const struct shard *shard); /* the log must be read a second time */
+void shard_end_load(struct shard *shard);
+
+/* For the hooks, and for eviction. */
+bool shed_has(const struct shard *shard, uint64_t key_hash);
+void shed_misses_patch(struct shard *shard, uint64_t key_hash, bool is_due);
+bool shed_is_patched(const struct shard *shard, uint64_t key_hash);
+
+#endif
