@@ -286,6 +286,7 @@ def test_an_export_waits_for_its_reader_while_writes_go_on(lone):
             data += f.read(500_000)
         data += f.read()
     assert data.endswith(mark)
+    assert "may lack one that was renamed" in lone.nodes[0].output()
     with loaded(data[: -len(mark)]) as server:
         got = dict(zip(values, client(server.port).execute_command("MGET", *values)))
     assert {key for key in values if got[key] != values[key]} <= {b"key:%d" % turn for turn in range(10)}
