@@ -5,6 +5,8 @@
  *
  * Any node that starts waits down_ms for these digests, since the peer may only be far away. A new node is unfit from then on, because it
  * would serve without the data. A node that restarts with its data goes on, as in a partition. */
+#include <stdio.h>
+
 #include "gossip/replication/replication.h"
 
 #define GAP_BEATS 2            /* between the link of an address of `join`, and that of the member found there */
@@ -63,6 +65,7 @@ bool one_way_awaits_answer(const struct gossip *g) {
 
 static void note_self(struct gossip *g, const char *silent) {
     char theirs[GOSSIP_ADDRESS_MAX], own[GOSSIP_ADDRESS_MAX];
+    snprintf(g->replication->one_way.blamed, GOSSIP_ADDRESS_MAX, "%s", silent);
     address_show(silent, theirs);
     address_show(g->config.address, own);
     gossip_note(
@@ -81,11 +84,18 @@ static bool hears_more(struct gossip *g) {
     return w->heard_us && g->now.mono_us - w->heard_us < VERDICT_MS_LEAST * MS;
 }
 
+/* The peer was only loading. Members that are dead would keep hears_all from saying so. */
+static bool hears_blamed(const struct gossip *g) {
+    for (uint32_t i = 0; g->misfits.is_one_way && i < g->member_count; i++)
+        if (g->members[i]->beat_us && address_is_same(g->members[i]->address, g->replication->one_way.blamed)) return true;
+    return false;
+}
+
 /* An unfit node stays so while its peer restarts. */
 static void judge_self(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
     w->is_over = w->is_over || g->own.has_writes || joining_is_overdue(g) || hears_joined_member(g);
-    bool is_cleared = w->is_over || has_other_cause(g) || hears_all(g);
+    bool is_cleared = w->is_over || has_other_cause(g) || hears_all(g) || hears_blamed(g);
     const char *silent = is_cleared ? NULL : silent_address(g);
     int64_t gap_ms = g->misfits.is_one_way ? g->config.join_patience_ms : GAP_BEATS * g->config.heartbeat_ms;
     if (silent) {
