@@ -202,11 +202,11 @@ struct replication {
         int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest */
         uint64_t arrived, lacks, ghosts_least; /* at the last look */
     } copying;
-    struct one_way {               /* one_way.c */
+    struct one_way {                     /* one_way.c */
         char blamed[GOSSIP_ADDRESS_MAX]; /* the silent peer that made this node unfit */
-        int64_t since_us, last_us; /* a connection has brought no digest during this time; since_us 0: there is none */
-        uint32_t heard;            /* members that have sent a digest, */
-        int64_t heard_us;          /* and when one more did */
+        int64_t since_us, last_us;       /* a connection has brought no digest during this time; since_us 0: there is none */
+        uint32_t heard;                  /* members that have sent a digest, */
+        int64_t heard_us;                /* and when one more did */
         bool is_over;
         uint64_t heartbeat; /* at which members were last looked at */
     } one_way;

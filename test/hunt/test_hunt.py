@@ -32,7 +32,7 @@ def test_the_table_has_the_excuses_and_missing_pairs_of_the_code(test):
     assert tables.pairs_never_drawn(test) == coverage.never_drawn()
 
 
-@pytest.mark.parametrize("page, table, cells", [("excuses.md", 0, 4), ("known-failures.md", 0, 4), ("known-failures.md", 1, 3)])
+@pytest.mark.parametrize("page, table, cells", [("excuses.md", 0, 4), ("known-failures.md", 0, 4), ("known-failures.md", 1, 4)])
 def test_each_row_is_complete(page, table, cells):
     assert [row for row in tables.rows(page, table) if len(row) != cells or not all(row)] == []
 
