@@ -2,6 +2,7 @@
  * just then puts it back, and the next send uses freed memory. So the connection is closed once more, when all its callbacks have ended.
  *
  * nng asks for a protocol's functions when it makes a connection. The linker sends that call here (--wrap in the Makefile). */
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -23,9 +24,10 @@ const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket);
 typedef void pipe_function(void *pipe);
 static pipe_function *_Atomic push_close, *_Atomic push_stop;
 
+/* GCC reads a pointer that is called directly as if it were not atomic. */
 static void stop_and_close(void *pipe) {
-    push_stop(pipe);
-    push_close(pipe);
+    atomic_load(&push_stop)(pipe);
+    atomic_load(&push_close)(pipe);
 }
 
 const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket) {
