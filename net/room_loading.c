@@ -11,6 +11,7 @@
 
 #define SPARE_PART 32U /* a full node's own files may have a little more than its limit */
 #define AGE_PART 8U    /* such a part of the remaining writes becomes droppable first */
+#define VAIN_SAMPLES 8U
 #define AT_ONCE_BYTES 8192U
 #define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and such a part of it, since no peer is served yet */
 #define PURGE_BYTES (512U << 10)
@@ -136,6 +137,23 @@ static bool drop_own(struct loading *l) {
     return fits;
 }
 
+/* For when names and counters alone exceed the limit. Order is of no use then, and the last few values among many counters take long to find. */
+static void drop_most(struct loading *l, bool reads_disk) {
+    struct rng rng;
+    rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
+    if (reads_disk) allow_more(l, OF_OTHERS, 1), allow_more(l, OWN, 1);
+    for (uint32_t s = 0; s < l->node->shard_count; s++)
+        for (unsigned vain = 0; vain < VAIN_SAMPLES;) vain = drop_in(l, s, &rng) ? 0 : vain + 1;
+}
+
+/* False: the node is still too large. */
+static bool drop_enough(struct loading *l, bool reads_disk) {
+    if (!l->vain_bytes || shortage_residue_bytes(l->node) <= aim_of(l))
+        return drop_values(l) || (reads_disk && (drop_oldest(l, OF_OTHERS) || drop_own(l)));
+    drop_most(l, reads_disk);
+    return used_bytes(l) <= aim_of(l);
+}
+
 static void trim_logs(struct loading *l) {
     const struct node *node = l->node;
     if (atomic_load(&node->memory.log_bytes) <= l->kept_log + limit_of(node) / SPARE_PART) return;
@@ -176,10 +194,8 @@ static void make_room(struct loading *l, bool reads_disk) {
     if (!limit_of(node) || !is_beyond(l) || (atomic_load(&l->is_over) && room_make(node)) || shedding_make_room(node)) return;
     pthread_mutex_lock(&l->lock);
     trim_logs(l);
-    if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + l->vain_bytes / SPARE_PART) {
-        bool fits = drop_values(l) || (reads_disk && (drop_oldest(l, OF_OTHERS) || drop_own(l)));
-        l->vain_bytes = fits ? 0 : node_mem_about(node);
-    }
+    if (room_evicts(node) && node_mem_about(node) > l->vain_bytes + l->vain_bytes / SPARE_PART)
+        l->vain_bytes = drop_enough(l, reads_disk) ? 0 : node_mem_about(node);
     pthread_mutex_unlock(&l->lock);
 }
 
