@@ -10,6 +10,7 @@
 #include "lattice/values/score.h"
 
 #define FIELDS_MOST 8U /* a key that is begun anew each second would else keep all its copies */
+#define PLANS_SEARCHED 1024U
 #define LONG_AGO_MS 1
 enum { COPY = 'c', REVIVED = 'r', REMOVED = 'x', DELETED = 'd', FIELDS = 'f' };
 
@@ -223,6 +224,13 @@ void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes 
 
 /* --------------------------------------------------------------------- merges */
 
+/* Looks only at the latest ones, so that a merge of many copies takes linear time. */
+static bool is_planned(const struct revivals *all, struct copy_source of) {
+    for (size_t i = all->item_count; i-- && all->item_count - i <= PLANS_SEARCHED;)
+        if (all->items[i].plan.len && all->items[i].of.key_hash == of.key_hash && all->items[i].of.field_hash == of.field_hash) return true;
+    return false;
+}
+
 void revival_comes(struct shard *shard, const struct arrival *a) {
     struct bytes name = database_shown(a->key.name);
     bool of_field = name.len == sizeof(struct copy_source);
@@ -233,7 +241,8 @@ void revival_comes(struct shard *shard, const struct arrival *a) {
         struct revival one = {.id = id_of(a->field), .of = of};
         if (context_has(&shard->context, value->dot)) continue;
         uint64_t newest = facts_of(shard, of, 0, NULL).newest;
-        if (has_copy(a->field)) copy_compare(shard, of, value->value, clock_ms(newest), &one.plan, &one.removed);
+        struct earlier_copies earlier = {clock_ms(newest), newest && is_planned(&cache_of(shard)->revivals, of)};
+        if (has_copy(a->field)) copy_compare(shard, of, value->value, earlier, &one.plan, &one.removed);
         if (newest) buf_fini(&one.removed); /* they may have gone with another copy */
         if (one.plan.len) buf_put_bytes(&one.copy, value->value);
         if (a->field.data[0] != COPY || one.plan.len || one.removed.len) *MORE(&cache_of(shard)->revivals, item) = one;
@@ -312,7 +321,7 @@ struct undoing {
 static bool is_void(const struct undoing *u, uint64_t field_hash, uint64_t clock) {
     size_t count = u->removed.len / sizeof(struct removed_field);
     const struct removed_field *one = count ? bsearch(&field_hash, u->removed.data, count, sizeof *one, order_u64) : NULL;
-    return is_revived(field_hash, clock) && (clock_ms(clock) <= u->deleted_ms || (one && clock_ms(clock) < clock_ms(one->id)));
+    return is_revived(field_hash, clock) && (clock_ms(clock) <= u->deleted_ms || (one && clock_ms(clock) <= clock_ms(one->id)));
 }
 
 struct void_values {

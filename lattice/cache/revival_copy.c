@@ -163,7 +163,7 @@ struct comparing {
     struct context seen;
     struct wire_reader copy;
     struct wire_writer plan;
-    bool is_first; /* no other copy is here */
+    struct earlier_copies earlier;
     bool is_prolonged, lacks_value;
 };
 
@@ -175,10 +175,19 @@ static void look_at_expiry(const struct lacked_write *write, void *arg) {
 /* The expiry of a key that was begun after the end is no prolongation, unless that key was revived. */
 static bool is_not_revived(struct write w, void *type) { return !is_revived(type_kind(*(enum key_type *)type), w.clock); }
 
-static void find_prolongation(struct comparing *c, int64_t begun_ms) {
+/* What the maker of the copy has seen is of the old life, also if it has the time of a clock that was ahead. */
+static bool is_after_end(struct write w, void *arg) {
+    const struct comparing *c = arg;
+    return clock_ms(w.clock) >= c->head.end_ms && !context_has(&c->seen, w.dot);
+}
+
+static bool is_no_new_begin(struct write w, void *c) { return !(w.clock & MARK_FIRST) || !is_after_end(w, c); }
+
+static void find_prolongation(struct comparing *c) {
     struct view view;
     const struct element *e = c->key ? key_expiry_element(c->key, &view) : &(struct element){0};
-    bool is_new = (begun_ms >= c->head.end_ms || (c->key && key_begun_ms(c->key) >= c->head.end_ms)) &&
+    bool is_new = !c->earlier.is_planned &&
+                  (c->earlier.begun_ms >= c->head.end_ms || (c->key && !each_write(c->key, is_no_new_begin, c))) &&
                   (!c->key || each_write(c->key, is_not_revived, &c->head.type));
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++)
         if (marks_of(s->clock) != MARK_WEAK && (!is_new || clock_ms(s->clock) < c->head.end_ms))
@@ -187,14 +196,13 @@ static void find_prolongation(struct comparing *c, int64_t begun_ms) {
 }
 
 /* Only HEXPIRE and HPERSIST prolong a field: other writes keep its end, or replace it. */
-static void find_field_prolongation(struct comparing *c, uint64_t field_hash, int64_t begun_ms) {
+static void find_field_prolongation(struct comparing *c, uint64_t field_hash) {
     struct handle field, given;
     struct buf name = {0};
-    uint64_t earliest = UINT64_MAX;
     if (!c->key || !key_agenda(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
-    each_write_of(field.element, take_earliest, &earliest);
-    if (clock_ms(earliest) >= c->head.end_ms || field_expiry(c->shard, c->key, field.field) <= c->head.begun_ms) return;
-    bool is_new = begun_ms >= c->head.end_ms && each_write_of(field.element, is_not_revived, &c->head.type);
+    if (each_write_of(field.element, is_after_end, c) || field_expiry(c->shard, c->key, field.field) <= c->head.begun_ms) return;
+    bool is_new =
+        !c->earlier.is_planned && c->earlier.begun_ms >= c->head.end_ms && each_write_of(field.element, is_not_revived, &c->head.type);
     term_name(&name, field_name(field.field), TERM_GIVEN);
     if (handle_find(c->shard, c->key, c->key_hash, shard_field_hash(c->shard, KIND_TERM, buf_bytes(&name)), IN_NO_RUN, &given))
         for (uint32_t i = 0; i < given.element->sibling_count; i++) {
@@ -245,7 +253,7 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
     if (c->copy.bad) return;
     bool found = c->key && handle_find(c->shard, c->key, c->key_hash, field_hash, one.name, &handle);
     struct presence p = read_dots(c, &dots, field_hash, found ? handle.element : &nothing);
-    bool was_reset = c->is_first && p.any_is_gone && !p.has_base; /* the sum has a part that a client has removed */
+    bool was_reset = !c->earlier.begun_ms && p.any_is_gone && !p.has_base; /* the sum has a part that a client has removed */
     if ((!p.any_is_new && !p.any_is_here) || was_reset) {
         buf_put(removed, &(uint64_t){htobe64(field_hash)}, sizeof field_hash);
         return;
@@ -263,16 +271,17 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
     write_value(&c->plan, &one);
 }
 
-void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed) {
-    struct comparing c = {shard, shard_key_by_hash(shard, of.key_hash), of.key_hash, of.field_hash, .is_first = !begun_ms};
+void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, struct earlier_copies earlier, struct buf *plan,
+                  struct buf *removed) {
+    struct comparing c = {shard, shard_key_by_hash(shard, of.key_hash), of.key_hash, of.field_hash, .earlier = earlier};
     if (!plan_open(shard, copy, &c.copy, &c.head)) return;
     struct dot made = wire_read_dot(&c.copy);
     c.copy.bad = c.copy.bad || context_has(&shard->context, made); /* it has come before, and the removal with it */
     c.copy.bad = c.copy.bad || !wire_read_context(&c.copy, &c.seen) || shard_ref(shard, c.head.key).hash != of.key_hash;
     wire_init(&c.plan, shard->config.replicas);
     write_head(&c.plan, &c.head);
-    if (!c.copy.bad && of.field_hash) find_field_prolongation(&c, of.field_hash, begun_ms);
-    if (!c.copy.bad && !of.field_hash) find_prolongation(&c, begun_ms);
+    if (!c.copy.bad && of.field_hash) find_field_prolongation(&c, of.field_hash);
+    if (!c.copy.bad && !of.field_hash) find_prolongation(&c);
     for (uint64_t field_hash; !c.copy.bad && (field_hash = wire_read_u64(&c.copy));) compare_element(&c, field_hash, removed);
     wire_u64(&c.plan, 0);
     if (c.is_prolonged && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, plan);

@@ -39,9 +39,16 @@ uint64_t revival_hidden_hash(const struct shard *shard, uint64_t key_hash, struc
 
 /* False if the key has another type, or is too large. */
 bool copy_make(struct shard *shard, struct key *key, struct copy_source of, const struct copy_head *head, struct buf *out);
+
+struct earlier_copies {
+    int64_t begun_ms; /* the time of the last one that is here; 0: none is */
+    bool is_planned;  /* one is to be revived, which is not written yet */
+};
+
 /* Compares a copy with the key, before the removal that comes with it. If the key is to be revived, `plan` gets what to write. `removed`
- * gets the big-endian hashes of the elements that are gone already. `begun_ms` is the time of the last copy that is here. */
-void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, int64_t begun_ms, struct buf *plan, struct buf *removed);
+ * gets the big-endian hashes of the elements that are gone already. */
+void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, struct earlier_copies earlier, struct buf *plan,
+                  struct buf *removed);
 bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader *r, struct copy_head *head);
 bool plan_next(struct wire_reader *r, struct copied *out);
 

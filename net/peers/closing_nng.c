@@ -26,8 +26,8 @@ static pipe_function *_Atomic push_close, *_Atomic push_stop;
 
 /* GCC reads a pointer that is called directly as if it were not atomic. */
 static void stop_and_close(void *pipe) {
-    atomic_load(&push_stop)(pipe);
-    atomic_load(&push_close)(pipe);
+    atomic_load (&push_stop)(pipe);
+    atomic_load (&push_close)(pipe);
 }
 
 const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket) {

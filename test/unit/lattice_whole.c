@@ -522,6 +522,61 @@ static void a_full_node_that_deletes_an_unfinished_copy_leaves_no_part_of_it(voi
     check(size_at(C) != 1, C, "the last slice is left alone");
 }
 
+static void a_third_node_keeps_its_writes_if_its_copy_comes_before_the_revival_is_written(void) {
+    if (form->type == KEY_STRING || form->write == count_field) return;
+    make_key_on_all();
+    write_more(D);
+    expire(D, "k", END + 1000);
+    carry(D, A);
+    expire(A, "k", END + 1500);
+    now = END + 1200;
+    expire(A, "k", LATER_END);
+    begins_anew(B);
+    carry(B, D);
+    end_command(A);
+    pull(B, A);
+    pull(D, A);
+    shard_remove_void(node[A], now, true);
+    meet();
+    has_size(form->size + 2);
+}
+
+/* All writes after this have a time beyond END. */
+static void a_clock_was_ahead(void) {
+    now += INT64_C(2) * END;
+    for (int at = A; at < ALL; at++) sadd(at, "other", "x"), del(at, "other");
+    now -= INT64_C(2) * END;
+    meet();
+}
+
+static void a_prolonged_session_survives_after_a_clock_was_ahead(void) {
+    a_clock_was_ahead();
+    a_prolonged_session_survives_a_write_that_took_it_for_expired();
+}
+
+static void a_prolonged_field_survives_after_a_clock_was_ahead(void) {
+    a_clock_was_ahead();
+    a_field_lives_on_by_the_expiry_that_came_with_the_late_write();
+}
+
+static void an_expired_field_stays_ended_after_a_clock_was_ahead(void) {
+    a_clock_was_ahead();
+    a_field_that_really_expired_stays_ended();
+}
+
+static void a_removed_field_stays_absent_after_a_clock_was_ahead(void) {
+    if (form->write != add_field) return;
+    a_clock_was_ahead();
+    is_prolonged_at_home();
+    hdel(C, "k", nth(0));
+    begins_anew(B);
+    carry(B, A);
+    carry(B, C);
+    meet();
+    field_reads(nth(0), "absent");
+    field_reads(nth(1), "v");
+}
+
 static void a_copy_that_a_clock_far_ahead_has_left_unfinished_ends(void) {
     if (form->type == KEY_STRING) return;
     int64_t ahead_ms = (int64_t)CLOCK_AHEAD_MS_MAX * 10;
@@ -583,6 +638,11 @@ int main(void) {
         STORY(a_node_without_the_value_does_not_end_it_by_the_expiry_of_a_loser),
         STORY(a_flush_leaves_an_unfinished_copy_hidden_on_a_third_node),
         STORY(a_full_node_that_deletes_an_unfinished_copy_leaves_no_part_of_it),
+        STORY(a_third_node_keeps_its_writes_if_its_copy_comes_before_the_revival_is_written),
+        STORY(a_prolonged_session_survives_after_a_clock_was_ahead),
+        STORY(a_prolonged_field_survives_after_a_clock_was_ahead),
+        STORY(an_expired_field_stays_ended_after_a_clock_was_ahead),
+        STORY(a_removed_field_stays_absent_after_a_clock_was_ahead),
         STORY(a_copy_that_a_clock_far_ahead_has_left_unfinished_ends),
     };
     story_level = LEVEL_FAR_LINKS;
