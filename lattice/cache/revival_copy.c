@@ -175,7 +175,7 @@ static void look_at_expiry(const struct lacked_write *write, void *arg) {
 /* The expiry of a key that was begun after the end is no prolongation, unless that key was revived. */
 static bool is_not_revived(struct write w, void *type) { return !is_revived(type_kind(*(enum key_type *)type), w.clock); }
 
-/* What the maker of the copy has seen is of the old life, also if it has the time of a clock that was ahead. */
+/* Writes in the copy's causal context belong to the expired key, even if a fast clock gave them a later timestamp. */
 static bool is_after_end(struct write w, void *arg) {
     const struct comparing *c = arg;
     return clock_ms(w.clock) >= c->head.end_ms && !context_has(&c->seen, w.dot);
