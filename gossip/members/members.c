@@ -75,7 +75,8 @@ bool member_needs_resets(const struct member *m) { return member_may_write(m) ||
 
 int64_t member_silence_us(const struct gossip *g, const struct member *m, int64_t since_us) {
     int64_t delay_us = m->near ? 0 : m->ack_us < g->config.down_ms * MS ? m->ack_us : g->config.down_ms * MS;
-    return g->now.mono_us - since_us - delay_us;
+    if (!g->own.begun) return 0; /* a node hears nobody while it loads */
+    return g->now.mono_us - (since_us > g->own.since_us ? since_us : g->own.since_us) - delay_us;
 }
 
 enum member_status member_status_of(const struct gossip *g, const struct member *m) {

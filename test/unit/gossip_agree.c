@@ -1025,6 +1025,22 @@ static void peers_acknowledge_writes_when_asked(void **state) {
     stop(&next);
 }
 
+static void the_time_of_a_load_is_no_silence_of_the_members(void **state) {
+    (void)state;
+    struct side a, b;
+    start(&a, &b, 1, "a", "");
+    start(&b, &a, 2, "b", "");
+    cut = true;
+    gossip_write_members(b.gossip, &b.table);
+    gossip_recovered(a.gossip, buf_bytes(&b.table));
+    now_ms += 30000;
+    step(&a);
+    assert_int_equal(other_of(&a, 2).status, MEMBER_UP);
+    assert_false(gossip_has_joined(a.gossip));
+    stop(&a);
+    stop(&b);
+}
+
 /* Applies one write of each of many processes that have ended. */
 static void hear_of_starts(struct side *s, uint64_t starts) {
     for (uint64_t i = 0; i < starts * SHARDS; i++) {
@@ -1446,6 +1462,7 @@ int main(void) {
         cmocka_unit_test(a_token_covers_writes_that_are_held_back),
         cmocka_unit_test(lost_questions_about_tokens_are_asked_again),
         cmocka_unit_test(a_node_that_starts_over_has_reached_nothing),
+        cmocka_unit_test(the_time_of_a_load_is_no_silence_of_the_members),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
