@@ -1,5 +1,6 @@
 #include "net/expire.h"
 
+#include "lattice/cache/revival.h"
 #include "net/node.h"
 
 #define GRACE_MS 5000 /* keys that another node wrote are left to that node for so long */
@@ -85,6 +86,14 @@ size_t expire_slice(struct node *node, uint32_t first, uint32_t step, struct exp
     if (first == 0) removed += keep_budget(node, &round->goes_on);
     if (round->goes_on) round->paused_us = node_now(node).mono_us;
     return removed;
+}
+
+/* Entering a shard makes the writes. One that a slow script holds merges nothing meanwhile. */
+void expire_revive(struct node *node) {
+    if (!atomic_load_explicit(&node->memory.revives, memory_order_relaxed) || atomic_load(&node->room.replays)) return;
+    atomic_store(&node->memory.revives, false);
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        if (revival_is_due(node->shards[i]) && node_enter(node, i)) node_unlock(node, i);
 }
 
 uint64_t expire_warns(struct node *node) {

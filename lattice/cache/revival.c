@@ -72,6 +72,7 @@ static void write_beside(struct shard *shard, struct key_ref ref, const struct c
     handle_settle(shard, &handle, was_live);
 }
 
+/* What concerns a key that is held for a gone member counts as older than that member's end, so it is held as long. */
 static void write_hidden(struct shard *shard, struct copy_source of, uint8_t what, uint64_t id, struct bytes value, int64_t now_ms) {
     struct hidden_name name;
     struct key_ref ref = hidden_ref(shard, of, &name);
@@ -79,6 +80,7 @@ static void write_hidden(struct shard *shard, struct copy_source of, uint8_t wha
     memcpy(text + 1, &(uint64_t){htobe64(id)}, sizeof id);
     struct copied c = {.clock = shard->clock, .name = bytes_of(text, id ? sizeof text : 1), .value = value};
     c.field_hash = shard_field_hash(shard, KIND_FIELD, c.name);
+    if ((what == COPY || what == FIELDS) && held_is_spared(shard, of.key_hash)) c.clock = (uint64_t)(LONG_AGO_MS + 1) << 16;
     write_beside(shard, ref, &c, now_ms);
     key_write_expiry(shard, ref, LONG_AGO_MS, now_ms);
 }
@@ -159,12 +161,12 @@ static void make_room(struct shard *shard, struct copy_source of, int64_t now_ms
 
 static bool makes_copies(const struct shard *shard) { return cache_of(shard)->held.has_members && shard_level(shard) >= LEVEL_FAR_LINKS; }
 
-static bool may_be_prolonged(const struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
+static bool may_be_prolonged(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     const struct held_keys *held = &cache_of(shard)->held;
     if (!makes_copies(shard)) return false;
     const struct held_key *one = held_find(shard, key_hash);
     int64_t end_ms = expiry_due(shard, key, key_hash, NULL);
-    return end_ms > EXPIRY_OF_ORPHAN && (one ? !held_is_confirmed(held, one->ticket) : end_ms <= now_ms);
+    return end_ms > EXPIRY_OF_ORPHAN && (one ? !held_is_confirmed(held, one->ticket) || held_is_spared(shard, key_hash) : end_ms <= now_ms);
 }
 
 bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
@@ -231,6 +233,14 @@ static bool is_planned(const struct revivals *all, struct copy_source of) {
     return false;
 }
 
+bool revival_is_due(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->revivals.any, __ATOMIC_RELAXED); }
+
+static void leave_for_later(struct shard *shard, struct revival one) {
+    *MORE(&cache_of(shard)->revivals, item) = one;
+    __atomic_store_n(&cache_of(shard)->revivals.any, true, __ATOMIC_RELAXED);
+    if (shard->config.total) atomic_store(&shard->config.total->revives, true);
+}
+
 void revival_comes(struct shard *shard, const struct arrival *a) {
     struct bytes name = database_shown(a->key.name);
     bool of_field = name.len == sizeof(struct copy_source);
@@ -245,7 +255,7 @@ void revival_comes(struct shard *shard, const struct arrival *a) {
         if (has_copy(a->field)) copy_compare(shard, of, value->value, earlier, &one.plan, &one.removed);
         if (newest) buf_fini(&one.removed); /* they may have gone with another copy */
         if (one.plan.len) buf_put_bytes(&one.copy, value->value);
-        if (a->field.data[0] != COPY || one.plan.len || one.removed.len) *MORE(&cache_of(shard)->revivals, item) = one;
+        if (a->field.data[0] != COPY || one.plan.len || one.removed.len) leave_for_later(shard, one);
     }
 }
 
@@ -396,5 +406,7 @@ void revival_fini(struct shard *shard) {
         buf_fini(&all->items[i].removed);
     }
     mem_free(all->items);
-    *all = (struct revivals){0};
+    all->items = NULL;
+    all->item_count = all->item_cap = 0;
+    __atomic_store_n(&all->any, false, __ATOMIC_RELAXED);
 }

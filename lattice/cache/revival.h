@@ -28,6 +28,7 @@
 struct revivals {
     struct revival *items;
     size_t item_count, item_cap;
+    bool any; /* may be read without the lock */
 };
 
 /* A client's write of this type is about to remove the key. `key` is NULL if it is evicted. */
@@ -41,7 +42,9 @@ bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, 
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);
 void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes name, int64_t now_ms);
 void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
+/* Call it before the next merge from a peer, which may remove the copy as one that all members have. */
 void revival_write(struct shard *shard, int64_t now_ms);
+bool revival_is_due(const struct shard *shard); /* any thread */
 
 enum revival_state { REVIVAL_NONE, REVIVAL_POSSIBLE, REVIVAL_DONE };
 enum revival_state revival_state_of(struct shard *shard, uint64_t key_hash);

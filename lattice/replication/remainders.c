@@ -34,6 +34,12 @@ static bool is_none(struct write w, void *arg) { return (void)w, (void)arg, fals
 static bool is_untimed(struct write w, void *arg) { return (void)arg, !(w.clock & MARK_TIMED); }
 static bool is_unseen(struct write w, void *context) { return !context_has(context, w.dot); }
 
+/* A write after a PERSIST has no mark, but the node that evicted the key may not have known of the PERSIST. */
+static bool may_have_been_timed(const struct shard *shard, uint64_t key_hash) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    return (key && key_has_expiry(key)) || !all_values(shard, key_hash, is_untimed, NULL);
+}
+
 uint64_t elements_and_ghosts(const struct shard *shard) { return shard->elements + ghosts_count(&shard->ghosts); }
 
 bool key_has_values(const struct shard *shard, uint64_t key_hash) {
@@ -160,7 +166,7 @@ void remainders_evictions_come(struct shard *shard, const struct context *theirs
     for (const struct key *key; (key = keys_next(shard, &at));) {
         if (!key_has_fields(key) && !key_may_count(key)) continue;
         uint64_t hash = key_hash(shard, key);
-        if (cause == CAUSE_EVICTED || !all_values(shard, hash, is_untimed, NULL)) remainders_eviction_comes(shard, hash, theirs);
+        if (cause == CAUSE_EVICTED || may_have_been_timed(shard, hash)) remainders_eviction_comes(shard, hash, theirs);
     }
     uint64_t looked_at = 0; /* each look reads all ghosts of the key */
     for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);) {
@@ -200,7 +206,7 @@ void remainders_merge_ends(struct shard *shard, const struct context *theirs) {
     }
     if (unknown) ask_log(shard, all, unknown);
     for (size_t i = 0; i < unknown; i++) {
-        bool may_go = r->cause == CAUSE_EVICTED || !all_values(shard, all[i].key_hash, is_untimed, NULL);
+        bool may_go = r->cause == CAUSE_EVICTED || may_have_been_timed(shard, all[i].key_hash);
         if (all[i].removed == BY_EVICTION || (all[i].removed == BY_UNKNOWN && may_go)) add_found(shard, all[i].key_hash);
     }
     buf_fini(&r->suspects);

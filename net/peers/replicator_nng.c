@@ -112,6 +112,7 @@ static void take_events(struct peers *peers, struct node *owner) {
         uint64_t bytes = node->tier ? node_mem_about(node) : UINT64_MAX;
         gossip_step(node->gossip, &event, node_now(node));
         peers_release(&e);
+        expire_revive(node);
         room_follow(node);
         if (node_mem_about(node) > bytes && await_ssd(node)) return;
     }
@@ -151,6 +152,7 @@ static bool take_urgent(void *arg, struct bytes frame) {
     struct node *node = node_of_frame(arg, frame);
     if (node->tier && tier_has_backlog(node->tier)) return false;
     bool taken = gossip_urgent(node->gossip, frame, node_now(node));
+    if (taken) expire_revive(node);
     if (taken) room_follow(node);
     return taken;
 }

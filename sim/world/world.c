@@ -275,6 +275,7 @@ static void step(void *arg) {
     step_gossip(s, s->event.kind == GOSSIP_FRAME ? node_of_frame(node, s->event.frame) : node);
     if (s->event.kind == GOSSIP_TICK && node->mesh) step_gossip(s, node->mesh);
     if (node_couple(n->node)) s->next_us = 0;
+    expire_revive(n->node);
     room_follow(n->node);
     ssd_spill_some(n);
     if (n->incarnation) node_recovered_step(n);

@@ -66,6 +66,12 @@ static void a_write_goes_with_its_evicted_session_although_it_prolongs_it(void) 
     races_with_eviction(true);
 }
 
+static void a_write_goes_with_its_evicted_session_although_it_follows_a_persist(void) {
+    make_key_on_all();
+    expire(B, "k", EXPIRY_NEVER);
+    races_with_eviction(false);
+}
+
 static void a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull(void) {
     if (form->write == append_to || !by_pull) return;
     make_lasting_key();
@@ -163,6 +169,22 @@ static void a_prolonged_session_survives_a_write_that_took_it_for_expired(void) 
     meet();
     has_size(form->size + 1);
     if (form->write == count_field) field_reads(nth(0), "1");
+    lives_until(LATER_END);
+}
+
+static void it_survives_if_the_node_with_the_prolongation_is_gone_meanwhile(void) {
+    if (!is_prolonged_at_home()) return;
+    shard_spare_expired(node[B], END - 1);
+    now = END;
+    for (int round = 0; round < 3; round++, now += 10) {
+        look(B);
+        confirm(B);
+        look(B);
+        if (!round) begins_anew(B);
+    }
+    meet();
+    has_size(form->size + 1);
+    shard_spare_expired(node[B], 0);
     lives_until(LATER_END);
 }
 
@@ -607,6 +629,7 @@ int main(void) {
     struct CMUnitTest tests[] = {
         STORY(a_write_goes_with_its_evicted_key),
         STORY(a_write_goes_with_its_evicted_session_although_it_prolongs_it),
+        STORY(a_write_goes_with_its_evicted_session_although_it_follows_a_persist),
         STORY(the_eviction_of_a_remainder_does_not_overtake_that_of_its_key),
         STORY(a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull),
         STORY(a_key_that_is_made_anew_outlives_a_second_eviction_of_the_old_one),
@@ -614,6 +637,7 @@ int main(void) {
         STORY(a_session_that_is_removed_early_leaves_no_part),
         STORY(a_write_to_a_collection_waits_for_the_rest),
         STORY(a_prolonged_session_survives_a_write_that_took_it_for_expired),
+        STORY(it_survives_if_the_node_with_the_prolongation_is_gone_meanwhile),
         STORY(it_survives_if_two_nodes_write_and_hear_of_the_prolongation_first),
         STORY(it_keeps_the_writes_of_a_third_node_that_also_took_it_for_expired),
         STORY(the_expiry_of_a_new_key_revives_nothing),
