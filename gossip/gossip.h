@@ -298,6 +298,7 @@ enum {
     COMPANY_ALL_EVICT = 2, /* all members have a limit */
     COMPANY_BACKED = 4,    /* a member without a limit is heard, and has all values */
     COMPANY_GONE = 8,      /* the only larger members are gone, and have their grace period */
+    COMPANY_UNMET = 16,    /* there are larger members, and none has told this process which writes it has */
 };
 unsigned gossip_company_traits(const struct gossip *g);
 

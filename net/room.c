@@ -67,6 +67,15 @@ static uint64_t spare_for(const struct node *node, uint64_t most) {
     return most && used > most + SHRINK_BYTES ? used - most - SHRINK_BYTES : 0;
 }
 
+/* Busy shards are left to the next tick. */
+static void watch_use_now(struct node *node) {
+    for (uint32_t i = 0; i < node->shard_count && watches_use(node); i++) {
+        if (!shard_try_lock(node->shards[i])) continue;
+        room_watch_use(node, node->shards[i]);
+        shard_unlock(node->shards[i]);
+    }
+}
+
 void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     bool in_steps = most && (policy != ROOM_NOEVICTION || node->tier) && node_mem_about(node) > most + SHRINK_AT_ONCE_BYTES;
     atomic_store(&node->room.spare, in_steps ? SPARE_ALL : 0); /* until the shards have the memory to remember uses */
@@ -75,6 +84,7 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     atomic_store(&node->room.again_us, 0);
     atomic_store(&node->room.shortage.surplus, 0);
     atomic_store(&node->memory.is_rough, !most);
+    if (most && !atomic_load(&node->room.most)) atomic_store(&node->room.heard_us, node_now(node).mono_us);
     atomic_store(&node->room.most, most);
     atomic_store(&node->room.policy, policy);
     queues_set_maxmemory(&node->queues, most);
@@ -84,11 +94,7 @@ void room_set(struct node *node, uint64_t most, enum room_policy policy) {
     if (watches_use(node)) atomic_store(&node->room.watched, true);
     gossip_evicts(node->gossip, policy == ROOM_NOEVICTION || !most ? 0 : most + (node->tier ? tier_bytes_max(node->tier) : 0));
     if (node->tier) gossip_spills(node->gossip, most ? most : INT64_MAX);
-    for (uint32_t i = 0; i < node->shard_count && watches_use(node); i++) { /* at once, since there is no tick while the node joins */
-        if (!shard_try_lock(node->shards[i])) continue;
-        room_watch_use(node, node->shards[i]);
-        shard_unlock(node->shards[i]);
-    }
+    watch_use_now(node); /* there is no tick while the node joins */
     if (in_steps) atomic_store(&node->room.spare, spare_for(node, most));
 }
 
@@ -109,10 +115,11 @@ void room_watch_use(struct node *node, struct shard *shard) {
     if (!atomic_load_explicit(&node->room.watched, memory_order_relaxed)) return;
     unsigned traits = gossip_company_traits(node->gossip);
     enum company company = gossip_company(node->gossip);
-    bool tells = (traits & COMPANY_ALL_EVICT || company == COMPANY_CUT_OFF) && traits & COMPANY_PEERS && gossip_level(node->gossip) > LEVEL_FIRST;
+    bool tells = (traits & (COMPANY_ALL_EVICT | COMPANY_UNMET) || company == COMPANY_CUT_OFF) && traits & COMPANY_PEERS && gossip_level(node->gossip) > LEVEL_FIRST;
     bool fills_up = node_mem_about(node) > atomic_load(&node->room.most) / 2;
+    bool hears = company != COMPANY_ALONE && (company != COMPANY_HEARD || traits & COMPANY_UNMET); /* a new member may be no larger */
     shard_watch_use(shard, watches_use(node));
-    shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up, .hears = company != COMPANY_HEARD && company != COMPANY_ALONE,
+    shard_share_uses(shard, (struct sharing){.tells = tells, .repeats = tells && fills_up, .hears = hears,
                                              .of_large = company == COMPANY_CUT_OFF || keeps_all_values(node)});
 }
 
@@ -178,7 +185,10 @@ static struct eviction eviction_of(struct node *node, uint32_t policy, enum comp
                                           [COMPANY_HEARD] = EVICT_VALUES, [COMPANY_LARGEST] = EVICT_SHARED};
     enum evict_by by = goes_by_use(policy) ? EVICT_UNUSED : policy == ROOM_VOLATILE_TTL ? EVICT_TTL : EVICT_RANDOM;
     enum evict_how how = company == COMPANY_LARGEST && keeps_all_values(node) ? EVICT_KEYS : hows[company];
+    /* A node that has restarted in a partition cannot tell what the larger nodes have. A delete would take the key from them, too. */
+    bool is_unmet = company == COMPANY_CUT_OFF && gossip_company_traits(node->gossip) & COMPANY_UNMET;
     return (struct eviction){.by = by, .how = how, .expiring = policy <= ROOM_VOLATILE_TTL, .all_sizes = node->room.all_sizes,
+                             .trust = is_unmet ? TRUST_LOADED : TRUST_NONE, .notes_cold = node->archive && !node->tier ? WARM_USES : 0,
                              .heard = gossip_company_traits(node->gossip) & COMPANY_PEERS && !gossip_peers_are_far(node->gossip),
                              .is_pinned = is_pinned, .arg = &node->room};
 }
@@ -233,6 +243,7 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
         uint32_t shard = vain < SPARING_MOST ? any_shard(node, rng) : first++ % node->shard_count;
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HOT_USES : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
+        how.takes_watched = vain >= VAIN_MOST && !spares && (how.how == EVICT_KEYS || how.how == EVICT_OLDEST);
         size_t evicted = evict_from(node, shard, &how, rng, over < AT_ONCE_BYTES ? over + step : AT_ONCE_BYTES);
         keys += evicted;
         vain = evicted ? 0 : vain + 1;
@@ -312,14 +323,37 @@ static void evict_behind_link(struct node *node, uint64_t most, struct eviction 
 
 #define GHOST_BYTES 32u /* about */
 
-/* Ghosts may take a sixteenth of the room: they do not fit the holes that values leave, so the process grows by as much. Beyond that, the
- * coldest ones are deleted for all nodes. Beside an object store, each of them keeps its shard out of checkpoints. A node with an SSD fetches their values. */
-static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
-    uint64_t allowed = node->tier ? UINT64_MAX : node->archive ? 0 : most / 16 / GHOST_BYTES;
-    uint32_t turn = (uint32_t)rng_below(rng, node->shard_count); /* in turn, or one shard would also lose the ghosts of hot keys */
+struct ghost_search {
+    struct node *node;
+    uint32_t shard; /* in turn, or one shard would also lose the ghosts of hot keys */
+};
+
+static bool ghost_is_pinned(void *arg, uint64_t key_hash) { return is_pinned(&((struct ghost_search *)arg)->node->room, key_hash); }
+
+static bool fetch_ghost(void *arg, uint64_t key_hash) {
+    const struct ghost_search *s = arg;
+    return node_fetch_optional(s->node, s->shard, key_hash, node_now(s->node).mono_us);
+}
+
+static void delete_ghosts(struct node *node, uint64_t allowed, struct eviction how, struct rng *rng) {
+    struct ghost_search search = {node, (uint32_t)rng_below(rng, node->shard_count)};
     how.how = EVICT_GHOSTS;
-    for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > allowed && vain < VAIN_MOST;)
-        vain = evict_from(node, turn++ % node->shard_count, &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
+    how.is_pinned = ghost_is_pinned;
+    how.arg = &search;
+    for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > allowed && vain < VAIN_MOST;) {
+        vain = evict_from(node, search.shard, &how, rng, GHOST_BYTES * 4) ? 0 : vain + 1;
+        search.shard = (search.shard + 1) % node->shard_count;
+    }
+}
+
+/* Ghosts may take a sixteenth of the room: they do not fit the holes that values leave, so the process grows by as much. Beyond that, the
+ * coldest ones are deleted for all nodes. Beside an object store, each of them keeps its shard out of checkpoints. So the values that are in use
+ * are fetched, and the other keys deleted. A node with an SSD fetches all. */
+static void limit_ghosts(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
+    if (node->tier) return;
+    delete_ghosts(node, most / 16 / GHOST_BYTES, how, rng);
+    if (how.by == EVICT_UNUSED && gossip_company(node->gossip) == COMPANY_LARGEST) how.fetches = fetch_ghost;
+    if (node->archive) delete_ghosts(node, 0, how, rng);
 }
 
 /* By how much the expired keys that wait for their members have to shrink, if they may take `kept` on a full node. */
@@ -351,7 +385,7 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
     uint64_t budget = budget_for_expired(node);
     if (policy == ROOM_NOEVICTION && wait >= EXPIRED_WAIT_IN_MAJORITY) most += shortage_overdraft(most);
     if (company == COMPANY_LARGEST || company == COMPANY_ALONE) {
-        uint64_t kept = policy == ROOM_NOEVICTION || wait == EXPIRED_WAIT_IN_MINORITY ? 0 : wait == EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget;
+        uint64_t kept = policy == ROOM_NOEVICTION ? 0 : wait >= EXPIRED_WAIT_IN_MAJORITY ? budget : 2 * budget;
         drop_expired(node, most, node->tier && policy == ROOM_NOEVICTION && tier_takes_more(node->tier) ? budget : kept); /* the SSD is only late */
         return;
     }
@@ -361,7 +395,7 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
 
 #define AGAIN_US 5000       /* after a long search; */
 #define AGAIN_US_MOST 320000 /* longer, the longer it has been in vain */
-#define USES_US 800000      /* after the larger nodes have gone away, peers have so long to tell which of their keys are used */
+#define USES_US 800000      /* after a start, or when the larger nodes have gone away, peers have so long to tell which of their keys are used */
 #define COMING_US 2000000   /* after the node's patience, writes wait so long for the last resorts */
 #define STOOD_US 1000000    /* a node that made no round for so long has stood still, and its peers have had no chance to answer */
 
@@ -384,9 +418,10 @@ static bool has_grown(const struct node *node, const _Atomic uint64_t *tried_byt
     return node_mem_about(node) > atomic_load_explicit(tried_bytes, memory_order_relaxed) + budget_slack(node) / 2;
 }
 
-/* The last larger node has just left, and peers have yet to tell which keys they use. So only keys that they lack are deleted. */
+/* Peers have yet to tell which keys they use. So only cold keys that they lack are deleted. */
 static void evict_without_uses(struct node *node, uint64_t most, struct eviction how, struct rng *rng) {
     how.how = EVICT_UNSHARED;
+    how.spares = WARM_USES;
     evict_until(node, most, how, rng);
 }
 
@@ -602,17 +637,29 @@ bool room_warns(struct node *node) {
     return true;
 }
 
+/* A peer tells its counts only once, and may do so with its next frame. */
+static void follow_company(struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    unsigned traits = gossip_company_traits(node->gossip), both = traits << 8 | company;
+    if (atomic_load_explicit(&node->room.followed, memory_order_relaxed) != both) {
+        atomic_store(&node->room.followed, both);
+        watch_use_now(node);
+    }
+    if (traits & COMPANY_UNMET || (company != COMPANY_LARGEST && company != COMPANY_CUT_OFF))
+        atomic_store_explicit(&node->room.heard_us, node_now(node).mono_us, memory_order_relaxed);
+}
+
 void room_follow(struct node *node) {
     struct room *room = &node->room;
     uint64_t most = atomic_load_explicit(&room->most, memory_order_relaxed);
     if (!most && node->tier) say_whether_it_fills(node, most);
     if (!most) return;
+    follow_company(node);
     room_make(node);
     uint64_t used = node_mem_about(node);
     if (used <= most) budget_keep(node), shortage_limit_resets(node, most);
     if (used <= most - most / 8) shortage_end(&room->shortage);
     if (used <= most && atomic_load_explicit(&room->spill.short_us, memory_order_relaxed)) atomic_store(&room->spill.had_room, true);
-    if (gossip_company(node->gossip) == COMPANY_HEARD) atomic_store_explicit(&room->heard_us, node_now(node).mono_us, memory_order_relaxed);
     if (used <= most) note_room(room);
     say_whether_it_fills(node, most);
 }

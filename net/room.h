@@ -47,7 +47,8 @@ struct room {
     _Atomic int64_t tried_us; /* when the last round was */
     _Atomic uint64_t tried_bytes; /* the memory after the last long search. If it grows much, the next one does not wait */
     struct shortage shortage;
-    _Atomic int64_t heard_us; /* when a larger member was last heard */
+    _Atomic int64_t heard_us; /* until then, peers may not have told which keys they use */
+    _Atomic unsigned followed; /* the company and its traits that the shards were told of */
     struct {
         _Atomic int64_t again_us;           /* as above */
         _Atomic int64_t short_us, tried_us; /* since when too little could be spilled, and when last */

@@ -73,6 +73,7 @@ static void forget_resets(struct loading *l) {
 static size_t drop_in(struct loading *l, uint32_t s, struct rng *rng) {
     struct node *node = l->node;
     struct eviction how = {.by = EVICT_RANDOM,
+                           .notes_cold = ROOM_WARM_USES,
                            .how = EVICT_VALUES,
                            .expiring = atomic_load(&node->room.policy) <= ROOM_VOLATILE_TTL,
                            .all_sizes = node->room.all_sizes,

@@ -170,11 +170,13 @@ static void find_company(struct gossip *g) {
         others++;
         larger += is_larger;
         larger_heard += is_larger && heard;
+        g->replication->elsewhere.has_met_larger |= is_larger && m->beat_us && m->replication->room.known;
         if (heard && m->up) traits |= COMPANY_PEERS;
         if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
             traits |= COMPANY_BACKED;
     }
     if (gone && !larger) traits |= COMPANY_GONE;
+    if ((larger || gone) && !g->replication->elsewhere.has_met_larger) traits |= COMPANY_UNMET;
     enum company company = larger_heard          ? COMPANY_HEARD
                            : !joining_is_over(g) ? COMPANY_UNKNOWN
                            : larger || gone      ? COMPANY_CUT_OFF

@@ -107,6 +107,7 @@ struct member_replication {
     struct member_uses {      /* uses.c */
         uint64_t incarnation; /* this process */
         uint32_t shards;      /* was sent the counts of so many shards */
+        bool had_joined;      /* when that began */
     } uses;
     uint64_t *receipts;        /* receipts.c. For each shard: it has had this node's values up to this counter; NULL: it has sent none */
     struct holdings *holdings; /* holdings.c; NULL: it has never lacked a value */
@@ -222,6 +223,7 @@ struct replication {
         uint64_t pass, pass_learned; /* the last pass that has ended, and the ghosts that had come from peers when it began */
         atomic_bool has_met_spiller; /* see gossip_has_met_spiller */
         atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
+        bool has_met_larger;         /* see COMPANY_UNMET */
         atomic_bool too_small;       /* see gossip_too_small */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;

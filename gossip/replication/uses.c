@@ -58,7 +58,9 @@ static bool tell_new_process(struct gossip *g, struct member *m) {
     struct member_uses *told = &m->replication->uses;
     size_t sent = transfer_queued(m);
     if (!m->up || room_of(m) == UINT64_MAX) return false;
-    if (told->incarnation != m->id.incarnation) *told = (struct member_uses){.incarnation = m->id.incarnation};
+    bool has_joined = m->replication->told.joined; /* before that, it may have lacked the keys */
+    if (told->incarnation != m->id.incarnation || told->had_joined != has_joined)
+        *told = (struct member_uses){.incarnation = m->id.incarnation, .had_joined = has_joined};
     for (uint32_t i = 0; i < STEP_SHARDS && told->shards < g->config.shard_count && sent < STEP_BYTES; i++)
         told->shards += send_counts(g, m, told->shards, &sent);
     return told->shards < g->config.shard_count;

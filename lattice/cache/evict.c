@@ -42,7 +42,7 @@ void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {
 /* A summary of the elements of one key, which decides whether it can be evicted. */
 struct look {
     bool sent_is_enough; /* see `heard` in struct eviction */
-    bool trusts_writers; /* see `trust` there */
+    enum evict_trust trust; /* likewise */
     bool own_only;       /* likewise */
     const struct vclock *stored; /* likewise */
     uint32_t unshared_bytes;     /* likewise */
@@ -65,9 +65,9 @@ static bool is_of_other_node(const struct shard *shard, struct dot dot) {
 
 /* An own write must also have reached the disk log and the object store's queue, unless that is full. */
 static bool is_elsewhere(const struct shard *shard, const struct look *l, struct dot dot) {
-    if (l->trusts_writers && is_of_other_node(shard, dot)) return true;
     uint64_t counter = dot_counter(dot);
     bool own = dot_replica(dot) == self_of(shard);
+    if (l->trust == TRUST_LOADED ? !own : l->trust == TRUST_WRITERS && is_of_other_node(shard, dot)) return true;
     bool unsent = own && (counter > feed_read_by_all(shard) || (l->sent_is_enough && counter > feed_sent(shard)));
     return !unsent && (l->sent_is_enough || (l->stored ? counter <= vclock_get(l->stored, dot_replica(dot)) : dot_is_elsewhere(shard, dot)));
 }
@@ -181,7 +181,7 @@ struct slice {
 static void take_one(struct shard *shard, struct handle *handle, void *arg) {
     struct slice *slice = arg;
     const struct element *e = handle->element;
-    struct look l = {.sent_is_enough = slice->trust == TRUST_SENT, .trusts_writers = slice->trust == TRUST_WRITERS};
+    struct look l = {.sent_is_enough = slice->trust == TRUST_SENT, .trust = slice->trust};
     if (is_beside(handle)) return;
     look_at_element(shard, handle, &l);
     if (!l.count || l.unconfirmed || l.unfit) return;
@@ -254,7 +254,7 @@ static enum fate fate_of(struct shard *shard, const struct eviction *how, struct
 }
 
 bool eviction_spares(const struct shard *shard, const struct eviction *how, uint64_t hash) {
-    return watched_has(shard, hash) || shard_reserver(shard, hash) || (how->is_pinned && how->is_pinned(how->arg, hash));
+    return (!how->takes_watched && watched_has(shard, hash)) || shard_reserver(shard, hash) || (how->is_pinned && how->is_pinned(how->arg, hash));
 }
 
 /* ---------------------------------------------------------------- spilling */
@@ -319,7 +319,7 @@ size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
     struct look look = {.sent_is_enough = (how->how == EVICT_SHARED && how->heard) || how->trust == TRUST_SENT,
-                        .trusts_writers = how->trust == TRUST_WRITERS, .own_only = how->own_only, .stored = how->stored,
+                        .trust = how->trust, .own_only = how->own_only, .stored = how->stored,
                         .unshared_bytes = how->unshared_bytes};
     if (eviction_spares(shard, how, hash) || shard_is_filling(shard, hash, now_ms)) return false;
     if (how->how == EVICT_SPILL) return spill(shard, how, key, hash, now_ms);
@@ -328,8 +328,10 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     if (fate == FATE_STAYS) return false;
     heat_evicted(&cache_of(shard)->heat, hash);
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
+    bool is_cold = fate == FATE_GHOSTS && how->notes_cold && shard_key_uses(shard, key) < (int)how->notes_cold;
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
     else key_evict(shard, key, hash, now_ms);
+    if (is_cold) ghosts_set_wanted(shard, hash, false);
     return true;
 }
 
@@ -488,15 +490,21 @@ static size_t delete_unused(struct shard *shard, const struct eviction *how, boo
     return deleted;
 }
 
+static bool is_fetched_instead(struct shard *shard, const struct eviction *how, uint64_t hash) {
+    if (!how->fetches || !ghosts_set_wanted(shard, hash, false) || !how->fetches(how->arg, hash)) return false;
+    ghosts_set_wanted(shard, hash, true);
+    return true;
+}
+
 /* Deletes any evicted key, or by EVICT_TTL the one of some that expires first. */
 static bool delete_ghosts(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
-    if (how->by == EVICT_UNUSED && !shard->spill) return delete_unused(shard, how, true, now_ms);
+    if (how->by == EVICT_UNUSED && !shard->spill && !how->fetches) return delete_unused(shard, how, true, now_ms);
     uint64_t hashes[SAMPLES], best = 0, least = UINT64_MAX;
     size_t count = shard_lacked_keys(shard, rng_next(rng), hashes, SAMPLES);
     if (!count) count = shard_lacked_keys(shard, 0, hashes, SAMPLES);
     for (size_t i = 0; i < count; i++) {
         int64_t expiry;
-        if (!may_delete_ghosts(shard, how, hashes[i], &expiry)) continue;
+        if (!may_delete_ghosts(shard, how, hashes[i], &expiry) || is_fetched_instead(shard, how, hashes[i])) continue;
         uint64_t worth = how->by == EVICT_TTL ? (uint64_t)expiry : rng_next(rng) >> 1;
         if (worth >= least) continue;
         least = worth;
@@ -522,7 +530,7 @@ static bool delete_oldest(struct shard *shard, const struct eviction *how, struc
         oldest_offer(&oldest, shard, key, key_hash(shard, key));
         count++;
     }
-    if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS}, oldest.key, now_ms);
+    if (oldest.key) return make_go(shard, &(struct eviction){.how = EVICT_KEYS, .takes_watched = how->takes_watched}, oldest.key, now_ms);
     if (oldest.is_found) key_evict(shard, NULL, oldest.hash, now_ms);
     return oldest.is_found;
 }

@@ -55,6 +55,7 @@ enum evict_how {
 enum evict_trust {
     TRUST_NONE,
     TRUST_WRITERS, /* those that other nodes wrote */
+    TRUST_LOADED,  /* also those of this node's earlier processes */
     TRUST_SENT,    /* also own ones that were sent */
 };
 /* Why keys could not be spilled. */
@@ -71,6 +72,8 @@ struct eviction {
     bool all_sizes;          /* also keys that take less memory than their ghosts, for tests */
     unsigned spares;         /* keys that were used so often lately stay, since another shard may have colder ones; 0: none do */
     bool own_only;           /* for EVICT_UNSHARED: only writes of this node count */
+    bool takes_watched;      /* also keys under WATCH, whose transactions then fail */
+    unsigned notes_cold;     /* the ghosts of a key that was used less often count as unused at once */
     bool keeps_counters;     /* keys with increments are not deleted */
     uint32_t unshared_bytes; /* for EVICT_UNSHARED: a shorter write is no reason to delete its key */
     bool heard;              /* for EVICT_SHARED: peers are heard, so they have all that was sent to them */
@@ -78,7 +81,9 @@ struct eviction {
     const struct vclock
         *stored;    /* if not NULL, these writes count as held elsewhere, and no others. No client waits, so large keys go at once */
     unsigned culls; /* spilled keys go before keys in memory that were used so often; 0: they stay */
-    struct spill_news *news;                         /* for EVICT_SPILL */
+    struct spill_news *news; /* for EVICT_SPILL */
+    /* For EVICT_GHOSTS: asks for the value of a key that is in use, and keeps it. False, or NULL: it may go. */
+    bool (*fetches)(void *arg, uint64_t key_hash);
     bool (*is_pinned)(void *arg, uint64_t key_hash); /* a client waits for the key, so it stays; NULL: none does */
     void *arg;
 };

@@ -142,37 +142,43 @@ static void count_cold(struct key *key, void *arg) {
     cold->keys += shard_key_uses(cold->shard, key) < (int)ROOM_WARM_USES;
 }
 
-/* True if keys that are in use fill some node, so that one write may cost it all the others. */
-static bool is_crowded(struct run *r) {
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        struct node *node = world_node(r->world, i);
-        struct cold cold = {0};
-        if (!node || node_mem_about(node) < node->room.most / 2) continue;
-        for (uint32_t s = 0; s < node->shard_count; s++) {
-            shard_lock(cold.shard = node->shards[s]);
-            shard_key_scan(cold.shard, 0, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
-            shard_key_scan(cold.shard, OTHER_DATABASE, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
-            shard_unlock(cold.shard);
-        }
-        if (cold.keys <= FEW_KEYS) return true;
+/* True if keys that are in use fill the node. Some of its shards may be locked already. */
+static bool is_crowded(const struct node *node) {
+    struct cold cold = {0};
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        bool was_free = shard_try_lock(cold.shard = node->shards[s]);
+        shard_key_scan(cold.shard, 0, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
+        shard_key_scan(cold.shard, OTHER_DATABASE, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
+        if (was_free) shard_unlock(cold.shard);
     }
-    return false;
+    return cold.keys <= FEW_KEYS;
+}
+
+static struct cached hot_key(unsigned number) {
+    struct cached c = {.shape = (enum shape)number, .number = number, .database = number % 2 ? OTHER_DATABASE : 0};
+    describe(&c, "hot");
+    return c;
+}
+
+void full_note_eviction(struct run *r, const struct node *node, uint64_t key) {
+    for (unsigned i = 0; i < SHAPES && r->full.has_hot[i]; i++) {
+        struct cached c = hot_key(i);
+        if (journal_key(node, c.database, c.key) == key) r->full.was_crowded |= is_crowded(node);
+    }
 }
 
 static void use_hot(struct run *r) {
-    bool was_crowded = r->full.was_crowded;
-    r->full.was_crowded = is_crowded(r);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) client_expires(r, i); /* the server's tick */
     if (!world_node(r->world, 0)) return;                  /* it still reads the store */
     for (unsigned i = 0; i < SHAPES && !r->failed && !r->full.has_lost_hot; i++) {
-        struct cached c = {.shape = (enum shape)i, .number = i, .database = i % 2 ? OTHER_DATABASE : 0};
-        describe(&c, "hot");
+        struct cached c = hot_key(i);
         if (!select_database(r, 0, c.database)) return;
         if (!r->full.has_hot[i]) {
             r->full.has_hot[i] = write_one(r, 0, &c).data[0] != '-';
+            for (unsigned use = 0; use < ROOM_HOT_USES; use++) read_one(r, 0, &c); /* a node may be full before the next round */
         } else if (!exists(r, 0, &c)) {
-            r->full.has_lost_hot = excuse(EXCUSE_HOT_KEYS_FILL_NODE, was_crowded || r->full.was_crowded);
+            r->full.has_lost_hot = excuse(EXCUSE_HOT_KEYS_FILL_NODE, r->full.was_crowded);
             if (r->full.has_lost_hot) break;
             run_fail(r, 0, "%s is gone, although it is read all the time", c.key);
         }

@@ -41,6 +41,7 @@ void removals_note(struct run *r, const struct node *node, const struct mutation
     if (m->cause != CAUSE_EVICTION || !swarm_deletes(&r->swarm)) return;
     struct model_op op = {MODEL_DEL, model_key_of(r, node, m->key), .shard = m->shard, .seen = seen, .evicts = true};
     r->counts.evictions++;
+    full_note_eviction(r, node, m->key);
     if (op.key == MODEL_KEYS) return;
     op.at = (struct model_seen){m->by.node, m->by.incarnation, m->counter};
     if (m->deletes) op.seen_count = vector_of(node, m->shard, seen); /* else it goes in steps, so no write is surely gone yet */

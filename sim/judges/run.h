@@ -224,7 +224,7 @@ struct full {
     unsigned fresh_names;
     bool has_hot[3];
     bool has_lost_hot; /* a key that is made anew is not hot, so none is judged any more */
-    bool was_crowded; /* at the last use of the hot keys */
+    bool was_crowded; /* the node that evicted a hot key, at that moment */
 };
 
 struct run {
@@ -315,6 +315,7 @@ void client_touches(struct run *r, uint32_t index);
 void client_limit(struct run *r, uint32_t index, int64_t bytes); /* sets maxmemory */
 bool client_goes_by_use(const struct run *r); /* the policy of all nodes, if all have a limit */
 void full_acts(struct run *r, uint32_t index); /* full.c */
+void full_note_eviction(struct run *r, const struct node *node, uint64_t key);
 void full_judge_refusal(struct run *r, uint32_t index, struct bytes reply); /* fails for OOM of a node that could evict */
 void client_sets(struct client *c, const char *name, const char *value); /* an option; inside world_enter */
 void client_wait(struct run *r, uint32_t index); /* sends a write and a WAIT; the WAIT's reply is checked when it comes */

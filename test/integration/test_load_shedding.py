@@ -1,7 +1,10 @@
 """Loads whose names and counters alone exceed maxmemory."""
+import os
+import signal
+
 import pytest
 
-from servers import Cluster, connected
+from servers import Cluster, agree, connected, freeze, until
 from stores import Refused, connect, flushed, on_directory
 from test_ssd import add_node
 from test_store_memory import LOG, MB, OPTIONS, assert_within_bound, restarted, restored
@@ -62,6 +65,23 @@ def test_a_load_deletes_no_key_that_a_larger_member_has(tmp_path, source):
         connected([small, large])
         assert "the load has evicted" not in cluster.nodes[0].output()
         assert large.dbsize() == SHORT_KEYS
+
+
+def test_a_small_node_that_restarts_while_the_larger_one_is_frozen_deletes_none_of_its_keys():
+    with Cluster(2, *OPTIONS, *LOG) as cluster:
+        small, large = clients = [connect(cluster, i) for i in range(2)]
+        connected(clients)
+        small.eval("for i = 1, 10000 do redis.call('SET', 'page:' .. i, string.rep('x', 1000)) end", 0)
+        agree(clients)
+        freeze(cluster.nodes[1].pid())
+        try:
+            small = restarted(cluster, 0)
+            small.config_set("maxmemory-policy", "allkeys-lru", "maxmemory", "4mb")
+            until(lambda: small.info()["used_memory"] < 5 * MB)
+        finally:
+            os.kill(cluster.nodes[1].pid(), signal.SIGCONT)
+        agree([small, large])
+        assert large.dbsize() == 10000
 
 
 def test_a_load_that_finds_a_member_after_it_has_deleted_keys_stops_and_loses_none():

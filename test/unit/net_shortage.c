@@ -365,6 +365,32 @@ TEST(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round
     assert_in_range(info(a, "gossip_digests_sent") - before, 1, (clock_us - began_us) / 20000);
 }
 
+TEST(a_full_node_without_a_majority_keeps_a_prolonged_session_whole) {
+    open_all(LIMITED, LIMITED, LIMITED);
+    ask(b, "HSET session user 7\nEXPIRE session 2");
+    live_ms(500);
+    a->cut_off = true;
+    ask(b, "EXPIRE session 999");
+    live_ms(5000);
+    store(a, 0, 500, 1000);
+    for (int i = 5; i < 10; i++) {
+        for (int use = 0; use < 30; use++) ask(a, "HSET session seen 1");
+        store(a, i * 100, i * 100 + 100, 1000);
+    }
+    for (struct home *h = a; h <= c; h++) ask(h, "CONFIG SET maxmemory 0");
+    a->cut_off = false;
+    catch_up();
+    assert_string_equal(ask(b, "HLEN session"), ":2\r\n");
+}
+
+TEST(a_watched_key_that_fills_the_node_is_evicted_and_its_transaction_fails) {
+    open_all(LIMITED, NULL, NULL);
+    ask(a, "SETRANGE large 300000 x\nWATCH large\nCONFIG SET maxmemory 200000");
+    ask(a, "SET k v");
+    assert_string_equal(reply_of(a), "+OK\r\n");
+    assert_string_equal(ask(a, "MULTI\nEXEC"), "+OK\r\n*-1\r\n");
+}
+
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
@@ -389,6 +415,8 @@ int main(void) {
         cmocka_unit_test_teardown(without_eviction_writes_are_refused_before_a_session_that_an_absent_member_has_extended_ends, close_all),
         cmocka_unit_test_teardown(a_load_that_counters_fill_does_not_search_all_keys_for_each_value, close_all),
         cmocka_unit_test_teardown(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round_trip, close_all),
+        cmocka_unit_test_teardown(a_full_node_without_a_majority_keeps_a_prolonged_session_whole, close_all),
+        cmocka_unit_test_teardown(a_watched_key_that_fills_the_node_is_evicted_and_its_transaction_fails, close_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
