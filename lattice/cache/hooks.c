@@ -91,6 +91,7 @@ static void learned(struct shard *shard, const struct bare_write *write) {
 static void evicted_removed(struct shard *shard, uint64_t hash, enum kind kind) {
     if ((shard->spill || shard->tells_all) && cache_of(shard)->watched && kind != KIND_KEY) watched_ghosts_go(shard, hash, kind);
     if (shard->spill) spill_review(shard, hash);
+    mend_may_be_whole(shard, hash);
     if (kind != KIND_KEY) mend_lacks_less(shard, hash);
 }
 
@@ -110,6 +111,7 @@ static void refills(struct shard *shard, uint64_t hash, bool begins) {
     if (cache_of(shard)->watched && !begins) watched_refilled(shard, hash);
     if (shard->spill) spill_refills(shard, hash, begins);
     if (key) key_used(shard, key, hash); /* so that it stays until a client has read it */
+    if (key) mend_may_be_whole(shard, hash);
     if (key) mend_lacks_less(shard, hash);
 }
 

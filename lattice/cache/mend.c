@@ -3,6 +3,7 @@
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
+#include "lattice/storage/evicted_dots.h"
 
 #define NO_TIME INT64_MIN
 #define CLOCKS_AGREE_MS 1000
@@ -133,7 +134,7 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
  * only heard b, runs FLUSHALL. */
 static bool was_covered(const struct shard *shard, const struct key *key, const struct doubt *one) {
     uint64_t clock = one->covered;
-    if (!one->lost_dot.v || one->lost_ms == EXPIRY_NEVER) return false;
+    if (!one->lost_clock || one->lost_ms == EXPIRY_NEVER) return false;
     return (!key_has_expiry(key) || lifetime_verdict(shard, key) == VERDICT_NEVER) && each_write(key, is_timed_or_until, &clock) &&
            lifetime_would_count(shard, key, &(struct sibling){.dot = one->lost_dot, .clock = one->lost_clock});
 }
@@ -165,7 +166,7 @@ void mend_joined(struct shard *shard, const struct handle *handle) {
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct doubts *d = &cache_of(shard)->doubts;
     if (!key_live(key))
-        d->count -= last_doubt(d, key_hash) != NULL;
+        d->count -= last_doubt(d, key_hash) && !key_has_values(shard, key_hash);
     else if (key_lacks_verdict(shard, key))
         doubt(d, key_hash);
 }
@@ -179,7 +180,7 @@ static bool may_need_write(const struct shard *shard, const struct key *key, con
 static void shrink(struct doubts *d) {
     if (d->count || d->cap <= DOUBTS_KEPT) return;
     mem_free(d->items);
-    *d = (struct doubts){0};
+    *d = (struct doubts){.waiting = d->waiting};
 }
 
 static bool has_weak_expiry(const struct key *key) {
@@ -194,23 +195,99 @@ static bool has_weak_expiry(const struct key *key) {
  * expiry also covers the younger writes that were here under it. */
 static void note_survivors(const struct shard *shard, const struct key *key, struct doubt *one) {
     struct known known = {&shard->context, one->covered};
-    if (one->lost_dot.v && has_weak_expiry(key) && lifetime_verdict(shard, key) == VERDICT_NEVER &&
+    if (one->lost_clock && has_weak_expiry(key) && lifetime_verdict(shard, key) == VERDICT_NEVER &&
         each_write(key, is_timed_or_known, &known))
         one->covered = known.clock;
 }
+
+/* --------------------------------------------------------------- evicted keys */
+
+static bool has_given_expiry(const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    for (uint32_t i = 0; i < expiry->sibling_count; i++)
+        if (marks_of(expiry->siblings[i].clock) != MARK_WEAK) return true;
+    return false;
+}
+
+/* True if evicted values may need the lost expiry. Ghosts have no names and no clocks, so nothing can be written yet. */
+static bool must_wait(const struct shard *shard, const struct key *key, const struct doubt *one) {
+    return one->lost_ms != NO_TIME && !key_is_whole(shard, one->key_hash) && !(key && has_given_expiry(key)) &&
+           key_has_values(shard, one->key_hash) && !lacked_element(shard, one->key_hash, KIND_EXPIRY);
+}
+
+static void note_evicted_survivors(const struct shard *shard, const struct key *key, struct doubt *one) {
+    one->survivor = shard->clock;
+    if (key) each_write(key, take_latest, &one->survivor);
+    if (one->lost_dot.v && !one->lost_clock && key && has_weak_expiry(key)) one->untimed = evicted_untimed_sum(shard, one->key_hash);
+}
+
+/* The key is read from the SSD at once, since peers would remove it as an orphan. */
+static void wait_for_values(struct shard *shard, const struct doubt *one) {
+    struct sorted *waiting = &cache_of(shard)->doubts.waiting;
+    struct doubt *earlier = sorted_with(waiting, sorted_find(waiting, one->key_hash), one->key_hash);
+    waiting->width = sizeof *one;
+    if (!earlier)
+        sorted_add(waiting, one, &shard->aside);
+    else if (marks_of(one->lost_clock) == MARK_WEAK && one->lost_ms <= earlier->lost_ms)
+        earlier->survivor = one->survivor;
+    else
+        *earlier = *one;
+    shard_want(shard, one->key_hash, false);
+}
+
+void mend_may_be_whole(struct shard *shard, uint64_t key_hash) {
+    struct doubts *d = &cache_of(shard)->doubts;
+    struct sorted_at at = sorted_find(&d->waiting, key_hash);
+    const struct doubt *one = sorted_with(&d->waiting, at, key_hash);
+    if (!one || !key_is_whole(shard, key_hash)) return;
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    if (key && key_live(key) && !has_given_expiry(key)) {
+        d->items = array_more(d->items, &d->count, &d->cap, sizeof *d->items);
+        memmove(&d->items[d->sifted + 1], &d->items[d->sifted], (d->count - 1 - d->sifted) * sizeof *one);
+        d->items[d->sifted++] = *one;
+    }
+    sorted_remove(&d->waiting, at, &shard->aside);
+}
+
+struct untimed {
+    uint64_t sum, first, last; /* of their dots; clocks */
+};
+
+static bool add_untimed(struct write w, void *arg) {
+    struct untimed *all = arg;
+    if (w.clock & MARK_TIMED) return true;
+    all->sum += w.dot.v;
+    if (clock_of(w.clock) < all->first) all->first = clock_of(w.clock);
+    return take_latest(w, &all->last);
+}
+
+/* note_survivors for an evicted expiry, whose clock is unknown. The DEL is still to come if the same writes are here as before. */
+static void cover_evicted(const struct shard *shard, const struct key *key, struct doubt *one) {
+    struct untimed all = {.first = UINT64_MAX};
+    each_write(key, add_untimed, &all);
+    if (all.sum != one->untimed) return;
+    one->lost_clock = lifetime_weak_clock(shard, key, clock_ms(all.first), true);
+    one->covered = all.last;
+}
+
+/* ---------------------------------------------------------------- after merges */
 
 void mend_merge_ends(struct shard *shard) {
     struct doubts *d = &cache_of(shard)->doubts;
     for (size_t i = d->sifted; i < d->count; i++) {
         struct doubt one = d->items[i];
         struct key *key = shard_key_by_hash(shard, one.key_hash);
-        if (!key || !key_live(key)) continue;
-        if (one.lost_ms != NO_TIME) note_survivors(shard, key, &one);
-        if (may_need_write(shard, key, &one)) {
+        bool lives = key && key_live(key);
+        if (lives && one.lost_ms != NO_TIME) note_survivors(shard, key, &one);
+        if (must_wait(shard, key, &one)) {
+            note_evicted_survivors(shard, key, &one);
+            d->items[d->sifted++] = one;
+        } else if (lives && may_need_write(shard, key, &one)) {
             if (one.lost_ms != NO_TIME) each_write(key, take_latest, &one.survivor); /* only now, since it reads all elements */
             d->items[d->sifted++] = one;
         }
-        key_renew_verdict(shard, key, one.key_hash);
+        if (lives) key_renew_verdict(shard, key, one.key_hash);
     }
     d->count = d->sifted;
     shrink(d);
@@ -250,14 +327,45 @@ struct expired_part {
     int64_t end_ms, now_ms;
     int64_t counts_ms; /* increments from before this time go. Beside a copy all stay, since a revival could count them twice */
     struct buf mixed;  /* elements with writes from before the end and after it: hash, length and name of each */
+    bool spares_string, spares_own_string; /* an old value stays, since the expiry was another one's */
 };
+
+struct span {
+    uint64_t after;
+    int64_t before_ms;
+};
+
+static bool is_outside(struct write w, void *arg) {
+    const struct span *span = arg;
+    return clock_of(w.clock) <= span->after || clock_ms(w.clock) >= span->before_ms;
+}
+
+/* A value without an expiry shows again if a DEL removes only the winner. If it had lost against the expired value, it stays only
+ * behind a new SET, or it would show at once. */
+static void find_spared(const struct shard *shard, const struct key *key, const struct doubt *one, struct expired_part *part) {
+    struct view views[2];
+    const struct element *string = key_string_element(key, &views[0]), *expiry = key_expiry_element(key, &views[1]);
+    const struct sibling lost = {.dot = one->lost_dot, .clock = one->lost_clock};
+    for (uint32_t i = 0; i < string->sibling_count; i++) {
+        const struct sibling *value = &string->siblings[i];
+        if (value->clock & MARK_TIMED || clock_ms(value->clock) >= part->end_ms) continue;
+        bool has_lost = !each_write(key, is_outside, &(struct span){clock_of(value->clock), part->end_ms});
+        bool stays = !has_lost || clock_ms(element_newest(string, shard->config.replicas)->clock) >= part->end_ms;
+        if (lost.dot.v) stays &= lifetime_spares(shard, string, &lost, value, has_lost);
+        for (uint32_t k = 0; k < expiry->sibling_count; k++)
+            if (expiry_time(expiry->siblings[k].data) <= part->end_ms)
+                stays &= lifetime_spares(shard, string, &expiry->siblings[k], value, has_lost);
+        part->spares_string |= stays;
+        part->spares_own_string |= stays && dot_is_own(value->dot, shard);
+    }
+}
 
 static void clear_if_expired(struct shard *shard, struct handle *handle, void *arg) {
     struct expired_part *part = arg;
     const struct element *e = handle->element;
     struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};
-    bool before = false, after = false;
-    if (kind_of(handle->field_hash) == KIND_NOTE) return;
+    bool before = false, after = handle->field_hash == KIND_STRING && part->spares_string;
+    if (kind_of(handle->field_hash) == KIND_NOTE || (after && part->spares_own_string)) return;
     for (uint32_t i = 0; i < e->sibling_count; i++) {
         bool is_old = handle->field_hash == KIND_EXPIRY ? expiry_time(e->siblings[i].data) <= part->end_ms
                                                         : clock_ms(e->siblings[i].clock) < part->end_ms;
@@ -304,10 +412,11 @@ static void clear_mixed(struct shard *shard, struct key_ref ref, uint64_t field_
 }
 
 /* Removes the writes from before `end_ms`, when the key had expired, and keeps the later ones. */
-static void key_clear_expired_part(struct shard *shard, struct key *key, int64_t end_ms, int64_t now_ms) {
+static void key_clear_expired_part(struct shard *shard, struct key *key, const struct doubt *one, int64_t end_ms, int64_t now_ms) {
     struct expired_part part = {.end_ms = end_ms, .now_ms = now_ms};
     struct buf name = {0};
     struct key_ref ref = copy_ref(shard, key, &name);
+    find_spared(shard, key, one, &part);
     part.counts_ms = revival_part_ends(shard, key, ref.hash, end_ms, now_ms) ? NO_TIME : end_ms;
     key_each_live(shard, key, clear_if_expired, &part);
     key_settle(shard, key, ref.hash, true);
@@ -374,6 +483,7 @@ static bool restore_lost(struct shard *shard, struct key *key, const struct doub
 static void mend_partial(struct shard *shard, const struct doubt *one, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, one->key_hash);
     if (key && key_live(key) && one->lost_ms > now_ms && lacked_are_timed(shard, one->key_hash)) restore_lost(shard, key, one, now_ms);
+    if (must_wait(shard, shard_key_by_hash(shard, one->key_hash), one)) wait_for_values(shard, one);
 }
 
 /* Beside the expiry of the new key there is another one, so a node may have prolonged the old key. That node revives it. */
@@ -384,13 +494,14 @@ static bool may_be_revived(struct shard *shard, const struct key *key, uint64_t 
     return key_expiry_element(key, &view)->sibling_count > 1 && !any_has_passed_at(key, key_begun_ms(key));
 }
 
-static void mend(struct shard *shard, const struct doubt *one, int64_t now_ms) {
+static void mend(struct shard *shard, struct doubt *one, int64_t now_ms) {
     struct key *key = whole_key(shard, one->key_hash);
     if (!key) mend_partial(shard, one, now_ms);
+    if (key && one->untimed) cover_evicted(shard, key, one);
     bool was_ahead = one->lost_dot.v && clock_ms(one->lost_clock) >= one->lost_ms && marks_of(one->lost_clock) != MARK_WEAK;
     int64_t end_ms = key && !was_ahead ? end_of_old_life(key, one->lost_ms, now_ms) : NO_TIME;
     if (end_ms != NO_TIME && (begins_in_future(key, now_ms) || may_be_revived(shard, key, one->key_hash))) end_ms = NO_TIME;
-    if (end_ms != NO_TIME) key_clear_expired_part(shard, key, end_ms, now_ms);
+    if (end_ms != NO_TIME) key_clear_expired_part(shard, key, one, end_ms, now_ms);
     key = whole_key(shard, one->key_hash);
     if (!key) return;
     bool restored = one->lost_ms > end_ms && restore_lost(shard, key, one, now_ms); /* unless it was the old life's */
@@ -404,12 +515,16 @@ void mend_lifetimes(struct shard *shard, int64_t now_ms) {
     struct doubts *d = &cache_of(shard)->doubts;
     revival_write(shard, now_ms);
     for (uint64_t hash; remainders_next(shard, &hash);) key_evict(shard, shard_key_by_hash(shard, hash), hash, now_ms);
-    for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) mend(shard, &d->items[i], now_ms);
+    for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) {
+        struct doubt one = d->items[i];
+        mend(shard, &one, now_ms);
+    }
     d->count = d->sifted = 0;
     shrink(d);
 }
 
 void mend_fini(struct shard *shard) {
+    sorted_fini(&cache_of(shard)->doubts.waiting, &shard->aside);
     mem_free(cache_of(shard)->doubts.items);
     cache_of(shard)->doubts = (struct doubts){0};
 }

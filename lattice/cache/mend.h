@@ -6,7 +6,7 @@
  *   a key that was begun anew, beside writes that had expired   it removes those writes, and their expiry
  *   a key that was begun anew, beside an EXPIRE of the old one  it removes that expiry
  *
- * The last two wait until the key is whole here. lacked_may_be_new keeps it from being removed meanwhile.
+ * An evicted key waits until it is whole here. In the last two cases, lacked_may_be_new keeps it from being removed meanwhile.
  *
  * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. mend_lifetimes writes.
  * It also evicts remainders (remainders.h) and revives keys (revival.h).
@@ -15,6 +15,7 @@
 #ifndef ANNEAL_LATTICE_MEND_H
 #define ANNEAL_LATTICE_MEND_H
 
+#include "core/sorted.h"
 #include "lattice/values/element.h"
 
 struct shard;
@@ -27,13 +28,15 @@ struct doubts {
         uint64_t key_hash;
         int64_t lost_ms;     /* the time of an expiry that a merge has removed; INT64_MIN: none was */
         struct dot lost_dot; /* its dot and clock; {0} if it can only count for timed writes */
-        uint64_t lost_clock;
-        uint64_t covered;  /* it counted for the writes up to this clock */
-        uint64_t survivor; /* the clock of the latest write that was left then */
-        bool lives_meet;   /* the key may have writes or expiries from before it was begun anew */
+        uint64_t lost_clock; /* 0 also if it was evicted */
+        uint64_t untimed;    /* then: evicted_untimed_sum of the writes that it counted for */
+        uint64_t covered;    /* it counted for the writes up to this clock */
+        uint64_t survivor;   /* the clock of the latest write that was left then */
+        bool lives_meet;     /* the key may have writes or expiries from before it was begun anew */
     } * items;
     size_t count, cap;
-    size_t sifted; /* the items before this one are from merges that have ended */
+    size_t sifted;         /* the items before this one are from merges that have ended */
+    struct sorted waiting; /* doubts about evicted keys, one for each */
 };
 
 /* A merge calls these: when it has removed an expiry; when it has changed an element or removed something of a key, before that is
@@ -43,7 +46,8 @@ void mend_expiry_lost(struct shard *shard, const struct key *key, uint64_t key_h
 void mend_expiry_missed(struct shard *shard, uint64_t key_hash, int64_t at_ms);
 void mend_joined(struct shard *shard, const struct handle *handle);
 void mend_removed(struct shard *shard, const struct key *key, uint64_t key_hash);
-void mend_lacks_less(struct shard *shard, uint64_t key_hash); /* values have come for its ghosts, or these were removed */
+void mend_lacks_less(struct shard *shard, uint64_t key_hash);   /* values have come for its ghosts, or these were removed */
+void mend_may_be_whole(struct shard *shard, uint64_t key_hash); /* the same for ghosts of any kind */
 void mend_merge_ends(struct shard *shard);
 
 int64_t key_begun_ms(const struct key *key); /* when the key was begun last. INT64_MIN: that write is no longer there */

@@ -6,5 +6,7 @@
 
 /* Also true if the key is hidden from clients, and has any such write. */
 bool evicted_dots_exceed(const struct shard *shard, uint64_t key_hash, const struct vclock *vector);
+/* The sum of the dots of the values that were evicted here, and written under no expiry. */
+uint64_t evicted_untimed_sum(const struct shard *shard, uint64_t key_hash);
 
 #endif

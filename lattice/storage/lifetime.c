@@ -203,6 +203,11 @@ bool lifetime_would_count(const struct shard *shard, const struct key *key, cons
     return winner && key_expiry_element(key, &view)->sibling_count == 1; /* concurrent APPENDs have all kept the same one */
 }
 
+bool lifetime_spares(const struct shard *shard, const struct element *string, const struct sibling *expiry, const struct sibling *value,
+                     bool has_lost) {
+    return !(value->clock & MARK_TIMED) && weigh(shard, string, expiry, value) <= (has_lost ? SPARE : PROLONGS);
+}
+
 bool lifetime_has_losers(const struct shard *shard, const struct key *key) {
     struct view view;
     const struct element *expiry = key_expiry_element(key, &view);

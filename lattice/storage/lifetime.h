@@ -38,6 +38,10 @@ int64_t lifetime_end(const struct key *key, uint16_t verdict);
 bool lifetime_lacks_expiry(const struct shard *shard, const struct key *key);
 /* True if the expiry, which need not be there, is meant for the value that the key has. */
 bool lifetime_would_count(const struct shard *shard, const struct key *key, const struct sibling *expiry);
+/* True if a concurrent value of the string would not end by this expiry, if it won. `has_lost`: a later write hides it, so an EXPIRE of
+ * that one may have seen both. */
+bool lifetime_spares(const struct shard *shard, const struct element *string, const struct sibling *expiry, const struct sibling *value,
+                     bool has_lost);
 /* True if the live key has several expiries, and one of them was meant for another value. */
 bool lifetime_has_losers(const struct shard *shard, const struct key *key);
 /* The clock, with its mark, for an expiry that a client gives to this visible key now. */

@@ -1,6 +1,6 @@
 #include "lattice/storage/remove.h"
 
-#include "lattice/storage/ghosts.h"
+#include "lattice/storage/ghost_search.h"
 
 struct doubted_note {
     struct element_name name;
@@ -17,6 +17,22 @@ static void evicted_notes_may_be_removed(struct shard *shard, struct ghost_walk 
     for (struct ghost ghost; ghosts_next(shard, &ghosts, &ghost);)
         if (kind_of(ghost.field_hash) == KIND_NOTE && removal->gone(ghost.dot, removal->arg))
             note_may_be_removed(shard, ghost.key_hash, ghost.field_hash, ghost.dot);
+}
+
+static bool may_keep_value(const struct shard *shard, const struct key *key, uint64_t key_hash, const struct removal *removal) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
+        if (ghost_is_value(&ghost) && !removal->gone(ghost.dot, removal->arg)) return true;
+    return key && key_live(key);
+}
+
+/* `is_alone`: the removal is of no other element. The hook gets no clock, and a dot only if the expiry has counted for all that stays. */
+static void evicted_expiry_may_be_lost(struct shard *shard, const struct ghost *ghost, const struct removal *removal, bool is_alone) {
+    if (ghost->field_hash != KIND_EXPIRY || !removal->gone(ghost->dot, removal->arg)) return;
+    const struct key *key = shard_key_by_hash(shard, ghost->key_hash);
+    uint64_t text = htobe64((uint64_t)ghost->at_ms);
+    struct sibling expiry = {is_alone && !ghost->learned ? ghost->dot : (struct dot){0}, 0, (uint8_t *)&text, EXPIRY_BYTES};
+    if (is_alone || may_keep_value(shard, key, ghost->key_hash, removal)) shard->hooks->expiry_lost(shard, key, ghost->key_hash, &expiry);
 }
 
 static bool is_earlier_write(struct dot dot, const void *of_same_replica) {
@@ -105,6 +121,10 @@ static void remove_from_all_of(struct shard *shard, struct key *key, uint64_t ke
 void remove_from_key(struct shard *shard, uint64_t key_hash, uint64_t field_hash, struct bytes field, struct removal *removal) {
     if (ghosts_count(&shard->ghosts) && (field_hash == KIND_KEY || kind_of(field_hash) == KIND_NOTE))
         evicted_notes_may_be_removed(shard, ghosts_of(shard, key_hash), removal);
+    struct ghost ghost;
+    if (shard->ghosts.timed && (field_hash == KIND_KEY || field_hash == KIND_EXPIRY))
+        for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, KIND_EXPIRY, &ghost);)
+            evicted_expiry_may_be_lost(shard, &ghost, removal, field_hash == KIND_EXPIRY);
     ghosts_drop_if(shard, key_hash, field_hash, removal->gone, removal->arg);
     struct key *key = shard_key_by_hash(shard, key_hash);
     if (!key) return;
@@ -156,6 +176,9 @@ void remove_from_shard(struct shard *shard, struct removal *removal, bool (*in_s
     }
     mem_free(keys);
     evicted_notes_may_be_removed(shard, ghosts_all(), removal);
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_all(); shard->ghosts.timed && ghosts_next(shard, &w, &ghost);)
+        if (!in_scope || ghost_in_scope(&ghost, &j)) evicted_expiry_may_be_lost(shard, &ghost, removal, false);
     ghosts_drop_all_if(shard, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
 }
 

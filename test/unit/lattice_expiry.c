@@ -64,6 +64,58 @@ static void a_key_keeps_its_expiry_on_a_node_that_hears_only_the_second_del(void
     is_gone_for_good();
 }
 
+/* D only keeps the values for C, as an SSD does. */
+static void an_evicted_write_wins_over_del_and_keeps_its_expiry(void) {
+    for (int flushes = 0; flushes < 2; flushes++) {
+        begin();
+        make_key_on_all();
+        write_more(C);
+        carry(C, D);
+        evict_all(C);
+        flushes ? shard_flush(node[B], now) : (void)del(B, "k");
+        carry(B, C);
+        give_back(D, C, "k");
+        shard_remove_void(node[C], now, true);
+        check(exists(C, "k") && key_expiry(stored(C, "k")) == END, C, "the write is lost");
+        meet();
+        has_size(1);
+        lives_until(END);
+    }
+}
+
+/* A's weak expiry replaces its first one. */
+static void an_evicted_key_keeps_its_expiry_until_the_del_arrives(void) {
+    make_key_on_all();
+    evict_all(C);
+    write_more(A);
+    del(B, "k");
+    carry(B, A);
+    carry(A, C);
+    give_back(D, C, "k");
+    shard_remove_void(node[C], now, true);
+    check(key_expiry(stored(C, "k")) == END, C, "the key has lost its expiry");
+    meet();
+    lives_until(END);
+}
+
+static void a_key_made_anew_does_not_get_the_expiry_that_was_evicted_with_it(void) {
+    make_key_on_all();
+    write_more(A);
+    del(B, "k");
+    carry(B, D);
+    now = 2100;
+    write_more(D);
+    carry(D, C);
+    evict_all(C);
+    carry(B, A);
+    carry(A, C);
+    carry(B, C);
+    give_back(D, C, "k");
+    shard_remove_void(node[C], now, true);
+    meet();
+    if (form->write != count_up && form->write != count_field) lives_for_ever(); /* counters are not evicted */
+}
+
 static void a_write_wins_over_flushall_and_keeps_its_expiry(void) {
     make_key_on_all();
     write_more(B);
@@ -216,6 +268,35 @@ static void an_expire_of_the_old_value_does_not_end_a_set(void) {
         reads("new");
         lives_for_ever();
     }
+}
+
+static void a_loser_does_not_end_with_the_expiry_of_another_loser(void) {
+    for (int is_older = 0; is_older < 2; is_older++) {
+        begin();
+        if (is_older) set_ex(B, "stays", EXPIRY_NEVER);
+        set_ex(A, "ends", END);
+        if (!is_older) set_ex(B, "stays", EXPIRY_NEVER);
+        now = END;
+        set_ex(C, "wins", EXPIRY_NEVER);
+        carry(A, B);
+        carry(C, B);
+        carry(A, C);
+        del(C, "k");
+        meet();
+        reads("stays");
+        lives_for_ever();
+    }
+}
+
+static void a_loser_of_an_expired_key_is_no_base_for_a_new_counter(void) {
+    set_ex(B, "10", EXPIRY_NEVER);
+    set_ex(A, "20", END);
+    carry(A, B);
+    now = END + 10;
+    incr(C, "k");
+    carry(C, B);
+    meet();
+    reads("1");
 }
 
 static void an_expire_after_both_sets_counts(void) {
@@ -520,6 +601,9 @@ int main(void) {
         STORY(a_write_wins_over_del_and_keeps_its_expiry),
         STORY(a_write_wins_over_two_dels_that_arrive_together_and_keeps_its_expiry),
         STORY(a_key_keeps_its_expiry_on_a_node_that_hears_only_the_second_del),
+        STORY(an_evicted_write_wins_over_del_and_keeps_its_expiry),
+        STORY(an_evicted_key_keeps_its_expiry_until_the_del_arrives),
+        STORY(a_key_made_anew_does_not_get_the_expiry_that_was_evicted_with_it),
         STORY(a_write_wins_over_flushall_and_keeps_its_expiry),
         STORY(a_write_that_has_survived_can_be_prolonged),
         STORY(a_write_beside_the_removal_of_its_key_ends_too),
@@ -533,6 +617,8 @@ int main(void) {
         STORY(a_held_key_that_is_written_begins_anew),
         STORY(of_two_sets_the_expiry_of_the_winner_counts),
         STORY(an_expire_of_the_old_value_does_not_end_a_set),
+        STORY(a_loser_does_not_end_with_the_expiry_of_another_loser),
+        STORY(a_loser_of_an_expired_key_is_no_base_for_a_new_counter),
         STORY(an_expire_after_both_sets_counts),
         STORY(the_last_field_without_an_expiry_is_removed),
         STORY(a_key_that_was_prolonged_elsewhere_comes_back_whole),
