@@ -490,6 +490,7 @@ static void check_listing(struct run *r, uint32_t index, uint32_t whole) {
     uint64_t digest = digest_of(r, index);
     buf_put_bytes(&keys, client_await(r, index, 2, (const char *[]){"KEYS", "*"}));
     world_run(r->world, world_now_us(r->world) + 2000 * same_time_ms(r));
+    client_touches(r, whole); /* or its KEYS may repair an expiry, and list a key by a write that the digests lack */
     if (all_agree(r) && digest_of(r, index) == digest && !evicted_on(r, whole)) {
         r->counts.listings++;
         for (struct bytes all = client_ask(r, whole, 2, (const char *[]){"KEYS", "*"}); !r->failed && next_text(&all, key, sizeof key);)
@@ -500,7 +501,9 @@ static void check_listing(struct run *r, uint32_t index, uint32_t whole) {
 
 static void check_listings(struct run *r) {
     uint32_t nodes = world_node_count(r->world), whole = 0, small = 0;
-    world_run(r->world, world_now_us(r->world) + 10 * r->swarm.heartbeat_ms * 1000);
+    world_run(r->world, world_now_us(r->world) + 5 * r->swarm.heartbeat_ms * 1000);
+    for (uint32_t i = 0; i < nodes; i++) client_touches(r, i); /* as the server's tick does */
+    world_run(r->world, world_now_us(r->world) + 5 * r->swarm.heartbeat_ms * 1000);
     while (whole < nodes && evicted_on(r, whole)) whole++;
     while (small < nodes && !evicted_on(r, small)) small++;
     if (whole < nodes && small < nodes && all_agree(r) && gossip_level(world_node(r->world, small)->gossip) >= LEVEL_FAR_LINKS)
