@@ -127,16 +127,18 @@ static void remove_former_value(struct shard *shard, struct key_ref ref, struct 
     buf_fini(&term);
 }
 
+static void carry_term(struct shard *shard, struct key_ref ref, struct key *key, struct bytes name, int64_t at_ms, int64_t now_ms) {
+    struct buf text = {0};
+    if (cache_of(shard)->held.has_members) remove_former_value(shard, ref, key, name, now_ms);
+    term_text(shard, key, name, TERM_CARRIED, at_ms, &text);
+    write_kept_term(shard, ref, name, &text, false, now_ms);
+    buf_fini(&text);
+}
+
 void shard_add_to_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, __int128 by, int64_t now_ms) {
     struct key *key = key_for_part(shard, ref, type, now_ms);
     int64_t at_ms = type == KEY_HASH ? life_for_write(shard, ref, &key, name, true, now_ms).end_ms : EXPIRY_NEVER;
-    if (at_ms != EXPIRY_NEVER) {
-        struct buf text = {0};
-        if (cache_of(shard)->held.has_members) remove_former_value(shard, ref, key, name, now_ms);
-        term_text(shard, key, name, TERM_CARRIED, at_ms, &text);
-        write_kept_term(shard, ref, name, &text, false, now_ms);
-        buf_fini(&text);
-    }
+    if (at_ms != EXPIRY_NEVER) carry_term(shard, ref, key, name, at_ms, now_ms);
     write_increase(shard, ref, key, kind_adding(type_kind(type)), name, by, now_ms);
     part_written(shard, ref, now_ms);
 }
@@ -179,6 +181,20 @@ void shard_set_field_until(struct shard *shard, struct key_ref ref, struct bytes
     part_written(shard, ref, now_ms);
 }
 
+/* True if the field has only increments, and those of this node would never end once the given term is removed. */
+static bool counts_without_term(struct shard *shard, struct key_ref ref, struct bytes name) {
+    struct key *key = shard_key_by_ref(shard, ref);
+    struct handle handle;
+    struct buf term = {0};
+    if (!handle_find(shard, key, ref.hash, shard_field_hash(shard, KIND_FIELD, name), name, &handle)) return false;
+    const struct increment *own = element_increment(handle.element, self_of(shard));
+    if (handle.element->sibling_count || !own || !increment_live(own)) return false;
+    term_name(&term, name, TERM_CARRIED);
+    bool has_carried = has_own_write(shard, ref, key, KIND_TERM, buf_bytes(&term));
+    buf_fini(&term);
+    return !has_carried;
+}
+
 void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes name, int64_t at_ms, int64_t now_ms) {
     const struct key *key = shard_peek(shard, ref, now_ms);
     struct buf text = {0};
@@ -187,6 +203,8 @@ void shard_expire_field(struct shard *shard, struct key_ref ref, struct bytes na
     term_text(shard, key, name, TERM_GIVEN, at_ms, &text);
     field_write_term(shard, ref, name, TERM_GIVEN, buf_bytes(&text), true, now_ms);
     buf_fini(&text);
+    if (at_ms != EXPIRY_NEVER && cache_of(shard)->held.has_members && counts_without_term(shard, ref, name))
+        carry_term(shard, ref, shard_key_by_ref(shard, ref), name, at_ms, now_ms);
 }
 
 /* Removes a live field of a visible key. */

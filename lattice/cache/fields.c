@@ -62,6 +62,59 @@ void field_write_term(struct shard *shard, struct key_ref ref, struct bytes name
     buf_fini(&term);
 }
 
+/* ----------------------------------------------------------------- lost ends */
+
+struct lost_end {
+    uint64_t key_hash, field_hash;
+    int64_t at_ms;
+    uint32_t root;
+};
+
+static struct lost_end *lost_ends(const struct shard *shard) { return (struct lost_end *)(void *)fields_of(shard)->lost.data; }
+static size_t lost_count(const struct shard *shard) { return fields_of(shard)->lost.len / sizeof(struct lost_end); }
+
+/* Most ends are replaced by the next change. */
+static void note_lost_end(struct shard *shard, uint64_t key_hash, const struct field_life *life) {
+    const struct field_life *was = &shard->was_life;
+    const struct lost_end *last = lost_count(shard) ? &lost_ends(shard)[lost_count(shard) - 1] : NULL;
+    if (life->has_end && last && last->key_hash == key_hash && last->field_hash == life->field_hash)
+        fields_of(shard)->lost.len -= sizeof *last;
+    if (life->is_live && !life->has_end && life_is_timed(was) && was->root && cache_of(shard)->held.has_members)
+        buf_put(&fields_of(shard)->lost, &(struct lost_end){key_hash, life->field_hash, was->end_ms, was->root}, sizeof *last);
+}
+
+static bool find_endless(struct shard *shard, const struct lost_end *lost, struct handle *out) {
+    struct key *key = key_is_whole(shard, lost->key_hash) ? shard_key_by_hash(shard, lost->key_hash) : NULL;
+    if (!key || !handle_find(shard, key, lost->key_hash, lost->field_hash, IN_NO_RUN, out)) return false;
+    return field_tie(shard, key, field_name(out->field)) == lost->root && !field_life(shard, key, field_name(out->field)).has_end;
+}
+
+void fields_merge_ends(struct shard *shard) {
+    struct handle handle;
+    while (lost_count(shard) && !find_endless(shard, &lost_ends(shard)[lost_count(shard) - 1], &handle))
+        fields_of(shard)->lost.len -= sizeof(struct lost_end);
+    if (!lost_count(shard) && fields_of(shard)->lost.data) buf_fini(&fields_of(shard)->lost);
+}
+
+void fields_restore_ends(struct shard *shard, int64_t now_ms) {
+    while (lost_count(shard)) {
+        struct lost_end lost = lost_ends(shard)[lost_count(shard) - 1];
+        struct buf key = {0}, name = {0}, text = {0};
+        struct handle handle;
+        fields_of(shard)->lost.len -= sizeof lost;
+        if (!find_endless(shard, &lost, &handle)) continue;
+        buf_put_bytes(&key, key_name(handle.key));
+        buf_put_bytes(&name, field_name(handle.field));
+        term_text(shard, handle.key, buf_bytes(&name), TERM_CARRIED, lost.at_ms, &text);
+        field_write_term(shard, (struct key_ref){buf_bytes(&key), lost.key_hash}, buf_bytes(&name), TERM_CARRIED, buf_bytes(&text), false,
+                         now_ms);
+        buf_fini(&key);
+        buf_fini(&name);
+        buf_fini(&text);
+    }
+    buf_fini(&fields_of(shard)->lost);
+}
+
 /* ------------------------------------------------------------------- holding */
 
 static uint64_t id_of(uint64_t key_hash, uint64_t field_hash) {
@@ -103,6 +156,7 @@ static void schedule(struct shard *shard, uint64_t key_hash, struct agenda *agen
 static bool is_due(const struct field_life *life, int64_t now_ms) { return life->term_hash && (!life->has_end || life->end_ms <= now_ms); }
 
 void fields_life_changed(struct shard *shard, uint64_t key_hash, struct agenda *agenda, const struct field_life *life) {
+    note_lost_end(shard, key_hash, life);
     if (is_due(life, agenda->told_ms))
         hold(shard, key_hash, life, 0);
     else
@@ -273,5 +327,6 @@ void fields_fini(struct shard *shard) {
     for (const struct held_field *one; (one = sorted_next(&f->held, &at)); at.at++) count_bytes(shard, -one->bytes);
     sorted_fini(&f->held, &shard->aside);
     timeline_fini(&f->schedule, &shard->aside);
+    buf_fini(&f->lost);
     *f = FIELDS_EMPTY;
 }

@@ -29,6 +29,7 @@ struct expiring_fields {
         int64_t confirmed; /* tickets up to this one were confirmed when it began */
         int64_t again_ms;  /* when a field that it has passed over may go; 0: there is none */
     } round;               /* through the held fields */
+    struct buf lost;       /* ends that values may have lost: see fields_restore_ends */
 };
 #define FIELDS_EMPTY ((struct expiring_fields){.held.width = sizeof(struct held_field)})
 
@@ -39,6 +40,9 @@ void fields_hold(struct shard *shard, const struct key *key, uint64_t key_hash, 
 int64_t fields_expire_due(struct shard *shard, int64_t now_ms, int64_t grace_ms, size_t max);
 /* Removes held fields of about so many bytes, confirmed or not. Returns how many, and adds those that were not to *unconfirmed. */
 size_t fields_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed);
+/* A DEL or a flush may have heard of an HEXPIRE, and not of the value. That value gets its end again, as a carried term. */
+void fields_restore_ends(struct shard *shard, int64_t now_ms);
+void fields_merge_ends(struct shard *shard);
 void fields_fini(struct shard *shard);
 
 /* These three change a key that may move or be freed, and that need not exist. */

@@ -291,6 +291,7 @@ void mend_merge_ends(struct shard *shard) {
     }
     d->count = d->sifted;
     shrink(d);
+    fields_merge_ends(shard);
 }
 
 /* ---------------------------------------------------- writes that mend lifetimes */
@@ -514,6 +515,7 @@ static void mend(struct shard *shard, struct doubt *one, int64_t now_ms) {
 void mend_lifetimes(struct shard *shard, int64_t now_ms) {
     struct doubts *d = &cache_of(shard)->doubts;
     revival_write(shard, now_ms);
+    fields_restore_ends(shard, now_ms);
     for (uint64_t hash; remainders_next(shard, &hash);) key_evict(shard, shard_key_by_hash(shard, hash), hash, now_ms);
     for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) {
         struct doubt one = d->items[i];

@@ -63,7 +63,8 @@ static inline struct shard_cache *cache_of(const struct shard *shard) { return (
 extern const struct hooks cache_hooks;
 
 static inline bool mend_is_due(const struct shard *shard) {
-    return cache_of(shard)->doubts.count | cache_of(shard)->revivals.item_count | replication_of(shard)->remainders.found.count;
+    return cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len | cache_of(shard)->revivals.item_count |
+           replication_of(shard)->remainders.found.count;
 }
 
 /* Valid until another key is held or released. */

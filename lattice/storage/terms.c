@@ -178,6 +178,12 @@ struct field_life field_life(const struct shard *shard, const struct key *key, s
     return life;
 }
 
+uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name) {
+    struct elements e;
+    find_elements(shard, key, name, &e);
+    return e.value->sibling_count ? tie_of(&e, element_newest(e.value, e.replicas)) : 0;
+}
+
 int64_t field_expiry(const struct shard *shard, const struct key *key, const struct field *field) {
     shard_assert_held(shard);
     return key_agenda(key) ? field_life(shard, key, field_name(field)).end_ms : EXPIRY_NEVER;

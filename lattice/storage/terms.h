@@ -4,6 +4,7 @@
  *
  *   TERM_GIVEN     HEXPIRE and HPERSIST write it. They leave the value alone, so they cannot bring a removed value back.
  *   TERM_CARRIED   comes with each write under an expiry: HSETEX, HINCRBY. A removal that misses the write misses this term, too.
+ *                  HEXPIRE adds one for the increments of its node that have none.
  *
  *   term := (time (6) | root (4) | tie (4))*        big-endian; one entry for each concurrent value
  *
@@ -43,6 +44,7 @@ struct field_life {
 };
 
 struct field_life field_life(const struct shard *shard, const struct key *key, struct bytes name);
+uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name); /* of the winner; 0: there is none */
 static inline bool life_is_timed(const struct field_life *life) { return life->end_ms != EXPIRY_NEVER; }
 
 void term_name(struct buf *out, struct bytes field, enum term_sort sort); /* replaces what `out` holds */

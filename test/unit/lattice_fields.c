@@ -152,6 +152,31 @@ static void an_increment_that_survives_a_removal_still_ends(void **state) {
     all_show(c, "", ABSENT, 9000);
 }
 
+/* B prolongs the field. C hears only of that, and flushes. */
+static void flush_prolongation(struct cast *c) {
+    expire(c, A, 5000, 1000);
+    tell(c, A, B, 1000);
+    expire(c, B, 6000, 1100);
+    tell(c, B, A, 1100);
+    tell(c, B, C, 1100);
+    shard_flush(c->shard[C], 1200);
+    meet(c, 1200);
+    for (int at = 0; at < ALL; at++)
+        if (shard_has_void(c->shard[at])) shard_remove_void(c->shard[at], 1200, true);
+}
+
+static void a_counter_still_ends_if_only_its_prolongation_is_removed(void **state) {
+    count(*state, A, 1000);
+    flush_prolongation(*state);
+    all_show(*state, "1", 5000, 1300);
+}
+
+static void a_value_still_ends_if_only_its_prolongation_is_removed(void **state) {
+    set(*state, A, "f", "v", EXPIRY_NEVER, 1000);
+    flush_prolongation(*state);
+    all_show(*state, "v", 6000, 1300);
+}
+
 static void an_increment_does_not_undo_a_concurrent_shortening(void **state) {
     struct cast *c = *state;
     set(c, A, "f", "0", 9000, 1000);
@@ -326,6 +351,8 @@ int main(void) {
         TEST(an_expiry_neither_ends_a_newer_value_nor_brings_a_removed_one_back),
         TEST(a_write_that_keeps_the_expiry_takes_a_concurrent_prolongation),
         TEST(an_increment_that_survives_a_removal_still_ends),
+        TEST(a_counter_still_ends_if_only_its_prolongation_is_removed),
+        TEST(a_value_still_ends_if_only_its_prolongation_is_removed),
         TEST(an_increment_does_not_undo_a_concurrent_shortening),
         TEST(a_counter_that_is_made_anew_does_not_end_with_the_old_one),
         TEST(a_counter_ends_on_a_node_that_has_not_heard_who_made_it_anew),
