@@ -107,6 +107,10 @@ void *sorted_next(const struct sorted *s, struct sorted_at *at) {
     return NULL;
 }
 
+static void merge_pages(struct sorted *s, struct mem_account *account) {
+    while (s->bits && s->count < page_count(s) * PAGE_MOST / 8) set_pages(s, s->bits - 1u, account);
+}
+
 /* Takes the records from `from` up to `to` out of the page. */
 static void close_gap(struct sorted *s, struct sorted_page *page, uint32_t from, uint32_t to, struct mem_account *account) {
     memmove(page->records + (size_t)from * s->width, page->records + (size_t)to * s->width, (size_t)(page->count - to) * s->width);
@@ -114,7 +118,7 @@ static void close_gap(struct sorted *s, struct sorted_page *page, uint32_t from,
     s->count -= to - from;
     if (!s->count) sorted_fini(s, account);
     else if (page->count <= page->cap / 2) page_resize(s, page, page->count, account);
-    while (s->bits && s->count < page_count(s) * PAGE_MOST / 8) set_pages(s, s->bits - 1u, account);
+    merge_pages(s, account);
 }
 
 void sorted_remove(struct sorted *s, struct sorted_at at, struct mem_account *account) {
@@ -128,6 +132,21 @@ void sorted_remove_if(struct sorted *s, uint64_t key, bool (*gone)(const void *r
     for (const void *record; (record = sorted_with(s, at, key)); at.at++)
         if (!gone(record, arg)) memmove(s->pages[at.page].records + (size_t)kept++ * s->width, record, s->width);
     if (kept != at.at) close_gap(s, &s->pages[at.page], kept, at.at, account);
+}
+
+void sorted_remove_all_if(struct sorted *s, bool (*gone)(const void *record, void *arg), void *arg, struct mem_account *account) {
+    for (struct sorted_page *page = s->pages; page && page < s->pages + page_count(s); page++) {
+        uint32_t kept = 0;
+        for (uint32_t at = 0; at < page->count; at++) {
+            const uint8_t *record = page->records + (size_t)at * s->width;
+            if (!gone(record, arg)) memmove(page->records + (size_t)kept++ * s->width, record, s->width);
+        }
+        s->count -= page->count - kept;
+        page->count = kept;
+        if (kept <= page->cap / 2) page_resize(s, page, kept, account);
+    }
+    if (!s->count) sorted_fini(s, account);
+    merge_pages(s, account);
 }
 
 struct sorted_at sorted_seek(const struct sorted *s, struct sorted_at at, uint64_t key, uint64_t mask, uint64_t bits) {

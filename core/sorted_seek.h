@@ -9,5 +9,7 @@ struct sorted_at sorted_seek(const struct sorted *s, struct sorted_at at, uint64
 /* As sorted_remove_if, for the records with that second word. */
 void sorted_remove_sought(struct sorted *s, uint64_t key, uint64_t second, bool (*gone)(const void *record, void *arg), void *arg,
                           struct mem_account *account);
+/* As sorted_remove_if, for the records of all keys. */
+void sorted_remove_all_if(struct sorted *s, bool (*gone)(const void *record, void *arg), void *arg, struct mem_account *account);
 
 #endif

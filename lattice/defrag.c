@@ -33,8 +33,8 @@ static bool move_keys(struct shard *shard, struct relocator *r, struct defrag_cu
 }
 
 static bool move_evicted(struct shard *shard, struct relocator *r, struct defrag_cursor *c) {
-    for (; c->index < EVICTED_LISTS; c->index++, c->at = 0)
-        if (!relocate_sorted(r, evicted_list(shard, c->index), &c->at)) return false;
+    for (struct sorted *list; (list = evicted_list(shard, c->index)); c->index++, c->at = 0)
+        if (!relocate_sorted(r, list, &c->at)) return false;
     return true;
 }
 

@@ -89,5 +89,6 @@ uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slot
     for (const struct base *base = shard->bases; base; base = base->next)
         if (base->database < DATABASES_MAX) bytes += residue_in(shard, &base->keys, rng, slots);
     if (bytes > shard->account.held) bytes = shard->account.held;
-    return bytes + shard->ghosts.strings.count * GHOST_STRING_BYTES + shard->ghosts.others.count * GHOST_OTHER_BYTES;
+    return bytes + (shard->ghosts.strings.count + shard->ghosts.overflowed) * GHOST_STRING_BYTES +
+           shard->ghosts.others.count * GHOST_OTHER_BYTES;
 }

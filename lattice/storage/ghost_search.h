@@ -9,11 +9,7 @@
 static inline bool ghosts_can_seek(uint64_t field_hash) { return kind_of(field_hash) != KIND_KEY && kind_of(field_hash) != KIND_EXPIRY; }
 
 /* ghosts_next for a walk from ghosts_of. It may skip ghosts of other elements, so the caller still compares `field_hash`. */
-static inline bool ghosts_seek(const struct shard *shard, struct ghost_walk *w, uint64_t field_hash, struct ghost *out) {
-    uint64_t mask = ghosts_can_seek(field_hash) ? UINT64_MAX : field_hash == KIND_EXPIRY ? KIND_SHORT_MASK : 0;
-    if (w->others) w->at = sorted_seek(&shard->ghosts.others, w->at, w->key_hash, mask, field_hash & mask);
-    return ghosts_next(shard, w, out);
-}
+bool ghosts_seek(const struct shard *shard, struct ghost_walk *w, uint64_t field_hash, struct ghost *out);
 
 /* Of ghosts_summarise only `expiry`, `has_spilled_value`, and whether `spilled` is 0. */
 static inline struct ghosts_summary ghosts_find_spilled(const struct shard *shard, uint64_t key_hash) {

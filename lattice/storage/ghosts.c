@@ -23,6 +23,8 @@
 #define BUSY_MAX (GHOST_BUSY >> GHOST_COUNTER_BITS)
 _Static_assert(DATABASES_MAX <= GHOST_DATABASE_MAX && (uint64_t)REPLICAS_MAX << SHORT_COUNTER_BITS < GHOST_BUSY, "a word has room for them");
 
+#define OTHERS_MOST 256u /* ghosts of one key that are searched one by one */
+
 static uint32_t busy_place(const struct ghosts *g, uint32_t replica) {
     uint32_t at = 0;
     while (at < g->busy_count && g->busy[at] != replica) at++;
@@ -66,6 +68,10 @@ static struct ghost ghost_from(const struct ghosts *all, const void *record, boo
     return g;
 }
 
+static struct ghost ghost_from_overflow(const struct ghosts *all, uint64_t key_hash, const uint64_t *words) {
+    return ghost_from(all, (uint64_t[]){key_hash, words[0], words[1], words[2]}, true);
+}
+
 struct ghost ghost_of_sibling(const struct shard *shard, const struct handle *handle, const struct sibling *sibling) {
     struct sibling one = *sibling;
     struct ghost g = {.key_hash = handle->key_hash, .field_hash = handle->field_hash, .dot = one.dot,
@@ -94,8 +100,17 @@ struct ghost_walk ghosts_of(const struct shard *shard, uint64_t key_hash) {
 
 struct ghost_walk ghosts_all(void) { return (struct ghost_walk){0}; }
 
-bool ghosts_next(const struct shard *shard, struct ghost_walk *w, struct ghost *out) {
-    const struct ghosts *g = &shard->ghosts;
+static void *record_from(const struct sorted *s, uint64_t from) {
+    struct sorted_at at = sorted_find(s, from);
+    return sorted_next(s, &at);
+}
+
+static struct ghost_overflow *overflow_of(const struct ghosts *g, uint64_t key_hash) {
+    return g->overflowed ? sorted_with(&g->overflows, sorted_find(&g->overflows, key_hash), key_hash) : NULL;
+}
+
+/* Leaves the overflows out. */
+static bool next_by_key(const struct ghosts *g, struct ghost_walk *w, struct ghost *out) {
     for (;;) {
         const struct sorted *from = w->others ? &g->others : &g->strings;
         const void *record = w->of_key ? sorted_with(from, w->at, w->key_hash) : sorted_next(from, &w->at);
@@ -108,6 +123,44 @@ bool ghosts_next(const struct shard *shard, struct ghost_walk *w, struct ghost *
         w->others = true;
         w->at = w->of_key ? sorted_find(&g->others, w->key_hash) : (struct sorted_at){0};
     }
+}
+
+/* False if there is no such overflow. */
+static bool enter_overflow(struct ghost_walk *w, const struct ghost_overflow *overflow, uint64_t field_hash) {
+    if (!overflow) return false;
+    w->overflow = overflow;
+    w->at = sorted_find(&overflow->fields, field_hash);
+    return true;
+}
+
+static bool read_overflow(const struct ghosts *g, struct ghost_walk *w, const uint64_t *words, struct ghost *out) {
+    if (!words) return false;
+    *out = ghost_from_overflow(g, w->overflow->key_hash, words);
+    w->at.at++;
+    return true;
+}
+
+bool ghosts_next(const struct shard *shard, struct ghost_walk *w, struct ghost *out) {
+    const struct ghosts *g = &shard->ghosts;
+    if (!w->overflow && next_by_key(g, w, out)) return true;
+    if (!w->overflow && !enter_overflow(w, w->of_key ? overflow_of(g, w->key_hash) : record_from(&g->overflows, 0), 0)) return false;
+    while (!read_overflow(g, w, sorted_next(&w->overflow->fields, &w->at), out)) {
+        uint64_t next = w->overflow->key_hash + 1;
+        if (w->of_key || !next || !enter_overflow(w, record_from(&g->overflows, next), 0)) return false;
+    }
+    return true;
+}
+
+bool ghosts_seek(const struct shard *shard, struct ghost_walk *w, uint64_t field_hash, struct ghost *out) {
+    const struct ghosts *g = &shard->ghosts;
+    if (kind_of(field_hash) == KIND_KEY) return ghosts_next(shard, w, out);
+    if (!w->overflow) {
+        uint64_t mask = ghosts_can_seek(field_hash) ? UINT64_MAX : KIND_SHORT_MASK;
+        if (w->others) w->at = sorted_seek(&g->others, w->at, w->key_hash, mask, field_hash & mask);
+        if (next_by_key(g, w, out)) return true;
+        if (!enter_overflow(w, overflow_of(g, w->key_hash), field_hash)) return false;
+    }
+    return read_overflow(g, w, sorted_with(&w->overflow->fields, w->at, field_hash), out);
 }
 
 bool ghosts_have(const struct shard *shard, uint64_t key_hash) {
@@ -157,6 +210,13 @@ struct ghosts_summary ghosts_summarise(const struct shard *shard, uint64_t key_h
 /* The word with a ghost's dot and flags is the last but one. */
 static uint64_t *flags_of(const struct sorted *in, void *record) { return (uint64_t *)record + in->width / sizeof(uint64_t) - 2; }
 
+static bool has_learned(const struct ghost_overflow *overflow) {
+    void *record;
+    for (struct sorted_at at = {0}; overflow && (record = sorted_next(&overflow->fields, &at)); at.at++)
+        if (*flags_of(&overflow->fields, record) & GHOST_LEARNED) return true;
+    return false;
+}
+
 /* Both kinds are read together, so that a kind without learned ghosts is not read to its end for each one of the other. */
 bool ghosts_next_learned(const struct shard *shard, uint64_t from, uint64_t *key_hash) {
     const struct sorted *kinds[2] = {&shard->ghosts.strings, &shard->ghosts.others};
@@ -168,6 +228,7 @@ bool ghosts_next_learned(const struct shard *shard, uint64_t from, uint64_t *key
         *key_hash = *next[first];
         if (*flags_of(kinds[first], next[first]) & GHOST_LEARNED) return true;
         at[first].at++;
+        if (first && !sorted_with(kinds[1], at[1], *key_hash) && has_learned(overflow_of(&shard->ghosts, *key_hash))) return true;
     }
 }
 
@@ -183,23 +244,46 @@ static void count_in_total(const struct shard *shard, uint64_t more, bool learne
     if (total && more) atomic_fetch_add_explicit(shard->spill && !learned ? &total->spilled : &total->ghosts, more, memory_order_relaxed);
 }
 
+/* True if it has changed. */
+static bool set_learned(uint64_t *flags, bool learned) {
+    bool changes = !(*flags & GHOST_LEARNED) == learned;
+    if (changes) *flags ^= GHOST_LEARNED;
+    return changes;
+}
+
 static uint64_t set_learned_in(const struct sorted *in, uint64_t key_hash, bool learned) {
     uint64_t changed = 0;
     void *record;
-    for (struct sorted_at at = sorted_find(in, key_hash); (record = sorted_with(in, at, key_hash)); at.at++) {
-        if (!(*flags_of(in, record) & GHOST_LEARNED) != learned) continue;
-        *flags_of(in, record) ^= GHOST_LEARNED;
-        changed++;
-    }
+    for (struct sorted_at at = sorted_find(in, key_hash); (record = sorted_with(in, at, key_hash)); at.at++)
+        changed += set_learned(flags_of(in, record), learned);
     return changed;
 }
 
 void ghosts_set_learned(struct shard *shard, uint64_t key_hash, bool learned) {
     uint64_t changed = set_learned_in(&shard->ghosts.strings, key_hash, learned) + set_learned_in(&shard->ghosts.others, key_hash, learned);
+    const struct ghost_overflow *overflow = overflow_of(&shard->ghosts, key_hash);
+    void *record;
+    for (struct sorted_at at = {0}; overflow && (record = sorted_next(&overflow->fields, &at)); at.at++)
+        changed += set_learned(flags_of(&overflow->fields, record), learned);
     count_learned(&shard->ghosts, learned ? changed : 0 - changed);
     count_in_total(shard, changed, learned);
     count_in_total(shard, 0 - changed, !learned);
     if (learned && shard->config.total) atomic_fetch_add_explicit(&shard->config.total->learned, changed, memory_order_relaxed);
+}
+
+static uint32_t others_most(const struct shard *shard) { return shard_large(shard) < OTHERS_MOST ? shard_large(shard) : OTHERS_MOST; }
+
+static bool overflows(const struct shard *shard, uint64_t key_hash) {
+    struct sorted_at at = sorted_find(&shard->ghosts.others, key_hash);
+    at.at += others_most(shard) - 1;
+    return sorted_with(&shard->ghosts.others, at, key_hash);
+}
+
+static void add_to_overflow(struct shard *shard, uint64_t key_hash, const uint64_t *words) {
+    struct ghosts *g = &shard->ghosts;
+    if (!overflow_of(g, key_hash)) sorted_add(&g->overflows, &(struct ghost_overflow){key_hash, {.width = 3 * sizeof *words}}, &shard->aside);
+    g->overflowed++;
+    sorted_add(&overflow_of(g, key_hash)->fields, words, &shard->aside);
 }
 
 void ghosts_add(struct shard *shard, const struct ghost *g) {
@@ -208,7 +292,8 @@ void ghosts_add(struct shard *shard, const struct ghost *g) {
     bool others = g->field_hash != KIND_STRING;
     if (others) words[1] = word_of(g), words[2] = dot, words[3] = g->hash;
     if (g->learned) count_learned(&shard->ghosts, 1);
-    sorted_add(others ? &shard->ghosts.others : &shard->ghosts.strings, words, &shard->aside);
+    if (others && g->field_hash != KIND_EXPIRY && overflows(shard, g->key_hash)) add_to_overflow(shard, g->key_hash, words + 1);
+    else sorted_add(others ? &shard->ghosts.others : &shard->ghosts.strings, words, &shard->aside);
     shard->ghosts.timed += g->field_hash == KIND_EXPIRY;
     *cell_of(shard, g) += g->hash;
     if (!shard->config.total) return;
@@ -228,11 +313,12 @@ struct taking {
     bool (*gone)(const struct ghost *ghost, void *arg);
     void *arg;
     size_t count, learned;
+    struct ghost_overflow *overflow; /* the one that the records are in, or NULL */
 };
 
 static bool take_record(const void *record, void *arg) {
     struct taking *t = arg;
-    struct ghost g = ghost_from(&t->shard->ghosts, record, t->others);
+    struct ghost g = t->overflow ? ghost_from_overflow(&t->shard->ghosts, t->overflow->key_hash, record) : ghost_from(&t->shard->ghosts, record, t->others);
     if (!t->gone(&g, t->arg)) return false;
     t->shard->ghosts.timed -= g.field_hash == KIND_EXPIRY;
     if (g.learned) count_learned(&t->shard->ghosts, (uint64_t)-1);
@@ -242,13 +328,37 @@ static bool take_record(const void *record, void *arg) {
     return true;
 }
 
+/* Keys are found by their ghosts among `others`. */
+static void move_to_others(struct shard *shard, struct ghost_overflow *from) {
+    uint64_t words[4] = {from->key_hash};
+    for (uint32_t moved = 0; from->fields.count && moved < others_most(shard); moved++) {
+        struct sorted_at at = sorted_find(&from->fields, words[1]);
+        memcpy(words + 1, sorted_next(&from->fields, &at), from->fields.width);
+        sorted_remove(&from->fields, at, &shard->aside);
+        sorted_add(&shard->ghosts.others, words, &shard->aside);
+    }
+}
+
+static void take_from_overflow(struct taking *t, uint64_t element) {
+    struct ghosts *g = &t->shard->ghosts;
+    struct sorted *fields = &t->overflow->fields;
+    uint64_t before = fields->count, key_hash = t->overflow->key_hash;
+    if (element == KIND_KEY) sorted_remove_all_if(fields, take_record, t, &t->shard->aside);
+    else sorted_remove_if(fields, element, take_record, t, &t->shard->aside);
+    if (!sorted_has(&g->others, key_hash)) move_to_others(t->shard, t->overflow);
+    g->overflowed -= before - fields->count;
+    if (!fields->count) sorted_remove(&g->overflows, sorted_find(&g->overflows, key_hash), &t->shard->aside);
+}
+
 /* gone() is false for all elements but this one. KIND_KEY: any may go. */
 static size_t take(struct shard *shard, uint64_t key_hash, uint64_t element, bool (*gone)(const struct ghost *ghost, void *arg), void *arg) {
-    struct taking t = {shard, false, gone, arg, 0, 0};
+    struct taking t = {shard, false, gone, arg, 0, 0, NULL};
     sorted_remove_if(&shard->ghosts.strings, key_hash, take_record, &t, &shard->aside);
     t.others = true;
     if (ghosts_can_seek(element)) sorted_remove_sought(&shard->ghosts.others, key_hash, element, take_record, &t, &shard->aside);
     else sorted_remove_if(&shard->ghosts.others, key_hash, take_record, &t, &shard->aside);
+    t.overflow = overflow_of(&shard->ghosts, key_hash);
+    if (t.overflow) take_from_overflow(&t, element);
     count_in_total(shard, 0 - (uint64_t)t.learned, true);
     count_in_total(shard, (uint64_t)t.learned - t.count, false);
     if (t.count && shard->ghosts.partial.count) forget_partial(shard, key_hash);
@@ -338,6 +448,9 @@ void ghosts_fini(struct shard *shard) {
     count_in_total(shard, shard->ghosts.learned - ghosts_count(&shard->ghosts), false);
     sorted_fini(&shard->ghosts.strings, &shard->aside);
     sorted_fini(&shard->ghosts.others, &shard->aside);
+    struct ghost_overflow *overflow;
+    for (struct sorted_at at = {0}; (overflow = sorted_next(&shard->ghosts.overflows, &at)); at.at++) sorted_fini(&overflow->fields, &shard->aside);
+    sorted_fini(&shard->ghosts.overflows, &shard->aside);
     sorted_fini(&shard->ghosts.partial, &shard->aside);
     mem_free(shard->ghosts.busy);
     shard->ghosts = GHOSTS_EMPTY;
@@ -348,8 +461,7 @@ void ghosts_fini(struct shard *shard) {
 uint64_t shard_evicted_count(const struct shard *shard) { return ghosts_count(&shard->ghosts); }
 
 static bool first_from(const struct sorted *s, uint64_t from, uint64_t *out) {
-    struct sorted_at at = sorted_find(s, from);
-    const void *record = sorted_next(s, &at);
+    const void *record = record_from(s, from);
     if (record) memcpy(out, record, sizeof *out);
     return record;
 }
@@ -491,13 +603,13 @@ static struct ghost_walk others_from(const struct shard *shard, uint32_t tag) {
 void evicted_each_expiry(const struct shard *shard, uint32_t from, uint32_t to, void (*visit)(int64_t at_ms, uint64_t key_hash, void *arg),
                          void *arg) {
     struct ghost ghost;
-    for (struct ghost_walk w = others_from(shard, from); shard->ghosts.timed && ghosts_next(shard, &w, &ghost) && table_tag(ghost.key_hash) < to;)
+    for (struct ghost_walk w = others_from(shard, from); shard->ghosts.timed && next_by_key(&shard->ghosts, &w, &ghost) && table_tag(ghost.key_hash) < to;)
         if (ghost.field_hash == KIND_EXPIRY) visit(ghost.at_ms, ghost.key_hash, arg);
 }
 
 uint32_t evicted_tag_after(const struct shard *shard, uint32_t from, size_t count) {
     struct ghost ghost;
-    for (struct ghost_walk w = others_from(shard, from); shard->ghosts.timed && ghosts_next(shard, &w, &ghost);)
+    for (struct ghost_walk w = others_from(shard, from); shard->ghosts.timed && next_by_key(&shard->ghosts, &w, &ghost);)
         if (!count--) return table_tag(ghost.key_hash) + 1;
     return TABLE_TAGS;
 }

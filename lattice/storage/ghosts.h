@@ -13,6 +13,8 @@
  * A ghost takes 24 bytes, one of a field or an expiry 32. Increments are never evicted: each replica's own total must survive, or its next
  * increment would start from nothing.
  *
+ * Ghosts are sorted by key. Beyond the first 256, those of a collection are in its **overflow**, sorted by field, and take 24 bytes.
+ *
  * A key with ghosts, of which something is here all the same, is **partial**. For example, a peer has added a field since the others were
  * evicted. Clients do not see it until the rest is here again.
  *
@@ -83,6 +85,7 @@ struct ghost_walk {
     uint64_t key_hash;
     bool of_key, others;
     struct sorted_at at;
+    const struct ghost_overflow *overflow; /* the one that `at` is in, or NULL */
 };
 struct ghost_walk ghosts_of(const struct shard *shard, uint64_t key_hash);
 struct ghost_walk ghosts_all(void);

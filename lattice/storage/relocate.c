@@ -81,7 +81,12 @@ void key_relocate_rest(struct shard *shard, struct relocator *r, struct key_curs
 }
 
 struct sorted *evicted_list(struct shard *shard, unsigned index) {
-    struct sorted *lists[EVICTED_LISTS] = {&shard->ghosts.strings, &shard->ghosts.others, &shard->ghosts.partial};
-    assert(index < EVICTED_LISTS);
-    return lists[index];
+    struct sorted *overflows = &shard->ghosts.overflows;
+    struct sorted *lists[] = {&shard->ghosts.strings, &shard->ghosts.others, &shard->ghosts.partial, overflows};
+    unsigned count = sizeof lists / sizeof(struct sorted *);
+    struct ghost_overflow *one;
+    if (index < count) return lists[index];
+    for (struct sorted_at at = {0}; (one = sorted_next(overflows, &at)); at.at++)
+        if (count++ == index) return &one->fields;
+    return NULL;
 }

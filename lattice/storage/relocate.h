@@ -21,7 +21,6 @@ struct key_cursor {
 struct key *key_relocate(struct shard *shard, struct key *key, struct relocator *r, struct key_cursor *rest);
 void key_relocate_rest(struct shard *shard, struct relocator *r, struct key_cursor *rest); /* the key may be gone by now */
 
-#define EVICTED_LISTS 3U
-struct sorted *evicted_list(struct shard *shard, unsigned index); /* those of ghosts.h, for relocate_sorted */
+struct sorted *evicted_list(struct shard *shard, unsigned index); /* those of ghosts.h, for relocate_sorted. NULL is the end */
 
 #endif

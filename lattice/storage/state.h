@@ -44,18 +44,27 @@ struct base {
     struct hidden hidden, spilled;
 };
 
+/* The further ghosts of a large collection. Its expiries, and at least one ghost, are among `others`. */
+struct ghost_overflow {
+    uint64_t key_hash;
+    struct sorted fields; /* field hash, dot, hash; never empty */
+};
+
 /* Evicted values: see ghosts.h. */
 struct ghosts {
     struct sorted strings;      /* key hash, dot, hash */
     struct sorted others;       /* key hash, field hash, dot, hash */
+    struct sorted overflows;    /* struct ghost_overflow */
+    uint64_t overflowed;        /* ghosts in them */
     struct sorted partial;      /* hashes of keys that are partial; some may be so no longer */
     uint64_t timed;             /* expiries among the ghosts */
     uint64_t learned;           /* ghosts that peers sent; read without the lock, so atomic */
     uint32_t *busy, busy_count; /* replicas with long counters (ghosts.c) */
 };
-#define GHOSTS_EMPTY ((struct ghosts){.strings.width = 24, .others.width = 32, .partial.width = 8})
+#define GHOSTS_EMPTY                                                                                                                       \
+    ((struct ghosts){.strings.width = 24, .others.width = 32, .overflows.width = sizeof(struct ghost_overflow), .partial.width = 8})
 
-static inline uint64_t ghosts_count(const struct ghosts *g) { return g->strings.count + g->others.count; }
+static inline uint64_t ghosts_count(const struct ghosts *g) { return g->strings.count + g->others.count + g->overflowed; }
 
 /* The ground floor of a shard. It is the beginning of a struct shard_replication, which is the beginning of a struct shard_cache. */
 struct shard {

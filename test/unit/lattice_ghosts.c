@@ -1,5 +1,6 @@
 /* Ghosts in all kinds of messages: values come back in any order, small nodes get ghosts in their place, and a peer says what it lacks
  * (lattice/replication/refill.c, answer_write.c). */
+#include "lattice/cache/lacked.h"
 #include "test/unit/lattice_pull.h"
 
 #define END 90000
@@ -502,6 +503,38 @@ static void a_lost_key_is_deleted_for_all_unless_its_ghosts_have_changed(void **
     assert_true(exists(A, "h"));
 }
 
+static void ghosts_of_large_collections_are_found_by_their_fields(void **state) {
+    (void)state;
+    enum { FIELDS = 1500 };
+    uint64_t hash = named("h").hash, found;
+    for (int i = 0; i < 2 * FIELDS; i++) hset(A, i % 2 ? "h" : "other", nth(i / 2), zeros(100));
+    push(A, B);
+    evict_everything(B);
+    assert_int_equal(shard_evicted_count(node[B]), 2 * FIELDS);
+    assert_int_equal(node[B]->ghosts.others.count, 2 * 256); /* only these are searched one by one */
+    ghosts_learn(node[B], &(struct ghost){.key_hash = hash, .field_hash = KIND_FIELD, .dot = dot_make(1, 1)});
+    assert_true(ghosts_next_learned(node[B], 0, &found) && found == hash);
+    assert_int_equal(ghosts_drop_if(node[B], hash, KIND_FIELD, dot_is_any, NULL), 1);
+    ghosts_set_learned(node[B], hash, true);
+    assert_int_equal(ghosts_summarise(node[B], hash).lacked, FIELDS);
+    for (int i = 0; i < FIELDS; i++) {
+        uint64_t field = shard_field_hash(node[B], KIND_FIELD, bytes_str(nth(i)));
+        assert_true(has_ghosts(B, "h") && lacked_element(node[B], hash, field));
+        hset(A, "h", nth(i), "new");
+        push(A, B);
+        assert_false(lacked_element(node[B], hash, field));
+    }
+    for (int left = FIELDS; left > 300; left--) { /* in the order of the walk, so the first 256 run out */
+        struct ghost_walk w = ghosts_of(node[B], named("other").hash);
+        struct ghost ghost;
+        assert_true(has_ghosts(B, "other") && ghosts_next(node[B], &w, &ghost));
+        assert_int_equal(ghosts_drop_if(node[B], ghost.key_hash, ghost.field_hash, dot_is_any, NULL), 1);
+    }
+    give_back(A, B, "other");
+    assert_int_equal(key_field_count(stored(B, "other"), KEY_HASH), 300);
+    assert_int_equal(shard_evicted_count(node[B]), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(images_and_deltas_give_all_values_in_any_order),
@@ -519,6 +552,7 @@ int main(void) {
         CASE(large_collections_are_evicted_and_come_back_in_their_order),
         CASE(a_large_collection_that_must_stay_is_not_looked_at_again_at_once),
         CASE(a_peer_lacks_what_it_has_evicted_or_never_heard_of_but_not_what_it_has_removed),
+        CASE(ghosts_of_large_collections_are_found_by_their_fields),
         CASE(a_lost_key_is_deleted_for_all_unless_its_ghosts_have_changed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
