@@ -13,6 +13,7 @@ struct answer {
     struct context context;
     struct bytes mask;
     struct wire_reader floors; /* `at` is NULL if it has none */
+    struct vclock compacted;   /* the replicas of which the sender has compact floors */
     struct record *records;
     size_t record_count, record_cap;
     void *names; /* of elements that the records name by hashes */
@@ -99,7 +100,7 @@ static bool parse_answer(const struct shard *shard, struct wire_reader *r, struc
     if (has_resets) {
         wire_read_vclock(r, &a->parsed.resets);
         a->floors = *r;
-        floors_skip(r);
+        floors_skip(r, &a->compacted);
     }
     if (a->scope == SCOPE_CELLS) a->mask = wire_read_bytes(r);
     if (r->bad || (a->scope == SCOPE_CELLS && a->mask.len != mask_bytes(&a->asked->refinement))) return false;
@@ -259,6 +260,7 @@ static bool is_forgotten(const struct increment *i, const void *arg) {
     struct entry entry = {place->handle->key_hash, place->handle->field_hash, i->n, i->replica};
     uint64_t theirs = vclock_get(&a->context.applied, i->replica);
     if (!i->n || i->n > theirs || i->floor_n > theirs) return false;
+    if (!increment_live(i) && vclock_get(&a->compacted, i->replica)) return false;
     const struct entry *sent = a->entry_count ? bsearch(&entry, a->entries, a->entry_count, sizeof entry, by_entry) : NULL;
     return !sent || sent->n < i->n;
 }
@@ -422,6 +424,7 @@ enum status shard_refill_from_image(struct shard *shard, struct wire_reader *rea
     if (good) refill_with_pauses(shard, &a.parsed, pause, arg);
     if (good) shard->hooks->merge_ends(shard);
     context_fini(&a.context);
+    vclock_fini(&a.compacted);
     parsed_fini(&a.parsed);
     mem_free(a.records);
     return good ? STATUS_OK : STATUS_ERR_MALFORMED;
@@ -466,6 +469,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     drops_end(shard, now_ms);
 out:
     context_fini(&a.context);
+    vclock_fini(&a.compacted);
     parsed_fini(&a.parsed);
     mem_free(a.records);
     mem_free(a.names);

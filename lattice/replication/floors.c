@@ -151,15 +151,16 @@ static void write_floor(struct wire_writer *w, struct floor one) {
 
 void floors_write(const struct shard *shard, struct wire_writer *w, const struct vclock *asker) {
     uint64_t count = 0;
-    for (const struct floors *f = replication_of(shard)->floors; f; f = f->next) count += !vclock_covers(asker, &f->dead_at);
+    for (const struct floors *f = replication_of(shard)->floors; f; f = f->next) count++;
     wire_u64(w, count);
     for (const struct floors *f = replication_of(shard)->floors; f; f = f->next) {
         const struct short_floor *small;
         const struct floor *other;
-        if (vclock_covers(asker, &f->dead_at)) continue;
+        bool is_known = vclock_covers(asker, &f->dead_at);
         wire_dot(w, dot_make(f->replica, 0));
-        wire_vclock(w, &f->dead_at);
-        wire_u64(w, f->small.count + f->others.count);
+        wire_vclock(w, is_known ? &(struct vclock){0} : &f->dead_at);
+        wire_u64(w, is_known ? 0 : f->small.count + f->others.count);
+        if (is_known) continue;
         for (struct sorted_at at = {0}; (small = sorted_next(&f->small, &at)); at.at++) write_floor(w, widened(small));
         for (struct sorted_at at = {0}; (other = sorted_next(&f->others, &at)); at.at++) write_floor(w, *other);
     }
@@ -173,10 +174,11 @@ static struct floor read_floor(struct wire_reader *r) {
     return one;
 }
 
-void floors_skip(struct wire_reader *r) {
+void floors_skip(struct wire_reader *r, struct vclock *replicas) {
     for (uint64_t tables = wire_read_u64(r); tables && !r->bad; tables--) {
         struct vclock dead_at = {0};
-        wire_read_dot(r);
+        uint32_t replica = dot_replica(wire_read_dot(r));
+        if (!r->bad) vclock_raise(replicas, replica, 1);
         wire_read_vclock(r, &dead_at);
         vclock_fini(&dead_at);
         for (uint64_t count = wire_read_u64(r); count && !r->bad; count--) read_floor(r);

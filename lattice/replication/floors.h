@@ -5,6 +5,7 @@
  *
  * A compact floor merges like any other, so it may be applied twice or late. It is applied to each entry that arrives. Answers and images
  * carry the floors that their reader may lack, and the reader applies them to its entries. That needs format level 3.
+ * Other tables are sent empty. The reader then knows that these resets are not forgotten, and keeps its dead entries.
  *
  *   floors := count (replica:0 vector count (hash floor_n floor)*)*
  *
@@ -33,7 +34,8 @@ void floors_forget(struct shard *shard, const struct vclock *among, const struct
 uint64_t floors_bytes(const struct shard *shard);
 
 void floors_write(const struct shard *shard, struct wire_writer *w, const struct vclock *asker);
-void floors_skip(struct wire_reader *r); /* sets `bad` if they are malformed */
+/* Sets `bad` if they are malformed. `replicas` gets an entry for each one that has a table. */
+void floors_skip(struct wire_reader *r, struct vclock *replicas);
 /* Merges floors that floors_skip has checked. Their sender had applied `theirs`. */
 void floors_merge(struct shard *shard, struct wire_reader r, const struct vclock *theirs);
 

@@ -99,6 +99,19 @@ static void a_member_that_knows_an_earlier_reset_does_not_undo_a_compact_one(voi
     has_text(&cast, B, "k", "1");
 }
 
+static void a_pull_from_a_node_with_a_compact_floor_leaves_the_reset(void **state) {
+    (void)state;
+    begin_with(LEVEL_FAR_LINKS, 5 * FIXED_ONE);
+    del(B, "k");
+    push(B, C);
+    compact(B, UINT64_MAX);
+    incr(B, "k");
+    pull(B, C);
+    incr(A, "k");
+    push(A, C);
+    has_text(&cast, C, "k", "2");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(an_increment_waits_for_the_set_before_it, nodes_start, nodes_stop),
@@ -106,6 +119,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(a_write_waits_for_no_other_writes, nodes_start, nodes_stop),
         cmocka_unit_test_setup_teardown(a_compact_floor_holds_on_every_way_and_goes_when_it_is_stable, nodes_start, nodes_stop),
         cmocka_unit_test_setup_teardown(a_member_that_knows_an_earlier_reset_does_not_undo_a_compact_one, nodes_start, nodes_stop),
+        cmocka_unit_test_setup_teardown(a_pull_from_a_node_with_a_compact_floor_leaves_the_reset, nodes_start, nodes_stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
