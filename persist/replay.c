@@ -229,6 +229,7 @@ static enum status apply(const struct replay_sink *s, struct wire_reader *reader
     shard_lock(shard);
     if (s->changed || s->changing) vclock_copy(&before, shard_applied(shard));
     enum status status = image ? shard_read_last_piece(shard, reader, &NOTHING, gathered, s->now_ms)
+                         : s->is_causal ? shard_offer_delta(shard, reader, s->now_ms)
                                : shard_read_delta_of_series(shard, reader, s->bases, s->now_ms);
     bool news = (s->changed || s->changing) && !vclock_covers(&before, shard_applied(shard));
     if (news && s->changing) s->changing(s->arg, (uint32_t)(number - 1));

@@ -115,6 +115,7 @@ struct replay_sink {
     struct replay_gaps *gaps; /* may be NULL */
     struct patch_bases *bases; /* of the series that is being read (feed.h); NULL: there is none */
     const bool *only_fills;    /* by shard. If not NULL, nothing is applied, and only ghosts of these shards get their values */
+    bool is_causal;            /* a delta is also a gap if a peer would let it wait (shard_offer_delta) */
     void (*changing)(void *arg, uint32_t shard);
     void (*changed)(void *arg, uint32_t shard);
     void *arg;

@@ -42,6 +42,7 @@ void resets_join(struct shard *shard, const struct vclock *theirs) {
         if (counter <= vclock_get(&r->last, e->replica)) continue;
         vclock_raise(&r->last, e->replica, counter);
         r->told_by = shard_own(shard) + 1;
+        r->heard++;
     }
     resets_drop_retired(shard);
     if (has_any(shard, &r->awaited)) vclock_fini(&r->awaited);
@@ -62,3 +63,4 @@ bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t ori
 }
 
 bool shard_awaits_reset(const struct shard *shard) { return replication_of(shard)->resets.awaited.count; }
+uint64_t shard_resets_heard(const struct shard *shard) { return replication_of(shard)->resets.heard; }

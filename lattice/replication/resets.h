@@ -20,6 +20,7 @@ struct resets {
     struct vclock last;
     uint64_t told_by;      /* the own write whose delta must carry `last` */
     struct vclock awaited; /* by deltas that were refused */
+    uint64_t heard;        /* see shard_resets_heard */
 };
 void resets_fini(struct resets *resets);
 
@@ -32,5 +33,6 @@ const struct vclock *resets_to_tell(const struct shard *shard, uint64_t after);
 bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t origin);
 /* True from such a refusal until one of the awaited resets is applied. */
 bool shard_awaits_reset(const struct shard *shard);
+uint64_t shard_resets_heard(const struct shard *shard); /* grows whenever a merge brings a reset */
 
 #endif

@@ -2,9 +2,9 @@
  *
  * Own writes are logged once for a batch of replies, and a peer's message at once. So the message may overtake them. Example: a client appends
  * to `k`, then a peer's DEL of the old value arrives. In the other order, a start would delete the base and could not apply the patch.
- * Messages keep their order: while one waits, all later ones do.
+ * Messages keep their order: while one waits, all later ones do. They also wait for an image that has a reset of a counter.
  *
- * Threads: backlog_note, backlog_takes and backlog_clear from the thread that applies messages; backlog_write from one thread at a time. */
+ * Threads: backlog_note, backlog_hold, backlog_takes and backlog_clear from the thread that applies messages; backlog_write from one thread at a time. */
 #ifndef ANNEAL_PERSIST_DISK_BACKLOG_H
 #define ANNEAL_PERSIST_DISK_BACKLOG_H
 
@@ -28,6 +28,7 @@ void backlog_fini(struct backlog *b);
 void backlog_clear(struct backlog *b, uint32_t shard_count); /* the node starts over; not during backlog_write */
 /* The current message has changed this shard, whose last own patch is `patch`. True if it has to wait for that one. */
 bool backlog_note(struct backlog *b, uint32_t shard, uint64_t patch);
+static inline void backlog_hold(struct backlog *b) { b->must_wait = true; } /* the current message waits for an image */
 /* False: the message need not wait, and the caller logs it. */
 bool backlog_takes(struct backlog *b, struct bytes message);
 static inline size_t backlog_bytes(struct backlog *b) { return atomic_load(&b->bytes); }

@@ -296,14 +296,18 @@ static bool is_record(struct reader *r, uint16_t *kind, struct bytes *payload) {
     return get_u32(header + 12) == record_crc(header, *payload);
 }
 
+#define HOLE_BYTES 8U /* a hole may be only the end of a sector */
+
 static enum status read_all(struct reader *r, bool (*visit)(void *arg, uint16_t kind, struct bytes payload),
                             void (*refused)(void *arg, uint64_t at, uint64_t len), void *arg, struct journal_report *report) {
-    uint64_t skipped = 0;
+    uint64_t skipped = 0, zeros = 0;
     uint16_t kind;
     struct bytes payload;
     bool going = true;
     while (going && fill(r, 1)) {
         if (!is_record(r, &kind, &payload)) {
+            zeros = r->window.data[r->at] ? 0 : zeros + 1;
+            report->has_hole |= zeros >= HOLE_BYTES;
             skipped++;
             r->at++;
             continue;
@@ -312,7 +316,7 @@ static enum status read_all(struct reader *r, bool (*visit)(void *arg, uint16_t 
             report->damaged++;
             report->damaged_bytes += skipped;
             if (refused) refused(arg, r->start + r->at - skipped, skipped);
-            skipped = 0;
+            skipped = zeros = 0;
         }
         report->records++;
         report->bytes += JOURNAL_HEADER_BYTES + payload.len;

@@ -54,6 +54,7 @@ struct journal_report {
     uint64_t records, bytes; /* whole records */
     uint64_t damaged, damaged_bytes; /* places where bytes were skipped, and how many bytes */
     uint64_t torn_bytes;
+    bool has_hole; /* so far, some skipped bytes were zeros, as a power failure leaves them among records that were not synced */
 };
 /* Reads a file and calls `visit` for each whole record, in order. The payload is valid during that call; false ends
  * the reading. `refused` (may be NULL) is called for skipped bytes before the record that follows them. If the disk

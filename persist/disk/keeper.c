@@ -24,6 +24,7 @@
 #include "core/mem.h"
 #include "core/order.h"
 #include "lattice/cache/shed.h"
+#include "lattice/replication/resets.h"
 #include "lattice/storage/level.h"
 #include "lattice/values/past.h"
 #include "persist/disk/backlog.h"
@@ -43,6 +44,13 @@
 #define UNWRITTEN_BYTES (16u << 20) /* a thread that adds more to the log waits for the disk */
 #define COPY_BYTES (1u << 20) /* how much of a damaged place is copied at a time */
 #define SYNC_BYTES (4u << 20) /* a checkpoint is synced in steps of this size, since one long sync would delay syncs of the log */
+
+/* What the log lacks of a shard until its next image. Written under the shard's lock. */
+struct unlogged {
+    uint64_t resets_heard; /* at the last merge */
+    bool has_changes;
+    atomic_bool has_reset; /* of a counter. Later writes must not be logged without it (lattice/replication/resets.h) */
+};
 
 struct keeper {
     struct keeper_config config;
@@ -65,6 +73,7 @@ struct keeper {
     atomic_bool is_awaited;   /* a peer waits for the images of changed shards */
     _Atomic uint32_t imaging; /* shard + 1 whose bit in `changed` may be taken, and whose image is not logged yet */
     uint64_t *logged; /* by shard: own writes up to here are in the log; guarded by `gather` */
+    struct unlogged *unlogged; /* by shard */
     struct backlog backlog;
     atomic_bool backlogged; /* it has got a message since the last gather */
     enum { MESSAGE_NONE, MESSAGE_LOGGED, MESSAGE_DROPPED } message; /* the peer's message that is being applied */
@@ -124,6 +133,7 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     k->changed = mem_zero(words, sizeof *k->changed);
     k->arriving = mem_zero(words, sizeof *k->arriving);
     k->logged = mem_zero(config->shard_count, sizeof *k->logged);
+    k->unlogged = mem_zero(config->shard_count, sizeof *k->unlogged);
     backlog_init(&k->backlog, config->shard_count, config->queues);
     atomic_store(&k->sync, (int)config->sync);
     keeper_set_rewrite(k, config->rewrite_percent, config->rewrite_bytes_min);
@@ -141,6 +151,7 @@ void keeper_free(struct keeper *k) {
     mem_free((void *)k->changed);
     mem_free((void *)k->arriving);
     mem_free(k->logged);
+    mem_free(k->unlogged);
     backlog_fini(&k->backlog);
     pthread_mutex_destroy(&k->gather);
     pthread_mutex_destroy(&k->lock);
@@ -206,8 +217,20 @@ static bool any_dirty(const struct keeper *k) {
     return any;
 }
 
+/* A reset in a delta counts too: after unlogged changes, a start may find a gap before that delta. */
+static void note_resets(struct keeper *k, uint32_t shard) {
+    struct unlogged *u = &k->unlogged[shard];
+    uint64_t heard = shard_resets_heard(k->config.shards[shard]);
+    if (heard == u->resets_heard) return;
+    u->resets_heard = heard;
+    if (u->has_changes) atomic_store(&u->has_reset, true);
+}
+
 void keeper_changed(struct keeper *k, uint32_t shard) {
-    if (k->config.logs) set_bit(k->changed, &k->any_changed, shard);
+    if (!k->config.logs) return;
+    set_bit(k->changed, &k->any_changed, shard);
+    k->unlogged[shard].has_changes = true;
+    note_resets(k, shard);
 }
 
 static void put_header(const struct keeper *k, unsigned level, struct buf *out) {
@@ -255,6 +278,10 @@ static enum status write_image(struct keeper *k, struct journal *to, uint32_t in
         journal_give(to, pieces.rest.len ? RECORD_PIECE : pieces.link ? RECORD_LAST_PIECE : RECORD_IMAGE, &piece);
         if (pieces.rest.len) status = journal_write(to);
     } while (pieces.rest.len && status == STATUS_OK);
+    if (to == k->log) {
+        k->unlogged[index].has_changes = false;
+        atomic_store(&k->unlogged[index].has_reset, false);
+    }
     shard_unlock(k->config.shards[index]);
     replay_pieces_fini(&pieces);
     return status;
@@ -273,11 +300,19 @@ static bool has_unlogged_changes(struct keeper *k, uint32_t index) {
     return arriving || changed;
 }
 
+/* Hold `gather`, so that it finds either the bit or the image. */
+static void log_if_changed(struct keeper *k, uint32_t index) {
+    atomic_store(&k->imaging, index + 1);
+    if (take_bit(k->changed, index)) log_image(k, index);
+    atomic_store(&k->imaging, 0);
+}
+
 /* Logs the writes of clients to all dirty shards.
  *
  * If each commit is synced, it also logs an image of shards that have changes from peers which are not logged yet.
  * Example: a peer replaced x by y, which is not logged, and a client deletes the key. The deletion names only y, so
- * after a restart x would be back. The other policies may lose the last second anyway.
+ * after a restart x would be back. The other policies may lose the last second anyway, and log the image at once only if it has
+ * a reset: a counter would else come back with a value that it has never had.
  *
  * A thread that comes while another one gathers waits for it. Otherwise it could believe that its write is in the log
  * before it is. */
@@ -298,6 +333,7 @@ static void gather(struct keeper *k) {
                 bool changed = always && has_unlogged_changes(k, index);
                 bool reached = replay_deltas_add(&deltas, &k->shards, index, FEED_DISK, &k->logged[index]);
                 if (!reached || changed) log_image(k, index);
+                else if (atomic_load(&k->unlogged[index].has_reset)) log_if_changed(k, index);
             }
         if (always) atomic_store(&k->imaging, 0);
         if (replay_deltas_end(&deltas, &message)) journal_give(k->log, RECORD_DELTAS, &message);
@@ -335,10 +371,17 @@ void keeper_flush(struct keeper *k) {
 
 enum status keeper_sync(struct keeper *k) { return k->config.logs ? commit(k, true) : STATUS_ERR_NOT_FOUND; }
 
+static void wait_for_image(struct keeper *k, uint32_t shard) {
+    keeper_dirty(k, shard);
+    backlog_hold(&k->backlog);
+}
+
 /* Emptying the backlog takes the locks of shards, for which gossip must not wait. So while it is full, images replace further messages. */
 void keeper_arriving(struct keeper *k, uint32_t shard) {
     if (k->message == MESSAGE_NONE) k->message = backlog_bytes(&k->backlog) > unwritten_bytes_max(k) ? MESSAGE_DROPPED : MESSAGE_LOGGED;
     if (k->message == MESSAGE_DROPPED) keeper_changed(k, shard);
+    else if (atomic_load(&k->unlogged[shard].has_reset)) wait_for_image(k, shard);
+    note_resets(k, shard);
     if (k->config.logs && backlog_note(&k->backlog, shard, shard_last_patch(k->config.shards[shard]))) keeper_dirty(k, shard);
     if (k->config.logs && atomic_load_explicit(&k->sync, memory_order_relaxed) == SYNC_ALWAYS) set_bit(k->arriving, &k->any_arriving, shard);
 }
@@ -426,16 +469,12 @@ void keeper_raise(struct keeper *k, unsigned level) {
 
 struct bytes keeper_members_found(const struct keeper *k) { return buf_bytes(&k->members); }
 
-/* Logs images of the changed shards. The bit is taken and the image written under one lock, so that gather finds one
- * or the other. */
 static void log_changed(struct keeper *k) {
     if (!atomic_exchange(&k->any_changed, false)) return;
     for (uint32_t at = 0; at < k->config.shard_count; at++) {
         if (!has_bit(k->changed, at)) continue;
         pthread_mutex_lock(&k->gather);
-        atomic_store(&k->imaging, at + 1);
-        if (take_bit(k->changed, at)) log_image(k, at);
-        atomic_store(&k->imaging, 0);
+        log_if_changed(k, at);
         pthread_mutex_unlock(&k->gather);
     }
 }
@@ -705,6 +744,7 @@ struct recovering {
     size_t log_count, checkpoint_count, damage_count;
     char name[KEEPER_NAME_BYTES]; /* of the current file */
     uint64_t number;              /* of the current file */
+    struct journal_report read;   /* of the current file */
     uint64_t covering; /* number of the last checkpoint that has any data */
     bool covered; /* the current file is older than that checkpoint */
     struct buf empty; /* names of files without data, each followed by a zero byte; deleted once there is a new log */
@@ -778,7 +818,10 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
     case RECORD_IMAGE: apply_image(r, payload); break;
     case RECORD_PIECE:
     case RECORD_LAST_PIECE: replay_read_piece(&r->sink, &r->pieces, payload, kind == RECORD_LAST_PIECE); break;
-    case RECORD_DELTAS: replay_read_deltas(&r->sink, payload); break;
+    case RECORD_DELTAS:
+        r->sink.is_causal = r->read.has_hole; /* these records were never synced, so they may be left out */
+        replay_read_deltas(&r->sink, payload);
+        break;
     case RECORD_RESET: /* a later checkpoint already contains the effect */
         if (!r->covered) apply_reset(r->k);
         if (!r->covered) replay_gaps_fini(&r->gaps);
@@ -876,13 +919,14 @@ static void refuse_unreadable(struct recovering *r, enum status status) {
 }
 
 static void read_file(struct recovering *r, const char *what, uint64_t number, bool (*visit)(void *, uint16_t, struct bytes)) {
-    struct journal_report report = {0};
     bool all = visit == apply_record, is_checkpoint = strcmp(what, KEEPER_CHECKPOINT) == 0;
     keeper_file_name(r->name, what, number);
     r->number = number;
+    r->read = (struct journal_report){0};
     r->useful = r->ended = false;
     r->covered = number < r->covering;
-    enum status status = journal_read(&r->k->config.disk, r->name, visit, all ? save_damage : NULL, r, &report);
+    enum status status = journal_read(&r->k->config.disk, r->name, visit, all ? save_damage : NULL, r, &r->read);
+    struct journal_report report = r->read;
     read_waiting(r);
     replay_pieces_fini(&r->pieces); /* drops the pieces of an image whose last piece is missing */
     if (status != STATUS_OK && r->status == STATUS_OK) refuse_unreadable(r, status);
@@ -956,6 +1000,7 @@ static void hold_logs(struct keeper *k) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
         shard_lock(k->config.shards[s]);
         feed_hold(k->config.shards[s], FEED_DISK, 0);
+        note_resets(k, s);
         shard_unlock(k->config.shards[s]);
     }
 }

@@ -113,8 +113,8 @@ void keeper_arriving(struct keeper *k, uint32_t shard);
  * if too much is unwritten. */
 void keeper_deltas(struct keeper *k, struct bytes message);
 /* The shard has changed in a way that no message of deltas describes, for example by an answer to a pull. Its image
- * is logged within a second, or, if each commit is synced, with the next write of a client. Cheap; call with the
- * shard's lock, so that the image is logged before later writes. */
+ * is logged within a second, or, if each commit is synced, with the next write of a client. If it has a reset of
+ * a counter, it precedes any further write. Cheap; call with the shard's lock, so that the image is logged before later writes. */
 void keeper_changed(struct keeper *k, uint32_t shard);
 /* True if keeper_flush_peers would leave out changes of the shard. The next keeper_step then logs them. */
 bool keeper_lags(struct keeper *k, uint32_t shard);

@@ -1128,6 +1128,51 @@ static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void *
     close_world(&peer);
 }
 
+static void open_nodes(struct world *nodes, unsigned count, uint64_t seed) {
+    for (unsigned i = 0; i < count; i++) {
+        open_world(&nodes[i], seed, SYNC_EVERYSEC);
+        nodes[i].incarnation = UINT64_C(100) * (i + 1);
+        restart(&nodes[i]);
+        shard_set_level(nodes[i].shards[0], LEVEL_HIGHEST);
+    }
+}
+
+static void pull_from(struct world *to, struct world *from) {
+    pull(to->shards[0], to->replicas, from->shards[0], from->replicas, to->now.wall_ms);
+    keeper_changed(to->keeper, 0);
+}
+
+/* A peer resets a counter, all forget that, and a SET follows. A delta with the reset is a gap in the log, since it follows a pull. */
+static void set_after_unlogged_reset(bool is_pulled, bool is_own) {
+    struct world nodes[3], *w = &nodes[0], *peer = &nodes[1], *setter = is_own ? w : &nodes[2];
+    uint64_t position = 0;
+    open_nodes(nodes, 3, 1);
+    shard_increase(peer->shards[0], key_named(w, "k"), FIXED_ONE, w->now.wall_ms);
+    hear_peer(w, peer, &position);
+    shard_increase(peer->shards[0], key_named(w, "k"), FIXED_ONE, w->now.wall_ms);
+    pull_from(w, peer);
+    position++;
+    assert_true(shard_delete(peer->shards[0], key_named(w, "k"), w->now.wall_ms));
+    if (is_pulled) pull_from(w, peer);
+    else hear_peer(w, peer, &position);
+    if (!is_own) pull_from(setter, peer);
+    for (int pass = 0; pass < 2; pass++) shard_stable(setter->shards[0], shard_applied(setter->shards[0]));
+    set_key(w, setter->shards[0], "100");
+    if (is_own) keeper_dirty(w->keeper, 0);
+    else hear_peer(w, setter, &(uint64_t){0});
+    assert_int_equal(keeper_commit(w->keeper), STATUS_OK);
+    uint64_t before = digest(w);
+    restart(w);
+    assert_int_equal(digest(w), before);
+    assert_int_equal(w->recovery.images, 1);
+    for (unsigned i = 0; i < 3; i++) close_world(&nodes[i]);
+}
+
+static void no_write_is_logged_without_the_resets_before_it(void **state) {
+    (void)state;
+    for (int i = 0; i < 4; i++) set_after_unlogged_reset(i & 1, i & 2);
+}
+
 static void a_file_that_is_removed_while_the_directory_is_listed_is_left_out(void **state) {
     (void)state;
     char dir[] = "/tmp/anneal-keeper-XXXXXX";
@@ -1204,6 +1249,35 @@ static void unwritten_records_stay_within_the_budget_of_a_full_node(void **state
     }
 }
 
+static void a_write_is_left_out_if_a_hole_has_the_reset_before_it(void **state) {
+    (void)state;
+    char padding[2000];
+    memset(padding, 'p', sizeof padding);
+    for (uint64_t seed = 1; seed <= 200; seed++) {
+        struct world nodes[2], *w = &nodes[0], *peer = &nodes[1];
+        struct scratch scratch;
+        uint64_t position = 0;
+        open_nodes(nodes, 2, seed);
+        shard_increase(peer->shards[0], key_named(w, "k"), FIXED_ONE, w->now.wall_ms);
+        hear_peer(w, peer, &position);
+        assert_int_equal(keeper_sync(w->keeper), STATUS_OK);
+        assert_true(shard_delete(peer->shards[0], key_named(w, "k"), w->now.wall_ms));
+        for (int round = 0; round < 2; round++) {
+            shard_set(peer->shards[0], key_named(w, "pad"), bytes_of(padding, sizeof padding), false, w->now.wall_ms);
+            hear_peer(w, peer, &position);
+            for (int pass = 0; pass < 2; pass++) shard_stable(w->shards[0], shard_applied(w->shards[0]));
+            set_key(w, w->shards[0], "100");
+            keeper_dirty(w->keeper, 0);
+            assert_int_equal(keeper_commit(w->keeper), STATUS_OK);
+        }
+        restart_machine(w);
+        const struct key *key = shard_find(w->shards[0], key_named(w, "k"), w->now.wall_ms);
+        assert_false(key && bytes_equal(key_string(w->shards[0], key, &scratch), bytes_str("101")));
+        close_world(w);
+        close_world(peer);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(committed_writes_come_back),
@@ -1216,6 +1290,7 @@ int main(void) {
         cmocka_unit_test(data_of_a_failed_sync_is_written_again_by_the_next_process),
         cmocka_unit_test(a_failed_checkpoint_hides_no_loss),
         cmocka_unit_test(damaged_bytes_are_copied_and_the_rest_is_read),
+        cmocka_unit_test(no_write_is_logged_without_the_resets_before_it),
         cmocka_unit_test(a_write_is_logged_with_the_value_that_it_replaced),
         cmocka_unit_test(the_same_damage_is_copied_once),
         cmocka_unit_test(files_of_another_cluster_are_refused),
@@ -1243,6 +1318,7 @@ int main(void) {
         cmocka_unit_test(a_file_that_is_removed_while_the_directory_is_listed_is_left_out),
         cmocka_unit_test(a_file_that_shrinks_while_its_damage_is_copied_does_not_hold_up_the_start),
         cmocka_unit_test(unwritten_records_stay_within_the_budget_of_a_full_node),
+        cmocka_unit_test(a_write_is_left_out_if_a_hole_has_the_reset_before_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
