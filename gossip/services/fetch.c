@@ -427,6 +427,11 @@ static bool is_old(const struct fetch *fetch, int64_t now_us) {
     return is_over(fetch) && !fetch->by_mail && (fetch->state == FETCH_LOST || !fetch->wanted_us || now_us - fetch->since_us > REMEMBER_MS * MS);
 }
 
+/* The value was out of reach, and a member that may have it is back. */
+static bool is_in_reach_again(const struct asking *a, const struct fetch *fetch) {
+    return fetch->is_kept && is_over(fetch) && !fetch->by_mail && count_replies(a, fetch).silent;
+}
+
 /* The table does not change on the way, except that old fetches are dropped at the end. */
 static void look_at_all(struct asking *a, bool all) {
     struct fetches *f = &a->g->services->fetches;
@@ -440,7 +445,7 @@ static void look_at_all(struct asking *a, bool all) {
         if (!waits && (is_late || fetch->state == FETCH_WANTED)) go_on(a, fetch, is_late);
         struct member *far = fetch->fills && fetch->far.node ? member_of_node(a->g, fetch->far.node) : NULL;
         if (far) f->filling_far++, far->services->far_fills++;
-        if (is_old(fetch, a->g->now.mono_us)) buf_put(&old, &fetch, sizeof fetch);
+        if (is_old(fetch, a->g->now.mono_us) || (all && is_in_reach_again(a, fetch))) buf_put(&old, &fetch, sizeof fetch);
     }
     ask_end(a);
     for (size_t at = 0; at < old.len; at += sizeof fetch) {

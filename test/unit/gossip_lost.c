@@ -1,5 +1,6 @@
 /* Values that other nodes lack: lost keys, passes that fetch all values, and the hand-over of a node that stops
  * (gossip/services/fetch.c, fill.c, handover.c). The rules of asking that hold at both format levels are in gossip_evicted.c. */
+#include "gossip/services/holders.h"
 #include "lattice/cache/state.h"
 
 #include "gossip_puppets.h"
@@ -610,6 +611,23 @@ static void a_fetched_value_is_logged_once(void **state) {
     expect("fetched; fetched");
 }
 
+static void a_value_is_in_reach_again_as_soon_as_its_member_is_back(void **state) {
+    (void)state;
+    start_evicted(1);
+    gossip_evicts(g, 500);
+    say(11, MESSAGE_ROOM, "500 0");
+    puppets.talks[11] = false;
+    run(3000);
+    assert_true(gossip_fetch_optional(g, 1, key, stage.now_us));
+    tick();
+    run(100);
+    assert_true(gossip_value_is_away(g, key));
+    puppets.talks[11] = true;
+    run(300);
+    assert_false(gossip_value_is_away(g, key));
+    assert_true(gossip_fetch_optional(g, 1, key, stage.now_us));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_fetched_value_is_logged_once),
@@ -643,6 +661,7 @@ int main(void) {
         puppet_test(uses_are_told_together_and_heard),
         puppet_test(a_process_that_has_the_keys_is_told_their_counts_once),
         puppet_test(malformed_messages_about_evicted_values_are_refused),
+        puppet_test(a_value_is_in_reach_again_as_soon_as_its_member_is_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
