@@ -74,12 +74,20 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
     return !e->sibling_count || e->increment_count || e->siblings->len <= FIXED_TEXT_MAX;
 }
 
-void key_evict(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) {
+static void evict(struct shard *shard, struct key *key, uint64_t hash, enum record_cause if_untimed, int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
     if (shard_level(shard) >= LEVEL_FAR_LINKS && may_have_parts(shard, key, hash))
-        cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? CAUSE_EVICTED : CAUSE_EVICTED_TIMED;
+        cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? if_untimed : CAUSE_EVICTED_TIMED;
     revival_key_deleted(shard, hash, now_ms);
     remove_all(shard, key, hash, cause, now_ms);
+}
+
+void key_evict(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms) { evict(shard, key, hash, CAUSE_EVICTED, now_ms); }
+
+/* The expiry of a remainder may have gone with its key. Peers must not conclude that keys without one are evicted, too. */
+void key_evict_remainder(struct shard *shard, uint64_t hash, int64_t now_ms) {
+    enum record_cause cause = replication_of(shard)->remainders.cause;
+    evict(shard, shard_key_by_hash(shard, hash), hash, cause ? cause : CAUSE_EVICTED_TIMED, now_ms);
 }
 
 #define ORPHAN_MS 5000

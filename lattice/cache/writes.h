@@ -45,6 +45,7 @@ static inline void key_written(struct shard *shard, struct key_ref ref, bool onl
 void key_clear_all(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
 /* The same to make room, or since a part is lost. Concurrent writes to parts of the key go, too (remainders.h). */
 void key_evict(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
+void key_evict_remainder(struct shard *shard, uint64_t hash, int64_t now_ms);
 /* The same for a key that has expired or is empty, and for FLUSHALL. An earlier copy may still be revived (revival.h). */
 void key_end(struct shard *shard, struct key *key, uint64_t hash, int64_t now_ms);
 static inline void key_clear(struct shard *shard, struct key *key, int64_t now_ms) {
