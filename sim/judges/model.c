@@ -157,6 +157,13 @@ static bool was_seen(const struct model *m, const struct model_cut *cut, const s
     return false;
 }
 
+/* Does the cut have a flush whose node had seen b? That also removes what b had replaced. */
+static bool was_flushed(const struct model *m, const struct model_cut *cut, const struct model_op *b) {
+    for (const struct model_op *flush = b + 1; flush < m->ops + m->count; flush++)
+        if (flush->key == MODEL_KEYS && in_cut(flush, cut) && had(flush, b)) return true;
+    return false;
+}
+
 /* Is a an increment by the cut's own node? If that node was declared gone, it may come back with increments that the others have reset
  * and forgotten. Until it learns that it was declared gone, it goes on adding to them. */
 static bool is_brought_back(const struct model_op *a, const struct model_cut *cut) { return KINDS[a->kind].adds_up && a->at.node == cut->node; }
@@ -190,7 +197,8 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
             if (!took_dead(b, number)) m->gone_by[number] = later->at[k].number;
             return GONE;
         }
-        if ((!cut->lacks_resets || !KINDS[a->kind].adds_up) && !KINDS[b->kind].takes_away && !in_cut(b, cut)) continue;
+        bool is_coming = !KINDS[b->kind].takes_away && !in_cut(b, cut);
+        if (is_coming && !(KINDS[a->kind].adds_up ? cut->lacks_resets : life == LIVES && had(b, a) && was_flushed(m, cut, b))) continue;
         /* A delta has its elements as they are when it is sent. What b had removed by then is missing before b is in the cut. */
         if (took(b, number)) life = OPEN;
         if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;

@@ -123,6 +123,12 @@ static void note_lost(struct run *r, uint32_t index) {
     r->standings[index].behind = r->standings[index].behind || less;
 }
 
+static void whole_drop(struct whole *w, struct replica_id id) {
+    for (uint32_t s = 0; s < w->shards; s++)
+        for (struct model_seen *seen = w->of[s].seen; seen < w->of[s].seen + w->of[s].count; seen++)
+            if (seen->node == id.node && seen->incarnation == id.incarnation) seen->counter = 0;
+}
+
 static void whole_check(struct run *r, uint32_t index) {
     struct promises *p = &r->promises[index];
     uint32_t shard;
@@ -174,13 +180,13 @@ void promises_checked(struct run *r, uint32_t index) {
     }
     if (world_is_void(r->world, index)) waive(p, node, EXCUSE_LOG_DISCARDED);
     if (world_lost_doubted(r->world, index)) machine_lost(r, p);
-    whole_check(r, index);
     for (uint32_t i = 0; i < p->count; i++) {
         const struct promise *one = &p->list[i];
         uint32_t replica = replicas_find(node->replicas, one->id);
         /* The others have declared the node gone while it read the store, and have retired that start without its last writes. */
         if (replica && replica_is_retired(node->replicas, replica) && world_times_given_up(r->world, index)) {
             excuse(EXCUSE_LOG_DISCARDED, is_broken(one, node));
+            whole_drop(&p->sure, one->id);
             continue;
         }
         for (uint32_t s = 0; s < node->shard_count; s++) {
@@ -191,6 +197,7 @@ void promises_checked(struct run *r, uint32_t index) {
                          (unsigned long long)has, (unsigned long long)one->process[s]);
         }
     }
+    whole_check(r, index);
     p->self = self_of(node).incarnation;
 }
 

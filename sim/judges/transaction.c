@@ -89,9 +89,19 @@ static bool read_now(struct run *r, uint32_t index, const struct triple *t, char
     return read_triple(r, index, client_ask(r, index, 1, (const char *[]){"EXEC"}), t, shown);
 }
 
-/* A hash of the triple's shard, which changes with every write. */
+/* A hash of the triple's shard, without the writes that were removed again. */
 static uint64_t content_of(const struct node *node, const struct triple *t) {
     return gossip_digest(node->gossip, node_shard_of(node, bytes_str(t->string)));
+}
+
+static uint32_t writes_applied(const struct run *r, uint32_t index, const struct triple *t) {
+    const char *names[] = {t->string, t->hash, t->sorted};
+    uint32_t count = 0;
+    for (size_t i = 0; i < 3; i++) {
+        JOURNAL_EACH (m, key_of(r, index, names[i]))
+            count += journal_is_applied(m, world_node(r->world, index));
+    }
+    return count;
 }
 
 static void write_watched(struct run *r, uint32_t index, const struct triple *t) {
@@ -104,10 +114,11 @@ static void write_watched(struct run *r, uint32_t index, const struct triple *t)
     if (!node) return;
     struct replica_id self = self_of(node);
     uint64_t content = content_of(node, t);
+    uint32_t writes = writes_applied(r, index, t);
     world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(rng, 200000));
     node = world_node(r->world, index);
     if (!node || world_stands_still(r->world, index) || replica_id_compare(self, self_of(node)) != 0) return;
-    bool quiet = content_of(node, t) == content;
+    bool quiet = content_of(node, t) == content && writes_applied(r, index, t) == writes;
     client_ask(r, index, 1, (const char *[]){"MULTI"});
     ask_reads(r, index, t);
     ask_writes(r, index, t);
