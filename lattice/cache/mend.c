@@ -516,7 +516,7 @@ void mend_lifetimes(struct shard *shard, int64_t now_ms) {
     struct doubts *d = &cache_of(shard)->doubts;
     revival_write(shard, now_ms);
     fields_restore_ends(shard, now_ms);
-    for (uint64_t hash; remainders_next(shard, &hash);) key_evict(shard, shard_key_by_hash(shard, hash), hash, now_ms);
+    for (uint64_t hash; remainders_next(shard, &hash);) key_evict_remainder(shard, hash, now_ms);
     for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) {
         struct doubt one = d->items[i];
         mend(shard, &one, now_ms);
