@@ -284,8 +284,8 @@ struct parting_news parting_look(struct parting *p) {
     bool lacks[MEMBERS_MAX] = {false}, has_company = false;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (!member_counts(m) || m->unidentified) continue;
         has_company = has_company || member_may_hold(m);
+        if (!member_counts(m) || m->unidentified) continue;
         news.unlimited = news.unlimited || (room_of(m) == UINT64_MAX && !(ghosts_travel(g) && holdings_are_partial(g, m)));
     }
     publish_hold_nothing(g);

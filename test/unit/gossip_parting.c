@@ -75,11 +75,22 @@ STORY(each_of_many_members_is_waited_for) {
     assert_string_equal(look(), "1 unconfirmed, 99 lagging, may come");
 }
 
+STORY(a_node_that_is_known_only_from_the_store_is_a_member) {
+    begin("", 0);
+    members_add_unidentified(g, id_of('a'), replica_of('a'));
+    writes('m', 0, 1);
+    assert_string_equal(look(), "1 unconfirmed, 0 lagging");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_node_without_members_owes_nothing),       cmocka_unit_test(one_member_confirms_a_write_and_the_others_lag),
-        cmocka_unit_test(writes_of_a_member_count_once_it_has_left), cmocka_unit_test(a_member_that_is_down_counts_with_what_it_had),
-        cmocka_unit_test(writes_after_the_mark_do_not_count),        cmocka_unit_test(each_of_many_members_is_waited_for),
+        cmocka_unit_test(a_node_without_members_owes_nothing),
+        cmocka_unit_test(one_member_confirms_a_write_and_the_others_lag),
+        cmocka_unit_test(writes_of_a_member_count_once_it_has_left),
+        cmocka_unit_test(a_member_that_is_down_counts_with_what_it_had),
+        cmocka_unit_test(writes_after_the_mark_do_not_count),
+        cmocka_unit_test(each_of_many_members_is_waited_for),
+        cmocka_unit_test(a_node_that_is_known_only_from_the_store_is_a_member),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
