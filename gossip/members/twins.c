@@ -204,6 +204,14 @@ bool twins_admit(struct gossip *g, struct replica_id sender, const struct card *
     return false;
 }
 
+/* The same reasons as in twins_admit, for a member that has got its record by hearsay. */
+static bool has_former_yielded(const struct member *m, const struct card *card) {
+    const struct process *former = &m->twin.former.process;
+    if (!former->told || m->process.flags & CARD_HELD) return false;
+    return former->flags & CARD_HELD || (card->rival == m->twin.former.incarnation &&
+                                         process_is_senior(m->process.started_us, m->id.incarnation, former->started_us, card->rival));
+}
+
 void twins_heard(struct member *m, const struct card *card) {
     int64_t started_us = m->process.started_us;
     bool is_late = m->process.told && started_us < card->process.started_us && !((m->process.flags | card->process.flags) & CARD_HELD);
@@ -211,6 +219,7 @@ void twins_heard(struct member *m, const struct card *card) {
     m->process = card->process;
     if (is_late) m->process.started_us = started_us;
     if (m->twin.former.process.home == m->process.home) m->twin.former.incarnation = 0; /* the lock of the directory was free */
+    if (has_former_yielded(m, card)) m->twin.former.until_us = 0;
 }
 
 void twins_stranger(struct gossip *g, struct replica_id sender) {

@@ -172,6 +172,28 @@ static void a_directory_that_the_cluster_has_gone_on_without_is_logged(void **st
     }
 }
 
+static void a_copy_gets_no_grace_period_where_hearsay_ends_it(void **state) {
+    (void)state;
+    struct buf table = {0};
+    start_cluster();
+    sides[ORIGINAL].cut = true;
+    run(4000);
+    start_as(COPY, NODE);
+    run(2000);
+    sides[2].cut = true;
+    sides[ORIGINAL].cut = false;
+    run(15000);
+    assert_is_refused(COPY);
+    kill_side(&sides[COPY]);
+    gossip_write_members(sides[0].gossip, &table);
+    gossip_add_members(sides[2].gossip, buf_bytes(&table));
+    buf_fini(&table);
+    sides[2].cut = false;
+    run(100000);
+    assert_is_member(ORIGINAL, "k");
+    assert_int_equal(gossip_count_in_grace(sides[2].gossip), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_copy_is_refused_whatever_its_clock_and_whom_it_joins, end),
@@ -181,6 +203,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_process_that_overlaps_with_the_one_before_takes_its_place, end),
         cmocka_unit_test_teardown(of_copies_that_start_together_one_stays, end),
         cmocka_unit_test_teardown(a_directory_that_the_cluster_has_gone_on_without_is_logged, end),
+        cmocka_unit_test_teardown(a_copy_gets_no_grace_period_where_hearsay_ends_it, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
