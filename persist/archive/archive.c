@@ -276,6 +276,8 @@ uint64_t archive_stored(struct archive *a, uint32_t shard) {
 bool archive_owes(struct archive *a) {
     enum archive_phase phase = archive_phase(a);
     if (phase != ARCHIVE_STREAMING) return phase != ARCHIVE_STOPPED;
+    /* A step that this node agreed to now would cover writes that only the store has, and the next checkpoint would drop them. */
+    if ((atomic_load(&a->reset) || atomic_load(&a->tails.reread.shards)) && past_last(a->config.replicas).v) return true;
     return atomic_load(&a->stream.any_owed) || atomic_load(&a->stream.sending_owed) || atomic_load(&a->wanted.own_us);
 }
 
@@ -343,6 +345,7 @@ void archive_status(struct archive *a, int64_t now_us, struct archive_status *ou
 static void adopt_new_identity(struct archive *a) {
     if (!atomic_load(&a->reset)) return;
     for (uint32_t s = 0; s < a->config.shard_count; s++) atomic_store(&a->stream.stored[s], 0);
+    tail_start_over(a);
     atomic_store(&a->reset, false);
     pthread_mutex_lock(&a->lock);
     a->members_new = true;

@@ -171,7 +171,8 @@ void archive_alive(struct archive *a, const struct replica_id *ids, size_t count
 bool archive_is_closed(struct archive *a, struct replica_id id, bool close, bool for_good);
 /* This node's writes to the shard up to this counter are in the store. */
 uint64_t archive_stored(struct archive *a, uint32_t shard);
-/* True if this node has writes of other nodes that the store may lack, and is about to store them; or if its own wait for an image or a checkpoint. */
+/* True if this node has writes of other nodes that the store may lack, and is about to store them; or if its own wait for an image or a checkpoint;
+ * or if it has started over, and still lacks the writes of retired replicas. */
 bool archive_owes(struct archive *a);
 /* Makes a checkpoint soon, no matter how little has changed. */
 void archive_save(struct archive *a);

@@ -330,6 +330,12 @@ struct tails {
     } *asked;
     uint32_t asked_count;
     bool stale;               /* the node has started over since the current stream was begun */
+    struct reread {
+        _Atomic uint32_t shards; /* that lack the writes of retired replicas since the node has started over; UINT32_MAX: not counted yet */
+        uint32_t attempts_left;
+        int64_t looked_us, at_us;
+        bool runs; /* `id` is the past, and `listing` has all streams */
+    } reread;
     struct lost {
         struct replica_id id;
         int64_t at_us; /* when to read its stream */
@@ -349,6 +355,7 @@ void tail_check_listed(struct archive *a, const struct listing *segments);
 bool tail_any_unheard(struct archive *a, const struct listing *segments);
 void tail_was_closed(struct archive *a, struct replica_id id, bool by_others); /* its stream is closed, and was read */
 bool tail_delays_stop(struct archive *a);
+void tail_start_over(struct archive *a);
 void tail_step(struct archive *a);
 void tail_fini(struct archive *a);
 

@@ -8,7 +8,9 @@
  * more.
  *
  * Gossip also asks whether a stream is closed and was read completely (archive_is_closed): only then may the cluster
- * forget resets of which that process has not heard. */
+ * forget resets of which that process has not heard.
+ *
+ * Retired replicas are not asked about. So a node that has started over **rereads** the whole store, unless peers bring their writes. */
 #include "persist/archive/state.h"
 
 /* Wait this long after a death: a segment may still arrive, and a process that stops regularly stores its last writes
@@ -233,9 +235,10 @@ static void hurry_for_stop(struct archive *a) {
     }
 }
 
+/* Gossip may have hundreds of streams closed, one after the other. Writes that the store lacks are found without that. */
 bool tail_delays_stop(struct archive *a) {
     const struct tails *t = &a->tails;
-    return atomic_load(&a->flushing) && (atomic_load(&t->must_hurry) || t->before_stop || (t->step != TAIL_IDLE && t->owes));
+    return atomic_load(&a->flushing) && (atomic_load(&t->must_hurry) || t->before_stop || (t->step != TAIL_IDLE && t->owes && !t->close));
 }
 
 /* Takes the next dead process that is due. */
@@ -254,11 +257,11 @@ static bool take_lost(struct archive *a, struct lost *out) {
     return true;
 }
 
-/* True if the store has writes of the process that are not here. */
+/* True if the store has writes of the process that are not here. A reread must assume that. */
 static bool is_less_here(struct archive *a) {
     struct tails *t = &a->tails;
     uint32_t index;
-    bool any = false;
+    bool any = t->reread.runs;
     if (replicas_intern(a->config.replicas, t->id, &index) != STATUS_OK) return false;
     for (uint32_t s = 0; s < a->config.shard_count && !any; s++) {
         shard_lock(a->config.shards[s]);
@@ -313,7 +316,8 @@ static void list_stream(struct archive *a) {
     struct tails *t = &a->tails;
     char first[LAYOUT_KEY_BYTES];
     layout_segment_key(first, t->id, 0);
-    listing_begin_row(a, &t->listing, &a->config.store, first, true);
+    if (t->reread.runs) listing_begin_exact(a, &t->listing, &a->config.store, "segment/", NULL);
+    else listing_begin_row(a, &t->listing, &a->config.store, first, true);
 }
 
 /* The number of the next segment of the stream. */
@@ -356,6 +360,53 @@ static bool begin_asked(struct archive *a) {
     return true;
 }
 
+static uint32_t count_shards_without(struct archive *a, struct dot step) {
+    uint32_t count = 0;
+    for (uint32_t s = 0; s < a->config.shard_count && step.v; s++) {
+        shard_lock(a->config.shards[s]);
+        count += vclock_get(shard_applied(a->config.shards[s]), dot_replica(step)) < dot_counter(step);
+        shard_unlock(a->config.shards[s]);
+    }
+    return count;
+}
+
+/* A shard with the last step has the writes of all retired replicas. The store is left alone while peers bring more such shards. */
+static void look_for_retired(struct archive *a) {
+    struct reread *r = &a->tails.reread;
+    if (!r->attempts_left || (r->shards && a->now.mono_us - r->looked_us < ASKED_US)) return;
+    struct dot last = past_last(a->config.replicas);
+    uint32_t shards = count_shards_without(a, last);
+    if (shards != r->shards) r->at_us = a->now.mono_us + GRACE_US;
+    if (last.v && !shards) r->attempts_left = 0;
+    r->looked_us = a->now.mono_us;
+    r->shards = shards;
+}
+
+void tail_start_over(struct archive *a) {
+    struct reread *r = &a->tails.reread;
+    r->attempts_left = VANISHED_MAX;
+    r->shards = UINT32_MAX;
+    r->looked_us = a->now.mono_us - ASKED_US;
+}
+
+static bool begin_reread(struct archive *a) {
+    struct reread *r = &a->tails.reread;
+    struct dot last = r->shards && a->now.mono_us >= r->at_us ? past_last(a->config.replicas) : (struct dot){0};
+    r->runs = last.v;
+    if (r->runs) begin(a, replicas_id(a->config.replicas, dot_replica(last)), false, false, false);
+    return r->runs;
+}
+
+static void end_reread(struct archive *a) {
+    struct tails *t = &a->tails;
+    struct reread *r = &t->reread;
+    pthread_mutex_lock(&a->lock);
+    if (!t->stale && r->attempts_left) r->attempts_left = a->reader.vanished || t->search.vanished ? r->attempts_left - 1 : 0;
+    pthread_mutex_unlock(&a->lock);
+    if (!r->attempts_left) r->shards = 0;
+    r->runs = false;
+}
+
 static void visit_part(struct archive *a, const struct listed *item, struct fetch *f) {
     if (!read_part(a, item, f)) a->tails.is_damaged = true;
 }
@@ -369,6 +420,7 @@ static void take_part(struct archive *a, const struct manifest_part *part, uint3
         uint64_t there = vclock_get(&part->applied[s], index);
         store_has(a, part->first + s, there);
         more = more || there > vclock_get(&t->had[part->first + s], index);
+        more = more || (t->reread.runs && !vclock_covers(&t->had[part->first + s], &part->applied[s]));
     }
     if (more) listing_add(&t->sweep.items, part->key, part->bytes);
 }
@@ -450,6 +502,11 @@ static void postpone(struct archive *a) {
  * it is closed. */
 static void end(struct archive *a) {
     struct tails *t = &a->tails;
+    if (t->reread.runs) {
+        end_reread(a);
+        finish(a);
+        return;
+    }
     bool less = is_less_here(a);
     if (must_look_again(a, (a->reader.vanished || t->search.vanished) && (less || !t->listing.count))) {
         lose(t, (struct lost){t->id, a->now.mono_us + GRACE_US, t->owes});
@@ -478,11 +535,20 @@ static void begin_search(struct archive *a) {
     a->progress = true;
 }
 
+/* Images may have filled gaps before segments. In a reread, those of other streams do that too. */
+static void end_checkpoints(struct archive *a, bool has_read_some) {
+    a->tails.second = has_read_some || a->tails.reread.runs;
+    if (a->tails.second) begin_search(a);
+    else end(a);
+}
+
 void tail_step(struct archive *a) {
     struct tails *t = &a->tails;
     if (atomic_exchange(&t->must_hurry, false)) hurry_for_stop(a);
+    look_for_retired(a);
     switch (t->step) {
     case TAIL_IDLE: /* alternates between the two, so that processes which keep writing cannot delay the answers for gossip */
+        if (begin_reread(a)) break;
         t->turn = !t->turn;
         if (t->turn ? !begin_lost(a) : !begin_asked(a)) t->turn ? begin_asked(a) : begin_lost(a);
         break;
@@ -513,7 +579,7 @@ void tail_step(struct archive *a) {
     case TAIL_MANIFESTS:
         if (!listing_over(a, &t->manifests)) break;
         t->look = t->manifests.count;
-        if (!fetch_next_manifest(a)) end(a);
+        if (!fetch_next_manifest(a)) end_checkpoints(a, false);
         break;
     case TAIL_MANIFEST:
         if (!fetch_over(a, &t->fetch)) break;
@@ -523,12 +589,7 @@ void tail_step(struct archive *a) {
         break;
     case TAIL_PARTS:
         if (!sweep_over(a, &t->sweep, &a->config.store, STORE_GET, visit_part)) break;
-        if (!t->sweep.items.count) {
-            end(a);
-            break;
-        }
-        t->second = true;
-        begin_search(a);
+        end_checkpoints(a, t->sweep.items.count > 0);
         break;
     case TAIL_CLOSING:
         if (!creation_over(a, &t->creation)) break;

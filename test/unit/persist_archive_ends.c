@@ -876,8 +876,59 @@ static void segments_that_are_listed_late_do_not_count_as_lost(void **state) {
     close_world(&w);
 }
 
+static void a_stop_does_not_wait_until_all_past_streams_are_closed(void **state) {
+    (void)state;
+    struct world w;
+    struct site *a, *b;
+    open_world(&w, 1);
+    start_two(&w, &a, &b);
+    for (uint64_t i = 100; i < 400; i++) assert_false(archive_is_closed(b->archive, (struct replica_id){b->id.node, i}, true, false));
+    assert_true(flushes(&w, b, SECOND));
+    close_world(&w);
+}
+
+static void retire(struct site *by, struct replica_id id) {
+    struct retired retired = {0};
+    uint32_t past;
+    assert_int_equal(replicas_intern(by->replicas, (struct replica_id){PAST_NODE, 1}, &past), STATUS_OK);
+    vclock_raise(&retired.points, replicas_find(by->replicas, id), 1);
+    past_take_step(by->replicas, dot_make(past, 1), &retired, 64);
+    retired_fini(&retired);
+    for (uint32_t s = 0; s < SHARDS; s++) {
+        shard_lock(by->shards[s]);
+        shard_take_step(by->shards[s], dot_make(past, 1));
+        shard_unlock(by->shards[s]);
+    }
+}
+
+/* They are in their writer's stream, or in a checkpoint from before or after the step. */
+static void a_node_that_starts_over_gets_the_writes_of_retired_replicas(void **state) {
+    (void)state;
+    for (int way = 0; way < 3; way++) {
+        struct world w;
+        struct site *a, *b;
+        open_world(&w, 1);
+        start_two(&w, &a, &b);
+        struct replica_id dead = a->id;
+        stop(a);
+        assert_true(learns_that_it_is_closed(&w, b, dead, true, true, 10 * SECOND));
+        if (way == 1) archive_save(b->archive);
+        run(&w, 30 * SECOND);
+        retire(b, dead);
+        if (way == 2) archive_save(b->archive);
+        run(&w, 30 * SECOND);
+        on_closed(b, b->id);
+        for (int i = 0; i < 300 && archive_owes(b->archive); i++) run(&w, SECOND / 10);
+        assert_false(archive_owes(b->archive));
+        assert_true(has(b, 1, "streamed"));
+        close_world(&w);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_stop_does_not_wait_until_all_past_streams_are_closed),
+        cmocka_unit_test(a_node_that_starts_over_gets_the_writes_of_retired_replicas),
         cmocka_unit_test(second_process_of_a_node_stops), cmocka_unit_test(two_copies_of_one_process_do_not_both_stream),
         cmocka_unit_test(data_from_the_disk_is_not_stored_before_the_cluster_could_reject_it), cmocka_unit_test(a_node_that_starts_over_reads_closed_streams_again),
         cmocka_unit_test(a_node_whose_stream_was_closed_while_it_was_down_starts_over),
