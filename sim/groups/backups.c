@@ -89,6 +89,7 @@ void backups_take(struct trial *t, struct buf *file) {
         while (left && !taking.at.pass && taking.shard >= taking.outline.shards / 2 && trial_draw(t, 3)) rename_one(t, --left);
         struct bytes reply = ask(t, index, argv, taking_command(&taking, argv));
         taking_reply(&taking, text_of(reply), !reply_begins(reply, "$"), trial_now(t));
+        if (reply_begins(reply, "-TRYAGAIN")) operators_forget_replaced(t); /* a lost node with a disk is waited for until then */
         file->len = taking.at.bytes - taking.out.len;
         buf_put_bytes(file, buf_bytes(&taking.out));
         world_run(t->world, trial_now(t) + taking.pause_us + trial_draw(t, 10000));

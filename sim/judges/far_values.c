@@ -16,9 +16,10 @@
 
 /* The wrapper of shard_end_lost has no other way to its run. */
 static struct {
-    struct run *run;   /* NULL: no value can be far or lost */
-    struct buf lost;   /* hashes of keys */
-    struct buf needed; /* of the keys that a command could not do without */
+    struct run *run;                     /* NULL: no value can be far or lost */
+    struct buf lost;                     /* hashes of keys */
+    struct buf needed;                   /* of the keys that a command could not do without */
+    struct buf extinct[WORLD_NODES_MAX]; /* of the keys that all nodes lacked when this one last answered a fetch of them */
 } current;
 
 void far_values_open(struct run *r) { current.run = r->swarm.regions > 1 || swarm_deletes(&r->swarm) ? r : NULL; }
@@ -27,6 +28,7 @@ void far_values_close(void) {
     current.run = NULL;
     buf_fini(&current.lost);
     buf_fini(&current.needed);
+    for (uint32_t i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&current.extinct[i]);
 }
 
 static bool has_hash(const struct buf *hashes, uint64_t hash) {
@@ -190,7 +192,7 @@ static void judge_loss(struct run *r, uint32_t index, const struct located *key)
     if (!has_dead_writer && !may_lose_evicted(r)) run_fail(r, index, "deletes a key as lost, and the writers of its values run");
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct located other = {world_node(r->world, i), key->shard, key->hash};
-        if (i == index || !is_member(r, i) || is_lacked(&other)) continue;
+        if (i == index || !is_member(r, i) || is_lacked(&other) || has_hash(&current.extinct[i], key->hash)) continue;
         if (has_writes_of(other.node, key->node, key->shard) && has_writes_of(key->node, other.node, key->shard))
             run_fail(r, index, "deletes a key as lost, and n%u has its values", i);
     }
@@ -227,6 +229,24 @@ static void note_loss(struct run *r, const struct shard *shard, uint64_t key_has
     if (key.node && r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), index, key.shard);
     if (key.node && is_member(r, index) && !is_given_up_for_command(&key)) judge_loss(r, index, &key);
     if (key.node && is_whole && !swarm_deletes(&r->swarm)) tell_model(r, &key);
+    memory_switch(caller);
+}
+
+/* A value is lost with its last copy. The asker cannot know that the network repeats an old frame with it after the last answer. */
+static void note_answer(struct run *r, const struct shard *shard, uint64_t key_hash) {
+    struct memory *caller = memory_switch(NULL);
+    struct located key;
+    uint32_t index = owner_of(r, shard, key_hash, &key);
+    struct buf *hashes = &current.extinct[index];
+    bool is_extinct = key.node && shard_lacks_key(shard, key_hash);
+    for (uint32_t i = 0; is_extinct && i < world_node_count(r->world); i++)
+        is_extinct = i == index || !world_node(r->world, i) || is_lacked(&(struct located){world_node(r->world, i), key.shard, key_hash});
+    for (size_t i = 0; i < hashes->len; i += sizeof key_hash) {
+        if (memcmp(hashes->data + i, &key_hash, sizeof key_hash) != 0) continue;
+        hashes->len -= sizeof key_hash;
+        memmove(hashes->data + i, hashes->data + hashes->len, sizeof key_hash);
+    }
+    if (is_extinct) buf_put(hashes, &key_hash, sizeof key_hash);
     memory_switch(caller);
 }
 
@@ -267,6 +287,12 @@ static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 ending __real_shard_end_lost, __wrap_shard_end_lost, __real_shard_end_lost_items, __wrap_shard_end_lost_items;
 __typeof__(gossip_fetch) __real_gossip_fetch, __wrap_gossip_fetch;
+__typeof__(shard_write_held) __real_shard_write_held, __wrap_shard_write_held;
+
+void __wrap_shard_write_held(struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
+    if (current.run && current.run->swarm.duplicates) note_answer(current.run, shard, key_hash);
+    __real_shard_write_held(shard, w, key_hash);
+}
 
 bool __wrap_gossip_fetch(struct gossip *g, uint32_t shard, uint64_t key_hash, int64_t now_us) {
     struct memory *caller = memory_switch(NULL);

@@ -160,8 +160,16 @@ static void check_recovery(struct run *r) {
     r->counts.recoveries++;
 }
 
+/* In a run without entities, check_serves has nothing to read, and so waits for no election. */
+static void await_leader(struct run *r, uint32_t index) {
+    int64_t end_us = deadline_us(r);
+    while (!r->failed && reply_begins(ask(r, index, (const char *[]){"EXISTS", "other", NULL}, PATIENCE_US), "-"))
+        if (!waits(r, end_us)) run_fail(r, index, "does not serve decided keys, although all is well");
+}
+
 static void check_flush(struct run *r) {
     uint32_t nodes = world_node_count(r->world), at = (uint32_t)rng_below(&r->decided->rng, nodes);
+    for (uint32_t i = 0; i < nodes && !r->decided->entity_count; i++) await_leader(r, i);
     if (!reply_begins(ask(r, at, (const char *[]){"FLUSHALL", NULL}, PATIENCE_US), "+OK")) run_fail(r, at, "refuses FLUSHALL");
     if (!reply_begins(client_ask(r, at, 2, (const char *[]){"KEYS", "*"}), "*0")) run_fail(r, at, "has merged keys after FLUSHALL");
     for (uint32_t i = 0; i < nodes && !r->failed; i++)
