@@ -31,6 +31,7 @@ struct sent_values {
         int64_t at_us; /* when it was last seen in its queue */
         enum traffic traffic;
         struct dot dot;
+        uint64_t upto; /* a whole key has the later writes of the dot's replica, too: up to this counter */
     } ring[SENT_KEPT];
     uint32_t count;
 };
@@ -73,7 +74,9 @@ void wants_free(struct gossip *g) { mem_free(g->services->sent_values); }
 
 /* One common value is enough. The second node asks again for any others. */
 static bool overlaps(const struct sent_value *v, const struct wanted_key *want) {
-    return v->key_hash == want->key_hash && bsearch(&v->dot, want->dots, want->dot_count, sizeof *want->dots, dot_compare);
+    if (v->key_hash != want->key_hash) return false;
+    if (dot_replica(*want->dots) == dot_replica(v->dot) && dot_counter(*want->dots) <= v->upto) return true;
+    return bsearch(&v->dot, want->dots, want->dot_count, sizeof *want->dots, dot_compare);
 }
 
 /* A request that comes more than a round trip after the value has left shows that it was not passed on. */
@@ -94,12 +97,15 @@ static struct sent_value *sent_to_neighbour(struct gossip *g, const struct membe
     return NULL;
 }
 
+/* The shard is locked. */
 static void note_sent(struct gossip *g, const struct member *m, enum traffic traffic, const struct wanted_key *want) {
     struct sent_values **sent = &g->services->sent_values;
+    bool is_whole = want->dot_count && !want->is_part;
+    uint64_t upto = is_whole ? vclock_get(shard_applied(g->config.shards[want->shard]), dot_replica(*want->dots)) : 0;
     if (!*sent) *sent = mem_zero(1, sizeof **sent);
     for (uint32_t i = 0; i < want->dot_count && i < SENT_DOTS_MAX; i++)
         (*sent)->ring[(*sent)->count++ % SENT_KEPT] =
-            (struct sent_value){want->key_hash, m->id.node, flow_last_queued(m, traffic) + 1, g->now.mono_us, traffic, want->dots[i]};
+            (struct sent_value){want->key_hash, m->id.node, flow_last_queued(m, traffic) + 1, g->now.mono_us, traffic, want->dots[i], upto};
 }
 
 static bool first_is_in_memory(struct gossip *g, struct want_queue *q) {
@@ -130,8 +136,8 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
         else
             shard_write_held(shard, w, want->key_hash);
     }
-    shard_unlock(shard);
     if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, traffic_of(for_client), want);
+    shard_unlock(shard);
 }
 
 static bool has_pieces(const struct wanted_key *want) { return want->is_part && want->dot_count > FEW_DOTS; }
