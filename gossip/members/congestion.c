@@ -44,7 +44,7 @@ static int64_t measure_queue(struct congestion *c, struct delays d, int64_t now_
 }
 
 static uint64_t fitting_window(const struct congestion *c, uint64_t bytes, int64_t without_queue_us, int64_t queue_us) {
-    int64_t aim_us = queue_us < c->target_us / 4 ? 2 * c->target_us : c->target_us; /* a long link would take many seconds to fill */
+    int64_t aim_us = queue_us < c->target_us / 2 ? 2 * c->target_us : c->target_us; /* a long link would take many seconds to fill */
     double gain = (double)(without_queue_us + aim_us) / (double)(without_queue_us + queue_us + 1);
     uint64_t window = (uint64_t)((double)bytes * (gain < 2 ? gain : 2)) + SHARE_BYTES;
     return window < c->window_least ? c->window_least : window < WINDOW_MOST ? window : WINDOW_MOST;
