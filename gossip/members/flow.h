@@ -52,6 +52,9 @@ bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, in
 /* The least time between two messages that only repeat a state, such as digests. It is 0 unless the link's queue is long. Else questions that
  * are repeated because answers are late would keep the link full. */
 int64_t flow_backoff_us(const struct member *m);
+/* True if this heartbeat sends the member no ping or table: one in a round trip is enough. Unlike the backoff, this also holds for a flow that has
+ * never seen the link without a queue. */
+bool flow_skips_beat(const struct gossip *g, const struct member *m);
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us);
 int64_t flows_news_delay_us(const struct gossip *g); /* how long bundles for this node wait at their relays, at most */
 message_reader probe_read, echo_read;

@@ -44,7 +44,7 @@ static int64_t probe_due_us(struct gossip *g, const struct member *m) {
     const struct flow *f = m->flow;
     int64_t beat_us = g->config.heartbeat_ms * MS, soon_us = PROBE_MS_LEAST * MS + f->round_trip_us;
     if ((f->wants_probe || flow_queued_in_all(m)) && soon_us < beat_us && member_is_heard(g, m)) return f->probed_us + soon_us;
-    if (flow_backoff_us(m) && beat_us < round_trip_us(m)) beat_us = round_trip_us(m); /* probes must not keep a queue full */
+    if (beat_us < round_trip_us(m)) beat_us = round_trip_us(m); /* probes must not keep a queue full */
     if (!f->probed_us || g->now.mono_us < f->probed_us + beat_us) return f->probed_us ? f->probed_us + beat_us : 0;
     return f->probed_us +
            beat_us * (f->wants_probe || f->echoed_us < f->probed_us || flow_backoff_us(m) || relay_pings(g, m) ? 1 : IDLE_BEATS);
@@ -106,6 +106,11 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 int64_t flow_backoff_us(const struct member *m) {
     int64_t queue_us = m->flow && m->flow->echoed_us ? m->flow->round_trip_us - m->flow->least_trip_us : 0;
     return queue_us > LONG_QUEUE_MS * MS ? 2 * queue_us : 0;
+}
+
+bool flow_skips_beat(const struct gossip *g, const struct member *m) {
+    uint64_t beats = (uint64_t)(round_trip_us(m) / (g->config.heartbeat_ms * MS));
+    return beats > 1 && member_has_flow(g, m) && (g->own.heartbeat + m->id.node) % beats;
 }
 
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us) {

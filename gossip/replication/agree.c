@@ -214,7 +214,7 @@ static void send_pings(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         bool due = g->now.mono_us - m->replication->digests.pinged_us >= PING_BEATS * g->config.heartbeat_ms * MS;
-        if (!takes_digests(m) || !(due || relay_pings(g, m))) continue;
+        if (!takes_digests(m) || !(due || (relay_pings(g, m) && !flow_skips_beat(g, m)))) continue;
         if (due) m->replication->digests.pinged_us = g->now.mono_us;
         send_digest(g, m, NEWS, WANTS_ANSWER);
     }
