@@ -69,9 +69,17 @@ static bool has_confirmed(struct gossip *g, struct member *m) {
     return point && points_reached(g, m) >= point;
 }
 
+/* Questions that are repeated before their answers can be here would keep a slow link full. */
+static int64_t slowest_beat_us(const struct gossip *g) {
+    int64_t us = g->config.heartbeat_ms * MS;
+    for (uint32_t i = 0; i < g->member_count; i++)
+        if (!g->members[i]->near && round_trip_us(g->members[i]) > us) us = round_trip_us(g->members[i]);
+    return us;
+}
+
 static bool all_have_confirmed(struct gossip *g) {
     struct expired *e = &g->replication->expired;
-    bool all = true, asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * g->config.heartbeat_ms * MS;
+    bool all = true, asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * slowest_beat_us(g);
     if (asks) e->asked_us = g->now.mono_us;
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
