@@ -20,7 +20,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "gossip/members/state.h"
+#include "gossip/members/flow.h"
 
 /* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. GRACE, with GONE and from format level 3 on: its
  * grace period runs. GONE without it is final. */
@@ -807,6 +807,7 @@ static void send_tables(struct gossip *g) {
     uint64_t any = g->own.heartbeat % QUIET_BEATS ? g->member_count : rng_below(&g->rng, g->member_count);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
+        if (i != any && flow_skips_beat(g, m)) continue;
         bool chosen = g->member_count <= TABLES_TO_ALL || rng_below(&g->rng, g->member_count) < TABLES_AT_ONCE;
         if (m->up && (i == any || m->gone || is_owed_table(g, m) || (chosen && (news || m->misses_members)))) send_table(g, m, NAMES_NEWS, false);
         m->misses_members = false;

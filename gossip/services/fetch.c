@@ -432,6 +432,16 @@ static bool is_in_reach_again(const struct asking *a, const struct fetch *fetch)
     return fetch->is_kept && is_over(fetch) && !fetch->by_mail && count_replies(a, fetch).silent;
 }
 
+/* A request to another region is lost with its connection, so it is repeated as soon as the member is heard by a new one. */
+static bool is_overdue(struct gossip *g, const struct fetch *fetch) {
+    for (uint32_t i = 0; g->relay.region_count && !fetch->far.node && i < fetch->count; i++) {
+        if (!is_silent_and_far(g, &fetch->asked[i])) continue;
+        const struct member *m = member_of_node(g, fetch->asked[i].node);
+        if (fetch->since_us < g->links.up_us[m->link] && g->links.up_us[m->link] < m->last_message_us) return true;
+    }
+    return g->now.mono_us - fetch->since_us >= fetch->patience_us;
+}
+
 /* The table does not change on the way, except that old fetches are dropped at the end. */
 static void look_at_all(struct asking *a, bool all) {
     struct fetches *f = &a->g->services->fetches;
@@ -440,7 +450,7 @@ static void look_at_all(struct asking *a, bool all) {
     for (uint32_t i = 0; f->filling_far && i < a->g->member_count; i++) a->g->members[i]->services->far_fills = 0;
     f->filling_far = 0;
     for (size_t at = 0; (fetch = table_next(&f->keys, &at));) {
-        bool is_late = fetch->state == FETCH_ASKED && all && a->g->now.mono_us - fetch->since_us >= fetch->patience_us;
+        bool is_late = fetch->state == FETCH_ASKED && all && is_overdue(a->g, fetch);
         bool waits = !is_over(fetch) && awaits_far(a, fetch);
         if (!waits && (is_late || fetch->state == FETCH_WANTED)) go_on(a, fetch, is_late);
         struct member *far = fetch->fills && fetch->far.node ? member_of_node(a->g, fetch->far.node) : NULL;
@@ -610,7 +620,8 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (r->bad) break;
         pthread_mutex_lock(&f->lock);
         struct fetch *fetch = find(f, a.key_hash);
-        if (fetch && !number) fetch->lacked.is_known = false;
+        if (fetch && (!number || a.sum_left != fetch->lacked.sum)) fetch->lacked.is_known = false;
+        if (fetch && !number) fetch->has_repeated = false; /* the request was not lost: a neighbour has got the answer */
         if (fetch) far_wait_answered(&fetch->far, from, number);
         if (fetch && a.complete) cancel_requests(g, fetch, from);
         if (fetch && a.complete && !fetch->by_mail) drop(f, fetch);
