@@ -172,6 +172,14 @@ static void remove_cancelled(struct shard *shard, const struct revocation *one, 
     buf_fini(&name);
 }
 
+/* A lift is removed only after all that it cancels. So a revocation that outlasts it is a later one, from a clock that has gone back. */
+static void forget_removed_lift(struct shard *shard, struct revocation *one) {
+    const struct key *key = shard_key_by_hash(shard, one->own_hash);
+    if (shard_key_by_hash(shard, one->lift->own_hash) || !said_by(shard, key, one).any_cancelled) return;
+    one->lift->cancels_ms = 0;
+    raise(shard, one, said_by(shard, key, one));
+}
+
 /* ------------------------------------------------------------ what is void */
 
 static void look_later(struct shard *shard, const struct revocation *one) {
@@ -241,8 +249,9 @@ static void key_clear_before(struct shard *shard, uint64_t hash, uint64_t clock,
 }
 
 static void remove_void(struct shard *shard, struct key_until *at, int64_t now_ms, bool sure) {
-    const struct revocation *one = revoked_find(shard, at->key_hash);
+    struct revocation *one = revoked_find(shard, at->key_hash);
     if (one && one->lift) {
+        forget_removed_lift(shard, one);
         remove_cancelled(shard, one, now_ms);
         at->until_ms = one->until_ms;
         sure = sure && one->stamp; /* this node's time may be a moment behind that of the lift */

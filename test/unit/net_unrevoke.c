@@ -237,6 +237,29 @@ TEST(stored_data_that_skip_the_end_of_a_revocation_keep_the_later_write) {
     close_all();
 }
 
+TEST(a_removed_lift_cancels_no_revocation_from_a_clock_that_has_gone_back) {
+    open_all(RULES, RULES);
+    struct home *late = open_home(0, "");
+    int64_t now_ms = node_now(a->node).wall_ms;
+    struct key_ref ref;
+    uint32_t index = node_locate(a->node, bytes_str("k"), &ref);
+    struct shard *shard = a->node->shards[index];
+    node_lock(a->node, index);
+    shard_revoke(shard, ref, now_ms + 900000, OWNER_UNKNOWN, now_ms + 500000);
+    node_unlock(a->node, index);
+    says(a, "UNREVOKE k", ":1\r\n");
+    tell_at(a->node, late->node, now_ms);
+    node_lock(a->node, index);
+    shard_delete(shard, shard_ref(shard, bytes_str(DATABASE_HEAD "\376" DATABASE_HEAD "\376k")), now_ms); /* the lift */
+    revoked_tidy(shard, now_ms);
+    node_unlock(a->node, index);
+    says(a, "REVOKE k EX 900", ":0\r\n");
+    tell_at(a->node, late->node, node_now(a->node).wall_ms);
+    says(late, "SET k v", NIL);
+    close_home(late);
+    close_all();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_application_that_has_used_its_memory_on_all_nodes_blocks_no_other),
@@ -252,6 +275,7 @@ int main(void) {
         cmocka_unit_test(a_write_from_before_the_end_stays_void),
         cmocka_unit_test(a_write_after_the_end_survives_on_a_node_that_hears_its_writer_first),
         cmocka_unit_test(stored_data_that_skip_the_end_of_a_revocation_keep_the_later_write),
+        cmocka_unit_test(a_removed_lift_cancels_no_revocation_from_a_clock_that_has_gone_back),
         cmocka_unit_test(a_node_that_another_application_has_filled_takes_logouts),
         cmocka_unit_test(names_with_the_same_hash_do_not_block_each_other),
     };
