@@ -123,7 +123,7 @@ static void measure(struct trial *t) {
 
 /* ------------------------------------------------------------------ running */
 
-struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is_verbose, const char *watch) {
+struct trial *trial_open(uint64_t seed, const struct swarm *swarm, bool is_verbose, const char *watch) {
     struct trial *t = mem_zero(1, sizeof *t);
     t->seed = seed;
     t->swarm = swarm;
@@ -139,6 +139,24 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     world_verbose(t->world, is_verbose);
     speaker = t;
     if (is_verbose) log_to(print_line, LOG_NOTICE);
+    return t;
+}
+
+struct group_result trial_close(struct trial *t) {
+    world_clear_up(t->world);
+    for (uint32_t i = 0; i < t->nodes; i++) server_lost(t, i, false);
+    struct group_result result = {t->has_failed, world_trace_hash(t->world), t->counts};
+    log_to(NULL, LOG_NOTICE);
+    journal_close();
+    misses_watch(NULL);
+    retired_forget();
+    world_free(t->world);
+    mem_free(t);
+    return result;
+}
+
+struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is_verbose, const char *watch) {
+    struct trial *t = trial_open(seed, swarm, is_verbose, watch);
     if (swarm->measures) measure(t);
     trial_run(t, 1000 * swarm->calm_ms);
     world_faults_begin(t->world);
@@ -150,14 +168,5 @@ struct group_result groups_run(uint64_t seed, const struct swarm *swarm, bool is
     world_heal(t->world);
     if (is_verbose) printf("%10lld the faults end\n", (long long)trial_now(t));
     if (!t->has_failed) finals_check(t);
-    world_clear_up(t->world);
-    for (uint32_t i = 0; i < t->nodes; i++) server_lost(t, i, false);
-    struct group_result result = {t->has_failed, world_trace_hash(t->world), t->counts};
-    log_to(NULL, LOG_NOTICE);
-    journal_close();
-    misses_watch(NULL);
-    retired_forget();
-    world_free(t->world);
-    mem_free(t);
-    return result;
+    return trial_close(t);
 }

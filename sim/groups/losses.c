@@ -6,22 +6,27 @@
 
 #include "sim/groups/trial.h"
 
-static void doubt(struct change *c, int64_t since_us, enum excuse why) {
-    if (c->state != WRITE_DONE || c->done_us < since_us) return;
+#define TAIL_US (15 * SECOND_US) /* peers store the last writes of a dead process within this time (net/docs/backup.md) */
+
+static void doubt(struct change *c, int64_t since_us, int64_t until_us, enum excuse why) {
+    if (c->state != WRITE_DONE || c->done_us < since_us || c->done_us > until_us) return;
     c->state = WRITE_UNSURE;
     c->loss = why;
 }
 
-static void doubt_since(struct trial *t, int64_t since_us, enum excuse why) {
-    if (t->is_verbose) printf("%10lld writes since %lld may be lost\n", (long long)trial_now(t), (long long)since_us);
+static void doubt_between(struct trial *t, int64_t since_us, int64_t until_us, enum excuse why) {
+    if (t->is_verbose)
+        printf("%10lld writes from %lld to %lld may be lost\n", (long long)trial_now(t), (long long)since_us, (long long)until_us);
     t->losses++;
     for (struct family *f = t->families; f < t->families + t->family_count; f++) {
         for (struct item *item = f->items; item < f->items + f->count; item++) {
-            doubt(&item->add, since_us, why);
-            doubt(&item->removal, since_us, why);
+            doubt(&item->add, since_us, until_us, why);
+            doubt(&item->removal, since_us, until_us, why);
         }
     }
 }
+
+static void doubt_since(struct trial *t, int64_t since_us, enum excuse why) { doubt_between(t, since_us, trial_now(t), why); }
 
 void losses_doubt_all(struct trial *t) { doubt_since(t, 0, t->swarm->ssds ? EXCUSE_GROUP_SSD_VALUE_LOST : EXCUSE_FAR_VALUE_LOST); }
 
@@ -52,6 +57,9 @@ static void lose(struct trial *t, uint32_t index, bool has_twin) {
     t->has_lost_group |= are_all_behind && !t->groups[group].stored_us;
     if (are_all_behind || !has_twin)
         doubt_since(t, are_all_behind ? t->groups[group].stored_us : t->groups[group].agreed_us, EXCUSE_GROUP_WRITE_LOST);
+    struct tail *tail = &t->groups[group].tail;
+    if (are_all_behind && tail->to_us) doubt_between(t, tail->from_us, tail->to_us, EXCUSE_GROUP_WRITE_LOST);
+    if (s->stores && !t->is_calm) *tail = (struct tail){tail->to_us ? tail->from_us : t->groups[group].stored_us, trial_now(t), 0};
 }
 
 void losses_note_end(struct trial *t, uint32_t index, bool has_died) {
@@ -76,6 +84,9 @@ static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
     }
     t->groups[group].agreed_us = trial_now(t);
     if (is_stored) t->groups[group].stored_us = trial_now(t);
+    struct tail *tail = &t->groups[group].tail;
+    if (!tail->due_us) tail->due_us = trial_now(t) + TAIL_US;
+    if (is_stored && trial_now(t) >= tail->due_us) tail->to_us = 0;
     for (uint32_t i = first; i < end; i++) t->standings[i].is_behind = false;
 }
 

@@ -1,4 +1,4 @@
-/* The state of a run with groups. Only the files of this folder include this header.
+/* The state of a run with groups. Only the files of this folder, and test/unit/sim_groups.c, include this header.
  *
  *   servers.c    runs the shipped threads of a node
  *   families.c   the commands of clients, and what their replies may be
@@ -116,12 +116,18 @@ struct trial {
     } standings[WORLD_NODES_MAX];
     struct {
         int64_t agreed_us, stored_us; /* when all its nodes last had the same writes; and the object store, too */
+        struct tail {                 /* writes of processes that have ended, which their peers may not have stored yet */
+            int64_t from_us, to_us;   /* to_us is 0 if there are none */
+            int64_t due_us;           /* 0 until the group agrees again */
+        } tail;
     } groups[WORLD_GROUPS_MAX];
 };
 
 static inline int64_t trial_now(const struct trial *t) { return world_now_us(t->world); }
 static inline uint32_t trial_draw(struct trial *t, int64_t below) { return (uint32_t)rng_below(&t->rng, (uint64_t)below); }
 static inline bool trial_is_in(const struct trial *t, uint32_t index, uint32_t group) { return swarm_group(t->swarm, index) == group; }
+struct trial *trial_open(uint64_t seed, const struct swarm *swarm, bool is_verbose, const char *watch);
+struct group_result trial_close(struct trial *t);
 void trial_fail(struct trial *t, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void trial_run(struct trial *t, int64_t for_us);
 
