@@ -11,6 +11,7 @@ struct grouped *grouped_new(struct host *host) {
     struct buf name = {0};
     config_string(host->config, OPTION_GROUP, &name);
     g->host = host;
+    g->trusted_until_us = INT64_MAX;
     g->atlas = atlas_new(host->node, group_named(buf_bytes(&name)).text);
     g->roster = roster_new(host->node);
     pthread_mutex_init(&g->lock, NULL);
@@ -57,6 +58,20 @@ void grouped_stop(struct grouped *g) {
 }
 
 bool grouped_serves(struct grouped *g) { return grouped_has_map(g) && !atomic_load(&g->stops) && !atomic_load(&g->host->node->refused); }
+
+uint64_t grouped_refresh(struct grouped *g, uint64_t nodes) {
+    atomic_fetch_or(&g->asked_nodes, nodes);
+    uint64_t ticket = atomic_fetch_add(&g->refreshes_wanted, 1) + 1;
+    grouped_ring(g, &g->mover);
+    return ticket;
+}
+
+/* Each command reads the time, so it is written seldom. */
+void grouped_note_running(struct grouped *g, int64_t now_us) {
+    int64_t until_us = atomic_load(&g->trusted_until_us), left_us = until_us - now_us;
+    if (until_us == INT64_MAX || (left_us > 0 && left_us < STANDSTILL_US - STANDSTILL_US / 16))
+        atomic_compare_exchange_strong(&g->trusted_until_us, &until_us, now_us + STANDSTILL_US);
+}
 
 void grouped_hold_event(struct grouped *g, struct bytes item) {
     pthread_mutex_lock(&g->lock);

@@ -28,10 +28,13 @@ struct grouped {
     struct route *_Atomic routes[GROUP_NUMBERS]; /* by the numbers of the atlas */
     pthread_mutex_t lock;                        /* for making a route, and of `events` and the wakers */
     struct waker mover, guests;
-    _Atomic int64_t event_classes; /* that other nodes want */
-    struct buf events;             /* for them, as items of errand.h */
-    atomic_bool is_mapless;        /* the node has waited in vain for the first map */
-    atomic_bool stops;             /* the node takes no more commands of others, and no part in moves */
+    _Atomic int64_t event_classes;    /* that other nodes want */
+    struct buf events;                /* for them, as items of errand.h */
+    atomic_bool is_mapless;           /* the node has waited in vain for the first map */
+    atomic_bool stops;                /* the node takes no more commands of others, and no part in moves */
+    atomic_bool lacks_voucher;        /* it has started with a map that may be old, and has waited in vain for a node that knows */
+    _Atomic int64_t trusted_until_us; /* once this has passed, only net/movers/refresh.c renews it */
+    _Atomic uint64_t asked_nodes, refreshes_wanted, refreshes_done;
 #define X(name, ...) _Atomic uint64_t name;
     GROUPED_COUNTERS(X)
 #undef X
@@ -46,6 +49,15 @@ void grouped_stop(struct grouped *g);
 bool grouped_serves(struct grouped *g);
 void grouped_hold_event(struct grouped *g, struct bytes item);
 struct buf grouped_take_events(struct grouped *g);
+
+/* Has the mover get the maps of some nodes, given as bits. They are published when refreshes_done has reached the ticket that is returned. */
+uint64_t grouped_refresh(struct grouped *g, uint64_t nodes);
+static inline uint64_t grouped_node_bit(uint64_t node) { return UINT64_C(1) << node % 64; }
+/* Slots may have moved while the process stood still. Two threads note that it runs, since a disk or a script may hold up one. */
+#define STANDSTILL_US 1000000
+void grouped_note_running(struct grouped *g, int64_t now_us);
+static inline bool grouped_doubts_map(const struct grouped *g, int64_t now_us) { return now_us >= atomic_load(&g->trusted_until_us); }
+
 /* False while keys must be looked up in the atlas. `g` may be NULL. */
 static inline bool grouped_has_all(const struct grouped *g) {
     return !g || atomic_load_explicit(&g->atlas->is_whole, memory_order_acquire);

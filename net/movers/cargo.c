@@ -160,12 +160,15 @@ static bool pack_key(const struct walk *w, struct key *key, int64_t now_ms, stru
     return true;
 }
 
+void cargo_put_revocation(struct buf *cargo, const struct revoked_key *key, bool has_owner) {
+    pack_head(cargo, has_owner ? OWNED : REVOKED, key->name, key->until_ms);
+    if (has_owner) pack_number(cargo, key->owner);
+}
+
 static void pack_revocation(void *arg, const struct revoked_key *key) {
     const struct revocations *r = arg;
     bool has_owner = shard_level(shard_of(r->walk)) >= LEVEL_FAR_LINKS;
-    if (key->until_ms <= r->now_ms || !is_wanted(r->walk, key->name)) return;
-    pack_head(r->out, has_owner ? OWNED : REVOKED, key->name, key->until_ms);
-    if (has_owner) pack_number(r->out, key->owner);
+    if (key->until_ms > r->now_ms && is_wanted(r->walk, key->name)) cargo_put_revocation(r->out, key, has_owner);
 }
 
 enum walk_news walk_pack(struct walk *w, struct buf *cargo, uint64_t *keys) {

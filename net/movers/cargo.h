@@ -36,6 +36,8 @@ enum walk_news walk_delete(struct walk *w);
 /* Lets walk_delete remove the keys that walk_pack has packed. It then needs no values. */
 void walk_again(struct walk *w);
 
+struct revoked_key;
+void cargo_put_revocation(struct buf *cargo, const struct revoked_key *key, bool has_owner);
 /* DONE, WAITS, or FAILED if the cargo is malformed. */
 enum walk_news cargo_write(struct node *node, uint32_t shard, struct bytes cargo, uint64_t *keys);
 

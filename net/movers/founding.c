@@ -38,6 +38,12 @@ static const char *obstacle_without_keys(const struct mover *m, size_t groups) {
     return NULL;
 }
 
+/* The keys may be the first writes under a map that no placard has told of yet. */
+static bool has_asked_all(struct mover *m) {
+    if (!m->founding_ticket) m->founding_ticket = grouped_refresh(m->grouped, UINT64_MAX);
+    return atomic_load(&m->grouped->refreshes_done) >= m->founding_ticket && !atlas_learned(m->atlas);
+}
+
 void founding_step(struct mover *m) {
     struct group_name groups[GROUPS_MAX];
     if (m->map.founded || !m->stored_us) return;
@@ -50,9 +56,10 @@ void founding_step(struct mover *m) {
         m->warned_us = m->now_us;
         log_line(LOG_WARNING, "groups: no group has slots yet, so no key is served: %s", obstacle);
     }
-    if (obstacle || !count) return;
+    if (obstacle || !count || (has_keys && !has_asked_all(m))) return;
     plan_found(has_keys ? m->group : groups, has_keys ? 1 : count, (uint64_t)node_now(m->node).wall_ms << 16 | (m->self & UINT16_MAX) | 1,
                &m->map);
+    m->has_founded = true;
     maps_change(m);
     log_line(LOG_NOTICE, "groups: the slots are given out, to %zu group%s", m->map.claims.count, m->map.claims.count == 1 ? "" : "s");
 }

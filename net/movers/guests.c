@@ -142,6 +142,7 @@ int64_t guests_step(struct guests *g) {
     static const struct outbox_receiver listeners = {on_invalidation, on_overflow};
     doors_take_mail(&g->doors, &g->mail);
     int64_t now_us = node_now(g->host->node).mono_us, next_us = doors_go_on(&g->doors, now_us);
+    grouped_note_running(g->host->grouped, now_us);
     doors_commit(&g->doors);
     outboxes_deliver(&g->worker.outboxes, &listeners);
     struct buf events = grouped_take_events(g->host->grouped);

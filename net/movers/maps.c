@@ -6,6 +6,7 @@
  *
  * A placard has the hash of its node's map. A node that sees another hash sends its map on LINE_MAP, and gets the other one back. */
 #include "core/big_endian.h"
+#include "core/log.h"
 #include "gossip/trips.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
@@ -33,16 +34,34 @@ void maps_change(struct mover *m) {
 
 /* ------------------------------------------------------------------ storing */
 
-/* Learns the stored maps, and appends the names of their fields. */
+/* Returns false at the end. */
+static bool next_stored(struct shard *shard, const struct key *key, size_t *at, struct bytes *name, struct map *map) {
+    struct scratch scratch;
+    for (const struct field *f; key && key_type(shard, key) == KEY_HASH && (f = key_field_next(key, KEY_HASH, at));) {
+        *name = field_name(f);
+        if (name->len == NAME_BYTES && name->data[0] == LETTER && map_unpack(field_value(shard, KEY_HASH, f, &scratch), map)) return true;
+    }
+    return false;
+}
+
+/* Learns the stored maps, and appends the names of their fields. Those of another founding are left out, and so stay for rivals.c. */
 static void read_stored(struct mover *m, struct shard *shard, int64_t now_ms, struct buf *names) {
     const struct key *key = shard_peek(shard, m->node->code.key, now_ms);
-    struct scratch scratch;
-    size_t at = 0;
-    for (const struct field *f; key && key_type(shard, key) == KEY_HASH && (f = key_field_next(key, KEY_HASH, &at));) {
-        struct bytes name = field_name(f);
-        if (name.len == NAME_BYTES && name.data[0] == LETTER && atlas_learn_packed(m->atlas, field_value(shard, KEY_HASH, f, &scratch)))
+    struct bytes name;
+    struct map map;
+    uint64_t rivals = 0;
+    for (size_t at = 0; next_stored(shard, key, &at, &name, &map); map_fini(&map)) atlas_learn(m->atlas, &map);
+    copy(m);
+    for (size_t at = 0; next_stored(shard, key, &at, &name, &map); map_fini(&map)) {
+        if (map.founded == m->map.founded) {
+            strays_compare(m, &map);
             buf_put_bytes(names, name);
+        } else {
+            rivals += hash_content(name, 0);
+        }
     }
+    m->rivals.is_due |= rivals != m->rivals.stored;
+    m->rivals.stored = rivals;
 }
 
 static void store(struct mover *m) {
@@ -52,7 +71,6 @@ static void store(struct mover *m) {
     struct buf names = {0};
     if (!node_enter(m->node, m->node->code.shard)) return;
     read_stored(m, shard, now_ms, &names);
-    copy(m);
     put_big_endian(own + 1, m->hash, 8);
     if (m->map.founded && !bytes_equal(buf_bytes(&names), bytes_of(own, sizeof own))) {
         for (size_t at = 0; at < names.len; at += NAME_BYTES)
@@ -71,14 +89,49 @@ static bool may_have_more(const struct mover *m, const struct fellow *f) {
     return f->is_heard && !f->is_self && f->placard.map_hash && f->placard.map_hash != m->hash;
 }
 
-/* The slots may have moved while this node was away. */
-static bool has_heard_enough(const struct mover *m) {
-    if (m->now_us >= m->loaded_us + OPEN_MS * MS + 2 * gossip_trip_us(m->mesh)) return true;
-    FELLOWS_EACH (f, &m->fellows) {
-        if (f->is_up && !f->is_self && !f->is_heard) return false;
-        if (may_have_more(m, f) && !m->exchange.was_answered) return false;
+static bool has_map_of(const struct mover *m, const struct fellow *f) {
+    return fellow_has(f, PLACARD_LOADED) &&
+           (f->placard.map_hash == m->hash || (f->node == m->exchange.answerer && fellow_has(f, PLACARD_SERVES)));
+}
+
+static bool has_heard_groups_of(const struct mover *m, const struct ranges *ranges) {
+    struct group_name names[GROUPS_MAX];
+    for (size_t i = map_groups(&(struct map){.claims = *ranges}, names); i--;) {
+        bool has_heard = group_is(&names[i], m->group);
+        FELLOWS_EACH (f, &m->fellows) has_heard |= group_is(&f->group, &names[i]) && has_map_of(m, f);
+        if (!has_heard) return false;
     }
     return true;
+}
+
+/* The slots may have moved while this node was away. A node that serves knows that. If all nodes are starting, so does some member of this
+ * group, which has given them, and each member of the group that has taken them. */
+static bool has_voucher(const struct mover *m) {
+    uint64_t view = 0;
+    FELLOWS_EACH (f, &m->fellows) {
+        if (!f->is_self && !has_map_of(m, f)) continue;
+        if (fellow_has(f, PLACARD_SERVES)) return true;
+        if (group_is(&f->group, m->group)) view = view_with(view, f->node);
+    }
+    return view == m->group_view || (has_heard_groups_of(m, &m->map.claims) && has_heard_groups_of(m, &m->map.plan.wishes));
+}
+
+static bool has_heard_all(const struct mover *m) {
+    FELLOWS_EACH (f, &m->fellows) {
+        if (f->is_up && !f->is_self && !f->is_heard) return false;
+        if (may_have_more(m, f) && !m->exchange.answerer) return false;
+    }
+    return true;
+}
+
+static void try_to_open(struct mover *m) {
+    int64_t patience_us = OPEN_MS * MS + 2 * gossip_trip_us(m->mesh);
+    if (!m->mapped_us) m->mapped_us = m->now_us;
+    bool is_sure = m->has_founded || has_voucher(m), is_stuck = !is_sure && m->now_us >= m->mapped_us + patience_us;
+    if (!atomic_exchange(&m->grouped->lacks_voucher, is_stuck) && is_stuck)
+        log_line(LOG_WARNING, "groups: no key is served, since slots may have moved while this node was away. It waits for a node that "
+                              "serves, or for all members of its group. ANNEAL FORGET gives up a member that is lost");
+    m->is_open = is_sure && (m->now_us >= m->loaded_us + patience_us || has_heard_all(m));
 }
 
 static uint64_t hash_of_groups(const struct map *map) {
@@ -120,17 +173,21 @@ static bool invalidate_moved(struct mover *m) {
     return true;
 }
 
+void maps_wake_clients(struct mover *m) {
+    if (m->host->ports.wake) m->host->ports.wake(m->host->ports.arg);
+}
+
 bool maps_settle(struct mover *m) {
     copy(m);
     if (m->loaded_us && (!m->stored_us || m->stored != m->copied || m->now_us >= m->stored_us + STORE_MS * MS)) store(m);
-    m->is_open = m->is_open || (m->stored_us && m->map.founded && has_heard_enough(m));
+    if (!m->is_open && m->stored_us && m->map.founded) try_to_open(m);
     if (!m->is_open || m->stored != m->copied) return false;
     if (m->published == m->copied) return true;
     if (!atlas_publish(m->atlas, &m->map) || !invalidate_moved(m)) return false;
     m->published = m->copied;
     m->holders = hash_of_groups(&m->map);
     waiters_wake(m->host->waiters);
-    if (m->host->ports.wake) m->host->ports.wake(m->host->ports.arg);
+    maps_wake_clients(m);
     return true;
 }
 
@@ -148,7 +205,7 @@ static void read_letters(struct mover *m) {
         bool is_map = !letter.is_end && atlas_learn_packed(m->atlas, letter.bytes);
         copy(m);
         if (letter.line == m->exchange.line) {
-            m->exchange.was_answered |= is_map;
+            if (is_map) m->exchange.answerer = letter.node;
             end_exchange(m);
         } else if (is_map) {
             gossip_line_send(m->mesh, letter.line, buf_bytes(&m->packed));

@@ -86,8 +86,11 @@ int64_t mover_step(struct mover *m) {
     int64_t next_us = m->looked_us + (m->looked_us == m->now_us ? (m->is_open ? IDLE_MS : POST_MS) : LOOK_MS) * MS;
     founding_step(m);
     next_us = sooner(next_us, maps_step(m));
+    next_us = sooner(next_us, refresh_step(m));
+    rivals_step(m);
     next_us = sooner(next_us, witness_step(m));
     next_us = sooner(next_us, driver_step(m));
+    next_us = sooner(next_us, strays_step(m));
     if (m->looked_us == m->now_us) {
         witness_thaw(m);
         next_us = sooner(next_us, aims_step(m));
@@ -109,6 +112,8 @@ struct mover *mover_new(struct host *host, struct waker waker) {
     maps_init(m, waker);
     witness_init(m, waker);
     driver_init(m, waker);
+    refresh_init(m, waker);
+    rivals_init(m, waker);
     atlas_wake_by(m->atlas, waker);
     roster_wake_by(m->grouped->roster, waker);
     grouped_wake_by(m->grouped, &m->grouped->mover, waker);
@@ -119,6 +124,9 @@ void mover_free(struct mover *m) {
     grouped_wake_by(m->grouped, &m->grouped->mover, (struct waker){0});
     roster_wake_by(m->grouped->roster, (struct waker){0});
     atlas_wake_by(m->atlas, (struct waker){0});
+    walk_fini(&m->strays.walk);
+    rivals_fini(m);
+    refresh_fini(m);
     driver_fini(m);
     witness_fini(m);
     maps_fini(m);

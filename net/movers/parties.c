@@ -13,7 +13,7 @@ void driver_meets(struct driver *d, const char *format, ...) {
 }
 
 /* A node that evicts would have to fetch values, and one in another region would get them late. */
-static const struct fellow *fittest_of(const struct mover *m, const struct group_name *group, bool wants_near) {
+const struct fellow *parties_fittest(const struct mover *m, const struct group_name *group, bool wants_near) {
     const struct fellow *best = NULL;
     unsigned most = 0;
     FELLOWS_EACH (f, &m->fellows) {
@@ -26,7 +26,7 @@ static const struct fellow *fittest_of(const struct mover *m, const struct group
 }
 
 bool parties_drive_here(const struct mover *m) {
-    const struct fellow *driver = fittest_of(m, m->group, false);
+    const struct fellow *driver = parties_fittest(m, m->group, false);
     return driver && driver->is_self;
 }
 
@@ -41,7 +41,7 @@ static const char *lack_of(const struct mover *m, const struct fellow *f) {
 
 bool parties_gather(struct mover *m) {
     struct driver *d = &m->driver;
-    const struct fellow *receiver = fittest_of(m, &d->move.to, true);
+    const struct fellow *receiver = parties_fittest(m, &d->move.to, true);
     FELLOWS_EACH (f, &m->fellows) {
         const char *lack = claim_concerns(&d->move, &f->group) ? lack_of(m, f) : NULL;
         if (lack) driver_meets(d, "node %016llx of group %s %s", (unsigned long long)f->node, f->group.text, lack);

@@ -13,14 +13,15 @@
  *
  *   order  := kind number text        answer := is-done token view text        its text: a map after JOIN and COMMIT, or why it is not done */
 enum order {
-    ORDER_JOIN,   /* text: a map. The witness takes no other driver while this line is open */
-    ORDER_TELL,   /* text: a map, which it publishes */
+    ORDER_JOIN, /* text: a map. The witness takes no other driver while this line is open. number: 0, or the hash that its map must have */
+    ORDER_TELL, /* text: a map, which it publishes */
     ORDER_FREEZE, /* the same; number: the ballot. Its token covers all its writes to the frozen keys */
     ORDER_AWAIT,  /* text: tokens, which it reaches */
     ORDER_CLEAR,  /* it removes what earlier attempts, or a map that has lost, have left */
     ORDER_CARGO,  /* text: cargo.h. Its token covers the copies */
     ORDER_HOLD,   /* as AWAIT, and then all that it has is on its disk and in the object store */
     ORDER_COMMIT,
+    ORDER_ADOPT, /* text: a cargo of revocations; number: their shard. From level 3 on */
     ORDER_KINDS
 };
 
@@ -61,6 +62,31 @@ struct driver {
     char obstacle[OBSTACLE_BYTES];
 };
 
+struct refresh {
+    struct mailbox mail;
+    struct buf lines; /* that wait for an answer */
+    uint64_t ticket;
+    int64_t began_us, answered_us; /* of the last round, and of the last one that got a map */
+    int64_t stepped_us, doubted_us;
+};
+
+struct strays {
+    struct slot_set slots;
+    uint32_t shards_left;
+    struct walk walk;
+    uint64_t map_hash; /* when the walk began */
+};
+
+struct rivals {
+    struct mailbox mail;
+    uint64_t stored; /* a hash of the losing maps */
+    bool is_due;
+    struct party taker;
+    struct buf names; /* of the revocations that it was sent, */
+    uint64_t founded; /* by this map */
+    int64_t due_us;
+};
+
 struct mover {
     struct host *host;
     struct node *node;
@@ -78,9 +104,11 @@ struct mover {
     struct map map;
     struct buf packed;
     uint64_t hash, copied, stored, published;
-    uint64_t *served; /* by shard: a hash of the slots in which this group has its keys */
-    uint64_t holders; /* a hash of the groups in the map that is published */
-    int64_t stored_us;
+    uint64_t *served;             /* by shard: a hash of the slots in which this group has its keys */
+    uint64_t holders;             /* a hash of the groups in the map that is published */
+    int64_t stored_us, mapped_us; /* the latter: when it first had both its data and a map */
+    uint64_t founding_ticket;
+    bool has_founded;
     bool is_open; /* it has heard enough to publish */
     struct placard posted;
     uint64_t posted_epoch;
@@ -89,10 +117,13 @@ struct mover {
         struct mailbox mail;
         uint64_t line;
         int64_t due_us;
-        bool was_answered;
+        uint64_t answerer; /* the last one; 0: none has answered yet */
     } exchange;
     struct witness witness;
     struct driver driver;
+    struct refresh refresh;
+    struct strays strays;
+    struct rivals rivals;
 };
 
 static inline int64_t sooner(int64_t a, int64_t b) { return a < b ? a : b; }
@@ -107,6 +138,22 @@ void maps_change(struct mover *m); /* the caller has changed `map` */
 int64_t maps_step(struct mover *m);
 void maps_init(struct mover *m, struct waker waker);
 void maps_fini(struct mover *m);
+void maps_wake_clients(struct mover *m);
+
+/* refresh.c */
+int64_t refresh_step(struct mover *m);
+void refresh_init(struct mover *m, struct waker waker);
+void refresh_fini(struct mover *m);
+
+/* strays.c */
+void strays_compare(struct mover *m, const struct map *stored); /* with `map`, which is about to replace it */
+int64_t strays_step(struct mover *m);
+
+/* rivals.c */
+bool rivals_are_pending(const struct mover *m);
+void rivals_step(struct mover *m);
+void rivals_init(struct mover *m, struct waker waker);
+void rivals_fini(struct mover *m);
 
 uint64_t mover_look_at_group(struct mover *m); /* returns group_view */
 void founding_step(struct mover *m);
@@ -125,6 +172,7 @@ void driver_init(struct mover *m, struct waker waker);
 void driver_fini(struct mover *m);
 
 /* parties.c: the driver's lines. */
+const struct fellow *parties_fittest(const struct mover *m, const struct group_name *group, bool wants_near); /* NULL: none serves */
 bool parties_drive_here(const struct mover *m);
 bool parties_gather(struct mover *m); /* false: driver.obstacle says why */
 enum audience { TO_GIVERS = 1, TO_TAKERS = 2, TO_ALL = 3 };

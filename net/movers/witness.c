@@ -92,6 +92,8 @@ static bool hold(struct mover *m, struct task *t) {
 static bool join(struct mover *m, struct task *t) {
     if (!grouped_serves(m->grouped)) return fail(t, "is starting or stopping");
     if (!take_map(m, t)) return false;
+    if (t->number && t->number != m->hash) return fail(t, "has another map");
+    if (!t->number && rivals_are_pending(m)) return fail(t, "has revocations to hand over first"); /* CLEAR would end them */
     return t->failure || !map_frozen_for(&m->map, m->group) || fail(t, "has a shard that is still frozen");
 }
 
@@ -133,6 +135,12 @@ static bool unload(struct mover *m, struct task *t) {
     enum walk_news news = cargo_write(m->node, m->witness.attempt.done, t->text, &keys);
     atomic_fetch_add(&m->grouped->moved_keys_received, keys);
     return news == WALK_FAILED ? fail(t, "cannot read the keys") : news == WALK_DONE;
+}
+
+static bool adopt(struct mover *m, struct task *t) {
+    uint64_t keys = 0;
+    enum walk_news news = t->number < m->node->shard_count ? cargo_write(m->node, (uint32_t)t->number, t->text, &keys) : WALK_FAILED;
+    return news == WALK_FAILED ? fail(t, "cannot read the revocations") : news == WALK_DONE;
 }
 
 /* The driver's own node does not count as a witness of this: a driver that dies would take the only word of the commit along. */
@@ -190,8 +198,8 @@ static void take_letter(struct mover *m, const struct letter *letter) {
 
 /* Returns false if the first order has to wait. */
 static bool carry_out(struct mover *m) {
-    static bool (*const acts[ORDER_KINDS])(struct mover * m, struct task * t) = {join,  take_map, freeze, reach,
-                                                                                 clear, unload,   hold,   commit};
+    static bool (*const acts[ORDER_KINDS])(struct mover * m, struct task * t) = {join,   take_map, freeze, reach, clear,
+                                                                                 unload, hold,     commit, adopt};
     struct witness *w = &m->witness;
     struct unpacker all = {bytes_of(w->orders.data + w->at, w->orders.len - w->at), false}, u = {unpack_text(&all), false};
     struct task t = {.kind = (enum order)unpack_at_most(&u, ORDER_KINDS - 1)};

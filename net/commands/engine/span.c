@@ -1,5 +1,8 @@
 #include "net/commands/engine/span.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "net/clients/grouped.h"
 #include "net/commands/engine/cursors.h"
 #include "net/commands/engine/errands.h"
@@ -55,6 +58,8 @@ struct spanning {
     uint64_t epoch; /* of the map by which the parts were sent to the groups; 0: they were not */
     size_t replies;
     struct buf sum;
+    uint64_t writers, ticket; /* of ANNEAL AWAIT, for grouped_refresh */
+    int64_t began_us;
 };
 
 static uint64_t epoch_of(const struct session *s) { return 1 + atlas_holders(s->host->grouped->atlas).epoch; }
@@ -112,6 +117,12 @@ static void send_to_visited(struct call *call, struct spanning *st) {
     st->has_own_part = is_token || s->wrote || (!forward_is_busy(s) && !st->sum.len);
 }
 
+static uint64_t node_of_token(const uint8_t *from, const uint8_t *end) {
+    char digits[17];
+    snprintf(digits, sizeof digits, "%.*s", (int)(end - from), (const char *)from);
+    return strtoull(digits, NULL, 16);
+}
+
 /* A token is a list of parts such as "a:1f-2e-7". A group that has no slots any more has given its keys to all members of others. */
 static void send_awaits(struct call *call, struct spanning *st) {
     const struct session *s = call->session;
@@ -122,17 +133,19 @@ static void send_awaits(struct call *call, struct spanning *st) {
     struct atlas *atlas = s->host->grouped->atlas;
     struct holders h = atlas_holders(atlas);
     resp_integer(&st->sum, 1);
+    st->began_us = call->mono_us;
     for (size_t parts = 0; rest.len; parts++) {
         const uint8_t *comma = memchr(rest.data, ',', rest.len);
         struct bytes part = bytes_of(rest.data, comma ? (size_t)(comma - rest.data) : rest.len);
         const uint8_t *colon = memchr(part.data, ':', part.len);
         struct group_name name = group_named(bytes_of(part.data, colon ? (size_t)(colon - part.data) : 0));
-        if (!*name.text || parts == 2 * (size_t)GROUPS_MAX) {
+        if (!colon || !*name.text || parts == 2 * (size_t)GROUPS_MAX) {
             replies_join(SPAN_AWAIT, &st->sum, bytes_str("-ERR invalid token: it must be a reply to ANNEAL TOKEN\r\n"), false);
             return;
         }
         for (size_t i = 0; i < h.count; i++)
             if (group_is(&atlas->names[h.groups[i]], &name)) send_with(call, h.groups[i], 2, part);
+        st->writers |= grouped_node_bit(node_of_token(colon + 1, part.data + part.len));
         rest = comma ? bytes_of(comma + 1, rest.len - part.len - 1) : (struct bytes){0};
     }
 }
@@ -197,6 +210,30 @@ static void park(struct call *call, struct spanning *st) {
     struct spanning *kept = wait_keep(call->session, &SPANNING);
     if (kept != st) *kept = *st;
     if (forward_is_busy(call->session)) forward_park(call->session, call->argv, call->argc);
+}
+
+/* By an older map than the writer's, a read would go to the key's old group. That answers from a frozen copy, or asks a node which has not
+ * awaited the token. Returns true if the call is parked. */
+static bool awaits_maps(struct call *call, struct spanning *st) {
+    static const struct wait_reason MAPS = {.name = "slot maps", .in_handler = true};
+    struct session *s = call->session;
+    struct grouped *g = s->host->grouped;
+    int64_t deadline_us;
+    if (!st->writers || !bytes_is(buf_bytes(&st->sum), ":1\r\n")) return false;
+    if (!st->ticket) {
+        if (!has_met_move(s, st) && !atlas_is_unsettled(g->atlas, call->mono_us)) return false;
+        st->ticket = grouped_refresh(g, st->writers);
+        wait_restart(s, &SPANNING);
+    }
+    if (atomic_load(&g->refreshes_done) >= st->ticket) return false;
+    if (!call_deadline(call, call->argv[3], st->began_us, &deadline_us)) return true;
+    if (call->mono_us >= deadline_us) {
+        st->sum.len = 0;
+        resp_integer(&st->sum, 0);
+        return false;
+    }
+    call_park(call, &MAPS, deadline_us);
+    return true;
 }
 
 static void finish(struct call *call, struct spanning *st) {
@@ -268,7 +305,7 @@ void span_go_on(struct call *call) {
         forward_take_reply(s, call->out);
         take_in(call, st, before);
     }
-    if (!s->closing) finish(call, st);
+    if (!s->closing && !awaits_maps(call, st)) finish(call, st);
 }
 
 struct bytes span_others(const struct call *call) {

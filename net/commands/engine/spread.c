@@ -75,6 +75,8 @@ static enum verdict await_map(struct call *call, int64_t look_us) {
     if (atomic_load(&g->is_mapless) && !atlas_learned(g->atlas))
         return refuse(call,
                       "CLUSTERDOWN no group has slots yet; they are given out when as many groups have met as the option groups says");
+    if (atomic_load(&g->lacks_voucher))
+        return refuse(call, "CLUSTERDOWN slots may have moved while this node was away, and it reaches no node that knows; see its log");
     if (call->mono_us >= until_us && !s->wait.begun)
         return refuse(call, "TRYAGAIN the key is moving to another group, and that waits for nodes that are down; see ANNEAL GROUPS");
     if (!kept) atomic_fetch_add(&g->commands_delayed, 1);
@@ -89,11 +91,13 @@ enum verdict fence_gather(struct call *waiter, const struct call *calls, size_t 
     bool writes = false, loads = session->imports && atomic_load(&session->host->loading);
     if ((waiter->in_transaction && !waiter->in_script) || wait_must_end(&session->wait) || loads)
         return GATE_RUN; /* EXEC has asked; a move waits for slices */
-    if (grouped_has_all(session->host->grouped)) return GATE_RUN;
+    bool doubts = !waiter->in_script && grouped_doubts_map(session->host->grouped, waiter->mono_us);
+    if (grouped_has_all(session->host->grouped) && !doubts) return GATE_RUN;
     for (const struct call *call = calls; call < calls + count; call++) {
         spread_add_call(&s, call, call->database);
         writes |= may_write(call);
     }
+    s.is_frozen |= doubts && s.has_keys;
     if (spread_is_here(&s) && !s.is_coming && !(s.is_frozen && writes) && !(waiter->in_script && s.has_wild_pattern)) return GATE_RUN;
     return waiter->in_script ? refuse_in_script(waiter, &s) : await_map(waiter, LOOK_US);
 }

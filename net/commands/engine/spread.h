@@ -29,7 +29,9 @@ static inline bool spread_is_here(const struct spread *s) { return !s->has_keys 
 
 static inline bool fence_matters(const struct call *call) {
     const struct session *s = call->session;
-    return call->node->mesh && s && (call->in_script || s->placed != atomic_load(&s->host->grouped->atlas->changes));
+    if (!call->node->mesh || !s) return false;
+    const struct grouped *g = s->host->grouped;
+    return call->in_script || s->placed != atomic_load(&g->atlas->changes) || grouped_doubts_map(g, call->mono_us);
 }
 enum verdict fence_prepare(struct call *call, const struct description *d);
 /* For EXEC and its calls, and for a script and itself. A script in a thread of its own gets GATE_WAIT and no reply, and is not parked. */

@@ -1,0 +1,208 @@
+/* Nodes whose slot map is old, or has lost, in the simulator's world with chosen faults. g0 is n0 and n1, g1 is n2 and n3, and so on. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "sim/groups/trial.h"
+#include "sim/world/world_state.h"
+
+#define LONG_US (1000 * SECOND_US)
+#define KEY "b" /* in slot 3300, which g0 has at first */
+#define says(node, reply, ...) (calm_expect(t, calm_ask(t, node, __VA_ARGS__), reply, "in this test"), assert_false(t->has_failed))
+
+static struct swarm swarm;
+static struct trial *t;
+
+static void set_swarm(int64_t groups, bool has_disks) {
+    for (int i = 0; i < swarm_count; i++) *swarm_at(&swarm, i) = swarm_table[i].least;
+    swarm.groups = groups;
+    swarm.nodes = 2 * groups;
+    swarm.disks = has_disks;
+    swarm.shards = 4;
+    swarm.heartbeat_ms = 100;
+    swarm.gone_ms = LONG_US;
+    swarm.latency_us = 1000;
+    swarm.batch_us = 20000;
+    swarm.log_bytes = swarm.rewrite_bytes = 1 << 22;
+}
+
+static void open_groups(int64_t groups, bool has_disks) {
+    set_swarm(groups, has_disks);
+    t = trial_open(1, &swarm, false, NULL);
+    t->is_calm = true;
+    calm_await(t, "the start");
+    trial_run(t, 3 * SECOND_US);
+}
+
+static int close_groups(void **state) {
+    (void)state;
+    return trial_close(t).has_failed;
+}
+
+static void drain_without_n1(void) {
+    trial_run(t, 3 * SECOND_US);
+    says(0, "+OK", "ANNEAL FORGET 0000000000000002");
+    world_gives_up(t->world, 1);
+    says(0, ":8192", "ANNEAL DRAIN g0");
+    trial_run(t, 3 * SECOND_US);
+}
+
+static void await_start(uint32_t node) {
+    while (!server_up(t, node)) trial_run(t, SECOND_US / 10);
+}
+
+static void a_node_that_starts_alone_takes_no_write_by_its_old_map(void **state) {
+    (void)state;
+    open_groups(2, true);
+    world_stop(t->world, 1, 10 * SECOND_US);
+    drain_without_n1();
+    world_isolate(t->world, 1);
+    await_start(1);
+    says(1, "-CLUSTERDOWN slots may", "SET " KEY " v");
+    world_heal(t->world);
+    calm_await(t, "the partition");
+    says(1, "+OK", "SET " KEY " v");
+}
+
+static void restart_only(uint32_t one, uint32_t other) {
+    open_groups(2, true);
+    for (uint32_t i = 0; i < t->nodes; i++) world_stop(t->world, i, i == one || i == other ? SECOND_US : LONG_US);
+    await_start(one);
+    await_start(other);
+}
+
+static void a_whole_group_starts_without_the_others(void **state) {
+    (void)state;
+    restart_only(0, 1);
+    says(1, "+OK", "SET " KEY " v");
+}
+
+static void one_node_of_each_group_starts_without_the_others(void **state) {
+    (void)state;
+    restart_only(1, 2);
+    says(1, "+OK", "SET " KEY " v");
+}
+
+static void a_lone_node_serves_once_its_peers_are_forgotten(void **state) {
+    (void)state;
+    restart_only(0, 0);
+    says(0, "-CLUSTERDOWN slots may", "SET " KEY " v");
+    says(0, "+OK", "ANNEAL FORGET 0000000000000002");
+    trial_run(t, SECOND_US);
+    says(0, "+OK", "SET " KEY " v");
+}
+
+/* n0 ends the grace period of n1, and then loses that knowledge. So n1 does not start over. */
+static void let_n1_miss_a_move(void) {
+    int64_t end_us = trial_now(t) + 10 * SECOND_US;
+    t->world->nodes[1].stopped_until_us = end_us;
+    drain_without_n1();
+    world_crash(t->world, 0, SECOND_US);
+    world_run(t->world, end_us);
+}
+
+static void a_node_that_has_stood_still_writes_by_the_new_map(void **state) {
+    (void)state;
+    open_groups(2, false);
+    t->world->cut[0][1] = t->world->cut[2][1] = t->world->cut[3][1] = true;
+    let_n1_miss_a_move();
+    world_mend(t->world);
+    says(1, "+OK", "SET " KEY " v");
+    trial_run(t, SECOND_US);
+    says(2, ":1", "EXISTS " KEY);
+}
+
+static void a_node_that_has_stood_still_serves_in_a_partition(void **state) {
+    (void)state;
+    open_groups(2, false);
+    world_isolate(t->world, 1);
+    t->world->nodes[1].stopped_until_us = trial_now(t) + 2 * SECOND_US;
+    trial_run(t, 2 * SECOND_US);
+    says(1, "+OK", "SET " KEY " v");
+}
+
+static void keys_that_have_moved_without_a_node_are_deleted_there(void **state) {
+    (void)state;
+    open_groups(2, false);
+    says(1, "+OK", "SET " KEY " v");
+    trial_run(t, SECOND_US);
+    world_isolate(t->world, 1);
+    let_n1_miss_a_move();
+    world_mend(t->world);
+    calm_await(t, "the return");
+    says(1, ":1", "EXISTS " KEY);
+}
+
+/* One node after the other gets its frames late. */
+static void a_token_holds_on_a_node_that_takes_no_part_in_a_move(void **state) {
+    (void)state;
+    open_groups(3, false);
+    for (unsigned i = 0; i < 2000; i++) {
+        uint32_t writer = trial_draw(t, t->nodes), reader = trial_draw(t, t->nodes);
+        if (i % 20 == 0) calm_ask(t, writer, i % 40 ? "ANNEAL REBALANCE" : "ANNEAL DRAIN g0");
+        for (uint32_t n = 0; n < t->nodes; n++) t->world->nodes[n].slow_us = n == i / 40 % t->nodes ? 50000 : 0;
+        server_send(t, writer, NULL);
+        says(writer, "+OK", "SET k%u v", i);
+        struct bytes reply = calm_ask(t, writer, "ANNEAL TOKEN");
+        const uint8_t *token = (const uint8_t *)memchr(reply.data, '\n', reply.len) + 1;
+        says(reader, ":1", "ANNEAL AWAIT %.*s 10000", (int)(reply.data + reply.len - 2 - token), token);
+        says(reader, ":1", "EXISTS k%u", i);
+    }
+}
+
+/* g1 gets all slots from an older founding, as when two parts of a new cluster meet. */
+static void a_revocation_outlasts_the_map_that_it_was_made_by(void **state) {
+    struct map older = {.founded = 1};
+    (void)state;
+    open_groups(2, true);
+    says(0, ":0", "REVOKE " KEY " EX 9000");
+    for (uint32_t i = 0; i < 2; i++) world_stop(t->world, i, SECOND_US);
+    ranges_append(&older.claims, SLOTS - 1, &(struct claim){{"g1"}, {"g1"}, .epoch = 1});
+    atlas_learn(t->servers[2].host.grouped->atlas, &older);
+    map_fini(&older);
+    calm_await(t, "the meeting");
+    trial_run(t, SECOND_US);
+    says(3, "$-1", "SET " KEY " v");
+    says(3, ":1", "UNREVOKE " KEY);
+    world_stop(t->world, 0, SECOND_US);
+    calm_await(t, "a restart");
+    says(3, ":8192", "ANNEAL REBALANCE");
+    calm_await(t, "a plan");
+    says(3, "+OK", "SET " KEY " v");
+}
+
+/* Clients write from the start. A second map would win, since its node's clock is behind. */
+static void the_first_writes_of_a_peer_lead_to_no_second_map(void **state) {
+    (void)state;
+    set_swarm(2, false);
+    swarm.batch_us = 1000;
+    swarm.latency_us = swarm.pause_us = 4000;
+    swarm.keys = 8;
+    for (uint64_t seed = 1; seed <= 30; seed++) {
+        t = trial_open(seed, &swarm, false, NULL);
+        world_faults_begin(t->world);
+        t->world->nodes[1].skew_ms = -500;
+        trial_run(t, SECOND_US);
+        assert_true(t->founded && !t->has_two_maps);
+        assert_false(trial_close(t).has_failed);
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_node_that_starts_alone_takes_no_write_by_its_old_map, close_groups),
+        cmocka_unit_test_teardown(a_whole_group_starts_without_the_others, close_groups),
+        cmocka_unit_test_teardown(one_node_of_each_group_starts_without_the_others, close_groups),
+        cmocka_unit_test_teardown(a_lone_node_serves_once_its_peers_are_forgotten, close_groups),
+        cmocka_unit_test_teardown(a_node_that_has_stood_still_writes_by_the_new_map, close_groups),
+        cmocka_unit_test_teardown(a_node_that_has_stood_still_serves_in_a_partition, close_groups),
+        cmocka_unit_test_teardown(keys_that_have_moved_without_a_node_are_deleted_there, close_groups),
+        cmocka_unit_test_teardown(a_token_holds_on_a_node_that_takes_no_part_in_a_move, close_groups),
+        cmocka_unit_test_teardown(a_revocation_outlasts_the_map_that_it_was_made_by, close_groups),
+        cmocka_unit_test(the_first_writes_of_a_peer_lead_to_no_second_map),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
