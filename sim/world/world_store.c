@@ -126,6 +126,7 @@ void node_open_archive(struct sim_node *n) {
 }
 
 void node_forget_archive(struct sim_node *n, bool whole) {
+    if (n->loading) n->world->loaded_us = n->world->now_us;
     n->loading = false;
     if (!n->store.submit) return;
     struct memory *caller = memory_switch(NULL);
