@@ -10,7 +10,9 @@
 
 #include "gossip/members/bundles.h"
 #include "gossip/replication/long_holds.h"
+#include "gossip/replication/prefixes.h"
 #include "gossip/replication/replication.h"
+#include "lattice/replication/missed_patches.h"
 
 #define FAR_PATIENCE_MS 1000       /* so long nodes wait for the first node of their region to fetch what all of them lack */
 #define FAR_PATIENCE_MS_MOST 30000 /* while it says that it is doing so */
@@ -462,7 +464,9 @@ static bool read_answer(struct gossip *g, struct wire_reader *r, uint32_t s, uin
         return pull_end(g, v), false; /* it pulls again, also for the answers behind this one */
     uint64_t steps = sum_steps(g, shard);
     if (v->pull.received || v->pull.asked.has_cells) long_hold_begin(shard, v->pull.received ? g->config.piece_bytes : 0);
+    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
     enum status status = shard_read_last_piece(shard, r, &v->pull.asked, v->pull.received, g->now.wall_ms);
+    shard_set_prefix_sink(shard, (struct prefix_sink){0});
     count_pieces(g, &v->pull, 0); /* before the shard counts them, or keys would be evicted for both */
     if (status == STATUS_OK && g->config.applied.changed) g->config.applied.changed(g->config.applied.self, s);
     if (status == STATUS_OK) stable_pulled(g, s, from);

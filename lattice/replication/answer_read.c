@@ -4,7 +4,7 @@
  * in the answer. Then it adds what is new. README.md ("Catching up") has the rules. */
 #include <stdlib.h>
 
-#include "lattice/replication/units.h"
+#include "lattice/replication/delta.h"
 #include "lattice/storage/ghosts.h"
 
 struct answer {
@@ -453,6 +453,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     count_answer(shard, &a);
     drops_begin(shard, asked->context.applied.count);
     shard_observe(shard, a.clock, now_ms);
+    lean_guess_prefixes(shard, &a.parsed);
     answer_comes(shard, &a);
     remove_unsent(shard, &a);
     if (a.floors.at) floors_merge(shard, a.floors, &a.context.applied);

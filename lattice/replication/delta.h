@@ -20,6 +20,8 @@ bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u);
 void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u);
 /* Call it before any unit is applied: an APPEND to a key with tags first clears the key. */
 void lean_tell_prefixes(struct shard *shard, const struct parsed *p);
+/* For an answer to a pull. Its ghosts do not say whether a patch has made them, so each replaced string may be a prefix. */
+void lean_guess_prefixes(struct shard *shard, const struct parsed *p);
 
 /* For a unit with FLAG_HASHED. The second turns it into the ghost of its result, and returns false unless its base is a ghost. */
 void lean_write_hash(const struct shard *shard, struct wire_writer *w, const struct handle *handle, const struct sibling *value);

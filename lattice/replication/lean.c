@@ -84,17 +84,24 @@ bool lean_read_ghost(struct wire_reader *r, struct delta *d, struct unit *u) {
     return true;
 }
 
-static void tell_replaced(struct shard *shard, const struct unit *u) {
+static void tell_replaced(struct shard *shard, uint64_t key_hash) {
     const struct prefix_sink *sink = &replication_of(shard)->prefixes;
-    struct key *key = sink->keep ? shard_key_by_hash(shard, u->key_hash) : NULL;
+    struct key *key = sink->keep ? shard_key_by_hash(shard, key_hash) : NULL;
     struct handle handle;
-    if (!key || !handle_find(shard, key, u->key_hash, KIND_STRING, (struct bytes){0}, &handle) || !handle.element->sibling_count) return;
-    sink->keep(sink->arg, u->key_hash, bytes_of(handle.element->siblings->data, handle.element->siblings->len));
+    if (!key || !handle_find(shard, key, key_hash, KIND_STRING, (struct bytes){0}, &handle) || !handle.element->sibling_count) return;
+    sink->keep(sink->arg, key_hash, bytes_of(handle.element->siblings->data, handle.element->siblings->len));
 }
 
 void lean_tell_prefixes(struct shard *shard, const struct parsed *p) {
     for (size_t i = 0; p->ghost_count && i < p->unit_count; i++)
-        if (p->units[i].was_patched) tell_replaced(shard, &p->units[i]);
+        if (p->units[i].was_patched) tell_replaced(shard, p->units[i].key_hash);
+}
+
+void lean_guess_prefixes(struct shard *shard, const struct parsed *p) {
+    for (size_t i = 0; replication_of(shard)->prefixes.keep && i < p->ghost_count; i++) {
+        const struct ghost *ghost = &p->ghosts[i];
+        if (ghost->field_hash == KIND_STRING && !context_has(&shard->context, ghost->dot)) tell_replaced(shard, ghost->key_hash);
+    }
 }
 
 void lean_add_ghost(struct shard *shard, const struct parsed *p, const struct unit *u) {
