@@ -55,6 +55,8 @@ int64_t flow_backoff_us(const struct member *m);
 /* True if this heartbeat sends the member no ping or table: one in a round trip is enough. Unlike the backoff, this also holds for a flow that has
  * never seen the link without a queue. */
 bool flow_skips_beat(const struct gossip *g, const struct member *m);
+/* True if the member is to get a table now, for a change at that time. Each node tells each member, so the pauses double between regions. */
+bool flow_repeats_table(const struct gossip *g, struct member *m, int64_t changed_us);
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us);
 int64_t flows_news_delay_us(const struct gossip *g); /* how long bundles for this node wait at their relays, at most */
 message_reader probe_read, echo_read;

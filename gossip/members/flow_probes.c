@@ -113,6 +113,13 @@ bool flow_skips_beat(const struct gossip *g, const struct member *m) {
     return beats > 1 && member_has_flow(g, m) && (g->own.heartbeat + m->id.node) % beats;
 }
 
+bool flow_repeats_table(const struct gossip *g, struct member *m, int64_t changed_us) {
+    if (!m->flow || !m->up) return true;
+    if (g->now.mono_us - m->flow->table_us <= m->flow->table_us - changed_us) return false;
+    m->flow->table_us = g->now.mono_us;
+    return true;
+}
+
 void flow_answered(struct member *m, enum traffic answer, int64_t asked_us) {
     if (m->flow && asked_us > m->flow->answered_us[answer]) m->flow->answered_us[answer] = asked_us;
 }

@@ -55,6 +55,7 @@ struct flow {
     bool wants_probe;
     int64_t answered_us[TRAFFIC_CLASSES]; /* requests up to this time will get no further answer */
     int64_t news_delay_us, news_delay_until_us;
+    int64_t table_us; /* when flow_repeats_table was last true */
     struct flow_inbox inboxes[TRAFFIC_CLASSES];
 };
 

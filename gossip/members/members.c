@@ -790,10 +790,11 @@ bool members_miss(const struct gossip *g) {
     return false;
 }
 
-static bool has_news(const struct gossip *g) {
+static int64_t last_change_us(const struct gossip *g) {
+    int64_t last_us = 0;
     for (uint32_t i = 0; i < g->known_count; i++)
-        if (g->now.mono_us - g->known[i]->changed_us < NEWS_BEATS * g->config.heartbeat_ms * MS) return true;
-    return false;
+        if (g->known[i]->changed_us > last_us) last_us = g->known[i]->changed_us;
+    return last_us;
 }
 
 #define TABLES_TO_ALL 8u
@@ -803,13 +804,15 @@ static bool has_news(const struct gossip *g) {
 /* Sends the table to all members, or to some if there are many, while there are news. Without news it goes to those that have not heard all
  * members themselves, and now and then to one of the others. */
 static void send_tables(struct gossip *g) {
-    bool news = has_news(g);
+    int64_t changed_us = last_change_us(g);
+    bool news = g->now.mono_us - changed_us < NEWS_BEATS * g->config.heartbeat_ms * MS;
     uint64_t any = g->own.heartbeat % QUIET_BEATS ? g->member_count : rng_below(&g->rng, g->member_count);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (i != any && flow_skips_beat(g, m)) continue;
         bool chosen = g->member_count <= TABLES_TO_ALL || rng_below(&g->rng, g->member_count) < TABLES_AT_ONCE;
-        if (m->up && (i == any || m->gone || is_owed_table(g, m) || (chosen && (news || m->misses_members)))) send_table(g, m, NAMES_NEWS, false);
+        bool is_due = chosen && (m->misses_members || (news && flow_repeats_table(g, m, changed_us)));
+        if (m->up && (i == any || m->gone || is_owed_table(g, m) || is_due)) send_table(g, m, NAMES_NEWS, false);
         m->misses_members = false;
     }
     g->own.next_absent += ABSENT_TOLD;

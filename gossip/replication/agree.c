@@ -19,12 +19,15 @@
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
  * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
  * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c.
- * The next three are the sender's `struct stance`. HAS_LOGGED: see logged.h. */
+ * The next three are the sender's `struct stance`. HAS_LOGGED: see logged.h.
+ * MAY_WAIT, with regions at level 3: no WAIT depends on the answer. */
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
-       HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, HAS_LOGGED = 8192, DIGEST_FLAGS = 16383 };
+       HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, HAS_LOGGED = 8192,
+       MAY_WAIT = 16384, DIGEST_FLAGS = 32767 };
 
 #define BEHIND_GRACE_MS 150
 #define FAR_GRACE_MS 500
+#define FAR_ANSWERS_A_TRIP 2
 
 /* ------------------------------------------------------------------ views */
 
@@ -157,6 +160,18 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
 
 static int64_t next_digest_us(const struct member *m) { return flow_backoff_us(m) ? m->replication->digests.sent_us + flow_backoff_us(m) : 0; }
 
+/* A node that is short of memory asks all the time. As many answers from each member would delay the news on a link between regions. */
+static int64_t next_answer_us(const struct member *m) {
+    const struct member_digests *d = &m->replication->digests;
+    int64_t paced_us = d->may_wait && !d->wants_all && !d->postponed ? d->sent_us + round_trip_us(m) / FAR_ANSWERS_A_TRIP : 0;
+    return paced_us > next_digest_us(m) ? paced_us : next_digest_us(m);
+}
+
+static void owe_answer(struct member_digests *d, bool may_wait) {
+    d->may_wait = may_wait && (d->may_wait || !d->wanted);
+    d->wanted = true;
+}
+
 static void send_digest(struct gossip *g, struct member *m, enum extent extent, uint64_t flags) {
     struct wire_writer w;
     if (next_digest_us(m) > g->now.mono_us) { /* the question goes with the next answer */
@@ -170,7 +185,7 @@ static void send_digest(struct gossip *g, struct member *m, enum extent extent, 
     m->replication->digests.sent_us = g->now.mono_us;
     if (flags & WANTS_ANSWER && !m->replication->digests.asked_us) m->replication->digests.asked_us = g->now.mono_us;
     write_digest(g, &w, extent, flags, m->window.heard.number, false);
-    m->replication->digests.wanted = false;
+    m->replication->digests.wanted = m->replication->digests.may_wait = false;
     transfer_send(g, m, &w);
 }
 
@@ -198,7 +213,7 @@ int64_t digests_due(const struct gossip *g) {
     int64_t due_us = g->member_count ? g->replication->digests.next_us : INT64_MAX;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        int64_t answer_us = takes_digests(m) && m->replication->digests.wanted ? next_digest_us(m) : INT64_MAX;
+        int64_t answer_us = takes_digests(m) && m->replication->digests.wanted ? next_answer_us(m) : INT64_MAX;
         if (answer_us <= g->now.mono_us) return g->now.mono_us;
         if (answer_us < due_us) due_us = answer_us;
         if (m->replication->digests.ask_all_us && m->replication->digests.ask_all_us < due_us) due_us = m->replication->digests.ask_all_us;
@@ -227,15 +242,21 @@ static void ask_for_lost(struct gossip *g, struct member *m) {
     if (takes_digests(m) && m->replication->digests.later > m->replication->digests.number) send_digest(g, m, NEWS, WANTS_ANSWER | WANTS_ALL);
 }
 
+static uint64_t take_question(struct gossip *g) {
+    bool may_wait = !g->replication->digests.is_awaited && gossip_level(g) >= LEVEL_FAR_LINKS && g->relay.region_count;
+    g->replication->digests.is_awaited = false;
+    return WANTS_ANSWER | (may_wait ? MAY_WAIT : 0U);
+}
+
 int64_t digests_tick(struct gossip *g) {
     bool asks = atomic_exchange(&g->replication->digests.ask_acks, false), beats = g->now.mono_us >= g->replication->digests.next_us;
     if (beats) g->replication->digests.next_us = g->now.mono_us + g->config.heartbeat_ms * MS;
-    if ((beats || asks) && g->member_count) broadcast_digest(g, asks ? WANTS_ANSWER : 0);
+    if ((beats || asks) && g->member_count) broadcast_digest(g, asks ? take_question(g) : 0);
     if (beats) send_pings(g);
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         ask_for_lost(g, m);
-        if (!takes_digests(m) || !m->replication->digests.wanted || next_digest_us(m) > g->now.mono_us) continue;
+        if (!takes_digests(m) || !m->replication->digests.wanted || next_answer_us(m) > g->now.mono_us) continue;
         send_digest(g, m, m->replication->digests.wants_all ? ALL : NEWS, IS_ANSWER);
         m->replication->digests.wants_all = false;
     }
@@ -387,7 +408,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         from->replication->digests.asked_us = 0;
     }
     if (flags & WANTS_ALL) from->replication->digests.wants_all = true;
-    if (flags & WANTS_ANSWER) from->replication->digests.wanted = true;
+    if (flags & WANTS_ANSWER) owe_answer(&from->replication->digests, flags & MAY_WAIT && member_has_flow(g, from));
     compare_sums(g, from, vector_sum, root_sum);
     if (flags & IS_STORED && vector_sum == g->replication->digests.vector_sum) all_is_stored(g, from);
     if (g->config.acked) g->config.acked(g->config.arg);

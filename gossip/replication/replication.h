@@ -78,6 +78,7 @@ struct member_replication {
         uint64_t postponed; /* flags for the next one */
         int64_t audited_us;
         bool wanted, wants_all; /* it asked for a digest; for one with whole vectors */
+        bool may_wait;          /* it is in another region, and in no hurry for that digest */
         bool not_durable;       /* it may lose what it has applied, because its disk fails: others must remember resets for it */
         bool lacks_values;      /* it has applied writes whose values it never got */
         uint64_t pass;          /* and it has asked for them in this pass (elsewhere.c); 0: not for all */
@@ -162,6 +163,7 @@ struct replication {
         uint64_t change;               /* the last one had the changes up to this number */
         int64_t next_us;
         atomic_bool ask_acks;
+        bool is_awaited; /* a client waits for these acks */
     } digests;
     struct { /* pulls.c */
         uint32_t running;

@@ -374,6 +374,36 @@ static void only_the_new_end_of_a_string_is_fetched(void **state) {
     assert_crossed_once(2000000);
 }
 
+static void only_the_new_end_is_fetched_after_a_pull(void **state) {
+    (void)state, begin(2, 5);
+    set(1, 500000);
+    assert_within(3000, all_have_all());
+    ways[0].loses = true;
+    write(WEST, shard_patch, 1U, 500000, noise(PAGE));
+    pass(100);
+    ways[0].loses = false;
+    ways[0].bytes = 0;
+    assert_within(5000, all_have_all());
+    assert_in_range(ways[0].bytes, PAGE, 2 * PAGE);
+}
+
+/* A node that is short of memory asks all the time. */
+static void another_region_gets_few_digests_unless_a_client_waits(void **state) {
+    (void)state, begin(2, 5);
+    uint64_t before = WEST->gossip->stats.digests_sent;
+    for (int i = 0; i < 300; i++, pass(10)) {
+        gossip_request_acks(EAST->gossip);
+        EAST->due_us = 0;
+    }
+    assert_in_range(WEST->gossip->stats.digests_sent - before, 30, 50);
+    before = WEST->gossip->stats.digests_sent;
+    for (int i = 0; i < 100; i++, pass(30)) {
+        gossip_request_marks(EAST->gossip, NULL, 0);
+        EAST->due_us = 0;
+    }
+    assert_in_range(WEST->gossip->stats.digests_sent - before, 95, 115);
+}
+
 static void published_messages_keep_their_order(void **state) {
     (void)state, begin(2, 5);
     for (const char *channel = "abcd"; *channel; channel++) {
@@ -491,6 +521,18 @@ static void short_heartbeats_do_not_keep_a_queue_full(void **state) {
     assert_in_range(ways[0].bytes, 0, idle_bytes / 2);
 }
 
+static void a_join_is_not_repeated_to_another_region_at_each_heartbeat(void **state) {
+    (void)state, begin(5, 5);
+    start_in(5, 6, "east");
+    pass(4000);
+    ways[0].bytes = 0;
+    int64_t bytes = (pass(6000), ways[0].bytes);
+    pass(14000);
+    ways[0].bytes = 0;
+    pass(6000);
+    assert_in_range(bytes, 0, ways[0].bytes + 10000);
+}
+
 static void a_long_table_of_members_is_not_sent_for_each_request(void **state) {
     struct wire_writer w;
     struct buf table = {0};
@@ -551,6 +593,8 @@ int main(void) {
         cmocka_unit_test_teardown(a_value_of_megabytes_does_not_hold_up_its_own_shard, end),
         cmocka_unit_test_teardown(a_string_that_is_appended_to_all_the_time_crosses_once_and_holds_up_nothing, end),
         cmocka_unit_test_teardown(only_the_new_end_of_a_string_is_fetched, end),
+        cmocka_unit_test_teardown(only_the_new_end_is_fetched_after_a_pull, end),
+        cmocka_unit_test_teardown(another_region_gets_few_digests_unless_a_client_waits, end),
         cmocka_unit_test_teardown(published_messages_keep_their_order, end),
         cmocka_unit_test_teardown(small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead, end),
         cmocka_unit_test_teardown(malformed_chunks_are_counted_and_hold_no_memory, end),
@@ -559,6 +603,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_region_catches_up_from_a_large_node_although_a_small_one_is_heard_first, end),
         cmocka_unit_test_teardown(a_node_that_has_become_full_fetches_no_more_also_after_a_partition, end),
         cmocka_unit_test_teardown(short_heartbeats_do_not_keep_a_queue_full, end),
+        cmocka_unit_test_teardown(a_join_is_not_repeated_to_another_region_at_each_heartbeat, end),
         cmocka_unit_test_teardown(a_long_table_of_members_is_not_sent_for_each_request, end),
         cmocka_unit_test_teardown(no_answer_is_awaited_from_a_member_that_is_absent_and_still_connected, end),
         cmocka_unit_test_teardown(values_come_from_the_region_of_their_writer_unless_a_client_waits, end),
