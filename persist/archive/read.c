@@ -22,9 +22,10 @@ static void damaged(struct archive *a, const char *key, const char *why) {
 }
 
 /* Applies all records of a body. False, and logged, if some of them make no sense. */
-static bool read_body(struct archive *a, const char *key, struct bytes body) {
+static bool read_body(struct archive *a, const char *key, struct bytes body, const bool *only_fills) {
     struct replay_counts counts = {0};
     struct replay_sink sink = sink_of(a, &counts);
+    sink.only_fills = only_fills;
     if (archive_phase(a) != ARCHIVE_STREAMING) sink.gaps = &a->reader.left_out;
     struct replay_batch images = {0};
     enum object_record kind;
@@ -100,7 +101,7 @@ bool read_part(struct archive *a, const struct listed *item, struct fetch *f) {
     struct buf plain = {0};
     bool whole = fetched(a, f, OBJECT_PART, &object, &plain), is_large = archive_exceeds_buffers(a, plain.len);
     if (is_large) buf_fini(&f->request.data), mem_purge();
-    whole = whole && read_body(a, item->key, buf_bytes(&plain));
+    whole = whole && read_body(a, item->key, buf_bytes(&plain), NULL);
     buf_fini(&plain);
     if (is_large) mem_purge();
     return whole;
@@ -142,6 +143,23 @@ static void store_has_segment(struct archive *a, const struct segment_head *head
     for (uint32_t i = 0; i < head->image_count; i++) vclock_join(&a->reader.stored[head->images[i].shard], &head->images[i].applied);
 }
 
+static bool is_outdated(struct archive *a, const struct segment_head *head) {
+    if (!search_predates_history(a, head)) return false;
+    struct vclock *applied = archive_applied(a);
+    bool is_covered = search_covers(a, applied, head);
+    archive_free_vectors(a, applied);
+    return is_covered;
+}
+
+/* An outdated segment only gives ghosts their values. A merge would take deleted writes of forgotten replicas for new ones. */
+static bool read_segment_body(struct archive *a, const char *key, const struct segment_head *head, struct bytes body) {
+    bool *only_fills = is_outdated(a, head) ? mem_zero(a->config.shard_count, sizeof *only_fills) : NULL;
+    for (uint32_t s = 0; only_fills && s < a->config.shard_count; s++) only_fills[s] = true;
+    bool whole = read_body(a, key, body, only_fills);
+    mem_free(only_fills);
+    return whole;
+}
+
 void read_segment(struct archive *a, const struct listed *item, struct fetch *f, void (*saw)(struct archive *a, const struct segment_head *head)) {
     struct object object;
     struct segment_head head;
@@ -153,7 +171,7 @@ void read_segment(struct archive *a, const struct listed *item, struct fetch *f,
             bool wanted = f->store != a->source || head.made_ms <= a->config.source.until_ms; /* the limit is only for the store to restore from */
             if (segment_needs_no_bases(&head)) patch_bases_fini(&a->reader.bases);
             if (wanted) past_read_appended(a->config.replicas, head.members);
-            if (wanted && read_body(a, item->key, buf_bytes(&plain))) saw(a, &head);
+            if (wanted && read_segment_body(a, item->key, &head, buf_bytes(&plain))) saw(a, &head);
             if (wanted) pass_on_members(a, head.members);
             segment_head_fini(&head);
         }

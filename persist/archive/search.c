@@ -53,13 +53,33 @@ static void ask_middle(struct archive *a, struct search *s) {
     ask_head(a, s, s->middle, HEAD_BYTES);
 }
 
-static bool covers(struct archive *a, const struct vclock *covered, const struct segment_head *head) {
+bool search_predates_history(struct archive *a, const struct segment_head *head) {
+    struct replicas *replicas = a->config.replicas;
+    uint32_t past = dot_replica(past_last(replicas));
+    uint64_t forgotten = past_forgotten(replicas, past);
+    if (!forgotten || !head->image_count) return false;
+    for (uint32_t i = 0; i < head->image_count; i++)
+        if (vclock_get(&head->images[i].applied, past) >= forgotten) return false;
+    /* The images of a node that has yet to meet the cluster lack the step too, but they are new. */
+    return head->made_ms < (int64_t)forgotten || past_has_forgotten(replicas, replicas_find(replicas, head->writer));
+}
+
+/* A step is taken only with all that the members have. So any step of the history covers the images from before it. */
+static bool has_step_of_history(struct archive *a, const struct vclock *v) {
+    uint32_t past = dot_replica(past_last(a->config.replicas));
+    return vclock_get(v, past) > past_forgotten(a->config.replicas, past);
+}
+
+bool search_covers(struct archive *a, const struct vclock *covered, const struct segment_head *head) {
     uint32_t writer;
     if (replicas_intern(a->config.replicas, head->writer, &writer) != STATUS_OK) return false;
     for (uint32_t s = 0; s < head->shard_count; s++)
         if (vclock_get(&covered[s], writer) < head->upto[s]) return false;
-    for (uint32_t i = 0; i < head->image_count; i++)
-        if (!vclock_covers(&covered[head->images[i].shard], &head->images[i].applied)) return false;
+    bool is_old = search_predates_history(a, head);
+    for (uint32_t i = 0; i < head->image_count; i++) {
+        const struct vclock *v = &covered[head->images[i].shard];
+        if (!vclock_covers(v, &head->images[i].applied) && !(is_old && has_step_of_history(a, v))) return false;
+    }
     return true;
 }
 
@@ -90,7 +110,7 @@ static void judge(struct archive *a, struct search *s, void (*saw)(struct archiv
     }
     uint64_t before = 0;
     if (status == STATUS_OK && archive_read_head(a, s->segments->keys[s->asked].key, &object, &head)) {
-        covered = covers(a, s->covered, &head);
+        covered = search_covers(a, s->covered, &head);
         before = head.images_before;
         if (!s->covers) s->asked_series = head.series;
         if (saw) saw(a, &head);

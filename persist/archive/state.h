@@ -126,6 +126,9 @@ struct search {
     bool vanished;                  /* a segment was deleted during the search */
     struct fetch fetch;
 };
+/* True if the segment has images from before a forgotten step. They may name replicas that no node knows as retired any more. */
+bool search_predates_history(struct archive *a, const struct segment_head *head);
+bool search_covers(struct archive *a, const struct vclock *covered, const struct segment_head *head); /* a vector for each shard */
 /* True if the key at i is the newest segment of its stream. Also returns its writer and number. */
 bool search_is_newest(const struct listing *segments, size_t i, struct replica_id *writer, uint64_t *number);
 bool search_same_stream(const struct listed *x, const struct listed *y);

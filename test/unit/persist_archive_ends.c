@@ -887,16 +887,16 @@ static void a_stop_does_not_wait_until_all_past_streams_are_closed(void **state)
     close_world(&w);
 }
 
-static void retire(struct site *by, struct replica_id id) {
+static void retire(struct site *by, struct replica_id id, uint64_t step, uint32_t keep) {
     struct retired retired = {0};
     uint32_t past;
     assert_int_equal(replicas_intern(by->replicas, (struct replica_id){PAST_NODE, 1}, &past), STATUS_OK);
     vclock_raise(&retired.points, replicas_find(by->replicas, id), 1);
-    past_take_step(by->replicas, dot_make(past, 1), &retired, 64);
+    past_take_step(by->replicas, dot_make(past, step), &retired, keep);
     retired_fini(&retired);
     for (uint32_t s = 0; s < SHARDS; s++) {
         shard_lock(by->shards[s]);
-        shard_take_step(by->shards[s], dot_make(past, 1));
+        shard_take_step(by->shards[s], dot_make(past, step));
         shard_unlock(by->shards[s]);
     }
 }
@@ -914,7 +914,7 @@ static void a_node_that_starts_over_gets_the_writes_of_retired_replicas(void **s
         assert_true(learns_that_it_is_closed(&w, b, dead, true, true, 10 * SECOND));
         if (way == 1) archive_save(b->archive);
         run(&w, 30 * SECOND);
-        retire(b, dead);
+        retire(b, dead, 1, 64);
         if (way == 2) archive_save(b->archive);
         run(&w, 30 * SECOND);
         on_closed(b, b->id);
@@ -925,8 +925,48 @@ static void a_node_that_starts_over_gets_the_writes_of_retired_replicas(void **s
     }
 }
 
+/* The writer has no stream, so no manifest names it. A peer has stored its write in an image. */
+static void an_image_from_before_the_history_brings_no_deleted_key_back(void **state) {
+    (void)state;
+    struct world w, elsewhere;
+    struct site *a, *b;
+    struct buf table = {0};
+    open_world(&w, 1);
+    open_world(&elsewhere, 2);
+    start_two(&w, &a, &b);
+    struct site *writer = start(&elsewhere, 0, 3);
+    write_key(writer, 0, "deleted");
+    merge(a, writer);
+    archive_owe(a->archive, 0);
+    assert_true(flushes(&w, a, 10 * SECOND));
+    merge(b, a);
+    struct replica_id peer = a->id;
+    stop(a);
+    shard_lock(b->shards[0]);
+    assert_true(shard_delete(b->shards[0], shard_ref(b->shards[0], bytes_str("k0")), now_of(&w).wall_ms));
+    shard_unlock(b->shards[0]);
+    archive_dirty(b->archive, 0);
+    run(&w, 30 * SECOND);
+    archive_save(b->archive);
+    run(&w, 60 * SECOND);
+    retire(b, writer->id, (uint64_t)now_of(&w).wall_ms, 2);
+    retire(b, peer, (uint64_t)now_of(&w).wall_ms + 1, 2);
+    past_append(b->replicas, &table);
+    archive_members(b->archive, buf_bytes(&table));
+    archive_save(b->archive);
+    run(&w, 60 * SECOND);
+    struct site *next = start(&w, 0, 4);
+    assert_true(reaches(&w, next, ARCHIVE_STREAMING, 20 * SECOND));
+    assert_true(has(next, 1, "streamed"));
+    assert_false(has(next, 0, "deleted"));
+    buf_fini(&table);
+    close_world(&elsewhere);
+    close_world(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_image_from_before_the_history_brings_no_deleted_key_back),
         cmocka_unit_test(a_stop_does_not_wait_until_all_past_streams_are_closed),
         cmocka_unit_test(a_node_that_starts_over_gets_the_writes_of_retired_replicas),
         cmocka_unit_test(second_process_of_a_node_stops), cmocka_unit_test(two_copies_of_one_process_do_not_both_stream),
