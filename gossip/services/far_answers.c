@@ -131,9 +131,10 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
     if (fetch_can_tell(g, want->shard, want->key_hash)) {
         wire_u64(w, want->shard + 1);
         wire_u64(w, want->key_hash);
-        if (want->is_part)
+        bool is_written = fetch_write_for_twin(g, m, shard, w, want->key_hash);
+        if (!is_written && want->is_part)
             shard_write_held_of(shard, w, want->key_hash, want->dots, want->dot_count);
-        else
+        else if (!is_written)
             shard_write_held(shard, w, want->key_hash);
     }
     if (w->body.len - before >= LARGE_VALUE_BYTES) note_sent(g, m, traffic_of(for_client), want);

@@ -289,6 +289,25 @@ struct replies {
     bool may_return; /* a member that has not answered */
 };
 
+/* Writes may arrive before the table of members that names their node. */
+static bool has_unknown_writer(struct gossip *g, uint32_t shard) {
+    bool any = false;
+    VCLOCK_EACH(e, &g->replication->shards[shard].applied) {
+        struct replica_id id = replicas_id(g->config.replicas, e->replica);
+        if (is_past(id) || id.node == g->config.self.node || member_of_node(g, id.node)) continue;
+        any |= !stable_was_seen_for(g, e->replica, g->config.down_ms);
+    }
+    return any;
+}
+
+/* A process without a record may have the value: a writer that is not known yet, or one that a twin has displaced. It counts as away. */
+static void count_unlisted(const struct asking *a, const struct fetch *fetch, struct replies *r) {
+    struct gossip *g = a->g;
+    if (!twins_need_resets(g) && !(fetch->count && has_unknown_writer(g, fetch->shard))) return;
+    r->may_return = true;
+    r->all_lack = a->spared_bytes && (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_LINKS || fetch->lacked.was_here);
+}
+
 static struct replies count_replies(const struct asking *a, const struct fetch *fetch) {
     struct replies r = {.all_lack = joining_has_writes(a->g) && gossip_level(a->g) > LEVEL_FIRST};
     for (uint32_t i = 0; i < a->g->known_count; i++) {
@@ -296,11 +315,13 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
         const struct asked *asked = asked_of(fetch, m->id.node);
         enum reply reply = asked ? asked->reply : REPLY_NONE;
         r.may_return |= reply == REPLY_NONE && (member_may_hold(m) || (m->grace.runs && !m->replaced));
+        r.may_return |= twins_in_grace(a->g, m);
         if (reply == REPLY_LACKS || (reply == REPLY_NONE && is_spared(a, fetch, m))) continue;
         r.all_lack = false;
         r.silent += reply == REPLY_NONE && may_ask(m) && (m->near || !stays_near(a->g, fetch));
         r.removed += reply == REPLY_REMOVED && may_ask(m);
     }
+    if (r.all_lack) count_unlisted(a, fetch, &r);
     return r;
 }
 
@@ -618,6 +639,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         if (!read_key(g->config.shards[s], r, message_with(r)->kind, &a)) r->bad = true;
         shard_unlock(g->config.shards[s]);
         if (r->bad) break;
+        if (!a.complete) shard_view_look(g, s); /* for has_unknown_writer */
         pthread_mutex_lock(&f->lock);
         struct fetch *fetch = find(f, a.key_hash);
         if (fetch && (!number || a.sum_left != fetch->lacked.sum)) fetch->lacked.is_known = false;

@@ -1,6 +1,6 @@
 /* Answers FETCH and SEEK (fetch.c). If some of the values are in files (lattice/cache/spill.h), the answer is **owed** until they are read back.
  * The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
-#include "gossip/services/services.h"
+#include "gossip/services/far_values.h"
 
 #define ANSWER_BYTES (64U << 10) /* short keys are sent together, in messages of about this size */
 #define OWED_KEYS_MAX 16384U     /* a further message is dropped, and its sender asks again */
@@ -23,6 +23,13 @@ struct owed_answer {
     size_t read; /* so many of the keys are in memory */
     size_t sent; /* and so many were answered */
 };
+
+bool fetch_write_for_twin(const struct gossip *g, const struct member *to, struct shard *shard, struct wire_writer *w, uint64_t key_hash) {
+    if (!to->twin.former.incarnation || g->now.mono_us >= to->twin.former.until_us || !shard_lacks_key(shard, key_hash)) return false;
+    shard_write_key(shard, w, key_hash);
+    wire_vclock(w, shard_applied(shard));
+    return true;
+}
 
 static const struct asked_key *keys_of(const struct owed_answer *a) { return (const struct asked_key *)(const void *)a->keys.data; }
 static size_t count_of(const struct owed_answer *a) { return a->keys.len / sizeof(struct asked_key); }
@@ -51,7 +58,10 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
             is_open = true;
             wire_u64(&w, key.shard + 1);
             wire_u64(&w, key.hash);
-            (a->tells_held ? shard_write_held : shard_write_key)(shard, &w, key.hash);
+            if (!a->tells_held)
+                shard_write_key(shard, &w, key.hash);
+            else if (!fetch_write_for_twin(g, to, shard, &w, key.hash))
+                shard_write_held(shard, &w, key.hash);
         }
         shard_unlock(shard);
         if (!is_open || w.body.len < ANSWER_BYTES) continue;

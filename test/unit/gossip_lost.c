@@ -44,12 +44,17 @@ static void ghost_arrives(const char *name, const char *field) {
 }
 
 /* Members are named by their rank: the nearest one is 11. */
-static void start_evicted(int members) {
+static void start_with_unknown_writer(int members) {
     config.fetched = on_fetched, config.lost = on_lost, config.acked = NULL;
     start();
     for (int node = 11; node < 11 + members; node++) meet(node), puppets.talks[node] = true;
     ghost_arrives("k", "f");
     watch(SENT(SEEK) | SENT(FETCH) | CALLS);
+}
+
+static void start_evicted(int members) {
+    start_with_unknown_writer(members);
+    if (members) tell_of(11, WRITER, 1, 1, LEFT);
 }
 
 static bool want(void) {
@@ -91,6 +96,39 @@ static void a_key_is_lost_when_all_members_have_said_twice_that_they_lack_it(voi
     expect("lost; fetched");
     assert_false(is_evicted());
     assert_int_equal(g->services->fetches.account.bytes, 0);
+}
+
+/* The only member says that it lacks the value, whenever it is asked. */
+static void want_in_vain_until(int64_t ms, bool is_needed) {
+    for (int answered = last_number(); is_evicted() && elapsed_ms() < ms; run(100), take_events()) {
+        bool runs = (is_needed ? gossip_fetch : gossip_fetch_optional)(g, 1, key, stage.now_us);
+        if (runs) tick();
+        while (is_evicted() && answered < last_number()) answer(11, ++answered, HAS_GHOST);
+    }
+}
+
+static void a_writer_that_is_no_member_yet_is_waited_for(void **state) {
+    (void)state;
+    start_with_unknown_writer(1);
+    want_in_vain_until(2 * config.down_ms, true);
+    assert_in_range(elapsed_ms(), config.down_ms, config.down_ms + 2000);
+}
+
+static void a_process_that_a_twin_has_displaced_is_waited_for(void **state) {
+    (void)state;
+    config.level = puppets.level = LEVEL_FAR_LINKS;
+    start_evicted(1);
+    member(11)->twin.former.incarnation = 99;
+    member(11)->twin.former.until_us = stage.now_us + 3000 * MS;
+    member(11)->twin.former.process.told = member(11)->process.told = true;
+    watch(SENT(HELD) | CALLS);
+    say(11, MESSAGE_SEEK, "78 2 %" PRIu64 " 0", key);
+    assert_non_null(strstr(take_events(), text_of("held 78 2 %" PRIu64 " 0 1 ", key))); /* the twin hears of no ghost */
+    want_in_vain_until(2500, true);
+    want_in_vain_until(6000, false); /* its grace period */
+    assert_true(is_evicted());
+    want_in_vain_until(6500, true);
+    assert_false(is_evicted());
 }
 
 static void a_value_that_has_reached_a_member_after_its_answer_is_found(void **state) {
@@ -632,6 +670,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_fetched_value_is_logged_once),
         puppet_test(a_key_is_lost_when_all_members_have_said_twice_that_they_lack_it),
+        puppet_test(a_writer_that_is_no_member_yet_is_waited_for),
+        puppet_test(a_process_that_a_twin_has_displaced_is_waited_for),
         puppet_test(a_value_that_has_reached_a_member_after_its_answer_is_found),
         puppet_test(answers_to_earlier_or_unknown_questions_do_not_count),
         puppet_test(an_outdated_answer_still_gives_the_value),
