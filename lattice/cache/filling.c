@@ -1,6 +1,7 @@
 #include "lattice/cache/filling.h"
 
 #include "lattice/cache/writes.h"
+#include "lattice/replication/resets.h"
 
 #define RENEW_MS 1000
 #define GRID_MS 256
@@ -89,6 +90,8 @@ bool shard_is_filling_any(struct shard *shard, int64_t now_ms) {
         if (shard_is_filling(shard, noted(shard)[i].hash, now_ms)) return true;
     return false;
 }
+
+void shard_begin_filling(struct shard *shard) { resets_join(shard, &shard->context.applied); }
 
 void shard_keep_filling(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_key_by_ref(shard, ref);

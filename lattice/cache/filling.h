@@ -17,6 +17,9 @@
 
 #define FILLING_MS 5000 /* at most */
 
+/* Call it before the first slice. From level 3 on, peers apply the copy only after all writes that this shard has (replication/resets.h).
+ * One of these may have removed the key's old elements, which would else show among the new ones. */
+void shard_begin_filling(struct shard *shard);
 /* Call it after each slice. The key must be visible. shard_expire ends it. */
 void shard_keep_filling(struct shard *shard, struct key_ref ref, int64_t now_ms);
 bool key_is_being_filled(const struct key *key, int64_t now_ms);          /* `key` may be NULL */

@@ -190,6 +190,21 @@ static void writes_of_peers_to_a_reserved_key_wait(void **state) {
     assert_true(exists(A, "h"));
 }
 
+static void a_copy_waits_for_the_delete_that_made_room_for_it(void **state) {
+    (void)state;
+    for (int at = A; at <= C; at++) shard_set_level(node[at], LEVEL_FAR_LINKS);
+    fill(A, "h", 0, 4);
+    push(A, B), push(A, C);
+    assert_true(del(B, "h"));
+    push(B, A);
+    shard_begin_filling(node[A]);
+    fill(A, "h", 4, 8);
+    assert_int_equal(exchange(&cast, A, C, true), STATUS_ERR_GAP);
+    push(B, C);
+    assert_int_equal(exchange(&cast, A, C, true), STATUS_OK);
+    assert_int_equal(size(C, "h"), 4);
+}
+
 static void a_key_that_is_being_filled_is_so_on_all_nodes_and_ends_without_its_writer(void **state) {
     (void)state;
     shard_tick(node[A], now + 500); /* as after a write of a node whose clock is ahead */
@@ -294,6 +309,7 @@ int main(void) {
         CASE(a_large_collection_is_not_deleted_for_short_writes_that_have_not_crossed),
         CASE(an_evicted_thick_key_is_hidden_before_it_shrinks),
         CASE(writes_of_peers_to_a_reserved_key_wait),
+        CASE(a_copy_waits_for_the_delete_that_made_room_for_it),
         CASE(a_key_that_is_being_filled_is_so_on_all_nodes_and_ends_without_its_writer),
         cmocka_unit_test(burials_leave_what_removals_one_by_one_leave),
     };

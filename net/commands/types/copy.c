@@ -142,6 +142,7 @@ static bool fill(struct slices *job, struct call *call, struct place *from, stru
     struct batch b = batch_of(from, to);
     bool more = collect_slice(&b, &job->numbers[CURSOR]);
     if (!more) read_remarks(call, from, &remarks);
+    if (!job->numbers[COPIED]) shard_begin_filling(to->shard);
     write_batch(call, &b, from->type, to);
     job->numbers[COPIED] += b.count;
     if (!more)
