@@ -4,6 +4,7 @@
  * the last prolongation says; of concurrent ones, the latest. That holds although a client writes to it where it seems expired. */
 #include <stdio.h>
 
+#include "sim/judges/far_values.h"
 #include "sim/judges/story.h"
 
 /* Had a node that is up not heard of a prolongation when the expiry before it passed? */
@@ -51,6 +52,15 @@ void session_judge_late_write(const struct visit *v, uint64_t shown) {
     }
 }
 
+/* Where no node has a limit, an element that never crossed regions is a lost write. The journal books its removal as an eviction. */
+static bool has_only_lost_writes(const struct visit *v) {
+    for (uint32_t i = 0; i < world_node_count(v->r->world); i++)
+        if (swarm_limit(&v->r->swarm, i)) return false;
+    JOURNAL_EACH (m, journal_key(v->node, 0, v->story->key))
+        if (m->cause == CAUSE_EVICTION && m->deletes) return false;
+    return far_value_was_lost(v->r, v->index, v->story->key);
+}
+
 /* A session that was evicted is whole or absent, on a node that has all its writes and evictions. */
 static void judge_evicted(const struct visit *v) {
     const struct story *s = v->story;
@@ -85,7 +95,7 @@ void session_judge(const struct visit *v) {
     bool shown = v->until_ms != ABSENT;
     if (shown && is_overdue_somewhere(v)) s->was_overdue = true;
     items_judge(v);
-    if (v->evicted && evicts_whole_keys(v->r)) judge_evicted(v);
+    if (v->evicted && evicts_whole_keys(v->r) && !has_only_lost_writes(v)) judge_evicted(v);
     if (!v->informed || !terms) return;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
     if (deeds_of(s, DEED_DELETE)) {
