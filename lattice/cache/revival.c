@@ -5,20 +5,35 @@
 #include "core/order.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/revival_copy.h"
+#include "lattice/cache/spill.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"
 #include "lattice/values/score.h"
 
 #define FIELDS_MOST 8U /* a key that is begun anew each second would else keep all its copies */
 #define PLANS_SEARCHED 1024U
+#define READ_BYTES_MOST (64U << 10) /* no further plan waits beyond this, since an SSD may hang */
+#define READ_MS 2000
+#define CLOCKS_DIFFER_MS 2000
 #define LONG_AGO_MS 1
-enum { COPY = 'c', REVIVED = 'r', REMOVED = 'x', DELETED = 'd', FIELDS = 'f' };
+enum { COPY = 'c', REVIVED = 'r', REMOVED = 'x', DELETED = 'd', FIELDS = 'f', QUESTION = 'q' };
 
 struct revival {
     uint64_t id; /* of a copy: the clock at which it was made */
     struct copy_source of;
-    struct buf copy, plan, removed;
+    struct buf copy;
+    struct buf asked; /* the question of another node */
+    struct comparison found;
+    bool has_waited; /* for the SSD */
 };
+
+static void revival_drop(struct revival *one) {
+    buf_fini(&one->copy);
+    buf_fini(&one->asked);
+    buf_fini(&one->found.plan);
+    buf_fini(&one->found.removed);
+    buf_fini(&one->found.question);
+}
 
 /* ------------------------------------------------------------ the hidden hash */
 
@@ -44,6 +59,12 @@ static struct key *hidden_key(const struct shard *shard, struct copy_source of) 
     struct hidden_name name;
     struct key *key = base && base->keys.count ? shard_key_by_ref(shard, hidden_ref(shard, of, &name)) : NULL;
     return key && key_live(key) ? key : NULL;
+}
+
+static int64_t hidden_end_ms(const struct shard *shard, struct copy_source of) {
+    const struct key *key = hidden_key(shard, of);
+    struct view view;
+    return key && key_has_expiry(key) ? expiry_latest(key_expiry_element(key, &view)) : LONG_AGO_MS;
 }
 
 static uint64_t word_at(const uint8_t *at) {
@@ -82,7 +103,7 @@ static void write_hidden(struct shard *shard, struct copy_source of, uint8_t wha
     c.field_hash = shard_field_hash(shard, KIND_FIELD, c.name);
     if ((what == COPY || what == FIELDS) && held_is_spared(shard, of.key_hash)) c.clock = (uint64_t)(LONG_AGO_MS + 1) << 16;
     write_beside(shard, ref, &c, now_ms);
-    key_write_expiry(shard, ref, LONG_AGO_MS, now_ms);
+    key_write_expiry(shard, ref, hidden_end_ms(shard, of), now_ms);
 }
 
 static void write_time(struct shard *shard, struct copy_source of, uint8_t what, int64_t at_ms, int64_t now_ms) {
@@ -109,6 +130,7 @@ static void read_fact(struct shard *shard, struct handle *handle, void *arg) {
     uint64_t id = id_of(name);
     (void)shard;
     if (!name.len || !e->sibling_count) return;
+    if (name.data[0] == QUESTION) return; /* it may arrive before its copy, and must not count as an earlier one */
     f->has_it |= name.data[0] == COPY && id == f->id;
     f->is_revived |= name.data[0] == REVIVED && id == f->id;
     if (name.data[0] == REVIVED && id > f->newest_revived) f->newest_revived = id;
@@ -226,11 +248,18 @@ void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes 
 
 /* --------------------------------------------------------------------- merges */
 
+static bool awaits_record(const struct revivals *all, struct copy_source of) {
+    for (size_t i = 0; i < all->read_count && !of.field_hash; i++)
+        if (all->reads[i].of.key_hash == of.key_hash) return true;
+    return false;
+}
+
 /* Looks only at the latest ones, so that a merge of many copies takes linear time. */
 static bool is_planned(const struct revivals *all, struct copy_source of) {
     for (size_t i = all->item_count; i-- && all->item_count - i <= PLANS_SEARCHED;)
-        if (all->items[i].plan.len && all->items[i].of.key_hash == of.key_hash && all->items[i].of.field_hash == of.field_hash) return true;
-    return false;
+        if (all->items[i].found.plan.len && all->items[i].of.key_hash == of.key_hash && all->items[i].of.field_hash == of.field_hash)
+            return true;
+    return awaits_record(all, of);
 }
 
 bool revival_is_due(const struct shard *shard) { return __atomic_load_n(&cache_of(shard)->revivals.any, __ATOMIC_RELAXED); }
@@ -239,6 +268,49 @@ static void leave_for_later(struct shard *shard, struct revival one) {
     *MORE(&cache_of(shard)->revivals, item) = one;
     __atomic_store_n(&cache_of(shard)->revivals.any, true, __ATOMIC_RELAXED);
     if (shard->config.total) atomic_store(&shard->config.total->revives, true);
+}
+
+static size_t waiting_bytes(const struct revival *one) { return sizeof *one + one->copy.len + one->found.plan.len; }
+
+/* Takes the plan and the copy. The merge goes on meanwhile, since gossip must not wait for a disk. */
+static void wait_for_record(struct shard *shard, struct revival *one) {
+    struct revivals *all = &cache_of(shard)->revivals;
+    struct revival waits = {one->id, one->of, one->copy, .found.plan = one->found.plan, .has_waited = true};
+    one->copy = one->found.plan = (struct buf){0};
+    if (all->read_bytes < READ_BYTES_MOST && (awaits_record(all, one->of) || shard_want(shard, one->of.key_hash, true))) {
+        all->read_bytes += waiting_bytes(&waits);
+        *MORE(all, read) = waits;
+    } else {
+        revival_drop(&waits);
+    }
+}
+
+void revival_record_read(struct shard *shard, uint64_t key_hash, const struct bytes *record) {
+    struct revivals *all = &cache_of(shard)->revivals;
+    for (size_t i = all->read_count; i--;) {
+        if (all->reads[i].of.key_hash != key_hash) continue;
+        struct revival one = all->reads[i];
+        all->reads[i] = all->reads[--all->read_count];
+        all->read_bytes -= waiting_bytes(&one);
+        if (record && plan_fill(shard, &one.found.plan, *record))
+            leave_for_later(shard, one);
+        else
+            revival_drop(&one);
+    }
+}
+
+/* A later copy waits with an earlier one, since its counts add to those. False: there is nothing to write. */
+static bool compare(struct shard *shard, struct revival *one, struct bytes copy) {
+    const struct revivals *all = &cache_of(shard)->revivals;
+    struct facts f = facts_of(shard, one->of, 0, NULL);
+    bool hides_revived = f.newest_revived == f.newest && shard_has_ghosts(shard, one->of.key_hash); /* ghosts have no marks */
+    struct earlier_copies earlier = {clock_ms(f.newest), f.newest && (hides_revived || is_planned(all, one->of))};
+    copy_compare(shard, one->of, copy, earlier, &one->found);
+    if (f.newest) buf_fini(&one->found.removed); /* they may have gone with another copy */
+    if (!one->found.plan.len) return one->found.removed.len || one->found.question.len;
+    buf_put_bytes(&one->copy, copy);
+    if (one->found.needs_record || awaits_record(all, one->of)) wait_for_record(shard, one);
+    return true;
 }
 
 void revival_comes(struct shard *shard, const struct arrival *a) {
@@ -250,12 +322,8 @@ void revival_comes(struct shard *shard, const struct arrival *a) {
     for (const struct payload *value = a->values; value && value < a->values + a->count; value++) {
         struct revival one = {.id = id_of(a->field), .of = of};
         if (context_has(&shard->context, value->dot)) continue;
-        uint64_t newest = facts_of(shard, of, 0, NULL).newest;
-        struct earlier_copies earlier = {clock_ms(newest), newest && is_planned(&cache_of(shard)->revivals, of)};
-        if (has_copy(a->field)) copy_compare(shard, of, value->value, earlier, &one.plan, &one.removed);
-        if (newest) buf_fini(&one.removed); /* they may have gone with another copy */
-        if (one.plan.len) buf_put_bytes(&one.copy, value->value);
-        if (a->field.data[0] != COPY || one.plan.len || one.removed.len) leave_for_later(shard, one);
+        if (a->field.data[0] == QUESTION && of_field) buf_put_bytes(&one.asked, value->value);
+        if ((has_copy(a->field) && compare(shard, &one, value->value)) || a->field.data[0] != COPY) leave_for_later(shard, one);
     }
 }
 
@@ -310,8 +378,12 @@ static void revive(struct shard *shard, const struct revival *one, int64_t now_m
     struct copy_head head;
     struct wire_reader r;
     struct copied c;
-    if (f.newest && one->removed.len) write_hidden(shard, one->of, REMOVED, one->id, buf_bytes(&one->removed), now_ms);
-    if (!one->plan.len || !f.has_it || f.is_revived || !plan_open(shard, buf_bytes(&one->plan), &r, &head)) return;
+    const struct comparison *found = &one->found;
+    if (f.newest && found->removed.len) write_hidden(shard, one->of, REMOVED, one->id, buf_bytes(&found->removed), now_ms);
+    if (!f.has_it || f.is_revived) return;
+    if (found->question.len) write_hidden(shard, one->of, QUESTION, one->id, buf_bytes(&found->question), now_ms);
+    if (one->has_waited && hidden_end_ms(shard, one->of) < now_ms + CLOCKS_DIFFER_MS) return;
+    if (!found->plan.len || !plan_open(shard, buf_bytes(&found->plan), &r, &head)) return;
     struct key_ref ref = {head.key, one->of.key_hash};
     if (head.end_ms > f.deleted_ms && goes_on(shard, ref, &head, one->of.field_hash)) {
         write_hidden(shard, one->of, REVIVED, one->id, buf_bytes(&one->copy), now_ms);
@@ -385,28 +457,42 @@ static void undo(struct shard *shard, struct copy_source of, int64_t now_ms) {
     buf_fini(&u.removed);
 }
 
+/* A node without the hidden hash would not note a DEL. So all nodes keep it for longer than this one waits for its SSD. */
+static void keep_for_read(struct shard *shard, struct copy_source of, int64_t now_ms) {
+    struct hidden_name name;
+    if (hidden_key(shard, of) && hidden_end_ms(shard, of) == LONG_AGO_MS)
+        key_write_expiry(shard, hidden_ref(shard, of, &name), now_ms + READ_MS + CLOCKS_DIFFER_MS, now_ms);
+}
+
+static void drop_items(struct revivals *all) {
+    for (size_t i = 0; i < all->item_count; i++) revival_drop(&all->items[i]);
+    mem_free(all->items);
+    all->items = NULL;
+    all->item_count = all->item_cap = 0;
+    __atomic_store_n(&all->any, false, __ATOMIC_RELAXED);
+}
+
 void revival_write(struct shard *shard, int64_t now_ms) {
     struct revivals *all = &cache_of(shard)->revivals;
     if (!all->item_count) return;
+    for (size_t i = 0; i < all->item_count; i++)
+        if (all->items[i].found.needs_record) keep_for_read(shard, all->items[i].of, now_ms);
     qsort(all->items, all->item_count, sizeof *all->items, order_u64);
-    for (const struct revival *one = all->items; one < all->items + all->item_count; one++) {
+    for (struct revival *one = all->items; one < all->items + all->item_count; one++) {
+        if (one->asked.len) question_answer(shard, one->of, buf_bytes(&one->asked), &one->copy, &one->found.plan);
         revive(shard, one, now_ms);
         undo(shard, one->of, now_ms);
         struct key *key = shard_key_by_hash(shard, one->of.key_hash);
         if (key && key_live(key)) key_renew_verdict(shard, key, one->of.key_hash);
     }
-    revival_fini(shard);
+    drop_items(all);
 }
 
 void revival_fini(struct shard *shard) {
     struct revivals *all = &cache_of(shard)->revivals;
-    for (size_t i = 0; i < all->item_count; i++) {
-        buf_fini(&all->items[i].copy);
-        buf_fini(&all->items[i].plan);
-        buf_fini(&all->items[i].removed);
-    }
-    mem_free(all->items);
-    all->items = NULL;
-    all->item_count = all->item_cap = 0;
-    __atomic_store_n(&all->any, false, __ATOMIC_RELAXED);
+    drop_items(all);
+    for (size_t i = 0; i < all->read_count; i++) revival_drop(&all->reads[i]);
+    mem_free(all->reads);
+    all->reads = NULL;
+    all->read_count = all->read_cap = all->read_bytes = 0;
 }

@@ -10,10 +10,12 @@
  *   c id      a copy              revival_copy.h
  *   r id      the copy again      a node has revived it, so no other one needs to. This may arrive first
  *   x id      hashes of fields    a client had removed these before its node got the copy
+ *   q id      a question          a node still had the field, but cannot read its evicted terms. A node that can revives it
  *   d         a time              the key was deleted or evicted. That goes for all copies up to then
  *   f         a time              a field of the key was copied, so a DEL must write d
  *
  * x and d also remove what other nodes have revived meanwhile, so no logout is undone.
+ * A node that must first read the values from its SSD prolongs the hidden hash by a few seconds, and revives only within these.
  *
  * A counter comes back as a value, to which the new increments add. Two nodes that revive it write equal values, so nothing counts twice.
  * An expiring field has a hidden hash of its own. A write that replaces a whole string or field makes no copy, since it wins anyway.
@@ -27,7 +29,9 @@
 /* Part of a shard. Starts as {0}. What merges have left for revival_write. */
 struct revivals {
     struct revival *items;
-    size_t item_count, item_cap;
+    struct revival *reads; /* these wait for the SSD */
+    size_t item_count, item_cap, read_count, read_cap;
+    size_t read_bytes;
     bool any; /* may be read without the lock */
 };
 
@@ -44,7 +48,8 @@ void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes 
 void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
 /* Call it before the next merge from a peer, which may remove the copy as one that all members have. */
 void revival_write(struct shard *shard, int64_t now_ms);
-bool revival_is_due(const struct shard *shard); /* any thread */
+void revival_record_read(struct shard *shard, uint64_t key_hash, const struct bytes *record); /* NULL: it is unreadable */
+bool revival_is_due(const struct shard *shard);                                               /* any thread */
 
 enum revival_state { REVIVAL_NONE, REVIVAL_POSSIBLE, REVIVAL_DONE };
 enum revival_state revival_state_of(struct shard *shard, uint64_t key_hash);

@@ -1,7 +1,11 @@
 #include "lattice/cache/revival_copy.h"
 
+#include <stdlib.h>
+
 #include "lattice/cache/lacked.h"
+#include "lattice/cache/spill.h"
 #include "lattice/cache/writes.h"
+#include "lattice/replication/units.h"
 
 #define VALUE_BYTES_MOST (64U << 10)
 #define HAS_VALUE 1U
@@ -155,6 +159,8 @@ bool copy_make(struct shard *shard, struct key *key, struct copy_source of, cons
 
 /* --------------------------------------------------------------- reading one */
 
+static const struct element nothing;
+
 struct comparing {
     struct shard *shard;
     struct key *key;
@@ -164,7 +170,8 @@ struct comparing {
     struct wire_reader copy;
     struct wire_writer plan;
     struct earlier_copies earlier;
-    bool is_prolonged, lacks_value;
+    struct bytes kept_field; /* the name of a copied element that this node has not removed */
+    bool is_prolonged, lacks_value, needs_record;
 };
 
 static void look_at_expiry(const struct lacked_write *write, void *arg) {
@@ -195,21 +202,30 @@ static void find_prolongation(struct comparing *c) {
     if (!is_new) lacked_each(c->shard, c->key_hash, look_at_expiry, c);
 }
 
+static uint64_t given_term_hash(const struct shard *shard, struct bytes field) {
+    struct buf name = {0};
+    term_name(&name, field, TERM_GIVEN);
+    uint64_t hash = shard_field_hash(shard, KIND_TERM, buf_bytes(&name));
+    buf_fini(&name);
+    return hash;
+}
+
+static const struct element *given_term(const struct comparing *c, struct bytes field, struct handle *handle) {
+    bool found =
+        c->key && key_agenda(c->key) && handle_find(c->shard, c->key, c->key_hash, given_term_hash(c->shard, field), IN_NO_RUN, handle);
+    return found ? handle->element : &nothing;
+}
+
 /* Only HEXPIRE and HPERSIST prolong a field: other writes keep its end, or replace it. */
 static void find_field_prolongation(struct comparing *c, uint64_t field_hash) {
     struct handle field, given;
-    struct buf name = {0};
     if (!c->key || !key_agenda(c->key) || !handle_find(c->shard, c->key, c->key_hash, field_hash, IN_NO_RUN, &field)) return;
     if (each_write_of(field.element, is_after_end, c) || field_expiry(c->shard, c->key, field.field) <= c->head.begun_ms) return;
     bool is_new =
         !c->earlier.is_planned && c->earlier.begun_ms >= c->head.end_ms && each_write_of(field.element, is_not_revived, &c->head.type);
-    term_name(&name, field_name(field.field), TERM_GIVEN);
-    if (handle_find(c->shard, c->key, c->key_hash, shard_field_hash(c->shard, KIND_TERM, buf_bytes(&name)), IN_NO_RUN, &given))
-        for (uint32_t i = 0; i < given.element->sibling_count; i++) {
-            const struct sibling *s = &given.element->siblings[i];
-            c->is_prolonged |= !context_has(&c->seen, s->dot) && (!is_new || clock_ms(s->clock) < c->head.end_ms);
-        }
-    buf_fini(&name);
+    const struct element *term = given_term(c, field_name(field.field), &given);
+    for (const struct sibling *s = term->siblings; s && s < term->siblings + term->sibling_count; s++)
+        c->is_prolonged |= !context_has(&c->seen, s->dot) && (!is_new || clock_ms(s->clock) < c->head.end_ms);
 }
 
 /* What this node has of the writes of one copied element. */
@@ -238,10 +254,23 @@ static struct presence read_dots(struct comparing *c, struct wire_reader *r, uin
     return p;
 }
 
+/* False if no value of the element is evicted here. */
+static bool plan_evicted(struct comparing *c, struct wire_reader dots, uint64_t field_hash) {
+    bool any = false;
+    for (uint64_t count = wire_read_u64(&dots); count && !dots.bad; count--) {
+        struct dot dot = wire_read_dot(&dots);
+        if (wire_read_u64(&dots) || !dot_is_evicted(c->shard, c->key_hash, field_hash, dot)) continue;
+        wire_u64(&c->plan, field_hash);
+        wire_u64(&c->plan, 0);
+        wire_dot(&c->plan, dot);
+        any = c->needs_record = true;
+    }
+    return any;
+}
+
 static void compare_element(struct comparing *c, uint64_t field_hash, struct buf *removed) {
-    static const struct element nothing;
     struct copied one = {.field_hash = field_hash};
-    struct wire_reader dots = c->copy;
+    struct wire_reader dots = c->copy, dots_again = c->copy;
     struct scratch scratch;
     struct handle handle;
     read_dots(c, &c->copy, field_hash, &nothing);
@@ -258,7 +287,12 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
         buf_put(removed, &(uint64_t){htobe64(field_hash)}, sizeof field_hash);
         return;
     }
-    if (p.value && !has_value) {
+    if (!p.value && !has_value) {
+        c->lacks_value = c->lacks_value || !c->is_prolonged || !plan_evicted(c, dots_again, field_hash);
+        return;
+    }
+    if (has_value && p.any_is_here) c->kept_field = one.name;
+    if (!has_value) {
         struct sibling value = *p.value;
         one = copied_from(c->shard, &handle, &(struct element){.siblings = &value, .sibling_count = 1}, &scratch);
     }
@@ -266,13 +300,39 @@ static void compare_element(struct comparing *c, uint64_t field_hash, struct buf
         struct field_life life = field_life(c->shard, c->key, field_name(handle.field));
         if (life.has_end && (one.end_ms == EXPIRY_NEVER || life.end_ms > one.end_ms)) one.end_ms = life.end_ms;
     }
-    c->lacks_value |= !has_value && !p.value;
     wire_u64(&c->plan, field_hash);
     write_value(&c->plan, &one);
 }
 
-void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, struct earlier_copies earlier, struct buf *plan,
-                  struct buf *removed) {
+struct asking {
+    const struct context *seen;
+    uint64_t term_hash;
+    struct wire_writer wire;
+    bool any;
+};
+
+static void ask_if_unseen(const struct lacked_write *write, void *arg) {
+    struct asking *a = arg;
+    if (write->field_hash != a->term_hash || context_has(a->seen, write->dot)) return;
+    wire_dot(&a->wire, write->dot);
+    a->any = true;
+}
+
+/* Ghosts show that no client has removed the field here, but not when it ends. After an earlier copy, a term may be of the new field. */
+static void ask_about_terms(const struct comparing *c, struct bytes copy, struct buf *question) {
+    if (!c->kept_field.data || c->earlier.begun_ms) return;
+    struct asking a = {.seen = &c->seen, .term_hash = given_term_hash(c->shard, c->kept_field)};
+    struct handle handle;
+    const struct element *term = lacked_element(c->shard, c->key_hash, c->field_hash) ? given_term(c, c->kept_field, &handle) : &nothing;
+    wire_init(&a.wire, c->shard->config.replicas);
+    wire_bytes(&a.wire, copy);
+    lacked_each(c->shard, c->key_hash, ask_if_unseen, &a);
+    for (uint32_t i = 0; i < term->sibling_count; i++) ask_if_unseen(&(struct lacked_write){a.term_hash, term->siblings[i].dot, 0}, &a);
+    if (a.any) wire_finish(&a.wire, question);
+    wire_fini(&a.wire);
+}
+
+void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, struct earlier_copies earlier, struct comparison *out) {
     struct comparing c = {shard, shard_key_by_hash(shard, of.key_hash), of.key_hash, of.field_hash, .earlier = earlier};
     if (!plan_open(shard, copy, &c.copy, &c.head)) return;
     struct dot made = wire_read_dot(&c.copy);
@@ -282,10 +342,117 @@ void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy,
     write_head(&c.plan, &c.head);
     if (!c.copy.bad && of.field_hash) find_field_prolongation(&c, of.field_hash);
     if (!c.copy.bad && !of.field_hash) find_prolongation(&c);
-    for (uint64_t field_hash; !c.copy.bad && (field_hash = wire_read_u64(&c.copy));) compare_element(&c, field_hash, removed);
+    for (uint64_t field_hash; !c.copy.bad && (field_hash = wire_read_u64(&c.copy));) compare_element(&c, field_hash, &out->removed);
     wire_u64(&c.plan, 0);
-    if (c.is_prolonged && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, plan);
+    c.lacks_value |= c.needs_record && !shard_is_spilled(shard, of.key_hash);
+    if (c.is_prolonged && !c.lacks_value && !c.copy.bad) wire_finish(&c.plan, &out->plan);
+    if (!c.is_prolonged && of.field_hash && !c.copy.bad) ask_about_terms(&c, copy, &out->question);
+    out->needs_record = c.needs_record;
     wire_fini(&c.plan);
     wire_close(&c.copy);
     context_fini(&c.seen);
+}
+
+/* ------------------------------------------------------- answering a question */
+
+static bool read_only_field(struct comparing *c, struct copied *out) {
+    wire_read_dot(&c->copy);
+    if (!wire_read_context(&c->copy, &c->seen) || wire_read_u64(&c->copy) != c->field_hash) return false;
+    read_dots(c, &c->copy, c->field_hash, &nothing);
+    return read_value(&c->copy, out) && c->head.type == KEY_HASH && shard_ref(c->shard, c->head.key).hash == c->key_hash &&
+           shard_field_hash(c->shard, KIND_FIELD, out->name) == c->field_hash;
+}
+
+static int64_t latest_asked_ms(const struct comparing *c, struct wire_reader *dots, struct bytes field) {
+    struct handle handle;
+    const struct element *term = given_term(c, field, &handle);
+    int64_t latest_ms = 0;
+    for (struct dot dot = wire_read_dot(dots); !dots->bad; dot = wire_read_dot(dots)) {
+        const struct sibling *one = element_find(term, dot);
+        if (one && term_time(*one) > latest_ms) latest_ms = term_time(*one);
+    }
+    return latest_ms;
+}
+
+void question_answer(struct shard *shard, struct copy_source of, struct bytes question, struct buf *copy, struct buf *plan) {
+    struct comparing c = {shard, shard_key_by_hash(shard, of.key_hash), of.key_hash, .field_hash = of.field_hash};
+    struct wire_reader r;
+    struct copied one;
+    if (wire_open_from(&r, question, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return;
+    struct bytes text = wire_read_bytes(&r);
+    bool is_open = !r.bad && plan_open(shard, text, &c.copy, &c.head);
+    one.end_ms = is_open && read_only_field(&c, &one) ? latest_asked_ms(&c, &r, one.name) : INT64_MIN;
+    if (one.end_ms > 0 && one.end_ms > c.head.begun_ms) {
+        wire_init(&c.plan, shard->config.replicas);
+        write_head(&c.plan, &c.head);
+        wire_u64(&c.plan, of.field_hash);
+        write_value(&c.plan, &one);
+        wire_u64(&c.plan, 0);
+        wire_finish(&c.plan, plan);
+        wire_fini(&c.plan);
+        buf_put_bytes(copy, text);
+    }
+    if (is_open) wire_close(&c.copy);
+    context_fini(&c.seen);
+    wire_close(&r);
+}
+
+/* -------------------------------------------------------- values from the SSD */
+
+struct spilled_values {
+    struct spilled_value {
+        struct dot dot;
+        struct copied copied;
+    } * items;
+    size_t item_count, item_cap;
+};
+
+/* A hash with terms never spills, so no field has an end. */
+static struct spilled_values values_by_dot(const struct parsed *p) {
+    struct spilled_values all = {0};
+    for (const struct unit *u = p->units; u && u < p->units + p->unit_count; u++)
+        for (uint32_t i = 0; i < u->dots_count; i++) {
+            const struct payload *one = &p->payloads[u->dots_at + i];
+            *MORE(&all, item) = (struct spilled_value){one->dot, {u->field_hash, one->clock, u->field, one->value, EXPIRY_NEVER, 0}};
+        }
+    if (all.item_count) qsort(all.items, all.item_count, sizeof *all.items, dot_compare);
+    return all;
+}
+
+static bool fill_elements(struct wire_reader *r, const struct spilled_values *all, struct wire_writer *w) {
+    for (struct copied c; (c.field_hash = wire_read_u64(r));) {
+        if (!read_value(r, &c)) {
+            struct dot dot = wire_read_dot(r);
+            const struct spilled_value *one = all->item_count ? bsearch(&dot, all->items, all->item_count, sizeof *one, dot_compare) : NULL;
+            if (!one || one->copied.field_hash != c.field_hash) return false;
+            c = one->copied;
+        }
+        wire_u64(w, c.field_hash);
+        write_value(w, &c);
+    }
+    wire_u64(w, 0);
+    return !r->bad;
+}
+
+bool plan_fill(const struct shard *shard, struct buf *plan, struct bytes record) {
+    struct wire_reader message, r;
+    struct copy_head head;
+    struct parsed p = {0};
+    struct buf filled = {0};
+    if (wire_open_from(&message, record, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return false;
+    if (read_wholes(shard, &message, &p, false) && plan_open(shard, buf_bytes(plan), &r, &head)) {
+        struct spilled_values all = values_by_dot(&p);
+        struct wire_writer w;
+        wire_init(&w, shard->config.replicas);
+        write_head(&w, &head);
+        if (fill_elements(&r, &all, &w)) wire_finish(&w, &filled);
+        wire_fini(&w);
+        wire_close(&r);
+        mem_free(all.items);
+    }
+    parsed_fini(&p);
+    wire_close(&message);
+    buf_fini(plan);
+    *plan = filled;
+    return filled.len;
 }

@@ -1,10 +1,11 @@
 /* The copy of an expired key or field (revival.h).
  *
- *   copy    := key type end begun dot context element* 0
- *   element := field-hash count (dot first)* flags [name value clock adds-from end]
+ *   copy     := key type end begun dot context element* 0
+ *   element  := field-hash count (dot first)* flags [name value clock adds-from end]
+ *   question := copy dot+
  *
  * `first` is the counter of the first of some increments, and 0 for a value. An element that is evicted, or comes after many bytes, has only
- * its dots. A node that revives it takes the rest from its own memory.
+ * its dots. A node that revives it takes the rest from its own memory or SSD. The dots of a question are those of terms.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_CACHE_REVIVAL_COPY_H
@@ -42,13 +43,23 @@ bool copy_make(struct shard *shard, struct key *key, struct copy_source of, cons
 
 struct earlier_copies {
     int64_t begun_ms; /* the time of the last one that is here; 0: none is */
-    bool is_planned;  /* one is to be revived, which is not written yet */
+    bool is_planned;  /* one is revived, but its values are not written yet, or evicted */
 };
 
-/* Compares a copy with the key, before the removal that comes with it. If the key is to be revived, `plan` gets what to write. `removed`
- * gets the big-endian hashes of the elements that are gone already. */
-void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, struct earlier_copies earlier, struct buf *plan,
-                  struct buf *removed);
+/* Starts as {0}. The caller frees the buffers. */
+struct comparison {
+    struct buf plan;     /* what to write, if the key is to be revived */
+    struct buf removed;  /* the big-endian hashes of the elements that are gone already */
+    struct buf question; /* for other nodes, if an evicted term may have prolonged the field */
+    bool needs_record;   /* the plan has only the dots of spilled values */
+};
+
+/* Compares a copy with the key, before the removal that comes with it. */
+void copy_compare(struct shard *shard, struct copy_source of, struct bytes copy, struct earlier_copies earlier, struct comparison *out);
+/* Gives a copy and its plan, if a term that the question names is here and has prolonged the field. */
+void question_answer(struct shard *shard, struct copy_source of, struct bytes question, struct buf *copy, struct buf *plan);
+/* Takes the missing values from the message of a spill_record. False: it lacks one. */
+bool plan_fill(const struct shard *shard, struct buf *plan, struct bytes record);
 bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader *r, struct copy_head *head);
 bool plan_next(struct wire_reader *r, struct copied *out);
 

@@ -65,8 +65,10 @@ enum unspill shard_unspill(struct shard *shard, struct spilled_key key, const st
     shard_assert_held(shard);
     struct spill_entry *e = spill_find(shard, key.key_hash);
     if (e) e->is_wanted = false;
+    bool is_asked_again = e && e->place != key.place && shard_is_spilled(shard, key.key_hash);
+    if (record || !is_asked_again) revival_record_read(shard, key.key_hash, record ? &record->message : NULL);
     if (!e || !shard_is_spilled(shard, key.key_hash)) return UNSPILL_NEEDLESS;
-    if (e->place != key.place) return shard_want(shard, key.key_hash, true), UNSPILL_MOVED;
+    if (is_asked_again) return shard_want(shard, key.key_hash, true), UNSPILL_MOVED;
     e->was_read = true;
     if (record) read_back(shard, record);
     if (!record || shard_is_spilled(shard, key.key_hash)) return lose(shard, key.key_hash), UNSPILL_LOST;

@@ -127,6 +127,8 @@ static struct entry latest_in(const struct element *term) {
     return latest;
 }
 
+int64_t term_time(struct sibling term) { return latest_in(&(struct element){.siblings = &term, .sibling_count = 1}).at_ms; }
+
 static bool has_write_of(const struct element *term, uint32_t replica) {
     for (uint32_t i = 0; i < term->sibling_count; i++)
         if (dot_replica(term->siblings[i].dot) == replica) return true;

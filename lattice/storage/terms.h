@@ -49,6 +49,7 @@ static inline bool life_is_timed(const struct field_life *life) { return life->e
 
 void term_name(struct buf *out, struct bytes field, enum term_sort sort); /* replaces what `out` holds */
 static inline struct bytes term_field(struct bytes name) { return bytes_of(name.data, name.len - 1); }
+int64_t term_time(struct sibling term); /* for the value that won on its writer */
 /* Appends the text of a term by which a live field ends at `at_ms`. A write replaces the older term of its replica, so the text also has the
  * ends of concurrent values: one of them shows again if only the winner is removed. */
 void term_text(const struct shard *shard, const struct key *key, struct bytes name, enum term_sort sort, int64_t at_ms, struct buf *out);

@@ -1,4 +1,5 @@
 /* A key is whole or absent: under eviction, after a write that took it for expired, and while two nodes overwrite it. */
+#include "lattice/cache/spill.h"
 #include "test/unit/lattice_lifetimes.h"
 
 static void evict(int at) {
@@ -238,6 +239,106 @@ static void it_survives_if_either_node_has_evicted_the_values(void) {
     }
 }
 
+static void a_third_node_keeps_its_writes_if_the_revived_key_is_evicted(void) {
+    if (form->write != add_field) return;
+    is_prolonged_at_home();
+    hset(D, "k", "third", "v");
+    begins_anew(B);
+    carry(B, D);
+    carry(B, A);
+    carry(A, B);
+    evict_all(A);
+    carry(D, A);
+    carry(A, B);
+    assert_string_equal(field_at(B, "third"), "v");
+}
+
+static struct {
+    struct buf message;
+    struct spill_record record;
+    bool is_wanted;
+} ssd;
+
+static bool ssd_put(void *self, const struct spill_record *record, uint64_t *place) {
+    buf_put_bytes(&ssd.message, record->message);
+    ssd.record = *record;
+    ssd.record.message = buf_bytes(&ssd.message);
+    *place = 1;
+    return (void)self, true;
+}
+
+static void ssd_release(void *self, uint64_t place) { (void)self, (void)place; }
+
+static bool ssd_want(void *self, uint32_t shard, struct spilled_key key, bool is_for_client) {
+    (void)self, (void)shard, (void)key, (void)is_for_client;
+    return ssd.is_wanted = true;
+}
+
+static void ssd_answers(void) {
+    if (ssd.is_wanted) shard_unspill(node[A], (struct spilled_key){named("k").hash, 1}, &ssd.record);
+    shard_remove_void(node[A], now, true);
+    ssd.is_wanted = false;
+    buf_fini(&ssd.message);
+    meet();
+}
+
+/* A has prolonged the key and spilled it. B has evicted it, and begins it anew. */
+static bool waits_for_the_ssd(void) {
+    static const struct spill_port port = {ssd_put, ssd_release, ssd_want, .key_bytes_max = UINT64_MAX};
+    if (form->type == KEY_STRING || form->write == count_field) return false;
+    shard_spill_to(node[A], &port);
+    make_key_on_all();
+    expire(A, "k", LATER_END);
+    feed_skip(node[A], FEED_PEERS);
+    evict_all_by(A, (struct eviction){.how = EVICT_SPILL, .all_sizes = true, .news = &(struct spill_news){0}});
+    evict_all(B);
+    begins_anew(B);
+    carry(B, A);
+    check(ssd.is_wanted, A, "the SSD is not asked");
+    return true;
+}
+
+static void it_survives_if_its_values_are_only_on_a_slow_ssd(void) {
+    if (!waits_for_the_ssd()) return;
+    look(A);
+    confirm(A);
+    look(A);
+    ssd_answers();
+    has_size(form->size + 1);
+    lives_until(LATER_END);
+}
+
+static void a_slow_ssd_undoes_no_logout_on_a_node_that_has_tidied_up(void) {
+    for (int wait_ms = 0; by_pull && wait_ms <= 5000; wait_ms += 5000) { /* a delta cannot carry ghosts */
+        begin();
+        if (!waits_for_the_ssd()) return;
+        meet();
+        int64_t read_ms = now += wait_ms;
+        look(B);
+        confirm(B);
+        look(B);
+        now += LONG_WAIT;
+        look(B);
+        del(B, "k");
+        now = read_ms;
+        ssd_answers();
+        check(!exists(B, "k"), B, "the logout is undone");
+    }
+}
+
+static void no_removal_is_undone_by_values_from_the_ssd(void) {
+    for (int who = A; who < ALL && form->write == add_field; who++) {
+        begin();
+        waits_for_the_ssd();
+        now = who < C ? now : END - 1;
+        who == D ? hdel(who, "k", nth(0)) : (void)del(who, "k");
+        now = END + 200;
+        ssd_answers();
+        field_reads(nth(0), "absent");
+        field_reads(nth(1), who == D ? "v" : "absent");
+    }
+}
+
 static void a_session_that_really_expired_stays_ended(void) {
     if (form->write == append_to) return;
     make_key_on_all();
@@ -430,6 +531,37 @@ static void a_field_that_really_expired_stays_ended(void) {
     expire_field(D, 0, LATER_END);
     meet();
     field_reads(nth(0), "2");
+}
+
+/* A has evicted the hash when the copy comes, so only B can read the term. */
+static void is_asked_about(int64_t until_ms, int remover) {
+    begin();
+    fields_are_prolonged_at_home(until_ms);
+    if (remover == A || remover == D) hdel(remover, "k", nth(0));
+    now = END + 100;
+    counts_anew(B, 0);
+    expire_field(B, 0, LATER_END + 1);
+    carry(A, B);
+    evict_all(A);
+    carry(B, A);
+    if (remover == B) hdel(B, "k", nth(0));
+    carry(A, B);
+    carry(B, D);
+    carry(D, B);
+}
+
+static void a_field_survives_if_its_prolongation_is_evicted(void) {
+    if (form->write != add_field) return;
+    is_asked_about(LATER_END, ALL);
+    assert_string_equal(field_at(B, nth(0)), "2");
+    is_asked_about(END + 50, ALL);
+    assert_string_equal(field_at(B, nth(0)), "1");
+    is_asked_about(LATER_END, A);
+    assert_string_equal(field_at(B, nth(0)), "1");
+    is_asked_about(LATER_END, D);
+    assert_string_equal(field_at(B, nth(0)), "1");
+    is_asked_about(LATER_END, B);
+    assert_string_equal(field_at(B, nth(0)), "absent");
 }
 
 static void no_deleted_field_comes_back(void) {
@@ -656,6 +788,11 @@ int main(void) {
         STORY(a_field_lives_on_by_the_expiry_that_came_with_the_late_write),
         STORY(a_field_that_really_expired_stays_ended),
         STORY(no_deleted_field_comes_back),
+        STORY(a_field_survives_if_its_prolongation_is_evicted),
+        STORY(it_survives_if_its_values_are_only_on_a_slow_ssd),
+        STORY(a_slow_ssd_undoes_no_logout_on_a_node_that_has_tidied_up),
+        STORY(a_third_node_keeps_its_writes_if_the_revived_key_is_evicted),
+        STORY(no_removal_is_undone_by_values_from_the_ssd),
         STORY(a_replaced_value_does_not_outlive_its_expiry),
         STORY(prolonged_fields_survive_a_write_to_a_hash_with_an_expiry),
         STORY(an_overwritten_key_is_never_absent_on_a_third_node),
