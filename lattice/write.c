@@ -223,7 +223,7 @@ static void remove_field(struct shard *shard, struct key_ref ref, struct key *ke
 }
 
 bool shard_remove_field(struct shard *shard, struct key_ref ref, enum key_type type, struct bytes name, int64_t now_ms) {
-    if (type == KEY_HASH) revival_field_deleted(shard, ref.hash, name, now_ms);
+    revival_field_deleted(shard, ref.hash, type, name, now_ms);
     if (partial_remove(shard, ref, type, name, now_ms)) return true;
     struct key *key = shard_find(shard, ref, now_ms);
     struct field *field = key ? key_field(shard, key, type, name) : NULL;

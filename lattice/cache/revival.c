@@ -10,7 +10,8 @@
 #include "lattice/replication/units.h"
 #include "lattice/values/score.h"
 
-#define FIELDS_MOST 8U /* a key that is begun anew each second would else keep all its copies */
+#define FIELDS_MOST 8U     /* a key that is begun anew each second would else keep all its copies */
+#define REMOVALS_MOST 256U /* each one writes the whole list again */
 #define PLANS_SEARCHED 1024U
 #define READ_BYTES_MOST (64U << 10) /* no further plan waits beyond this, since an SSD may hang */
 #define READ_MS 2000
@@ -242,8 +243,49 @@ void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms)
     if (shard->bases) note_deleted(shard, whole(key_hash), now_ms);
 }
 
-void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes name, int64_t now_ms) {
-    if (shard->bases) note_deleted(shard, (struct copy_source){key_hash, shard_field_hash(shard, KIND_FIELD, name)}, now_ms);
+struct holding_copies {
+    uint64_t field_hash;
+    struct buf ids;
+};
+
+static void add_if_holding(struct shard *shard, struct handle *handle, void *arg) {
+    struct holding_copies *h = arg;
+    const struct sibling *s = handle->element->siblings;
+    uint64_t id = handle->field && handle->element->sibling_count ? id_of(field_name(handle->field)) : 0;
+    (void)shard;
+    if (id && field_name(handle->field).data[0] == COPY && copy_may_have(bytes_of(s->data, s->len), h->field_hash))
+        buf_put(&h->ids, &(uint64_t){htobe64(id)}, sizeof id);
+}
+
+/* If the list is full, the copy is given up, so that no removal is undone. But what this node has got back stays. */
+static void note_removed(struct shard *shard, uint64_t key_hash, struct removed_field one, int64_t now_ms) {
+    struct buf all = {0}, list = {0};
+    struct facts f = facts_of(shard, whole(key_hash), one.id, &all);
+    bool is_known = f.is_revived;
+    for (size_t at = 0; at < all.len; at += sizeof one) {
+        const struct removed_field *other = (const void *)(all.data + at);
+        if (other->id != one.id) continue;
+        is_known |= other->field_hash == one.field_hash;
+        buf_put(&list, &(uint64_t){htobe64(other->field_hash)}, sizeof one.field_hash);
+    }
+    buf_put(&list, &(uint64_t){htobe64(one.field_hash)}, sizeof one.field_hash);
+    if (!is_known && list.len <= REMOVALS_MOST * sizeof one.field_hash)
+        write_hidden(shard, whole(key_hash), REMOVED, one.id, buf_bytes(&list), now_ms);
+    else if (!is_known && !f.newest_revived)
+        note_deleted(shard, whole(key_hash), now_ms);
+    buf_fini(&all);
+    buf_fini(&list);
+}
+
+void revival_field_deleted(struct shard *shard, uint64_t key_hash, enum key_type type, struct bytes name, int64_t now_ms) {
+    if (!shard->bases) return;
+    struct holding_copies h = {.field_hash = shard_field_hash(shard, type_kind(type), name)};
+    if (type == KEY_HASH) note_deleted(shard, (struct copy_source){key_hash, h.field_hash}, now_ms);
+    if ((type != KEY_HASH && type != KEY_SET && type != KEY_ZSET) || !revival_state_of(shard, key_hash)) return; /* others reuse no names */
+    key_each_live(shard, hidden_key(shard, whole(key_hash)), add_if_holding, &h);
+    for (size_t at = 0; at < h.ids.len; at += sizeof(uint64_t))
+        note_removed(shard, key_hash, (struct removed_field){h.field_hash, word_at(h.ids.data + at)}, now_ms);
+    buf_fini(&h.ids);
 }
 
 /* --------------------------------------------------------------------- merges */
@@ -400,9 +442,15 @@ struct undoing {
     int64_t deleted_ms, now_ms;
 };
 
+static int by_field_and_id(const void *a, const void *b) {
+    int order = order_u64(a, b);
+    return order ? order : order_u64(&((const struct removed_field *)a)->id, &((const struct removed_field *)b)->id);
+}
+
 static bool is_void(const struct undoing *u, uint64_t field_hash, uint64_t clock) {
     size_t count = u->removed.len / sizeof(struct removed_field);
     const struct removed_field *one = count ? bsearch(&field_hash, u->removed.data, count, sizeof *one, order_u64) : NULL;
+    while (one && (const uint8_t *)(one + 1) < u->removed.data + u->removed.len && one[1].field_hash == field_hash) one++;
     return is_revived(field_hash, clock) && (clock_ms(clock) <= u->deleted_ms || (one && clock_ms(clock) <= clock_ms(one->id)));
 }
 
@@ -445,7 +493,7 @@ static void undo(struct shard *shard, struct copy_source of, int64_t now_ms) {
     struct key *key = shard_key_by_hash(shard, of.key_hash);
     struct handle handle;
     u.deleted_ms = f.deleted_ms;
-    if (u.removed.len) qsort(u.removed.data, u.removed.len / sizeof(struct removed_field), sizeof(struct removed_field), order_u64);
+    if (u.removed.len) qsort(u.removed.data, u.removed.len / sizeof(struct removed_field), sizeof(struct removed_field), by_field_and_id);
     bool may_be_void = (f.newest_revived || f.fields_ms) && (u.deleted_ms || u.removed.len) && key && key_live(key);
     if (may_be_void && !of.field_hash) {
         key_each_live(shard, key, remove_if_void, &u);

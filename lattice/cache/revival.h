@@ -9,7 +9,7 @@
  *   field     value               it says
  *   c id      a copy              revival_copy.h
  *   r id      the copy again      a node has revived it, so no other one needs to. This may arrive first
- *   x id      hashes of fields    a client had removed these before its node got the copy
+ *   x id      hashes of fields    a client has removed these, on a node that had not got them back
  *   q id      a question          a node still had the field, but cannot read its evicted terms. A node that can revives it
  *   d         a time              the key was deleted or evicted. That goes for all copies up to then
  *   f         a time              a field of the key was copied, so a DEL must write d
@@ -44,7 +44,7 @@ bool revival_needs_values(struct shard *shard, uint64_t key_hash, int64_t now_ms
 /* This node is about to remove expired values that the maker of a copy had not seen. False: the key has no copy. */
 bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms);
 void revival_key_deleted(struct shard *shard, uint64_t key_hash, int64_t now_ms);
-void revival_field_deleted(struct shard *shard, uint64_t key_hash, struct bytes name, int64_t now_ms);
+void revival_field_deleted(struct shard *shard, uint64_t key_hash, enum key_type type, struct bytes name, int64_t now_ms);
 void revival_comes(struct shard *shard, const struct arrival *arrival); /* a hook */
 /* Call it before the next merge from a peer, which may remove the copy as one that all members have. */
 void revival_write(struct shard *shard, int64_t now_ms);

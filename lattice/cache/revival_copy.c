@@ -1,3 +1,4 @@
+#define _GNU_SOURCE
 #include "lattice/cache/revival_copy.h"
 
 #include <stdlib.h>
@@ -160,6 +161,14 @@ bool copy_make(struct shard *shard, struct key *key, struct copy_source of, cons
 /* --------------------------------------------------------------- reading one */
 
 static const struct element nothing;
+
+#define SEARCHED_BYTES_MOST (16U << 10)
+
+/* MessagePack ends a large number with these bytes. */
+bool copy_may_have(struct bytes copy, uint64_t field_hash) {
+    uint32_t end = htobe32((uint32_t)field_hash);
+    return copy.len > SEARCHED_BYTES_MOST || memmem(copy.data, copy.len, &end, sizeof end);
+}
 
 struct comparing {
     struct shard *shard;

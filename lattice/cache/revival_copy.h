@@ -63,4 +63,6 @@ bool plan_fill(const struct shard *shard, struct buf *plan, struct bytes record)
 bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader *r, struct copy_head *head);
 bool plan_next(struct wire_reader *r, struct copied *out);
 
+bool copy_may_have(struct bytes copy, uint64_t field_hash); /* always true for a long one, which is not searched */
+
 #endif

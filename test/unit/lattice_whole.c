@@ -397,6 +397,22 @@ static void newer_values_removals_counts_and_ends_of_fields_stay(void) {
     field_reads("token", "absent");
 }
 
+static void a_field_that_is_removed_from_the_new_key_stays_absent(void) {
+    for (int is_late = 0; form->write == add_field && is_late < 2; is_late++) {
+        begin();
+        is_prolonged_at_home();
+        begins_anew(B);
+        if (is_late) carry(B, A);
+        hset(B, "k", nth(0), "newer");
+        hdel(B, "k", nth(0));
+        hdel(B, "k", nth(1));
+        meet();
+        field_reads(nth(0), "absent");
+        field_reads(nth(1), "absent");
+        field_reads(nth(2), "v");
+    }
+}
+
 static void a_key_that_begins_anew_all_the_time_keeps_few_copies(void) {
     if (!is_prolonged_at_home()) return;
     for (int i = 0; i < 50; i++) {
@@ -778,6 +794,7 @@ int main(void) {
         STORY(an_expiry_that_was_shortened_is_no_prolongation),
         STORY(no_logout_is_undone),
         STORY(newer_values_removals_counts_and_ends_of_fields_stay),
+        STORY(a_field_that_is_removed_from_the_new_key_stays_absent),
         STORY(a_key_that_begins_anew_all_the_time_keeps_few_copies),
         STORY(a_counter_keeps_the_value_that_it_was_set_to),
         STORY(increments_that_a_set_has_reset_stay_reset),
