@@ -6,11 +6,13 @@
 #include "net/room_loading.h"
 
 #include "core/heap.h"
+#include "lattice/cache/dots.h"
 #include "lattice/values/past.h"
 #include "net/node.h"
 
 #define SPARE_PART 32U /* a full node's own files may have a little more than its limit */
 #define AGE_PART 8U    /* such a part of the remaining writes becomes droppable first */
+#define LARGE_PART 16U /* a key of such a part of the limit goes last, since it frees far more than is needed */
 #define VAIN_SAMPLES 8U
 #define AT_ONCE_BYTES 8192U
 #define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and such a part of it, since no peer is served yet */
@@ -70,14 +72,27 @@ static void forget_resets(struct loading *l) {
 
 /* ------------------------------------------------------------------- values */
 
-static size_t drop_in(struct loading *l, uint32_t s, struct rng *rng) {
+struct size_limit {
+    struct shard *shard;
+    uint64_t bytes;
+};
+
+static bool is_larger(void *arg, uint64_t key_hash) {
+    const struct size_limit *limit = arg;
+    return shard_key_bytes(limit->shard, key_hash, &(uint64_t){0}) > limit->bytes;
+}
+
+static size_t drop_in(struct loading *l, uint32_t s, bool spares_large, struct rng *rng) {
     struct node *node = l->node;
+    struct size_limit large = {node->shards[s], limit_of(node) / LARGE_PART};
     struct eviction how = {.by = EVICT_RANDOM,
                            .notes_cold = ROOM_WARM_USES,
                            .how = EVICT_VALUES,
                            .expiring = atomic_load(&node->room.policy) <= ROOM_VOLATILE_TTL,
                            .all_sizes = node->room.all_sizes,
                            .replays = true,
+                           .is_pinned = spares_large ? is_larger : NULL,
+                           .arg = &large,
                            .stored = &l->droppable[s]};
     shard_lock(node->shards[s]);
     size_t keys = how.stored->count ? shard_evict(node->shards[s], &how, rng, AT_ONCE_BYTES, node_now(node).wall_ms) : 0;
@@ -92,8 +107,8 @@ static bool drop_values(struct loading *l) {
     struct rng rng;
     rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
     for (uint32_t vain = 0; used_bytes(l) > aim_of(l); l->next = (l->next + 1) % l->node->shard_count) {
-        if (vain == l->node->shard_count) return false;
-        vain = drop_in(l, l->next, &rng) ? 0 : vain + 1;
+        if (vain == 2 * l->node->shard_count) return false;
+        vain = drop_in(l, l->next, vain < l->node->shard_count, &rng) ? 0 : vain + 1;
     }
     return true;
 }
@@ -144,7 +159,7 @@ static void drop_most(struct loading *l, bool reads_disk) {
     rng_seed(&rng, atomic_fetch_add(&l->node->room.rounds, 1));
     if (reads_disk) allow_more(l, OF_OTHERS, 1), allow_more(l, OWN, 1);
     for (uint32_t s = 0; s < l->node->shard_count; s++)
-        for (unsigned vain = 0; vain < VAIN_SAMPLES;) vain = drop_in(l, s, &rng) ? 0 : vain + 1;
+        for (unsigned vain = 0; vain < VAIN_SAMPLES;) vain = drop_in(l, s, false, &rng) ? 0 : vain + 1;
 }
 
 /* False: the node is still too large. */
