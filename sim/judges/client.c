@@ -376,7 +376,8 @@ static struct bytes ask(struct run *r, uint32_t index, int argc, const char *con
     r->attempt = journal_count();
     if (may_miss && !waits && misses(r, index, argc, argv)) return missed(r);
     bool served = request((struct request){r, index, .settles = true, .waits = waits}, argc, argv);
-    if (may_miss && waits && served && only_reads(argv[0]) && misses(r, index, argc, argv)) return missed(r);
+    bool may_find_damage = r->swarm.ssds && r->swarm.ssd_rots; /* a spilled value then turns into an evicted one during the read */
+    if (may_miss && (waits || may_find_damage) && served && only_reads(argv[0]) && misses(r, index, argc, argv)) return missed(r);
     struct bytes reply = served ? buf_bytes(&r->clients[index].reply) : bytes_str("-LOST\r\n");
     assert(reply.len > 0);
     if (r->swarm.users) users_note(r, index, argv[0]);
