@@ -18,6 +18,7 @@
 #define BUFFER_BYTES (9U << 20) /* buffers may take so much beside the limit, and such a part of it, since no peer is served yet */
 #define PURGE_BYTES (512U << 10)
 #define BUFFER_PART 8U
+#define SMALL_OBJECTS 8U
 
 struct loading {
     struct node *node;
@@ -27,6 +28,7 @@ struct loading {
     struct vclock *earlier;   /* what each shard had when own writes last became droppable */
     atomic_bool is_over;
     _Atomic uint64_t reserved;      /* of the limit, for objects that a larger node has written */
+    unsigned small_objects;         /* in a row since then */
     pthread_mutex_t lock;           /* guards what follows; taken before a shard's */
     uint32_t next;                  /* shard */
     uint64_t vain_bytes;            /* nothing could go at this size */
@@ -220,9 +222,14 @@ static void make_room_for_store(void *self) { make_room(self, false); }
 
 static void read_members(void *self, struct bytes table) { shedding_read_members(((struct loading *)self)->node, table); }
 
+/* Large objects are read first, so the room is given back when small ones follow. If a large one comes after that, it is kept. */
 static void reserve(void *self, uint64_t bytes) {
     struct loading *l = self;
     uint64_t most = limit_of(l->node), beside = BUFFER_BYTES + most / BUFFER_PART;
+    if (atomic_load(&l->reserved) && l->small_objects < SMALL_OBJECTS) {
+        l->small_objects = bytes <= beside ? l->small_objects + 1 : 0;
+        if (l->small_objects == SMALL_OBJECTS) atomic_store(&l->reserved, 0);
+    }
     if (atomic_load(&l->is_over) || bytes <= beside + atomic_load(&l->reserved)) return;
     atomic_store(&l->reserved, bytes - beside < most / 2 ? bytes - beside : most / 2);
 }

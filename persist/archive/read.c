@@ -183,6 +183,12 @@ static void visit_segment(struct archive *a, const struct listed *item, struct f
 
 /* ---------------------------------------------------------------- the order */
 
+static void add_parts(struct archive *a, const struct manifest *m, bool large) {
+    for (uint32_t i = 0; i < m->part_count; i++)
+        if (archive_exceeds_buffers(a, m->parts[i].bytes) == large && !is_known_part(a, &m->parts[i]))
+            listing_add(&a->reader.sweep.items, m->parts[i].key, m->parts[i].bytes);
+}
+
 /* Reads a manifest, and adds those of its objects that are needed to the sweep. False: it is damaged, or newer than
  * the time to restore. */
 static bool take_manifest(struct archive *a, struct fetch *f) {
@@ -200,8 +206,8 @@ static bool take_manifest(struct archive *a, struct fetch *f) {
     if (source->manifest ? m->number != source->manifest : m->made_ms > source->until_ms) return false;
     manifest_learn(m, buf_bytes(&r->text), a->config.replicas);
     if (!r->used) wanted_saw_manifest(a, m);
-    for (uint32_t i = 0; i < m->part_count; i++)
-        if (!is_known_part(a, &m->parts[i])) listing_add(&r->sweep.items, m->parts[i].key, m->parts[i].bytes);
+    add_parts(a, m, true); /* first, while the node has room for their buffers */
+    add_parts(a, m, false);
     pass_on_members(a, m->members);
     return true;
 }

@@ -160,7 +160,9 @@ def test_a_hash_of_a_quarter_of_the_limit_is_stored_and_loaded_within_the_bound(
             client.hset("large", n, page(n))
         checkpointed(client)
         assert_within_bound(client, limit)
-        client = restored(cluster, 0)
+        keys = client.dbsize()
+        client = restored(cluster, 0, "--maxmemory", str(limit + 2 * MB))  # a full node could evict any key
+        assert client.dbsize() >= keys
         assert all(client.hget("large", n) == page(n) for n in fields)
         assert_within_bound(client, limit)
 
