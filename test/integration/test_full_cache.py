@@ -415,6 +415,7 @@ def test_reads_delete_no_key_of_a_forgotten_member():
         assert pair.small.pipeline().get("text").scard("left").execute() == [None, 0]
         assert pair.small.execute_command("EVAL_RO", "return redis.call('GET', KEYS[1])", 1, "text") is None
         assert pair.small.execute_command("EVAL_RO", "return redis.call('GET', 'undeclared')", 0) is None
+        assert pair.small.pipeline().exists("undeclared").get("undeclared").execute() == [0, None]
         pair.small.rpush("names", "sorted")
         assert pair.small.execute_command("SORT_RO", "names", "ALPHA", "GET", "*") == [None]
         pair.large.execute_command("DEBUG", "GOSSIP", "RESUME")

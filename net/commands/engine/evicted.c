@@ -70,6 +70,10 @@ static bool takes_for_absent(const struct call *call, uint32_t index, uint64_t h
     return only_reads(call) && room_is_out_of_reach(call->node, index, hash);
 }
 
+bool evicted_is_absent(const struct call *call, const struct place *place) {
+    return call->in_transaction && takes_for_absent(call, node_shard_of(call->node, place->ref.name), place->ref.hash);
+}
+
 /* 0: the client does not wait. */
 static int64_t patience_us(const struct call *call, bool strict) {
     if (!call->session) return 0;

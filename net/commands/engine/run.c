@@ -250,7 +250,9 @@ struct place call_place(const struct call *call, struct bytes key) {
 bool place_exists(const struct call *call, const struct place *place, int64_t *expiry) {
     int64_t at;
     if (!expiry) expiry = &at;
-    if (!place->key) return shard_is_evicted(place->shard, place->ref, call->now_ms, expiry) && !shard_may_be_purged(place->shard, place->ref.hash);
+    if (!place->key)
+        return shard_is_evicted(place->shard, place->ref, call->now_ms, expiry) && !shard_may_be_purged(place->shard, place->ref.hash) &&
+               !evicted_is_absent(call, place);
     *expiry = key_expiry(place->key);
     return true;
 }

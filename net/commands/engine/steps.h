@@ -24,4 +24,7 @@ enum verdict busy_gather(struct call *waiter, const struct call *calls, size_t c
 enum verdict ask_gather(struct call *waiter, const struct call *calls, size_t count);
 enum verdict evicted_gather(struct call *waiter, const struct call *calls, size_t count);
 
+/* True if this read-only transaction or script misses the value, so EXISTS and TTL in it must not find the key either. */
+bool evicted_is_absent(const struct call *call, const struct place *place);
+
 #endif
