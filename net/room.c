@@ -560,8 +560,8 @@ static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
     if (policy == ROOM_NOEVICTION) return false;
     int64_t now_us = node_now(node).mono_us;
     bool is_due = now_us >= atomic_load_explicit(&node->room.again_us, memory_order_relaxed) || gossip_company(node->gossip) != atomic_load(&node->room.company);
-    /* A lone node refuses writes at once, so it must not go by a search in other data. */
-    bool refuses = policy > ROOM_VOLATILE_TTL && gossip_company(node->gossip) == COMPANY_ALONE && !room_is_coming(node);
+    /* A lone node refuses writes at once, so it searches again whenever its data have changed. */
+    bool refuses = !is_due && policy > ROOM_VOLATILE_TTL && gossip_company(node->gossip) == COMPANY_ALONE && !room_is_coming(node);
     is_due = is_due || (refuses && node_mem_about(node) != atomic_load(&node->room.tried_bytes));
     if ((is_due || has_grown(node, &node->room.tried_bytes)) && evict_round(node, most, policy, now_us)) return true;
     return bytes_over(node, most) <= most / SLACK_PART && room_is_coming(node);

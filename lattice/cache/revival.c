@@ -94,7 +94,7 @@ static void write_beside(struct shard *shard, struct key_ref ref, const struct c
     handle_settle(shard, &handle, was_live);
 }
 
-/* What concerns a key that is held for a gone member counts as older than that member's end, so it is held as long. */
+/* A copy of a key that is kept for a gone member gets an old timestamp, so that held_is_spared keeps the copy too. */
 static void write_hidden(struct shard *shard, struct copy_source of, uint8_t what, uint64_t id, struct bytes value, int64_t now_ms) {
     struct hidden_name name;
     struct key_ref ref = hidden_ref(shard, of, &name);

@@ -45,7 +45,7 @@
 #define COPY_BYTES (1u << 20) /* how much of a damaged place is copied at a time */
 #define SYNC_BYTES (4u << 20) /* a checkpoint is synced in steps of this size, since one long sync would delay syncs of the log */
 
-/* What the log lacks of a shard until its next image. Written under the shard's lock. */
+/* Changes of a shard that reach the write-ahead log only with its next image. Written under the shard's lock. */
 struct unlogged {
     uint64_t resets_heard; /* at the last merge */
     bool has_changes;
