@@ -145,6 +145,7 @@ static void count_cold(struct key *key, void *arg) {
 /* True if keys that are in use fill the node. Some of its shards may be locked already. */
 static bool is_crowded(const struct node *node) {
     struct cold cold = {0};
+    if (node_mem_about(node) < node->room.most / 2) return false;
     for (uint32_t s = 0; s < node->shard_count; s++) {
         bool was_free = shard_try_lock(cold.shard = node->shards[s]);
         shard_key_scan(cold.shard, 0, 0, FULL_KEYS, node_now(node).wall_ms, count_cold, &cold);
