@@ -123,9 +123,24 @@ static void take_element(struct shard *shard, struct handle *handle, void *arg) 
     handle_end_change(shard, handle);
 }
 
-/* Ghosts have no marks, so the latest expiry of a key with a verdict would count, and a DEL would not spare an unfinished copy. */
+/* key_expiry, also if the expiry is evicted and a peer has written to the key since. */
+static int64_t end_of(const struct shard *shard, const struct key *key) {
+    bool may_lack = !key_has_expiry(key) && evicted_expiries(shard);
+    int64_t evicted_ms = may_lack ? ghosts_expiry(shard, key_hash(shard, key), &(uint32_t){0}) : INT64_MIN;
+    return evicted_ms == INT64_MIN ? key_expiry(key) : evicted_ms;
+}
+
+/* Of ghosts, the latest expiry counts. That is right for a key that only seems an orphan, since its expiry is evicted. And concurrent
+ * strings are fetched before their expiry is used. */
+static bool ghosts_keep_lifetime(const struct shard *shard, const struct key *key) {
+    struct view view;
+    if (key_verdict(key) == VERDICT_ORPHAN) return end_of(shard, key) != EXPIRY_OF_ORPHAN;
+    return !key_verdict(key) || (key_verdict(key) >= VERDICT_SIBLING && key_string_element(key, &view)->sibling_count > 1);
+}
+
+/* A DEL would not spare the ghosts of an unfinished copy. */
 static bool may_have_ghosts(const struct shard *shard, const struct key *key) {
-    return !key_verdict(key) && !key_is_unfinished(shard, key) && ghost_takes_database(shard, database_of(key_name(key)));
+    return ghosts_keep_lifetime(shard, key) && !key_is_unfinished(shard, key) && ghost_takes_database(shard, database_of(key_name(key)));
 }
 
 static bool gains(const struct key *key, const struct look *l) { return l->takes < (l->counts ? l->frees : key_mem_bytes(key, 2)); }
@@ -207,14 +222,14 @@ static bool take_slice(struct shard *shard, struct key *key, uint64_t hash, enum
 
 bool evict_slice(struct shard *shard, uint64_t hash) {
     struct key *key = shard_key_by_hash(shard, hash);
-    if (!key || !key_is_partial(shard, hash) || !goes_in_slices(shard, key) || key_verdict(key) || watched_has(shard, hash)) return false;
+    if (!key || !key_is_partial(shard, hash) || !goes_in_slices(shard, key) || !ghosts_keep_lifetime(shard, key) || watched_has(shard, hash)) return false;
     return take_slice(shard, key, hash, TRUST_NONE);
 }
 
 /* False if nothing has gone. A thick key is hidden by an expiry first, so that no node shows a part of it. */
 static bool begin_slices(struct shard *shard, const struct eviction *how, struct key *key, uint64_t hash, bool to_ghosts, int64_t now_ms) {
     if (to_ghosts && !take_slice(shard, key, hash, how->trust)) return false;
-    if (!to_ghosts && key_expiry(key) > now_ms) {
+    if (!to_ghosts && end_of(shard, key) > now_ms) {
         struct buf name = {0};
         buf_put_bytes(&name, key_name(key));
         give_expiry(shard, (struct key_ref){buf_bytes(&name), hash}, key, now_ms, now_ms);
@@ -266,7 +281,7 @@ static bool is_worth_spilling(uint64_t frees, uint64_t takes) { return 3 * (take
 static bool may_spill(const struct shard *shard, const struct eviction *how, const struct key *key, uint64_t hash, int64_t now_ms) {
     if ((how->news->is_full && !spill_has_copy(shard, hash)) || !may_have_ghosts(shard, key) || key_agenda(key)) return false;
     if (key_mem_bytes(key, 2) > shard->spill->port->key_bytes_max) return false;
-    if (key_expiry(key) <= now_ms && cache_of(shard)->expired_ms && !held_find(shard, hash)) return false;
+    if (end_of(shard, key) <= now_ms && cache_of(shard)->expired_ms && !held_find(shard, hash)) return false;
     if (how->all_sizes || !key_is_whole(shard, hash)) return true;
     return is_worth_spilling(key_mem_bytes(key, 2), key_ghost_bytes(key)) &&
            !(now_ms < cache_of(shard)->large_ms && key_has_fields(key) && key_live_elements(key) > MANY_ELEMENTS);
@@ -411,7 +426,7 @@ static unsigned worth_of_use(const struct shard_cache *cache, uint16_t note, boo
 }
 
 static uint64_t worth_of(const struct shard *shard, const struct table *t, const struct eviction *how, size_t at, const struct key *key, struct rng *rng) {
-    if (how->by == EVICT_TTL) return (uint64_t)key_expiry(key);
+    if (how->by == EVICT_TTL) return (uint64_t)end_of(shard, key);
     if (how->by == EVICT_RANDOM) return rng_next(rng);
     if (!t->notes) return rng_below(rng, HEAT_TICK_MAX); /* as cold as keys that were never used */
     return worth_of_use(cache_of(shard), t->notes[at], how->how == EVICT_SPILL);
@@ -426,7 +441,7 @@ static size_t sample(const struct shard *shard, const struct table *t, const str
         size_t at = from + i < end ? from + i : from + i - end;
         uint64_t slot = t->slots[at];
         struct key *key = table_slot_item(slot);
-        if (reads_keys && (!slot || (how->expiring && key_expiry(key) == EXPIRY_NEVER))) continue;
+        if (reads_keys && (!slot || (how->expiring && end_of(shard, key) == EXPIRY_NEVER))) continue;
         found[count] = (struct candidate){key, worth_of(shard, t, how, at, key, rng)};
         count += slot != 0; /* without a branch, which the processor could not predict */
     }
@@ -440,7 +455,7 @@ static size_t sample_hints(const struct shard *shard, struct rng *rng, struct ca
     size_t count = 0, from = hints->count ? (size_t)rng_below(rng, hints->count) : 0;
     for (size_t i = 0; i < hints->count && i < SAMPLES && !count; i++) {
         struct key *key = shard_key_by_hash(shard, hints->items[(from + i) % hints->count].key_hash);
-        if (key && key_expiry(key) != EXPIRY_NEVER && !database_is_hidden(database_of(key_name(key)))) found[count++] = (struct candidate){key, 0};
+        if (key && end_of(shard, key) != EXPIRY_NEVER && !database_is_hidden(database_of(key_name(key)))) found[count++] = (struct candidate){key, 0};
     }
     return count;
 }
@@ -449,7 +464,7 @@ static size_t sample_hints(const struct shard *shard, struct rng *rng, struct ca
  * of their victims are near each other in memory. */
 static size_t choose(const struct shard *shard, const struct eviction *how, struct rng *rng, size_t *next, struct candidate found[SAMPLES_MOST]) {
     uint64_t all = shard->keys.count;
-    if (how->expiring && !shard->timed) return 0;
+    if (how->expiring && !shard->timed && !evicted_expiries(shard)) return 0;
     for (const struct base *base = shard->bases; base; base = base->next) all += base->database < DATABASES_MAX ? base->keys.count : 0;
     if (!all) return 0;
     size_t count = sample(shard, &shard->keys, how, rng, next, found, (shard->keys.count * SAMPLES + all - 1) / all);

@@ -23,6 +23,14 @@ static bool has_dot(enum kind kind, struct dot dot, const void *other) { return 
 
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except) { return !lacked_all(shard, key_hash, has_dot, &except); }
 
+bool lacked_expiries_differ(const struct shard *shard, uint64_t key_hash) {
+    int64_t latest_ms = ghosts_expiry(shard, key_hash, &(uint32_t){0});
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, KIND_EXPIRY, &ghost);)
+        if (ghost.field_hash == KIND_EXPIRY && ghost.at_ms != latest_ms) return true;
+    return false;
+}
+
 bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_seek(shard, &w, field_hash, &ghost);)

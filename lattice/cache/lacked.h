@@ -10,6 +10,7 @@
 bool lacked_all(const struct shard *shard, uint64_t key_hash, bool (*holds)(enum kind kind, struct dot dot, const void *arg),
                 const void *arg);
 bool lacked_any(const struct shard *shard, uint64_t key_hash, struct dot except); /* `except` may be {0} */
+bool lacked_expiries_differ(const struct shard *shard, uint64_t key_hash);
 bool lacked_element(const struct shard *shard, uint64_t key_hash, uint64_t field_hash);
 bool lacked_has_rest(const struct shard *shard, uint64_t key_hash); /* some value of the key is here */
 uint64_t lacked_count(const struct shard *shard, uint64_t key_hash);

@@ -102,6 +102,43 @@ static void catch_up(void) {
     assert_int_equal(info(a, "gossip_resets") + info(b, "gossip_resets"), 0);
 }
 
+TEST(writes_of_a_peer_to_evicted_keys_that_expire_are_evicted_too) {
+    open_all(LIMITED, "", NULL);
+    for (int i = 0; i < 300; i++) {
+        ask(b, "HSET s%d f x%0300d", i, i);
+        ask(b, "EXPIRE s%d 999", i);
+    }
+    store(b, 0, 500, 3000);
+    for (int i = 0; i < 300; i++) {
+        ask(b, "HSET s%d g x%03000d", i, i);
+        live_ms(STEP_MS);
+    }
+    store(a, 0, 10, 100);
+    assert_in_range(peak, 0, NEAR);
+    ask(a, "HLEN s0");
+    assert_string_equal(reply_of(a), ":2\r\n");
+    assert_in_range(strtol(ask(a, "TTL s0") + 1, NULL, 10), 900, 999);
+    assert_int_equal(keys_of(b), 800);
+}
+
+TEST(concurrent_values_whose_winner_expires_first_are_evicted) {
+    open_all(LIMITED, "", NULL);
+    for (int i = 0; i < 300; i++) {
+        ask(a, "SET k%d x%01500d EX 999", i, i);
+        assert_string_equal(reply_of(a), "+OK\r\n");
+        clock_us += 1000;
+        ask(b, "SET k%d y%01500d EX 99", i, i);
+        live_ms(STEP_MS);
+    }
+    assert_in_range(peak, 0, NEAR);
+    for (int i = 0; i < 300; i++) {
+        ask(a, i % 2 ? "SET k%d z KEEPTTL" : "EXISTS k%d", i);
+        reply_of(a);
+        ask(a, "TTL k%d", i);
+        assert_in_range(strtol(reply_of(a) + 1, NULL, 10), 1, 99);
+    }
+}
+
 TEST(a_search_in_vain_refuses_no_write_after_there_was_room_again) {
     open_all("maxmemory 400000\nmaxmemory-policy volatile-lru\n", NULL, NULL);
     ask(a, "SETRANGE lasting 500000 x");
@@ -417,6 +454,8 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round_trip, close_all),
         cmocka_unit_test_teardown(a_full_node_without_a_majority_keeps_a_prolonged_session_whole, close_all),
         cmocka_unit_test_teardown(a_watched_key_that_fills_the_node_is_evicted_and_its_transaction_fails, close_all),
+        cmocka_unit_test_teardown(writes_of_a_peer_to_evicted_keys_that_expire_are_evicted_too, close_all),
+        cmocka_unit_test_teardown(concurrent_values_whose_winner_expires_first_are_evicted, close_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

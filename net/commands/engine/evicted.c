@@ -40,7 +40,7 @@ static bool may_be_lost(const struct node *node) {
     return traits & COMPANY_GONE || (!(traits & COMPANY_BACKED) && gossip_company(node->gossip) != COMPANY_CUT_OFF);
 }
 
-/* A write that only asks whether the key exists goes by the expiry that is here. */
+/* A write that only asks whether the key exists goes by the expiry that is here, unless there are several. */
 static enum lack lack_of(const struct call *call, enum need need, struct shard *shard, struct key_ref ref) {
     int64_t expiry;
     if (!shard_has_ghosts(shard, ref.hash) || shard_lacked_purged(shard, ref.hash) == PURGED_SURELY) return LACKS_NOTHING;
@@ -48,7 +48,7 @@ static enum lack lack_of(const struct call *call, enum need need, struct shard *
     if (evicted && (need == NEEDS_VALUE || shard_may_be_purged(shard, ref.hash))) return LACKS_VALUE;
     bool changes = need == NEEDS_VALUE && call->command->flags & COMMAND_WRITE;
     if (changes && shard_is_spilled(shard, ref.hash) && revival_needs_values(shard, ref.hash, call->now_ms)) return LACKS_VALUE;
-    bool needs_expiry = need == NEEDS_VALUE || call->command->flags & COMMAND_READ;
+    bool needs_expiry = need == NEEDS_VALUE || call->command->flags & COMMAND_READ || lacked_expiries_differ(shard, ref.hash);
     if (needs_expiry && (shard_expiry_is_unsure(shard, ref) || lacked_may_be_new(shard, ref.hash, call->now_ms))) return LACKS_VALUE;
     if (evicted && gossip_hears_holders(call->node->gossip, shard, ref.hash)) return LACKS_NOTHING;
     return evicted && may_be_lost(call->node) && shard_lacks_key(shard, ref.hash) ? LACKS_PROOF : LACKS_NOTHING;

@@ -153,7 +153,7 @@ static void describe_set(const struct call *call, struct description *d) {
     bool compares = o.comparison;
     for (size_t i = 3; !good && i < call->argc; i++) compares |= compare_named(call->argv[i]) != COMPARE_NONE;
     d->at->flags = o.get ? USE_RW | USE_ACCESS | USE_UPDATE : (compares ? USE_RW : USE_OW) | USE_UPDATE;
-    if (!good || !(o.get || o.lease || o.comparison)) d->at->flags |= good && (o.nx || o.xx) ? USE_EXISTS : USE_BLIND;
+    if (!good || !(o.get || o.lease || o.comparison)) d->at->flags |= good && (o.nx || o.xx || o.keep_ttl) ? USE_EXISTS : USE_BLIND;
 }
 
 static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
@@ -318,7 +318,7 @@ static const char *parse_msetex(const struct call *call, size_t *end, struct set
 static void describe_msetex(const struct call *call, struct description *d) {
     struct set_options o = {0};
     size_t end;
-    bool asks = !parse_msetex(call, &end, &o) && (o.nx || o.xx);
+    bool asks = !parse_msetex(call, &end, &o) && (o.nx || o.xx || o.keep_ttl);
     for (size_t i = 0; i < d->count; i++) d->at[i].flags |= asks ? USE_EXISTS : USE_BLIND;
 }
 
