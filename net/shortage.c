@@ -68,26 +68,26 @@ static bool delete_oldest(struct node *node, uint64_t aim, struct eviction how) 
     return is_done;
 }
 
-static uint64_t estimate_residue(struct node *node, int64_t now_us) {
+static uint64_t estimate_residue(struct node *node, int64_t now_us, bool is_capped) {
     uint64_t bytes = 0;
     struct rng rng;
     rng_seed(&rng, (uint64_t)now_us);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (!node_enter(node, i)) continue;
-        bytes += shard_residue_bytes(node->shards[i], &rng, ESTIMATE_SLOTS / node->shard_count + 1);
+        bytes += shard_residue_bytes(node->shards[i], &rng, ESTIMATE_SLOTS / node->shard_count + 1, is_capped);
         node_unlock(node, i);
     }
     return bytes;
 }
 
-uint64_t shortage_residue_bytes(struct node *node) { return estimate_residue(node, node_now(node).mono_us); }
+uint64_t shortage_residue_bytes(struct node *node) { return estimate_residue(node, node_now(node).mono_us, true); }
 
 void shortage_limit_residue(struct node *node, uint64_t most, struct eviction how) {
     struct shortage *s = &node->room.shortage;
     if (most < s->floor_bytes) return;
     int64_t now_us = node_now(node).mono_us, due_us = atomic_load(&s->estimate_us);
     if (now_us >= due_us && atomic_compare_exchange_strong(&s->estimate_us, &due_us, now_us + ESTIMATE_US)) {
-        uint64_t residue = estimate_residue(node, now_us), surplus = less(residue, most / 4 * 3);
+        uint64_t residue = estimate_residue(node, now_us, true), surplus = less(residue, most / 4 * 3);
         atomic_store(&s->surplus, surplus && may_delete(node, most) ? (int64_t)surplus : 0);
         if (residue < most / 2) atomic_store(&s->estimate_us, now_us + INT64_C(4) * ESTIMATE_US);
     }
@@ -101,7 +101,7 @@ void shortage_limit_residue(struct node *node, uint64_t most, struct eviction ho
 /* The rest may be what fills the node, such as a large value that a client waits for. So keys of larger nodes keep half of the room. */
 static bool delete_for_rest(struct node *node, uint64_t most, struct eviction how) {
     uint64_t aim = aim_of(node, most);
-    bool helps = !has_larger_member(node) || shortage_residue_bytes(node) >= aim / 2 + room_bytes_over(node, aim);
+    bool helps = !has_larger_member(node) || estimate_residue(node, node_now(node).mono_us, false) >= aim / 2 + room_bytes_over(node, aim);
     how.own_only = false; /* which would spare hot keys, and a few large collections may all be hot */
     return helps && may_delete(node, most) && delete_oldest(node, aim, how);
 }

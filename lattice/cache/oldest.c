@@ -3,9 +3,9 @@
 #include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 
-#define ELEMENTS_MOST 64U   /* a larger key counts as young unless it is read */
-#define USES_BYTES 4U       /* of each key, about (heat.h) */
-#define KEY_BYTES_MOST 512U /* one large key in a sample must not stand for many */
+#define ELEMENTS_MOST 64U /* a larger key counts as young unless it is read */
+#define USES_BYTES 4U     /* of each key, about (heat.h) */
+#define CAP_BYTES 512U    /* a key in a sample counts with so much at most, beside twice the mean */
 
 static void note_write(const struct shard *shard, uint32_t replica, uint64_t counter, uint64_t *age) {
     uint64_t applied = vclock_get(&shard->context.applied, replica), since = applied > counter ? applied - counter : 0;
@@ -62,32 +62,33 @@ static void note_counter(struct shard *shard, struct handle *handle, void *count
     if (handle->element->increment_count) *(bool *)counts = true;
 }
 
-static uint64_t residue_of(struct shard *shard, struct key *key) {
+static uint64_t residue_of(struct shard *shard, struct key *key, uint64_t cap) {
     uint64_t values = 0, bytes = key_mem_bytes(key, ELEMENTS_MOST);
     bool counts = false;
     if (key_may_count(key) && !is_many(key)) key_each(shard, key, note_counter, &counts);
     if (counts) key_each(shard, key, add_value_bytes, &values);
     if (counts) bytes = bytes > values ? bytes - values : 0;
     if (!counts && key_ghost_bytes(key) < bytes) bytes = key_ghost_bytes(key);
-    return bytes < KEY_BYTES_MOST ? bytes : KEY_BYTES_MOST;
+    return bytes < cap ? bytes : cap;
 }
 
-static uint64_t residue_in(struct shard *shard, const struct table *table, struct rng *rng, unsigned slots) {
+static uint64_t residue_in(struct shard *shard, const struct table *table, struct rng *rng, unsigned slots, uint64_t cap) {
     uint64_t sum = 0;
     if (!table->count || !slots) return 0;
     for (unsigned i = 0; i < slots; i++) {
         uint64_t slot = table->slots[rng_below(rng, table_end(table))];
-        if (slot && key_live(table_slot_item(slot))) sum += residue_of(shard, table_slot_item(slot));
+        if (slot && key_live(table_slot_item(slot))) sum += residue_of(shard, table_slot_item(slot), cap);
     }
     uint64_t free_slots = table_end(table) - table->count < table->count ? table_end(table) - table->count : table->count;
     return sum * table_end(table) / slots + free_slots * sizeof *table->slots + table->count * USES_BYTES;
 }
 
-uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slots) {
+uint64_t shard_residue_bytes(struct shard *shard, struct rng *rng, unsigned slots, bool is_capped) {
     shard_assert_held(shard);
-    uint64_t bytes = shard->counted_bytes + residue_in(shard, &shard->keys, rng, slots);
+    uint64_t cap = is_capped ? CAP_BYTES + 2 * shard->account.held / (shard_key_total(shard) + 1) : shard->account.held;
+    uint64_t bytes = shard->counted_bytes + residue_in(shard, &shard->keys, rng, slots, cap);
     for (const struct base *base = shard->bases; base; base = base->next)
-        if (base->database < DATABASES_MAX) bytes += residue_in(shard, &base->keys, rng, slots);
+        if (base->database < DATABASES_MAX) bytes += residue_in(shard, &base->keys, rng, slots, cap);
     if (bytes > shard->account.held) bytes = shard->account.held;
     return bytes + (shard->ghosts.strings.count + shard->ghosts.overflowed) * GHOST_STRING_BYTES +
            shard->ghosts.others.count * GHOST_OTHER_BYTES;

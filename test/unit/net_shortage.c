@@ -139,6 +139,16 @@ TEST(concurrent_values_whose_winner_expires_first_are_evicted) {
     }
 }
 
+TEST(large_keys_that_eviction_cannot_shrink_are_deleted_before_a_write_is_refused) {
+    open_all(LIMITED, "", NULL);
+    for (int i = 0; i < 1200; i++) {
+        ask(a, i < 600 ? "INCR %02000d" : "EVAL \"for i = 1, 100 do redis.call('SADD', KEYS[1], i) end return 1\" 1 s%d", i);
+        assert_string_equal(reply_of(a), ":1\r\n");
+        live_ms(STEP_MS);
+    }
+    assert_in_range(peak, 0, NEAR);
+}
+
 TEST(a_search_in_vain_refuses_no_write_after_there_was_room_again) {
     open_all("maxmemory 400000\nmaxmemory-policy volatile-lru\n", NULL, NULL);
     ask(a, "SETRANGE lasting 500000 x");
@@ -454,6 +464,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_is_short_of_memory_asks_a_far_member_for_few_digests_in_a_round_trip, close_all),
         cmocka_unit_test_teardown(a_full_node_without_a_majority_keeps_a_prolonged_session_whole, close_all),
         cmocka_unit_test_teardown(a_watched_key_that_fills_the_node_is_evicted_and_its_transaction_fails, close_all),
+        cmocka_unit_test_teardown(large_keys_that_eviction_cannot_shrink_are_deleted_before_a_write_is_refused, close_all),
         cmocka_unit_test_teardown(writes_of_a_peer_to_evicted_keys_that_expire_are_evicted_too, close_all),
         cmocka_unit_test_teardown(concurrent_values_whose_winner_expires_first_are_evicted, close_all),
     };
