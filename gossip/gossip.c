@@ -255,6 +255,14 @@ void gossip_recovered(struct gossip *g, struct bytes table) {
     pthread_mutex_unlock(&g->lock);
 }
 
+void gossip_recovered_empty(struct gossip *g, struct bytes table) {
+    pthread_mutex_lock(&g->lock);
+    g->now = look_at_clock(g);
+    bool fits = members_still_fit(g, table);
+    pthread_mutex_unlock(&g->lock);
+    if (fits) gossip_add_members(g, table);
+}
+
 struct replica_id gossip_previous_process(struct gossip *g) {
     pthread_mutex_lock(&g->lock);
     struct replica_id before = g->own.previous_process;

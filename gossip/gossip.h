@@ -187,6 +187,9 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
  * are remembered until the members in it have said what they have applied. If the cluster has declared this node gone meanwhile, it will
  * start over. */
 void gossip_recovered(struct gossip *g, struct bytes table);
+/* Call this instead if the disk had no data. The members may still have writes of this node, which a power failure has taken from its log.
+ * The table is ignored if the node has left, or has another id or group now. */
+void gossip_recovered_empty(struct gossip *g, struct bytes table);
 /* False if that table is of another group: the node must not start. *why says so. */
 bool gossip_fits_stored(struct gossip *g, struct buf *why) MUST_CHECK;
 /* Returns the process that wrote that data, or {0} if the table does not say. */

@@ -188,7 +188,7 @@ void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     if (!keeper && node->tier) tier_let_go(node->tier);
     find_databases(node);
     if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
-    if (recovered) gossip_recovered(node->gossip, keeper_members_found(keeper));
+    if (keeper) (recovered ? gossip_recovered : gossip_recovered_empty)(node->gossip, keeper_members_found(keeper));
 }
 
 /* Saves this process's id with the data on the disk, so that the next process of this node knows who wrote it. It goes to the disk

@@ -659,6 +659,20 @@ bool gossip_names_others(struct gossip *g, struct bytes table) {
     return any;
 }
 
+bool members_still_fit(struct gossip *g, struct bytes table) {
+    struct wire_reader r;
+    struct record one;
+    struct label label = {0};
+    if (!table.len || wire_open(&r, table, g->config.replicas) != STATUS_OK) return false;
+    uint64_t count = wire_read_u64(&r);
+    bool fits = count > 1 && parse_record(g, &r, &one) && one.id.node == g->config.self.node && !(one.flags & FLAG_LEFT);
+    while (fits && --count) fits = parse_record(g, &r, &one);
+    if (fits) places_read(g, &r);
+    if (fits) label_read(&r, &label);
+    wire_close(&r);
+    return fits && strcmp(label.name, g->config.group) == 0;
+}
+
 void members_restore(struct gossip *g, struct bytes table, bool is_own) {
     struct wire_reader r;
     if (!table.len || wire_open(&r, table, g->config.replicas) != STATUS_OK) return;

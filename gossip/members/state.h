@@ -479,6 +479,7 @@ void members_save(struct gossip *g);                    /* if the table has chan
 void members_write(struct gossip *g, struct buf *out);  /* appends the table, in the form that is saved */
 struct replica_id members_owner(struct gossip *g, struct bytes table); /* the process of this node that saved it; {0}: none did */
 void members_restore(struct gossip *g, struct bytes table, bool is_own); /* is_own: it came with the data of this node's disk */
+bool members_still_fit(struct gossip *g, struct bytes table); /* this node saved it, in its present group, and had not left */
 void members_start(struct gossip *g);
 bool members_miss(const struct gossip *g); /* a present member was not heard for some heartbeats */
 bool members_have_majority(const struct gossip *g); /* more than half of them are not down */

@@ -50,6 +50,22 @@ static void kill_large(void) {
     close_home(b);
 }
 
+TEST(a_node_whose_log_has_no_writes_remembers_its_members_unless_it_has_left) {
+    for (int leaves = 0; leaves < 2; leaves++, close_all(NULL)) {
+        struct disk_sim *disk = disk_sim_new(1);
+        open_home(1, "");
+        open_large(disk, SYNC_NO);
+        talk_ms(8000);
+        if (leaves) gossip_leave(b->node->gossip, node_now(b->node));
+        kill_large();
+        disk_sim_crash(disk);
+        open_large(disk, SYNC_NO);
+        assert_int_equal(gossip_members(b->node->gossip, NULL, 0), leaves ? 1 : 2);
+        kill_large();
+        disk_sim_free(disk);
+    }
+}
+
 TEST(a_small_node_drops_only_values_that_the_large_one_has_logged) {
     for (int i = 0; i < 4; i++, close_all(NULL)) {
         bool is_pulled = i & 1, syncs = i & 2;
@@ -169,6 +185,7 @@ TEST(a_node_with_few_shards_pauses_after_a_search_in_vain) {
 int main(void) {
     alarm(300); /* a hang is a failure */
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_node_whose_log_has_no_writes_remembers_its_members_unless_it_has_left, close_all),
         cmocka_unit_test_teardown(a_small_node_drops_only_values_that_the_large_one_has_logged, close_all),
         cmocka_unit_test_teardown(a_full_node_deletes_no_key_of_a_large_one_that_was_forgotten_and_comes_back, close_all),
         cmocka_unit_test_teardown(only_a_write_gives_up_a_key_whose_holder_may_come_back, close_all),
