@@ -19,6 +19,7 @@ static struct {
     struct run *run;                     /* NULL: no value can be far or lost */
     struct buf lost;                     /* hashes of keys */
     struct buf needed;                   /* of the keys that a command could not do without */
+    struct buf unbacked;                 /* of the keys that a node lacked while it had a limit and knew no larger node */
     struct buf extinct[WORLD_NODES_MAX]; /* of the keys that all nodes lacked when this one last answered a fetch of them */
 } current;
 
@@ -28,6 +29,7 @@ void far_values_close(void) {
     current.run = NULL;
     buf_fini(&current.lost);
     buf_fini(&current.needed);
+    buf_fini(&current.unbacked);
     for (uint32_t i = 0; i < WORLD_NODES_MAX; i++) buf_fini(&current.extinct[i]);
 }
 
@@ -35,6 +37,17 @@ static bool has_hash(const struct buf *hashes, uint64_t hash) {
     for (size_t i = 0; i < hashes->len; i += sizeof hash)
         if (memcmp(hashes->data + i, &hash, sizeof hash) == 0) return true;
     return false;
+}
+
+/* Small nodes that have never heard of a large one are a cluster in which all evict. Two of them may each drop the same value. */
+static void note_unbacked(const struct node *node) {
+    if (!node || !room_evicts(node) || gossip_company(node->gossip) != COMPANY_LARGEST) return;
+    for (uint32_t s = 0; s < node->shard_count; s++) {
+        if (!shard_try_lock(node->shards[s])) continue;
+        for (uint64_t hash = 0; shard_lacked_keys(node->shards[s], hash, &hash, 1); hash++)
+            if (!has_hash(&current.unbacked, hash)) buf_put(&current.unbacked, &hash, sizeof hash);
+        shard_unlock(node->shards[s]);
+    }
 }
 
 /* ------------------------------------------------------------------ padding */
@@ -67,6 +80,7 @@ static int padded_word(struct run *r, int argc, const char *const *argv) {
 void far_values_put_command(struct run *r, int argc, const char *const *argv) {
     int padded = padded_word(r, argc, argv);
     struct buf value = {0};
+    for (uint32_t i = 0; current.run && !r->swarm.caps && i < world_node_count(r->world); i++) note_unbacked(world_node(r->world, i));
     if (padded) padding_put(&value, bytes_str(argv[padded]), (size_t)r->swarm.pad_bytes);
     r->whole.len = 0;
     resp_array(&r->whole, (size_t)argc);
@@ -189,11 +203,13 @@ static void judge_loss(struct run *r, uint32_t index, const struct located *key)
     for (size_t i = 0; i < dots.len / sizeof(struct dot); i++)
         has_dead_writer |= !has_live_writer(r, key->node, ((const struct dot *)(void *)dots.data)[i]);
     buf_fini(&dots);
-    if (!has_dead_writer && !may_lose_evicted(r)) run_fail(r, index, "deletes a key as lost, and the writers of its values run");
+    if (!has_dead_writer && !may_lose_evicted(r) && !has_hash(&current.unbacked, key->hash))
+        run_fail(r, index, "deletes a key as lost, and the writers of its values run");
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct located other = {world_node(r->world, i), key->shard, key->hash};
-        if (i == index || !is_member(r, i) || is_lacked(&other) || has_hash(&current.extinct[i], key->hash)) continue;
-        if (has_writes_of(other.node, key->node, key->shard) && has_writes_of(key->node, other.node, key->shard))
+        if (i == index || !is_member(r, i) || is_lacked(&other)) continue;
+        if (!has_writes_of(other.node, key->node, key->shard) || !has_writes_of(key->node, other.node, key->shard)) continue;
+        if (!excuse(EXCUSE_FAR_VALUE_LOST, has_hash(&current.extinct[i], key->hash)))
             run_fail(r, index, "deletes a key as lost, and n%u has its values", i);
     }
 }

@@ -7,7 +7,7 @@
 
 void far_values_open(struct run *r);
 void far_values_close(void);
-/* Writes the command to r->whole, with padding for some values (--pads). */
+/* Writes the command to r->whole, with padding for some values (--pads). Also notes which values no large node backs. */
 void far_values_put_command(struct run *r, int argc, const char *const *argv);
 /* These two take a key of the database that the node's client has selected. */
 bool far_value_is_coming(struct run *r, uint32_t index, const char *key);
