@@ -363,13 +363,12 @@ static bool has_room_for_answer(const struct gossip *g, const struct member *m) 
 void requests_serve(struct gossip *g, struct member *m) {
     struct member_pulls *p = &m->replication->pulls;
     uint32_t served = 0;
-    bool is_new = g->now.mono_us - m->found_us < g->config.suspect_ms * MS; /* it may have heard of uses before it had their keys */
     while (served < p->request_count && m->up && has_room_for_answer(g, m)) {
         struct wire_writer w;
         uint32_t caught_up[REQUESTS_MAX], count = 0;
         message_begin(g, &w, MESSAGE_ANSWER);
         for (; served < p->request_count && w.body.len < ANSWERS_BYTES; served++) {
-            if (write_answer(g, &w, &p->requests[served], piece_bytes_for(g, m)) || is_new) caught_up[count++] = p->requests[served].shard;
+            if (write_answer(g, &w, &p->requests[served], piece_bytes_for(g, m))) caught_up[count++] = p->requests[served].shard;
             pull_request_fini(&p->requests[served]);
         }
         wire_u64(&w, 0);

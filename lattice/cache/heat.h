@@ -40,11 +40,17 @@ void heat_fini(struct heat *h, struct mem_account *account);
 /* A key that comes back soon after it was evicted is worth more than one that is new. */
 #define USES_OF_BACK 2 /* it counts as used so often */
 static inline uint8_t *gone_place(const struct heat *h, uint64_t hash) { return &h->gone[hash >> 8 & ((UINT64_C(1) << h->gone_bits) - 1)]; }
-static inline uint8_t gone_mark(uint64_t hash) { return (uint8_t)(hash | 1); }
+static inline uint8_t gone_mark(uint64_t hash) { return (uint8_t)(hash | ((uint8_t)hash > 1 ? 1 : 3)); } /* odd, and above 1 */
 static inline void heat_evicted(struct heat *h, uint64_t hash) {
     if (h->gone) *gone_place(h, hash) = gone_mark(hash);
 }
-static inline bool heat_comes_back(const struct heat *h, uint64_t hash) { return h->gone && *gone_place(h, hash) == gone_mark(hash); }
+static inline bool heat_comes_back(const struct heat *h, uint64_t hash) { return h->gone && (*gone_place(h, hash) | 1) == gone_mark(hash); }
+
+/* A key that is not in memory here, and that a peer uses often, has its mark without the lowest bit. */
+static inline void heat_expect(struct heat *h, uint64_t hash) {
+    if (h->gone) *gone_place(h, hash) = gone_mark(hash) ^ 1;
+}
+static inline bool heat_is_expected(const struct heat *h, uint64_t hash) { return h->gone && *gone_place(h, hash) == (gone_mark(hash) ^ 1); }
 
 static inline unsigned heat_count(uint16_t note) { return note & HEAT_COUNT_MAX; }
 /* Ticks since it was last used. */

@@ -6,6 +6,7 @@
 #define EPOCH_TICKS 16U
 #define USE_BYTES 9U
 #define UNTOLD_MAX 1024U
+#define OFTEN 8U        /* so many uses are remembered for a key that has yet to arrive */
 #define LARGE_TIMES 16U /* a large key takes so many times the memory of its ghosts, as these may take a sixteenth of the room */
 #define ROUND_BITS 20U  /* parts of the hand's round are counted with so many bits */
 #define HURRIED_MAX 64U /* keys that a hand in a hurry spares in a row */
@@ -106,7 +107,11 @@ static void warm(struct shard *shard, const struct key *key, uint64_t hash, unsi
 /* The writer tells of its further uses, since most commands find a key before they change it. */
 void uses_written(struct shard *shard, const struct handle *handle) {
     if (handle->field_hash == KIND_EXPIRY || !element_live(handle->element)) return;
-    warm(shard, handle->key, handle->key_hash, heat_comes_back(&cache_of(shard)->heat, handle->key_hash) ? 2 : 1);
+    struct heat *heat = &cache_of(shard)->heat;
+    uint64_t hash = handle->key_hash;
+    bool is_expected = heat_is_expected(heat, hash);
+    warm(shard, handle->key, hash, is_expected ? OFTEN : heat_comes_back(heat, hash) ? USES_OF_BACK : 1);
+    if (is_expected) heat_evicted(heat, hash); /* or the key could never cool down */
 }
 
 void shard_read_uses(struct shard *shard, struct bytes uses) {
@@ -117,6 +122,7 @@ void shard_read_uses(struct shard *shard, struct bytes uses) {
         hash = le64toh(hash);
         const struct key *key = shard_key_by_hash(shard, hash);
         if (key) warm(shard, key, hash, uses.data[at + sizeof hash]);
+        if (!key && uses.data[at + sizeof hash] >= OFTEN) heat_expect(&cache_of(shard)->heat, hash);
         if (!key || key_is_partial(shard, hash)) ghosts_set_wanted(shard, hash, true);
     }
 }

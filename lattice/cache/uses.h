@@ -8,6 +8,7 @@
  *   a large key   becomes a ghost when it is cold here, since a peer may keep its value. A hand goes round the ghosts, once while the shard
  *                 evicts twice its size, and deletes those that no peer has used since it last came by (the CLOCK algorithm).
  *
+ * Uses may be heard before their key is here, or while it is a ghost. If they are many, the key arrives warm.
  * Uses that are lost on the way make a key seem colder, and do no other harm.
  *
  * Threads: hold the shard's lock. */

@@ -65,6 +65,20 @@ static void a_key_that_only_the_clients_of_a_peer_read_stays(void **state) {
     }
 }
 
+static void a_hot_key_arrives_warm_after_its_uses(void **state) {
+    (void)state;
+    share(A, (struct sharing){.hears = true});
+    share(B, (struct sharing){.tells = true});
+    set(B, "hot", "v");
+    set(B, "cold", "v");
+    use(B, "hot", 10);
+    use(B, "cold", 1);
+    tell_uses(B, A);
+    push(B, A);
+    assert_int_equal(uses_at(A, "hot"), 8);
+    assert_int_equal(uses_at(A, "cold"), 1);
+}
+
 static void a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read(void **state) {
     (void)state;
     share(A, (struct sharing){.hears = true});
@@ -198,6 +212,7 @@ static void a_database_that_is_no_longer_used_makes_room_for_another(void **stat
 
 int main(void) {
     const struct CMUnitTest tests[] = {
+        CASE(a_hot_key_arrives_warm_after_its_uses),
         CASE(a_new_key_of_a_peer_outlasts_old_ones_that_were_never_read),
         CASE(a_key_that_only_the_clients_of_a_peer_read_stays),
         CASE(a_use_is_told_when_it_doubles_the_count_and_once_in_each_epoch),
