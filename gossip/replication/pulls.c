@@ -325,7 +325,11 @@ static uint64_t piece_bytes_for(const struct gossip *g, const struct member *m) 
     return queues_limit_with(memory, QUEUE_PIECES, queues_limit(g->config.queues, QUEUE_PIECES, g->config.piece_bytes));
 }
 
-/* Returns true if it has written the end of an answer that the log did not reach back for. */
+#define LARGE_ANSWER_BYTES 256u
+#define USE_BYTES_ABOUT 8u /* for each key, so the counts of a shard take about as much as the answer at most */
+
+/* Returns true if it has written the end of an answer that the log did not reach back for, or that is large for its shard. The peer has
+ * then missed many uses of keys, too. */
 static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request, uint64_t piece_bytes) {
     struct shard *shard = g->config.shards[request->shard];
     if (!shard_view_enter(g, request->shard)) return false; /* the peer asks again when it has waited long enough */
@@ -351,7 +355,8 @@ static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
         wire_u64(w, ANSWER_NEEDS_CELLS);
     }
     g->stats.pulls_answered++;
-    return is_long && !needs_finer && status == STATUS_OK && !request->rest.len;
+    bool is_large = w->body.len - before > LARGE_ANSWER_BYTES + USE_BYTES_ABOUT * shard_resident_count(shard);
+    return (is_long || is_large) && !needs_finer && status == STATUS_OK && !request->rest.len;
 }
 
 static bool has_room_for_answer(const struct gossip *g, const struct member *m) {

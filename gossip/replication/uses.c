@@ -2,7 +2,7 @@
  *
  *   USES := (shard + 1, uses)* 0
  *
- * A peer that is new, or was away for long, has missed them. It gets the counts of a whole shard behind the answer to its pull.
+ * A peer that is new, or was away, has missed them. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its log has the keys and needs no such answer, so each new process also gets the counts of all shards. */
 #include "gossip/replication/replication.h"
 

@@ -164,6 +164,23 @@ TEST(keys_that_are_hot_on_a_peer_stay_when_the_last_larger_node_leaves) {
     for (int i = 4000; i < 5000; i += 50) fill(a, i, i + 50), use_hot_keys();
 }
 
+TEST(keys_that_became_hot_while_a_peer_was_frozen_stay) {
+    open_home(1, SMALL);
+    open_home(2, SMALL);
+    live_ms(8000);
+    for (int i = 0; i < 3000; i += 50) fill(a, i, i + 50), live_ms(100);
+    for (int i = 0; i < 100; i++) ask(a, "SET hot%d x%0200d", i, i);
+    for (int round = 0; round < 10; round++, clock_us += 100000) {
+        for (int i = 0; i < 50; i++) ask(a, "SET p%d:%d x%0200d", round, i, i);
+        for (int i = 0; i < 100; i++) ask(a, "GET hot%d", i);
+        step_home(a);
+        b->frames.len = 0;
+    }
+    live_ms(1500);
+    for (int i = 3000; i < 6000; i += 50) fill(b, i, i + 50), talk_ms(0);
+    for (int i = 0; i < 100; i++) assert_string_equal(ask(a, "STRLEN hot%d", i), ":201\r\n");
+}
+
 TEST(a_node_may_evict_from_the_moment_that_it_has_joined) {
     open_home(1, SMALL);
     talk_ms(7000);
@@ -191,6 +208,7 @@ int main(void) {
         cmocka_unit_test_teardown(only_a_write_gives_up_a_key_whose_holder_may_come_back, close_all),
         cmocka_unit_test_teardown(a_set_whose_evicted_members_are_lost_goes_as_a_whole_in_a_region, close_all),
         cmocka_unit_test_teardown(keys_that_are_hot_on_a_peer_stay_when_the_last_larger_node_leaves, close_all),
+        cmocka_unit_test_teardown(keys_that_became_hot_while_a_peer_was_frozen_stay, close_all),
         cmocka_unit_test_teardown(a_node_may_evict_from_the_moment_that_it_has_joined, close_all),
         cmocka_unit_test_teardown(a_node_with_few_shards_pauses_after_a_search_in_vain, close_all),
     };
