@@ -145,6 +145,11 @@ bool uses_next_cold(struct shard *shard, bool hurries, uint64_t *key_hash) {
         if (!hurries && (!step || step > uses->way)) break;
         uses->way -= hurries ? 0 : step;
         uses->hand += step;
+        /* Among few ghosts, the hand comes round before a peer can tell its uses again. */
+        if (hurries && ghosts_count(&shard->ghosts) <= HURRIED_MAX && heat_is_expected(&cache_of(shard)->heat, *key_hash)) {
+            if (spared >= HURRIED_MAX) break;
+            continue;
+        }
         if (!ghosts_set_wanted(shard, *key_hash, false) || (hurries && spared == HURRIED_MAX)) return true;
     }
     uses->hand += uses->way;

@@ -175,6 +175,17 @@ static void a_hand_in_a_hurry_deletes_used_ghosts_last(void **state) {
 
 static bool is_k0(void *arg, uint64_t key_hash) { return (void)arg, key_hash == named("k0").hash; }
 
+static void a_hand_in_a_hurry_leaves_a_few_hot_ghosts(void **state) {
+    (void)state;
+    make_ghosts(3);
+    share(B, (struct sharing){.tells = true});
+    set(B, nth(0), "v");
+    use(B, nth(0), 10);
+    tell_uses(B, A);
+    assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_GHOSTS}), 2);
+    assert_true(has_ghosts(A, nth(0)));
+}
+
 static void a_key_for_which_a_client_waits_keeps_its_value_or_its_ghosts(void **state) {
     (void)state;
     for (enum evict_how how = EVICT_VALUES; how <= EVICT_GHOSTS; how++, start_again()) {
@@ -221,6 +232,7 @@ int main(void) {
         CASE(large_keys_that_were_sent_become_ghosts_and_all_others_are_deleted),
         CASE(the_hand_deletes_the_ghosts_that_no_peer_uses),
         CASE(a_hand_in_a_hurry_deletes_used_ghosts_last),
+        CASE(a_hand_in_a_hurry_leaves_a_few_hot_ghosts),
         CASE(a_key_for_which_a_client_waits_keeps_its_value_or_its_ghosts),
         CASE(a_hot_small_database_stays_beside_a_cold_large_one),
         CASE(a_database_that_is_no_longer_used_makes_room_for_another),
