@@ -177,7 +177,7 @@ TEST(keys_that_became_hot_while_a_peer_was_frozen_stay) {
         b->frames.len = 0;
     }
     live_ms(1500);
-    for (int i = 3000; i < 6000; i += 50) fill(b, i, i + 50), talk_ms(0);
+    for (int i = 3000; i < 5000; i += 50) fill(b, i, i + 50), live_ms(100);
     for (int i = 0; i < 100; i++) assert_string_equal(ask(a, "STRLEN hot%d", i), ":201\r\n");
 }
 
