@@ -38,6 +38,8 @@ struct copied {
 /* The hash of the key that holds the copies of a field, or of a whole key if `field` is {0}. */
 uint64_t revival_hidden_hash(const struct shard *shard, uint64_t key_hash, struct bytes field);
 
+/* The note of a string names the writer of its value, so a revived one would have lost its tags. */
+bool copy_loses_tags(const struct shard *shard, const struct key *key, uint64_t key_hash, enum key_type type);
 /* False if the key has another type, or is too large. */
 bool copy_make(struct shard *shard, struct key *key, struct copy_source of, const struct copy_head *head, struct buf *out);
 
@@ -64,5 +66,14 @@ bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader 
 bool plan_next(struct wire_reader *r, struct copied *out);
 
 bool copy_may_have(struct bytes copy, uint64_t field_hash); /* always true for a long one, which is not searched */
+
+/* The parts that copies and plans share. */
+void copy_write_head(struct wire_writer *w, const struct copy_head *head);
+void copy_write_value(struct wire_writer *w, const struct copied *c);
+bool copy_read_value(struct wire_reader *r, struct copied *c); /* false: the element has only its dots */
+bool copy_takes_kind(enum kind kind, enum key_type type);
+struct handle;
+/* `e` is the handle's element, or a part of it. */
+struct copied copied_from(const struct shard *shard, const struct handle *handle, const struct element *e, struct scratch *scratch);
 
 #endif
