@@ -24,6 +24,15 @@ struct revival {
     bool has_waited; /* for the SSD */
 };
 
+/* It may wait for long, so it counts in the shard's memory. */
+struct waiting_revival {
+    struct waiting_revival *next;
+    uint64_t id;
+    struct copy_source of;
+    size_t copy_len, plan_len;
+    uint8_t texts[]; /* the copy, then the plan */
+};
+
 static void revival_drop(struct revival *one) {
     buf_fini(&one->copy);
     buf_fini(&one->asked);
@@ -35,8 +44,8 @@ static void revival_drop(struct revival *one) {
 /* --------------------------------------------------------------------- merges */
 
 static bool awaits_record(const struct revivals *all, struct copy_source of) {
-    for (size_t i = 0; i < all->read_count && !of.field_hash; i++)
-        if (all->reads[i].of.key_hash == of.key_hash) return true;
+    for (const struct waiting_revival *w = all->reads; w && !of.field_hash; w = w->next)
+        if (w->of.key_hash == of.key_hash) return true;
     return false;
 }
 
@@ -56,32 +65,48 @@ static void leave_for_later(struct shard *shard, struct revival one) {
     if (shard->config.total) atomic_store(&shard->config.total->revives, true);
 }
 
-static size_t waiting_bytes(const struct revival *one) { return sizeof *one + one->copy.len + one->found.plan.len; }
+static size_t waiting_bytes(const struct waiting_revival *w) { return sizeof *w + w->copy_len + w->plan_len; }
 
 /* Takes the plan and the copy. The merge goes on meanwhile, since gossip must not wait for a disk. */
 static void wait_for_record(struct shard *shard, struct revival *one) {
     struct revivals *all = &cache_of(shard)->revivals;
-    struct revival waits = {one->id, one->of, one->copy, .found.plan = one->found.plan, .has_waited = true};
-    one->copy = one->found.plan = (struct buf){0};
     if (all->read_bytes < READ_BYTES_MOST && (awaits_record(all, one->of) || shard_want(shard, one->of.key_hash, true))) {
-        all->read_bytes += waiting_bytes(&waits);
-        *MORE(all, read) = waits;
-    } else {
-        revival_drop(&waits);
+        struct waiting_revival *w = mem_take(&shard->aside, sizeof *w + one->copy.len + one->found.plan.len);
+        *w = (struct waiting_revival){all->reads, one->id, one->of, one->copy.len, one->found.plan.len};
+        memcpy(w->texts, one->copy.data, w->copy_len);
+        memcpy(w->texts + w->copy_len, one->found.plan.data, w->plan_len);
+        all->read_bytes += waiting_bytes(w);
+        all->reads = w;
     }
+    buf_fini(&one->copy);
+    buf_fini(&one->found.plan);
+}
+
+static void drop_waiting(struct shard *shard, struct waiting_revival **link) {
+    struct waiting_revival *w = *link;
+    *link = w->next;
+    cache_of(shard)->revivals.read_bytes -= waiting_bytes(w);
+    mem_give(&shard->aside, w, waiting_bytes(w));
+}
+
+static void resume(struct shard *shard, const struct waiting_revival *w, struct bytes record) {
+    struct revival one = {w->id, w->of, .has_waited = true};
+    buf_put(&one.copy, w->texts, w->copy_len);
+    buf_put(&one.found.plan, w->texts + w->copy_len, w->plan_len);
+    if (plan_fill(shard, &one.found.plan, record))
+        leave_for_later(shard, one);
+    else
+        revival_drop(&one);
 }
 
 void revival_record_read(struct shard *shard, uint64_t key_hash, const struct bytes *record) {
-    struct revivals *all = &cache_of(shard)->revivals;
-    for (size_t i = all->read_count; i--;) {
-        if (all->reads[i].of.key_hash != key_hash) continue;
-        struct revival one = all->reads[i];
-        all->reads[i] = all->reads[--all->read_count];
-        all->read_bytes -= waiting_bytes(&one);
-        if (record && plan_fill(shard, &one.found.plan, *record))
-            leave_for_later(shard, one);
-        else
-            revival_drop(&one);
+    for (struct waiting_revival **link = &cache_of(shard)->revivals.reads; *link;) {
+        if ((*link)->of.key_hash != key_hash) {
+            link = &(*link)->next;
+            continue;
+        }
+        if (record) resume(shard, *link, *record);
+        drop_waiting(shard, link);
     }
 }
 
@@ -213,8 +238,5 @@ void revival_write(struct shard *shard, int64_t now_ms) {
 void revival_fini(struct shard *shard) {
     struct revivals *all = &cache_of(shard)->revivals;
     drop_items(all);
-    for (size_t i = 0; i < all->read_count; i++) revival_drop(&all->reads[i]);
-    mem_free(all->reads);
-    all->reads = NULL;
-    all->read_count = all->read_cap = all->read_bytes = 0;
+    while (all->reads) drop_waiting(shard, &all->reads);
 }

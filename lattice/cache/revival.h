@@ -29,8 +29,8 @@
 /* Part of a shard. Starts as {0}. What merges have left for revival_write. */
 struct revivals {
     struct revival *items;
-    struct revival *reads; /* these wait for the SSD */
-    size_t item_count, item_cap, read_count, read_cap;
+    struct waiting_revival *reads; /* these wait for the SSD */
+    size_t item_count, item_cap;
     size_t read_bytes;
     bool any; /* may be read without the lock */
 };
