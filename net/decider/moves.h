@@ -1,6 +1,6 @@
 /* When the rule changes, the keys that it puts on the other side move there, with their values, expiries and revocations.
  *
- * The leader moves the merged keys that its own node has. Writes that have not reached it, and values that it has evicted, do not move. */
+ * The leader moves the merged keys that its own node has in memory (gather.h). Writes that have not reached it do not move. */
 #ifndef ANNEAL_NET_DECIDER_MOVES_H
 #define ANNEAL_NET_DECIDER_MOVES_H
 

@@ -2,6 +2,7 @@
 
 #include "core/log.h"
 #include "net/clients/events.h"
+#include "net/decider/gather.h"
 #include "net/decider/moves.h"
 
 #define MS INT64_C(1000)
@@ -31,6 +32,7 @@ struct reign {
     struct shard_tracker tracker;
     bool tracks;
     struct rule *rule;
+    struct gather *gather; /* for a new rule, until that is committed */
     struct held *first, **end;
     uint64_t sealed, released; /* indexes of batches */
     uint64_t rule_at;          /* the batch with a new rule, or UNSEALED; 0: the rule is committed */
@@ -153,16 +155,33 @@ static bool may_move_keys(struct reign *r) {
     return false;
 }
 
-/* The first rule is the first leader's. Later ones need all voters, or the rule would change with each leader of a rolling restart. */
-static void follow_options(struct reign *r) {
+static void end_gather(struct reign *r) {
+    gather_free(r->gather);
+    r->gather = NULL;
+}
+
+/* Returns true while keys are being fetched. */
+static bool approach_rule(struct reign *r, struct bytes text) {
+    if (!r->gather) r->gather = gather_new(r->config.front->node, text);
+    enum gathered gathered = gather_step(r->gather);
+    if (gathered == GATHER_DONE) change_rule(r, text);
+    return gathered == GATHER_GOES_ON;
+}
+
+/* The first rule is the first leader's. Later ones need all voters, or the rule would change with each leader of a rolling restart.
+ * Returns true if it has more to do. */
+static bool follow_options(struct reign *r) {
     const struct replica *replica = replica_of(r);
     struct buf text = {0};
-    if (r->rule_at || atomic_load(&r->config.front->loading)) return;
+    if (r->rule_at || atomic_load(&r->config.front->loading)) return false;
     rule_text_of(r->host.config, &text);
     bool differs = !bytes_equal(buf_bytes(&text), buf_bytes(&replica->rule));
     if (!differs) r->noted_groups = false;
-    if (!replica->rule_number || (differs && voters_agree(r) && may_move_keys(r))) change_rule(r, buf_bytes(&text));
+    bool changes = !replica->rule_number || (differs && voters_agree(r) && may_move_keys(r));
+    if (r->gather && (!changes || gather_is_outdated(r->gather, buf_bytes(&text)))) end_gather(r);
+    bool goes_on = changes && approach_rule(r, buf_bytes(&text));
     buf_fini(&text);
+    return goes_on;
 }
 
 bool reign_has_new_rule(const struct reign *r) { return r->rule_at; }
@@ -270,6 +289,7 @@ static void release(struct reign *r, uint64_t commit) {
     if (r->rule_at && r->rule_at <= commit) {
         r->rule_at = 0;
         if (replica_of(r)->rule.len) moves_delete(r->config.front->node, r->rule, SIDE_DECIDED);
+        end_gather(r);
         node_flush(r->config.front->node);
     }
     for (; r->first && r->first->index <= commit; drop_held(r)) {
@@ -295,8 +315,8 @@ static void mark(struct reign *r, int64_t now_us) {
 static void do_chores(struct reign *r, int64_t now_us) {
     host_set_limits(&r->host);
     atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
-    follow_options(r);
-    r->chores_us = now_us + (worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
+    bool gathers = follow_options(r);
+    r->chores_us = now_us + (gathers || worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
 }
 
 int64_t reign_step(struct reign *r, const struct voter_view *view, struct mailbox *mail) {
@@ -337,6 +357,7 @@ struct reign *reign_begin(const struct reign_config *config) {
 
 void reign_end(struct reign *r) {
     *r->config.stopped = r->doors.stopped;
+    end_gather(r);
     doors_fini(&r->doors);
     worker_fini(&r->worker);
     host_fini(&r->host);
