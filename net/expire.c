@@ -1,5 +1,6 @@
 #include "net/expire.h"
 
+#include "gossip/replication/expired.h"
 #include "lattice/cache/revival.h"
 #include "net/node.h"
 
@@ -95,6 +96,8 @@ void expire_revive(struct node *node) {
     for (uint32_t i = 0; i < node->shard_count; i++)
         if (revival_is_due(node->shards[i]) && node_enter(node, i)) node_unlock(node, i);
 }
+
+void expire_hold(struct node *node, bool holds) { gossip_hold_expired(node->gossip, holds); }
 
 uint64_t expire_warns(struct node *node) {
     struct expire *e = &node->expire;

@@ -8,6 +8,8 @@
  *   3. This node has all that the member had (points.c). So a later expiry is here, too, and has released its key.
  *
  * Digests come at every heartbeat, so a round takes about a second, and costs no message. */
+#include "gossip/replication/expired.h"
+
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/smallest.h"
@@ -61,7 +63,7 @@ static bool has_applied_all(const struct expired *e, const struct member *m) {
 
 static bool has_confirmed(struct gossip *g, struct member *m) {
     struct expired *e = &g->replication->expired;
-    if (!m->present || !member_counts(m)) return false;
+    if (!m->present || !member_counts(m) || m->replication->told.holds_expired) return false;
     if (!vclock_get(&e->points, m->replica) && m->replication->told.point && m->replication->told.point_ms >= e->began_ms &&
         has_applied_all(e, m))
         vclock_raise(&e->points, m->replica, m->replication->told.point);
@@ -79,7 +81,7 @@ static int64_t slowest_beat_us(const struct gossip *g) {
 
 static bool all_have_confirmed(struct gossip *g) {
     struct expired *e = &g->replication->expired;
-    bool all = true, asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * slowest_beat_us(g);
+    bool all = !atomic_load(&e->holds), asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * slowest_beat_us(g);
     if (asks) e->asked_us = g->now.mono_us;
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
@@ -115,7 +117,10 @@ void expired_look_at_members(struct gossip *g) {
     bool slow = e->has_missed || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
     enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
     bool was_alone = atomic_load(&e->wait) == EXPIRED_WAIT_FOR_NOBODY;
-    atomic_store(&e->wait, grace_runs(g) ? in_vain : !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
+    atomic_store(&e->wait, grace_runs(g) || atomic_load(&e->holds) ? in_vain
+                           : !others                               ? EXPIRED_WAIT_FOR_NOBODY
+                           : slow                                  ? in_vain
+                                                                   : EXPIRED_WAIT_BRIEFLY);
     if (was_alone && others) tell_shards_of_members(g);
 }
 
@@ -131,4 +136,9 @@ void expired_tick(struct gossip *g) {
     if (!e->shard_count && g->known_count) begin_round(g);
 }
 
-enum expired_wait gossip_expired_wait(const struct gossip *g) { return atomic_load(&g->replication->expired.wait); }
+enum expired_wait gossip_expired_wait(const struct gossip *g) {
+    enum expired_wait wait = atomic_load(&g->replication->expired.wait);
+    return wait == EXPIRED_WAIT_FOR_NOBODY && atomic_load(&g->replication->expired.holds) ? EXPIRED_WAIT_BRIEFLY : wait;
+}
+
+void gossip_hold_expired(struct gossip *g, bool holds) { atomic_store(&g->replication->expired.holds, holds); }

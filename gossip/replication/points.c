@@ -11,6 +11,8 @@
 
 #define PATIENCE_MS 5 /* besides four round trips; then the question or the answer was lost */
 
+enum { JOINED = 1, HOLDS_EXPIRED = 2 }; /* the latter from level 3 on */
+
 struct lack {
     uint32_t shard;
     struct vclock wants;
@@ -109,8 +111,9 @@ void points_start_over(struct gossip *g) {
 }
 
 void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
+    bool holds = atomic_load(&g->replication->expired.holds) && gossip_level(g) >= LEVEL_FAR_LINKS;
     wire_u64(w, point);
-    wire_u64(w, g->own.joined);
+    wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U));
     if (all) wire_vclock(w, &g->replication->points.reached);
 }
 
@@ -118,7 +121,8 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     struct told *t = &from->replication->told;
     struct vclock others = {0};
     uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
-    t->joined = r->at == r->end || wire_read_u64(r); /* earlier versions do not say so */
+    uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier versions do not say so */
+    t->joined = state & JOINED;
     bool all = r->at < r->end;
     if (all) wire_read_vclock(r, &others);
     bool known = since <= from->replication->digests.number; /* else an earlier digest is missing, which may have said more */
@@ -126,6 +130,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     if (!r->bad && known && point > t->point) {
         t->point = point;
         t->point_ms = sent_ms;
+        t->holds_expired = state & HOLDS_EXPIRED;
         if (all) {
             vclock_fini(&t->others);
             t->others = others;

@@ -59,6 +59,7 @@ struct told {
     struct vclock others; /* points of other processes that it had reached itself, */
     uint64_t others_at;   /* at this point of its own; 0: it has not said so */
     bool joined;          /* it had the data of the others (joining.c) */
+    bool holds_expired;   /* see gossip_hold_expired */
     int64_t asked_us;     /* when it was asked for a later point that has not come; 0: it was not */
 };
 
@@ -229,7 +230,8 @@ struct replication {
         atomic_bool too_small;       /* see gossip_too_small */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
-    struct expired { /* expired.c */
+    struct expired {       /* expired.c */
+        atomic_bool holds; /* see gossip_hold_expired */
         struct noted_shard {
             uint32_t shard;
             struct vclock applied;

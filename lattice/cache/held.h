@@ -70,6 +70,7 @@ void held_put_last(struct shard *shard, uint64_t key_hash); /* back into the que
  * They go when memory is short. 0: none stay. */
 void shard_spare_expired(struct shard *shard, int64_t written_before_ms);
 bool held_is_spared(struct shard *shard, uint64_t key_hash);
+int64_t shard_first_end_ms(const struct shard *shard, uint64_t key_hash); /* of the key or a field of it, also if that has passed */
 uint64_t held_queue_bytes(const struct held_keys *h);
 void held_fini(struct shard *shard);
 

@@ -43,6 +43,7 @@ struct session {
     bool yields; /* its turn has taken its time: other clients come first, and requests may be left */
     bool background; /* it belongs to a job (job.h), which may wait */
     bool imports;    /* it writes for an import (net/import/writer.h), also while the node loads */
+    int64_t latest_ms; /* an import's command runs at this time, if that has passed (net/import/lag.h); 0: now */
     const struct rdb_value *restores; /* what that import has read, for RESTORE in place of a dump; or NULL */
     bool slow;   /* its last turn took that long with few commands */
     bool refused; /* the present command was refused before it ran, and its error is not counted yet */

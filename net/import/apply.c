@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "net/commands/engine/place.h"
+#include "net/import/lag.h"
 #include "net/options.h"
 #include "net/server/pipeline.h"
 
@@ -108,6 +109,10 @@ static bool load_key(struct applier *a) {
     static const char *const kinds[] = {"string", "list", "set", "hash", "zset", "stream"};
     const struct rdb_reader *r = &a->reader;
     if (!select_database(a, r->database, &a->skipped)) return true;
+    if (a->remembers) {
+        lag_before(&a->writer, r->expires_ms);
+        lag_before_value(&a->writer, &r->value);
+    }
     struct bytes reply = write_key(a);
     if (is_refused(a, reply)) return false;
     if (*reply.data == '-') {
@@ -219,12 +224,15 @@ static enum applied end_transaction(struct applier *a) {
     return APPLIED_ALL;
 }
 
-static void remember_keys(struct applier *a, struct call *call) {
+/* DEL removes an expired key as it is. So clients hear of its end only once. */
+static void look_at_keys(struct applier *a, struct call *call) {
     struct description d = {.made = false};
+    bool deletes = is_named(call->command, "del") || is_named(call->command, "unlink");
     description_make(call, &d);
     for (size_t i = 0; i < d.keys; i++) {
         const struct key_use *use = &d.at[i];
         unsigned database = use->flags & USE_ELSEWHERE ? use->database : (unsigned)a->database;
+        if (!deletes && use_need(use) != NEEDS_NOTHING) lag_before_key(&a->writer, &a->keys, database, call->argv[use->at]);
         if (use->flags & (USE_RW | USE_OW)) imported_add(&a->keys, call->node, database, call->argv[use->at]);
     }
     description_fini(&d);
@@ -247,7 +255,8 @@ static enum applied run(struct applier *a, const struct bytes *argv, size_t argc
         return APPLIED_ALL;
     }
     if (!select_database(a, (uint64_t)a->database, &a->failed)) return APPLIED_ALL;
-    remember_keys(a, &call);
+    look_at_keys(a, &call);
+    lag_before_arguments(&a->writer, &call);
     struct bytes reply = writer_call(&a->writer, &call);
     if (is_refused(a, reply)) return APPLIED_REFUSED;
     if (a->in_transaction && *reply.data != '-')
@@ -280,6 +289,7 @@ enum applied apply_command(struct applier *a, const struct bytes *argv, size_t a
 void apply_cut(struct applier *a) {
     transaction_discard(&a->writer.session);
     writer_flush(&a->writer);
+    a->writer.session.latest_ms = 0;
     a->in_transaction = false;
     a->queued.len = 0;
     a->selected = 0;

@@ -285,6 +285,7 @@ static bool follow(struct importer *i, void *follower) {
     const struct import_status *status = &i->applier.status;
     char logged[METRIC_TEXT_BYTES] = "";
     f->applier->remembers = true;
+    expire_hold(i->host->node, true);
     log_line(LOG_NOTICE, "import from %s begins", status->import_source);
     for (int retry_ms = RETRY_MS_MIN; !is_ending(f); retry_ms = retry_ms < RETRY_MS_MAX / 2 ? 2 * retry_ms : RETRY_MS_MAX) {
         int64_t offset = status->import_offset;
@@ -300,6 +301,8 @@ static bool follow(struct importer *i, void *follower) {
     }
     if (!f->has_failed && !*f->id && status->import_full_syncs)
         f->has_failed = !cut(f, "it was ended before its snapshot was loaded", bytes_str(""));
+    writer_flush(&f->applier->writer);
+    expire_hold(i->host->node, false);
     bool good = !f->has_failed;
     if (good) log_line(LOG_NOTICE, "import from %s has ended at offset %lld", status->import_source, (long long)status->import_offset);
     if (!good) log_line(LOG_WARNING, "import from %s has failed: %s", status->import_source, status->import_last_error);

@@ -24,13 +24,29 @@ void imported_add(struct imported *keys, const struct node *node, unsigned datab
     buf_put(&keys->hashes, &hash, sizeof hash);
 }
 
+static struct hashes part_of(const struct imported *keys, size_t from, size_t to) {
+    return (struct hashes){(uint64_t *)(void *)keys->hashes.data + from, to - from};
+}
+
 static struct hashes sorted(struct imported *keys, size_t from, size_t to) {
-    struct hashes part = {(uint64_t *)(void *)keys->hashes.data + from, to - from};
+    struct hashes part = part_of(keys, from, to);
     qsort(part.at, part.count, sizeof *part.at, order_u64);
     return part;
 }
 
 static bool has(struct hashes part, uint64_t hash) { return bsearch(&hash, part.at, part.count, sizeof hash, order_u64) != NULL; }
+
+/* Keeps a sorted run for each bit of the count, so that a search sorts little besides the new hashes. */
+bool imported_has(struct imported *keys, const struct node *node, unsigned database, struct bytes key) {
+    uint64_t hash = hash_of(node, database, key);
+    bool found = false;
+    for (size_t to = count_of(keys), from; to; to = from) {
+        from = to & (to - 1);
+        found |= has(to > keys->searched ? sorted(keys, from, to) : part_of(keys, from, to), hash);
+    }
+    keys->searched = count_of(keys);
+    return found;
+}
 
 struct walk {
     struct writer *writer;
@@ -47,6 +63,7 @@ static bool walk_database(struct walk *walk, unsigned database) {
     bool good = *WRITER_RUN(w, bytes_str("select"), bytes_of(number, bytes_from_i64(database, number))).data == '+';
     while (good) {
         int64_t count, len;
+        w->session.latest_ms = 1; /* expired keys wait for the source, too */
         struct bytes rest = WRITER_RUN(w, bytes_str("scan"), cursor, bytes_str("count"), bytes_str("1000"));
         good = *rest.data == '*';
         page.len = 0;
@@ -92,6 +109,7 @@ bool imported_end_snapshot(struct imported *keys, struct writer *w) {
         buf_drop_front(&keys->hashes, keys->earlier * sizeof(uint64_t));
     }
     keys->tidied = count_of(keys);
+    keys->searched = 0;
     return true;
 }
 
@@ -106,6 +124,7 @@ void imported_tidy(struct imported *keys, struct writer *w) {
         buf_fini(&walk.kept);
     }
     keys->tidied = count_of(keys);
+    keys->searched = 0;
 }
 
 void imported_fini(struct imported *keys) { buf_fini(&keys->hashes); }

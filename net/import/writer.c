@@ -75,6 +75,7 @@ struct bytes writer_call(struct writer *w, struct call *call) {
     request_run(&w->turn, call);
     s->unsettled.places.len = 0; /* no client waits for this reply */
     if (s->wait.parked) await_reply(w);
+    if (!transaction_is_open(s->transaction)) s->latest_ms = 0;
     return buf_bytes(&w->reply);
 }
 

@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import threading
+import time
 
 import pytest
 import redis
@@ -318,6 +319,73 @@ class Cutter(threading.Thread):
                 to.sendall(data)
                 left -= len(data)
             to.shutdown(socket.SHUT_RDWR)
+
+
+class Valve(Cutter):
+    """Passes connections on only while it is open."""
+
+    def __init__(self, port):
+        self.open = threading.Event()
+        self.open.set()
+        super().__init__(port, [])
+
+    def copy(self, origin, to, _):
+        with contextlib.suppress(OSError):
+            while (data := origin.recv(65536)) and self.open.wait(60):
+                to.sendall(data)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name, nodes", [("7.0", 1), ("7.0", 2), pytest.param("redis", 2, marks=pytest.mark.conda)])
+def test_a_lagging_import_keeps_what_the_source_has_extended(tmp_path, name, nodes):
+    with source(tmp_path, name) as port, Cluster(nodes) as cluster:
+        origin, clients, valve = plain(port, db=3), [plain(p, db=3) for p in cluster.ports], Valve(port)
+        node = clients[0]
+        follow(node, origin, f"redis://127.0.0.1:{valve.port}")
+        run(origin, "hset h a 1", "rpush l a", "incr n", "set s a", "set kept a", "sadd ends a", "sadd anew a", "hset fields a 1 b 2")
+        run(origin, *[f"pexpire {key} 3000" for key in ("h", "l", "n", "s", "kept", "ends", "anew")])
+        run(node, "set local x px 3000")
+        if has_field_expiries(port):
+            run(origin, "hpexpire fields 3000 fields 2 a b")
+        caught_up(node, origin)
+        valve.open.clear()
+        run(origin, "hset h b 2", "pexpire h 3000", "expire h 900", "append s b", "rename s t", "persist t", "sadd ends b",
+            "set kept b keepttl", "set late x px 3000", "expire late 900")
+        run(origin.pipeline(), "rpush l b", "incr n", "expire l 900", "expire n 900").execute()
+        if has_field_expiries(port):
+            run(origin, "hincrby fields a 1", "hsetex fields px 3000 fields 1 c 3", "hexpire fields 900 fields 2 a c")
+        until(lambda: not run(node, "exists h local"))
+        time.sleep(7 if nodes > 1 else 0.5)  # a peer removes a confirmed key after 3 s
+        run(origin, "sadd anew b", "sadd local a")
+        valve.open.set()
+        caught_up(node, origin)
+        run(node, "anneal import end")
+        agree(clients)
+        assert [content(p) for p in cluster.ports] == [content(port)] * nodes
+        assert status(node)["failed_names"] == "none"
+        run(node, "set brief x px 1")
+        until(lambda: not any(c.info()["expired_keys_held"] or run(c, "dbsize") != run(origin, "dbsize") for c in clients))
+
+
+@pytest.mark.long
+def test_an_expired_key_of_a_snapshot_waits_for_the_source(tmp_path):
+    with source(tmp_path, "7.0", "--enable-debug-command", "yes", "--rdb-key-save-delay", "1500000") as port, Cluster(1) as cluster:
+        origin, node = plain(port), plain(cluster.ports[0])
+        run(origin, "debug set-active-expire 0", "hset h a 1", "sadd gone a", "pexpire h 2500", "pexpire gone 1")
+        run(node, f"anneal import redis://127.0.0.1:{port}")
+        until(lambda: status(node)["state"] == "loading")
+        run(origin, "persist h")
+        caught_up(node, origin)
+        assert content(cluster.ports[0]) == content(port)
+        run(origin.pipeline(), "config set rdb-key-save-delay 0", "client kill type replica", "del gone", "debug change-repl-id").execute()
+        until(lambda: status(node)["full_syncs"] == 2)
+        run(origin, "sadd gone b", "sadd flushed a", "pexpire flushed 1")
+        caught_up(node, origin)
+        until(lambda: not run(node, "exists flushed"))
+        assert run(node, "smembers gone") == [b"b"]
+        run(origin, "flushdb", "sadd flushed b")
+        caught_up(node, origin)
+        assert content(cluster.ports[0]) == content(port)
 
 
 def write_at_random(client, chance, is_newer):

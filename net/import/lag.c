@@ -1,0 +1,54 @@
+#include "net/import/lag.h"
+
+#include "lattice/cache/held.h"
+
+/* A held key stays hidden after a step back of up to STEP_BACK_MS. */
+void lag_before(struct writer *w, int64_t end_ms) {
+    if (end_ms <= STEP_BACK_MS + 1) return;
+    int64_t at_ms = end_ms - STEP_BACK_MS - 1;
+    if (!w->session.latest_ms || at_ms < w->session.latest_ms) w->session.latest_ms = at_ms;
+}
+
+void lag_before_value(struct writer *w, const struct rdb_value *value) {
+    for (size_t i = 0; value->fields_expire && i < value->count; i++) lag_before(w, value->elements[i].expires_ms);
+}
+
+/* Returns the place of the word, or argc. The options of HSETEX end at FIELDS. */
+static size_t find_option(const struct call *call, size_t from, const char *word) {
+    for (size_t at = from; at < call->argc && !bytes_is(call->argv[at], "fields"); at++)
+        if (bytes_is(call->argv[at], word)) return at;
+    return call->argc;
+}
+
+/* A source rewrites its expiries to these forms. Older ones also send relative expiries, which cannot have passed. */
+static size_t place_of_expiry(const struct call *call) {
+    struct bytes name = call->argv[0];
+    int64_t count;
+    if (bytes_is(name, "pexpireat") || bytes_is(name, "hpexpireat")) return 2;
+    if (bytes_is(name, "restore") || bytes_is(name, "restore-asking")) return find_option(call, 4, "absttl") < call->argc ? 2 : call->argc;
+    if (bytes_is(name, "set")) return find_option(call, 3, "pxat") + 1;
+    if (bytes_is(name, "hsetex")) return find_option(call, 2, "pxat") + 1;
+    if (bytes_is(name, "msetex") && bytes_to_i64(call->argv[1], &count)) return find_option(call, 2 + 2 * (size_t)count, "pxat") + 1;
+    return call->argc;
+}
+
+void lag_before_arguments(struct writer *w, const struct call *call) {
+    size_t at = place_of_expiry(call);
+    int64_t end_ms;
+    if (at < call->argc && bytes_to_i64(call->argv[at], &end_ms)) lag_before(w, end_ms);
+}
+
+void lag_before_key(struct writer *w, struct imported *keys, unsigned database, struct bytes name) {
+    struct node *node = w->session.host->node;
+    unsigned number = databases_stored(&node->databases, database);
+    uint8_t *stored = number || database_has_head(name) ? mem_alloc(DATABASE_HEAD_BYTES + name.len) : NULL;
+    struct key_ref ref;
+    uint32_t index = node_locate(node, stored ? database_store(number, name, stored) : name, &ref);
+    mem_free(stored);
+    while (!node_enter(node, index))
+        if (!w->rest(w->arg)) return;
+    int64_t end_ms = shard_first_end_ms(node->shards[index], ref.hash);
+    node_unlock(node, index);
+    if (end_ms == EXPIRY_NEVER) return;
+    if (end_ms > node_now(node).wall_ms || imported_has(keys, node, database, name)) lag_before(w, end_ms);
+}

@@ -1,0 +1,18 @@
+/* The time at which a command of a followed source runs. Sans-I/O.
+ *
+ * Example: the source extends a session just before its end, and the command arrives a second after that end. The source sends a DEL for
+ * each key that expires there. So until then the key is only held (lattice/cache/held.h), and the command runs at a time before its end. */
+#ifndef ANNEAL_NET_IMPORT_LAG_H
+#define ANNEAL_NET_IMPORT_LAG_H
+
+#include "net/commands/rdb/rdb_reader.h"
+#include "net/import/imported.h"
+
+/* These set the time back for the writer's next command or transaction, so that nothing in it has expired. */
+void lag_before(struct writer *w, int64_t end_ms); /* 0: never */
+void lag_before_value(struct writer *w, const struct rdb_value *value);
+void lag_before_arguments(struct writer *w, const struct call *call);
+/* A key that only clients have written stays expired. */
+void lag_before_key(struct writer *w, struct imported *keys, unsigned database, struct bytes name);
+
+#endif
