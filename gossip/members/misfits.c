@@ -178,12 +178,12 @@ void misfits_link(struct gossip *g, int link, bool up) {
         f->knocked_us = g->now.mono_us;
 }
 
-static bool has_unanswered_link(const struct gossip *g) {
+/* A link that has just come up has had no time for an answer, so `least_ms` leaves it out. */
+static bool has_unanswered_link(const struct gossip *g, int64_t least_ms) {
     for (int link = 0; link < GOSSIP_LINKS; link++) {
         bool up = g->links.member[link] ? g->links.member[link]->up : g->links.join[link] && g->links.join[link]->up;
-        if ((up || g->misfits.dropped_us[link]) && is_unanswered(g, link) &&
-            (g->misfits.dropped_us[link] || since_ms(g, g->links.up_us[link]) < DROPPED_MS_MOST))
-            return true;
+        int64_t up_ms = since_ms(g, g->links.up_us[link]);
+        if (is_unanswered(g, link) && (g->misfits.dropped_us[link] || (up && up_ms >= least_ms && up_ms < DROPPED_MS_MOST))) return true;
     }
     return false;
 }
@@ -194,8 +194,9 @@ static enum unfit judge_silence(struct gossip *g) {
     int64_t waited_ms = since_ms(g, f->knocked_us);
     if (!f->knocked_us || (waited_ms < UNANSWERED_MS && (g->own.joined || since_ms(g, g->own.since_us) < UNANSWERED_MS))) return UNFIT_NOT;
     if (waited_ms > DROPPED_MS_MOST + UNANSWERED_MS) f->knocked_us = 0;
-    if (!has_unanswered_link(g)) return UNFIT_NOT;
-    if (waited_ms >= UNANSWERED_MS && f->locked_us && since_ms(g, f->locked_us) < UNANSWERED_MS) return UNFIT_KEY;
+    if (!has_unanswered_link(g, 0)) return UNFIT_NOT;
+    if (waited_ms >= UNANSWERED_MS && f->locked_us && since_ms(g, f->locked_us) < UNANSWERED_MS && has_unanswered_link(g, UNANSWERED_MS))
+        return UNFIT_KEY;
     return !g->own.joined && since_ms(g, g->own.since_us) < g->config.join_patience_ms ? UNFIT_UNANSWERED : UNFIT_NOT;
 }
 

@@ -134,6 +134,31 @@ static void silence_is_not_blamed_on_the_key(void **state) {
     assert_false(has_logged(&sides[1], "key"));
 }
 
+static bool damages_next;
+
+static enum status send_damaged(void *self, int link, struct bytes frame) {
+    enum status status = send_frame(self, link, frame);
+    sides[0].frames[sides[0].frame_count - 1].data[frame.len - 1] ^= damages_next;
+    damages_next = false;
+    return status;
+}
+
+static void redial_soon(struct gossip_config *config) {
+    give_options(config);
+    config->down_ms = 4000;
+    config->transport.send = send_damaged;
+}
+
+static void a_damaged_frame_does_not_stop_a_node_that_dials_itself(void **state) {
+    (void)state;
+    adjust = redial_soon;
+    start_of(0, "shop", "00");
+    run(3000);
+    damages_next = true;
+    run(20000);
+    assert_int_equal(unfit(0), UNFIT_NOT);
+}
+
 static void a_node_that_tells_no_card_is_known_by_its_frames(void **state) {
     (void)state;
     tells = false;
@@ -181,6 +206,7 @@ int main(void) {
         CASE(clusters_that_have_served_for_a_while_both_go_on),
         CASE(a_stranger_without_the_key_stops_only_itself),
         CASE(silence_is_not_blamed_on_the_key),
+        CASE(a_damaged_frame_does_not_stop_a_node_that_dials_itself),
         CASE(a_node_that_tells_no_card_is_known_by_its_frames),
         CASE(options_are_compared_whenever_they_change),
     };
