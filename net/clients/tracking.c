@@ -184,10 +184,10 @@ static void on_changed(void *arg, uint32_t shard, struct key_ref key) {
 
 void tracking_flush_begins(const struct session *s) { atomic_store(&s->host->trackers->flushes, s); }
 
-void tracking_flush_ends(const struct session *s) {
+void tracking_flush_ends(const struct session *s, bool has_flushed) {
     struct trackers *t = s->host->trackers;
     atomic_store(&t->flushes, NULL);
-    tracking_tell_all(t);
+    if (has_flushed) tracking_tell_all(t);
 }
 
 void tracking_tell_all(struct trackers *t) {

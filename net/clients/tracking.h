@@ -56,8 +56,8 @@ void tracking_elsewhere_flushed(struct trackers *t);
 /* Invalidates the keys of a shard that this node no longer serves. No shard may be locked. False: a slow script is in the way. */
 bool tracking_keys_moved(struct trackers *t, uint32_t shard, bool (*has_moved)(const void *arg, struct bytes key), const void *arg);
 void tracking_tell_all(struct trackers *t); /* all keys may have changed */
-/* The session runs FLUSHALL: one message is sent at its end, not one for each shard. */
+/* The session runs FLUSHALL: one message is sent at its end, not one for each shard. An attempt that has only waited sends none. */
 void tracking_flush_begins(const struct session *s);
-void tracking_flush_ends(const struct session *s);
+void tracking_flush_ends(const struct session *s, bool has_flushed);
 
 #endif

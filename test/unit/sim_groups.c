@@ -136,6 +136,26 @@ static void keys_that_have_moved_without_a_node_are_deleted_there(void **state) 
     says(1, ":1", "EXISTS " KEY);
 }
 
+/* Only the published maps are frozen, so nothing thaws them. */
+static void a_flush_that_waits_for_a_frozen_shard_sends_no_invalidations(void **state) {
+    struct map frozen = {.founded = 1};
+    (void)state;
+    open_groups(2, false);
+    says(2, "+OK", "CLIENT TRACKING ON BCAST");
+    ranges_append(&frozen.claims, SLOTS / 2 - 1, &(struct claim){{"g0"}, {"g1"}, .epoch = 2, .is_frozen = true});
+    ranges_append(&frozen.claims, SLOTS - 1, &(struct claim){{"g1"}, {"g1"}, .epoch = 1});
+    for (uint32_t i = 0; i < 2; i++) {
+        assert_true(atlas_publish(t->servers[i].host.grouped->atlas, &frozen));
+        server_send(t, i, "FLUSHALL");
+    }
+    map_fini(&frozen);
+    trial_run(t, SECOND_US);
+    uint32_t told = t->servers[2].host.grouped->staleness.counts[SLOTS];
+    trial_run(t, SECOND_US);
+    assert_true(t->servers[0].own.session->wait.parked);
+    assert_int_equal(t->servers[2].host.grouped->staleness.counts[SLOTS], told);
+}
+
 /* One node after the other gets its frames late. */
 static void a_token_holds_on_a_node_that_takes_no_part_in_a_move(void **state) {
     (void)state;
@@ -200,6 +220,7 @@ int main(void) {
         cmocka_unit_test_teardown(a_node_that_has_stood_still_writes_by_the_new_map, close_groups),
         cmocka_unit_test_teardown(a_node_that_has_stood_still_serves_in_a_partition, close_groups),
         cmocka_unit_test_teardown(keys_that_have_moved_without_a_node_are_deleted_there, close_groups),
+        cmocka_unit_test_teardown(a_flush_that_waits_for_a_frozen_shard_sends_no_invalidations, close_groups),
         cmocka_unit_test_teardown(a_token_holds_on_a_node_that_takes_no_part_in_a_move, close_groups),
         cmocka_unit_test_teardown(a_revocation_outlasts_the_map_that_it_was_made_by, close_groups),
         cmocka_unit_test(the_first_writes_of_a_peer_lead_to_no_second_map),

@@ -66,8 +66,9 @@ static bool flush(struct call *call, bool all) {
     struct flush f = {.all = all, .job = slices_of(call)};
     if (f.job) f.next_shard = f.job->numbers[0], f.thinned = f.job->numbers[1];
     if (call->session) tracking_flush_begins(call->session);
-    call_each_shard(call, (uint32_t)f.next_shard, flush_shard, &f);
-    if (call->session) tracking_flush_ends(call->session);
+    uint32_t first = (uint32_t)f.next_shard;
+    call_each_shard(call, first, flush_shard, &f);
+    if (call->session) tracking_flush_ends(call->session, f.next_shard > first);
     if (!f.job || !call->session || f.next_shard == call->node->shard_count) return true;
     f.job->numbers[0] = f.next_shard;
     f.job->numbers[1] = f.thinned;
