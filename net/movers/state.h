@@ -73,6 +73,7 @@ struct refresh {
 struct strays {
     struct slot_set slots;
     uint32_t shards_left;
+    bool has_checked_load;
     struct walk walk;
     uint64_t map_hash; /* when the walk began */
 };
