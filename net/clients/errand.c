@@ -1,10 +1,18 @@
 #include "net/clients/errand.h"
 
+#include "net/clients/host.h"
 #include "net/clients/route.h"
 #include "net/clients/scripts.h"
+#include "net/options.h"
 
 #define SPARES_MAX 1024U
 #define SPARE_BYTES 512U
+
+size_t errands_window(const struct host *h, unsigned share) {
+    size_t clients = (size_t)config_integer(h->config, OPTION_MAXMEMORY_CLIENTS);
+    size_t most = queues_limit(&(h->front ? h->front : h)->node->queues, QUEUE_STREAMS, ERRAND_BACKLOG_BYTES);
+    return clients && clients / share < most ? clients / share : most;
+}
 
 void brought_add(struct brought *b, struct script *script) {
     if (!script) return;

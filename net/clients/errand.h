@@ -12,6 +12,7 @@
  *   UNBLOCK  visitor with-error        CLIENT UNBLOCK
  *   LEAVE                              asks for GOODBYE
  *   FACTS    text                      the latest purges and the like (net/groups/common.h), which later errands must see
+ *   RESUME   visitor                   answers PAUSED, when the client has read its replies
  *
  *   errand := visitor number database flags request-tag watches user rules libraries count script* (unnamed argc argument*)*
  *
@@ -27,6 +28,7 @@
  *   FLUSHED                            any key may have changed
  *   STALE    slot                      ends hot copies (copies.h), in front of the replies that follow the change; SLOTS: of all slots
  *   GOODBYE  token                     the last item: errands without a reply have not run, and never will
+ *   PAUSED   visitor                   its run has had a window of replies, and the next errand waits for RESUME. From level 3 on
  *
  *   posts := (sharded channel text)*   that the errand has published; the asking node does so
  *   reads := (database key)*           if the errand has ERRAND_TRACKS. A copy of the reply is right for lasts-ms, unless its key changes */
@@ -36,8 +38,19 @@
 #include "core/pack.h"
 #include "gossip/gossip.h"
 
-enum asking_item { ITEM_HELLO, ITEM_WANT, ITEM_CODE, ITEM_FORGET, ITEM_ERRAND, ITEM_END, ITEM_UNBLOCK, ITEM_LEAVE, ITEM_FACTS };
-enum serving_item { ITEM_REPLY, ITEM_WELCOME, ITEM_INDEX, ITEM_EVENT, ITEM_CHANGED, ITEM_FLUSHED, ITEM_STALE, ITEM_GOODBYE };
+enum asking_item {
+    ITEM_HELLO,
+    ITEM_WANT,
+    ITEM_CODE,
+    ITEM_FORGET,
+    ITEM_ERRAND,
+    ITEM_END,
+    ITEM_UNBLOCK,
+    ITEM_LEAVE,
+    ITEM_FACTS,
+    ITEM_RESUME
+};
+enum serving_item { ITEM_REPLY, ITEM_WELCOME, ITEM_INDEX, ITEM_EVENT, ITEM_CHANGED, ITEM_FLUSHED, ITEM_STALE, ITEM_GOODBYE, ITEM_PAUSED };
 enum errand_flag {
     ERRAND_RESP3 = 1,
     ERRAND_NO_TOUCH = 2,
@@ -62,6 +75,10 @@ void errands_give_back(struct spare_errands *s, struct errand *e);
 void errands_free_spares(struct spare_errands *s);
 
 static inline uint64_t visitor_hash(uint64_t number) { return number * UINT64_C(0x9e3779b97f4a7c15); }
+
+#define ERRAND_BACKLOG_BYTES (4U << 20) /* an end adds no errands or replies to a line with so many unconfirmed bytes */
+struct host;
+size_t errands_window(const struct host *h, unsigned share); /* for replies: also at most 1/share of maxmemory-clients */
 
 #define ERRAND_CODES_MAX 1000U /* before FORGET */
 

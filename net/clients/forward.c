@@ -134,15 +134,18 @@ void forward_park(struct session *s, const struct bytes *argv, size_t argc) {
 
 /* ------------------------------------------------------------------ replies */
 
+static bool awaits_reader(struct session *s) { return s->worker->awaits_reader && s->worker->awaits_reader(s); }
+
 bool forward_has_reply(struct session *s) {
     const struct forwarding *f = s->forwarding;
     bool error;
     if (!forward_is_busy(s) || !f->is_sent) return false;
-    const struct errand *open = f->first;
+    struct errand *open = f->first;
     while (open && errand_has_ended(open)) {
         if (!f->is_alone) return true;
         open = open->next;
     }
+    if (open && atomic_load(&open->is_paused) && !awaits_reader(s)) route_resume(open->customer->route, open);
     if (open && wait_take_unblock(s, &error)) route_unblock(open->customer->route, open->customer, error);
     return !open;
 }

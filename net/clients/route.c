@@ -1,5 +1,6 @@
 #include "net/clients/route.h"
 
+#include "core/queues.h"
 #include "core/sorted.h"
 #include "gossip/trips.h"
 #include "net/clients/events.h"
@@ -17,6 +18,7 @@
 #define GROUP_TIMEOUT_MS 3000 /* while nodes of a group seem to serve, and none takes the line */
 #define TIMEOUT_TRIPS 20      /* an election begins within 8 round trips, and this node is served some 6 later */
 #define KEPT_BYTES (256U << 10)
+#define UNCOUNTED_BYTES 1024U /* of a reply */
 
 struct route {
     struct host *host;
@@ -40,6 +42,8 @@ struct route {
     bool has_tracked;
     uint64_t facts_told;
     struct buf out;
+    size_t backlog; /* of the line, at most */
+    struct customer *queued, *last_queued;
     struct route_counts counts;
 };
 
@@ -63,6 +67,7 @@ static bool has_number(void *customer, const void *number) { return ((struct cus
 
 static void send_out(struct route *r) {
     if (r->out.len) gossip_line_send(gossip_of(r), r->line, buf_bytes(&r->out));
+    r->backlog += r->out.len;
     buf_empty(&r->out, KEPT_BYTES);
 }
 
@@ -149,6 +154,40 @@ static void put_errands(struct route *r, struct errand *first) {
     }
 }
 
+static void enqueue(struct route *r, struct customer *c) {
+    if (c->is_queued || !c->open) return;
+    *(r->queued ? &r->last_queued->behind : &r->queued) = c;
+    r->last_queued = c;
+    c->behind = NULL;
+    c->is_queued = true;
+}
+
+/* Returns false if the customer was not queued. */
+static bool dequeue(struct route *r, struct customer *c) {
+    struct customer *before = NULL;
+    if (!c->is_queued) return false;
+    for (struct customer *other = r->queued; other != c; other = other->behind) before = other;
+    *(before ? &before->behind : &r->queued) = c->behind;
+    if (!c->behind) r->last_queued = before;
+    c->is_queued = false;
+    return true;
+}
+
+static bool has_room(struct route *r) {
+    uint64_t most = queues_limit(&r->host->node->queues, QUEUE_STREAMS, ERRAND_BACKLOG_BYTES);
+    if (r->backlog >= most) r->backlog = gossip_line_backlog(gossip_of(r), r->line);
+    return r->backlog < most;
+}
+
+static void send_queued(struct route *r) {
+    while (r->queued && has_room(r)) {
+        put_errands(r, r->queued->open);
+        dequeue(r, r->queued);
+        send_out(r);
+    }
+    send_out(r);
+}
+
 static bool hears_group(const struct route *r) {
     const struct grouped *g = r->host->grouped;
     struct fellows all = {0};
@@ -184,8 +223,8 @@ void route_send(struct route *r, struct customer *c) {
     }
     if (r->is_welcome) {
         put_wants(r);
-        put_errands(r, first);
-        send_out(r);
+        enqueue(r, c);
+        send_queued(r);
     } else if (r->heard_us && is_lost(r)) {
         give_up(r, c);
     }
@@ -200,12 +239,25 @@ enum writes_there route_writes_of(struct route *r, struct customer *c, bool forg
     return writes;
 }
 
-void route_unblock(struct route *r, const struct customer *c, bool error) {
+void route_unblock(struct route *r, struct customer *c, bool error) {
     pthread_mutex_lock(&r->lock);
     if (r->is_welcome && c->open) {
+        if (dequeue(r, c)) put_errands(r, c->open);
         pack_number(&r->out, ITEM_UNBLOCK);
         pack_number(&r->out, c->number);
         pack_number(&r->out, error);
+        send_out(r);
+    }
+    pthread_mutex_unlock(&r->lock);
+    gossip_lines_flush(gossip_of(r));
+}
+
+void route_resume(struct route *r, struct errand *paused) {
+    pthread_mutex_lock(&r->lock);
+    atomic_store(&paused->is_paused, false);
+    if (r->is_welcome) {
+        pack_number(&r->out, ITEM_RESUME);
+        pack_number(&r->out, paused->customer->number);
         send_out(r);
     }
     pthread_mutex_unlock(&r->lock);
@@ -223,6 +275,7 @@ void route_drop_customer(struct route *r, struct customer *c) {
     pthread_mutex_lock(&r->lock);
     table_remove(&r->customers, visitor_hash(c->number), c, &r->account);
     r->open_count -= c->open != NULL;
+    dequeue(r, c);
     if (r->is_welcome) {
         pack_number(&r->out, ITEM_END);
         pack_number(&r->out, c->number);
@@ -255,6 +308,7 @@ static void close_line(struct route *r) {
     r->line = r->facts_told = r->wants = 0;
     r->is_welcome = r->has_tracked = false;
     r->wanted_events = 0;
+    while (r->queued) dequeue(r, r->queued);
     forget_codes(r);
 }
 
@@ -323,7 +377,7 @@ void route_tick(struct route *r) {
     if (has_lost) give_all_up(r);
     if (!r->place && r->node && !r->line && now_us(r) >= r->aimed_us + REOPEN_MS * MS) open_line(r);
     if (r->is_welcome) put_wants(r);
-    send_out(r);
+    send_queued(r);
     pthread_mutex_unlock(&r->lock);
     gossip_lines_flush(gossip_of(r));
 }
@@ -357,7 +411,7 @@ static void keep_reply(struct host *h, struct errand *e, struct bytes reply) {
         atomic_fetch_add(&h->quota.shortages, reply.len <= most);
         return;
     }
-    if (reply.len > RESP_SHORT_BYTES) atomic_fetch_add(&h->quota.bytes, e->counted = reply.len);
+    if (reply.len > UNCOUNTED_BYTES) atomic_fetch_add(&h->quota.bytes, e->counted = reply.len);
     buf_put_bytes(&e->bytes, reply);
 }
 
@@ -379,6 +433,13 @@ static void take_reply(struct route *r, struct unpacker u) {
     if (!c->open || c->open->blocks || reply.len > RESP_SHORT_BYTES || flags & REPLY_CLOSES) worker_add_ready(c->worker, c->session);
 }
 
+static void take_pause(struct route *r, uint64_t visitor) {
+    struct customer *c = table_find(&r->customers, visitor_hash(visitor), has_number, &visitor);
+    if (!c || !c->open) return;
+    atomic_store(&c->open->is_paused, true);
+    worker_add_ready(c->worker, c->session);
+}
+
 static bool has_tracked_errand(const struct route *r) {
     size_t at = 0;
     for (const struct customer *c; r->open_count && (c = table_next(&r->customers, &at));)
@@ -398,9 +459,9 @@ static void take_welcome(struct route *r, struct unpacker *u) {
     if (r->wants & WANT_TOLD) tracking_elsewhere_flushed(r->host->trackers);
     for (struct customer *c; r->open_count && (c = table_next(&r->customers, &at));) {
         if (!is_whole && may_have_run(c->open)) give_up(r, c);
-        put_errands(r, c->open);
+        enqueue(r, c);
     }
-    send_out(r);
+    send_queued(r);
 }
 
 static void take_event(struct route *r, struct unpacker *u) {
@@ -421,7 +482,10 @@ static void take_goodbye(struct route *r, struct unpacker *u) {
 
 static void take_item(struct route *r, struct unpacker *u) {
     unsigned database;
-    switch ((enum serving_item)unpack_at_most(u, r->place ? ITEM_GOODBYE : ITEM_FLUSHED)) {
+    enum serving_item item = (enum serving_item)unpack_at_most(u, ITEM_PAUSED);
+    if (!r->place && (item == ITEM_STALE || item == ITEM_GOODBYE)) unpack_fail(u);
+    if (u->bad) return;
+    switch (item) {
     case ITEM_REPLY:
         take_reply(r, (struct unpacker){unpack_text(u), false});
         break;
@@ -448,6 +512,9 @@ static void take_item(struct route *r, struct unpacker *u) {
     case ITEM_GOODBYE:
         take_goodbye(r, u);
         break;
+    case ITEM_PAUSED:
+        take_pause(r, unpack_number(u));
+        break;
     }
 }
 
@@ -458,6 +525,7 @@ static void on_message(void *route, uint64_t line, uint64_t node, struct bytes m
     pthread_mutex_lock(&r->lock);
     while (line == r->line && unpack_more(&u)) take_item(r, &u);
     if (u.bad) lose_line(r);
+    send_queued(r);
     pthread_mutex_unlock(&r->lock);
 }
 

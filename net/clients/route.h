@@ -7,6 +7,8 @@
  * A route to a group keeps to one node, so that clients read their own writes. A node that stops says which errands have not run. If it dies,
  * reads are sent again, and clients whose writes may have run lose their connections.
  *
+ * While the line is full, errands stay with their clients, which take turns. So they count in maxmemory-clients, and go with a client that leaves.
+ *
  * Threads: any. The route's lock is taken after that of gossip, and guards the fields of `struct customer` that say so. */
 #ifndef ANNEAL_NET_CLIENTS_ROUTE_H
 #define ANNEAL_NET_CLIENTS_ROUTE_H
@@ -26,6 +28,7 @@ struct errand {
     const struct command *command; /* for statistics */
     uint64_t number;
     _Atomic enum errand_state state; /* from ERRAND_REPLIED on, the errand belongs to its client again */
+    atomic_bool is_paused;           /* it waits for route_resume */
     bool writes, blocks, tracks;
     bool is_logged;   /* it writes, or a later one of its pipeline does */
     struct buf bytes; /* the errand, and then the reply */
@@ -52,6 +55,8 @@ struct customer {
     struct errand *open; /* the first one that has not ended. It, `wrote_on` and the bytes of all open errands are guarded */
     uint64_t wrote_on;   /* the line that has taken its last write; 0: it has not written */
     struct errand *unsent, *last_unsent;
+    bool is_queued; /* its open errands wait for room on the line. It and `behind` are guarded */
+    struct customer *behind;
 };
 
 #define ROUTE_COUNTS(X)                                                                                                                    \
@@ -85,7 +90,8 @@ void route_drop_customer(struct route *r, struct customer *c); /* its errands ma
 /* Takes the unsent errands of a customer that has no open one. Needs gossip_lines_flush. */
 void route_send(struct route *r, struct customer *c);
 /* Passes CLIENT UNBLOCK on for the first open errand. A change of the leader at that moment loses it. */
-void route_unblock(struct route *r, const struct customer *c, bool error);
+void route_unblock(struct route *r, struct customer *c, bool error);
+void route_resume(struct route *r, struct errand *paused);
 /* Whether the customer has written, and whether the node that serves it now is the one that took the writes. `forgets` ends LOST. */
 enum writes_there { WROTE_NOTHING, WROTE_THERE, WROTE_ON_LOST_NODE };
 enum writes_there route_writes_of(struct route *r, struct customer *c, bool forgets);

@@ -33,6 +33,8 @@ struct worker {
     struct hotkeys hotkeys;    /* the keys that its clients use most */
     struct shelf *shelf;       /* its hot copies (copies.h); NULL until it reads from another group */
     struct spare_errands spares;
+    /* For a parked session. True: its client must read replies first, and worker_add_ready tells when it has. May be NULL. */
+    bool (*awaits_reader)(struct session *s);
     struct expire_round expiry;
     _Atomic int64_t alive_us;  /* when worker_tick was called last; 0: never */
     struct worker *next;       /* in the host's list */

@@ -136,6 +136,7 @@ struct decider *decider_new(const struct decider_config *config) {
     d->replica.front = config->host->node;
     replica_reset(&d->replica);
     mailbox_init(&d->mail, gossip_of(d), config->waker);
+    mailbox_limit(&d->mail);
     gossip_listen(gossip_of(d), LINE_DECIDER, &d->mail.user);
     return d;
 }

@@ -127,7 +127,7 @@ static void send_out(struct guests *g, struct door *door) {
     if (door->stale.len) gossip_line_send(mesh_of(g), door->line, buf_bytes(&door->stale));
     if (door->out.len) gossip_line_send(mesh_of(g), door->line, buf_bytes(&door->out));
     door->notice_bytes += door->stale.len;
-    if (door->notice_bytes) { /* the rest of the backlog are replies, which their clients limit */
+    if (door->notice_bytes) { /* the rest of the backlog are replies, which the door limits */
         size_t backlog = gossip_line_backlog(mesh_of(g), door->line);
         if (door->notice_bytes > backlog) door->notice_bytes = backlog;
         door->has_failed |= door->notice_bytes > backlog_bytes_max(g);
@@ -178,6 +178,7 @@ struct guests *guests_new(struct host *host, struct waker waker) {
     g->doors = (struct doors){.worker = &g->worker, .follow_wants = follow_wants, .take_facts = take_facts};
     grouped_wake_by(host->grouped, &host->grouped->guests, waker);
     mailbox_init(&g->mail, mesh_of(g), waker);
+    mailbox_limit(&g->mail);
     gossip_listen(mesh_of(g), LINE_GUESTS, &g->mail.user);
     return g;
 }

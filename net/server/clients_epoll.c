@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <sched.h>
 
+#include "net/clients/forward.h"
 #include "net/defrag.h"
 #include "net/server/deadlines.h"
 #include "net/server/hints.h"
@@ -52,6 +53,13 @@ struct clients {
 };
 
 static bool turn_over(const void *connection) { return connection_turn_over(connection); }
+
+static bool awaits_reader(struct session *s) { return connection_await_reader(((struct client *)s->owner)->connection); }
+
+static void on_has_read(void *session) {
+    struct client *client = session;
+    worker_add_ready(&client->thread->worker, client->session);
+}
 
 /* Subscribers have limits of their own. */
 static void limit_replies(struct client *client) {
@@ -168,6 +176,7 @@ static bool begins_with_tls(struct client *client, struct bytes query) {
 static size_t kept_bytes(const struct client *client) {
     const struct session *s = client->session;
     size_t bytes = (s->transaction ? s->transaction->bytes : 0) + (s->subscriber ? pubsub_bytes(s) : 0);
+    if (s->forwarding) bytes += s->forwarding->bytes;
     return bytes + (client->protocol->bytes ? client->protocol->bytes(client->protocol_client) : 0);
 }
 
@@ -202,6 +211,7 @@ static void on_close(void *session, enum connection_end why) {
 static bool retry(struct client *client) {
     bool replied = request_retry(client->session, connection_out(client->connection)), was_aside = client->aside;
     if (was_aside) come_back(client);
+    connection_keeps(client->connection, kept_bytes(client));
     connection_count(client->connection);
     if (replied) {
         if (client->parked_at) list_drop(client);
@@ -332,7 +342,7 @@ static void free_clients(struct clients *c) {
 
 enum status clients_open(struct host *host, const struct server_options *options, struct clients **out) {
     static const struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close, .counted = on_counted, .woken = on_woken, .tick = on_tick,
-                                          .batch_end = on_batch_end, .batch_done = on_batch_done};
+                                          .has_read = on_has_read, .batch_end = on_batch_end, .batch_done = on_batch_done};
     struct clients *c = mem_zero(1, sizeof *c + (size_t)options->threads * sizeof *c->threads);
     c->host = host;
     c->thread_count = options->threads;
@@ -341,6 +351,7 @@ enum status clients_open(struct host *host, const struct server_options *options
         t->clients = c;
         t->index = i;
         worker_init(&t->worker, host);
+        t->worker.awaits_reader = awaits_reader;
         t->worker.outboxes.wake = wake_thread;
         t->worker.outboxes.arg = t;
     }

@@ -55,6 +55,7 @@ struct server_ops {
     bool (*data)(void *session, struct connection *c, struct bytes *query, struct buf *out);
     void (*close)(void *session, enum connection_end why);
     void (*counted)(void *session, const struct connection_bytes *bytes); /* they have changed */
+    void (*has_read)(void *session);      /* after connection_await_reader */
     void (*woken)(void *app, int thread); /* after server_wake */
     void (*tick)(void *app, int thread);  /* about every 100 ms, or sooner after connection_tick_within */
     void (*batch_end)(void *app, int thread);  /* before the replies are sent */
@@ -127,6 +128,9 @@ void connection_yield(struct connection *c);
 /* Stops reading from a connection, and calling ops.data for it, until connection_resume. ops.data must return as soon as it has paused its
  * connection. If the client closes its side meanwhile, the connection closes after it was resumed. A reset closes it at once. */
 void connection_pause(struct connection *c);
+/* For a paused connection whose replies come from elsewhere. True: so many wait for the client that no more should be made before
+ * ops.has_read. Its requests are read meanwhile, since the client may send them all before it reads. */
+bool connection_await_reader(struct connection *c);
 /* For a paused connection whose client waits for something that must not be lost: if the client closes its side, the connection closes at
  * once. */
 void connection_close_with_client(struct connection *c);

@@ -83,6 +83,7 @@ struct connection {
     bool held;  /* no request is run until the client has read some replies */
     bool full;  /* no request is even read */
     bool ended; /* the client has closed its side */
+    bool awaits_reader; /* it is paused and held, and its requests are read */
     bool ends;  /* it is paused, and closes when the client closes its side */
     const struct connection_kind *kind;
     struct link link;
@@ -194,8 +195,10 @@ static void doom(struct connection *c) {
     make_dirty(c);
 }
 
+static bool takes_input(const struct connection *c) { return (!c->paused || c->awaits_reader) && !c->closing && !c->full && !c->ended; }
+
 static void set_interest(struct connection *c) {
-    uint32_t want = c->closing || c->paused || c->full || c->ended ? 0 : c->link.wants_write ? EPOLLOUT : EPOLLIN;
+    uint32_t want = !takes_input(c) ? 0 : c->link.wants_write ? EPOLLOUT : EPOLLIN;
     if (c->sent < c->out.len) want |= EPOLLOUT;
     if (c->ends) want |= EPOLLRDHUP;
     if (want == c->interest) return;
@@ -371,7 +374,7 @@ static void end_of_input(struct connection *c) {
     if (!c->held && !c->paused && !c->resumed) c->closing = true;
 }
 
-static bool may_read(const struct connection *c) { return !c->doomed && !c->paused && !c->full && !c->resumed && !c->closing && !c->ended; }
+static bool may_read(const struct connection *c) { return !c->doomed && !c->resumed && takes_input(c); }
 
 /* Bytes in a buffer of the kind cause no event, so the connection is resumed for them. */
 static bool has_pending(const struct connection *c) { return c->kind->pending && may_read(c) && c->kind->pending(&c->link); }
@@ -462,7 +465,8 @@ static void transmit(struct connection *c) {
         return;
     }
     if (c->held && unsent(c) <= ahead_bytes_max(c)) {
-        c->held = false;
+        if (c->awaits_reader) c->thread->server->ops.has_read(c->session);
+        c->held = c->awaits_reader = false;
         resume_later(c);
     }
     c->full = is_full(c);
@@ -537,7 +541,7 @@ static void close_idle(struct thread *t, int64_t at_ms) {
     int64_t idle_ms = t->server->options.idle_ms;
     while (idle_ms && t->live.first && at_ms - t->live.first->active_ms > idle_ms) {
         struct connection *c = t->live.first;
-        if (!c->paused && !c->never_idle) doom(c);
+        if ((!c->paused || c->awaits_reader) && !c->never_idle) doom(c);
         mark_active(c); /* to the end, so that the loop moves on */
     }
 }
@@ -642,7 +646,7 @@ static void tick(struct thread *t) {
 static void resume(struct connection *c) {
     c->resumed = false;
     make_dirty(c);
-    if (c->doomed || c->closing || c->paused) return;
+    if (c->doomed || c->closing || (c->paused && !c->awaits_reader)) return;
     if (c->query.len && !c->held) handle(c, &c->query);
     if (c->ended) end_of_input(c);
     if (has_pending(c)) receive(c);
@@ -950,6 +954,13 @@ void connection_pause(struct connection *c) {
     make_dirty(c);
 }
 
+bool connection_await_reader(struct connection *c) {
+    if (unsent(c) <= ahead_bytes_max(c)) return false;
+    c->held = c->awaits_reader = true;
+    make_dirty(c);
+    return true;
+}
+
 void connection_close_with_client(struct connection *c) {
     c->ends = true;
     if (c->ended) doom(c);
@@ -959,7 +970,7 @@ bool connection_is_lost(const struct connection *c) { return c->doomed; }
 
 void connection_resume(struct connection *c) {
     if (!c->paused) return;
-    c->paused = c->ends = false;
+    c->paused = c->ends = c->awaits_reader = false;
     make_dirty(c);
     resume_later(c);
 }

@@ -11,10 +11,15 @@
 #define KEPT_BYTES (256U << 10)
 #define LOOK_US 100
 #define LOOK_US_MOST 50000
+#define ROOM_LOOK_US 1000 /* a line does not tell when it has room again */
+#define WINDOW_BYTES_LEAST (64U << 10)
+#define DOOR_SHARE 16U    /* of maxmemory-clients, for the replies on their way to a node, */
+#define VISITOR_SHARE 64U /* and to one client */
 
 /* An errand that has not ended. Its texts point into its own memory, or into a letter. */
 struct task {
     struct task *next;
+    size_t bytes; /* of its own memory */
     uint64_t visitor, number, request_tag, watches;
     unsigned database, flags;
     bool is_logged;
@@ -33,11 +38,68 @@ struct visitor {
     uint64_t watches;       /* WATCH commands in force */
     uint64_t passed_on;     /* its forwarding's count of errands, when the present one began */
     int64_t parked_us;
-    struct task *first, **end; /* the first one waits for items, and the others wait for it */
+    struct task *first, **end;             /* the first one waits, and the others wait for it */
+    enum { FLOWING, QUEUED, PAUSED } flow; /* unless FLOWING, the first one has not begun */
+    struct visitor *behind;                /* in its door's queue */
+    uint64_t message;                      /* of its door, that has brought the present run */
+    size_t unread_bytes;                   /* of replies since then, or since RESUME */
 };
 
 static bool has_number(void *visitor, const void *number) { return ((struct visitor *)visitor)->number == *(const uint64_t *)number; }
 static bool has_hash(void *script, const void *hash) { return ((struct script *)script)->hash == *(const uint64_t *)hash; }
+
+static struct node *front_node(const struct doors *doors) {
+    const struct host *h = doors->worker->host;
+    return h->front ? h->front->node : h->node;
+}
+
+/* ------------------------------------------------------------- flow control */
+
+static void count_tasks(struct doors *doors, uint64_t bytes) {
+    doors->task_bytes = bytes;
+    queues_count(&front_node(doors)->queues, QUEUE_STREAMS, &doors->counted, bytes);
+}
+
+static void look_at_line(const struct doors *doors, struct door *door) {
+    door->backlog = gossip_line_backlog(node_wide(front_node(doors)), door->line);
+}
+
+static size_t waiting_bytes(const struct door *door) {
+    return door->out.len + door->held_bytes + door->detours.first.len + door->detours.later.len + door->backlog;
+}
+
+static bool fills_window(const struct doors *doors, size_t bytes, unsigned share) {
+    return bytes >= WINDOW_BYTES_LEAST && bytes >= errands_window(doors->worker->host, share);
+}
+
+static void enqueue(struct visitor *v) {
+    struct door *door = v->door;
+    *(door->queued ? &door->last_queued->behind : &door->queued) = v;
+    door->last_queued = v;
+    door->is_full = true;
+    v->behind = NULL;
+    v->flow = QUEUED;
+}
+
+static void dequeue(struct visitor *v) {
+    struct visitor *before = NULL;
+    for (struct visitor *other = v->door->queued; other != v; other = other->behind) before = other;
+    *(before ? &before->behind : &v->door->queued) = v->behind;
+    if (!v->behind) v->door->last_queued = before;
+    v->flow = FLOWING;
+}
+
+/* Returns false if the visitor is paused or queued instead. */
+static bool may_begin(const struct doors *doors, struct visitor *v) {
+    if (fills_window(doors, v->unread_bytes, VISITOR_SHARE) && gossip_level(node_wide(front_node(doors))) >= LEVEL_FAR_LINKS) {
+        pack_number(&v->door->out, ITEM_PAUSED);
+        pack_number(&v->door->out, v->number);
+        v->flow = PAUSED;
+    } else if (v->door->is_full || fills_window(doors, waiting_bytes(v->door), DOOR_SHARE)) {
+        enqueue(v);
+    }
+    return v->flow == FLOWING;
+}
 
 /* ----------------------------------------------------------------- visitors */
 
@@ -80,8 +142,9 @@ static struct visitor *visitor_of(struct doors *doors, struct door *door, uint64
     return v;
 }
 
-static void drop_first(struct visitor *v) {
+static void drop_first(struct doors *doors, struct visitor *v) {
     struct task *t = v->first;
+    count_tasks(doors, doors->task_bytes - t->bytes);
     if (!(v->first = t->next)) v->end = &v->first;
     brought_fini(&t->brought);
     mem_free(t);
@@ -96,10 +159,11 @@ static void end_visit(struct visiting *visit) {
 
 static void visitor_free(struct doors *doors, struct visitor *v) {
     deadlines_clear(&doors->deadlines, &v->due);
+    if (v->flow == QUEUED) dequeue(v);
     request_finish(v->session);
     if (v->session->unsettled.listed) doors_commit(doors);
     session_free(v->session);
-    while (v->first) drop_first(v);
+    while (v->first) drop_first(doors, v);
     forget_user(v);
     end_visit(&v->visit);
     mem_free(v);
@@ -152,7 +216,7 @@ static void put_reply(struct doors *doors, struct visitor *v, const struct task 
     pack_number(packed, v->visit.lasts_ms);
     pack_number(&v->door->out, ITEM_REPLY);
     pack_text(&v->door->out, bytes_of(packed->data + at, packed->len - at));
-    v->door->is_loaded |= doors->reply.len > RESP_SHORT_BYTES;
+    v->unread_bytes += doors->reply.len;
     if (v->door->wants && is_passed_on) drop_copies(v);
     if (v->visit.hops && t->is_logged && s->wrote && !s->host->front) note_detour(&v->door->detours, s);
     owe_commit(s);
@@ -161,13 +225,6 @@ static void put_reply(struct doors *doors, struct visitor *v, const struct task 
     buf_empty(packed, KEPT_BYTES);
     buf_empty(&doors->reply, KEPT_BYTES);
     end_visit(&v->visit);
-}
-
-static size_t waiting_bytes(struct door *door, const struct host *h) {
-    if (!door->is_loaded) return 0;
-    size_t bytes = door->out.len + gossip_line_backlog(node_wide(h->front ? h->front->node : h->node), door->line);
-    door->is_loaded = bytes > RESP_SHORT_BYTES;
-    return bytes;
 }
 
 static void prepare(struct visitor *v, struct task *t) {
@@ -181,7 +238,7 @@ static void prepare(struct visitor *v, struct task *t) {
     v->visit.is_part = t->flags & ERRAND_PART;
     v->visit.hops = t->flags / ERRAND_HOP;
     v->visit.lasts_ms = 0;
-    v->visit.waiting_bytes = waiting_bytes(v->door, s->host);
+    v->visit.waiting_bytes = waiting_bytes(v->door);
     v->passed_on = count_passed_on(s);
     v->parked_us = 0;
     v->visit.brought = t->brought;
@@ -271,6 +328,7 @@ static void keep_parked(struct doors *doors, struct visitor *v) {
 static bool run(struct doors *doors, struct visitor *v, struct task *t) {
     struct errand_id id = {v->door->origin, v->number, t->number};
     if (v->session->closing) return true;
+    if (!may_begin(doors, v)) return false;
     prepare(v, t);
     if (memcmp(&id, &doors->stopped, sizeof id) == 0)
         resp_error(&doors->reply, "ERR " SCRIPTS_TOO_LONG);
@@ -286,6 +344,12 @@ static bool run(struct doors *doors, struct visitor *v, struct task *t) {
     return true;
 }
 
+static void run_kept(struct doors *doors, struct visitor *v) {
+    while (v->first && v->door->stage != DOOR_WELCOME) drop_first(doors, v);
+    while (v->first && !doors->must_undo && run(doors, v, v->first)) drop_first(doors, v);
+    end_turn(doors);
+}
+
 static void go_on(struct doors *doors, struct visitor *v) {
     struct session *s = v->session;
     if (!s->wait.parked) return;
@@ -296,13 +360,23 @@ static void go_on(struct doors *doors, struct visitor *v) {
     }
     deadlines_clear(&doors->deadlines, &v->due);
     put_reply(doors, v, v->first);
-    drop_first(v);
-    while (v->first && v->door->stage != DOOR_WELCOME) drop_first(v);
-    while (v->first && !doors->must_undo && run(doors, v, v->first)) drop_first(v);
-    end_turn(doors);
+    drop_first(doors, v);
+    if (v->first) look_at_line(doors, v->door);
+    run_kept(doors, v);
 }
 
-int64_t doors_go_on(struct doors *doors, int64_t now_us) {
+static void run_queued(struct doors *doors, struct door *door) {
+    look_at_line(doors, door);
+    door->is_full = false;
+    while (door->queued && !doors->must_undo && !fills_window(doors, waiting_bytes(door), DOOR_SHARE) && !door->is_full) {
+        struct visitor *v = door->queued;
+        dequeue(v);
+        run_kept(doors, v);
+    }
+    door->is_full = door->queued;
+}
+
+static int64_t retry_parked(struct doors *doors, int64_t now_us) {
     for (size_t due = doors->deadlines.count; !doors->must_undo;) {
         struct session *s = worker_next_ready(doors->worker);
         struct deadline *first = deadlines_first(&doors->deadlines);
@@ -310,6 +384,15 @@ int64_t doors_go_on(struct doors *doors, int64_t now_us) {
         go_on(doors, s ? s->owner : (struct visitor *)first);
     }
     return now_us;
+}
+
+int64_t doors_go_on(struct doors *doors, int64_t now_us) {
+    for (struct door *door = doors->first; door; door = door->next)
+        if (door->is_full) run_queued(doors, door);
+    int64_t next_us = retry_parked(doors, now_us);
+    for (const struct door *door = doors->first; door && next_us > now_us + ROOM_LOOK_US; door = door->next)
+        if (door->is_full) next_us = now_us + ROOM_LOOK_US;
+    return next_us;
 }
 
 /* -------------------------------------------------------------------- items */
@@ -325,10 +408,13 @@ static struct bytes copy_to(uint8_t **at, struct bytes text) {
 }
 
 /* The letter will be gone when the errand goes on. */
-static void keep_task(struct visitor *v, const struct task *t) {
-    struct task *kept = mem_alloc(sizeof *t + t->user.len + t->rules.len + t->commands.len);
+static void keep_task(struct doors *doors, struct visitor *v, const struct task *t) {
+    size_t bytes = sizeof *t + t->user.len + t->rules.len + t->commands.len;
+    struct task *kept = mem_alloc(bytes);
     uint8_t *at = (uint8_t *)(kept + 1);
     *kept = *t;
+    kept->bytes = bytes;
+    count_tasks(doors, doors->task_bytes + bytes);
     kept->user = copy_to(&at, t->user);
     kept->rules = copy_to(&at, t->rules);
     kept->commands = copy_to(&at, t->commands);
@@ -385,10 +471,14 @@ static void take_errands(struct doors *doors, struct door *door, struct unpacker
     do tasks[count++] = read_task(door, items);
     while (count < PIPELINE_AHEAD && has_next_of(tasks->visitor, items));
     struct visitor *v = items->bad || door->stage != DOOR_WELCOME ? NULL : visitor_of(doors, door, tasks->visitor);
+    if (v && v->message != door->messages) { /* a run comes in one message, when its client has taken the replies of the last one */
+        v->message = door->messages;
+        v->unread_bytes = 0;
+    }
     if (v && !v->first && count > 1) prefetch(doors, v->session, tasks, count);
     for (struct task *t = tasks; t < tasks + count; t++) {
         if (v && !doors->must_undo && (v->first || !run(doors, v, t)))
-            keep_task(v, t);
+            keep_task(doors, v, t);
         else
             brought_fini(&t->brought);
     }
@@ -420,14 +510,18 @@ static void take_news_of_visitor(struct doors *doors, struct door *door, enum as
     struct visitor *v = table_find(&door->visitors, visitor_hash(number), has_number, &number);
     if (v && item == ITEM_UNBLOCK) {
         wait_unblock(v->session, error);
-    } else if (v) {
+    } else if (v && item == ITEM_RESUME && v->flow == PAUSED) {
+        v->unread_bytes = 0;
+        enqueue(v);
+    } else if (v && item == ITEM_END) {
         table_remove(&door->visitors, visitor_hash(number), v, &door->account);
         visitor_free(doors, v);
     }
 }
 
 static void take_item(struct doors *doors, struct door *door, struct unpacker *u) {
-    enum asking_item item = (enum asking_item)unpack_at_most(u, doors->take_facts ? ITEM_FACTS : ITEM_UNBLOCK);
+    enum asking_item item = (enum asking_item)unpack_at_most(u, ITEM_RESUME);
+    if (!doors->take_facts && (item == ITEM_LEAVE || item == ITEM_FACTS)) unpack_fail(u);
     if ((item == ITEM_HELLO) != (door->stage == DOOR_OPEN) || u->bad) {
         unpack_fail(u);
     } else if (item == ITEM_ERRAND) {
@@ -468,6 +562,8 @@ static void take_message(struct doors *doors, uint64_t line, uint64_t node, stru
         *door = (struct door){.next = doors->first, .line = line, .node = node};
         doors->first = door;
     }
+    door->messages++;
+    look_at_line(doors, door);
     while (unpack_more(&u) && !doors->must_undo) take_item(doors, door, &u);
     if (u.bad) door_close(doors, door);
 }
@@ -497,7 +593,7 @@ bool door_is_idle(const struct door *door) {
     for (const struct visitor *v; (v = table_next(&door->visitors, &slot));) {
         const struct session *s = v->session;
         bool has_acted = forward_is_busy(s) || s->unsettled.writes || (s->wait.begun && !(s->last->flags & COMMAND_WAITS));
-        if (v->first && has_acted) return false;
+        if (v->first && v->flow == FLOWING && has_acted) return false;
     }
     return true;
 }
@@ -509,11 +605,10 @@ void door_end_visits(struct doors *doors, struct door *door) {
 }
 
 void door_close(struct doors *doors, struct door *door) {
-    const struct host *h = doors->worker->host;
     struct door **at = &doors->first;
     while (*at != door) at = &(*at)->next;
     *at = door->next;
-    gossip_line_close(node_wide(h->front ? h->front->node : h->node), door->line);
+    gossip_line_close(node_wide(front_node(doors)), door->line);
     door_end_visits(doors, door);
     if (door->listener) session_free(door->listener);
     buf_fini(&door->stale);

@@ -1,6 +1,9 @@
 /* The serving end of errands (net/clients/errand.h). A **door** is the line of one asking node. A **visitor** is one of its clients, with an
  * ordinary session here. So transactions, scripts and commands that wait need no code of their own.
  *
+ * Errands wait rather than their replies, which may be far longer. A visitor is **queued** while its door's line is full, and **paused** after
+ * a window of replies, until its client has read them. So a client that does not read holds up no other.
+ *
  * Nothing is sent from here: replies collect in each door's `out`. Their owner is the leader of the voters (net/decider/reign.h), or the guests of
  * a node in a group (net/movers/guests.h). One thread. */
 #ifndef ANNEAL_NET_SERVER_VISITORS_H
@@ -38,7 +41,11 @@ struct door {
     int64_t since_us;         /* GREETED, or LEAVING */
     struct session *listener; /* tracks keys for its node; may be NULL */
     bool has_failed;          /* its owner must close it, and send nothing more */
-    bool is_loaded;           /* long replies may still be on their way */
+    bool is_full;             /* visitors join the queue */
+    struct visitor *queued, *last_queued;
+    size_t backlog;    /* of the line, before the present errands */
+    size_t held_bytes; /* that its owner has taken from `out`, and not sent yet */
+    uint64_t messages;
     struct detours detours;
     struct table visitors, codes;
     struct mem_account account;
@@ -61,7 +68,8 @@ struct doors {
      * and the owner must drop all writes since the last batch. */
     struct errand_id stopped;
     bool must_undo;
-    struct buf reply, packed; /* scratch */
+    uint64_t task_bytes, counted; /* of errands that wait; see queues_count */
+    struct buf reply, packed;     /* scratch */
     struct turn turn;
     struct pipeline pipeline;
     struct bytes *argv;

@@ -32,7 +32,7 @@ struct letter {
 };
 
 void mailbox_init(struct mailbox *m, struct gossip *gossip, struct waker waker);
-/* Makes senders wait while the mailbox is full. For lines on which no wait for a reply slows them down. Call it before it has lines. */
+/* Makes senders wait while the mailbox is full. Call it before it has lines. */
 void mailbox_limit(struct mailbox *m);
 void mailbox_fini(struct mailbox *m); /* closes its lines */
 /* Takes all letters that have arrived. They stay until the next call. */

@@ -98,10 +98,68 @@ def test_forwarded_replies_stay_within_the_limit_on_both_nodes():
         pipeline = nodes[0].pipeline(False)
         for _ in range(200):
             pipeline.get("a")
-        replies = pipeline.execute(raise_on_error=False)
-        assert len(replies[0]) == MB and all(reply == replies[0] or "maxmemory-clients" in str(reply) for reply in replies)
+        assert list(map(len, pipeline.execute())) == [MB] * 200
         for c in nodes:
             assert_peak(c, 16 + 32 + 2)
+
+
+@contextlib.contextmanager
+def forwarding(place, limit):
+    """Yields a cluster, and a client of its first node, which forwards the key "a". That has 1 MB."""
+    decided = ["--decided-keys", "a", "--voters", "1"] if place == "voter" else []
+    own = {1: ["--voter", "yes"]} if decided else {}
+    with grouped("ab", "--maxmemory-clients", limit, "--threads", "1", *decided, own=own) as (cluster, _):
+        c = client_of(cluster)
+        until(lambda: c.pipeline(False).set("a", "x" * MB).execute(raise_on_error=False) == [True])
+        yield cluster, c
+
+
+def read_values(s, count):
+    with s.makefile("rb") as replies:
+        for _ in range(count):
+            assert replies.readline() == b"$%d\r\n" % MB and len(replies.read(MB + 2)) == MB + 2
+
+
+@pytest.mark.parametrize("place", ["group", "voter"])
+def test_a_forwarded_pipeline_waits_for_its_reader_and_holds_up_no_other(place):
+    with forwarding(place, "16mb") as (cluster, c), silent_clients(cluster.ports[0], 2, b"GET a\r\n" * 100) as sockets:
+        for _ in range(100):
+            assert len(c.get("a")) == MB
+        for s in sockets:
+            read_values(s, 100)
+
+
+def test_a_client_may_send_a_whole_forwarded_pipeline_before_it_reads():
+    with forwarding("group", "256mb") as (_, c):
+        pipeline = c.pipeline(False)
+        for command in [("GET", "a")] * 40 + [("SET", "a", "y" * MB)] * 20:
+            pipeline.execute_command(*command)
+        assert pipeline.execute() == [b"x" * MB] * 40 + [True] * 20
+
+
+def test_forwarded_reads_of_many_clients_take_turns():
+    with forwarding("group", "16mb") as (cluster, c):
+        c.config_set("maxmemory-clients", "1gb")
+        with silent_clients(cluster.ports[0], 50, b"GETEX a\r\n") as sockets:
+            for s in sockets:
+                read_values(s, 1)
+
+
+def test_requests_for_a_frozen_node_stay_within_the_limit():
+    request = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$%d\r\n%s\r\n" % (MB, b"y" * MB)
+    with forwarding("group", "16mb") as (cluster, c), silent_clients(cluster.ports[0], 100, b"") as sockets:
+        pid = cluster.nodes[1].pid()
+        freeze(pid)
+        try:
+            for s in sockets:
+                with contextlib.suppress(ConnectionError):
+                    s.sendall(request)
+                for _ in range(20):  # the node reads on in each turn
+                    c.ping()
+            assert_peak(c, 16 + 32 + 2)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        until(lambda: c.pipeline(False).set("a", 1).execute(raise_on_error=False) == [True])
 
 
 def test_idle_times_count_and_go_with_their_keys():
