@@ -204,6 +204,7 @@ static void hold(struct reign *r, struct held *held, struct door *door) {
     pack_number(&held->messages, door->line);
     pack_number(&held->messages, door->stage == DOOR_GREETED);
     pack_text(&held->messages, buf_bytes(&door->out));
+    door->held_bytes += door->out.len;
     buf_empty(&door->out, KEPT_BYTES);
     if (door->stage == DOOR_GREETED) door->stage = DOOR_SEALED;
 }
@@ -267,10 +268,11 @@ static void welcome(struct reign *r, struct door *door, uint64_t upto, struct bu
 static void send_held(struct reign *r, const struct held *held) {
     for (struct unpacker u = {buf_bytes(&held->messages), false}; unpack_more(&u);) {
         uint64_t line = unpack_number(&u);
-        struct door *greeted = unpack_number(&u) ? doors_find(&r->doors, line) : NULL;
+        struct door *door = doors_find(&r->doors, line), *greeted = unpack_number(&u) ? door : NULL;
         struct buf whole = {0};
         struct bytes message = unpack_text(&u);
-        if (!doors_find(&r->doors, line)) continue;
+        if (!door) continue;
+        door->held_bytes -= message.len;
         if (greeted) welcome(r, greeted, held->index, &whole);
         if (greeted) buf_put_bytes(&whole, message);
         gossip_line_send(gossip_of(r), line, greeted ? buf_bytes(&whole) : message);
