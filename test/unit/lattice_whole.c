@@ -1,4 +1,5 @@
 /* A key is whole or absent: under eviction, after a write that took it for expired, and while two nodes overwrite it. */
+#include "lattice/cache/revival.h"
 #include "lattice/cache/spill.h"
 #include "test/unit/lattice_lifetimes.h"
 
@@ -306,6 +307,14 @@ static void it_survives_if_its_values_are_only_on_a_slow_ssd(void) {
     ssd_answers();
     has_size(form->size + 1);
     lives_until(LATER_END);
+}
+
+static void a_revival_that_waits_for_the_ssd_counts_as_used_memory(void) {
+    if (!waits_for_the_ssd()) return;
+    uint64_t before = shard_mem_bytes(node[A]);
+    revival_record_read(node[A], named("k").hash, NULL);
+    check(shard_mem_bytes(node[A]) < before, A, "the revival was not counted");
+    ssd_answers();
 }
 
 static void a_slow_ssd_undoes_no_logout_on_a_node_that_has_tidied_up(void) {
@@ -807,6 +816,7 @@ int main(void) {
         STORY(no_deleted_field_comes_back),
         STORY(a_field_survives_if_its_prolongation_is_evicted),
         STORY(it_survives_if_its_values_are_only_on_a_slow_ssd),
+        STORY(a_revival_that_waits_for_the_ssd_counts_as_used_memory),
         STORY(a_slow_ssd_undoes_no_logout_on_a_node_that_has_tidied_up),
         STORY(a_third_node_keeps_its_writes_if_the_revived_key_is_evicted),
         STORY(no_removal_is_undone_by_values_from_the_ssd),
