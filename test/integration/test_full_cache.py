@@ -424,6 +424,19 @@ def test_reads_delete_no_key_of_a_forgotten_member():
         until(lambda: pair.small.sinter("left", "right") == {page(2)})
 
 
+@pytest.mark.long
+def test_exists_agrees_with_a_later_read_of_its_script_if_the_value_is_lost_meanwhile():
+    with Cache(LARGE, 8 * MB) as cache:
+        pair = Pair(cache, 0)
+        pair.evict()
+        pair.small.config_set("evicted-writes-ms", 60000)
+        pair.large.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        script = pair.small.connection_pool.make_connection()
+        script.send_command("EVAL", "return {redis.call('EXISTS', 'left'), redis.call('SCARD', 'left')}", 0)
+        until(lambda: pair.small.pipeline(False).execute_command("ANNEAL", "FORGET", "0000000100000001").execute(False) == ["OK"], 60)
+        assert script.read_response() == [0, 0]
+
+
 def test_a_script_acts_on_the_true_value_of_a_declared_key(pair):
     assert pair.small.eval("return redis.call('APPEND', KEYS[1], redis.call('SCARD', KEYS[2]))", 2, "text", "left") == 1001
     agree(pair.cache.clients)

@@ -291,7 +291,9 @@ enum verdict evicted_prepare(struct call *call, const struct description *d) {
         struct key_ref ref;
         if (use_need(use) == NEEDS_NOTHING) continue;
         uint32_t index = use_shard(call, use, &ref);
-        enum lack lack = lack_of(call, use_need(use), call->node->shards[index], ref);
+        /* A later command of the script may find the value lost, after EXISTS has said that the key is there. */
+        enum need need = call->in_script && call->command->flags & COMMAND_READ ? NEEDS_VALUE : use_need(use);
+        enum lack lack = lack_of(call, need, call->node->shards[index], ref);
         if (lack == LACKS_NOTHING || (lack == LACKS_PROOF && !call->in_script)) continue;
         if (takes_for_absent(call, index, ref.hash)) continue;
         bool can_run = partial_effect_of(call, use) != PARTIAL_WRONG;
