@@ -57,7 +57,8 @@ class Limits:
         if not op.refused or not re.search('TRYAGAIN the (old )?value', op.reply):
             return False
         has_waited = op.done - op.sent >= WRITES_WAIT_S or self.hold_for(op)  # a node that evicts remembers a vain request
-        return has_waited and self.is_disturbed(op)
+        is_down = any(o.how == 'kill' and o.overlaps(op.sent, op.done) for o in self.outages)  # no node waits for one that is down
+        return (has_waited or (is_down and self.was_delayed(op.sent, op.done))) and self.is_disturbed(op)
 
     def miss_excuse(self, read):
         """Why a plain read may find nothing although a large node has the value: that node was away, or too slow. Else None."""
