@@ -27,11 +27,12 @@ static void read_stamp(struct wire_reader *r, struct stamp *s) {
 
 static int64_t age_us(const struct gossip *g, const struct flow_queue *q) { return q->first ? g->now.mono_us - q->first->queued_us : 0; }
 
-void probe_write(struct gossip *g, struct flow *f, struct wire_writer *w) {
+void probe_write(struct gossip *g, struct member *m, struct wire_writer *w) {
+    struct flow *f = m->flow;
     int64_t control_us = age_us(g, &f->queues[TRAFFIC_CONTROL]), requests_us = age_us(g, &f->queues[TRAFFIC_REQUESTS]);
     int64_t delay_us =
         flow_time_us(f, &f->news, f->queues[TRAFFIC_NEWS].bytes) + flow_time_us(f, &f->bulk, f->queues[TRAFFIC_LONG_NEWS].bytes);
-    wire_u64(w, (uint64_t)delay_us / MS);
+    wire_u64(w, (uint64_t)delay_us / MS << 1 | member_is_heard(g, m));
     write_stamp(w, &(struct stamp){f->id, (uint64_t)g->now.mono_us, (uint64_t)(control_us > requests_us ? control_us : requests_us),
                                    congestion_mark(&f->bulk), congestion_mark(&f->news)});
     f->probed_us = g->now.mono_us;
@@ -53,7 +54,7 @@ static int64_t probe_due_us(struct gossip *g, const struct member *m) {
 void probe_send(struct gossip *g, struct member *m) {
     struct wire_writer w;
     message_begin(g, &w, MESSAGE_PROBE);
-    probe_write(g, m->flow, &w);
+    probe_write(g, m, &w);
     transfer_send(g, m, &w);
 }
 
@@ -66,10 +67,11 @@ int64_t probes_tick(struct gossip *g, struct member *m) {
 void probe_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct stamp stamp;
     struct wire_writer w;
-    uint64_t delay_ms = wire_read_u64(r), busy = 0;
+    uint64_t head = wire_read_u64(r), delay_ms = head >> 1, busy = 0;
     read_stamp(r, &stamp);
     if (r->bad) return;
     struct flow *f = flow_of(g, from);
+    if (head & 1 && from->transfer.fresh_us == g->now.mono_us) f->hears_us = g->now.mono_us;
     f->news_delay_us = (int64_t)(delay_ms < NEWS_DELAY_MS_MAX ? delay_ms : NEWS_DELAY_MS_MAX) * MS;
     f->news_delay_until_us = g->now.mono_us + f->news_delay_us;
     for (enum traffic t = 0; t < TRAFFIC_CLASSES; t++) busy |= (uint64_t)(f->queues[t].first || f->queues[t].owes) << t;
@@ -140,7 +142,8 @@ bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, in
     int64_t echo_us = f->echoed_us + f->round_trip_us, since_us = echo_us > asked_us + patience_us ? echo_us : asked_us + patience_us;
     f->wants_probe = true;
     if (f->answered_us[answer] - asked_us >= patience_us) return true;
-    if (!f->echoed_us && g->now.mono_us - asked_us < g->config.down_ms * MS) return false; /* the round trip is not known yet */
+    /* The round trip is not known before the first echo. That echo will come while the member hears this node. */
+    if (!f->echoed_us && g->now.mono_us - (f->hears_us > asked_us ? f->hears_us : asked_us) < g->config.down_ms * MS) return false;
     return member_silence_us(g, m, since_us) >= g->config.suspect_ms * MS && region_silence_us(g, m, since_us) >= g->config.suspect_ms * MS;
 }
 

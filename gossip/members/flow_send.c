@@ -161,7 +161,7 @@ static size_t send_chunk(struct gossip *g, struct member *m, enum traffic traffi
     wire_u64(&w, q->block_len);
     wire_bytes(&w, bytes_of(q->block.data + q->block_sent, len));
     count_chunk(g, m, traffic, len);
-    if (f->wants_probe) probe_write(g, f, &w);
+    if (f->wants_probe) probe_write(g, m, &w);
     q->block_sent += len;
     if (ends_block) q->block.len = 0;
     if (ends) pop(q);

@@ -3,7 +3,7 @@
  *   message ── cut ── block ── compressed ── cut ── chunk ... chunk
  *
  *   CHUNK := class number index flags length bytes [PROBE]     number: of the message; index: of the chunk in it; length: of its block
- *   PROBE := news-delay stamp
+ *   PROBE := (2 * news-delay + hears) stamp                    hears: 1 if the sender hears the receiver
  *   ECHO  := arrival busy stamp                                busy: a bit for each class in which the sender has more to send
  *   stamp := flow time asked (sent in-flight) (sent in-flight) */
 #ifndef ANNEAL_GOSSIP_MEMBERS_FLOW_STATE_H
@@ -52,6 +52,7 @@ struct flow {
     int64_t least_trip_us;        /* creeps up, in case the route has become longer */
     int64_t probed_us, echoed_us; /* when the last probe was sent, and the last one that came back */
     uint64_t probed_news;         /* news.sent at that time */
+    int64_t hears_us;             /* when the member last said that it hears this node */
     bool wants_probe;
     int64_t answered_us[TRAFFIC_CLASSES]; /* requests up to this time will get no further answer */
     int64_t news_delay_us, news_delay_until_us;
@@ -61,7 +62,7 @@ struct flow {
 
 struct flow *flow_of(struct gossip *g, struct member *m);
 int64_t flow_time_us(const struct flow *f, const struct congestion *c, uint64_t bytes); /* how long the link takes for them */
-void probe_write(struct gossip *g, struct flow *f, struct wire_writer *w);
+void probe_write(struct gossip *g, struct member *m, struct wire_writer *w);
 void probe_send(struct gossip *g, struct member *m);
 int64_t probes_tick(struct gossip *g, struct member *m); /* returns when to call again */
 
