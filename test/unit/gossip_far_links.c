@@ -432,6 +432,22 @@ static void small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead
     assert_in_range(ways[0].longest_queue_us, 0, 500 * MS);
 }
 
+static void the_first_echo_is_awaited_while_the_member_hears_this_node(void **state) {
+    for (int loses = 0; loses < 2; loses++) {
+        begin(2, 5);
+        for (int i = 0; i < 90; i++, pass(200)) ways[0].delay_ms = ways[1].delay_ms += 100;
+        struct member *m = EAST->gossip->members[0];
+        int64_t asked_us = now_ms * MS;
+        flow_free(m);
+        m->ack_us = 0;
+        ways[1].loses = loses;
+        pass(17000);
+        assert_false(flow_is_overdue(EAST->gossip, m, TRAFFIC_ANSWERS, asked_us, 1000 * MS));
+        assert_within(loses ? 30000 : 5000, flow_is_overdue(EAST->gossip, m, TRAFFIC_ANSWERS, asked_us, 1000 * MS));
+        end(state);
+    }
+}
+
 static void a_new_connection_does_not_take_a_queue_for_the_distance(void **state) {
     (void)state, begin(2, 1);
     flow_free(WEST->gossip->members[0]);
@@ -478,6 +494,19 @@ static void values_come_from_the_region_of_their_writer_unless_a_client_waits(vo
     struct lacked lacked = {.dots = {.data = (uint8_t *)&dot, .len = sizeof dot}};
     assert_true(far_is_better(EAST->gossip, writer, nearer, 1, &lacked, true));
     assert_true(far_is_better(EAST->gossip, nearer, writer, 1, &lacked, false));
+}
+
+static void values_come_through_a_third_region_while_the_link_from_their_writer_is_flooded(void **state) {
+    (void)state, begin(3, 5);
+    start_in(3, 4, "next door");
+    pass(15000);
+    const struct member *writer = member_of_node(EAST->gossip, 1), *third = member_of_node(EAST->gossip, 4);
+    struct dot dot = dot_make(writer->replica, 1);
+    struct lacked lacked = {.dots = {.data = (uint8_t *)&dot, .len = sizeof dot}};
+    for (int i = 0; i < 60; i++, pass(100)) ways[0].free_us = (now_ms + 50L * i) * MS; /* the traffic of others */
+    assert_true(far_is_better(EAST->gossip, third, writer, 1, &lacked, true));
+    assert_true(far_is_better(EAST->gossip, third, member_of_node(EAST->gossip, 3), 1, &lacked, true));
+    assert_within(6000, far_is_better(EAST->gossip, writer, third, 1, &lacked, true));
 }
 
 static void a_region_catches_up_from_a_large_node_although_a_small_one_is_heard_first(void **state) {
@@ -598,8 +627,10 @@ int main(void) {
         cmocka_unit_test_teardown(published_messages_keep_their_order, end),
         cmocka_unit_test_teardown(small_writes_that_overfill_the_link_are_pulled_and_nobody_looks_dead, end),
         cmocka_unit_test_teardown(malformed_chunks_are_counted_and_hold_no_memory, end),
+        cmocka_unit_test_teardown(the_first_echo_is_awaited_while_the_member_hears_this_node, end),
         cmocka_unit_test_teardown(a_new_connection_does_not_take_a_queue_for_the_distance, end),
         cmocka_unit_test_teardown(the_node_that_was_heard_first_stops_sending_when_the_usual_one_is_back, end),
+        cmocka_unit_test_teardown(values_come_through_a_third_region_while_the_link_from_their_writer_is_flooded, end),
         cmocka_unit_test_teardown(a_region_catches_up_from_a_large_node_although_a_small_one_is_heard_first, end),
         cmocka_unit_test_teardown(a_node_that_has_become_full_fetches_no_more_also_after_a_partition, end),
         cmocka_unit_test_teardown(short_heartbeats_do_not_keep_a_queue_full, end),
