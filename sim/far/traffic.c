@@ -67,13 +67,18 @@ static void print_second(struct scenario *s, uint32_t from, uint32_t to) {
     *printed = bytes;
 }
 
+/* A node that holds all values is not full while another page fits. */
+static bool is_full(const struct scenario *s, const struct node *node) {
+    int64_t used = (int64_t)node_mem_about(node), most = s->swarm->small_bytes;
+    return used >= most * FULL_PERCENT / 100 && (atomic_load(&node->memory.ghosts) || used + s->swarm->page_bytes > most);
+}
+
 /* A node with room takes all values. The news that it is full needs a heartbeat, and a way there and back. */
 static void follow_small_node(struct scenario *s) {
     int64_t *known_us = &s->traffic->known_full_us;
     const struct node *node = s->swarm->small_bytes ? world_node(s->world, s->nodes - 1) : NULL;
     if (!node || s->now_us > *known_us) return;
-    bool is_full = *known_us == NEVER_US && node_mem_about(node) >= (uint64_t)s->swarm->small_bytes * FULL_PERCENT / 100;
-    if (is_full || (*known_us != NEVER_US && s->now_us < s->outage_end_us)) *known_us = s->now_us + SECOND_US + 2 * s->swarm->far_us;
+    if (*known_us == NEVER_US ? is_full(s, node) : s->now_us < s->outage_end_us) *known_us = s->now_us + SECOND_US + 2 * s->swarm->far_us;
 }
 
 void traffic_step(struct scenario *s) {
