@@ -55,7 +55,7 @@ static int likelihood(const struct gossip *g, const struct member *m, uint32_t s
 }
 
 /* The members of a region share its link, and some of them are seldom probed. */
-static bool is_flooded(const struct gossip *g, const struct member *m) {
+bool far_is_flooded(const struct gossip *g, const struct member *m) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *other = g->members[i];
         if (flow_backoff_us(other) > FLOODED_BACKOFF_MS * MS && member_is_heard(g, other) && strcmp(other->region, m->region) == 0)
@@ -67,7 +67,7 @@ static bool is_flooded(const struct gossip *g, const struct member *m) {
 /* A member behind a flooded link comes after all others that are likely to have the values. A request to it cannot be cancelled in time, so
  * a value that a client then fetches through a third region would arrive twice. */
 static int rank_of(const struct gossip *g, const struct member *m, uint32_t shard, const struct lacked *lacked) {
-    return likelihood(g, m, shard, lacked) * (is_flooded(g, m) ? 1 : 4);
+    return likelihood(g, m, shard, lacked) * (far_is_flooded(g, m) ? 1 : 4);
 }
 
 /* Of one region, the first node is asked, which is also its relay. Several senders would each fill the link's queue.

@@ -32,6 +32,7 @@
 #define GIVE_UP_MS 2000 /* if some do not answer */
 #define TICK_MS 5
 #define OUTDATED_MS 40 /* outdated.c may yet make use of the value */
+#define PAUSES_MOST 3u /* of FILL_PATIENCE_MS, before a flooded link is used */
 #define WANT_BYTES 4096u
 #define ROUNDS_MOST 7u /* each one takes twice as long as the one before, up to this one */
 
@@ -55,10 +56,10 @@ struct fetch {
     int64_t wanted_us; /* when a client last wanted it; 0: none has */
     uint32_t rounds;   /* how often members were asked again, since messages may be lost */
     struct asked *asked;
-    uint32_t count, far_turn;
+    uint32_t count, far_turn, pauses;
     uint64_t sum;  /* shard_evicted_sum of the ghosts that the members lack */
     bool rechecks; /* members are being asked once more */
-    bool has_repeated, has_changed_sender;
+    bool has_repeated, has_changed_sender, is_paused;
     bool is_needed;
     bool is_kept;  /* the key would have been lost if it were needed */
     bool fills;    /* fill.c counts it */
@@ -103,7 +104,7 @@ static void drop(struct fetches *f, struct fetch *fetch) {
 static void begin_anew(struct fetches *f, struct fetch *fetch, int64_t now_us) {
     fetch->count = fetch->far_turn = fetch->rounds = 0;
     fetch->sum = 0;
-    fetch->rechecks = fetch->has_repeated = fetch->lacked.is_known = fetch->lacked.was_here = false;
+    fetch->rechecks = fetch->is_paused = fetch->has_repeated = fetch->lacked.is_known = fetch->lacked.was_here = false;
     fetch->far = (struct far_wait){0};
     set_state(f, fetch, FETCH_WANTED, now_us);
 }
@@ -417,6 +418,20 @@ static bool repeat_far(struct asking *a, struct fetch *fetch) {
     return true;
 }
 
+/* A third region that lacks a new value is about to get it. Asking there again is faster than asking over a flooded link. */
+static bool pause_for_third_region(struct gossip *g, struct fetch *fetch) {
+    if (fetch->wanted_us || !fetch->count || fetch->pauses == PAUSES_MOST) return false;
+    const struct asked *last = &fetch->asked[fetch->count - 1];
+    const struct member *third = member_of_node(g, last->node);
+    if (last->reply == REPLY_NONE || !third || !member_has_flow(g, third) || far_is_flooded(g, third)) return false;
+    const struct member *next = next_member(g, fetch);
+    if (!next || !far_is_flooded(g, next)) return false;
+    fetch->pauses++;
+    fetch->patience_us = FILL_PATIENCE_MS * MS;
+    set_state(&g->services->fetches, fetch, FETCH_ASKED, g->now.mono_us);
+    return fetch->is_paused = true;
+}
+
 static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
     struct gossip *g = a->g;
     bool wanted = fetch->wanted_us && g->now.mono_us - fetch->wanted_us <= GIVE_UP_MS * MS;
@@ -426,7 +441,11 @@ static void go_on(struct asking *a, struct fetch *fetch, bool is_late) {
         if (!wanted) fetch->wanted_us = 0; /* the next client may well get the new value */
         return;
     }
-    if ((is_late && repeat_far(a, fetch)) || ask_more(a, fetch, is_late)) return;
+    if (fetch->is_paused) {
+        begin_anew(&g->services->fetches, fetch, g->now.mono_us);
+        return;
+    }
+    if ((is_late && repeat_far(a, fetch)) || pause_for_third_region(g, fetch) || ask_more(a, fetch, is_late)) return;
     struct replies r = count_replies(a, fetch);
     if (r.all_lack) {
         fetch->is_kept = r.may_return && !fetch->is_needed;
