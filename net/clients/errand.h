@@ -9,7 +9,7 @@
  *   FORGET                             all these texts
  *   ERRAND   is-logged errand          is-logged: its reply must outlive the leader
  *   END      visitor                   the client is gone
- *   UNBLOCK  visitor with-error        CLIENT UNBLOCK
+ *   UNBLOCK  visitor with-error        CLIENT UNBLOCK, for the next command of its run that blocks
  *   LEAVE                              asks for GOODBYE
  *   FACTS    text                      the latest purges and the like (net/groups/common.h), which later errands must see
  *   RESUME   visitor                   answers PAUSED, when the client has read its replies
@@ -51,6 +51,7 @@ enum asking_item {
     ITEM_RESUME
 };
 enum serving_item { ITEM_REPLY, ITEM_WELCOME, ITEM_INDEX, ITEM_EVENT, ITEM_CHANGED, ITEM_FLUSHED, ITEM_STALE, ITEM_GOODBYE, ITEM_PAUSED };
+enum unblock { UNBLOCK_NONE, UNBLOCK_TIMEOUT, UNBLOCK_ERROR };
 enum errand_flag {
     ERRAND_RESP3 = 1,
     ERRAND_NO_TOUCH = 2,

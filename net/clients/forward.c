@@ -136,6 +136,11 @@ void forward_park(struct session *s, const struct bytes *argv, size_t argc) {
 
 static bool awaits_reader(struct session *s) { return s->worker->awaits_reader && s->worker->awaits_reader(s); }
 
+static void unblock_first(struct errand *e, bool error) {
+    while (e && (!e->blocks || errand_has_ended(e))) e = e->next;
+    if (e) route_unblock(e->customer->route, e, error);
+}
+
 bool forward_has_reply(struct session *s) {
     const struct forwarding *f = s->forwarding;
     bool error;
@@ -146,7 +151,7 @@ bool forward_has_reply(struct session *s) {
         open = open->next;
     }
     if (open && atomic_load(&open->is_paused) && !awaits_reader(s)) route_resume(open->customer->route, open);
-    if (open && wait_take_unblock(s, &error)) route_unblock(open->customer->route, open->customer, error);
+    if (open && wait_take_unblock(s, &error)) unblock_first(open, error);
     return !open;
 }
 

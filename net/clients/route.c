@@ -138,6 +138,12 @@ static void put_facts(struct route *r) {
     buf_fini(&facts);
 }
 
+static void put_unblock(struct route *r, const struct errand *e) {
+    pack_number(&r->out, ITEM_UNBLOCK);
+    pack_number(&r->out, e->customer->number);
+    pack_number(&r->out, e->unblock == UNBLOCK_ERROR);
+}
+
 static void put_errands(struct route *r, struct errand *first) {
     put_facts(r);
     for (struct errand *e = first; e; e = e->later) {
@@ -150,6 +156,7 @@ static void put_errands(struct route *r, struct errand *first) {
         pack_number(&r->out, ITEM_ERRAND);
         pack_number(&r->out, e->is_logged);
         pack_text(&r->out, buf_bytes(&e->bytes));
+        if (e->unblock) put_unblock(r, e);
         atomic_store_explicit(&e->state, ERRAND_SENT, memory_order_relaxed);
     }
 }
@@ -162,15 +169,13 @@ static void enqueue(struct route *r, struct customer *c) {
     c->is_queued = true;
 }
 
-/* Returns false if the customer was not queued. */
-static bool dequeue(struct route *r, struct customer *c) {
+static void dequeue(struct route *r, struct customer *c) {
     struct customer *before = NULL;
-    if (!c->is_queued) return false;
+    if (!c->is_queued) return;
     for (struct customer *other = r->queued; other != c; other = other->behind) before = other;
     *(before ? &before->behind : &r->queued) = c->behind;
     if (!c->behind) r->last_queued = before;
     c->is_queued = false;
-    return true;
 }
 
 static bool has_room(struct route *r) {
@@ -239,13 +244,11 @@ enum writes_there route_writes_of(struct route *r, struct customer *c, bool forg
     return writes;
 }
 
-void route_unblock(struct route *r, struct customer *c, bool error) {
+void route_unblock(struct route *r, struct errand *e, bool error) {
     pthread_mutex_lock(&r->lock);
-    if (r->is_welcome && c->open) {
-        if (dequeue(r, c)) put_errands(r, c->open);
-        pack_number(&r->out, ITEM_UNBLOCK);
-        pack_number(&r->out, c->number);
-        pack_number(&r->out, error);
+    e->unblock = error ? UNBLOCK_ERROR : UNBLOCK_TIMEOUT;
+    if (r->is_welcome && !errand_has_ended(e) && !e->customer->is_queued) {
+        put_unblock(r, e);
         send_out(r);
     }
     pthread_mutex_unlock(&r->lock);

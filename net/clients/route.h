@@ -29,6 +29,7 @@ struct errand {
     uint64_t number;
     _Atomic enum errand_state state; /* from ERRAND_REPLIED on, the errand belongs to its client again */
     atomic_bool is_paused;           /* it waits for route_resume */
+    enum unblock unblock;            /* guarded */
     bool writes, blocks, tracks;
     bool is_logged;   /* it writes, or a later one of its pipeline does */
     struct buf bytes; /* the errand, and then the reply */
@@ -89,8 +90,8 @@ void route_add_customer(struct route *r, struct customer *c);
 void route_drop_customer(struct route *r, struct customer *c); /* its errands may be freed then */
 /* Takes the unsent errands of a customer that has no open one. Needs gossip_lines_flush. */
 void route_send(struct route *r, struct customer *c);
-/* Passes CLIENT UNBLOCK on for the first open errand. A change of the leader at that moment loses it. */
-void route_unblock(struct route *r, struct customer *c, bool error);
+/* Passes CLIENT UNBLOCK on for an errand that blocks, also each time that it is sent again. */
+void route_unblock(struct route *r, struct errand *e, bool error);
 void route_resume(struct route *r, struct errand *paused);
 /* Whether the customer has written, and whether the node that serves it now is the one that took the writes. `forgets` ends LOST. */
 enum writes_there { WROTE_NOTHING, WROTE_THERE, WROTE_ON_LOST_NODE };

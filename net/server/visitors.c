@@ -43,6 +43,7 @@ struct visitor {
     struct visitor *behind;                /* in its door's queue */
     uint64_t message;                      /* of its door, that has brought the present run */
     size_t unread_bytes;                   /* of replies since then, or since RESUME */
+    enum unblock unblock;                  /* for a command of the present run that has not blocked yet */
 };
 
 static bool has_number(void *visitor, const void *number) { return ((struct visitor *)visitor)->number == *(const uint64_t *)number; }
@@ -310,6 +311,13 @@ static void run_commands(struct doors *doors, struct visitor *v, struct task *t)
     } while (!s->wait.parked && goes_on(doors, v, t));
 }
 
+static void try_unblock(struct visitor *v) {
+    struct session *s = v->session;
+    if (!v->unblock || !wait_is_blocked(s) || !(s->last->flags & COMMAND_WAITS)) return;
+    wait_unblock(s, v->unblock == UNBLOCK_ERROR);
+    v->unblock = UNBLOCK_NONE;
+}
+
 /* Nothing wakes this thread for a reason that is not told, so the visitor looks again, and less often as time passes. */
 static void keep_parked(struct doors *doors, struct visitor *v) {
     const struct wait *w = &v->session->wait;
@@ -322,6 +330,7 @@ static void keep_parked(struct doors *doors, struct visitor *v) {
     }
     owe_commit(v->session);
     deadlines_set(&doors->deadlines, &v->due, due_us);
+    try_unblock(v);
 }
 
 /* Returns false if the errand waits. */
@@ -473,6 +482,7 @@ static void take_errands(struct doors *doors, struct door *door, struct unpacker
     struct visitor *v = items->bad || door->stage != DOOR_WELCOME ? NULL : visitor_of(doors, door, tasks->visitor);
     if (v && v->message != door->messages) { /* a run comes in one message, when its client has taken the replies of the last one */
         v->message = door->messages;
+        v->unblock = UNBLOCK_NONE;
         v->unread_bytes = 0;
     }
     if (v && !v->first && count > 1) prefetch(doors, v->session, tasks, count);
@@ -509,7 +519,8 @@ static void take_news_of_visitor(struct doors *doors, struct door *door, enum as
     bool error = item == ITEM_UNBLOCK && unpack_number(u);
     struct visitor *v = table_find(&door->visitors, visitor_hash(number), has_number, &number);
     if (v && item == ITEM_UNBLOCK) {
-        wait_unblock(v->session, error);
+        v->unblock = error ? UNBLOCK_ERROR : UNBLOCK_TIMEOUT;
+        try_unblock(v);
     } else if (v && item == ITEM_RESUME && v->flow == PAUSED) {
         v->unread_bytes = 0;
         enqueue(v);
