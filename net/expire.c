@@ -41,7 +41,8 @@ static size_t keep_budget(struct node *node, bool *more) {
     enum expired_wait wait = gossip_expired_wait(node->gossip);
     bool minority = wait == EXPIRED_WAIT_IN_MINORITY;
     if (!minority || !atomic_load(&node->expire.had_bytes)) atomic_store(&node->expire.had_bytes, node_mem_about(node) + 1);
-    if (wait < EXPIRED_WAIT_IN_MAJORITY || (maxmemory(node) && (minority || !room_evicts(node)))) return 0;
+    bool is_long = wait >= EXPIRED_WAIT_IN_MAJORITY || (!maxmemory(node) && gossip_expired_are_put_off(node->gossip));
+    if (!is_long || (maxmemory(node) && (minority || !room_evicts(node)))) return 0;
     uint64_t held = budget_held_bytes(node), most = budget_for_expired(node) + (minority ? atomic_load(&node->expire.had_bytes) : 0);
     if (held <= most) return 0;
     size_t removed = expire_early(node, held - most < EARLY_A_STEP_BYTES ? held - most : EARLY_A_STEP_BYTES);
@@ -97,7 +98,7 @@ void expire_revive(struct node *node) {
         if (revival_is_due(node->shards[i]) && node_enter(node, i)) node_unlock(node, i);
 }
 
-void expire_hold(struct node *node, bool holds) { gossip_hold_expired(node->gossip, holds); }
+void expire_hold(struct node *node, int64_t from_ms) { gossip_hold_expired(node->gossip, from_ms); }
 
 uint64_t expire_warns(struct node *node) {
     struct expire *e = &node->expire;

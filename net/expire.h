@@ -42,8 +42,8 @@ static inline size_t node_expire(struct node *node, uint32_t first, uint32_t ste
 size_t expire_early(struct node *node, uint64_t bytes);
 /* Brings back the prolonged keys that merges have found (lattice/cache/revival.h). Call it after each frame. */
 void expire_revive(struct node *node);
-/* For an import, whose source may have extended any key: all members keep expired keys, within their budget. */
-void expire_hold(struct node *node, bool holds);
+/* For an import, whose source may have extended any key: all members keep those that expire from this time on. 0: none. */
+void expire_hold(struct node *node, int64_t from_ms);
 /* Returns how many keys were removed early since the last line in the log, once a minute at most; else 0. One thread calls it. */
 uint64_t expire_warns(struct node *node);
 

@@ -1,6 +1,6 @@
 /* How nodes find out what they lack: digests and audits.
  *
- *   DIGEST := heartbeat flags [time] [pass] [history] [logged] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point state (points)
+ *   DIGEST := heartbeat flags [time] [pass] [history] [logged] since number vector-sum root-sum count (shard waits vector)* wall-clock taken unreached-regions point state [holds-from] (points)
  *   AUDIT  := (shard + 1, vector hash, root)* 0
  *
  * A **vector** says how many writes of each replica a shard has applied. Every node broadcasts a digest at each heartbeat. It has the counters

@@ -7,7 +7,9 @@
  *   2. The member's own time had reached the noted time. So it saw these keys as expired, unless it knew of a later expiry.
  *   3. This node has all that the member had (points.c). So a later expiry is here, too, and has released its key.
  *
- * Digests come at every heartbeat, so a round takes about a second, and costs no message. */
+ * Digests come at every heartbeat, so a round takes about a second, and costs no message.
+ *
+ * A lagging import puts the end of a round off. The members then confirm again and again, so that none of them counts as slow. */
 #include "gossip/replication/expired.h"
 
 #include "gossip/replication/grace.h"
@@ -17,6 +19,13 @@
 
 #define TICK_MS 100
 #define SLOW_BEATS 3 /* a member that holds large values back tells no point until it is asked */
+
+static void await_members(struct gossip *g) {
+    struct expired *e = &g->replication->expired;
+    e->began_ms = gossip_now(g, g->config.clock.now(g->config.clock.self)).wall_ms; /* not before any of these keys was held */
+    e->began_us = e->asked_us = g->now.mono_us;
+    e->is_put_off = false;
+}
 
 static void begin_round(struct gossip *g) {
     struct expired *e = &g->replication->expired;
@@ -31,8 +40,8 @@ static void begin_round(struct gossip *g) {
         shard_unlock(shard);
     }
     if (!e->shard_count) return;
-    e->began_ms = gossip_now(g, g->config.clock.now(g->config.clock.self)).wall_ms; /* not before any of these keys was held */
-    e->began_us = e->asked_us = g->now.mono_us;
+    await_members(g);
+    e->noted_ms = e->began_ms;
 }
 
 void expired_forget(struct gossip *g) {
@@ -42,6 +51,17 @@ void expired_forget(struct gossip *g) {
     e->shards = NULL;
     e->has_missed = false;
     vclock_fini(&e->points);
+    atomic_store(&e->was_put_off, false);
+}
+
+static bool holds_round(const struct expired *e, int64_t from_ms) { return from_ms && from_ms <= e->noted_ms; }
+
+static void put_round_off(struct gossip *g) {
+    struct expired *e = &g->replication->expired;
+    e->has_missed = false;
+    vclock_fini(&e->points);
+    atomic_store(&e->was_put_off, true);
+    await_members(g);
 }
 
 static void end_round(struct gossip *g) {
@@ -63,10 +83,12 @@ static bool has_applied_all(const struct expired *e, const struct member *m) {
 
 static bool has_confirmed(struct gossip *g, struct member *m) {
     struct expired *e = &g->replication->expired;
-    if (!m->present || !member_counts(m) || m->replication->told.holds_expired) return false;
+    if (!m->present || !member_counts(m)) return false;
     if (!vclock_get(&e->points, m->replica) && m->replication->told.point && m->replication->told.point_ms >= e->began_ms &&
-        has_applied_all(e, m))
+        has_applied_all(e, m)) {
         vclock_raise(&e->points, m->replica, m->replication->told.point);
+        e->is_put_off |= holds_round(e, m->replication->told.holds_from_ms);
+    }
     uint64_t point = vclock_get(&e->points, m->replica);
     return point && points_reached(g, m) >= point;
 }
@@ -81,7 +103,7 @@ static int64_t slowest_beat_us(const struct gossip *g) {
 
 static bool all_have_confirmed(struct gossip *g) {
     struct expired *e = &g->replication->expired;
-    bool all = !atomic_load(&e->holds), asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * slowest_beat_us(g);
+    bool all = true, asks = g->now.mono_us - e->asked_us >= SLOW_BEATS * slowest_beat_us(g);
     if (asks) e->asked_us = g->now.mono_us;
     for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
@@ -117,10 +139,7 @@ void expired_look_at_members(struct gossip *g) {
     bool slow = e->has_missed || (e->shard_count && g->now.mono_us - e->began_us >= patience_us);
     enum expired_wait in_vain = g->now.mono_us - e->behind_us >= patience_us ? EXPIRED_WAIT_IN_MAJORITY : EXPIRED_WAIT_IN_MINORITY;
     bool was_alone = atomic_load(&e->wait) == EXPIRED_WAIT_FOR_NOBODY;
-    atomic_store(&e->wait, grace_runs(g) || atomic_load(&e->holds) ? in_vain
-                           : !others                               ? EXPIRED_WAIT_FOR_NOBODY
-                           : slow                                  ? in_vain
-                                                                   : EXPIRED_WAIT_BRIEFLY);
+    atomic_store(&e->wait, grace_runs(g) ? in_vain : !others ? EXPIRED_WAIT_FOR_NOBODY : slow ? in_vain : EXPIRED_WAIT_BRIEFLY);
     if (was_alone && others) tell_shards_of_members(g);
 }
 
@@ -128,17 +147,25 @@ void expired_tick(struct gossip *g) {
     struct expired *e = &g->replication->expired;
     if (g->now.mono_us < e->next_us && atomic_load(&e->wait) != EXPIRED_WAIT_FOR_NOBODY) return;
     e->next_us = g->now.mono_us + TICK_MS * MS;
+    e->ticked_from_ms = atomic_load(&e->holds_from_ms);
     expired_look_at_members(g);
     smallest_limits_revocations(g);
     if (atomic_load(&g->paused)) return;
     if (e->shard_count && g->now.wall_ms < e->began_ms) expired_forget(g); /* the time was set back */
-    if (e->shard_count && all_have_confirmed(g)) end_round(g);
-    if (!e->shard_count && g->known_count) begin_round(g);
+    if (e->shard_count && all_have_confirmed(g)) {
+        if (e->is_put_off || holds_round(e, e->ticked_from_ms))
+            put_round_off(g);
+        else
+            end_round(g);
+    }
+    if (!e->shard_count && (g->known_count || e->ticked_from_ms)) begin_round(g);
 }
 
 enum expired_wait gossip_expired_wait(const struct gossip *g) {
     enum expired_wait wait = atomic_load(&g->replication->expired.wait);
-    return wait == EXPIRED_WAIT_FOR_NOBODY && atomic_load(&g->replication->expired.holds) ? EXPIRED_WAIT_BRIEFLY : wait;
+    return wait == EXPIRED_WAIT_FOR_NOBODY && atomic_load(&g->replication->expired.holds_from_ms) ? EXPIRED_WAIT_BRIEFLY : wait;
 }
 
-void gossip_hold_expired(struct gossip *g, bool holds) { atomic_store(&g->replication->expired.holds, holds); }
+void gossip_hold_expired(struct gossip *g, int64_t from_ms) { atomic_store(&g->replication->expired.holds_from_ms, from_ms); }
+
+bool gossip_expired_are_put_off(const struct gossip *g) { return atomic_load(&g->replication->expired.was_put_off); }

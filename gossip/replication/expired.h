@@ -4,7 +4,8 @@
 
 #include "gossip/gossip.h"
 
-/* While it holds, all members keep expired keys as for one that is not heard. Below level 3 only this node does. Any thread. */
-void gossip_hold_expired(struct gossip *g, bool holds);
+/* All members keep the keys that expire from this time on; 0: none. Below level 3 only this node does. Any thread, for both. */
+void gossip_hold_expired(struct gossip *g, int64_t from_ms);
+bool gossip_expired_are_put_off(const struct gossip *g); /* keys wait for the hold of this node or another */
 
 #endif

@@ -11,7 +11,7 @@
 
 #define PATIENCE_MS 5 /* besides four round trips; then the question or the answer was lost */
 
-enum { JOINED = 1, HOLDS_EXPIRED = 2 }; /* the latter from level 3 on */
+enum { JOINED = 1, HOLDS_EXPIRED = 2 }; /* the latter from level 3 on; a time follows it */
 
 struct lack {
     uint32_t shard;
@@ -111,9 +111,12 @@ void points_start_over(struct gossip *g) {
 }
 
 void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
-    bool holds = atomic_load(&g->replication->expired.holds) && gossip_level(g) >= LEVEL_FAR_LINKS;
+    const struct expired *e = &g->replication->expired;
+    int64_t from_ms = e->ticked_from_ms ? e->ticked_from_ms : atomic_load(&e->holds_from_ms);
+    bool holds = from_ms && gossip_level(g) >= LEVEL_FAR_LINKS;
     wire_u64(w, point);
     wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U));
+    if (holds) wire_u64(w, (uint64_t)from_ms);
     if (all) wire_vclock(w, &g->replication->points.reached);
 }
 
@@ -122,6 +125,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     struct vclock others = {0};
     uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
     uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier versions do not say so */
+    int64_t holds_from_ms = state & HOLDS_EXPIRED ? (int64_t)wire_read_u64(r) : 0;
     t->joined = state & JOINED;
     bool all = r->at < r->end;
     if (all) wire_read_vclock(r, &others);
@@ -130,7 +134,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     if (!r->bad && known && point > t->point) {
         t->point = point;
         t->point_ms = sent_ms;
-        t->holds_expired = state & HOLDS_EXPIRED;
+        t->holds_from_ms = holds_from_ms;
         if (all) {
             vclock_fini(&t->others);
             t->others = others;

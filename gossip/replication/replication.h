@@ -56,11 +56,11 @@ struct told {
     uint64_t goal;      /* its last point that this node has reached, or waits to reach; 0: none */
     struct lack *lacks; /* what is missing until then: room for one of each shard */
     uint32_t lack_count;
-    struct vclock others; /* points of other processes that it had reached itself, */
-    uint64_t others_at;   /* at this point of its own; 0: it has not said so */
-    bool joined;          /* it had the data of the others (joining.c) */
-    bool holds_expired;   /* see gossip_hold_expired */
-    int64_t asked_us;     /* when it was asked for a later point that has not come; 0: it was not */
+    struct vclock others;  /* points of other processes that it had reached itself, */
+    uint64_t others_at;    /* at this point of its own; 0: it has not said so */
+    bool joined;           /* it had the data of the others (joining.c) */
+    int64_t holds_from_ms; /* see gossip_hold_expired */
+    int64_t asked_us;      /* when it was asked for a later point that has not come; 0: it was not */
 };
 
 struct member_replication {
@@ -230,8 +230,12 @@ struct replication {
         atomic_bool too_small;       /* see gossip_too_small */
         int64_t next_us, told_us, company_us, uses_us;
     } elsewhere;
-    struct expired {       /* expired.c */
-        atomic_bool holds; /* see gossip_hold_expired */
+    struct expired {                   /* expired.c */
+        _Atomic int64_t holds_from_ms; /* see gossip_hold_expired */
+        int64_t ticked_from_ms;        /* its value at the last tick, so that a digest has the writes that came before it */
+        int64_t noted_ms;              /* no key of this round was held later */
+        bool is_put_off;               /* a member that has confirmed holds these keys */
+        atomic_bool was_put_off;       /* see gossip_expired_are_put_off */
         struct noted_shard {
             uint32_t shard;
             struct vclock applied;

@@ -18,6 +18,7 @@
 #include "core/log.h"
 #include "net/import/dial.h"
 #include "net/import/importer_posix.h"
+#include "net/import/lag.h"
 #include "net/resp/parser.h"
 
 #define ID_BYTES 40u /* of a history, and of a mark */
@@ -206,6 +207,7 @@ static bool synchronise(struct follower *f) {
     *f->id = 0;
     status->import_full_syncs++;
     status->import_offset = 0;
+    expire_hold(f->importer->host->node, 1);
     apply_begin_snapshot(f->applier);
     importer_show(f->importer, "loading", false);
     if (!load_snapshot(f)) return false;
@@ -243,10 +245,21 @@ static bool apply_commands(struct follower *f, struct resp_parser *parser, int64
     return !f->has_failed || cut(f, "a command of the source cannot be read: ", bytes_str(parser->error));
 }
 
+static ssize_t await_commands(struct follower *f, struct lag_sample *sample) {
+    bool is_between = !f->in.len && !f->applier->in_transaction;
+    int64_t began_us = os_mono_us();
+    ssize_t got = receive(f, DIAL_LOOK_MS);
+    int64_t waited_us = os_mono_us() - began_us;
+    if (waited_us > SECOND_US / 2) *sample = (struct lag_sample){0}; /* this process has stood still */
+    lag_note_wait(sample, f->importer->host->node, waited_us, is_between, got > 0);
+    return got;
+}
+
 /* A diskless source may miss the first ACK, and sends nothing until the next one. So they are frequent until it has spoken. */
 static void follow_commands(struct follower *f) {
     struct request_limits limits = f->importer->host->limits;
     struct resp_parser parser;
+    struct lag_sample sample = {0};
     int64_t offset = f->applier->status.import_offset, began_us = os_mono_us(), end_us = INT64_MAX;
     limits.args_max = INT32_MAX;
     resp_init(&parser, &limits);
@@ -254,7 +267,7 @@ static void follow_commands(struct follower *f) {
         bool ends = is_ending(f);
         ssize_t got = receive(f, 0);
         importer_show(f->importer, "following", !got && !f->in.len);
-        if (!got) got = receive(f, DIAL_LOOK_MS);
+        if (!got) got = await_commands(f, &sample);
         int64_t now_us = os_mono_us();
         if (ends && end_us == INT64_MAX) end_us = now_us + DRAIN_US;
         good = got >= 0 && !(ends && !got) && now_us < end_us && !atomic_load(&f->importer->stops);
@@ -285,7 +298,6 @@ static bool follow(struct importer *i, void *follower) {
     const struct import_status *status = &i->applier.status;
     char logged[METRIC_TEXT_BYTES] = "";
     f->applier->remembers = true;
-    expire_hold(i->host->node, true);
     log_line(LOG_NOTICE, "import from %s begins", status->import_source);
     for (int retry_ms = RETRY_MS_MIN; !is_ending(f); retry_ms = retry_ms < RETRY_MS_MAX / 2 ? 2 * retry_ms : RETRY_MS_MAX) {
         int64_t offset = status->import_offset;
@@ -302,7 +314,7 @@ static bool follow(struct importer *i, void *follower) {
     if (!f->has_failed && !*f->id && status->import_full_syncs)
         f->has_failed = !cut(f, "it was ended before its snapshot was loaded", bytes_str(""));
     writer_flush(&f->applier->writer);
-    expire_hold(i->host->node, false);
+    expire_hold(i->host->node, 0);
     bool good = !f->has_failed;
     if (good) log_line(LOG_NOTICE, "import from %s has ended at offset %lld", status->import_source, (long long)status->import_offset);
     if (!good) log_line(LOG_WARNING, "import from %s has failed: %s", status->import_source, status->import_last_error);

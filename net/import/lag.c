@@ -2,6 +2,17 @@
 
 #include "lattice/cache/held.h"
 
+#define SAMPLE_US 1000000
+#define MARGIN_MS 2000 /* for the link's delay, and a source whose clock is behind */
+
+void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_heard) {
+    struct now now = node_now(node);
+    s->idle_us += is_between_commands ? waited_us : -waited_us;
+    if (s->began.mono_us && now.mono_us - s->began.mono_us < SAMPLE_US) return;
+    if (s->began.mono_us && s->idle_us >= SAMPLE_US / 10) expire_hold(node, s->began.wall_ms - MARGIN_MS);
+    *s = (struct lag_sample){.began = has_heard ? now : (struct now){0}};
+}
+
 /* A held key stays hidden after a step back of up to STEP_BACK_MS. */
 void lag_before(struct writer *w, int64_t end_ms) {
     if (end_ms <= STEP_BACK_MS + 1) return;

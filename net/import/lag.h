@@ -15,4 +15,14 @@ void lag_before_arguments(struct writer *w, const struct call *call);
 /* A key that only clients have written stays expired. */
 void lag_before_key(struct writer *w, struct imported *keys, unsigned database, struct bytes name);
 
+/* Finds out up to which time the source's writes are here, since its stream has no times. Behind a full link the import waits in the middle
+ * of commands, and when it is too slow itself it never waits. Silence proves nothing, so a sample begins when bytes arrive. Starts as {0}. */
+struct lag_sample {
+    struct now began;
+    int64_t idle_us; /* waited between commands, less the time waited within them */
+};
+
+/* Call it when all whole commands are applied, after a wait for more. Lets the keys go that the source cannot have extended. */
+void lag_note_wait(struct lag_sample *s, struct node *node, int64_t waited_us, bool is_between_commands, bool has_heard);
+
 #endif

@@ -388,6 +388,55 @@ def test_an_expired_key_of_a_snapshot_waits_for_the_source(tmp_path):
         assert content(cluster.ports[0]) == content(port)
 
 
+def write_brief_keys(client, prefix):
+    client.eval("for i = 1, 50 do redis.call('set', ARGV[1] .. ':' .. i, ('x'):rep(4000), 'px', 20) end", 0, prefix)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_an_import_that_keeps_up_lets_expired_keys_go(tmp_path, nodes):
+    with source(tmp_path, "7.0", "--repl-ping-replica-period", "1") as port, Cluster(nodes) as cluster:
+        origin, clients = plain(port), [plain(p) for p in cluster.ports]
+        follow(clients[0], origin, f"redis://127.0.0.1:{port}")
+        for i, c in enumerate([origin, *clients]):
+            write_brief_keys(c, i)
+        until(lambda: clients[0].info()["expired_keys_held"])
+        until(lambda: not any(c.info()["expired_keys_held"] or run(c, "dbsize") for c in clients))
+        assert not any(c.info()["expired_keys_early"] for c in clients)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_keys_that_are_held_for_a_lost_source_refuse_no_write(tmp_path, nodes):
+    with Cluster(nodes, "--maxmemory", "16mb", "--maxmemory-policy", "noeviction") as cluster:
+        clients = [plain(p) for p in cluster.ports]
+        with source(tmp_path) as port:
+            follow(clients[0], plain(port), f"redis://127.0.0.1:{port}")
+        for i in range(150):
+            write_brief_keys(clients[i % nodes], i)
+            time.sleep(0.05)
+
+
+class Trickle(Cutter):
+    """Passes on 20 kB a second."""
+
+    def copy(self, origin, to, _):
+        with contextlib.suppress(OSError):
+            while data := origin.recv(1000):
+                to.sendall(data)
+                time.sleep(0.05)
+
+
+@pytest.mark.long
+def test_an_import_behind_a_full_link_keeps_what_the_source_has_extended(tmp_path):
+    with source(tmp_path) as port, Cluster(1) as cluster:
+        origin, node = plain(port), plain(cluster.ports[0])
+        follow(node, origin, f"redis://127.0.0.1:{Trickle(port, []).port}")
+        run(origin.pipeline(False), "hset h a 1", "pexpire h 1000", *["set k 1"] * 6000, "persist h").execute()
+        caught_up(node, origin)
+        assert content(cluster.ports[0]) == content(port)
+
+
 def write_at_random(client, chance, is_newer):
     pipe = client.pipeline(transaction=chance.random() < 0.7)
     for _ in range(20):
