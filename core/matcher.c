@@ -223,6 +223,26 @@ static bool looks_like_pattern(struct bytes prefix) {
     return prefix.data[0] == '!';
 }
 
+static bool is_exception(const struct matcher *m, const struct term *t) { return t < m->terms + m->term_count && t->kind == EXCEPTION; }
+
+static bool rule_covers(const struct matcher *m, const struct term *wide, const struct matcher *other, const struct term *narrow) {
+    struct bytes text = narrow->text;
+    if (narrow->kind == PREFIX && text.len > wide->text.len) text.len = wide->text.len;
+    if (wide->kind != narrow->kind || !bytes_equal(wide->text, text)) return false;
+    for (size_t i = 1; is_exception(m, wide + i); i++)
+        if (!is_exception(other, narrow + i) || !bytes_equal(wide[i].text, narrow[i].text)) return false;
+    return true;
+}
+
+bool matcher_covers(const struct matcher *matcher, const struct matcher *other) {
+    for (const struct term *t = other->terms; t < other->terms + other->term_count; t++) {
+        bool is_covered = t->kind == EXCEPTION;
+        for (size_t i = 0; i < matcher->term_count && !is_covered; i++) is_covered = rule_covers(matcher, &matcher->terms[i], other, t);
+        if (!is_covered) return false;
+    }
+    return true;
+}
+
 struct bytes matcher_doubtful_prefix(const struct matcher *m) {
     for (size_t i = 0; i < m->term_count; i++)
         if (m->terms[i].kind == PREFIX && looks_like_pattern(m->terms[i].text)) return m->terms[i].text;

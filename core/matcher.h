@@ -41,6 +41,7 @@ struct bytes matcher_next_rule(const struct matcher *matcher, size_t *at);  /* s
 /* How many of the keys that fit a pattern (glob.h) have a rule. If in doubt, MATCHES_SOME. */
 enum matcher_share { MATCHES_NONE, MATCHES_SOME, MATCHES_ALL };
 enum matcher_share matcher_share(const struct matcher *matcher, struct bytes pattern);
+bool matcher_covers(const struct matcher *matcher, const struct matcher *other); /* it fits all keys of the other; false if in doubt */
 /* The first prefix that looks as if it was meant as a pattern or an exception, such as sess:*; empty if there is none. */
 struct bytes matcher_doubtful_prefix(const struct matcher *matcher);
 

@@ -46,6 +46,14 @@ void rule_free(struct rule *rule) {
 
 uint64_t rule_hash(const struct rule *rule) { return rule->hash; }
 
+bool rule_covers(const struct rule *rule, const struct rule *other) {
+    for (size_t i = 0; i < DATABASES_MAX; i++)
+        if (other->databases[i] && !rule->databases[i]) return false;
+    for (size_t i = 0; i < other->count; i++)
+        if (!rule->count || !matcher_covers(rule->keys[0], other->keys[i])) return false;
+    return true;
+}
+
 enum side rule_side(const struct rule *rule, unsigned database, struct bytes key) {
     bool is_decided = rule->databases[database];
     for (size_t i = 0; i < rule->count && !is_decided; i++) is_decided = matcher_number(rule->keys[i], key);

@@ -20,5 +20,6 @@ uint64_t rule_hash(const struct rule *rule); /* of its texts */
 enum side rule_side(const struct rule *rule, unsigned database, struct bytes key);
 /* The sides on which keys that fit the pattern may be. */
 enum side rule_sides(const struct rule *rule, unsigned database, struct bytes pattern);
+bool rule_covers(const struct rule *rule, const struct rule *other); /* it decides all keys that the other does; false if in doubt */
 
 #endif

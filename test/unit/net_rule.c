@@ -88,11 +88,30 @@ static void a_pattern_needs_only_the_sides_that_its_keys_may_be_on(void **state)
     assert_sides(0, "*", SIDE_MERGED);
 }
 
+static bool covers(const char *text) {
+    struct rule *other = rule_new(bytes_str(text), bytes_str(text));
+    bool is_covered = rule_covers(rule, other);
+    rule_free(other);
+    return is_covered;
+}
+
+static void a_rule_covers_those_that_add_no_key(void **state) {
+    static const char *const narrower[] = {"", "3|", "3 2|match *_L q:", "|q:a except *b", "|lock: except *x except *y"};
+    static const char *const wider[] = {"1|", "|q", "|q: r:", "|lock:", "|lock: except *y", "|*x", "|*_L", "|match *_LL"};
+    (void)state;
+    given("2 3|q: lock: except *x match *_L", "");
+    for (size_t i = 0; i < sizeof narrower / sizeof *narrower; i++) assert_true(covers(narrower[i]));
+    for (size_t i = 0; i < sizeof wider / sizeof *wider; i++) assert_false(covers(wider[i]));
+    given("", "");
+    assert_false(covers("|q:"));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(names_count_in_all_databases_and_databases_for_all_names),
+        CASE(a_rule_covers_those_that_add_no_key),
         CASE(only_the_first_bar_divides_the_text),
         CASE(a_key_is_decided_if_either_text_says_so),
         CASE(an_empty_or_invalid_text_decides_nothing),
