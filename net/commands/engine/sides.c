@@ -141,7 +141,7 @@ void sides_refuse_other(struct call *call, const struct sides *s, enum side othe
     put_example(&text, &s->of[other], other == SIDE_MERGED ? "merged" : "decided");
     if (!call->in_script)
         buf_put_str(&text, " by the rule of the voters, and decided by the options of this node; give all voters the same decided-keys and "
-                           "decided-databases");
+                           "decided-databases, and wait until the leader has moved the keys");
     else if (other == SIDE_MERGED)
         buf_put_str(&text, ", and this script runs on decided keys; a script cannot use both kinds");
     else
