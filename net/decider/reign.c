@@ -160,10 +160,17 @@ static void end_gather(struct reign *r) {
     r->gather = NULL;
 }
 
+static bool adds_keys(const struct reign *r, struct bytes text) {
+    struct rule *rule = rule_new(text, text);
+    bool adds = !rule_covers(r->rule, rule);
+    rule_free(rule);
+    return adds;
+}
+
 /* Returns true while keys are being fetched. */
 static bool approach_rule(struct reign *r, struct bytes text) {
-    if (!r->gather) r->gather = gather_new(r->config.front->node, text);
-    enum gathered gathered = gather_step(r->gather);
+    if (!r->gather && adds_keys(r, text)) r->gather = gather_new(r->config.front->node, text);
+    enum gathered gathered = r->gather ? gather_step(r->gather) : GATHER_DONE;
     if (gathered == GATHER_DONE) change_rule(r, text);
     return gathered == GATHER_GOES_ON;
 }

@@ -46,6 +46,16 @@ def test_cold_keys_move_to_the_voters_and_leave_no_copy(tmp_path, place):
         until(lambda: retried(last.exists, *jobs) == 1)
 
 
+def test_a_rule_that_adds_no_key_reads_no_cold_one(tmp_path):
+    with with_ssd(tmp_path) as cluster:
+        (node,) = fill(cluster)
+        node.set("lock:b", 1)
+        until(lambda: status(node)["decided_keys"] == 1)
+        reads = node.info()["ssd_reads"]
+        decide([node], "lock:a", 0)
+        assert node.info()["ssd_reads"] < reads + 100
+
+
 def test_the_rule_waits_until_its_cold_keys_fit(tmp_path):
     with with_ssd(tmp_path) as cluster:
         (node,) = fill(cluster)
