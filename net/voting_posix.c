@@ -74,7 +74,8 @@ static bool copy_past(struct app *a, struct patience *p) {
     struct vault_reading reading = {.manifest = source.manifest, .until_ms = source.until_ms};
     bool goes_on = true;
     while (goes_on && !vault_read(&past, &reading)) goes_on = waits(p);
-    while (goes_on && reading.batches.len && !vault_put(&home, &(struct vault_row){0}, 0, buf_bytes(&reading.batches))) goes_on = waits(p);
+    bool has_keys = reading.batches.len;
+    while (goes_on && has_keys && !vault_put(&home, &(struct vault_row){0}, 0, &reading.batches)) goes_on = waits(p);
     if (!goes_on) buf_put_str(&a->error, "the decided keys are not restored yet; begin again with an empty directory and store");
     store_close(&home.store);
     store_close(&past.store);

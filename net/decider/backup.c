@@ -20,9 +20,10 @@ struct backup {
 
     pthread_mutex_t lock; /* guards these: */
     uint64_t asking_reign, answered_reign;
-    struct buf answer;
+    struct restored answer;
 
     struct vault_reading reading;
+    struct restored restored;
     uint64_t reading_reign;
 
     uint64_t reign, epoch, index; /* of the row, and its last entry; reign 0: there is none */
@@ -38,12 +39,12 @@ static int64_t option(const struct backup *b, enum option which) { return config
 
 /* ---------------------------------------------------------------- restoring */
 
-bool backup_restore(struct backup *b, uint64_t reign, struct buf *batches) {
+bool backup_restore(struct backup *b, uint64_t reign, struct restored *out) {
     pthread_mutex_lock(&b->lock);
     bool is_answered = b->answered_reign == reign;
     if (is_answered) {
-        *batches = b->answer;
-        b->answer = (struct buf){0};
+        *out = b->answer;
+        b->answer = (struct restored){0};
         b->answered_reign = 0;
     }
     b->asking_reign = is_answered ? 0 : reign;
@@ -59,16 +60,31 @@ static bool begin_restoring(struct backup *b) {
     return b->reading_reign;
 }
 
+/* A row can be many times as large as its keys, so each object is applied when it arrives. */
+static bool restore_more(struct backup *b) {
+    struct restored *r = &b->restored;
+    bool is_done = vault_read(&b->vault, &b->reading);
+    if (!b->reading.batches.len) return is_done;
+    r->replica.front = b->config.host->node;
+    if (!r->bytes) replica_reset(&r->replica);
+    r->bytes += b->reading.batches.len;
+    for (struct unpacker u = {buf_bytes(&b->reading.batches), false}; !r->is_invalid && unpack_more(&u);)
+        r->is_invalid = !replica_apply(&r->replica, unpack_text(&u));
+    buf_fini(&b->reading.batches);
+    replica_tidy(&r->replica);
+    return is_done;
+}
+
 static void end_restoring(struct backup *b) {
-    if (b->reading.batches.len)
-        log_line(LOG_NOTICE, "voter: %zu bytes of decided keys were read from the object store", b->reading.batches.len);
+    if (b->restored.bytes) log_line(LOG_NOTICE, "voter: %zu bytes of decided keys were read from the object store", b->restored.bytes);
     b->vault.listed_count = 0;
     pthread_mutex_lock(&b->lock);
-    buf_fini(&b->answer);
-    b->answer = b->reading.batches;
+    replica_fini(&b->answer.replica);
+    b->answer = b->restored;
     b->answered_reign = b->reading_reign;
     pthread_mutex_unlock(&b->lock);
-    b->reading.batches = (struct buf){0};
+    b->restored = (struct restored){0};
+    buf_fini(&b->reading.batches);
     waker_ring(&b->config.reader);
 }
 
@@ -91,6 +107,14 @@ static void pack_batch(struct backup *b, struct bytes batch) {
     buf_fini(&kept);
 }
 
+/* Reserves room for the log behind it, since a buffer that grows is copied. Pages that are never used cost nothing. */
+static void pack_snapshot(struct backup *b, struct bytes snapshot) {
+    struct unpacker u;
+    b->time_ms = batch_open(&u, snapshot);
+    buf_reserve(&b->batches, 2 * snapshot.len);
+    pack_text(&b->batches, snapshot);
+}
+
 /* Returns false if the log has lost some of the entries meanwhile. */
 static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
     while (b->index < upto && b->batches.len < most && voter_read(b->config.voter, b->epoch, &b->index, &b->batch))
@@ -102,7 +126,7 @@ static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
 
 static void begin_row(struct backup *b, const struct voter_view *view, uint64_t reign) {
     struct blob *snapshot = voter_snapshot(b->config.voter, &b->epoch, &b->index);
-    if (blob_bytes(snapshot).len) pack_batch(b, blob_bytes(snapshot));
+    if (blob_bytes(snapshot).len) pack_snapshot(b, blob_bytes(snapshot));
     blob_drop(snapshot);
     b->reign = b->epoch == view->epoch && pack_log(b, view->commit, SIZE_MAX) ? reign : 0;
     b->row = (struct vault_row){view->lineage, b->index, b->time_ms};
@@ -130,13 +154,13 @@ static bool pack_object(struct backup *b, int64_t now_us) {
     if (!b->reign) buf_fini(&b->batches);
     if (b->batches.len >= OBJECT_BYTES) b->next_us = now_us;
     if (!b->batches.len && (b->reign || !leads)) atomic_store(&b->has_all, view.commit);
+    if (b->number && b->batches.len) b->later_bytes += b->batches.len > OBJECT_WEIGHT ? b->batches.len : OBJECT_WEIGHT;
     b->packed_us = now_us;
     return b->batches.len;
 }
 
 static void end_storing(struct backup *b) {
-    if (b->number++) b->later_bytes += b->batches.len > OBJECT_WEIGHT ? b->batches.len : OBJECT_WEIGHT;
-    buf_fini(&b->batches);
+    b->number++;
     atomic_store(&b->has_all, b->index);
 }
 
@@ -160,11 +184,11 @@ static bool go_on(struct backup *b, struct now now) {
         b->job = begin_restoring(b) ? RESTORES : pack_object(b, now.mono_us) ? STORES : v->listed_count ? DELETES : RESTS;
         return b->job != RESTS;
     case RESTORES:
-        if (!vault_read(v, &b->reading)) return false;
+        if (!restore_more(b)) return false;
         end_restoring(b);
         break;
     case STORES:
-        if (!vault_put(v, &b->row, b->number, buf_bytes(&b->batches))) return false;
+        if (!vault_put(v, &b->row, b->number, &b->batches)) return false;
         end_storing(b);
         b->job = b->number == 1 ? LISTS : RESTS;
         return true;
@@ -185,6 +209,7 @@ static bool go_on(struct backup *b, struct now now) {
 int64_t backup_step(struct backup *b) {
     struct host *h = b->config.host;
     struct now now = node_now(h->node);
+    if (atomic_load(&h->node->room.most)) mem_share_arena();
     while (go_on(b, now)) continue;
     atomic_store(&h->backup_failures, b->vault.failures);
     atomic_store(&h->backup_behind_ms, b->job == RESTS || b->job == RESTORES ? 0 : 1 + (now.mono_us - b->packed_us) / MS);
@@ -204,7 +229,8 @@ struct backup *backup_new(const struct backup_config *config) {
 void backup_free(struct backup *b) {
     vault_fini(&b->vault);
     buf_fini(&b->reading.batches);
-    buf_fini(&b->answer);
+    replica_fini(&b->restored.replica);
+    replica_fini(&b->answer.replica);
     buf_fini(&b->batches);
     pthread_mutex_destroy(&b->lock);
     mem_free(b);

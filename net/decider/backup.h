@@ -6,6 +6,7 @@
 #define ANNEAL_NET_DECIDER_BACKUP_H
 
 #include "net/clients/host.h"
+#include "net/decider/replica.h"
 #include "persist/decided/vault.h"
 
 struct backup_config {
@@ -21,8 +22,13 @@ void backup_free(struct backup *b);    /* close the store first */
 int64_t backup_step(struct backup *b); /* returns when to call again, by the monotonic clock */
 void backup_set_keys(struct backup *b, const struct keyring *keys);
 
-/* Call it again and again, until it returns true. *batches, which was empty, then has those of the store, each as a text of core/pack.h. */
-bool backup_restore(struct backup *b, uint64_t reign, struct buf *batches);
+struct restored {
+    size_t bytes; /* that were read; 0: the store has no decided keys, and there is no replica */
+    struct replica replica;
+    bool is_invalid; /* a batch could not be applied */
+};
+/* Call it again and again, until it returns true. *out then has the keys of the store, and the caller owns its replica. */
+bool backup_restore(struct backup *b, uint64_t reign, struct restored *out);
 /* The committed log of this reign has all keys, also those of the store. Before that, a row would hide them. */
 void backup_begin(struct backup *b, uint64_t reign);
 /* For a node that stops: stores all that is committed without delay, and returns true when it owes nothing up to that entry. */

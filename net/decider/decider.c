@@ -27,11 +27,14 @@ static struct gossip *gossip_of(const struct decider *d) { return node_wide(d->c
 
 /* ---------------------------------------------------------------- following */
 
-static void apply(struct decider *d, struct bytes batch, const char *whose) {
-    if (d->is_broken || replica_apply(&d->replica, batch)) return;
+static void fail(struct decider *d, const char *whose) {
     log_line(LOG_WARNING, "voter: %s has an entry that this release cannot apply; this node votes no more until it starts again", whose);
     d->is_broken = true;
     voter_fail(d->config.voter);
+}
+
+static void apply(struct decider *d, struct bytes batch, const char *whose) {
+    if (!d->is_broken && !replica_apply(&d->replica, batch)) fail(d, whose);
 }
 
 static void follow(struct decider *d, const struct voter_view *view) {
@@ -57,12 +60,15 @@ static void turn_away(struct decider *d) {
 /* Returns false while the object store has not answered. */
 static bool restore(struct decider *d, bool *is_restored) {
     struct backup *backup = d->config.backup;
-    struct buf batches = {0};
+    struct restored restored = {0};
     if (d->replica.rule_number) return true;
-    if (atomic_load(&d->config.host->loading) || (backup && !backup_restore(backup, d->elected, &batches))) return false;
-    for (struct unpacker u = {buf_bytes(&batches), false}; unpack_more(&u);) apply(d, unpack_text(&u), "the object store");
-    *is_restored = batches.len;
-    buf_fini(&batches);
+    if (atomic_load(&d->config.host->loading) || (backup && !backup_restore(backup, d->elected, &restored))) return false;
+    *is_restored = restored.bytes;
+    if (!*is_restored) return true;
+    if (restored.replica.time_ms < d->replica.time_ms) restored.replica.time_ms = d->replica.time_ms;
+    replica_fini(&d->replica);
+    d->replica = restored.replica;
+    if (restored.is_invalid) fail(d, "the object store");
     return !d->is_broken;
 }
 

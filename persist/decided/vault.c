@@ -8,6 +8,7 @@
 #define PREFIX "decided/"
 #define HEX_DIGITS 16U
 #define AGAIN_US 1000000
+#define COPIED_BYTES_MAX (4U << 20) /* a larger object is compressed only if that halves it, since it takes a copy */
 /* The deadline of a GET grows with its limit. So the limit begins low, and rises while the object is larger. */
 #define GET_BYTES_FIRST (UINT64_C(1) << 20)
 #define GET_GROWTH 8U
@@ -84,11 +85,14 @@ static bool succeed(struct vault *v) {
     return true;
 }
 
-bool vault_put(struct vault *v, const struct vault_row *row, uint32_t number, struct bytes batches) {
+bool vault_put(struct vault *v, const struct vault_row *row, uint32_t number, struct buf *batches) {
     if (v->stage == VAULT_IDLE) {
         uint64_t nonce[] = {v->clock.entropy(v->clock.self), v->clock.entropy(v->clock.self)};
         vault_key(v->key, row, number);
-        object_write(LEVEL_LIFETIMES, OBJECT_DECIDED, (const uint8_t *)nonce, bytes_str(v->key), batches, &v->keys, &v->body);
+        struct bytes plain = buf_bytes(batches);
+        struct buf *taken = plain.len > COPIED_BYTES_MAX && !object_compresses_well(plain) ? batches : NULL;
+        object_write_taking(LEVEL_LIFETIMES, OBJECT_DECIDED, (const uint8_t *)nonce, bytes_str(v->key), plain, taken, &v->keys, &v->body);
+        buf_fini(batches);
         ask(v, STORE_PUT);
     }
     return is_answered(v) && succeed(v);

@@ -49,7 +49,7 @@ struct vault {
     bool lists;
 };
 
-bool vault_put(struct vault *v, const struct vault_row *row, uint32_t number, struct bytes batches);
+bool vault_put(struct vault *v, const struct vault_row *row, uint32_t number, struct buf *batches); /* the first call frees *batches */
 bool vault_delete(struct vault *v, const struct vault_object *object);
 bool vault_list(struct vault *v); /* fills `listed` */
 /* Leaves in `listed` only the objects that can be deleted. The newest `rows` rows up to `own` stay, and those that a restore to a time from
@@ -69,7 +69,7 @@ struct vault_reading {
     size_t passed;   /* listed objects behind the first one of the row that is read */
     uint32_t number; /* of the next object */
 };
-/* Reads the newest row whose first object is whole. */
+/* Reads the newest row whose first object is whole. The caller may take `batches` away between the calls. */
 bool vault_read(struct vault *v, struct vault_reading *r);
 
 /* For a reader that has listed the objects, and fetches them itself. */
