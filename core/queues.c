@@ -23,9 +23,11 @@ uint64_t queues_free_memory(const struct queues *q) {
     return maxmemory ? less(maxmemory, atomic_load(&q->memory->bytes)) : UINT64_MAX;
 }
 
+/* A voter's snapshots may count for more, since they take up to three times as much as its decided keys. */
 static uint64_t excess_of(const struct queues *q) {
     uint64_t maxmemory = maxmemory_of(q);
-    return least(less(atomic_load(&q->sum), budget_of(maxmemory)), maxmemory / 2);
+    uint64_t budget = budget_of(maxmemory), raft = less(atomic_load(&q->bytes[QUEUE_RAFT]), budget);
+    return raft > maxmemory / 2 ? least(raft, maxmemory - maxmemory / 4) : least(less(atomic_load(&q->sum), budget), maxmemory / 2);
 }
 
 /* Repeats if another thread has changed the sum meanwhile. Adds before it subtracts, so that used_memory cannot wrap around. */

@@ -608,10 +608,10 @@ bool room_is_coming(const struct node *node) {
     return node_now(node).mono_us - short_us < shortage_patience_us(node) + COMING_US;
 }
 
-/* Decided keys may fill maxmemory, so the snapshots that grow with them must not stop them halfway. */
+/* Decided keys have a limit that allows for their snapshots, so these must not stop writes before it. */
 static bool is_over_limit(const struct node *node) {
     uint64_t most = atomic_load(&node->room.most);
-    bool has_many_decided = atomic_load(&node->beside_bytes) > most / 4;
+    bool has_many_decided = atomic_load(&node->beside_bytes) > most / 5;
     return bytes_over(node, most) && (!has_many_decided || bytes_over(node, most + atomic_load(&node->queues.excess)));
 }
 

@@ -1,5 +1,6 @@
 #include "net/decider/backup.h"
 
+#include "core/buf_taken.h"
 #include "core/log.h"
 #include "net/options.h"
 #include "net/voters/voter.h"
@@ -90,35 +91,37 @@ static void end_restoring(struct backup *b) {
 
 /* ------------------------------------------------------------------ storing */
 
-/* The replies in a batch are of no use after a restore. */
-static void pack_batch(struct backup *b, struct bytes batch) {
+/* The replies in a batch are of no use after a restore. They are cut out in place, since a batch may have all keys. */
+static void pack_batch(struct backup *b, struct buf *batch) {
     struct unpacker u;
-    struct buf kept = {0};
+    struct bytes text;
     enum batch_part kind;
-    int64_t time_ms = batch_open(&u, batch);
-    pack_number(&kept, (uint64_t)time_ms);
-    size_t empty = kept.len;
-    for (struct bytes text; batch_next(&u, &kind, &text);)
-        if (kind != PART_OUTCOME) batch_put(&kept, kind, text);
-    if (kept.len > empty) {
-        pack_text(&b->batches, buf_bytes(&kept));
-        b->time_ms = time_ms;
+    int64_t time_ms = batch_open(&u, buf_bytes(batch));
+    size_t empty = batch->len -= u.rest.len;
+    for (struct bytes part = u.rest; batch_next(&u, &kind, &text); part = u.rest) {
+        if (kind == PART_OUTCOME) continue;
+        memmove(batch->data + batch->len, part.data, part.len - u.rest.len);
+        batch->len += part.len - u.rest.len;
     }
-    buf_fini(&kept);
+    if (batch->len == empty) return;
+    b->time_ms = time_ms;
+    pack_number(&b->batches, batch->len);
+    buf_put_taken(&b->batches, batch);
 }
 
-/* Reserves room for the log behind it, since a buffer that grows is copied. Pages that are never used cost nothing. */
+/* Reserves room for the log behind it, since a buffer that grows is copied. */
 static void pack_snapshot(struct backup *b, struct bytes snapshot) {
     struct unpacker u;
     b->time_ms = batch_open(&u, snapshot);
-    buf_reserve(&b->batches, 2 * snapshot.len);
+    if (snapshot.len > OBJECT_BYTES) mem_purge(); /* of the snapshot before */
+    snapshot_reserve(&b->batches, 2 * snapshot.len);
     pack_text(&b->batches, snapshot);
 }
 
 /* Returns false if the log has lost some of the entries meanwhile. */
 static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
     while (b->index < upto && b->batches.len < most && voter_read(b->config.voter, b->epoch, &b->index, &b->batch))
-        pack_batch(b, buf_bytes(&b->batch));
+        pack_batch(b, &b->batch);
     buf_fini(&b->batch);
     struct voter_view view = voter_look(b->config.voter);
     return view.epoch == b->epoch && b->index >= view.before;

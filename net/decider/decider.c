@@ -7,6 +7,8 @@
 #define MS INT64_C(1000)
 #define FOLLOW_MS 20
 #define TELL_MS 100
+#define SNAPSHOT_PACE 16U      /* bytes of a snapshot for each byte that the log grows meanwhile */
+#define LARGE_BYTES (4U << 20) /* a smaller snapshot does not matter for memory */
 
 struct decider {
     struct decider_config config;
@@ -20,10 +22,17 @@ struct decider {
     bool is_broken;
     int64_t tell_us;
     uint64_t told_rule;
+    uint64_t log_bytes;  /* when the snapshot was begun */
+    uint64_t peak_bytes; /* of the keys, since they last shrank */
     struct defrag_aside defrag;
 };
 
 static struct gossip *gossip_of(const struct decider *d) { return node_wide(d->config.host->node); }
+
+/* The allocator keeps freed pages for a second, and a large piece seldom fits into them. */
+static void purge_before(const struct decider *d, uint64_t bytes) {
+    if (bytes > LARGE_BYTES && atomic_load(&d->config.host->node->room.most)) mem_purge();
+}
 
 /* ---------------------------------------------------------------- following */
 
@@ -41,6 +50,7 @@ static void follow(struct decider *d, const struct voter_view *view) {
     if (d->epoch != view->epoch || d->applied < view->before) {
         struct blob *snapshot = voter_snapshot(d->config.voter, &d->epoch, &d->applied);
         replica_reset(&d->replica);
+        purge_before(d, blob_bytes(snapshot).len);
         if (blob_bytes(snapshot).len) apply(d, blob_bytes(snapshot), "the snapshot");
         blob_drop(snapshot);
     }
@@ -68,6 +78,7 @@ static bool restore(struct decider *d, bool *is_restored) {
     if (restored.replica.time_ms < d->replica.time_ms) restored.replica.time_ms = d->replica.time_ms;
     replica_fini(&d->replica);
     d->replica = restored.replica;
+    purge_before(d, restored.bytes);
     if (restored.is_invalid) fail(d, "the object store");
     return !d->is_broken;
 }
@@ -92,15 +103,33 @@ static void end_reign(struct decider *d) {
 
 /* ----------------------------------------------------------------- stepping */
 
+/* Writes during a snapshot take memory in it and in the log. So with maxmemory they wait for its slices. */
+static bool snapshot_lags(const struct decider *d, const struct voter_view *view) {
+    uint64_t allowed = d->log_bytes + replica_snapshot_bytes(&d->replica) / SNAPSHOT_PACE;
+    return view->log_bytes > allowed && atomic_load(&d->config.host->node->room.most);
+}
+
 /* A leader's snapshot is the state after a batch, so all that has run is sealed before each slice. Returns true if it goes on. */
 static bool make_snapshot(struct decider *d, const struct voter_view *view) {
     struct buf snapshot = {0};
     if (!view->wants_snapshot && !replica_makes_snapshot(&d->replica)) return false;
     uint64_t index = d->reign ? reign_seal(d->reign) : d->applied;
     if (index <= view->snapshot || d->is_broken) return false;
-    if (!replica_snapshot(&d->replica, &snapshot)) return true;
+    if (!replica_makes_snapshot(&d->replica)) {
+        purge_before(d, node_mem_about(d->replica.node));
+        d->log_bytes = view->log_bytes;
+    }
+    while (!replica_snapshot(&d->replica, &snapshot))
+        if (!snapshot_lags(d, view)) return true;
     voter_offer_snapshot(d->config.voter, d->epoch, d->reign ? d->elected : 0, index, &snapshot);
     return false;
+}
+
+/* Deletes add little to the log, so the snapshot would keep the deleted keys in memory. */
+static void note_size(struct decider *d, uint64_t bytes) {
+    bool has_shrunk = 2 * bytes + LARGE_BYTES < d->peak_bytes;
+    if (has_shrunk) voter_want_snapshot(d->config.voter);
+    if (has_shrunk || bytes > d->peak_bytes) d->peak_bytes = bytes;
 }
 
 static void tell(struct decider *d, int64_t now_us) {
@@ -109,6 +138,7 @@ static void tell(struct decider *d, int64_t now_us) {
     struct summary summary = {.bytes = node_mem_about(node)};
     d->tell_us = now_us + TELL_MS * MS;
     node_set_beside(d->config.host->node, summary.bytes);
+    if (!replica_makes_snapshot(&d->replica)) note_size(d, summary.bytes);
     for (unsigned i = 0; i < DATABASES_MAX; i++) summary.databases[i] = node_database_counts(node, databases_stored(&node->databases, i));
     voter_tell(d->config.voter, &summary, d->told_rule = d->replica.rule_number, buf_bytes(&d->replica.rule));
 }

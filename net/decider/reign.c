@@ -77,7 +77,8 @@ static void set_room(struct reign *r) {
     node_set_beside(front, own);
     bool has_room = room_make(front) || room_admits(front) != ROOM_REFUSES;
     has_room = has_room || room_bytes_over(front, most) <= atomic_load(&front->queues.excess); /* a snapshot is soon written */
-    uint64_t merged = front->room.policy == ROOM_NOEVICTION ? node_mem_about(front) - own : 0;
+    uint64_t used = node_mem_about(front), unmerged = own + atomic_load(&front->queues.excess);
+    uint64_t merged = front->room.policy == ROOM_NOEVICTION && used > unmerged ? used - unmerged : 0;
     atomic_store(&node->memory.is_rough, !most);
     atomic_store(&node->room.most, !most ? 0 : has_room && merged < most ? most - merged : 1);
 }
@@ -228,6 +229,7 @@ uint64_t reign_seal(struct reign *r) {
     if (r->rule_at == UNSEALED) replica_pack_rule(replica, &batch);
     replica_pack_writes(replica, r->owes_image, &batch);
     buf_put_bytes(&batch, buf_bytes(&r->doors.outcomes));
+    if (r->owes_image) mem_purge(); /* of the pages that the image had while it grew */
     r->sealed = voter_submit(r->config.voter, r->config.view.reign, buf_bytes(&batch));
     buf_fini(&batch);
     if (!r->sealed) return 0;

@@ -1,6 +1,7 @@
 #include "net/decider/replica.h"
 
 #include "core/buf_taken.h"
+#include "persist/decided/ledger.h"
 #include <assert.h>
 
 /* The writer of all decided keys. A follower's shard must be another replica, or it would refuse the deltas as its own. */
@@ -105,7 +106,12 @@ void replica_pack_rule(const struct replica *r, struct buf *batch) {
 bool replica_snapshot(struct replica *r, struct buf *batch) {
     struct replay replay = replay_of(r);
     struct buf image = {0};
-    if (!replay_write_slice(&replay, 0, &r->slices, r->front->large ? r->front->large : REPLAY_SLICE_ELEMENTS, &image, NULL)) return false;
+    bool begins = !replica_makes_snapshot(r);
+    if (!replay_write_slice(&replay, 0, &r->slices, r->front->large ? r->front->large : REPLAY_SLICE_ELEMENTS, &image, NULL)) {
+        /* A buffer that grows is copied, and writes go on. */
+        if (begins && atomic_load(&r->front->room.most)) snapshot_reserve(&r->slices.wire.body, node_mem_about(r->node) / 4 * 5);
+        return false;
+    }
     pack_number(batch, (uint64_t)r->time_ms);
     replica_pack_rule(r, batch);
     give_part(batch, PART_IMAGE, &image);

@@ -35,5 +35,6 @@ void replica_pack_rule(const struct replica *r, struct buf *batch);
 /* Works on a snapshot for some milliseconds. Returns true when *batch has it, with the state at that call. */
 bool replica_snapshot(struct replica *r, struct buf *batch);
 static inline bool replica_makes_snapshot(const struct replica *r) { return r->slices.image; }
+static inline size_t replica_snapshot_bytes(const struct replica *r) { return r->slices.wire.body.len; } /* so far */
 
 #endif

@@ -41,8 +41,31 @@ static enum status write_batch(struct voter *v, uint64_t first, size_t most, enu
     return status;
 }
 
+static size_t batch_bytes(const struct voter *v) {
+    return queues_limit(gossip_queues(v->config.gossip), QUEUE_DISK, 2 * BATCH_BYTES) / 2; /* the file makes a copy */
+}
+
+/* Writes all but the last batch of a long log to the new file, where nothing counts as saved yet. Returns the next index; 0: it failed. */
+static uint64_t write_early_batches(struct voter *v) {
+    uint64_t first = v->ledger.snapshot.index + 1, end = ledger_last(&v->ledger), last;
+    size_t most = batch_bytes(v) < v->config.log_bytes ? batch_bytes(v) : v->config.log_bytes;
+    struct buf batch = {0};
+    enum status status = STATUS_OK;
+    while (status == STATUS_OK && (last = ledger_pack_batch(&v->ledger, first, most, &batch)) < end) {
+        pthread_mutex_unlock(&v->lock);
+        status = ledger_file_write_batch(&v->disk.file, buf_bytes(&batch));
+        voter_lock(v);
+        first = last + 1;
+        batch.len = 0;
+    }
+    buf_fini(&batch);
+    if (status != STATUS_OK) fail(v, status);
+    return status == STATUS_OK ? first : 0;
+}
+
 static void end_replacing(struct voter *v) {
-    if (write_batch(v, v->ledger.snapshot.index + 1, SIZE_MAX, ledger_file_end) != STATUS_OK) return;
+    uint64_t first = write_early_batches(v);
+    if (!first || write_batch(v, first, SIZE_MAX, ledger_file_end) != STATUS_OK) return;
     if (v->disk.has_failed) log_line(LOG_NOTICE, "voter: %s is written again", LEDGER_FILE);
     v->disk.is_outdated = v->disk.is_long = v->disk.has_failed = false;
     if (v->ledger.stage == LEDGER_SEATED && !v->raft.runs && !v->seat.is_broken) consensus_start(v);
@@ -75,8 +98,7 @@ static bool replaces(const struct voter *v) { return v->disk.is_outdated || v->d
 
 int64_t saving_step(struct voter *v) {
     if (replaces(v) && v->now_us >= v->disk.again_us) go_on_replacing(v);
-    size_t most = queues_limit(gossip_queues(v->config.gossip), QUEUE_DISK, 2 * BATCH_BYTES) / 2; /* the file makes a copy */
-    if (owes_batch(v)) write_batch(v, v->disk.saved + 1, most, ledger_file_append);
+    if (owes_batch(v)) write_batch(v, v->disk.saved + 1, batch_bytes(v), ledger_file_append);
     if (raft_is_ready(v)) consensus_saved(v);
     return owes_batch(v) ? v->now_us : replaces(v) ? v->disk.again_us : INT64_MAX;
 }

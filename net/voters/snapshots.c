@@ -20,10 +20,27 @@ static uint64_t log_bytes(const struct voter *v) {
     return queues_limit(gossip_queues(v->config.gossip), QUEUE_RAFT, 2 * v->config.log_bytes) / 2;
 }
 
+/* So much of the log is kept for a voter that catches up. */
+static uint64_t catch_up_bytes(const struct voter *v) {
+    uint64_t usual = LOGS_KEPT * log_bytes(v), most = LOGS_KEPT * blob_bytes(v->ledger.snapshot.data).len;
+    if (most > footprint_catch_up_bytes_max(v)) most = footprint_catch_up_bytes_max(v);
+    return most > usual ? most : usual;
+}
+
+/* A large snapshot is not kept beside a newer one. So the newer one waits while the log has room, and then ends the shipping. */
+static bool is_large(const struct voter *v, uint64_t bytes) { return footprint_log_bytes_max(v) != UINT64_MAX && bytes > log_bytes(v); }
+
+static bool transfers_large(const struct voter *v) {
+    for (const struct contact *c = v->contacts.at; c < v->contacts.at + v->contacts.count; c++)
+        if (is_large(v, blob_bytes(c->snapshot).len)) return true;
+    return v->arriving.line && is_large(v, v->arriving.length);
+}
+
 bool snapshot_is_wanted(const struct voter *v) {
     const struct ledger *l = &v->ledger;
     uint64_t log = weight(l->bytes, ledger_last(l) - l->snapshot.index);
-    bool is_due = v->offer.is_wanted || (log > log_bytes(v) && log > blob_bytes(l->snapshot.data).len);
+    bool is_long = log > log_bytes(v) && (log > blob_bytes(l->snapshot.data).len || log > footprint_log_bytes_max(v));
+    bool is_due = (v->offer.is_wanted || is_long) && (!transfers_large(v) || log > catch_up_bytes(v));
     return is_due && raft_is_ready(v) && !v->offer.is_there && !v->disk.is_long && v->commit > l->snapshot.index;
 }
 
@@ -38,6 +55,7 @@ void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t reign, uint6
     drop_offer(v);
     v->offer.is_there = epoch == v->epoch && (index <= v->commit ? !reign || reign == v->reign : reign && reign == v->reign);
     if (v->offer.is_there) v->offer.image = (struct image_at){index, ledger_term_at(&v->ledger, index), .data = blob_take(data)};
+    v->offer.is_wanted &= !v->offer.is_there;
     pthread_mutex_unlock(&v->lock);
     buf_fini(data);
     waker_ring(&v->config.own);
@@ -61,8 +79,7 @@ static uint64_t first_needed(const struct voter *v) {
 
 /* The entries in front of a snapshot serve voters that lag a little, and nodes that ask for the replies of a leader that is gone. */
 static uint64_t trailing_of(const struct voter *v, uint64_t index) {
-    uint64_t count = 0, bytes = 0, needed = first_needed(v), usual = log_bytes(v), image = blob_bytes(v->ledger.snapshot.data).len;
-    uint64_t most = LOGS_KEPT * (image > usual ? image : usual);
+    uint64_t count = 0, bytes = 0, needed = first_needed(v), usual = log_bytes(v), most = catch_up_bytes(v);
     while (index - count > v->ledger.before && weight(bytes, count) < (index - count >= needed ? most : usual))
         bytes += blob_bytes(ledger_at(&v->ledger, index - count++)->data).len;
     return count;
@@ -74,10 +91,12 @@ static void take_offer(struct voter *v) {
     if (image->index <= v->ledger.snapshot.index || ledger_term_at(&v->ledger, image->index) != image->term) {
         drop_offer(v);
     } else if (image->index <= v->disk.saved && image->index <= raft_commit_index(&v->raft.raft)) {
+        for (struct contact *c = v->contacts.at; c < v->contacts.at + v->contacts.count; c++)
+            if (is_large(v, blob_bytes(c->snapshot).len)) snapshots_end_shipping(v, c);
         image->seats_index = seats_after(&v->ledger, image->index, &image->seats);
         consensus_compact(v, image, trailing_of(v, image->index));
         image->data = NULL;
-        v->offer.is_there = v->offer.is_wanted = false;
+        v->offer.is_there = false;
         v->disk.is_long = v->disk.begins_anew = true;
     }
 }
@@ -113,7 +132,10 @@ static bool ship_more(struct voter *v, struct contact *c) {
         gossip_line_send(v->config.gossip, c->snapshot_line, bytes_of(data.data + c->shipped, len));
         c->shipped += len;
     }
-    return c->shipped < data.len;
+    if (c->shipped < data.len) return true;
+    blob_drop(c->snapshot);
+    c->snapshot = NULL;
+    return false;
 }
 
 /* ---------------------------------------------------------------- receiving */
@@ -138,7 +160,7 @@ static void take_letter(struct voter *v, const struct letter *letter) {
         v->arriving.length = unpack_number(&u);
         buf_put_bytes(&v->arriving.head, u.rest);
     } else if (letter->line == v->arriving.line) {
-        buf_put_bytes(&v->arriving.data, letter->bytes);
+        snapshot_append(&v->arriving.data, v->arriving.length, letter->bytes);
     } else {
         gossip_line_close(v->config.gossip, letter->line);
     }

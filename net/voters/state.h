@@ -142,6 +142,11 @@ int64_t snapshots_tick(struct voter *v); /* returns when to call again */
 bool snapshot_is_wanted(const struct voter *v);
 void snapshots_forget(struct voter *v);
 
+/* footprint.c: counts and limits the memory of the log and the snapshots. UINT64_MAX: no limit. */
+void footprint_count(struct voter *v);
+uint64_t footprint_log_bytes_max(const struct voter *v);      /* behind the snapshot */
+uint64_t footprint_catch_up_bytes_max(const struct voter *v); /* of the log that is kept for a voter that catches up */
+
 /* saving.c: writes the ledger. It releases the lock while the disk works. */
 void saving_anew(struct voter *v);    /* the ledger has changed in a way that no batch tells */
 int64_t saving_step(struct voter *v); /* returns when to call again */

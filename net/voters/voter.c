@@ -17,7 +17,7 @@ void voter_lock(struct voter *v) {
 static struct voter_view view_of(const struct voter *v) {
     const struct ledger *l = &v->ledger;
     uint64_t reign = v->seat.is_broken ? 0 : v->reign;
-    return (struct voter_view){v->epoch, reign, l->lineage, l->before, v->commit, l->snapshot.index, snapshot_is_wanted(v)};
+    return (struct voter_view){v->epoch, reign, l->lineage, l->before, v->commit, l->snapshot.index, snapshot_is_wanted(v), l->bytes};
 }
 
 struct voter_view voter_look(struct voter *v) {
@@ -132,18 +132,6 @@ static bool has_news(struct voter *v) {
            is.wants_snapshot > was.wants_snapshot;
 }
 
-/* The snapshot counts twice, so that there is room for the next one while it is being made. */
-static void count_memory(struct voter *v) {
-    const struct ledger *l = &v->ledger;
-    uint64_t bytes = l->bytes + 2 * blob_bytes(l->snapshot.data).len + v->arriving.data.len;
-    if (v->memory.before != l->before || v->memory.snapshot != l->snapshot.index) {
-        v->memory = (struct voter_memory){.counted = v->memory.counted, .before = l->before, .snapshot = l->snapshot.index};
-        for (uint64_t i = l->before + 1; i <= l->snapshot.index && i <= ledger_last(l); i++)
-            v->memory.trailing_bytes += blob_bytes(ledger_at(l, i)->data).len;
-    }
-    queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &v->memory.counted, bytes + v->memory.trailing_bytes);
-}
-
 int64_t voter_step(struct voter *v, bool has_joined) {
     if (queues_free_memory(gossip_queues(v->config.gossip)) != UINT64_MAX) mem_share_arena();
     voter_lock(v);
@@ -160,7 +148,7 @@ int64_t voter_step(struct voter *v, bool has_joined) {
     next_us = earlier(next_us, saving_step(v));
     next_us = earlier(next_us, entries_tick(v));
     post_if_due(v);
-    count_memory(v);
+    footprint_count(v);
     if (has_news(v)) waker_ring(&v->config.reader);
     next_us = earlier(next_us, v->seat.look_us);
     pthread_mutex_unlock(&v->lock);

@@ -23,6 +23,7 @@ struct voter_config {
     struct waker own, reader; /* for the thread of voter_step, and for the one that follows voter_look */
     struct gossip *group;     /* that of this node's data, which has the time and the format level */
     bool is_election_set;     /* else election_ms is the least, and far voters take longer */
+    bool has_store;
 };
 #define VOTER_LOG_BYTES (8U << 20)
 #define VOTER_PIECE_BYTES (256U << 10)
@@ -40,6 +41,7 @@ struct voter_view {
     uint64_t before, commit; /* the entries behind `before` are here; those up to `commit` will never change */
     uint64_t snapshot;       /* its index */
     bool wants_snapshot;
+    uint64_t log_bytes; /* behind the snapshot */
 };
 struct voter_view voter_look(struct voter *v);
 

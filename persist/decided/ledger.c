@@ -2,6 +2,8 @@
 
 #include <assert.h>
 
+#define TRUSTED_PART 16U
+
 void lineage_pack(struct buf *out, struct lineage lineage) {
     pack_number(out, lineage.born_ms);
     pack_number(out, lineage.id);
@@ -62,6 +64,20 @@ void image_at_unpack(struct unpacker *u, struct image_at *out) {
     out->term = unpack_number(u);
     out->seats_index = unpack_at_most(u, out->index);
     seats_unpack(u, &out->seats);
+}
+
+void snapshot_reserve(struct buf *data, size_t bytes) {
+    if (data->cap >= bytes) return;
+    struct buf larger = {.data = mem_alloc(bytes), .cap = bytes};
+    buf_put_bytes(&larger, buf_bytes(data));
+    buf_fini(data);
+    *data = larger;
+}
+
+/* A buffer that grows is copied, so it gets its full size early: when enough has come to trust the length. */
+void snapshot_append(struct buf *data, uint64_t length, struct bytes part) {
+    if (data->len >= length / TRUSTED_PART) snapshot_reserve(data, length);
+    buf_put_bytes(data, part);
 }
 
 /* ------------------------------------------------------------------ entries */
@@ -136,9 +152,16 @@ static uint64_t find_text(const struct ledger *l, uint64_t upto, uint64_t *index
     return 0;
 }
 
+static size_t bytes_between(const struct ledger *l, uint64_t after, uint64_t last) {
+    size_t bytes = 0;
+    while (after < last) bytes += blob_bytes(ledger_at(l, ++after)->data).len;
+    return bytes;
+}
+
 bool ledger_read_text(const struct ledger *l, uint64_t upto, uint64_t *index, struct buf *text) {
     uint64_t last = find_text(l, upto, index);
     text->len = 0;
+    if (last > *index + 1) snapshot_reserve(text, 2 * bytes_between(l, *index, last)); /* the reader may add to it */
     while (*index < last) {
         struct bytes piece = blob_bytes(ledger_at(l, ++*index)->data);
         assert(piece.len); /* find_text moves over an empty entry */

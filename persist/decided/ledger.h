@@ -47,6 +47,10 @@ struct image_at {
 };
 void image_at_pack(struct buf *out, const struct image_at *image); /* without its data */
 void image_at_unpack(struct unpacker *u, struct image_at *out);
+/* Makes room for `bytes` in all. Unlike buf_reserve it touches no unused page, so these take no memory. */
+void snapshot_reserve(struct buf *data, size_t bytes);
+/* Appends a part to the data of a snapshot that is said to have `length` bytes. */
+void snapshot_append(struct buf *data, uint64_t length, struct bytes part);
 
 /* SPARE: it has no seat, and may know of a lineage. PLEDGED: it has promised to begin `lineage` with the seats of its snapshot. */
 enum ledger_stage { LEDGER_SPARE, LEDGER_PLEDGED, LEDGER_SEATED };

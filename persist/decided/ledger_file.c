@@ -60,7 +60,7 @@ static bool read_record(void *arg, uint16_t kind, struct bytes payload) {
     if (kind == HEAD && !r->last)
         read_head(r, &u);
     else if (kind == PART && r->last && r->last != BATCH)
-        buf_put_bytes(&r->data, payload);
+        snapshot_append(&r->data, r->length, payload);
     else if (kind == BATCH && (begins_batches || r->last == BATCH))
         read_batch(r->ledger, &u);
     else
@@ -174,6 +174,12 @@ enum status ledger_file_write_part(struct ledger_file *f) {
     enum status status = f->next.journal ? STATUS_OK : open_next(f);
     if (status == STATUS_OK && len) status = append(f->next.journal, PART, bytes_of(data.data + f->next.written, len));
     f->next.written += len;
+    return status == STATUS_OK ? status : give_up(f, status);
+}
+
+enum status ledger_file_write_batch(struct ledger_file *f, struct bytes batch) {
+    journal_add(f->next.journal, BATCH, batch);
+    enum status status = journal_write(f->next.journal);
     return status == STATUS_OK ? status : give_up(f, status);
 }
 

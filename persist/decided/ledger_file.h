@@ -5,7 +5,7 @@
  *   PART         := the next bytes of the snapshot's data
  *   BATCH        := term vote first-index (term type data)*         it replaces the entries from first-index on
  *
- * The file is written under another name up to its first BATCH, and then takes the place of the old one. That happens at each start, for each
+ * The file is written under another name with the whole log, and then takes the place of the old one. That happens at each start, for each
  * snapshot, and after each error. Later batches are appended and synced one at a time. So only the last record can be torn, and a whole record
  * behind a broken one proves that the disk has changed what it had synced. One flipped bit in the last record is found by its checksum: a
  * short record is corrected, and a long one counts as damage. More damage to that record looks like a torn write.
@@ -46,11 +46,12 @@ uint64_t ledger_pack_batch(const struct ledger *l, uint64_t first, size_t most, 
 /* After an error, the file must be replaced before it takes another batch. */
 enum status ledger_file_append(struct ledger_file *f, struct bytes batch) MUST_CHECK;
 
-/* Replace the file: begin, write parts until none is left, and end with a batch of all entries behind the snapshot. The old file takes batches
+/* Replace the file: begin, write parts until none is left, and end with batches of all entries behind the snapshot. The old file takes batches
  * meanwhile. An error gives the new one up, and so does another begin. */
 void ledger_file_begin(struct ledger_file *f, const struct ledger *l);
 bool ledger_file_has_parts(const struct ledger_file *f);
 enum status ledger_file_write_part(struct ledger_file *f) MUST_CHECK;
+enum status ledger_file_write_batch(struct ledger_file *f, struct bytes batch) MUST_CHECK; /* each but the last */
 enum status ledger_file_end(struct ledger_file *f, struct bytes batch) MUST_CHECK;
 
 #endif
