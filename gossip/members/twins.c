@@ -247,10 +247,16 @@ bool twins_awaited(const struct gossip *g, const struct member *m, struct replic
     return is_former(m, id) && (g->now.mono_us < m->twin.former.until_us || twins_in_grace(g, m));
 }
 
+/* A process in its grace period may only be cut off. But one that it had displaced itself was there first, and stays awaited. */
+static bool may_live(const struct gossip *g, const struct member *m) {
+    struct replica_id former = {m->id.node, m->twin.former.incarnation};
+    return member_counts(m) || (m->grace.runs && !m->replaced && !twins_awaited(g, m, former));
+}
+
 /* A process that yields has had its time to send its writes. */
 struct twin twins_displace(const struct gossip *g, const struct member *m, struct bytes address) {
     struct twin twin = {.former = m->twin.former, .noted_us = m->twin.noted_us};
-    if (!g->config.home || m->unidentified || !member_counts(m) || is_at(m, address)) return twin;
+    if (!g->config.home || m->unidentified || !may_live(g, m) || is_at(m, address)) return twin;
     twin.former.incarnation = m->id.incarnation;
     twin.former.process = m->process;
     twin.former.writers = 0;

@@ -194,6 +194,25 @@ static void a_copy_gets_no_grace_period_where_hearsay_ends_it(void **state) {
     assert_int_equal(gossip_count_in_grace(sides[2].gossip), 0);
 }
 
+static void a_copy_does_not_end_the_grace_period_of_the_original(void **state) {
+    (void)state;
+    start_cluster();
+    sides[ORIGINAL].cut = true;
+    write_to(&sides[ORIGINAL], "original");
+    run(15000);
+    assert_int_equal(gossip_forget(sides[0].gossip, NODE), STATUS_OK);
+    run(5000);
+    start_as(COPY, NODE);
+    run(200000);
+    for (int i = 0; i < 3; i += 2) assert_int_equal(gossip_count_in_grace(sides[i].gossip), 1);
+    sides[ORIGINAL].cut = false;
+    run(15000);
+    assert_is_refused(COPY);
+    assert_is_member(ORIGINAL, "later");
+    assert_true(has(&sides[0], "original"));
+    assert_int_equal(gossip_count_in_grace(sides[0].gossip), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_copy_is_refused_whatever_its_clock_and_whom_it_joins, end),
@@ -204,6 +223,7 @@ int main(void) {
         cmocka_unit_test_teardown(of_copies_that_start_together_one_stays, end),
         cmocka_unit_test_teardown(a_directory_that_the_cluster_has_gone_on_without_is_logged, end),
         cmocka_unit_test_teardown(a_copy_gets_no_grace_period_where_hearsay_ends_it, end),
+        cmocka_unit_test_teardown(a_copy_does_not_end_the_grace_period_of_the_original, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
