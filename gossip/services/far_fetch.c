@@ -7,6 +7,8 @@
 #define PATIENCE_MS 20              /* besides a round trip */
 #define PASSED_BYTES_MAX (4U << 20) /* the neighbours fetch a longer value from this node */
 #define FLOODED_BACKOFF_MS 2000     /* a queue of one second */
+#define FAILED_DETOURS_MAX 32       /* in a burst */
+#define FAILED_DETOUR_MS 250        /* then one in this time */
 
 /* Nodes number the replicas differently, so counters give an order that neighbours share. */
 static int by_counter(const void *a, const void *b) {
@@ -55,7 +57,7 @@ static int likelihood(const struct gossip *g, const struct member *m, uint32_t s
 }
 
 /* The members of a region share its link, and some of them are seldom probed. */
-bool far_is_flooded(const struct gossip *g, const struct member *m) {
+static bool is_flooded(const struct gossip *g, const struct member *m) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *other = g->members[i];
         if (flow_backoff_us(other) > FLOODED_BACKOFF_MS * MS && member_is_heard(g, other) && strcmp(other->region, m->region) == 0)
@@ -64,17 +66,28 @@ bool far_is_flooded(const struct gossip *g, const struct member *m) {
     return false;
 }
 
+/* A third region that lags would be asked in vain for each value, so failed requests have a budget. */
+void far_detour_failed(struct gossip *g) {
+    int64_t *refilled_us = &g->services->fetches.refilled_us;
+    *refilled_us = (*refilled_us > g->now.mono_us ? *refilled_us : g->now.mono_us) + FAILED_DETOUR_MS * MS;
+}
+
+bool far_is_avoided(const struct gossip *g, const struct member *m) {
+    return g->services->fetches.refilled_us - g->now.mono_us < FAILED_DETOUR_MS * MS * FAILED_DETOURS_MAX && is_flooded(g, m);
+}
+
 /* A member behind a flooded link comes after all others that are likely to have the values. A request to it cannot be cancelled in time, so
  * a value that a client then fetches through a third region would arrive twice. */
-static int rank_of(const struct gossip *g, const struct member *m, uint32_t shard, const struct lacked *lacked) {
-    return likelihood(g, m, shard, lacked) * (far_is_flooded(g, m) ? 1 : 4);
+static int rank_of(const struct gossip *g, const struct member *m, uint32_t shard, const struct lacked *lacked, bool fills) {
+    bool comes_last = fills ? far_is_avoided(g, m) : is_flooded(g, m);
+    return likelihood(g, m, shard, lacked) * (comes_last ? 1 : 4);
 }
 
 /* Of one region, the first node is asked, which is also its relay. Several senders would each fill the link's queue.
  * If no client waits, a value takes the link from its writer's region. Else the shortest link would have to carry the writes of all regions. */
 bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked,
                    bool fills) {
-    int by = rank_of(g, a, shard, lacked) - rank_of(g, b, shard, lacked);
+    int by = rank_of(g, a, shard, lacked, fills) - rank_of(g, b, shard, lacked, fills);
     if (!by && fills && lacked->dots.len) by = is_beside_writer(g, a, *dots_of(lacked)) - is_beside_writer(g, b, *dots_of(lacked));
     if (by) return by > 0;
     return member_has_flow(g, a) && strcmp(a->region, b->region) == 0 ? a->id.node < b->id.node : a->ack_us < b->ack_us;

@@ -26,7 +26,8 @@ struct lacked {
 };
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash);
 void lacked_write(struct wire_writer *w, const struct lacked *lacked);
-bool far_is_flooded(const struct gossip *g, const struct member *m); /* the link to its region has a long queue */
+bool far_is_avoided(const struct gossip *g, const struct member *m); /* its link has a long queue, so a third region is asked first */
+void far_detour_failed(struct gossip *g);                            /* that region lacked a value */
 bool far_is_better(const struct gossip *g, const struct member *a, const struct member *b, uint32_t shard, const struct lacked *lacked,
                    bool fills); /* both must be present */
 

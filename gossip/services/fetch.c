@@ -423,9 +423,10 @@ static bool pause_for_third_region(struct gossip *g, struct fetch *fetch) {
     if (fetch->wanted_us || !fetch->count || fetch->pauses == PAUSES_MOST) return false;
     const struct asked *last = &fetch->asked[fetch->count - 1];
     const struct member *third = member_of_node(g, last->node);
-    if (last->reply == REPLY_NONE || !third || !member_has_flow(g, third) || far_is_flooded(g, third)) return false;
+    if (last->reply == REPLY_NONE || !third || !member_has_flow(g, third) || far_is_avoided(g, third)) return false;
     const struct member *next = next_member(g, fetch);
-    if (!next || !far_is_flooded(g, next)) return false;
+    if (!next || !far_is_avoided(g, next)) return false;
+    far_detour_failed(g);
     fetch->pauses++;
     fetch->patience_us = FILL_PATIENCE_MS * MS;
     set_state(&g->services->fetches, fetch, FETCH_ASKED, g->now.mono_us);

@@ -71,6 +71,7 @@ struct fetches {
     uint32_t filling_far; /* of these, how many waited for another region at the last look */
     uint64_t number;      /* of the last message that asked */
     int64_t next_us;      /* guarded by the lock of gossip */
+    int64_t refilled_us;  /* when the budget of far_detour_failed is whole again; guarded by the lock of gossip */
 };
 
 /* A pass over all ghosts, which asks for their values (fill.c). */
