@@ -33,6 +33,7 @@ struct reign {
     bool tracks;
     struct rule *rule;
     struct gather *gather; /* for a new rule, until that is committed */
+    bool awaits_rule;      /* the first one is about to come; requests would be refused without it */
     struct held *first, **end;
     uint64_t sealed, released; /* indexes of batches */
     uint64_t rule_at;          /* the batch with a new rule, or UNSEALED; 0: the rule is committed */
@@ -326,7 +327,8 @@ static void mark(struct reign *r, int64_t now_us) {
 static void do_chores(struct reign *r, int64_t now_us) {
     host_set_limits(&r->host);
     atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->worker));
-    bool gathers = follow_options(r);
+    bool loads = atomic_load(&r->config.front->loading), gathers = follow_options(r);
+    r->awaits_rule = !replica_of(r)->rule_number && (loads || gathers);
     r->chores_us = now_us + (gathers || worker_is_behind(&r->worker) ? 1 : CHORES_MS) * MS;
 }
 
@@ -336,7 +338,7 @@ int64_t reign_step(struct reign *r, const struct voter_view *view, struct mailbo
     int64_t now_us = set_time(r);
     set_room(r);
     if (now_us >= r->chores_us) do_chores(r, now_us);
-    doors_take_mail(&r->doors, mail);
+    if (!r->awaits_rule) doors_take_mail(&r->doors, mail);
     int64_t next_us = doors_go_on(&r->doors, now_us);
     if (!r->due_since_us && has_news(r)) r->due_since_us = now_us;
     bool seals = r->doors.must_undo || (r->due_since_us && (!r->first || now_us >= r->due_since_us + SEAL_US));

@@ -46,6 +46,16 @@ def test_cold_keys_move_to_the_voters_and_leave_no_copy(tmp_path, place):
         until(lambda: retried(last.exists, *jobs) == 1)
 
 
+def test_requests_wait_for_the_first_rule(tmp_path):
+    with Cluster(1, "--maxmemory", "8mb", "--appendonly", "yes", "--ssd-dir", str(tmp_path), "--ssd-max-size", "256mb") as cluster:
+        node = client(cluster, 0)
+        for i in range(100):
+            node.mset({f"lock:{i}": VALUE} | {f"page:{i}:{n}": VALUE for n in range(100)})
+        cluster.nodes[0].stop()
+        cluster.start(0, *OPTIONS, "--voter", "yes", "--decided-timeout-ms", "60000")
+        assert client(cluster, 0).get("lock:0") == VALUE
+
+
 def test_a_rule_that_adds_no_key_reads_no_cold_one(tmp_path):
     with with_ssd(tmp_path) as cluster:
         (node,) = fill(cluster)
