@@ -608,7 +608,7 @@ bool room_is_coming(const struct node *node) {
     return node_now(node).mono_us - short_us < shortage_patience_us(node) + COMING_US;
 }
 
-/* Decided keys have a limit that allows for their snapshots, so these must not stop writes before it. */
+/* Decided keys may fill maxmemory, so the snapshots that grow with them must not stop writes earlier. */
 static bool is_over_limit(const struct node *node) {
     uint64_t most = atomic_load(&node->room.most);
     bool has_many_decided = atomic_load(&node->beside_bytes) > most / 5;

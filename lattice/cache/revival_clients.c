@@ -1,4 +1,4 @@
-/* What the writes of clients put into the hidden hash: copies of expired keys, and removals that no revival may undo (revival.h). */
+/* A client's write saves a copy of the expired key, and records the removals that a revival must keep (revival.h). */
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/revival.h"
 #include "lattice/cache/revival_facts.h"

@@ -74,7 +74,7 @@ static void find_field_prolongation(struct comparing *c, uint64_t field_hash) {
         c->is_prolonged |= !context_has(&c->seen, s->dot) && (!is_new || clock_ms(s->clock) < c->head.end_ms);
 }
 
-/* What this node has of the writes of one copied element. */
+/* The writes of one copied element: whether they are new, present or removed on this node. */
 struct presence {
     bool any_is_new, any_is_here, any_is_gone;
     bool has_base; /* a value is new or here */

@@ -8,7 +8,7 @@
 
 enum { FACT_COPY = 'c', FACT_REVIVED = 'r', FACT_REMOVED = 'x', FACT_DELETED = 'd', FACT_FIELDS = 'f', FACT_QUESTION = 'q' };
 
-/* What the hidden hash says. */
+/* The revival records of one key, read from its hidden hash. */
 struct facts {
     uint64_t id; /* the copy that is asked for */
     bool has_it, is_revived;
