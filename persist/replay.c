@@ -54,8 +54,7 @@ static void begin_slices(const struct replay *r, uint32_t index, struct replay_s
     wire_u64(&s->wire, index + 1);
 }
 
-/* A buffer that grows leaves its earlier pages with the allocator, which is twice its size. Pages that are never used cost nothing. */
-static void reserve_for(const struct shard *shard, struct buf *body) {
+void replay_reserve(const struct shard *shard, struct buf *body) {
     uint64_t bytes = shard_mem_bytes(shard);
     if (bytes > RESERVED_BYTES_LEAST && bytes < RESERVED_BYTES_MOST && body->cap < RESERVED_BYTES_LEAST) buf_reserve(body, bytes);
 }
@@ -73,7 +72,7 @@ static void note_rest(struct shard *shard, struct replay_slices *s, struct vcloc
 
 void replay_begin_locked_image(const struct replay *r, uint32_t index, struct replay_slices *s, struct vclock *applied) {
     begin_slices(r, index, s);
-    reserve_for(r->shards[index], &s->wire.body);
+    replay_reserve(r->shards[index], &s->wire.body);
     enum status status = shard_write_answer(r->shards[index], &s->wire, &(struct shard_summary){.omits_spilled = s->holds});
     assert(status == STATUS_OK);
     (void)status;
@@ -112,7 +111,7 @@ bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_sl
     if (s->image) {
         image_prepare(s->image);
         shard_lock(shard);
-        reserve_for(shard, &s->wire.body);
+        replay_reserve(shard, &s->wire.body);
         bool is_done = image_go_on(s->image);
         if (is_done) note_rest(shard, s, applied);
         shard_unlock(shard);

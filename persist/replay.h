@@ -136,6 +136,9 @@ void replay_batch_add(struct replay_batch *b, struct bytes payload);
  * threads. */
 void replay_batch_read(struct replay_batch *b, const struct replay_sink *s, uint32_t threads);
 
+/* Makes room for all of a large, locked shard. A buffer that grows leaves its earlier pages with the allocator, which is twice its size.
+ * Pages that are never used cost nothing. */
+void replay_reserve(const struct shard *shard, struct buf *body);
 /* wire_finish that takes the writer's body, so that a long message is not in memory twice. */
 void replay_finish(struct wire_writer *w, struct buf *out);
 

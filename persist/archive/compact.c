@@ -27,6 +27,7 @@ void compact_idle(struct archive *a) {
     int64_t poll_us = a->config.poll_us;
     c->step = COMPACT_IDLE;
     c->second_look = false;
+    c->turn = TURN_NONE;
     c->at_us = a->now.mono_us + poll_us / 2 + archive_random(a, poll_us);
 }
 
@@ -213,11 +214,12 @@ static void begin_part(struct archive *a) {
     c->has_part = true;
 }
 
-/* Returns false if a shard needs more slices. */
+/* Returns false if a shard needs more slices, or must wait. */
 static bool fill_part(struct archive *a) {
     struct compactor *c = &a->compactor;
     struct manifest_part *part = &c->mine.parts[c->mine.part_count - 1];
     while (c->shard < a->config.shard_count && c->body.len < archive_part_bytes(a)) {
+        if (!c->slices.is_begun && !archive_checkpoint_may_image(a, c->shard)) return false;
         size_t before = c->body.len, begun = object_record_begin(&c->body, OBJECT_IMAGE);
         struct vclock *applied = &part->applied[part->count];
         if (!replay_write_slice(&a->shards, c->shard, &c->slices, REPLAY_SLICE_ELEMENTS, &c->body, applied) || replay_hangs(a->config.values)) {
@@ -263,11 +265,13 @@ static bool store_parts(struct archive *a) {
         bool slow = a->now.mono_us - c->began_us > CHECKPOINT_US;
         if (slow || c->creation.state == CREATION_TAKEN) {
             archive_log_failure(a, "the checkpoint is given up: %s", slow ? "it took too long" : "another process uses the same names for its objects");
+            buf_fini(&c->creation.object);
             compact_idle(a);
             return false;
         }
         archive_count(a, checkpoint_bytes, c->creation.object.len);
         c->creation.state = CREATION_IDLE;
+        c->turn = TURN_NONE;
         buf_fini(&c->creation.object);
     }
     if (c->shard == a->config.shard_count) return true;
@@ -275,7 +279,7 @@ static bool store_parts(struct archive *a) {
     bool is_filled = fill_part(a);
     if (replay_hangs(a->config.values)) put_off(a);
     else if (is_filled) end_part(a);
-    else archive_wake_by(a, a->now.mono_us + REPLAY_PAUSE_US);
+    else if (c->slices.is_begun) archive_wake_by(a, a->now.mono_us + REPLAY_PAUSE_US);
     return false;
 }
 

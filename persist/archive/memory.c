@@ -4,7 +4,9 @@
  *   1/2   the segment that is being stored: these writes and some images, before and after compression
  *   1/4   an object of a checkpoint, twice; or objects that are read ahead
  *
- * An image of a shard is never divided, so one that is larger exceeds its share. Its object is not copied for a poor compression. */
+ * An image of a shard is never divided, so one that is larger exceeds its share. Its object is not copied for a poor compression.
+ * Segments and the checkpoint take turns with large shards, so that only one such image is in memory. */
+#include "lattice/cache/features.h"
 #include "persist/archive/state.h"
 
 static uint64_t share(const struct archive *a, uint64_t most, unsigned part) {
@@ -17,6 +19,33 @@ uint64_t archive_segment_bytes(const struct archive *a) { return share(a, a->con
 uint64_t archive_part_bytes(const struct archive *a) { return share(a, a->config.part_bytes, 10); }
 uint64_t archive_ahead_bytes(const struct archive *a) { return share(a, UINT64_MAX, 4); }
 bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes) { return bytes > share(a, UINT64_MAX, 2); }
+
+bool archive_shard_is_large(const struct archive *a, uint32_t shard) {
+    return atomic_load(&a->memory_bytes) && archive_exceeds_buffers(a, shard_mem_bytes(a->config.shards[shard]));
+}
+
+static bool is_large(const struct archive *a, uint32_t shard) {
+    shard_lock(a->config.shards[shard]);
+    bool is = archive_shard_is_large(a, shard);
+    shard_unlock(a->config.shards[shard]);
+    return is;
+}
+
+bool archive_segment_may_image(const struct archive *a, uint32_t shard) { return a->compactor.turn != TURN_HELD || !is_large(a, shard); }
+
+bool archive_checkpoint_may_image(struct archive *a, uint32_t shard) {
+    struct compactor *c = &a->compactor;
+    if (c->turn == TURN_NONE && !is_large(a, shard)) return true;
+    if (c->turn != TURN_NONE && a->stream.in_flight && a->stream.number == c->turn_number) return false;
+    if (c->turn == TURN_HELD) {
+        mem_purge();
+        return true;
+    }
+    c->turn = c->turn == TURN_NONE ? TURN_ASKED : TURN_HELD;
+    c->turn_number = a->stream.number;
+    a->progress = true;
+    return false;
+}
 
 void archive_count_buffers(struct archive *a) {
     const struct compactor *c = &a->compactor;

@@ -361,6 +361,16 @@ static void visit_stream(struct archive *a, size_t from, size_t covered, size_t 
     }
 }
 
+/* A full node evicts keys to read a large segment. So it first finds out which segments the checkpoint has made needless. */
+static void skip_covered_if_large(struct archive *a) {
+    struct reader *r = &a->reader;
+    bool any_large = false;
+    for (size_t i = 0; i < r->segments.count; i++) any_large = any_large || archive_exceeds_buffers(a, r->segments.keys[i].size);
+    if (!any_large || r->broken || r->vanished || a->config.source.until_ms != INT64_MAX) return;
+    if (!r->had) r->had = mem_zero(a->config.shard_count, sizeof *r->had);
+    for (uint32_t s = 0; s < a->config.shard_count; s++) vclock_join(&r->had[s], &r->stored[s]);
+}
+
 static void read_segments(struct archive *a) {
     struct reader *r = &a->reader;
     r->gaps = r->images = 0;
@@ -503,6 +513,7 @@ bool read_step(struct archive *a) {
     case READ_PARTS:
         if (!sweep_over(a, &r->sweep, a->source, STORE_GET, visit_part)) break;
         if (a->config.source.manifest) return end(a);
+        skip_covered_if_large(a);
         if (r->parts_damaged && !r->vanished) next_manifest(a);
         else read_segments(a);
         break;

@@ -87,6 +87,7 @@ static void capture(struct archive *a, uint32_t shard, bool even_if_full) {
         if (s->pending.wire.body.len - s->pending.empty >= a->config.segment_bytes) end_batch(a);
         if (full && !even_if_full && !atomic_load(&s->any_owed)) atomic_store(&s->overflowed, true);
         feed_set_series(a->config.shards[shard], s->series.after[shard]);
+        if (archive_shard_is_large(a, shard)) replay_reserve(a->config.shards[shard], &s->pending.wire.body);
         bool reached = (!full || even_if_full) && replay_deltas_add_locked(&s->pending, &a->shards, shard, FEED_STORE, &after);
         s->series.base_bytes += feed_take_base_bytes(a->config.shards[shard]);
         if (reached) s->flushed[shard] = after;
@@ -195,6 +196,7 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     size_t begun = object_record_begin(body, OBJECT_IMAGE);
     struct replay_slices slices;
     shard_lock(a->config.shards[shard]);
+    if (archive_shard_is_large(a, shard)) mem_purge();
     replay_begin_locked_image(&a->shards, shard, &slices, &one->applied);
     bool lacks_own = shard_lacks_own_beyond(a->config.shards[shard], head->upto[shard]);
     pthread_mutex_lock(&s->lock);
@@ -239,6 +241,10 @@ static void gather_owed(struct archive *a, struct segment_head *head, struct buf
     for (uint32_t i = 0; i < a->config.shard_count; i++) {
         uint32_t shard = (first + i) % a->config.shard_count;
         if (!is_owed(s, shard)) continue;
+        if (!archive_segment_may_image(a, shard)) {
+            atomic_store(&s->any_owed, true);
+            continue;
+        }
         if (body->len >= archive_segment_bytes(a) && body->len >= least) {
             s->next_owed = shard;
             atomic_store(&s->any_owed, true);
@@ -272,14 +278,20 @@ bool stream_has_stored(struct archive *a, uint64_t segments) { return a->stream.
 /* True if owed images may be sent. At the start they wait until the cluster had time to say that the data must be
  * dropped. */
 static bool may_send_owed(struct archive *a) {
-    return atomic_load(&a->stream.any_owed) && (a->now.mono_us >= a->settled_us || atomic_load(&a->flushing));
+    if (!atomic_load(&a->stream.any_owed) || (a->now.mono_us < a->settled_us && !atomic_load(&a->flushing))) return false;
+    bool may = a->compactor.turn != TURN_HELD;
+    for (uint32_t i = 0; !may && i < a->config.shard_count; i++) may = is_owed(&a->stream, i) && archive_segment_may_image(a, i);
+    return may;
 }
 
 /* Collects what the segment will contain. True: there is something to send. */
 static bool fill_segment(struct archive *a, struct segment_head *head, struct buf *body, struct buf *members) {
     bool is_all;
     if (!take_pending(a, head, body, &is_all)) return false;
-    if (is_all && may_send_owed(a)) {
+    bool owes = is_all && may_send_owed(a);
+    /* Large deltas would be copied beside an image, so images wait for the next segment, but only once. */
+    a->stream.skips_images = owes && !a->stream.skips_images && archive_exceeds_buffers(a, body->len);
+    if (owes && !a->stream.skips_images) {
         atomic_store(&a->stream.sending_owed, true);
         gather_owed(a, head, body);
     }

@@ -151,13 +151,21 @@ def test_a_load_that_drops_a_string_keeps_its_later_patch_and_all_that_follows()
         assert ends - {b""} == {b"more"}
 
 
-def test_a_hash_of_a_quarter_of_the_limit_is_stored_and_loaded_within_the_bound(tmp_path):
+@pytest.mark.parametrize("is_slow", [False, True], ids=["a quick store", "a slow store"])
+def test_a_hash_of_a_quarter_of_the_limit_is_stored_and_loaded_within_the_bound(tmp_path, faulty_ssd, is_slow):
     limit, fields = 4 * LIMIT, range(LIMIT // PAGE)
-    with Cluster(1, *OPTIONS, *LOG, *on_directory(tmp_path), *CACHE, "--maxmemory", str(limit)) as cluster:
+    with Cluster(1, *OPTIONS, *LOG, *on_directory(tmp_path / "ssd"), *CACHE, "--maxmemory", str(limit)) as cluster:
         client = connect(cluster, 0)
         write_pages(client, range(limit // PAGE * 2 // 3))
+        if is_slow:  # a segment with the hash is still under way when the checkpoint comes to it
+            flushed(client)
+            (tmp_path / "ssd.slow").touch()
         for n in fields:
             client.hset("large", n, page(n))
+        if is_slow:
+            until("the hash's segment", lambda: (i := store_info(client))["buffer_bytes"] > LIMIT // 2 or not i["behind_ms"])
+            time.sleep(0.2)  # its write has begun
+            (tmp_path / "ssd.slow").unlink()
         checkpointed(client)
         assert_within_bound(client, limit)
         keys = client.dbsize()
