@@ -331,6 +331,13 @@ size_t shard_spill_all(struct shard *shard, const struct eviction *spares, int64
 
 /* ------------------------------------------------------------------- going */
 
+/* If cold ghosts passed for used, a hand in a hurry would go round twice, and delete hot keys like any others. Uses on peers count for small keys. */
+static bool is_known_cold(struct shard *shard, const struct eviction *how, const struct key *key) {
+    bool is_heard = cache_of(shard)->uses.sharing.hears && !shard->spill && !key_is_large(key);
+    unsigned warm = how->notes_cold ? how->notes_cold : is_heard ? how->spares : 0;
+    return warm && shard_key_uses(shard, key) < (int)warm;
+}
+
 static bool make_go(struct shard *shard, const struct eviction *how, struct key *key, int64_t now_ms) {
     uint64_t hash = key_hash(shard, key);
     struct look look = {.sent_is_enough = (how->how == EVICT_SHARED && how->heard) || how->trust == TRUST_SENT,
@@ -343,7 +350,7 @@ static bool make_go(struct shard *shard, const struct eviction *how, struct key 
     if (fate == FATE_STAYS) return false;
     heat_evicted(&cache_of(shard)->heat, hash);
     if (fate == FATE_GHOSTS ? !how->stored && goes_in_slices(shard, key) : key_is_thick(shard, key)) return begin_slices(shard, how, key, hash, fate == FATE_GHOSTS, now_ms);
-    bool is_cold = fate == FATE_GHOSTS && how->notes_cold && shard_key_uses(shard, key) < (int)how->notes_cold;
+    bool is_cold = fate == FATE_GHOSTS && is_known_cold(shard, how, key);
     if (fate == FATE_GHOSTS) make_ghosts(shard, key, hash, &look);
     else key_evict(shard, key, hash, now_ms);
     if (is_cold) ghosts_set_wanted(shard, hash, false);

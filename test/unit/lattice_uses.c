@@ -173,6 +173,18 @@ static void a_hand_in_a_hurry_deletes_used_ghosts_last(void **state) {
     assert_int_equal(shard_evicted_count(node[A]), 0);
 }
 
+static void a_hand_in_a_hurry_passes_used_ghosts_among_many_new_cold_ones(void **state) {
+    (void)state;
+    make_ghosts(20);
+    for (int i = 0; i < 2000; i++) set(A, text_of("small %d", i), zeros(60));
+    share_all(A);
+    evict_all_by(A, (struct eviction){.how = EVICT_UNSHARED, .spares = 4});
+    assert_true(shard_evicted_count(node[A]) > 1500);
+    for (int i = 0; i < 20; i++) hears_of_use(A, nth(i));
+    while (shard_evicted_count(node[A]) > 1000) assert_true(shard_evict(node[A], &(struct eviction){.how = EVICT_GHOSTS}, &rng, 1, now));
+    for (int i = 0; i < 20; i++) assert_true(has_ghosts(A, nth(i)));
+}
+
 static bool is_k0(void *arg, uint64_t key_hash) { return (void)arg, key_hash == named("k0").hash; }
 
 static void a_hand_in_a_hurry_leaves_a_few_hot_ghosts(void **state) {
@@ -233,6 +245,7 @@ int main(void) {
         CASE(the_hand_deletes_the_ghosts_that_no_peer_uses),
         CASE(a_hand_in_a_hurry_deletes_used_ghosts_last),
         CASE(a_hand_in_a_hurry_leaves_a_few_hot_ghosts),
+        CASE(a_hand_in_a_hurry_passes_used_ghosts_among_many_new_cold_ones),
         CASE(a_key_for_which_a_client_waits_keeps_its_value_or_its_ghosts),
         CASE(a_hot_small_database_stays_beside_a_cold_large_one),
         CASE(a_database_that_is_no_longer_used_makes_room_for_another),
