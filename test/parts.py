@@ -56,7 +56,7 @@ QUICK = [BUILD_ALL, Stage(
         ("unit tests", f"{MAKE} unit-other"),
         differential("", 30000),
         differential("users", 200),
-        ("integration", f"{PYTEST} -n {WORKERS} -m 'not long and not s3 and {IN_GATE}' {QUICK_FOLDERS}"),
+        ("integration", f"{PYTEST} -n {WORKERS} --durations 3 -m 'not long and not s3 and {IN_GATE}' {QUICK_FOLDERS}"),
     ],
     background=[("unit tests, pure", f"{MAKE} unit-pure"), ("simulator", seeds(40))],
 )]
