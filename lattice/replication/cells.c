@@ -22,11 +22,12 @@ enum scope answer_scope(const struct shard *shard, const struct shard_summary *a
 static bool bit_in(const uint8_t *mask, size_t at) { return mask[at / 8] >> (at % 8) & 1; }
 static void set_bit(uint8_t *mask, size_t at) { mask[at / 8] |= (uint8_t)(1u << (at % 8)); }
 
-void shard_summarise(const struct shard *shard, bool cells, struct shard_summary *out) {
+void shard_summarise(struct shard *shard, bool cells, struct shard_summary *out) {
     shard_assert_held(shard);
     *out = (struct shard_summary){.has_cells = cells};
     context_copy(&out->context, &shard->context);
     if (cells) memcpy(out->cells, shard_cells(shard), sizeof out->cells);
+    if (cells) remainders_cells_leave(shard);
 }
 
 void shard_summary_fini(struct shard_summary *summary) {

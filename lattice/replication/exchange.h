@@ -88,7 +88,7 @@ struct shard_summary {
         large_bytes;    /* not sent. The link is slow: the answer has ghosts for all values of this length or more (lean.h). 0: for none */
     bool omits_spilled; /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
 };
-void shard_summarise(const struct shard *shard, bool cells, struct shard_summary *out);
+void shard_summarise(struct shard *shard, bool cells, struct shard_summary *out);
 /* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */
 void shard_summarise_finely(struct shard *shard, const struct shard_refinement *refinement, struct shard_summary *out);
 void shard_summary_fini(struct shard_summary *summary);

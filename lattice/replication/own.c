@@ -116,7 +116,7 @@ void shard_log_drop(struct shard *shard) {
 
 void shard_log_add(struct shard *shard, const struct record *record) {
     records_add(&replication_of(shard)->log, record, shard->config.self);
-    if (record->cause) remainders_note(shard, record->dot, record->cause);
+    if (record->cause) remainders_note_key(shard, record);
     for (; log_is_long(shard); shard->paths.records_cut++) shard_log_drop(shard);
 }
 

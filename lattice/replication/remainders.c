@@ -6,6 +6,7 @@
 #include "lattice/replication/state.h"
 #include "lattice/storage/ghosts.h"
 
+#define IN_PULL_LEAST 32U
 #define LOOKS_MOST 64U /* for a base. Without one, the writer's node still finds the remainder */
 
 struct suspect {
@@ -135,6 +136,32 @@ void remainders_note(struct shard *shard, struct dot eviction, enum record_cause
     if (cause > r->cause) r->cause = cause;
 }
 
+static void add_hash(struct shard *shard, struct sorted *set, uint64_t key_hash) {
+    set->width = sizeof key_hash;
+    if (!set->count || !sorted_has(set, key_hash)) sorted_add(set, &key_hash, &shard->aside);
+}
+
+void remainders_cells_leave(struct shard *shard) {
+    struct remainders *r = remainders_of(shard);
+    sorted_fini(&r->in_pull, &shard->aside);
+    r->in_pull_most = IN_PULL_LEAST + shard_key_total(shard) + ghosts_count(&shard->ghosts);
+}
+
+void remainders_note_key(struct shard *shard, const struct record *eviction) {
+    struct remainders *r = remainders_of(shard);
+    remainders_note(shard, eviction->dot, eviction->cause);
+    if (r->in_pull.count < r->in_pull_most) add_hash(shard, &r->in_pull, eviction->key_hash);
+}
+
+void remainders_cells_come(struct shard *shard) {
+    struct remainders *r = remainders_of(shard);
+    struct sorted_at at = {0};
+    for (const uint64_t *hash; (hash = sorted_next(&r->in_pull, &at)); at.at++)
+        if (!key_has_values(shard, *hash)) suspect(shard, (struct suspect){*hash, BY_EVICTION, false});
+    sorted_fini(&r->in_pull, &shard->aside);
+    r->in_pull_most = 0;
+}
+
 void remainders_base_comes(struct shard *shard, uint64_t key_hash, struct dot base) {
     if (!dot_counter(base))
         suspect(shard, (struct suspect){key_hash, BY_EVICTION, false});
@@ -185,12 +212,6 @@ static void ask_log(const struct shard *shard, struct suspect *all, size_t count
     }
 }
 
-static void add_found(struct shard *shard, uint64_t key_hash) {
-    struct sorted *found = &remainders_of(shard)->found;
-    found->width = sizeof key_hash;
-    if (!found->count || !sorted_has(found, key_hash)) sorted_add(found, &key_hash, &shard->aside);
-}
-
 void remainders_merge_ends(struct shard *shard, const struct context *theirs) {
     struct remainders *r = remainders_of(shard);
     struct suspect *all = (void *)r->suspects.data;
@@ -200,14 +221,14 @@ void remainders_merge_ends(struct shard *shard, const struct context *theirs) {
     for (size_t i = 0; i < count; i++) {
         if (!is_remainder(shard, all[i].key_hash, all[i].by_answer ? theirs : NULL)) continue;
         if (all[i].removed == BY_EVICTION)
-            add_found(shard, all[i].key_hash);
+            add_hash(shard, &r->found, all[i].key_hash);
         else if (!unknown || all[unknown - 1].key_hash != all[i].key_hash)
             all[unknown++] = all[i];
     }
     if (unknown) ask_log(shard, all, unknown);
     for (size_t i = 0; i < unknown; i++) {
         bool may_go = r->cause == CAUSE_EVICTED || may_have_been_timed(shard, all[i].key_hash);
-        if (all[i].removed == BY_EVICTION || (all[i].removed == BY_UNKNOWN && may_go)) add_found(shard, all[i].key_hash);
+        if (all[i].removed == BY_EVICTION || (all[i].removed == BY_UNKNOWN && may_go)) add_hash(shard, &r->found, all[i].key_hash);
     }
     buf_fini(&r->suspects);
 }
@@ -230,6 +251,7 @@ void remainders_stable(struct shard *shard, const struct vclock *stable) {
     struct remainders *r = remainders_of(shard);
     if (!r->cause || !vclock_covers(stable, &r->evictions)) return;
     vclock_fini(&r->evictions);
+    sorted_fini(&r->in_pull, &shard->aside);
     r->cause = CAUSE_NONE;
 }
 
@@ -238,4 +260,5 @@ void remainders_fini(struct shard *shard) {
     vclock_fini(&r->evictions);
     buf_fini(&r->suspects);
     sorted_fini(&r->found, &shard->aside);
+    sorted_fini(&r->in_pull, &shard->aside);
 }

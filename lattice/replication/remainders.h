@@ -26,6 +26,8 @@ struct remainders {
     enum record_cause cause; /* the greatest of theirs; CAUSE_NONE: there are none */
     struct buf suspects;     /* of the current merge */
     struct sorted found;     /* hashes of the keys that are to be evicted */
+    struct sorted in_pull;   /* hashes of the keys that were evicted since this node sent its cells */
+    uint64_t in_pull_most;   /* a limit, since a pull may never be answered */
 };
 
 /* For senders. A live write of the key that is in `applied`; {0}: none was found. `key` may be NULL. */
@@ -44,6 +46,10 @@ void remainders_key_removed(struct shard *shard, uint64_t key_hash, bool has_evi
 /* Before an answer with this context is applied, for an eviction of one key or of unknown keys. */
 void remainders_eviction_comes(struct shard *shard, uint64_t key_hash, const struct context *theirs);
 void remainders_evictions_come(struct shard *shard, const struct context *theirs, enum record_cause cause);
+/* An answer by cells has no bases, and leaves out the elements that the asker had. So the asker notes the keys that go while it waits. */
+void remainders_cells_leave(struct shard *shard);
+void remainders_note_key(struct shard *shard, const struct record *eviction);
+void remainders_cells_come(struct shard *shard);
 void remainders_merge_ends(struct shard *shard, const struct context *theirs); /* NULL after a delta */
 
 bool remainders_next(struct shard *shard, uint64_t *key_hash); /* takes a key that is to be evicted */

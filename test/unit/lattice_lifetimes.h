@@ -31,7 +31,7 @@ static inline void recount(int at) {
 }
 
 /* False: the log of `from` does not reach back far enough. */
-static inline bool ask(int from, int to, bool by_cells) {
+static inline bool ask_while(int from, int to, bool by_cells, void (*meanwhile)(int to)) {
     struct shard_summary asked, seen;
     struct wire_writer w;
     shard_summarise(node[to], by_cells, &asked);
@@ -39,6 +39,7 @@ static inline bool ask(int from, int to, bool by_cells) {
     wire_init(&w, cast.replicas[from]);
     bool answered = shard_write_answer(node[from], &w, &seen) == STATUS_OK;
     struct buf message = finished(&w);
+    if (meanwhile) meanwhile(to);
     if (answered) {
         struct wire_reader r = opened(to, &message);
         assert_int_equal(shard_read_answer(node[to], &r, &asked, now), STATUS_OK);
@@ -50,6 +51,7 @@ static inline bool ask(int from, int to, bool by_cells) {
     return answered;
 }
 
+static inline bool ask(int from, int to, bool by_cells) { return ask_while(from, to, by_cells, NULL); }
 static inline void pull(int from, int to) { assert_true(ask(from, to, false) || ask(from, to, true)); }
 
 /* False if `to` had all writes of `from`. */

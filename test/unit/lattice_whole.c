@@ -84,6 +84,19 @@ static void a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull(void) 
     check(!exists(B, "k"), B, "a remainder shows");
 }
 
+static void a_write_goes_with_a_key_that_is_evicted_while_its_node_pulls_by_cells(void) {
+    if (form->write == append_to || !by_pull) return;
+    make_lasting_key();
+    write_more(B);
+    while (replication_of(node[B])->log.count) shard_log_drop(node[B]);
+    assert_true(ask_while(B, A, true, evict));
+    if (shard_has_void(node[A])) shard_remove_void(node[A], now, true);
+    end_command(A);
+    check(!exists(A, "k"), A, "a remainder shows");
+    meet();
+    is_gone_for_good();
+}
+
 static void the_eviction_of_a_remainder_does_not_overtake_that_of_its_key(void) {
     if (form->write == append_to) return;
     make_lasting_key();
@@ -789,6 +802,7 @@ int main(void) {
         STORY(a_write_goes_with_its_evicted_session_although_it_follows_a_persist),
         STORY(the_eviction_of_a_remainder_does_not_overtake_that_of_its_key),
         STORY(a_node_that_has_yet_to_evict_a_remainder_tells_those_who_pull),
+        STORY(a_write_goes_with_a_key_that_is_evicted_while_its_node_pulls_by_cells),
         STORY(a_key_that_is_made_anew_outlives_a_second_eviction_of_the_old_one),
         STORY(a_write_wins_over_del_while_other_keys_are_evicted),
         STORY(a_session_that_is_removed_early_leaves_no_part),
