@@ -93,6 +93,7 @@ struct keeper {
 
     pthread_mutex_t lock; /* guards what follows */
     bool wanted;
+    bool was_wanted; /* the checkpoint that is being made was asked for */
     uint64_t securing; /* the checkpoint for which keeper_secure waits */
     struct buf members;
     struct keeper_status status;
@@ -576,6 +577,7 @@ static void end_checkpoint(struct keeper *k, enum status status, int64_t now_ms)
 static void begin_checkpoint(struct keeper *k, int64_t now_ms) {
     struct disk_port *disk = &k->config.disk;
     pthread_mutex_lock(&k->lock);
+    k->was_wanted = k->wanted;
     k->wanted = false;
     k->status.saving = true;
     pthread_mutex_unlock(&k->lock);
@@ -667,7 +669,7 @@ static bool wants_checkpoint(struct keeper *k, int64_t now_us) {
 
 uint64_t keeper_save(struct keeper *k, bool after) {
     pthread_mutex_lock(&k->lock);
-    bool busy = k->status.saving || k->wanted;
+    bool busy = (k->status.saving && k->was_wanted) || k->wanted;
     uint64_t number = busy && !after ? 0 : k->status.saves + 1 + k->status.saving;
     if (number) k->wanted = true;
     pthread_mutex_unlock(&k->lock);

@@ -144,7 +144,8 @@ int64_t keeper_step(struct keeper *k, struct now now);
 enum status keeper_close(struct keeper *k) MUST_CHECK;
 
 /* Asks for a checkpoint. Returns the value that keeper_status.saves will have when that checkpoint has ended, well or
- * not. If one is already being made or asked for, returns 0, or, with `after`, asks for another one after it. */
+ * not. If one that was asked for has not ended, returns 0, or, with `after`, asks for another one after it. An automatic rewrite of the
+ * log only delays it, since Redis takes a SAVE then, too. */
 uint64_t keeper_save(struct keeper *k, bool after);
 /* Makes sure that a restart finds all that is applied now, and the table of members, if it finds anything. Without a log that takes a checkpoint,
  * which is asked for if `may_save`, and else waited for. Call it until it returns true, with `anew` the first time. One call at a time. */

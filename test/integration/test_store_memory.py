@@ -223,6 +223,18 @@ def test_a_small_node_keeps_its_log_short():
         until("a checkpoint", lambda: client.info("persistence")["rdb_saves"])
 
 
+def test_save_waits_for_an_automatic_checkpoint(tmp_path, faulty_ssd):
+    (tmp_path / "ssd").mkdir()
+    with Cluster(1, *LOG, "--dir", str(tmp_path / "ssd")) as cluster:
+        client = connect(cluster, 0)
+        write_pages(client, range(100))
+        (tmp_path / "ssd.slow").touch()
+        client.config_set("auto-aof-rewrite-min-size", "1mb")
+        until("a checkpoint", lambda: list((tmp_path / "ssd").glob("*checkpoint*")))
+        assert client.save()
+        assert client.info("persistence")["rdb_saves"] == 2
+
+
 @pytest.fixture
 def faulty_ssd(tmp_path, monkeypatch):
     monkeypatch.setenv("LD_PRELOAD", os.path.join(os.path.dirname(CLOCK), "hung_ssd.so"), prepend=" ")
