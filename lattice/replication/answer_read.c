@@ -317,7 +317,7 @@ static void answer_comes(struct shard *shard, struct answer *a) {
         else if ((a->records[kept++] = one).cause) remainders_eviction_comes(shard, one.key_hash, &a->context);
     }
     a->record_count = kept;
-    if (a->scope == SCOPE_CELLS) remainders_cells_come(shard);
+    if (a->asked->has_cells) remainders_cells_come(shard);
     if (a->cause) remainders_evictions_come(shard, &a->context, a->cause);
 }
 

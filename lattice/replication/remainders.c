@@ -130,7 +130,7 @@ static void suspect(struct shard *shard, struct suspect one) {
         buf_put(all, &one, sizeof one);
 }
 
-void remainders_note(struct shard *shard, struct dot eviction, enum record_cause cause) {
+static void note_eviction(struct shard *shard, struct dot eviction, enum record_cause cause) {
     struct remainders *r = remainders_of(shard);
     vclock_raise(&r->evictions, dot_replica(eviction), dot_counter(eviction));
     if (cause > r->cause) r->cause = cause;
@@ -149,7 +149,7 @@ void remainders_cells_leave(struct shard *shard) {
 
 void remainders_note_key(struct shard *shard, const struct record *eviction) {
     struct remainders *r = remainders_of(shard);
-    remainders_note(shard, eviction->dot, eviction->cause);
+    note_eviction(shard, eviction->dot, eviction->cause);
     if (r->in_pull.count < r->in_pull_most) add_hash(shard, &r->in_pull, eviction->key_hash);
 }
 
@@ -187,7 +187,7 @@ void remainders_evictions_come(struct shard *shard, const struct context *theirs
     struct ghost ghost;
     struct keys_at at = {0};
     VCLOCK_EACH(e, &theirs->applied) {
-        if (e->counter > vclock_get(&shard->context.applied, e->replica)) remainders_note(shard, dot_make(e->replica, e->counter), cause);
+        if (e->counter > vclock_get(&shard->context.applied, e->replica)) note_eviction(shard, dot_make(e->replica, e->counter), cause);
     }
     if (vclock_covers(&theirs->applied, &shard->context.applied)) return;
     for (const struct key *key; (key = keys_next(shard, &at));) {

@@ -40,7 +40,6 @@ void remainders_list(const struct shard *shard, struct buf *records);
 /* For merges. */
 bool key_has_values(const struct shard *shard, uint64_t key_hash); /* here or evicted */
 uint64_t elements_and_ghosts(const struct shard *shard);
-void remainders_note(struct shard *shard, struct dot eviction, enum record_cause cause);
 void remainders_base_comes(struct shard *shard, uint64_t key_hash, struct dot base);             /* before the write is applied */
 void remainders_key_removed(struct shard *shard, uint64_t key_hash, bool has_evicted_something); /* after a delta's removal */
 /* Before an answer with this context is applied, for an eviction of one key or of unknown keys. */

@@ -21,21 +21,16 @@ uint64_t archive_ahead_bytes(const struct archive *a) { return share(a, UINT64_M
 bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes) { return bytes > share(a, UINT64_MAX, 2); }
 
 bool archive_shard_is_large(const struct archive *a, uint32_t shard) {
-    return atomic_load(&a->memory_bytes) && archive_exceeds_buffers(a, shard_mem_bytes(a->config.shards[shard]));
+    return archive_exceeds_buffers(a, shard_mem_about(a->config.shards[shard]));
 }
 
-static bool is_large(const struct archive *a, uint32_t shard) {
-    shard_lock(a->config.shards[shard]);
-    bool is = archive_shard_is_large(a, shard);
-    shard_unlock(a->config.shards[shard]);
-    return is;
+bool archive_segment_may_image(const struct archive *a, uint32_t shard) {
+    return a->compactor.turn != TURN_HELD || !archive_shard_is_large(a, shard);
 }
-
-bool archive_segment_may_image(const struct archive *a, uint32_t shard) { return a->compactor.turn != TURN_HELD || !is_large(a, shard); }
 
 bool archive_checkpoint_may_image(struct archive *a, uint32_t shard) {
     struct compactor *c = &a->compactor;
-    if (c->turn == TURN_NONE && !is_large(a, shard)) return true;
+    if (c->turn == TURN_NONE && !archive_shard_is_large(a, shard)) return true;
     if (c->turn != TURN_NONE && a->stream.in_flight && a->stream.number == c->turn_number) return false;
     if (c->turn == TURN_HELD) {
         mem_purge();

@@ -221,7 +221,7 @@ struct stream {
     uint64_t number, images_before; /* of the next segment */
     uint64_t bytes;  /* size of the last segment */
     bool force_next;       /* send a segment even if it is empty */
-    bool skips_images;
+    bool skips_images;     /* the last segment left its images to the next one */
     bool shows_series;     /* the last segment belongs to a series */
     bool in_flight;      /* a segment is being uploaded */
     bool stale;      /* that segment is from before the node started over */
@@ -272,7 +272,7 @@ uint64_t archive_part_bytes(const struct archive *a);
 bool archive_exceeds_buffers(const struct archive *a, uint64_t bytes);
 uint64_t archive_ahead_bytes(const struct archive *a); /* of the objects that a sweep asks for at the same time */
 void archive_count_buffers(struct archive *a);
-bool archive_shard_is_large(const struct archive *a, uint32_t shard); /* call with the shard's lock */
+bool archive_shard_is_large(const struct archive *a, uint32_t shard);
 bool archive_segment_may_image(const struct archive *a, uint32_t shard);
 /* Before a large shard, the checkpoint waits for the segment that is under way, and for one more. So neither starves the other. */
 bool archive_checkpoint_may_image(struct archive *a, uint32_t shard);

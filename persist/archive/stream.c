@@ -195,8 +195,8 @@ static bool add_image(struct archive *a, uint32_t shard, struct segment_head *he
     *one = (struct segment_image){.shard = shard};
     size_t begun = object_record_begin(body, OBJECT_IMAGE);
     struct replay_slices slices;
-    shard_lock(a->config.shards[shard]);
     if (archive_shard_is_large(a, shard)) mem_purge();
+    shard_lock(a->config.shards[shard]);
     replay_begin_locked_image(&a->shards, shard, &slices, &one->applied);
     bool lacks_own = shard_lacks_own_beyond(a->config.shards[shard], head->upto[shard]);
     pthread_mutex_lock(&s->lock);
