@@ -2,6 +2,7 @@
 #include "core/config_state.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -56,6 +57,12 @@ static struct bytes choice_at(const char *choices, int64_t n) {
         choices++;
     }
     return bytes_of(choices, strcspn(choices, "|"));
+}
+
+bool config_is_host(struct bytes text) {
+    for (size_t i = 0; i < text.len; i++)
+        if (!isalnum(text.data[i]) && !memchr(".-_:", text.data[i], 4)) return false;
+    return true;
 }
 
 bool config_read_choice(const char *choices, struct bytes text, int64_t *out) {
@@ -245,6 +252,8 @@ bool config_parse(const struct config_option *o, struct bytes text, int64_t *out
         buf_put_str(error, "Invalid save parameters");
         return false;
     case CONFIG_STRING:
+        if (o->flags & CONFIG_HOST && (text.len > (size_t)o->most || !config_is_host(text)))
+            return BUF_FAIL(error, "argument must have at most %d letters, digits, dots, dashes, underscores and colons", (int)o->most);
         if (!text.len || o->flags & CONFIG_PASSWORD || !memchr(text.data, 0, text.len)) return true;
         buf_put_str(error, "argument must not hold a zero byte");
         return false;

@@ -55,6 +55,7 @@ enum config_flag {
     CONFIG_PERCENT_OF_MEMORY = 128,
     /* A CONFIG_BYTES may be "10%", of the option above. config_integer returns the bytes, and config_text the percentage. */
     CONFIG_PERCENT_OF_LIMIT = 256,
+    CONFIG_HOST = 512, /* a CONFIG_STRING of at most `most` bytes that config_is_host accepts */
 };
 
 /* The classes of clients that have limits of their own. */
@@ -133,6 +134,8 @@ enum status config_set(struct config *config, const struct config_pair *pairs, s
                        struct buf *error) MUST_CHECK;
 /* Sets a CONFIG_STRING as a client would, also if it is not CONFIG_LIVE. */
 void config_put(struct config *config, int option, struct bytes text);
+/* True if the text has only the characters of host names and IP addresses. */
+bool config_is_host(struct bytes text);
 /* Reads a size such as 512, 100mb or 1.5Gi. A fraction needs a unit, and is rounded down to whole bytes. */
 bool config_read_size(struct bytes text, int64_t *out);
 

@@ -36,7 +36,8 @@
 #define GOSSIP_FRAME_BYTES_MAX (256u << 10)
 #define GOSSIP_REGION_MAX 33   /* the name of a region, with its terminating 0 */
 #define GOSSIP_GROUP_MAX 33    /* the name of a group, with its terminating 0 */
-#define GOSSIP_REPORT_MAX 16   /* numbers that a node tells of itself */
+#define GOSSIP_VOTER_ONLY "(voter-only)" /* the group of nodes with `voter only`. No group that can own slots has such a name */
+#define GOSSIP_REPORT_MAX 160  /* numbers that a node tells of itself; 16 below format level 3 */
 #define GOSSIP_SETTINGS_MAX 8  /* options that nodes compare */
 #define GOSSIP_SETTING_NAME_MAX 32
 

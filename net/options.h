@@ -102,6 +102,20 @@
       "who may use DEBUG: nobody, every client, or only clients on this machine")                                                                    \
     X("cluster-client-port", CLUSTER_CLIENT_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                              \
       "TCP port for clients that are set up for Redis Cluster, on the addresses of bind; 0: none")                                                   \
+    X("cluster-announce-ip", CLUSTER_ANNOUNCE_IP, CONFIG_STRING, CONFIG_LIVE | CONFIG_HOST, "", 0, 255, "",                                          \
+      "address that cluster clients get for this node; empty: the one that SENTINEL gives")                                                          \
+    X("cluster-announce-hostname", CLUSTER_ANNOUNCE_HOSTNAME, CONFIG_STRING, CONFIG_LIVE | CONFIG_HOST, "", 0, 255, "",                              \
+      "host name that cluster clients get for this node; see cluster-preferred-endpoint-type")                                                       \
+    X("cluster-announce-port", CLUSTER_ANNOUNCE_PORT, CONFIG_INTEGER, CONFIG_LIVE, "0", 0, 65535, "",                                                \
+      "port that cluster clients get for this node; 0: cluster-client-port")                                                                         \
+    X("cluster-announce-tls-port", CLUSTER_ANNOUNCE_TLS_PORT, CONFIG_INTEGER, CONFIG_LIVE, "0", 0, 65535, "",                                        \
+      "port that cluster clients with TLS get for this node; 0: cluster-client-tls-port")                                                            \
+    X("cluster-announce-bus-port", CLUSTER_ANNOUNCE_BUS_PORT, CONFIG_INTEGER, CONFIG_LIVE, "0", 0, 65535, "",                                        \
+      "bus port that CLUSTER NODES shows for this node; other nodes connect to gossip-advertise instead")                                            \
+    X("cluster-announce-human-nodename", CLUSTER_ANNOUNCE_HUMAN_NODENAME, CONFIG_STRING, CONFIG_LIVE | CONFIG_HOST, "", 0, 255, "",                  \
+      "name that ANNEAL GROUPS shows for this node")                                                                                                 \
+    X("cluster-preferred-endpoint-type", CLUSTER_PREFERRED_ENDPOINT_TYPE, CONFIG_CHOICE, CONFIG_LIVE, "ip", 0, 0, "ip|hostname|unknown-endpoint",    \
+      "how this node names all nodes in MOVED, CLUSTER SLOTS and CLUSTER SHARDS; unknown-endpoint: clients keep their host, and change the port")    \
     X("memcached-port", MEMCACHED_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                        \
       "TCP port for memcached clients, on the addresses of bind; they use the strings of database 0; 0: none")                                       \
     X("memcached-max-item-size", MEMCACHED_MAX_ITEM_SIZE, CONFIG_BYTES, CONFIG_LIVE, "1mb", 1 << 10, 512 << 20, "",                                  \
@@ -188,8 +202,8 @@
       " as: lock: bull: match *_LOCK; the same on all nodes")                                                                                    \
     X("decided-databases", DECIDED_DATABASES, CONFIG_NUMBERS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 99, "",                               \
       "databases whose keys are all decided, such as: 2 3; the same on all nodes")                                                                   \
-    X("voter", VOTER, CONFIG_BOOL, 0, "no", 0, 0, "",                                                                                                \
-      "this node may be one of the voters, which keep the decided keys in dir and elect a leader")                                                   \
+    X("voter", VOTER, CONFIG_CHOICE, 0, "no", 0, 0, "no|yes|only",                                                                                   \
+      "yes: this node may be one of the voters, which keep the decided keys in dir and elect a leader; only: it also holds no merged keys")          \
     X("voters", VOTERS, CONFIG_INTEGER, 0, "3", 1, 9, "",                                                                                            \
       "how many nodes with voter yes must have met before the first election; after that only ANNEAL VOTER changes the voters")                      \
     X("decided-timeout-ms", DECIDED_TIMEOUT_MS, CONFIG_INTEGER, CONFIG_LIVE | CONFIG_AUTO, "3000", 1000, 3600000, "",                                \
@@ -249,6 +263,7 @@ extern const struct config_option option_table[OPTION_COUNT];
 /* The options of Redis 7.0 to 8.8 and Valkey 8 and 9 that are not in option_table. */
 extern const struct config_foreign redis_options[];
 extern const size_t redis_option_count;
+static inline bool options_voter_only(const struct config *config) { return config_integer(config, OPTION_VOTER) == 2; }
 /* Makes a config with both tables. */
 struct config *options_new(void);
 /* Logs a warning for each option that names keys by a prefix which looks like a pattern. `only`: the name of one option, or NULL for all. */

@@ -18,6 +18,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
                                .log_bytes = config->log_bytes ? config->log_bytes : VOTER_LOG_BYTES,
                                .piece_bytes = config->piece_bytes ? config->piece_bytes : VOTER_PIECE_BYTES,
                                .has_store = config->store.submit != NULL,
+                               .voter_only = options_voter_only(h->config),
                                .own = config->wakers[VOTING_VOTER],
                                .reader = config->wakers[VOTING_DECIDER]};
     struct voter *voter = voter_open(&own, error);

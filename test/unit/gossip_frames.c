@@ -48,7 +48,7 @@ STORY(malformed_messages_are_counted_and_not_answered) {
         {MESSAGE_ANSWER, "3 1 0 0"}, {MESSAGE_ANSWER, "1 1 4 0"}, {MESSAGE_ANSWER, "1 1 2 0"}, {MESSAGE_ANSWER, "1 1"},
         {MESSAGE_AFTER, "2 [a1] '.\1.'"}, {MESSAGE_AFTER, "0 [a1] ''"}, {MESSAGE_AFTER, "0 [] '.\2.'"}, {MESSAGE_AFTER, "0 [] '.\1'"},
         {MESSAGE_AFTER, "0 [a1]"},
-        {MESSAGE_VIEWS, ""}, {MESSAGE_VIEWS, "2 0 0"}, {MESSAGE_VIEWS, "1 2 5"}, {MESSAGE_VIEWS, "1 17 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 0"},
+        {MESSAGE_VIEWS, ""}, {MESSAGE_VIEWS, "2 0 0"}, {MESSAGE_VIEWS, "1 2 5"}, {MESSAGE_VIEWS, "1 161 1 2 3 0"},
         {MESSAGE_BUNDLE, "5"}, {MESSAGE_BUNDLE, "5 'hello'"}, {MESSAGE_BUNDLE, "16777217 'hello'"},
     };
     char regions[REGIONS_MAX * GOSSIP_REGION_MAX + 2] = "";

@@ -24,6 +24,7 @@ struct voter_config {
     struct gossip *group;     /* the gossip of this node's data, which has the time and the format level */
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
     bool has_store;
+    bool voter_only; /* the node holds no merged keys */
 };
 #define VOTER_LOG_BYTES (8U << 20)
 #define VOTER_PIECE_BYTES (256U << 10)
