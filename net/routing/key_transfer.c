@@ -7,7 +7,7 @@
 
 /* ------------------------------------------------------------------ reading */
 
-static void read_head(const struct rdb_key *k, struct key_transfer *t) {
+void key_transfer_read_head(const struct rdb_key *k, struct key_transfer *t) {
     t->kind = key_type(k->shard, k->key) == KEY_STRING ? TRANSFER_STRING : TRANSFER_DUMP;
     t->name = key_name(k->key);
     t->until_ms = key_expiry(k->key);
@@ -16,12 +16,12 @@ static void read_head(const struct rdb_key *k, struct key_transfer *t) {
 }
 
 void key_transfer_read_attributes(const struct rdb_key *key, struct key_transfer *out) {
-    read_head(key, out);
+    key_transfer_read_head(key, out);
     if (key_type(key->shard, key->key) == KEY_STREAM) rdb_put_groups(&out->groups, key);
 }
 
 bool key_transfer_read(const struct rdb_key *key, struct key_transfer *out) {
-    read_head(key, out);
+    key_transfer_read_head(key, out);
     if (out->kind == TRANSFER_DUMP && !dump_value(key, &out->dump)) return false;
     out->value = out->kind == TRANSFER_DUMP ? buf_bytes(&out->dump) : key_string(key->shard, key->key, &out->scratch);
     return true;
@@ -74,7 +74,7 @@ static void unpack_note(struct unpacker *u, struct note *note) {
 
 bool key_transfer_unpack(struct unpacker *u, struct key_transfer *out) {
     if (!unpack_more(u)) return false;
-    *out = (struct key_transfer){.kind = (enum transfer_kind)unpack_at_most(u, TRANSFER_REVOKED_BY)};
+    *out = (struct key_transfer){.kind = (enum transfer_kind)unpack_at_most(u, TRANSFER_SLICE)};
     out->name = unpack_text(u);
     out->until_ms = (int64_t)unpack_at_most(u, key_transfer_revokes(out) ? INT64_MAX / 2 : INT64_MAX);
     out->owner = out->kind == TRANSFER_REVOKED_BY ? owner_of_clock(unpack_number(u)) : OWNER_UNKNOWN;
@@ -84,6 +84,7 @@ bool key_transfer_unpack(struct unpacker *u, struct key_transfer *out) {
     out->has_note = unpack_number(u);
     if (out->has_note) unpack_note(u, &out->note);
     out->value = unpack_text(u);
+    if (out->kind == TRANSFER_SLICE) key_slices_unpack(u, out);
     return !u->bad;
 }
 
@@ -116,6 +117,7 @@ static bool write_dump(struct call *call, struct place *to, const struct key_tra
 }
 
 bool key_transfer_write(struct call *call, struct place *to, const struct key_transfer *t) {
+    if (t->kind == TRANSFER_SLICE) return key_slices_write(call, to, t);
     if (key_transfer_revokes(t)) {
         shard_revoke(to->shard, to->ref, t->until_ms, t->owner, call->now_ms);
     } else if (t->until_ms > call->now_ms) {

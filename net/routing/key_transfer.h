@@ -10,6 +10,7 @@
  *   rest   := nothing                            REVOKED until `time`
  *           | owner                              REVOKED_BY that owner (lattice/cache/quotas.h); sent from format level 3 on
  *           | note text                          a STRING, or the DUMP of another type; `time` is its expiry, or 0
+ *           | note slice                         a SLICE of a large key (key_slices.h); sent from format level 3 on
  *   note   := 0 | 1 flags stale count (tag clock)*
  *
  * A dump includes the expiries of fields and the consumer groups. Backups frame the same parts by persist/backup/entry.h. */
@@ -20,9 +21,10 @@
 #include "lattice/cache/note.h"
 #include "lattice/cache/revoked.h"
 #include "net/commands/engine/command.h"
+#include "net/routing/key_slices.h"
 #include "persist/rdb/value.h"
 
-enum transfer_kind { TRANSFER_REVOKED, TRANSFER_STRING, TRANSFER_DUMP, TRANSFER_REVOKED_BY };
+enum transfer_kind { TRANSFER_REVOKED, TRANSFER_STRING, TRANSFER_DUMP, TRANSFER_REVOKED_BY, TRANSFER_SLICE };
 
 /* Texts point into the key that was read, into the packed bytes, or into this struct. */
 struct key_transfer {
@@ -36,11 +38,20 @@ struct key_transfer {
     struct buf groups; /* consumer groups that are not part of `value` */
     struct buf dump;
     struct scratch scratch;
+    struct slice_head slice;
+    bool is_hidden; /* set by the target: no client of any node can see the key before its last slice */
 };
 static inline bool key_transfer_revokes(const struct key_transfer *t) {
     return t->kind == TRANSFER_REVOKED || t->kind == TRANSFER_REVOKED_BY;
 }
+/* True if more slices of the key follow. */
+static inline bool key_transfer_goes_on(const struct key_transfer *t) { return t->kind == TRANSFER_SLICE && !t->slice.is_last; }
+/* True for the record that makes a key whole. */
+static inline bool key_transfer_completes(const struct key_transfer *t) {
+    return t->kind == TRANSFER_SLICE ? t->slice.is_last && t->slice.type : !key_transfer_revokes(t);
+}
 
+void key_transfer_read_head(const struct rdb_key *k, struct key_transfer *t); /* name, expiry and note; needs no fini */
 /* False: this release does not know the key's type. Else call key_transfer_fini. */
 bool key_transfer_read(const struct rdb_key *key, struct key_transfer *out) MUST_CHECK;
 void key_transfer_fini(struct key_transfer *t);
@@ -49,7 +60,7 @@ void key_transfer_pack_revocation(const struct revoked_key *key, bool with_owner
 /* False: the records have ended, or are malformed, as u->bad tells. *out needs no fini. */
 bool key_transfer_unpack(struct unpacker *u, struct key_transfer *out) MUST_CHECK;
 /* Replaces or revokes the key `to`, whatever t->name is. A value that has expired is skipped. The caller checks place_is_revoked.
- * False: the key is unchanged, and the call has an error or is parked. */
+ * False: the call has an error or is parked. The key is unchanged, but for earlier slices, which are deleted. */
 bool key_transfer_write(struct call *call, struct place *to, const struct key_transfer *t) MUST_CHECK;
 
 /* All but the value, for a copy within one node, which needs no dump and may go in slices. Call key_transfer_fini afterwards. */

@@ -8,14 +8,28 @@ static size_t count_of(const struct key_walk *w) { return w->hashes.len / sizeof
 static struct shard *shard_of(const struct key_walk *w) { return w->node->shards[w->shard]; }
 static bool is_wanted(const struct key_walk *w, struct bytes name) { return database_of(name) < DATABASES_MAX && w->wants(w->arg, name); }
 
-void key_walk_skip(struct key_walk *w) {
+static void move_on(struct key_walk *w) {
     if (w->at < w->pinned_to) room_unpin(&w->node->room, hashes_of(w)[w->at]);
     w->at++;
+}
+
+/* Undoes move_on, and pins the key. */
+static enum key_walk_slice stay(struct key_walk *w, enum key_walk_slice why) {
+    if (w->pinned_to < w->at) w->pinned_to = w->at;
+    room_pin(&w->node->room, hashes_of(w)[--w->at]);
+    return why;
+}
+
+void key_walk_skip(struct key_walk *w) {
+    w->cursor = (struct key_cursor){0};
+    w->is_thinning = false;
+    move_on(w);
 }
 
 void key_walk_fini(struct key_walk *w) {
     while (w->at < w->pinned_to) key_walk_skip(w);
     buf_fini(&w->hashes);
+    buf_fini(&w->sliced_name);
     *w = (struct key_walk){0};
 }
 
@@ -56,7 +70,7 @@ enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walk
     if (shard_has_ghosts(shard_of(w), out->hash)) return fetch_window(w, now.mono_us);
     out->key = shard_peek_hash(shard_of(w), out->hash, now.wall_ms);
     out->is_wanted = out->key && is_wanted(w, key_name(out->key)) && !key_is_purged(shard_of(w), out->key);
-    key_walk_skip(w);
+    move_on(w);
     return KEY_WALK_KEY;
 }
 
@@ -73,6 +87,27 @@ void key_walk_delete(const struct key_walk *w, const struct walked_key *k, int64
     buf_put_bytes(&name, key_name(k->key));
     shard_delete(shard_of(w), (struct key_ref){buf_bytes(&name), k->hash}, now_ms);
     buf_fini(&name);
+}
+
+enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms, struct buf *out) {
+    if (!k->is_wanted) {
+        if (w->cursor.type) key_slices_pack_abort(&w->cursor, buf_bytes(&w->sliced_name), out);
+        return KEY_SLICE_DONE;
+    }
+    if (shard_is_filling(shard_of(w), k->hash, now_ms)) return stay(w, KEY_SLICE_WAITS);
+    enum packed packed = key_slices_pack(&w->cursor, &(struct rdb_key){shard_of(w), k->key, w->node->replicas, now_ms}, out);
+    if (packed != PACKED_PART) return packed == PACKED_ALL ? KEY_SLICE_DONE : KEY_SLICE_UNKNOWN;
+    w->sliced_name.len = 0;
+    buf_put_bytes(&w->sliced_name, key_name(k->key));
+    return stay(w, KEY_SLICE_PART);
+}
+
+enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms) {
+    if (w->is_thinning || (k->is_wanted && key_is_thick(shard_of(w), k->key)))
+        w->is_thinning = shard_thin(shard_of(w), k->hash, now_ms);
+    else if (k->is_wanted)
+        key_walk_delete(w, k, now_ms);
+    return w->is_thinning ? stay(w, KEY_SLICE_PART) : KEY_SLICE_DONE;
 }
 
 struct revocations {

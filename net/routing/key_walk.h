@@ -6,6 +6,7 @@
 #define ANNEAL_NET_ROUTING_KEY_WALK_H
 
 #include "net/node/node.h"
+#include "net/routing/key_slices.h"
 
 /* The caller sets the fields up to is_optional. The others start as 0. */
 struct key_walk {
@@ -18,6 +19,9 @@ struct key_walk {
     bool is_listed;
     struct buf hashes;
     size_t at, first_evicted, pinned_to; /* indexes of hashes; those from `at` to pinned_to are pinned */
+    struct key_cursor cursor;            /* in the key at `at` */
+    struct buf sliced_name;              /* of that key, which may end between two slices */
+    bool is_thinning;
 };
 void key_walk_fini(struct key_walk *w);
 
@@ -31,6 +35,17 @@ enum key_walk_step { KEY_WALK_KEY, KEY_WALK_FETCHING, KEY_WALK_UNREACHABLE /* no
 enum key_walk_step key_walk_next(struct key_walk *w, struct now now, struct walked_key *out);
 void key_walk_skip(struct key_walk *w);
 void key_walk_delete(const struct key_walk *w, const struct walked_key *k, int64_t now_ms);
+
+/* These two do a slice of the work. Call them after each KEY_WALK_KEY, also if the key is not wanted: it may have ended between two slices.
+ * After PART or WAITS the walk returns the same key again, so unlock the shard first. */
+enum key_walk_slice {
+    KEY_SLICE_DONE,
+    KEY_SLICE_PART,
+    KEY_SLICE_WAITS,  /* the key is an unfinished copy, which ends or expires soon */
+    KEY_SLICE_UNKNOWN /* this release does not know the key's type */
+};
+enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms, struct buf *out) MUST_CHECK;
+enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms) MUST_CHECK;
 
 /* These append records. The first returns false if this release does not know the key's type. */
 bool key_walk_pack(const struct key_walk *w, const struct key *key, int64_t now_ms, struct buf *out);

@@ -56,15 +56,20 @@ static struct stream_id delivered_up_to(const struct rdb_key *k, uint64_t group,
     return last;
 }
 
-static void put_position(struct buf *out, const struct rdb_key *k, uint64_t group) {
+struct group_position rdb_group_position(const struct rdb_key *k, uint64_t group) {
     struct group_position position = {0};
     struct bytes node, value;
     for (struct span span = span_of(k, group, GROUP_POSITION); span_next(k, &span, &node, &value);) group_join_position(&position, value);
-    struct stream_id last = delivered_up_to(k, group, &position);
-    rdb_put_length(out, last.ms);
-    rdb_put_length(out, last.number);
-    rdb_put_length(out, (uint64_t)position.read);
+    struct group_position plain = {.read = position.read, .base = delivered_up_to(k, group, &position)};
     group_position_fini(&position);
+    return plain;
+}
+
+static void put_position(struct buf *out, const struct rdb_key *k, uint64_t group) {
+    struct group_position position = rdb_group_position(k, group);
+    rdb_put_length(out, position.base.ms);
+    rdb_put_length(out, position.base.number);
+    rdb_put_length(out, (uint64_t)position.read);
 }
 
 /* A consumer, or one of its pending entries. Sorted, each consumer is followed by its entries. An entry may lack its consumer, if that was

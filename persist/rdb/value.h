@@ -5,6 +5,7 @@
 #define ANNEAL_PERSIST_RDB_VALUE_H
 
 #include "lattice/shard.h"
+#include "lattice/values/group.h"
 #include "persist/rdb/encode.h"
 
 /* A key that is visible at now_ms. */
@@ -29,5 +30,7 @@ void rdb_put_value(struct buf *out, const struct rdb_key *k, const struct rdb_fo
 /* The two parts of a stream's value. net/commands/rdb, which reads them, has their grammar. */
 void rdb_put_entries(struct buf *out, const struct rdb_key *k);
 void rdb_put_groups(struct buf *out, const struct rdb_key *k);
+/* The position of a consumer group as one id, without dots. It needs no fini. */
+struct group_position rdb_group_position(const struct rdb_key *k, uint64_t group);
 
 #endif
