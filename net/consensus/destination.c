@@ -1,11 +1,13 @@
 #include "net/consensus/destination.h"
 
+#include "core/minmax.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/reply.h"
 
 #define TIMEOUT_TRIPS 20 /* an election begins within 8 round trips, and this node is served some 6 later */
+#define TIMEOUT_SYNCS 10 /* up to 2 each: the last entries, the two votes, the first entries, and the greeting */
 
 static void open_consensus(struct host *h) {
     struct consensus *c = h->router->consensus = mem_zero(1, sizeof *c);
@@ -28,6 +30,7 @@ static struct route *route_to(struct host *h, unsigned number) {
 static void tick(struct host *h) {
     struct consensus *c = host_consensus(h);
     atomic_store(&c->voters_trip_ms, voter_table_trip_ms(c->voter_table));
+    atomic_store(&c->voters_sync_ms, voter_table_sync_ms(c->voter_table));
     route_tick(c->route);
 }
 
@@ -38,7 +41,10 @@ static bool is_down(const struct route_link *l) {
             trip_ms = atomic_load(&host_consensus(l->host)->voters_trip_ms);
     if (l->trip_ms > trip_ms) trip_ms = l->trip_ms;
     int64_t far_ms = TIMEOUT_TRIPS * (trip_ms < VOTERS_TRIP_MS_MAX ? trip_ms : VOTERS_TRIP_MS_MAX);
-    return route_silence_us(l) > (far_ms > ms && !config_is_set(l->host->config, OPTION_DECIDED_TIMEOUT_MS) ? far_ms : ms) * MS;
+    int64_t sync_ms = atomic_load(&host_consensus(l->host)->voters_sync_ms);
+    int64_t disks_ms = sync_ms <= VOTERS_SYNC_MS_MAX ? TIMEOUT_SYNCS * sync_ms : 0; /* no client waits for disks that hang */
+    if (!config_is_set(l->host->config, OPTION_DECIDED_TIMEOUT_MS)) ms = max_i64(ms, far_ms) + disks_ms;
+    return route_silence_us(l) > ms * MS;
 }
 
 static void put_down_error(const struct host *h, unsigned number, struct buf *out) {

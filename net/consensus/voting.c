@@ -20,6 +20,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
                                .has_store = config->store.submit != NULL,
                                .voter_only = options_voter_only(h->config),
                                .own = config->wakers[VOTING_VOTER],
+                               .writer = config->wakers[VOTING_WRITER],
                                .reader = config->wakers[VOTING_DECIDER]};
     struct voter *voter = voter_open(&own, error);
     if (!voter) return NULL;
@@ -33,6 +34,7 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
 }
 
 int64_t voting_step(struct voting *v, enum voting_part part) {
+    if (part == VOTING_WRITER) return voter_write(v->voter);
     if (part == VOTING_BACKUP) return v->backup ? backup_step(v->backup) : INT64_MAX;
     return part == VOTING_VOTER ? voter_step(v->voter, !atomic_load(&v->host->loading)) : decider_step(v->decider);
 }

@@ -7,7 +7,7 @@
 
 #include "net/consensus/decider.h"
 
-enum voting_part { VOTING_VOTER, VOTING_DECIDER, VOTING_BACKUP, VOTING_PARTS };
+enum voting_part { VOTING_VOTER, VOTING_DECIDER, VOTING_WRITER, VOTING_BACKUP, VOTING_PARTS };
 
 struct voting_config {
     struct host *host;

@@ -39,8 +39,9 @@ static int64_t step(struct consensus_threads *v, enum voting_part part) {
 
 static int64_t step_voter(void *v) { return step(v, VOTING_VOTER); }
 static int64_t step_decider(void *v) { return step(v, VOTING_DECIDER); }
+static int64_t step_writer(void *v) { return step(v, VOTING_WRITER); }
 static int64_t step_backup(void *v) { return step(v, VOTING_BACKUP); }
-static int64_t (*const steps[VOTING_PARTS])(void *) = {step_voter, step_decider, step_backup};
+static int64_t (*const steps[VOTING_PARTS])(void *) = {step_voter, step_decider, step_writer, step_backup};
 
 /* ------------------------------------------------------------------ opening */
 

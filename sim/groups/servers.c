@@ -280,12 +280,19 @@ static int64_t move(struct trial *t, uint32_t index) {
     return next_us;
 }
 
+static int64_t step_voting(struct trial *t, uint32_t index, unsigned part) {
+    struct voting *v = t->servers[index].voting;
+    int64_t next_us = voting_step(v, (enum voting_part)(part - PART_VOTING));
+    if (part == PART_VOTING + VOTING_WRITER && voter_will_sync(v->voter)) world_begin_sync(t->world, index, part);
+    return next_us;
+}
+
 int64_t server_step(void *trial, uint32_t index, unsigned part) {
     struct trial *t = trial;
     t->running = index;
     if (part == PART_CLIENTS) return serve_clients(t, index);
     if (part == PART_MIGRATOR) return move(t, index);
-    if (part >= PART_VOTING) return voting_step(t->servers[index].voting, (enum voting_part)(part - PART_VOTING));
+    if (part >= PART_VOTING) return step_voting(t, index, part);
     return part == PART_SERVING ? serving_step(t->servers[index].serving)
                                 : global_state_step(host_global_state(&t->servers[index].host), true);
 }

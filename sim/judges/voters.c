@@ -110,6 +110,7 @@ int64_t voters_step(struct run *r, uint32_t index, unsigned part) {
     struct voter_view was = voter_look(v->voter);
     int64_t next_us = voting_step(v, (enum voting_part)(part - 1));
     struct voter_view is = voter_look(v->voter);
+    if (part == 1 + VOTING_WRITER && voter_will_sync(v->voter)) world_begin_sync(r->world, index, part);
     uint64_t bytes = atomic_load(&world_node(r->world, index)->beside_bytes);
     if (bytes > r->decided->most_bytes) r->decided->most_bytes = bytes;
     count_snapshots(r, was, is);

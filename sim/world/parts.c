@@ -5,6 +5,7 @@
 static void plan(struct sim_node *n, unsigned part, int64_t at_us) {
     struct world *w = n->world;
     if (at_us <= w->now_us) at_us = w->now_us + 1 + (int64_t)rng_below(&w->rare, w->hostile ? (uint64_t)w->swarm->wake_us : 1);
+    if (at_us < n->parts[part].blocked_until_us) at_us = n->parts[part].blocked_until_us;
     if (at_us >= n->parts[part].at_us) return;
     n->parts[part].at_us = at_us;
     event_push(w, (struct event){.at_us = at_us, .kind = EVENT_PART, .node = n->index, .life = n->life, .from = part});
@@ -19,8 +20,18 @@ struct waker world_waker(struct world *w, uint32_t index, unsigned part) {
     return (struct waker){ring, &w->nodes[index].parts[part]};
 }
 
+/* Most syncs take a small part of the longest time, so the disks of the voters overtake each other. */
+void world_begin_sync(struct world *w, uint32_t index, unsigned part) {
+    struct sim_node *n = &w->nodes[index];
+    int64_t us = n->sync_us;
+    if (!us && w->hostile && w->swarm->voter_sync_ms) us = w->swarm->voter_sync_ms * 1000 >> rng_below(&w->rare, 8);
+    n->parts[part].blocked_until_us = w->now_us + us;
+}
+
+void world_set_syncs(struct world *w, uint32_t index, int64_t us) { w->nodes[index].sync_us = us; }
+
 void parts_begin(struct sim_node *n) {
-    for (unsigned part = 0; part < WORLD_PARTS; part++) n->parts[part] = (struct sim_part){n, INT64_MAX};
+    for (unsigned part = 0; part < WORLD_PARTS; part++) n->parts[part] = (struct sim_part){n, INT64_MAX, 0};
     if (n->world->swarm->voters || n->world->swarm->groups) plan(n, 0, 0);
 }
 

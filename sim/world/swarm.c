@@ -457,6 +457,12 @@ static void pick_voters(uint64_t seed, const struct swarm *given, struct swarm *
     s->election_ms += (8 * (s->regions ? s->far_us : 0) + 4 * s->latency_us) / 1000;
 }
 
+static void pick_voter_syncs(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x510d15c);
+    s->voter_sync_ms = rng_percent(&rng, 60) ? any_size(&rng, 12) : 0;
+}
+
 static void expect_voters(struct swarm *s) {
     if (s->voters > s->nodes) s->voters = s->nodes;
     if (s->spares > s->nodes - s->voters) s->spares = s->nodes - s->voters;
@@ -634,6 +640,7 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     if (given->caps > 0) out->rooms = 0;
     if (given->nodes == SWARM_UNSET && given->groups <= 0) pick_eviction(seed, given, out);
     pick_voters(seed, given, out);
+    pick_voter_syncs(seed, out);
     out->groups = out->plans = out->ambushes = out->measures = 0;
     if (given->groups > 0) pick_groups(seed, given->groups, out);
     pick_ssds(seed, given, out);

@@ -124,6 +124,7 @@
     X(election_ms, 100, 60000, "decided-election-ms")                                                                               \
     X(voter_log_bytes, 1, 1 << 30, "a voter makes a snapshot when its log is longer")                                               \
     X(voter_piece_bytes, 1, 1 << 30, "longer batches take several entries of that log")                                             \
+    X(voter_sync_ms, 0, 60000, "most time of a voter's sync during the faults")                                                     \
     X(calm_ms, 0, 1000000, "faults begin so much later, so that the voters have met")                                               \
     X(wake_us, 1, 1000000, "most time until a thread of a voter, or of a node in a group, runs that was woken")                     \
     X(groups, 0, WORLD_GROUPS_MAX, "groups that share the keys; such a run has its own clients and judges. 0: none")                \

@@ -120,7 +120,7 @@ struct world_ports {
     bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
-#define WORLD_PARTS 7
+#define WORLD_PARTS 8
 
 /* The nodes start at the addresses n0:1, n1:1 and so on. `swarm` is not copied and must outlive the world. Faults begin later, with
  * world_faults_begin. */
@@ -137,6 +137,9 @@ size_t world_members(struct world *w, uint32_t index, struct member_info *out, s
  * Then world_node returns NULL, but pointers into the node stay valid until the next world_clear_up. */
 bool world_enter(struct world *w, uint32_t index, void (*code)(void *arg), void *arg);
 struct waker world_waker(struct world *w, uint32_t index, unsigned part);
+/* A voter's part begins a sync, and does not run until that has ended. */
+void world_begin_sync(struct world *w, uint32_t index, unsigned part);
+void world_set_syncs(struct world *w, uint32_t index, int64_t us); /* later syncs of the node take so long; 0: as the faults say */
 struct disk_port world_disk(struct world *w, uint32_t index); /* in runs with voters, each node has one */
 struct store world_store(struct world *w, uint32_t index); /* a new client of the object store, which a part polls; {0}: there is no store */
 bool world_stands_still(const struct world *w, uint32_t index);

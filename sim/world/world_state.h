@@ -76,8 +76,9 @@ struct sim_node {
     } ssd;
     struct sim_part {
         struct sim_node *node;
-        int64_t at_us;
+        int64_t at_us, blocked_until_us;
     } parts[WORLD_PARTS];
+    int64_t sync_us; /* see world_set_syncs */
 };
 
 struct world {

@@ -56,6 +56,8 @@ static void step_node(int n) {
     EACH(from) arrive(&links[from][n], &homes[n].frames);
     step_home(&homes[n]);
     voter_step(voter(n), true);
+    do voter_write(voter(n));
+    while (voter(n)->disk.write.kind);
     struct voter_view view = voter_look(voter(n));
     if (view.wants_snapshot && view.leadership && snapshot_bytes) {
         struct buf image = noise(snapshot_bytes);

@@ -48,7 +48,7 @@ static bool has_majority(struct voter *v, const struct membership *membership) {
 static bool has_answered(struct voter *v, const struct membership *membership, struct quorum_check *check) {
     size_t answers = 0;
     if (check->leadership != v->leadership)
-        *check = (struct quorum_check){v->leadership, 0, v->now_us + election_us(v) * QUORUM_CHECK_ELECTIONS};
+        *check = (struct quorum_check){v->leadership, 0, v->now_us + (election_us(v) + v->sync_ms * MS) * QUORUM_CHECK_ELECTIONS};
     if (!check->index) {
         struct buf nothing = {0};
         buf_put_byte(&nothing, 0); /* the library wants some bytes */

@@ -5,15 +5,20 @@
  *   - It assumes that a membership change is the first new entry of its message. So messages are split before each change.
  *   - A server without a vote in its own log grants none, and never forgets a leader. See receive_request.
  *   - A follower's commit index can step back, so the voter keeps its own.
+ *   - A follower answers new entries only once they are synced, and a leader without answers steps down. See keep_contact.
+ *   - A leader may tell its successor to start before that has synced all entries, and the successor ignores it then. See may_start.
  *   - A late rejection stops a follower for good, so messages must not overtake each other. Lines guarantee that. */
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "core/log.h"
+#include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
 #define ADDRESS_BYTES 40
+#define HELD_BYTES_MAX (64U << 10) /* further messages are dropped, and Raft repeats them */
+#define RESULT_VERSION 2
 #define SNAPSHOT_AGAIN_MS 2000 /* Raft asks again for a snapshot to be sent; one that is under way goes on */
 
 /* The library allocates through core/mem.h, so the simulator attributes its memory to the right process. */
@@ -104,25 +109,41 @@ static struct raft_snapshot_metadata metadata_of(const struct raft_log_snapshot 
 
 /* -------------------------------------------------------------------- steps */
 
-/* Messages wait until the disk has the state that they report. Only a leader's entries leave at once, so that all disks work in parallel. */
+/* Messages wait until the disk has the term and the vote. A leader's entries leave before it has synced them, so that all disks work in parallel. */
 void consensus_send(struct voter *v, uint64_t node, const struct raft_message *m) {
     struct buf packed = {0};
     message_pack(v, m, &packed);
     if (m->type == RAFT_INSTALL_SNAPSHOT) {
         snapshots_ship(v, node, buf_bytes(&packed));
-    } else if (m->type == RAFT_APPEND_ENTRIES && !v->disk.owes_vote && !v->raft.held.len) {
+    } else if (!v->disk.owes_vote && !v->raft.held.len) {
+        if (m->type == RAFT_APPEND_ENTRIES_RESULT) v->raft.answered_us = v->now_us;
         message_send(v, node, buf_bytes(&packed));
-    } else {
+    } else if (v->raft.held.len < HELD_BYTES_MAX) {
         pack_number(&v->raft.held, node);
         pack_text(&v->raft.held, buf_bytes(&packed));
     }
     buf_fini(&packed);
 }
 
+/* A successor needs the whole log on its disk. If it lacks some, the library tries again at its next answer. */
+static bool may_start(struct voter *v, struct raft_peer *successor, uint64_t id) {
+    raft_index match = 0;
+    if (raft_match_index(&v->raft.raft, id, &match) != 0) return false;
+    entries_flush(v, successor);
+    return v->raft.raft.leader_state.transferring = match == raft_log_last(&v->raft_log);
+}
+
+static void acknowledge_only_saved(const struct voter *v, struct raft_append_entries_result *r) {
+    if (!r->rejected) r->last_log_index = min_u64(r->last_log_index, v->disk.saved);
+}
+
 static void send_messages(struct voter *v, const struct raft_update *u) {
-    for (const struct raft_message *m = u->messages.batch; m < u->messages.batch + u->messages.n; m++) {
+    for (struct raft_message *m = u->messages.batch; m < u->messages.batch + u->messages.n; m++) {
         struct raft_peer *c = peer_of(v, node_at(m->server_address));
-        if (m->type == RAFT_TIMEOUT_NOW) entries_flush(v, c); /* a successor needs the whole log */
+        const struct raft_request_vote_result *vote = &m->request_vote_result;
+        if (m->type == RAFT_TIMEOUT_NOW && !may_start(v, c, m->server_id)) continue;
+        if (m->type == RAFT_APPEND_ENTRIES_RESULT) acknowledge_only_saved(v, &m->append_entries_result);
+        if (m->type == RAFT_REQUEST_VOTE_RESULT && vote->pre_vote && vote->vote_granted) timeouts_note_pre_vote(v, c->node);
         if (m->type == RAFT_APPEND_ENTRIES)
             entries_send(v, c, m);
         else
@@ -136,8 +157,8 @@ static void take_entries(struct voter *v, const struct raft_update *u, struct bl
         struct bytes data = bytes_of(e->buf.base, e->type == RAFT_BARRIER ? 0 : e->buf.len);
         raft_log_put(&v->raft_log, u->entries.index + i,
                      (struct entry){e->term, (uint8_t)e->type, submitted ? blob_keep(submitted) : blob_copy(data)});
+        storage_note_entry(v, u->entries.index + i, data.len);
     }
-    if (v->disk.saved >= u->entries.index) v->disk.saved = u->entries.index - 1;
     if (u->entries.batch == &v->raft.raft.barrier) raft_free(u->entries.batch->buf.base);
 }
 
@@ -147,7 +168,10 @@ static void follow_state(struct voter *v) {
     if (leads && !v->leadership) log_line(LOG_NOTICE, "voter: this node leads, in term %llu", raft_current_term(r));
     if (!leads && v->leadership) log_line(LOG_NOTICE, "voter: this node does not lead any more");
     if (leads != (v->leadership != 0)) v->leadership = leads ? ++v->leaderships : 0;
-    if (raft_commit_index(r) > v->commit && !v->raft.installs) v->commit = raft_commit_index(r);
+    if (leads) timeouts_note_leader(v);
+    /* The followers can commit without the leader's disk. Clients must still wait for it, or the unsaved log would grow without limit. */
+    uint64_t commit = min_u64(raft_commit_index(r), leads && storage_is_congested(v) ? v->disk.saved : UINT64_MAX);
+    if (commit > v->commit && !v->raft.installs) v->commit = commit;
 }
 
 static bool is_from_old_leader(const struct raft *r, const struct raft_event *event) {
@@ -261,12 +285,25 @@ static void receive_request(struct voter *v, struct raft_message *message) {
     if (own) own->role = RAFT_STANDBY;
 }
 
+static void note_leader(struct voter *v, const struct raft_message *m) {
+    if (m->append_entries.term < v->raft_log.term) return;
+    v->raft.leader = (struct raft_member){m->server_id, node_at(m->server_address), true};
+    v->raft.leader_term = m->append_entries.term;
+    v->raft.leader_seen_us = v->now_us;
+    timeouts_note_leader(v);
+}
+
+static void note_vote(struct voter *v, const struct raft_request_vote_result *r) {
+    if (r->vote_granted && !r->pre_vote && r->term == v->raft_log.term) timeouts_note_granted(v);
+}
+
 void consensus_receive(struct voter *v, struct raft_message *message, const struct raft_log_snapshot *snapshot) {
     char address[ADDRESS_BYTES];
     struct raft_message from = *message;
     address_of(node_at(message->server_address), message->server_id, address);
     from.server_address = address;
-    if (from.type == RAFT_APPEND_ENTRIES) v->raft.leader_seen_us = v->now_us;
+    if (from.type == RAFT_APPEND_ENTRIES) note_leader(v, &from);
+    if (from.type == RAFT_REQUEST_VOTE_RESULT) note_vote(v, &from.request_vote_result);
     if (from.type == RAFT_APPEND_ENTRIES_RESULT) entries_answered(v, peer_of(v, node_at(address)), &from);
     if (from.type == RAFT_REQUEST_VOTE)
         receive_request(v, &from);
@@ -312,14 +349,31 @@ void consensus_stop(struct voter *v) {
     if (v->raft.installs) raft_configuration_close(&v->raft.installed.configuration);
     if (v->raft.runs) raft_close(&v->raft.raft, NULL);
     v->raft.runs = v->raft.installs = false;
-    v->leadership = 0;
+    v->leadership = v->raft.leader_term = 0;
     buf_fini(&v->raft.held);
     peers_forget(v);
 }
 
+/* A follower that waits for its disk tells the leader that it is alive. The answer acknowledges no entry, so it needs no sync. */
+static void keep_contact(struct voter *v) {
+    int64_t beat_us = v->raft.raft.heartbeat_timeout * MS;
+    if (v->raft.leader_term != v->raft_log.term || !v->raft.leader_term || !v->disk.write.kind) return;
+    if (v->now_us - v->raft.answered_us < beat_us) return;
+    struct raft_message m = {.type = RAFT_APPEND_ENTRIES_RESULT, .server_id = v->raft.leader.id};
+    struct buf packed = {0};
+    m.append_entries_result = (struct raft_append_entries_result){.version = RESULT_VERSION, .term = v->raft_log.term};
+    message_pack(v, &m, &packed);
+    message_send(v, v->raft.leader.node, buf_bytes(&packed));
+    buf_fini(&packed);
+    v->raft.answered_us = v->now_us;
+}
+
 int64_t consensus_tick(struct voter *v) {
     struct raft *r = &v->raft.raft;
-    if (!raft_is_ready(v)) return INT64_MAX;
+    if (!v->raft.runs) return INT64_MAX;
+    keep_contact(v);
+    timeouts_hold(v);
+    if (!raft_is_ready(v) || raft_defers_mail(v)) return v->now_us + r->heartbeat_timeout * MS;
     if ((raft_time)(v->now_us / MS) >= raft_timeout(r)) feed(v, (struct raft_event){.type = RAFT_TIMEOUT});
     int64_t due_us = (int64_t)raft_timeout(r) * MS;
     return due_us > v->now_us ? due_us : v->now_us + v->config.election_ms * MS / 5; /* a non-voting member has no timer */
@@ -361,4 +415,7 @@ void consensus_compact(struct voter *v, const struct raft_log_snapshot *snapshot
     feed(v, (struct raft_event){.type = RAFT_SNAPSHOT, .snapshot = {metadata_of(snapshot), (unsigned)trailing}});
 }
 
-bool consensus_transfer(struct voter *v, uint64_t id) { return feed(v, (struct raft_event){.type = RAFT_TRANSFER, .transfer = {id}}); }
+bool consensus_transfer(struct voter *v, uint64_t id) {
+    v->election.transfer_us = v->now_us;
+    return feed(v, (struct raft_event){.type = RAFT_TRANSFER, .transfer = {id}});
+}

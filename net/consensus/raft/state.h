@@ -18,13 +18,25 @@ struct raft_peer {
     struct blob *snapshot;
     uint64_t snapshot_index;
     size_t shipped;
-    int64_t trip_us; /* timeouts.c */
+    int64_t trip_us;   /* timeouts.c */
+    bool has_pre_vote; /* timeouts.c: it got this voter's pre-vote since the last vote or heartbeat */
     struct {
         uint64_t id, term;
         uint64_t sent; /* the last entry that was sent; 0: it is unknown where its log matches */
         int64_t next_us;
         unsigned char version;
     } entries; /* entries.c */
+};
+
+/* One write of storage.c. All kinds after WRITE_APPEND are steps that replace the file. */
+enum disk_write_kind { WRITE_NONE, WRITE_APPEND, WRITE_ASIDE, WRITE_PART, WRITE_COPY, WRITE_END };
+struct disk_write {
+    enum disk_write_kind kind;
+    struct buf batch; /* only the writer uses it, and `counted` */
+    uint64_t counted;
+    uint64_t term, vote, last; /* of the batch. `last` falls when its entries are replaced */
+    bool is_obsolete;          /* the whole log was replaced meanwhile */
+    int64_t began_us;
 };
 
 struct voter {
@@ -40,16 +52,21 @@ struct voter {
     } memory;
     uint64_t epoch, leadership, leaderships, commit;
     unsigned trip_ms;        /* to the farthest voter (timeouts.c) */
+    unsigned sync_ms;        /* how long a majority needs for a sync (timeouts.c) */
     struct voter_view shown; /* the view at the last check for waking the reader */
 
     struct {
-        struct raft_log_file file; /* only the thread of voter_step uses it */
+        struct raft_log_file file; /* only the writer uses it */
+        struct disk_write write;   /* in progress */
         uint64_t saved;            /* the entries up to this one are synced, */
         bool owes_vote;            /* and term and vote, unless this is set */
         bool is_outdated;          /* the file must be replaced, and Raft pauses until it is */
         bool is_long;              /* it should be replaced, since there is a newer snapshot */
         bool restarts_rewrite, sets_aside, has_failed;
         int64_t again_us;
+        uint64_t copied, copy_end; /* the new file has the entries up to `copied` */
+        uint64_t waiting_bytes;    /* of the entries that no write has taken yet */
+        int64_t slowest_us, slowest_until_us;
     } disk; /* storage.c */
 
     struct {
@@ -58,7 +75,16 @@ struct voter {
         int64_t leader_seen_us;                  /* when the last AppendEntries arrived */
         struct raft_snapshot_metadata installed; /* while it `installs` */
         struct buf held;                         /* (node message)*: messages that wait for the disk */
+        struct raft_member leader;               /* the sender of the last valid AppendEntries, */
+        uint64_t leader_term;                    /* and its term */
+        int64_t answered_us;                     /* when this follower last answered it */
     } raft;                                      /* consensus.c */
+
+    struct {
+        int64_t voted_us;    /* 0: this voter waits for no election's result */
+        int64_t answer_us;   /* how long the last vote for this voter took to arrive */
+        int64_t transfer_us; /* when this leader began to hand over */
+    } election;              /* timeouts.c */
 
     struct {
         struct raft_peer at[2 * RAFT_MEMBERS_MAX];
@@ -131,7 +157,13 @@ void entries_flush(struct voter *v, struct raft_peer *c);
 bool entries_flow(const struct voter *v, const struct raft_peer *c); /* it gets the entries after c->entries.sent */
 int64_t entries_tick(struct voter *v);                               /* returns when to call again */
 
-void timeouts_tick(struct voter *v); /* timeouts.c */
+/* timeouts.c: fits Raft's timers to the network and the disks. */
+void timeouts_tick(struct voter *v);
+void timeouts_hold(struct voter *v);                         /* call it before the library checks its timers */
+void timeouts_note_vote(struct voter *v);                    /* a term or vote is synced */
+void timeouts_note_pre_vote(struct voter *v, uint64_t node); /* this voter has granted one */
+void timeouts_note_granted(struct voter *v);                 /* a vote for this voter has arrived */
+void timeouts_note_leader(struct voter *v);
 
 /* snapshots.c: takes new snapshots, and ships them to voters that lack entries. */
 void snapshots_ship(struct voter *v, uint64_t node, struct bytes head);
@@ -145,9 +177,20 @@ void footprint_count(struct voter *v);
 uint64_t footprint_log_bytes_max(const struct voter *v);      /* after the snapshot */
 uint64_t footprint_catch_up_bytes_max(const struct voter *v); /* of the log that is kept for a voter that catches up */
 
-/* storage.c: writes the Raft log. It releases the lock while the disk works. */
-void storage_rewrite(struct voter *v); /* call it after a change that an appended batch cannot express */
-int64_t storage_step(struct voter *v); /* returns when to call again */
+/* storage.c: writes the Raft log. */
+void storage_rewrite(struct voter *v);                                  /* call it after a change that an appended batch cannot express */
+void storage_note_entry(struct voter *v, uint64_t index, size_t bytes); /* call it after raft_log_put */
+bool storage_has_work(const struct voter *v);                           /* the writer must be woken */
+bool storage_is_congested(const struct voter *v);                       /* more than a batch waits for the disk */
+int64_t storage_busy_us(const struct voter *v);                         /* the age of the write in progress, or 0 */
+int64_t storage_slowest_us(const struct voter *v);                      /* about the longest recent write that has ended */
+/* The writer calls these three in turn. */
+int64_t storage_plan(struct voter *v);                      /* returns when to go on */
+enum status storage_perform(struct voter *v);               /* without the lock */
+bool storage_complete(struct voter *v, enum status status); /* true: voter_step has work */
+void storage_close(struct voter *v);
+/* A follower takes no entries faster than its disk does. They wait in the leader's log. */
+static inline bool raft_defers_mail(const struct voter *v) { return storage_is_congested(v) && v->raft.raft.state == RAFT_FOLLOWER; }
 
 /* membership.c: how a node becomes a member, and leaves. */
 void membership_begin(struct voter *v, bool is_damaged);

@@ -38,9 +38,11 @@ uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposa
         buf_put(&piece, proposal.data + at, len);
         if (!(index = consensus_submit(v, RAFT_COMMAND, &piece))) break;
     }
+    bool has_unsent = entries_tick(v) != INT64_MAX;
     pthread_mutex_unlock(&v->lock);
+    waker_ring(&v->config.writer);
     gossip_lines_flush(v->config.gossip);
-    waker_ring(&v->config.own);
+    if (has_unsent) waker_ring(&v->config.own);
     return index;
 }
 
@@ -85,12 +87,17 @@ static enum voter_role role_of(const struct voter *v) {
     return v->raft_log.stage == RAFT_LOG_FOUNDING ? VOTER_FOUNDING : VOTER_SPARE;
 }
 
+static unsigned own_sync_ms(const struct voter *v) {
+    return (unsigned)min_i64(max_i64(storage_busy_us(v), storage_slowest_us(v)) / MS, INT32_MAX);
+}
+
 static void announce(struct voter *v) {
     const struct raft_log *l = &v->raft_log;
     struct voter_announcement b = {role_of(v), l->id,         v->member.drawn_ms, l->lineage,
                                    l->term,    v->leadership, raft_log_last(l),   .summary = v->announced.summary};
     b.last_term = raft_log_term_at(l, b.last_index);
     b.trip_ms = v->trip_ms;
+    b.sync_ms = own_sync_ms(v);
     b.options = voter_table_options(v->config.voter_table);
     b.rule_index = l->stage == RAFT_LOG_MEMBER ? v->announced.rule_index : 0;
     if (l->stage == RAFT_LOG_FOUNDING) b.last_index = 0;
@@ -113,6 +120,7 @@ static void announce_if_due(struct voter *v) {
                              v->leadership,
                              v->announced.rule_index,
                              gossip_level(v->config.group),
+                             min_u64(own_sync_ms(v), 2 * VOTER_ANNOUNCE_EVERY_MS) / LOOK_MS, /* the others' timers must follow early */
                              v->leadership ? r->configuration_committed_index : 0};
     uint64_t digest = hash_content(bytes_of(news, sizeof news), 0);
     if ((digest == v->announced.digest && v->now_us < v->announced.next_us) || (role_of(v) == VOTER_FOUNDING && v->disk.is_outdated))
@@ -139,21 +147,36 @@ int64_t voter_step(struct voter *v, bool has_joined) {
         membership_tick(v, has_joined);
         timeouts_tick(v);
     }
-    messages_take_letters(v);
+    if (!raft_defers_mail(v)) messages_take_letters(v);
     int64_t next_us = snapshots_tick(v);
     next_us = min_i64(next_us, consensus_tick(v));
-    entries_tick(v);
-    if (has_news(v)) waker_ring(&v->config.reader); /* before the sync, which is slow */
-    next_us = min_i64(next_us, storage_step(v));
     next_us = min_i64(next_us, entries_tick(v));
     announce_if_due(v);
     footprint_count(v);
     if (has_news(v)) waker_ring(&v->config.reader);
     next_us = min_i64(next_us, v->member.look_us);
+    bool wakes_writer = storage_has_work(v);
     pthread_mutex_unlock(&v->lock);
+    if (wakes_writer) waker_ring(&v->config.writer);
     gossip_lines_flush(v->config.gossip);
     return next_us;
 }
+
+int64_t voter_write(struct voter *v) {
+    if (queues_free_memory(gossip_queues(v->config.gossip)) != UINT64_MAX) mem_share_arena();
+    enum status status = storage_perform(v);
+    voter_lock(v);
+    bool wakes_own = storage_complete(v, status) || storage_is_congested(v);
+    if (has_news(v)) waker_ring(&v->config.reader);
+    int64_t next_us = storage_plan(v);
+    footprint_count(v);
+    pthread_mutex_unlock(&v->lock);
+    if (wakes_own) waker_ring(&v->config.own);
+    gossip_lines_flush(v->config.gossip);
+    return next_us;
+}
+
+bool voter_will_sync(const struct voter *v) { return v->disk.write.kind && v->disk.write.kind != WRITE_COPY; }
 
 static bool read_raft_log(struct voter *v, struct buf *error) {
     enum status status = raft_log_file_read(&v->disk.file, &v->raft_log);
@@ -194,7 +217,7 @@ void voter_close(struct voter *v) {
     snapshots_forget(v);
     mailbox_fini(&v->mail);
     mailbox_fini(&v->snapshot_mail);
-    raft_log_file_close(&v->disk.file);
+    storage_close(v);
     raft_log_fini(&v->raft_log);
     queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &v->memory.counted, 0);
     buf_fini(&v->announced.rule);

@@ -1,8 +1,8 @@
 /* A voter: this node's part in the Raft group that orders the writes to decided keys. It replicates **proposals**, which are byte strings, and knows nothing of
  * keys. The consensus is that of cowsql's raft. Sans-I/O: it uses a disk port, lines and the clock.
  *
- * Threads: one thread calls voter_step, and only that one waits for the disk. Any thread may call the rest, with no shard locked. So a long
- * command does not delay heartbeats, and commands run while the batch before is synced. */
+ * Threads: one thread calls voter_step. Another, the writer, calls voter_write, and only that one waits for the disk. Any thread may call the
+ * rest, with no shard locked. So neither a long command nor a slow disk delays heartbeats, and commands run while the batch before is synced. */
 #ifndef ANNEAL_NET_CONSENSUS_RAFT_VOTER_H
 #define ANNEAL_NET_CONSENSUS_RAFT_VOTER_H
 
@@ -25,6 +25,7 @@ struct voter_config {
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
     bool has_store;
     bool voter_only; /* the node holds no merged keys */
+    struct waker writer;
 };
 #define VOTER_LOG_BYTES (8U << 20)
 #define VOTER_PIECE_BYTES (256U << 10)
@@ -34,6 +35,9 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error);
 void voter_close(struct voter *v);
 /* `has_joined`: the node has reached its cluster, if there is one. Returns when to call again, by the monotonic clock. */
 int64_t voter_step(struct voter *v, bool has_joined);
+/* Performs the write that the last call has planned, and plans the next. Returns when to call again. */
+int64_t voter_write(struct voter *v);
+bool voter_will_sync(const struct voter *v); /* for the writer: the planned write has a sync. The simulator delays such a call */
 
 struct voter_view {
     uint64_t epoch;      /* changes when the log is replaced as a whole: begin again with the snapshot */

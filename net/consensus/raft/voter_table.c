@@ -89,7 +89,10 @@ void voter_table_announce(struct voter_table *t, const struct voter_announcement
         pack_number(&out, own->summary.databases[i].expiring);
     }
     pack_text(&out, rule);
-    if (gossip_level(t->config.gossip) >= LEVEL_FAR_LINKS) pack_number(&out, own->trip_ms);
+    if (gossip_level(t->config.gossip) >= LEVEL_FAR_LINKS) {
+        pack_number(&out, own->trip_ms);
+        pack_number(&out, own->sync_ms);
+    }
     gossip_announce(t->config.gossip, TOPIC_VOTERS, buf_bytes(&out));
     buf_fini(&out);
 }
@@ -112,6 +115,7 @@ static bool read_announcement(struct bytes bytes, struct voter_announcement *out
     }
     *rule = unpack_text(&u);
     if (unpack_more(&u)) out->trip_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
+    if (unpack_more(&u)) out->sync_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
     return !u.bad;
 }
 
@@ -195,6 +199,21 @@ unsigned voter_table_trip_ms(struct voter_table *t) {
         if (content_at(t, i)->trip_ms > ms && is_fresh(t, &t->last.at[i])) ms = content_at(t, i)->trip_ms;
     pthread_mutex_unlock(&t->lock);
     return ms;
+}
+
+unsigned voter_table_sync_ms(struct voter_table *t) {
+    struct voter_announcement known, b;
+    unsigned sorted[RAFT_MEMBERS_MAX];
+    size_t count = 0;
+    voter_table_leader(t, &(uint64_t){0}, &known);
+    for (const struct raft_member *m = known.membership.at; m < known.membership.at + known.membership.count; m++) {
+        if (!m->votes || !voter_table_get(t, m->node, &b) || b.id != m->id || b.role == VOTER_FAILED) continue;
+        size_t at = count++;
+        for (; at && sorted[at - 1] > b.sync_ms; at--) sorted[at] = sorted[at - 1];
+        sorted[at] = b.sync_ms;
+    }
+    size_t middle = membership_voters(&known.membership) / 2;
+    return middle < count ? sorted[middle] : 0;
 }
 
 struct lineage voter_table_lineage(struct voter_table *t) {

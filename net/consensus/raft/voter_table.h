@@ -12,6 +12,7 @@
 #define VOTER_ANNOUNCE_EVERY_MS 500
 #define VOTER_ANNOUNCEMENT_FRESH_MS 2000 /* a node whose last announcement is older counts as unreachable */
 #define VOTERS_TRIP_MS_MAX 2500          /* timeouts follow round trips up to this one */
+#define VOTERS_SYNC_MS_MAX 10000         /* and syncs up to this one */
 
 /* An observer has `voter no`, and announces only that a lineage exists. The numbers are part of the wire format. */
 enum voter_role { VOTER_OBSERVER, VOTER_SPARE, VOTER_FOUNDING, VOTER_FOLLOWER, VOTER_LEADER, VOTER_FAILED, VOTER_ROLES };
@@ -34,7 +35,9 @@ struct voter_announcement {
     bool is_committed;               /* the sender leads, and its membership is committed */
     uint64_t lags[RAFT_MEMBERS_MAX]; /* from a leader: how many committed entries each member lacks */
     struct summary summary;
-    unsigned trip_ms; /* to its farthest voter. It is sent after the rule, from level 3 on */
+    /* The rest is sent after the rule, from level 3 on. */
+    unsigned trip_ms; /* to its farthest voter */
+    unsigned sync_ms; /* its slowest recent write to the disk, which may be in progress */
 };
 
 struct voter_table_config {
@@ -60,6 +63,7 @@ bool voter_table_leader(struct voter_table *t, uint64_t *node, struct voter_anno
 /* Stores the reachable nodes, in the order of their ids, and returns how many. */
 size_t voter_table_nodes(struct voter_table *t, uint64_t nodes[GOSSIP_LINKS]);
 unsigned voter_table_trip_ms(struct voter_table *t);       /* the longest round trip that a reachable voter or the last leader announces */
+unsigned voter_table_sync_ms(struct voter_table *t);       /* the sync_ms within which a majority stays; 0: no majority is reachable */
 struct lineage voter_table_lineage(struct voter_table *t); /* the youngest that has had a leader, or else any that has begun */
 
 #endif
