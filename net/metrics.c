@@ -21,6 +21,7 @@
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
 #include "net/node/defrag.h"
+#include "net/routing/cross_slot.h"
 #include "net/slots/group_metrics.h"
 #include "net/node/mesh.h"
 #include "net/options.h"
@@ -205,7 +206,9 @@
 #define SSD_SWITCH(X) X(ssd_enabled, GAUGE, YES, "whether this node has an ssd-dir")
 #define SSD(X) X(ssd_memory_hits, COUNTER, COUNT, "the part of keyspace_hits that was found in memory")
 
-#define GROUPS_SWITCH(X) X(groups_enabled, GAUGE, YES, "whether the node has the option group; without it, the other lines of this section are left out")
+#define GROUPS_SWITCH(X) X(groups_enabled, GAUGE, YES, "whether the node has the option group; without it, the other lines that begin with `group` are left out") \
+    X(cross_slot_unsplittable, COUNTER, COUNT, "commands, transactions and scripts with keys of several slots, which get CROSSSLOT if these are in different groups") \
+    X(cross_slot_splittable, COUNTER, COUNT, "those with keys of several slots that work across groups, but are not atomic there")
 
 #define GOSSIP(X)                                                                                                 \
     X(gossip_paused, GAUGE, YES, "whether DEBUG GOSSIP PAUSE has stopped the exchange with peers")                \
@@ -499,6 +502,8 @@ static void take_decided(struct host *h, struct snapshot *s) {
 }
 
 static void take_groups(struct host *h, struct snapshot *s) {
+    s->cross_slot_unsplittable = cross_slot_total(h, CROSS_SLOT_REFUSED);
+    s->cross_slot_splittable = cross_slot_total(h, CROSS_SLOT_SPLIT);
     s->groups_enabled = host_group(h) != NULL;
     if (host_group(h)) group_metrics_take(host_group(h), &s->groups);
 }
@@ -582,7 +587,10 @@ static void put_voters(const struct snapshot *s, struct buf *out) {
 
 static bool has_ssd(const struct snapshot *s) { return s->ssd_enabled; }
 static bool has_groups(const struct snapshot *s) { return s->groups_enabled; }
-static void put_groups(const struct snapshot *s, struct buf *out) { group_metrics_put_lines(&s->groups, out); }
+static void put_groups(const struct snapshot *s, struct buf *out) {
+    group_metrics_put_lines(&s->groups, out);
+    cross_slot_put_info(s->host, out);
+}
 
 static void put_databases(const struct snapshot *s, struct buf *out) {
     for (unsigned i = 0; i < DATABASES_MAX; i++) {
@@ -674,7 +682,8 @@ static const struct section {
         {LOOKED_UP(GROUPS_SWITCH)},
         {COUNTED(groups, groups_state_metrics), .is_there = has_groups},
         {COUNTED(groups, groups_traffic_metrics), .is_there = has_groups}},
-     put_groups, "`group0`, `group1` ...: a line for each group, with what `ANNEAL GROUPS` says of it"},
+     put_groups, "`group0`, `group1` ...: a line for each group, with what `ANNEAL GROUPS` says of it. "
+                 "`cross_slot_cmd_exec`, `cross_slot_cmd_mget` ...: the two `cross_slot` counters for each command. `CONFIG RESETSTAT` sets them to 0"},
     {"Gossip", take_gossip, .sources = {{LOOKED_UP(GOSSIP)}, {COUNTED(gossip, gossip_metrics)}}},
     {"CPU", take_cpu, .sources = {{LOOKED_UP(CPU)}}},
     {"Commandstats", take_nothing, .put_more = put_commands, .is_extra = true,

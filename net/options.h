@@ -195,6 +195,8 @@
       "how many groups must have met before a new cluster assigns its slots; after that only ANNEAL REBALANCE and ANNEAL DRAIN move them")           \
     X("move-bytes-per-second", MOVE_BYTES_PER_SECOND, CONFIG_BYTES, CONFIG_LIVE, "0", 0, INT64_MAX, "",                                              \
       "how fast a group sends keys to another one, unless the command that began the slot migration has a LIMIT; 0: no limit")                       \
+    X("split-transactions", SPLIT_TRANSACTIONS, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                                            \
+      "whether a transaction without WATCH may have keys of several groups; it is then atomic only within each group; no: it gets CROSSSLOT")        \
     X("hot-copies-bytes", HOT_COPIES_BYTES, CONFIG_BYTES, CONFIG_LIVE, "32mb", 0, INT64_MAX, "",                                                     \
       "memory for values of other groups that clients of this node read often; 0: every read goes to the group of its key")                         \
     X("decided-keys", DECIDED_KEYS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                             \

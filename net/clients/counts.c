@@ -64,6 +64,8 @@ void counts_renew(struct host *h, struct counts *counts) {
     uint64_t epoch = atomic_load_explicit(&h->counts.epoch, memory_order_acquire);
     if (atomic_load_explicit(&counts->epoch, memory_order_relaxed) == epoch) return;
     for (size_t i = 0; i < COUNTED_COMMANDS; i++) clear(&counts->of[i]);
+    for (size_t i = 0; i < COUNTED_COMMANDS; i++)
+        for (int fate = 0; fate < CROSS_SLOT_FATES; fate++) atomic_store_explicit(&counts->cross_slot[i][fate], 0, memory_order_relaxed);
     for (int i = 0; i < 2; i++) atomic_store_explicit(&counts->looked[i], 0, memory_order_relaxed);
     atomic_store_explicit(&counts->epoch, epoch, memory_order_release);
 }
@@ -97,6 +99,17 @@ bool command_totals(struct host *h, size_t number, struct command_totals *out) {
     for (struct counts *one = fresh(&h->counts, h->counts.first); one; one = fresh(&h->counts, one->next)) add(&one->of[number], out);
     pthread_mutex_unlock(&h->counts.lock);
     return out->calls || out->rejected;
+}
+
+void counted_cross_slot(const struct host *h, struct cross_slot_totals *out) {
+    struct host_counts *c = (struct host_counts *)(uintptr_t)&h->counts; /* only its lock changes */
+    memset(out, 0, sizeof *out);
+    pthread_mutex_lock(&c->lock);
+    for (struct counts *one = fresh(c, c->first); one; one = fresh(c, one->next))
+        for (size_t i = 0; i < COUNTED_COMMANDS; i++)
+            for (int fate = 0; fate < CROSS_SLOT_FATES; fate++)
+                out->of[i][fate] += atomic_load_explicit(&one->cross_slot[i][fate], memory_order_relaxed);
+    pthread_mutex_unlock(&c->lock);
 }
 
 void counted_lookups(struct host_counts *c, uint64_t *hits, uint64_t *misses) {

@@ -41,6 +41,13 @@ bool command_totals(struct host *h, size_t number, struct command_totals *out);
 /* Calls `visit` for each code that errors began with, such as "WRONGTYPE", in the order of the alphabet, with a lock held. */
 void each_error_code(struct host *h, void (*visit)(void *arg, const char *code, uint64_t count), void *arg);
 
+/* Calls with keys in several slots (net/routing/cross_slot.h), by their fate if these slots are in different groups. */
+enum cross_slot_fate { CROSS_SLOT_REFUSED, CROSS_SLOT_SPLIT, CROSS_SLOT_FATES };
+struct cross_slot_totals {
+    uint64_t of[COUNTED_COMMANDS][CROSS_SLOT_FATES];
+};
+void counted_cross_slot(const struct host *h, struct cross_slot_totals *out);
+
 /* ------------------------------------------------------- for the threads that count */
 
 /* The calls of one command in one thread. Only this thread writes it. */
@@ -60,6 +67,7 @@ struct counts {
     _Atomic uint64_t epoch;     /* of another epoch than the host's: these counts are from before CONFIG RESETSTAT */
     uint64_t random;
     struct counts *next; /* in the host's list */
+    _Atomic uint64_t cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
 };
 
 /* One thread writes, so no atomic addition is needed. */

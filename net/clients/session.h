@@ -61,6 +61,7 @@ struct session {
         int64_t timed_us; /* when it was read last for that */
     } timing;
     enum reply_mode reply_mode;
+    uint16_t request_slot; /* of the present request's keys (net/routing/cross_slot.c) */
     uint8_t sync_wishes; /* what it has said by REPLCONF (commands/admin/sync.c) */
     struct buf name, lib_name, lib_version; /* changed with the host's lock */
     struct buf script_lines; /* for MONITOR: the commands of its present script */

@@ -114,7 +114,7 @@ void wait_end(struct session *s) {
     atomic_fetch_sub(&s->host->parked, 1);
     w->argv = NULL;
     w->reason = NULL;
-    w->parked = w->begun = w->hurries = w->is_early = false;
+    w->parked = w->begun = w->hurries = w->is_early = w->is_routed = false;
 }
 
 bool wait_unblock(struct session *s, bool error) {

@@ -55,6 +55,7 @@ struct router {
     struct group_state *grouped;
     _Atomic int64_t event_classes;                         /* keyspace events that other nodes want */
     void (*hold_event)(struct host *h, struct bytes item); /* queues an event for those nodes */
+    atomic_bool has_logged_cross_slot[COUNTED_COMMANDS][CROSS_SLOT_FATES];
     LINE_GAP(before_counters);
 #define X(name, ...) _Atomic uint64_t name;
     ROUTER_COUNTERS(X)

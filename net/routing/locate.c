@@ -25,9 +25,9 @@ void key_groups_add(struct key_groups *s, unsigned stored_database, struct bytes
 }
 
 static void add_use(struct key_groups *s, const struct call *call, const struct key_use *use, unsigned stored_database) {
-    struct bytes key = call->argv[use->at], tag = slot_hashed_part(key);
+    struct bytes key = call->argv[use->at];
     if (use->flags & (USE_OVERRIDDEN | USE_NOT_KEY) || (!key.len && call->command->flags & COMMAND_SCRIPT)) return;
-    if (use->flags & USE_PATTERN && memchr(key.data, '*', (size_t)(tag.data + tag.len - key.data)))
+    if (use->flags & USE_PATTERN && slot_is_wild(key))
         s->has_wild_pattern = true;
     else
         key_groups_add(s, use->flags & USE_ELSEWHERE ? databases_stored(&call->node->databases, use->database) : stored_database, key);

@@ -1,5 +1,6 @@
 #include "net/routing/routing.h"
 
+#include "net/routing/cross_slot.h"
 #include "net/routing/fan_out.h"
 #include "net/routing/fence.h"
 #include "net/routing/forward_call.h"
@@ -13,6 +14,7 @@ static bool has_destinations(const struct session *s) {
 enum verdict routing_admit(struct call *call) {
     struct location s;
     enum key_kinds other = call->session->host->front ? KEYS_MERGED : KEYS_DECIDED;
+    if (call->in_script) cross_slot_note_in_script(call);
     if (call->in_script && !host_rule(call->session->host)) return GATE_RUN;
     if (call->command->fan_out && !call->in_script) return GATE_RUN; /* the client's node runs the other part */
     locate_call(call, &s);
@@ -219,4 +221,13 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
         run_fresh(call);
 }
 
-void routing_run(struct call *call) { (has_destinations(call->session) ? dispatch : gate_run)(call); }
+static inline void route(struct call *call) { (has_destinations(call->session) ? dispatch : gate_run)(call); }
+
+static __attribute__((noinline)) void count_and_route(struct call *call) {
+    struct wait *w = &call->session->wait;
+    if (!w->is_routed) cross_slot_note(call);
+    route(call);
+    w->is_routed = w->parked;
+}
+
+void routing_run(struct call *call) { (cross_slot_concerns(call->command) ? count_and_route : route)(call); }

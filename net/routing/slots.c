@@ -6,6 +6,11 @@ struct bytes slot_hashed_part(struct bytes key) {
     return close && close > open + 1 ? bytes_of(open + 1, (size_t)(close - open) - 1) : key;
 }
 
+bool slot_is_wild(struct bytes pattern) {
+    struct bytes tag = slot_hashed_part(pattern);
+    return memchr(pattern.data, '*', (size_t)(tag.data + tag.len - pattern.data));
+}
+
 /* The polynomial is x^16 + x^12 + x^5 + 1, so three shifts divide a whole byte. */
 unsigned slot_of(struct bytes key) {
     struct bytes text = slot_hashed_part(key);

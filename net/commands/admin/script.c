@@ -269,7 +269,8 @@ static struct script_job *job_new(const struct call *call) {
     j->job = (struct job){.refs = 1, .run = job_run, .free = job_free};
     j->worker.host = s->host;
     j->session = (struct session){.host = s->host, .worker = &j->worker, .id = s->id, .resp3 = s->resp3, .background = true,
-                                  .database = s->database, .has_awaited = s->has_awaited, .no_evict = s->no_evict};
+                                  .database = s->database, .has_awaited = s->has_awaited, .no_evict = s->no_evict,
+                                  .last = call->command, .request_slot = s->request_slot};
     login_copy(&j->session, s);
     if (session_remote(s)) {
         session_routing(&j->session)->is_remote = true;

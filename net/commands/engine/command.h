@@ -137,8 +137,17 @@ enum fan_out {
     FAN_OUT_AWAIT,
 };
 static inline bool fan_out_uses_keys(enum fan_out fan_out) { return fan_out && fan_out < FAN_OUT_WRITES; }
-/* How a command whose keys are in several groups joins their replies (multi_key.h). SPLIT_NOT: it is refused. */
-enum split { SPLIT_NOT, SPLIT_SUM, SPLIT_LIST, SPLIT_OK };
+/* How a command whose keys are in several groups joins their replies (multi_key.h). SPLIT_NOT: it is refused. The last three
+ * transfer a key instead (cross_rename.h). */
+enum split { SPLIT_NOT, SPLIT_SUM, SPLIT_LIST, SPLIT_OK, SPLIT_RENAME, SPLIT_RENAME_NEW, SPLIT_COPY };
+static inline bool split_is_by_key(enum split split) { return split && split < SPLIT_RENAME; }
+/* Where a command without keys runs if its transaction is forwarded (split_exec.h). */
+enum in_forwarded {
+    IN_FORWARDED_BY_FLAGS,
+    IN_FORWARDED_ALONG,   /* with the transaction, and it concerns the keys of all groups */
+    IN_FORWARDED_BEFORE,  /* on the client's node, before the transaction */
+    IN_FORWARDED_REFUSED, /* it changes how the client gets its replies */
+};
 
 struct attached;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
@@ -160,6 +169,7 @@ struct command {
     struct partial_use partial;
     enum fan_out fan_out;
     enum split split;
+    enum in_forwarded in_forwarded;
     bool watches; /* WATCH */
     bool asks;    /* ask-peers covers it, although it is no plain read */
     bool is_idle_in_multi; /* UNWATCH: so another node may run it, too */
