@@ -37,6 +37,11 @@ void gossip_line_send(struct gossip *g, uint64_t line, struct bytes message);
 size_t gossip_line_backlog(struct gossip *g, uint64_t line);  /* bytes that the other end has not confirmed */
 bool gossip_line_has_room(struct gossip *g, uint64_t line);   /* a new message would leave within about a round trip */
 int64_t gossip_line_trip_us(struct gossip *g, uint64_t line); /* its round trip, with queues; 0: unknown */
+struct line_progress {
+    uint64_t queued, confirmed, window; /* offsets in the outgoing stream, and the bytes that may be in flight */
+    int64_t arriving_us;                /* when a part of an incomplete message last arrived; 0: never */
+};
+struct line_progress gossip_line_progress(struct gossip *g, uint64_t line); /* {0}: the line is closed */
 /* Messages that wait are sent once more at most. */
 void gossip_line_close(struct gossip *g, uint64_t line);
 

@@ -46,6 +46,7 @@ struct line {
         uint64_t window;
         int64_t trip_us;
     } shown; /* of the pace, for other threads */
+    _Atomic int64_t arriving_us;
 };
 
 struct segment {
@@ -122,6 +123,16 @@ int64_t gossip_line_trip_us(struct gossip *g, uint64_t line) {
     int64_t trip_us = l ? l->shown.trip_us : 0;
     pthread_mutex_unlock(&all->lock);
     return trip_us;
+}
+
+struct line_progress gossip_line_progress(struct gossip *g, uint64_t line) {
+    struct lines *all = lines_of(g);
+    struct line_progress p = {0};
+    pthread_mutex_lock(&all->lock);
+    const struct line *l = find(all->first, line);
+    if (l) p = (struct line_progress){l->out_offset + l->out.len, l->confirmed, l->shown.window, l->arriving_us};
+    pthread_mutex_unlock(&all->lock);
+    return p;
 }
 
 void gossip_line_close(struct gossip *g, uint64_t line) {
@@ -213,6 +224,7 @@ static void take_bytes(struct gossip *g, struct line *l, const struct segment *s
     buf_put(&l->in, fresh.data + done, fresh.len - done);
     if (l->in.len && (done = deliver(l, buf_bytes(&l->in)))) buf_drop_front(&l->in, done);
     if (!l->in.len) buf_empty(&l->in, KEPT_BYTES);
+    if (l->in.len) l->arriving_us = g->now.mono_us;
     if (l->in.len > 2 * g->config.message_bytes_max) l->lost = true;
 }
 

@@ -53,6 +53,7 @@ struct session {
     /* What reword_error must know of the present request. A write whose tag is not 0 gets the error of a failed disk log also if its success has
      * no reply. */
     uint64_t request_tag;
+    uint64_t reply_number; /* commands with the same number make up one reply, which ends at the first error; 0: each has its own */
     struct counts *counts; /* of the worker's thread */
     struct {
         bool times_all;   /* SLOWLOG wants to know how long each command took */

@@ -60,7 +60,9 @@ static void reword_error(struct buf *out, size_t at, uint64_t tag) {
 
 static void refuse(struct serving *v, const struct packet *p, enum packet_status status) {
     atomic_fetch_add_explicit(&v->client->session->host->total_error_replies, 1, memory_order_relaxed);
+    size_t before = v->turn.out->len;
     packet_put_failure(v->turn.out, packet_tag(p->header), status);
+    turn_replied(&v->turn, before);
     v->client->skips = PACKET_HEADER_BYTES + p->body_bytes;
 }
 
@@ -148,7 +150,9 @@ static bool serve_body(struct serving *v, const struct packet *p) {
     if (v->at >= v->pipeline.upto && bytes < left && s->authenticated) look_ahead(v);
     v->at += bytes;
     if (p->form->traits & PACKET_QUITS) {
+        size_t before = v->turn.out->len;
         if (!(p->form->traits & PACKET_QUIET)) packet_put(v->turn.out, packet_tag(p->header), &(struct packet_reply){.status = PACKET_OK});
+        turn_replied(&v->turn, before);
         s->closing = true;
     } else {
         run(v, p);

@@ -52,13 +52,20 @@ static void reword_error(struct buf *out, size_t at, uint64_t request_tag) {
     buf_fini(&text);
 }
 
+static void reply_line(struct serving *v, const char *text) {
+    size_t before = v->turn.out->len;
+    memcached_line(v->turn.out, text);
+    turn_replied(&v->turn, before);
+}
+
 static void reply_error(struct serving *v, const struct line *l, const char *error) {
     atomic_fetch_add_explicit(&v->client->session->host->total_error_replies, 1, memory_order_relaxed);
-    if (!l->noreply) memcached_line(v->turn.out, error);
+    if (!l->noreply) reply_line(v, error);
 }
 
 static void hang_up(struct serving *v, struct bytes last_words) {
     buf_put_bytes(v->turn.out, last_words);
+    turn_replied(&v->turn, v->turn.out->len - last_words.len);
     atomic_fetch_add(&v->client->session->host->protocol_errors, 1);
     v->client->session->closing = true;
 }
@@ -122,7 +129,7 @@ static void retrieve(struct serving *v) {
     struct bytes argv[3] = {r->name, line_word(&left)};
     bool touches = r->command == MC_GAT || r->command == MC_GATS, erred = v->client->session->erred;
     if (!argv[1].len || erred) {
-        if (!erred) memcached_line(v->turn.out, "END");
+        if (!erred) reply_line(v, "END");
         v->at += r->rest;
         r->rest = 0;
         return;
@@ -181,6 +188,7 @@ static const uint8_t *find_line_end(struct serving *v) {
 /* Returns false if the next request has not arrived completely. */
 static bool serve_line(struct serving *v) {
     struct line l;
+    v->client->session->reply_number++;
     const uint8_t *end = find_line_end(v);
     if (!end) return false;
     struct bytes text = line_before(from(v, v->at), end);

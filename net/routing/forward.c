@@ -1,13 +1,15 @@
 #include "net/routing/forward.h"
 
+#include "core/minmax.h"
 #include "net/clients/scripts.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/command.h"
 #include "net/reply.h"
 #include "persist/disk/keeper.h"
 
-#define BATCH_REQUESTS 256U
+#define BATCH_REQUESTS 1024U
 #define BATCH_BYTES (1U << 20)
+#define INPUT_SHARE 256U /* of maxmemory-clients */
 
 /* A client that has half-closed its connection still gets its replies, but must not pop an item. */
 static const struct wait_reason REPLIES = {.name = "another node", .is_told = true, .outlasts_input = true};
@@ -26,6 +28,8 @@ struct sender *forward_sender(struct session *s, unsigned destination) {
 
 bool routing_has_pending(const struct session *s) { return s->routing && s->routing->first; }
 size_t routing_pending_bytes(const struct session *s) { return s->routing ? s->routing->bytes : 0; }
+
+uint32_t routing_batch_bytes(const struct host *h) { return (uint32_t)min_u64(BATCH_BYTES, reply_window(h, INPUT_SHARE)); }
 
 bool forward_has_room(const struct session *s) {
     const struct session_routing *f = s->routing;
@@ -51,7 +55,10 @@ static struct forwarded *add_forwarded(struct session *s, const struct command *
     e->command = command;
     *(f->first ? &f->last->next : &f->first) = e;
     f->last = e;
-    f->count++;
+    f->bytes += sizeof *e;
+    e->request_tag = s->request_tag;
+    e->reply_number = s->reply_number;
+    e->is_muted = s->reply_mode == REPLY_OFF || s->reply_mode == REPLY_SKIPPING;
     return e;
 }
 
@@ -76,7 +83,8 @@ void forward_begin(struct session *s, const struct forward_options *kind, struct
     *(c->unsent ? &c->last_unsent->later : &c->unsent) = e;
     c->last_unsent = e;
     f->is_alone = kind->is_alone;
-    f->is_decided = kind->destination == DESTINATION_LEADER;
+    f->count++;
+    f->kinds |= kind->destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED;
     f->blocks |= kind->blocks;
     f->writes |= kind->writes;
     f->holds_messages |= caches;
@@ -101,14 +109,30 @@ void forward_put(struct session *s, size_t unnamed, const struct bytes *argv, si
     s->routing->bytes += out->len - before;
 }
 
-void forward_add_reply(struct session *s, const struct command *command, struct bytes reply) {
-    struct session_routing *f = s->routing;
+static struct forwarded *add_local(struct session *s, const struct command *command, struct bytes bytes) {
     struct forwarded *e = add_forwarded(s, command);
     atomic_store_explicit(&e->state, FORWARDED_REPLIED, memory_order_relaxed);
-    e->writes = s->unsettled.writes;
-    buf_put_bytes(&e->bytes, reply);
-    f->bytes += e->bytes.len;
-    f->owes_commit |= e->writes && s->host->node->keeper;
+    buf_put_bytes(&e->bytes, bytes);
+    s->routing->bytes += bytes.len;
+    return e;
+}
+
+void forward_defer(struct session *s, const struct command *command, deferred_finish *finish, struct bytes state, size_t parts) {
+    session_routing(s);
+    struct forwarded *e = add_local(s, command, state);
+    e->finish = finish;
+    e->parts = parts;
+}
+
+void routing_hold_reply(struct session *s, struct buf *out, size_t from) {
+    bool has_text = out->len > from, writes = s->unsettled.writes && !s->wait.parked;
+    if (!routing_has_pending(s) || !(has_text || (writes && s->request_tag))) return;
+    struct forwarded *e = add_local(s, NULL, has_text ? bytes_of(out->data + from, out->len - from) : bytes_str(""));
+    e->is_muted = false;
+    e->writes = writes;
+    s->routing->owes_commit |= writes && s->host->node->keeper;
+    s->unsettled.writes &= !writes;
+    out->len = from;
 }
 
 /* A read that is run again must not see a later write of its own pipeline. */
@@ -135,13 +159,10 @@ void forward_park(struct session *s, const struct bytes *argv, size_t argc) {
 }
 
 void routing_send(struct session *s) {
-    if (routing_has_pending(s) && !s->wait.parked) forward_park(s, NULL, 0);
-}
-
-void routing_close_behind(struct session *s, const char *error) {
-    resp_error(&s->routing->behind, error);
+    if (!routing_has_pending(s) || s->wait.parked) return;
+    s->routing->closes = s->closing;
+    s->closing = false;
     forward_park(s, NULL, 0);
-    s->routing->closes = true;
 }
 
 /* ------------------------------------------------------------------ replies */
@@ -153,16 +174,14 @@ static void unblock_first(struct forwarded *e, bool error) {
     if (e) route_unblock(e->sender->route, e, error);
 }
 
-/* True if the first request has ended. Requests that are alone must all have ended. */
+/* True if the first request has ended, with its parts. Requests that are alone must all have ended. */
 static bool has_reply(struct session *s) {
     const struct session_routing *f = s->routing;
     bool error;
     if (!routing_has_pending(s) || !f->is_sent) return false;
     struct forwarded *open = f->first;
-    while (open && forwarded_has_ended(open)) {
-        if (!f->is_alone) return true;
-        open = open->next;
-    }
+    for (size_t parts = open->parts; open && forwarded_has_ended(open); open = open->next)
+        if (!f->is_alone && !parts--) return true;
     if (open && atomic_load(&open->is_paused) && !awaits_reader(s)) route_resume(open->sender->route, open);
     if (open && wait_take_unblock(s, &error)) unblock_first(open, error);
     return !open;
@@ -179,17 +198,21 @@ static void end_batch(struct session *s) {
     struct session_routing *f = s->routing;
     if (f->holds_messages) outbox_pause(s->outbox, false);
     f->count = f->bytes = 0;
-    f->is_sent = f->is_alone = f->blocks = f->writes = f->holds_messages = false;
+    f->kinds = KEYS_NONE;
+    f->is_sent = f->is_alone = f->blocks = f->writes = f->holds_messages = f->defers_message = false;
 }
 
 static void put_own_reply(struct session *s, const struct forwarded *e, struct buf *out) {
     struct keeper *keeper = s->host->node->keeper;
     enum status status = !e->writes || !keeper ? STATUS_OK : s->routing->owes_commit ? keeper_commit(keeper) : keeper_failure(keeper);
     s->routing->owes_commit &= !e->writes;
-    if (status == STATUS_OK)
+    size_t before = out->len;
+    if (status == STATUS_OK) {
         buf_put_bytes(out, buf_bytes(&e->bytes));
-    else
-        session_reply_misconf(out, status);
+        return;
+    }
+    session_reply_misconf(out, status);
+    if (s->reword_error) s->reword_error(out, before, e->request_tag);
 }
 
 static void put_reply(struct session *s, const struct forwarded *e, struct buf *out) {
@@ -213,13 +236,39 @@ static void put_outcome(struct session *s, const struct forwarded *e, struct buf
         destination_kind(e->sender->destination)->put_down_error(s->host, e->sender->destination, out);
 }
 
+static void finish_first(struct session *s, struct buf *out) {
+    struct forwarded *e = s->routing->first;
+    s->routing->first = e->next;
+    e->finish(s, e->command, buf_bytes(&e->bytes), e->parts, out);
+    request_pool_put(&worker_routing(s->worker)->pool, e);
+}
+
 const struct command *forward_take_reply(struct session *s, struct buf *out) {
     struct session_routing *f = s->routing;
     const struct command *command = f->first->command;
-    if (!s->closing) put_outcome(s, f->first, out);
-    drop_first(s);
+    if (f->first->finish) {
+        finish_first(s, out);
+    } else {
+        if (!s->closing) put_outcome(s, f->first, out);
+        drop_first(s);
+    }
     if (!f->first) end_batch(s);
     return command;
+}
+
+/* Appends the first reply as the client's protocol wants it. A reply of this node has no command, and is in that form already. */
+static void collect_first(struct session *s, struct buf *out) {
+    struct session_routing *f = s->routing;
+    uint64_t tag = f->first->request_tag, number = f->first->reply_number;
+    bool is_dropped = f->first->is_muted || (number && number == f->failed_reply);
+    size_t before = out->len;
+    const struct command *c = forward_take_reply(s, out);
+    if (c && out->len > before && out->data[before] == '-') {
+        command_erred(s, c, bytes_of(out->data + before, out->len - before), true);
+        if (s->reword_error) s->reword_error(out, before, tag);
+        if (!is_dropped) f->failed_reply = number;
+    }
+    if (is_dropped) out->len = before;
 }
 
 bool routing_collect(struct session *s, struct buf *out) {
@@ -227,14 +276,13 @@ bool routing_collect(struct session *s, struct buf *out) {
     size_t first = out->len;
     if (!routing_has_pending(s)) return true;
     if (f->is_alone) return has_reply(s);
-    for (size_t before; before = out->len, has_reply(s);) {
-        const struct command *c = forward_take_reply(s, out);
-        if (out->len > before && out->data[before] == '-') command_erred(s, c, bytes_of(out->data + before, out->len - before), true);
-    }
+    while (has_reply(s)) collect_first(s, out);
     if (s->login.has_rates) login_charge_replies(s, out->len - first);
     if (f->first) return false;
-    if (!s->closing) buf_put_bytes(out, buf_bytes(&f->behind));
-    buf_fini(&f->behind);
+    if (s->reply_number && s->reply_number == f->failed_reply) {
+        s->erred = true;
+        if (s->wait.argc) s->reply_mode = REPLY_SKIPPING; /* the parked command belongs to the failed reply */
+    }
     s->closing |= f->closes;
     return true;
 }
@@ -253,7 +301,6 @@ void routing_end_session(struct session *s) {
     remote_request_fini(&f->remote);
     user_drop(f->user);
     buf_fini(&f->rules);
-    buf_fini(&f->behind);
     mem_free(f);
     s->routing = NULL;
 }

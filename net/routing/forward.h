@@ -4,6 +4,8 @@
  * join, until all replies are appended. So replies keep their order. In a group, a command on local keys joins too: it runs at once, and
  * its reply waits. Commands of a batch with different destinations may therefore run in any order.
  *
+ * A **deferred** command makes its reply when its turn comes: a split MGET from the replies of its parts, and PUBLISH by running then.
+ *
  * A command that must process its replies itself sends its requests **alone**. It parks, and takes the replies when it is retried.
  *
  * Only the client's thread calls these functions. */
@@ -20,21 +22,23 @@ struct session_routing {
     struct sender **senders; /* by destination */
     size_t sender_count;
     struct forwarded *first, *last;
-    size_t count, bytes; /* of the batch */
+    size_t count, bytes;   /* the requests of the batch, and its memory */
+    uint64_t failed_reply; /* session.reply_number of the last error */
     uint64_t numbers;
     unsigned map_changes; /* slot_map.changes when the batch began; a new map could reorder two commands on one key */
     struct joining {
+        enum { JOIN_HERE, JOIN_FORWARDED, JOIN_SPLIT, JOIN_DEFERRED } how;
         unsigned destination, slot;
     } joining; /* target of the command about to join the batch */
     bool is_sent, is_alone;
-    bool blocks, writes; /* true for any request of the batch */
-    bool is_decided;     /* the batch goes to the Raft leader */
-    bool owes_commit;    /* a local write of the batch may not be in the write-ahead log yet */
-    bool holds_messages; /* an invalidation must not overtake the reply that it is about */
-    bool saw_moves;      /* a reply had REPLY_UNSETTLED */
-    struct buf behind;   /* an error that follows the batch's replies */
-    bool closes;         /* close the connection after `behind` */
-    struct user *user;   /* the user that `rules` describes */
+    bool blocks, writes;  /* true for any request of the batch */
+    enum key_kinds kinds; /* of the keys of the batch */
+    bool defers_message;  /* the batch has a PUBLISH */
+    bool owes_commit;     /* a local write of the batch may not be in the write-ahead log yet */
+    bool holds_messages;  /* an invalidation must not overtake the reply that it is about */
+    bool saw_moves;       /* a reply had REPLY_UNSETTLED */
+    bool closes;          /* close the connection after the batch's replies */
+    struct user *user;    /* the user that `rules` describes */
     struct buf rules;
 };
 
@@ -68,8 +72,8 @@ struct forward_options {
 };
 void forward_begin(struct session *s, const struct forward_options *kind, struct attached *attached);
 void forward_put(struct session *s, size_t unnamed, const struct bytes *argv, size_t argc);
-/* Adds the reply of a local command to the batch. */
-void forward_add_reply(struct session *s, const struct command *command, struct bytes reply);
+/* Adds a deferred command, whose `parts` requests must be added next. `state` is copied. */
+void forward_defer(struct session *s, const struct command *command, deferred_finish *finish, struct bytes state, size_t parts);
 /* Sends the batch, and parks the client with a command to retry afterwards. argc may be 0. */
 void forward_park(struct session *s, const struct bytes *argv, size_t argc);
 void forward_send(struct session *s); /* for a client that is parked for another reason */

@@ -19,7 +19,7 @@ void forward_call(struct call *call, struct forward_options kind) {
     struct attached attached = {0};
     kind.command = call->command;
     kind.blocks = call->command->flags & COMMAND_WAITS;
-    kind.is_alone |= !session_has_plain_replies(s);
+    kind.is_alone |= s->background;
     add_needs(call, &kind, &attached);
     for (const struct queued *q = t ? t->first : NULL; q; q = q->next) {
         struct call queued = call_of_queued(call, q);
@@ -93,8 +93,5 @@ void forward_read(struct call *call, unsigned group, unsigned slot) {
         return;
     }
     forward_sender(s, group); /* ANNEAL TOKEN covers the read */
-    if (routing_has_pending(s))
-        forward_add_reply(s, call->command, copy);
-    else
-        buf_put_bytes(call->out, copy);
+    buf_put_bytes(call->out, copy);
 }

@@ -12,10 +12,6 @@ static inline bool call_is_exec(const struct call *call) {
 static inline struct call call_of_queued(const struct call *exec, const struct queued *q) {
     return (struct call){.node = exec->node, .session = exec->session, .command = q->command, .argv = q->argv, .argc = q->argc};
 }
-/* False if the client's replies are rewritten or dropped on their way. */
-static inline bool session_has_plain_replies(const struct session *s) {
-    return s->reply_mode == REPLY_ON && !s->reword_error && !s->background;
-}
 
 /* Forwards the call, or the whole transaction of an EXEC, to kind.destination. `kind` adds to what the commands' flags say. If the request
  * is alone (forward.h), the client is parked. */

@@ -6,7 +6,5 @@
 #include "net/commands/engine/command.h"
 
 void multi_key_begin(struct call *call);
-bool multi_key_has_begun(const struct session *s);
-void multi_key_end(struct call *call); /* call when all parts have replied */
 
 #endif

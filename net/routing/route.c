@@ -287,6 +287,8 @@ void route_tick(struct route *r) {
     int64_t trip_us = gossip_line_trip_us(gossip_of(r), r->link.line);
     if (trip_us) r->link.trip_ms = trip_us / MS;
     if (!r->link.is_welcome && r->kind->is_starting && r->kind->is_starting(&r->link)) r->link.heard_us = now_us(r) + 1;
+    int64_t arriving_us = gossip_line_progress(gossip_of(r), r->link.line).arriving_us;
+    if (arriving_us > r->link.heard_us) r->link.heard_us = arriving_us; /* heartbeats wait behind a long message */
     bool has_lost = r->kind->is_down(&r->link);
     if (has_lost && r->link.is_welcome) close_line(r);
     if (has_lost) give_all_up(r);

@@ -14,6 +14,9 @@
 enum forwarded_state { FORWARDED_WAITS, FORWARDED_SENT, FORWARDED_REPLIED, FORWARDED_REFUSED, FORWARDED_UNKNOWN };
 
 struct command;
+/* Appends the reply of a deferred command (forward.h). It must take the replies of its `parts` requests. */
+typedef void deferred_finish(struct session *s, const struct command *command, struct bytes state, size_t parts, struct buf *out);
+
 struct forwarded {
     struct forwarded *next, *later; /* the client's next request; its next one to this destination */
     struct sender *sender;          /* NULL: the command ran here, and its reply waits for its turn */
@@ -31,6 +34,10 @@ struct forwarded {
     unsigned database; /* selected after the request has run */
     unsigned flags;    /* enum reply_flag */
     uint64_t lasts_ms;
+    uint64_t request_tag, reply_number; /* the session's, when the command was read */
+    bool is_muted;                      /* the client wants no reply */
+    deferred_finish *finish;            /* NULL unless the command is deferred; `bytes` is then its state */
+    size_t parts;
 };
 static inline bool forwarded_has_ended(const struct forwarded *e) {
     return atomic_load_explicit(&e->state, memory_order_acquire) >= FORWARDED_REPLIED;

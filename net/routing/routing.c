@@ -4,6 +4,7 @@
 #include "net/routing/fan_out.h"
 #include "net/routing/fence.h"
 #include "net/routing/forward_call.h"
+#include "net/routing/joining.h"
 #include "net/routing/locate.h"
 #include "net/routing/multi_key.h"
 
@@ -35,82 +36,6 @@ bool routing_is_remote(const struct call *call) {
     if (call->in_script || !has_destinations(call->session)) return false;
     (call_is_exec(call) ? locate_request : locate_call)(call, &s);
     return !key_groups_is_here(&s.key_groups) || s.used == KEYS_DECIDED;
-}
-
-static unsigned map_changes(const struct session *s) { return host_slot_map(s->host) ? atomic_load(&host_slot_map(s->host)->changes) : 0; }
-
-/* Lets the call skip the fence, unless the map changes. */
-static void note_located(struct session *s, const struct key_groups *keys, unsigned changes) {
-    session_routing(s)->located_at = key_groups_is_here(keys) && !keys->is_frozen && !keys->is_incoming ? changes : 0;
-}
-
-/* ------------------------------------------------------------------ batches */
-
-/* A command must not overtake an earlier one that blocks, or that takes or releases a lock. */
-static bool joins_groups(const struct call *call, const struct location *where) {
-    const struct session *s = call->session;
-    const struct key_groups *keys = &where->key_groups;
-    if (s->routing->is_decided || s->routing->blocks || s->cluster_port || !keys->has_keys || keys->is_cross_group ||
-        keys->has_wild_pattern)
-        return false;
-    return !call->command->watches && !(keys->group == GROUP_OWN && call->command->flags & (COMMAND_WAITS | COMMAND_SCRIPT));
-}
-
-/* The call need not be admitted yet. If it joins, routing_run must follow. */
-static bool joins_batch(struct call *call) {
-    struct session *s = call->session;
-    struct session_routing *f = s->routing;
-    const struct command *c = call->command;
-    struct location where;
-    if (!c || !command_arity_fits(c, call->argc) || c->fan_out || !forward_has_room(s)) return false;
-    locate_request(call, &where);
-    f->joining = (struct joining){where.used & KEYS_DECIDED ? DESTINATION_LEADER : where.key_groups.group, where.key_groups.slot};
-    if (where.used & KEYS_DECIDED) return where.used == KEYS_DECIDED && f->is_decided && !where.local_only;
-    note_located(s, &where.key_groups, f->map_changes);
-    return f->map_changes == map_changes(s) && joins_groups(call, &where);
-}
-
-enum verdict routing_admit_behind(struct call *call) {
-    struct session *s = call->session;
-    struct session_routing *f = s->routing;
-    struct buf *out = call->out;
-    if (f->is_alone) return GATE_RUN; /* this command is retried to take its own reply */
-    if (!joins_batch(call)) {
-        forward_park(s, call->argv, call->argc);
-        s->wait.is_early = true;
-        return GATE_WAIT;
-    }
-    call->out = &f->behind;
-    enum verdict verdict = gate_admit(call);
-    call->out = out;
-    if (verdict == GATE_RUN) return GATE_RUN;
-    if (verdict == GATE_REFUSE) command_erred(s, call->command, buf_bytes(&f->behind), false);
-    if (verdict == GATE_REFUSE) forward_park(s, NULL, 0);
-    forward_send(s);
-    return GATE_WAIT;
-}
-
-static void run_in_turn(struct call *call) {
-    struct session *s = call->session;
-    size_t before = call->out->len;
-    gate_run(call);
-    if (s->wait.parked) {
-        forward_send(s);
-        return;
-    }
-    forward_add_reply(s, call->command,
-                      call->out->len > before ? bytes_of(call->out->data + before, call->out->len - before) : bytes_str(""));
-    call->out->len = before;
-}
-
-static void join_batch(struct call *call) {
-    struct joining to = call->session->routing->joining;
-    if (to.destination == DESTINATION_LEADER)
-        forward_call(call, (struct forward_options){0});
-    else if (to.destination == GROUP_OWN)
-        run_in_turn(call);
-    else
-        forward_read(call, to.destination, to.slot);
 }
 
 /* ------------------------------------------------------------------- groups */
@@ -157,6 +82,7 @@ static void run_in_group(struct call *call, struct location *where, unsigned cha
     bool is_exec = call_is_exec(call), is_lost = session_remote(s) && session_remote(s)->hops >= HOPS_MAX;
     bool is_wild = keys->has_wild_pattern && slot_map_holders(host_slot_map(s->host)).count > 1;
     if (keys->is_cross_group && call->command->split && !is_lost) {
+        session_routing(s)->map_changes = changes;
         multi_key_begin(call);
         return;
     }
@@ -209,12 +135,10 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
     const struct wait *w = &s->wait;
     if (w->reason && fan_out_has_begun(s))
         fan_out_resume(call);
-    else if (w->reason && multi_key_has_begun(s))
-        multi_key_end(call);
     else if (routing_has_pending(s) && s->routing->is_alone)
         forward_take_reply(s, call->out);
     else if (routing_has_pending(s))
-        join_batch(call);
+        joining_run(call);
     else if (wait_must_end(w) || (w->begun && !(call->command->flags & COMMAND_WAITS)))
         gate_run(call);
     else

@@ -41,9 +41,11 @@ enum verdict routing_fence_all(struct call *waiter, const struct call *calls, si
 
 bool routing_has_pending(const struct session *s);
 size_t routing_pending_bytes(const struct session *s);
-/* Replaces gate_admit while requests are pending. The call joins their batch or waits. An error follows their replies. */
+uint32_t routing_batch_bytes(const struct host *h); /* the input that is worth reading for one batch */
+/* Replaces gate_admit while requests are pending. The call joins their batch or waits. */
 enum verdict routing_admit_behind(struct call *call);
-void routing_close_behind(struct session *s, const char *error); /* the error follows the pending replies, and ends the connection */
+/* Moves the bytes of `out` from `from` on behind the pending replies. A session that is closing gets them all first. */
+void routing_hold_reply(struct session *s, struct buf *out, size_t from);
 void routing_send(struct session *s);                     /* at the end of a turn: sends the pending requests, and parks the client */
 bool routing_collect(struct session *s, struct buf *out); /* appends the replies that have come; false: more are to come */
 bool routing_is_done(const struct session *s);            /* the client was parked only for these replies, and has no command to retry */

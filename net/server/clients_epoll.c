@@ -189,6 +189,7 @@ static bool on_data(void *session, struct connection *connection, struct bytes *
     connection_keeps(connection, kept_bytes(client));
     if (client->session->yields) connection_yield(connection);
     if (stays && client->session->wait.parked) {
+        if (routing_has_pending(client->session)) connection_read_ahead(connection, routing_batch_bytes(client->session->host));
         connection_pause(connection);
         keep_parked(client);
     }

@@ -98,7 +98,8 @@ static void run(struct session *s, struct call *call, struct now now) {
     call->database = wait_must_end(&s->wait) ? s->wait.database : (uint8_t)session_database(s);
     if (call->database && call->database != database_of(call->first_ref.name)) call->first_ref = (struct key_ref){0}; /* SELECT came in between */
     atomic_store_explicit(&s->last, c, memory_order_relaxed);
-    enum verdict verdict = s->routing && routing_has_pending(s) ? routing_admit_behind(call) : gate_admit(call);
+    bool is_behind = s->routing && routing_has_pending(s);
+    enum verdict verdict = is_behind ? routing_admit_behind(call) : gate_admit(call);
     if (verdict == GATE_REFUSE)
         refuse_transaction(s, call, before);
     else if (verdict == GATE_RUN && transaction_is_open(s->transaction) && !(c->flags & COMMAND_AT_ONCE))
@@ -108,6 +109,7 @@ static void run(struct session *s, struct call *call, struct now now) {
     if (s->tracking) end_caching(s, c);
     if (hotkeys_due(&s->worker->hotkeys)) sample_keys(s, call, before);
     if (!s->wait.parked) count_reply(s, out, before);
+    if (is_behind) routing_hold_reply(s, out, before);
     session_unsettled(s, out, before, out->len);
 }
 
@@ -144,16 +146,18 @@ void request_run(struct turn *turn, struct call *call) {
     turn->commands++;
 }
 
+void turn_replied(struct turn *turn, size_t from) {
+    if (turn->session->routing) routing_hold_reply(turn->session, turn->out, from);
+}
+
 void request_refuse(struct turn *turn, const char *why) {
     char text[128];
     snprintf(text, sizeof text, "ERR %s", why);
     struct session *s = turn->session;
     atomic_fetch_add(&s->host->protocol_errors, 1);
-    if (routing_has_pending(s)) {
-        routing_close_behind(s, text);
-        return;
-    }
+    size_t before = turn->out->len;
     resp_error(turn->out, text);
+    turn_replied(turn, before);
     s->closing = true;
 }
 

@@ -40,6 +40,8 @@ static inline bool turn_goes_on(const struct turn *turn) {
 /* Appends the reply to out, or parks the session. The caller sets argv and argc, and may set first_ref and first_shard (pipeline.h).
  * Unless it sets the command, too, argv[0] names one of Redis. */
 void request_run(struct turn *turn, struct call *call);
+/* The protocol has appended a reply of its own at out[from]. It is held back until earlier commands on other nodes have replied. */
+void turn_replied(struct turn *turn, size_t from);
 /* For bytes that are no request: appends the error, and marks the session as closing. */
 void request_refuse(struct turn *turn, const char *why);
 void turn_end(struct turn *turn);

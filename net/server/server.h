@@ -123,6 +123,8 @@ void connection_never_idle(struct connection *c, bool never);
 void connection_keeps(struct connection *c, size_t bytes);
 /* For ops.data: true if it must return before it runs another request. */
 bool connection_turn_over(const struct connection *c);
+/* Later turns get up to about so many bytes of requests, if they have arrived. For a client whose turns each take a round trip. */
+void connection_read_ahead(struct connection *c, uint32_t bytes);
 /* For ops.data, before it returns: there are requests left, which shall be run after the other connections had their turns. */
 void connection_yield(struct connection *c);
 /* Stops reading from a connection, and calling ops.data for it, until connection_resume. ops.data must return as soon as it has paused its

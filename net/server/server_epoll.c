@@ -84,6 +84,7 @@ struct connection {
     bool full;  /* no request is even read */
     bool ended; /* the client has closed its side */
     bool awaits_reader; /* it is paused and held, and its requests are read */
+    uint32_t read_ahead; /* see connection_read_ahead */
     bool ends;  /* it is paused, and closes when the client closes its side */
     const struct connection_kind *kind;
     struct link link;
@@ -379,6 +380,20 @@ static bool may_read(const struct connection *c) { return !c->doomed && !c->resu
 /* Bytes in a buffer of the kind cause no event, so the connection is resumed for them. */
 static bool has_pending(const struct connection *c) { return c->kind->pending && may_read(c) && c->kind->pending(&c->link); }
 
+/* Reads on while each read fills the buffer. Returns false if the input has ended. */
+static bool read_ahead(struct connection *c, struct buf *query) {
+    while (query->len == query->cap && query->len < c->read_ahead && !is_limited(c)) {
+        buf_reserve(query, READ_BYTES);
+        ssize_t n = c->kind->read(&c->link, query->data + query->len, query->cap - query->len);
+        if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+        query->len += (size_t)n;
+        c->asked += (size_t)n;
+        add_to(&c->thread->received, n);
+        add_to(&c->thread->reads, 1);
+    }
+    return true;
+}
+
 static void receive(struct connection *c) {
     struct buf *query = c->query.len || c->held ? &c->query : &c->thread->query;
     size_t room = c->bytes_max - least(c->bytes_max, unhandled(c));
@@ -399,8 +414,10 @@ static void receive(struct connection *c) {
         add_to(&c->thread->reads, 1);
         c->asked += (size_t)n;
         mark_active(c);
+        bool is_open = read_ahead(c, query);
         if (c->held) make_dirty(c);
         else handle(c, query);
+        if (!is_open) end_of_input(c);
     }
 }
 
@@ -985,6 +1002,7 @@ void connection_never_evict(struct connection *c, bool never) { c->never_evicted
 void connection_never_idle(struct connection *c, bool never) { c->never_idle = never; }
 void connection_keeps(struct connection *c, size_t bytes) { c->kept = bytes + c->link.listener->kind->state_bytes; }
 bool connection_turn_over(const struct connection *c) { return c->out.len > c->turn_end; }
+void connection_read_ahead(struct connection *c, uint32_t bytes) { c->read_ahead = bytes; }
 void connection_yield(struct connection *c) { resume_later(c); }
 
 void connection_close_after_reply(struct connection *c) {

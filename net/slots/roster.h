@@ -24,6 +24,7 @@ enum announcement_flag {
     ANNOUNCEMENT_UNSURE = 32,   /* it has just started, and an older cluster may yet find it */
     ANNOUNCEMENT_LEVELED = 64,  /* its group has the format level that slot migration needs */
     ANNOUNCEMENT_EVICTS = 128,
+    ANNOUNCEMENT_SMALLER = 4096, /* a member of its group has more room, and keeps the keys that it evicts. From format level 3 on */
 };
 
 struct announcement {

@@ -442,8 +442,8 @@ static void client_unpause(struct call *call) {
 
 static const struct command rows[] = {
     {"ping", cmd_ping, -1, COMMAND_READ | COMMAND_SUBSCRIBED, NO_KEYS, "fast -readonly request_policy:all_shards response_policy:all_succeeded", "[message]",
-     "1.0.0", "O(1)", "Answer PONG, or the message", .import = IMPORT_IGNORED},
-    {"echo", cmd_echo, 2, COMMAND_READ, NO_KEYS, "loading stale fast -readonly", "message", "1.0.0", "O(1)", "Answer the message"},
+     "1.0.0", "O(1)", "Answer PONG, or the message", .import = IMPORT_IGNORED, .is_independent = true},
+    {"echo", cmd_echo, 2, COMMAND_READ, NO_KEYS, "loading stale fast -readonly", "message", "1.0.0", "O(1)", "Answer the message", .is_independent = true},
     {"quit", cmd_quit, -1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, NO_KEYS, "stale fast allow_busy", "", "1.0.0", "O(1)",
      "Close the connection"},
     {"reset", cmd_reset, 1, LOGIN | COMMAND_AT_ONCE | COMMAND_SUBSCRIBED, NO_KEYS, "stale fast allow_busy", "", "6.2.0", "O(1)",

@@ -264,7 +264,7 @@ static void cmd_exec(struct call *call) {
 
 static const struct command rows[] = {
     {"multi", cmd_multi, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "1.2.0", "O(1)",
-     "Begin a transaction: the next commands wait for EXEC", .import = IMPORT_MULTI},
+     "Begin a transaction: the next commands wait for EXEC", .import = IMPORT_MULTI, .is_independent = true},
     {"exec", cmd_exec, 1, TRANSACTION | COMMAND_EXECUTES, NO_KEYS, "stale skip_slowlog", "", "1.2.0", "Depends on commands in the transaction",
      "Run the commands since MULTI, with no other client in between"},
     {"discard", cmd_discard, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "2.0.0", "O(N) for N commands since MULTI",

@@ -46,10 +46,11 @@ static uint64_t count_keys(const struct node *node) {
 static unsigned flags_of(struct migrator *m) {
     struct gossip *g = m->node->gossip;
     bool serves = grouped_serves(m->grouped), has_keys = m->loaded_us && !m->map.founded && (m->has_ungrouped || count_keys(m->node));
+    bool is_smaller = room_evicts(m->node) && gossip_company(g) == COMPANY_HEARD && gossip_level(g) >= LEVEL_FAR_LINKS;
     return ANNOUNCEMENT_POSTED | (m->loaded_us ? ANNOUNCEMENT_LOADED : 0U) | (serves ? ANNOUNCEMENT_SERVES : 0U) |
            (serves && !ready_why_not(m->host) ? ANNOUNCEMENT_READY : 0U) | (has_keys ? ANNOUNCEMENT_HAS_KEYS : 0U) |
            (gossip_level_may_rise(g) ? ANNOUNCEMENT_UNSURE : 0U) | (gossip_level(g) > LEVEL_FIRST ? ANNOUNCEMENT_LEVELED : 0U) |
-           (atomic_load(&m->node->memory.evicts) ? ANNOUNCEMENT_EVICTS : 0U);
+           (atomic_load(&m->node->memory.evicts) ? ANNOUNCEMENT_EVICTS : 0U) | (is_smaller ? ANNOUNCEMENT_SMALLER : 0U);
 }
 
 /* During a move the map changes with each shard, and the nodes that must know are told by the coordinator. */

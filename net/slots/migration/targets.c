@@ -1,7 +1,8 @@
 /* Chooses the node of each other group to which this node sends its forwarded requests (net/routing/route.h).
  *
- * A ready node comes first, then one of this region, then the one with the shortest round trip. Among equals each node draws its own order,
- * so the load spreads. A route keeps its node until that fails, or until there is a better one by the first two measures. */
+ * A ready node comes first, then one of this region, then one that has all keys, then the one with the shortest round trip. Among equals
+ * each node draws its own order, so the load spreads. A route keeps its node until that fails, or until there is a better one by the first
+ * three measures. */
 #include "gossip/trips.h"
 #include "net/routing/route.h"
 #include "net/slots/migration/state.h"
@@ -11,7 +12,9 @@
 #define KEEP_MS 5000    /* a route keeps its node at least so long */
 #define ALIKE_US 20000  /* round trips that differ less count as equal */
 
-static unsigned class_of(const struct roster_node *f) { return 2U * roster_node_has(f, ANNOUNCEMENT_READY) + f->is_near; }
+static unsigned class_of(const struct roster_node *f) {
+    return 4U * roster_node_has(f, ANNOUNCEMENT_READY) + 2U * f->is_near + !(f->announcement.flags & ANNOUNCEMENT_SMALLER);
+}
 
 /* A busy node may post late, and still serves. */
 static bool may_serve(const struct roster_node *f) { return f && f->is_up && f->announcement.flags & ANNOUNCEMENT_SERVES; }
