@@ -1,9 +1,11 @@
 #include "lattice/cache/uses.h"
 
+#include "lattice/cache/arrival.h"
 #include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 
 #define EPOCH_TICKS 16U
+#define ARRIVAL_TICKS 2U /* the least age at which eviction does not take a key for just used */
 #define USE_BYTES 9U
 #define UNTOLD_MAX 1024U
 #define OFTEN 8U        /* use count remembered for a key that has yet to arrive */
@@ -55,6 +57,16 @@ void uses_found(struct shard *shard, const struct key *key, uint64_t hash) {
     bool repeats = cache->uses.sharing.repeats && heat_age(&cache->heat, *note) > cache->heat.tick % EPOCH_TICKS;
     if (cache->uses.sharing.tells && count > 1 && (doubles || repeats)) tell(&cache->uses, hash, count);
     heat_use(&cache->heat, shard, note);
+}
+
+void shard_key_arrived(struct shard *shard, struct key_ref ref, unsigned uses) {
+    struct shard_cache *cache = cache_of(shard);
+    const struct key *key = cache->watches_use ? shard_key_by_ref(shard, ref) : NULL;
+    struct table *table = key ? shard_table(shard, ref.name) : NULL;
+    if (!table || !table->notes) return;
+    if (uses > HEAT_COUNT_MAX) uses = HEAT_COUNT_MAX;
+    *table_note(table, ref.hash, key) = heat_note(&cache->heat, ARRIVAL_TICKS, uses ? uses : 1);
+    if (cache->uses.sharing.tells && uses > 1) tell(&cache->uses, ref.hash, uses);
 }
 
 /* In a small shard each use makes a tick, so no key is younger than 1. */

@@ -178,9 +178,10 @@ static void pack_slice(struct key_transfer *t, const struct slice_head *h, struc
     buf_fini(&text);
 }
 
-static enum packed pack_whole(const struct rdb_key *key, struct buf *out) {
+static enum packed pack_whole(const struct rdb_key *key, unsigned uses, struct buf *out) {
     struct key_transfer t;
     if (!key_transfer_read(key, &t)) return PACKED_NOTHING;
+    t.uses = uses;
     key_transfer_pack(&t, out);
     key_transfer_fini(&t);
     return PACKED_ALL;
@@ -202,12 +203,14 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
         [KEY_STRING] = read_string, [KEY_HASH] = read_table,    [KEY_SET] = read_table,  [KEY_ZSET] = read_table,
         [KEY_LIST] = read_order,    [KEY_STREAM] = read_stream, [KEY_GROUP] = read_group};
     struct key_transfer t;
+    unsigned uses = shard_level(key->shard) >= LEVEL_FAR_LINKS ? cursor->uses : 0;
     if (has_changed(cursor, key)) *cursor = key_slices_are_needed(key) ? cursor_of(key) : (struct key_cursor){0};
-    if (!cursor->type) return pack_whole(key, out);
+    if (!cursor->type) return pack_whole(key, uses, out);
     struct reading r = {cursor, key, .head = cursor->next};
     cursor->next.is_first = false;
     r.head.is_last = !readers[r.head.type](&r);
     key_transfer_read_head(key, &t);
+    t.uses = uses;
     pack_slice(&t, &r.head, buf_bytes(&r.elements), out);
     buf_fini(&r.elements);
     if (r.head.is_last) *cursor = (struct key_cursor){0};

@@ -38,6 +38,7 @@ struct slice_head {
 struct key_cursor {
     enum key_type type; /* of the key; KEY_NONE: no slice was packed yet */
     uint64_t size, at;
+    unsigned uses; /* the caller may set it before each call: see struct key_transfer */
     bool has_field_expiries;
     struct slice_head next;
 };

@@ -12,6 +12,7 @@ void key_transfer_read_head(const struct rdb_key *k, struct key_transfer *t) {
     t->name = key_name(k->key);
     t->until_ms = key_expiry(k->key);
     t->has_note = shard_read_note(k->shard, k->key, &t->note);
+    t->uses = 0;
     t->groups = t->dump = (struct buf){0};
 }
 
@@ -52,7 +53,7 @@ static void pack_note(struct buf *out, const struct note *note) {
 
 void key_transfer_pack(const struct key_transfer *t, struct buf *out) {
     pack_head(out, t->kind, t->name, t->until_ms);
-    pack_number(out, t->has_note);
+    pack_number(out, 2 * t->uses + t->has_note);
     if (t->has_note) pack_note(out, &t->note);
     pack_text(out, t->value);
 }
@@ -81,7 +82,9 @@ bool key_transfer_unpack(struct unpacker *u, struct key_transfer *out) {
     if (database_of(out->name) >= DATABASES_MAX) unpack_fail(u);
     if (key_transfer_revokes(out)) return !u->bad;
     if (!out->until_ms) out->until_ms = EXPIRY_NEVER;
-    out->has_note = unpack_number(u);
+    unsigned mark = (unsigned)unpack_at_most(u, UINT8_MAX);
+    out->uses = mark / 2;
+    out->has_note = mark % 2;
     if (out->has_note) unpack_note(u, &out->note);
     out->value = unpack_text(u);
     if (out->kind == TRANSFER_SLICE) key_slices_unpack(u, out);

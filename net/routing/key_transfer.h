@@ -11,7 +11,7 @@
  *           | owner                              REVOKED_BY that owner (lattice/cache/quotas.h); sent from format level 3 on
  *           | note text                          a STRING, or the DUMP of another type; `time` is its expiry, or 0
  *           | note slice                         a SLICE of a large key (key_slices.h); sent from format level 3 on
- *   note   := 0 | 1 flags stale count (tag clock)*
+ *   note   := 2*uses | 2*uses+1 flags stale count (tag clock)*      uses: 0 below format level 3
  *
  * A dump includes the expiries of fields and the consumer groups. Backups frame the same parts by persist/backup/entry.h. */
 #ifndef ANNEAL_NET_ROUTING_KEY_TRANSFER_H
@@ -33,6 +33,7 @@ struct key_transfer {
     struct bytes value;
     int64_t until_ms; /* may be EXPIRY_NEVER */
     unsigned owner;   /* of a revocation */
+    unsigned uses;    /* the count for eviction; 0: unknown */
     bool has_note;
     struct note note;  /* tags, memcached flags, and the stale mark */
     struct buf groups; /* consumer groups that are not part of `value` */

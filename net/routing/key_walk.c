@@ -95,6 +95,8 @@ enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_
         return KEY_SLICE_DONE;
     }
     if (shard_is_filling(shard_of(w), k->hash, now_ms)) return stay(w, KEY_SLICE_WAITS);
+    int uses = k->was_evicted ? 0 : shard_key_uses(shard_of(w), k->key);
+    w->cursor.uses = uses > 0 ? (unsigned)uses : 0;
     enum packed packed = key_slices_pack(&w->cursor, &(struct rdb_key){shard_of(w), k->key, w->node->replicas, now_ms}, out);
     if (packed != PACKED_PART) return packed == PACKED_ALL ? KEY_SLICE_DONE : KEY_SLICE_UNKNOWN;
     w->sliced_name.len = 0;

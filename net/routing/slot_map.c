@@ -53,7 +53,7 @@ static uint32_t shard_of(const struct node *node, unsigned database, struct byte
 struct key_location slot_map_locate_moving(const struct slot_map *a, uint32_t word, unsigned stored_database, struct bytes key) {
     uint32_t shard = shard_of(a->node, stored_database, key), done = word >> SLOT_DONE_AT;
     uint8_t owner = (uint8_t)word, to = (uint8_t)(word >> 8);
-    bool is_frozen = word & SLOT_FROZEN && shard == done;
+    bool is_frozen = slot_freezes(word, shard);
     return (struct key_location){shard < done ? to : owner, owner, is_frozen, is_frozen && to == GROUP_OWN, slot_concerns_us(word)};
 }
 
@@ -75,7 +75,7 @@ bool slot_map_freezes(struct slot_map *a, uint32_t shard) {
     if (!a || !slot_map_is_unsettled(a, node_now(a->node).mono_us)) return false;
     for (unsigned slot = 0; slot < SLOTS; slot++) {
         uint32_t word = atomic_load_explicit(&a->words[slot], memory_order_relaxed);
-        if (word & SLOT_FROZEN && word >> SLOT_DONE_AT == shard && slot_concerns_us(word)) return true;
+        if (slot_freezes(word, shard) && slot_concerns_us(word)) return true;
     }
     return false;
 }

@@ -20,8 +20,14 @@ static inline bool group_is(const struct group_id *a, const struct group_id *b) 
 
 enum { GROUP_NONE = 0, GROUP_OWN = 1, GROUP_NUMBERS = 256 };
 
-#define SLOT_FROZEN (1U << 16) /* a bit in slot_map.words */
-#define SLOT_DONE_AT 17
+#define SLOT_FROZEN_AT 16
+#define SLOT_FROZEN (7U << SLOT_FROZEN_AT) /* bits of slot_map.words: 0, or n if 2^(n-1) shards are frozen */
+#define SLOT_DONE_AT 19
+_Static_assert(NODE_SHARDS_MAX < 1U << (32 - SLOT_DONE_AT), "a word has room for all shards");
+static inline uint32_t slot_frozen_count(uint32_t word) { return 1U << ((word & SLOT_FROZEN) >> SLOT_FROZEN_AT) >> 1; }
+static inline bool slot_freezes(uint32_t word, uint32_t shard) {
+    return shard >= word >> SLOT_DONE_AT && shard < (word >> SLOT_DONE_AT) + slot_frozen_count(word);
+}
 static inline bool slot_concerns_us(uint32_t word) { return (uint8_t)word == GROUP_OWN || (uint8_t)(word >> 8) == GROUP_OWN; }
 
 struct slot_map {
@@ -31,7 +37,7 @@ struct slot_map {
     atomic_uint changes;                /* counts published changes */
     atomic_bool is_whole;               /* this group has all slots, and none moves */
     _Atomic int64_t unsettled_until_us; /* until then, a migration is planned, running or just over */
-    _Atomic uint32_t words[SLOTS];      /* owner:8 to:8 frozen:1 done:15; 0 until the first map is published */
+    _Atomic uint32_t words[SLOTS];      /* owner:8 to:8 frozen:3 done:13; 0 until the first map is published */
     struct staleness staleness;         /* of hot copies, by slot */
     _Atomic uint64_t learned;           /* counts changes to the claims, published or not; 0: no claims yet */
     atomic_bool is_mapless;             /* the wait for the first map has timed out */

@@ -10,6 +10,7 @@ static int claim_compare(const struct claim *a, const struct claim *b) {
                           order_of(a->ballot, b->ballot),
                           order_of(b->is_frozen, a->is_frozen),
                           order_of(a->coordinator, b->coordinator),
+                          order_of(a->span_log, b->span_log),
                           strcmp(a->owner.text, b->owner.text),
                           strcmp(a->to.text, b->to.text)};
     for (size_t i = 0; i < sizeof orders / sizeof *orders; i++)
@@ -71,7 +72,7 @@ static void ranges_pack(const struct ranges *r, struct buf *out) {
     pack_number(out, r->count);
     RANGES_EACH (range, r) {
         const struct claim *c = &range->claim;
-        const uint64_t numbers[] = {c->epoch, c->done, c->ballot, c->is_frozen, c->coordinator};
+        const uint64_t numbers[] = {c->epoch, c->done, c->ballot, c->is_frozen ? c->span_log + 1 : 0, c->coordinator};
         pack_number(out, range->last);
         pack_text(out, bytes_str(c->owner.text));
         pack_text(out, claim_moves(c) ? bytes_str(c->to.text) : (struct bytes){0});
@@ -86,7 +87,9 @@ static struct claim claim_unpack(struct unpacker *u) {
     c.epoch = unpack_at_most(u, UINT32_MAX);
     c.done = (uint32_t)unpack_at_most(u, NODE_SHARDS_MAX);
     c.ballot = unpack_at_most(u, INT64_MAX);
-    c.is_frozen = unpack_at_most(u, claim_moves(&c));
+    unsigned frozen = (unsigned)unpack_at_most(u, claim_moves(&c) ? CLAIM_SPAN_LOG_MAX + 1 : 0);
+    c.is_frozen = frozen;
+    c.span_log = frozen - c.is_frozen;
     c.coordinator = unpack_number(u);
     if (!*c.owner.text || !*c.to.text) unpack_fail(u);
     return c;
@@ -207,7 +210,8 @@ bool map_end_attempt(struct map *m, const struct claim *attempt, bool commits) {
     if (!frozen) return false;
     struct claim ended = *frozen;
     ended.is_frozen = false;
-    ended.done += commits;
+    ended.span_log = 0;
+    if (commits) ended.done = claim_span_end(frozen);
     map_slots_of_move(m, &ended, &slots);
     return map_raise(m, &slots, &ended);
 }

@@ -21,7 +21,8 @@
  * create (**found**) a map. The older map then replaces the other one as a whole.
  *
  *   map    := founded plan-stamp plan-limit ranges ranges      the claims, then the plan; nothing if it is not founded
- *   ranges := count (last-slot owner to epoch done ballot frozen coordinator)*       packed as core/pack.h says */
+ *   ranges := count (last-slot owner to epoch done ballot frozen coordinator)*       packed as core/pack.h says
+ *   frozen := 0 | span_log + 1 */
 #ifndef ANNEAL_NET_SLOTS_CLAIMS_H
 #define ANNEAL_NET_SLOTS_CLAIMS_H
 
@@ -38,7 +39,10 @@ struct claim {
     uint64_t ballot;      /* of the last attempt to move a shard */
     bool is_frozen;       /* that attempt, for the shard `done`, has not ended */
     uint64_t coordinator; /* of that attempt */
+    unsigned span_log;    /* a frozen attempt has 2^span_log shards from `done` on; above 0 only from format level 3 on */
 };
+#define CLAIM_SPAN_LOG_MAX 6U
+static inline uint32_t claim_span_end(const struct claim *c) { return c->done + (1U << c->span_log); }
 static inline bool claim_moves(const struct claim *c) { return !group_is(&c->owner, &c->to); }
 static inline bool claim_concerns(const struct claim *c, const struct group_id *g) { return group_is(&c->owner, g) || group_is(&c->to, g); }
 
@@ -82,7 +86,7 @@ bool claim_is_of_move(const struct claim *c, const struct claim *move);
 void map_slots_of_move(const struct map *m, const struct claim *move, struct slot_set *out);
 const struct claim *map_find_ballot(const struct map *m, const struct claim *attempt); /* NULL unless that attempt is frozen */
 const struct claim *map_frozen_for(const struct map *m, const struct group_id *group); /* NULL: there is none */
-/* Ends an attempt, unless it has ended. With `commits`, its shard goes to the new group. */
+/* Ends an attempt, unless it has ended. With `commits`, its shards go to the new group. */
 bool map_end_attempt(struct map *m, const struct claim *attempt, bool commits);
 
 uint64_t map_epoch(const struct map *m);  /* the highest epoch of any claim */

@@ -58,21 +58,22 @@ static unsigned number_of(struct slot_map *a, const struct group_id *name) {
 
 static uint32_t word_of(struct slot_map *a, const struct claim *c) {
     unsigned owner = number_of(a, &c->owner), to = number_of(a, &c->to);
-    return owner | to << 8 | (c->is_frozen ? SLOT_FROZEN : 0) | c->done << SLOT_DONE_AT;
+    return owner | to << 8 | (c->is_frozen ? (c->span_log + 1) << SLOT_FROZEN_AT : 0) | c->done << SLOT_DONE_AT;
 }
 
-/* A participant sees every step of a migration. So at most one shard becomes frozen, and the earlier ones were frozen before. */
+/* A participant sees every step of a migration. So only the shards of one attempt become frozen, and the earlier ones were frozen before. */
 static bool publish_range(struct slot_map *a, const struct slot_range *range) {
-    uint32_t word = word_of(a, &range->claim), old = atomic_load(&a->words[range->first]),
-             shard = word & SLOT_FROZEN ? word >> SLOT_DONE_AT : old >> SLOT_DONE_AT;
+    uint32_t word = word_of(a, &range->claim), old = atomic_load(&a->words[range->first]), frozen = word & SLOT_FROZEN ? word : old;
+    uint32_t shards[1U << CLAIM_SPAN_LOG_MAX], count = 0;
     unsigned same = range->first;
     while (same <= range->last && atomic_load_explicit(&a->words[same], memory_order_relaxed) == word) same++;
     if (same > range->last) return true;
-    bool locks = (word | old) & SLOT_FROZEN && slot_concerns_us(word) && shard < a->node->shard_count;
-    if (locks && !node_enter(a->node, shard)) return false;
+    for (uint32_t s = frozen >> SLOT_DONE_AT; slot_concerns_us(word) && slot_freezes(frozen, s) && s < a->node->shard_count; s++)
+        shards[count++] = s;
+    if (!node_enter_several(a->node, shards, count)) return false;
     for (unsigned slot = range->first; slot <= range->last; slot++) atomic_store_explicit(&a->words[slot], word, memory_order_release);
     atomic_fetch_add(&a->changes, 1);
-    if (locks) node_unlock(a->node, shard);
+    while (count) node_unlock(a->node, shards[--count]);
     return true;
 }
 

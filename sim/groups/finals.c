@@ -273,6 +273,7 @@ void finals_check(struct trial *t) {
     if (t->swarm->groups < 2 || t->has_failed || t->swarm->measures) return;
     check_move(t);
     services_check(t);
+    large_keys_check(t);
     if (t->has_failed) return;
     unsigned choice = trial_draw(t, 4);
     if (choice == 0) check_loss_of_group(t);

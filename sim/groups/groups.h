@@ -13,6 +13,7 @@
     X(copy_hits, "reads that a hot copy answered")                                                                                         \
     X(freezes, "shards that were frozen while faults happened")                                                                            \
     X(moved, "keys that were sent to another group")                                                                                       \
+    X(parts, "large keys that were seen half migrated")                                                                                    \
     X(interrupted, "moves that had to pause")                                                                                              \
     X(delayed, "commands that waited for a move")
 

@@ -8,6 +8,7 @@
  *   calm.c       waits until all is well, and asks nodes
  *   finals.c     the checks after the faults
  *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
+ *   large_keys.c moves large keys in slices
  *   backups.c    takes and restores a backup, and ends revocations
  *   groups.c     the course of a run */
 #ifndef ANNEAL_SIM_GROUPS_TRIAL_H
@@ -179,6 +180,8 @@ void backups_restore(struct trial *t, struct buf *file);
 void logouts_make(struct trial *t);
 void logouts_end(struct trial *t);   /* and checks that their keys can be written */
 void logouts_check(struct trial *t); /* they are in force */
+
+void large_keys_check(struct trial *t);
 
 void ssds_look(struct trial *t, uint32_t index); /* after each step of its gossip */
 bool ssds_break_one(struct trial *t);            /* false: none has values that are safe elsewhere */

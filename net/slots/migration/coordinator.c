@@ -1,6 +1,7 @@
 /* One node of the source group coordinates a slot migration. ../README.md explains the stages. Each stage sends requests, and the next
  * begins when all are answered. After a failure the coordinator disconnects, and later resumes from the slot map. */
 #include "core/log.h"
+#include "core/minmax.h"
 #include "gossip/trips.h"
 #include "net/options.h"
 #include "net/routing/protocol.h"
@@ -12,7 +13,11 @@
 #define STALL_MS 5000       /* without an answer, and a millisecond more for so many bytes of the shard: */
 #define STALL_BYTES 2000
 #define ANNOUNCE_MS 3000
-#define BATCHES_AT_ONCE 8U
+#define BYTES_AT_ONCE (768U << 10)
+#define SPAN_BYTES (2U << 20) /* small shards are frozen together, up to so much data */
+#define SPAN_PART 8U          /* and this part of all shards */
+#define GHOST_BYTES 4096U     /* guesses for an evicted value, and for the work that a key of the target is to CLEAR */
+#define TARGET_KEY_BYTES 256U
 
 enum stage { IDLE, JOINING, TELLING, RESTING, FREEZING, AWAITING, COPYING, HOLDING, COMMITTING, SECURING, DELETING, ENDING, CLOSING };
 
@@ -151,11 +156,38 @@ static void finish(struct migrator *m) {
     enter(m, CLOSING);
 }
 
-/* ---------------------------------------------------------------- one shard */
+/* -------------------------------------------------------------- one attempt */
+
+static uint64_t limit_of(const struct migrator *m) {
+    return m->map.plan.limit ? m->map.plan.limit : (uint64_t)config_integer(m->host->config, OPTION_MOVE_BYTES_PER_SECOND);
+}
 
 static int64_t rest_end_us(const struct migrator *m) {
-    uint64_t limit = m->map.plan.limit ? m->map.plan.limit : (uint64_t)config_integer(m->host->config, OPTION_MOVE_BYTES_PER_SECOND);
+    uint64_t limit = limit_of(m);
     return m->coordinator.step_us + (limit ? (int64_t)((double)m->coordinator.step_bytes / (double)limit * 1e6) : 0);
+}
+
+uint32_t coordinator_span_most(const struct migrator *m) {
+    return (uint32_t)min_u64(max_u64(m->node->shard_count / SPAN_PART, 1), 1U << CLAIM_SPAN_LOG_MAX);
+}
+
+static uint64_t target_bytes_per_shard(const struct migrator *m) {
+    const struct roster_node *receiver = roster_nodes_find(&m->nodes, m->coordinator.receiver->node);
+    return receiver ? min_u64(receiver->announcement.keys, UINT32_MAX) * TARGET_KEY_BYTES / m->node->shard_count : 0;
+}
+
+/* An attempt costs several round trips, however few keys it has. After a failure it has one shard, since it may hold up writes in vain. */
+static unsigned choose_span_log(const struct migrator *m) {
+    const struct coordinator *c = &m->coordinator;
+    uint64_t most = limit_of(m) ? min_u64(limit_of(m) / 10, SPAN_BYTES) : SPAN_BYTES, bytes = 0;
+    uint64_t unseen = target_bytes_per_shard(m) + atomic_load(&m->node->memory.ghosts) * GHOST_BYTES / m->node->shard_count;
+    unsigned span_log = 0;
+    if (c->patience_us || gossip_level(m->node->gossip) < LEVEL_FAR_LINKS) return 0;
+    for (uint32_t count = 1; count <= coordinator_span_most(m) && c->move.done + count <= m->node->shard_count; count++) {
+        bytes += shard_mem_about(m->node->shards[c->move.done + count - 1]) + unseen;
+        span_log += bytes <= most && count == 2U << span_log;
+    }
+    return span_log;
 }
 
 /* Ballots are timestamps, so a coordinator that was declared gone during an attempt has an older one. */
@@ -164,6 +196,7 @@ static void freeze(struct migrator *m) {
     uint64_t now_ms = (uint64_t)node_now(m->node).wall_ms;
     c->move.ballot = now_ms > c->move.ballot ? now_ms : c->move.ballot + 1;
     c->move.is_frozen = true;
+    c->move.span_log = choose_span_log(m);
     c->move.coordinator = m->self;
     c->step_bytes = 0;
     c->step_us = m->now_us;
@@ -191,22 +224,32 @@ static bool await_writes(struct migrator *m) {
     request_await(m, c->self);
     if (c->is_first_step) request_await(m, c->receiver);
     request_one(m, c->receiver, MOVE_CLEAR, 0, (struct bytes){0});
-    slot_keys_begin(&c->keys, m->node, c->move.done, &c->slots);
+    slot_keys_begin_range(&c->keys, m->node, c->move.done, claim_span_end(&c->move), &c->slots);
+    c->batch_count = 0;
     c->has_packed = false;
     enter(m, AWAITING);
     return true;
+}
+
+static bool may_send_batch(const struct coordinator *c) {
+    size_t bytes = 0;
+    for (size_t back = 1; back <= c->receiver->unanswered && back <= c->batch_count; back++)
+        bytes += c->batch_bytes[(c->batch_count - back) % BATCHES_AT_ONCE];
+    return c->receiver->unanswered < BATCHES_AT_ONCE && bytes < BYTES_AT_ONCE;
 }
 
 static bool copy(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     struct buf batch = {0};
     uint64_t keys = 0;
-    size_t at = c->keys.walk.at;
-    if (c->has_packed || c->receiver->unanswered >= BATCHES_AT_ONCE) return true;
+    uint64_t steps = c->keys.steps;
+    uint32_t shard = c->keys.walk.shard;
+    if (c->has_packed || !may_send_batch(c)) return true;
     enum slice_result result = slot_keys_pack(&c->keys, &batch, &keys);
     c->has_packed = result == SLICE_DONE;
-    if (batch.len) request_one(m, c->receiver, MOVE_KEYS, 0, buf_bytes(&batch));
-    if (c->keys.walk.at != at) c->progress_us = m->now_us;
+    if (batch.len) request_one(m, c->receiver, MOVE_KEYS, shard - c->move.done, buf_bytes(&batch));
+    if (batch.len) c->batch_bytes[c->batch_count++ % BATCHES_AT_ONCE] = batch.len;
+    if (c->keys.steps != steps) c->progress_us = m->now_us;
     c->step_bytes += batch.len;
     c->keys_sent += keys;
     atomic_fetch_add(&m->grouped->moved_keys_sent, keys);
@@ -217,7 +260,7 @@ static bool copy(struct migrator *m) {
     return result != SLICE_FAILED;
 }
 
-/* The source group confirms the deletes of the previous shard. So a later coordinator has to sweep only one shard. */
+/* The source group confirms the deletes of the previous attempt. So a later coordinator has to sweep only the shards of one. */
 static void hold(struct migrator *m) {
     request_token(m, TO_TARGET, m->coordinator.receiver);
     request_token(m, TO_SOURCE, m->coordinator.self);
@@ -235,7 +278,7 @@ static void commit(struct migrator *m) {
 static bool secure(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     const struct claim *now = begun_move(m, &c->move.to, 0);
-    if (!now || !claim_is_of_move(now, &c->move) || now->done != c->move.done + 1) {
+    if (!now || !claim_is_of_move(now, &c->move) || now->done != claim_span_end(&c->move)) {
         coordinator_set_obstacle(c, "another node has ended the attempt");
         return false;
     }
@@ -249,11 +292,17 @@ static bool secure(struct migrator *m) {
     return true;
 }
 
+static void sweep_last_attempt(struct migrator *m) {
+    struct coordinator *c = &m->coordinator;
+    uint32_t first = (uint32_t)sub_or_zero(c->move.done, coordinator_span_most(m));
+    if (c->move.done) slot_keys_begin_range(&c->keys, m->node, first, c->move.done, &c->slots);
+}
+
 static void delete_keys(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
-    size_t at = c->keys.walk.at;
+    uint64_t steps = c->keys.steps;
     enum slice_result result = c->move.done ? slot_keys_delete(&c->keys) : SLICE_DONE;
-    if (c->keys.walk.at != at) c->progress_us = m->now_us;
+    if (c->keys.steps != steps) c->progress_us = m->now_us;
     if (result == SLICE_DONE) enter(m, RESTING);
 }
 
@@ -271,7 +320,7 @@ static bool advance(struct migrator *m) {
         break;
     case TELLING:
         if (!is_announced(m)) break;
-        if (c->move.done) slot_keys_begin(&c->keys, m->node, c->move.done - 1, &c->slots);
+        sweep_last_attempt(m);
         enter(m, DELETING);
         break;
     case RESTING:
@@ -312,7 +361,8 @@ static bool has_stalled(struct migrator *m) {
                                             [COPYING] = "evicted values, or room for the keys",
                                             [DELETING] = "evicted values"};
     struct coordinator *c = &m->coordinator;
-    if (m->now_us < c->progress_us + (STALL_MS + (int64_t)(c->step_bytes / STALL_BYTES)) * MS + 2 * gossip_trip_us(m->mesh)) return false;
+    uint64_t bytes = c->step_bytes + target_bytes_per_shard(m);
+    if (m->now_us < c->progress_us + (STALL_MS + (int64_t)(bytes / STALL_BYTES)) * MS + 2 * gossip_trip_us(m->mesh)) return false;
     const char *what = c->stage <= DELETING ? waits_for[c->stage] : NULL;
     coordinator_set_obstacle(c, "it has waited too long for %s", what ? what : "a member, its disk or the object store");
     return true;
@@ -324,9 +374,9 @@ int64_t coordinator_step(struct migrator *m) {
     if (c->stage == IDLE) begin(m);
     if (c->stage == IDLE) return plan_is_reached(&m->map) ? INT64_MAX : c->resume_us > m->now_us ? c->resume_us : INT64_MAX;
     unsigned stage = c->stage;
-    size_t at = c->keys.walk.at;
+    uint64_t steps = c->keys.steps;
     if (!is_ok || has_stalled(m) || !advance(m)) give_up(m);
-    if (c->stage != stage || c->keys.walk.at != at) return m->now_us;
+    if (c->stage != stage || c->keys.steps != steps) return m->now_us;
     if (c->stage == RESTING) return rest_end_us(m);
     return participants_have_answered(c) || (c->stage == COPYING && !c->has_packed) ? look_again_us(m, c->progress_us) : INT64_MAX;
 }

@@ -24,7 +24,8 @@ void orphans_compare(struct migrator *m, const struct map *stored) {
         if (!held) continue;
         RANGES_EACH (now, &m->map.claims) {
             if (now->last < then->first || now->first > then->last) continue;
-            if (held <= shards_held(m, &now->claim) + (claim_concerns(&now->claim, m->group) ? LAG_SHARDS : 0)) continue;
+            if (held <= shards_held(m, &now->claim) + (claim_concerns(&now->claim, m->group) ? LAG_SHARDS * coordinator_span_most(m) : 0))
+                continue;
             suspect(m, now->first > then->first ? now->first : then->first, now->last < then->last ? now->last : then->last);
         }
     }

@@ -4,6 +4,7 @@
  * says so in its announcement. When all but the coordinator have quit, any node may thaw the shard. */
 #include "core/log.h"
 #include "gossip/replication/grace.h"
+#include "gossip/services/holders.h"
 #include "net/routing/protocol.h"
 #include "net/slots/migration/state.h"
 #include "persist/archive/archive.h"
@@ -60,12 +61,11 @@ static bool is_target(const struct migrator *m) {
 
 /* The copies may have spilled before this node pulled them, or have crossed a full link. It has only their ghosts then, until it has fetched
  * the values. Later writes do not count, since other slots of the shard may get new ghosts all the time. */
-static bool lacks_copies(struct migrator *m) {
+static bool lacks_copies_in(struct migrator *m, uint32_t index) {
     struct participant *p = &m->participant;
     struct dot_set had = {0};
     struct buf keys = {0};
-    uint32_t index = p->attempt.done;
-    if (!is_target(m) || room_evicts(m->node) || !shard_lacks_values(m->node->shards[index])) return false;
+    if (!shard_lacks_values(m->node->shards[index])) return false;
     if (!node_enter(m->node, index)) return true;
     if (!p->copies.count)
         VCLOCK_EACH(e, shard_applied(m->node->shards[index])) dot_set_add(&p->copies, dots_after(e->replica, 0, e->counter));
@@ -78,6 +78,15 @@ static bool lacks_copies(struct migrator *m) {
     dot_set_fini(&had);
     buf_fini(&keys);
     return lacks;
+}
+
+/* A node that evicts need not have values for which it has no room, or which a larger peer has. */
+static bool lacks_copies(struct migrator *m) {
+    struct participant *p = &m->participant;
+    if (!is_target(m) || has_larger_peer(m->node) || (room_evicts(m->node) && !gossip_gets_all_values(m->node->gossip))) return false;
+    for (; p->attempt.done + p->shards_held < claim_span_end(&p->attempt); p->shards_held++, p->copies.count = 0)
+        if (lacks_copies_in(m, p->attempt.done + p->shards_held)) return true;
+    return false;
 }
 
 /* The source group deletes its keys next. A crash may lose the last second of writes, so the copies must be durable first. */
@@ -106,11 +115,14 @@ static bool freeze(struct migrator *m, struct task *t) {
         const struct claim *c = &range->claim;
         if (c->is_frozen && c->ballot == t->number && c->coordinator == p->coordinator && claim_concerns(c, m->group)) p->attempt = *c;
     }
-    if (!p->attempt.is_frozen || p->attempt.done >= m->node->shard_count) return fail(t, "knows that the attempt has ended");
+    if (!p->attempt.is_frozen || claim_span_end(&p->attempt) > m->node->shard_count) return fail(t, "knows that the attempt has ended");
     gossip_end_grace(m->node->gossip, 0, "slots move without it");
-    if (!node_enter(m->node, p->attempt.done)) return false;
-    bool is_quiet = !shard_has_reserved(m->node->shards[p->attempt.done], NULL);
-    node_unlock(m->node, p->attempt.done);
+    bool is_quiet = true;
+    for (uint32_t shard = p->attempt.done; is_quiet && shard < claim_span_end(&p->attempt); shard++) {
+        if (!node_enter(m->node, shard)) return false;
+        is_quiet = !shard_has_reserved(m->node->shards[shard], NULL);
+        node_unlock(m->node, shard);
+    }
     return is_quiet;
 }
 
@@ -120,21 +132,24 @@ static bool clear(struct migrator *m, struct task *t) {
     if (!is_target(m)) return fail(t, "knows that the attempt has ended");
     if (!p->has_begun) {
         map_slots_of_move(&m->map, &p->attempt, &slots);
-        slot_keys_begin(&p->keys, m->node, p->attempt.done, &slots);
+        slot_keys_begin_range(&p->keys, m->node, p->attempt.done, claim_span_end(&p->attempt), &slots);
     }
+    uint64_t steps = p->keys.steps;
     enum slice_result result = slot_keys_delete(&p->keys);
-    if (result == SLICE_MORE) p->since_us = m->now_us;
+    if (p->keys.steps != steps) p->since_us = m->now_us;
     return result == SLICE_DONE;
 }
 
 static bool write_keys(struct migrator *m, struct task *t) {
+    struct participant *p = &m->participant;
     uint64_t keys = 0;
     if (!is_target(m)) return fail(t, "knows that the attempt has ended");
+    if (t->number >> p->attempt.span_log) return fail(t, "cannot read the keys");
     enum room_admits admits = !t->text.len || room_make(m->node) ? ROOM_TAKES : room_admits(m->node);
     if (admits != ROOM_TAKES) return admits == ROOM_REFUSES && fail(t, "has no room for more keys (maxmemory)");
-    enum slice_result result = slot_keys_write(m->node, m->participant.attempt.done, t->text, &keys);
+    enum slice_result result = slot_writer_write(&p->writer, m->node, p->attempt.done + (uint32_t)t->number, t->text, &keys);
     atomic_fetch_add(&m->grouped->moved_keys_received, keys);
-    return result == SLICE_FAILED ? fail(t, "cannot read the keys") : result == SLICE_DONE;
+    return result == SLICE_FAILED ? fail(t, p->writer.failure) : result == SLICE_DONE;
 }
 
 static bool adopt(struct migrator *m, struct task *t) {
@@ -177,7 +192,9 @@ static void leave_move(struct migrator *m) {
     buf_fini(&p->requests);
     buf_fini(&p->counters);
     dot_set_fini(&p->copies);
+    p->shards_held = 0;
     slot_keys_fini(&p->keys);
+    slot_writer_fini(&p->writer, m->node);
 }
 
 static void take_letter(struct migrator *m, const struct letter *letter) {
@@ -212,8 +229,12 @@ static bool run_request(struct migrator *m) {
     answer(m, p->line, &t);
     p->at = p->requests.len - all.rest.len;
     p->counters.len = 0;
-    p->copies.count = 0;
-    if (p->at == p->requests.len) p->at = p->requests.len = 0;
+    p->copies.count = p->shards_held = 0;
+    if (p->at >= all.rest.len) { /* the queue may never run empty while a large key arrives */
+        memmove(p->requests.data, p->requests.data + p->at, all.rest.len);
+        p->requests.len = all.rest.len;
+        p->at = 0;
+    }
     if (t.failure) leave_move(m);
     return true;
 }

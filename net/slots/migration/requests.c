@@ -12,12 +12,19 @@ void coordinator_set_obstacle(struct coordinator *c, const char *format, ...) {
     va_end(arguments);
 }
 
-/* A node that evicts would have to fetch values, and one in another region would get them late. */
+bool has_larger_peer(const struct node *node) {
+    enum company company = gossip_company(node->gossip);
+    return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF);
+}
+
+/* A smaller node deletes large values that its larger peers do not confirm in time. A node that has evicted would have to fetch values, and
+ * one in another region would get them late. */
 const struct roster_node *best_node_of(const struct migrator *m, const struct group_id *group, bool wants_near) {
     const struct roster_node *best = NULL;
     unsigned most = 0;
     ROSTER_EACH (f, &m->nodes) {
-        unsigned score = 1 + 2U * !(f->announcement.flags & ANNOUNCEMENT_EVICTS) + (wants_near && f->is_near);
+        unsigned score = 1 + 4U * !(f->announcement.flags & ANNOUNCEMENT_SMALLER) + 2U * !(f->announcement.flags & ANNOUNCEMENT_EVICTS) +
+                         (wants_near && f->is_near);
         if (!group_is(&f->group, group) || !roster_node_has(f, ANNOUNCEMENT_SERVES) || score <= most) continue;
         best = f;
         most = score;

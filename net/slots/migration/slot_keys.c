@@ -1,32 +1,91 @@
 #include "net/slots/migration/slot_keys.h"
 
+#include "core/minmax.h"
+#include "lattice/cache/arrival.h"
 #include "net/routing/key_transfer.h"
 
 #define SLICE_KEYS 1024U
 #define SLICE_BYTES (96U << 10)
 #define FETCHED_AT_ONCE 64U
+#define FETCHED_AT_FIRST 2U
+#define FETCHED_PART 16U /* of maxmemory */
+#define SIZE_SAMPLES 16U
+#define ASK_US 3000
+#define PEERS_US_MOST 250000 /* a reachable but stalled peer must not stop the migration here */
+
+struct packed_key {
+    uint64_t shard, hash;
+};
 
 static struct shard *shard_of(const struct slot_keys *s) { return s->walk.node->shards[s->walk.shard]; }
 static bool is_in_slots(const void *slots, struct bytes stored_name) { return slot_set_has(slots, slot_of(database_shown(stored_name))); }
+
+static bool is_filling_up(const struct node *node) {
+    uint64_t most = atomic_load(&node->room.most);
+    return most && node_mem_about(node) > most - most / 4;
+}
+
+/* Else the replication log would lose slices that a peer lacks. */
+static bool awaits_peers(struct slice_pace *pace, struct node *node, uint32_t shard, int64_t now_us) {
+    if (shard_peers_keep_up(node->shards[shard]) || now_us >= pace->since_us + PEERS_US_MOST) {
+        pace->since_us = now_us;
+        return false;
+    }
+    if (now_us >= pace->asks_us) {
+        gossip_request_acks(node->gossip);
+        pace->asks_us = now_us + ASK_US;
+    }
+    return true;
+}
+
+/* ------------------------------------------------------------------ walking */
 
 void slot_keys_fini(struct slot_keys *s) {
     key_walk_fini(&s->walk);
     buf_fini(&s->packed);
 }
 
-void slot_keys_begin(struct slot_keys *s, struct node *node, uint32_t shard, const struct slot_set *slots) {
+static void open_shard(struct slot_keys *s, struct node *node, uint32_t shard, size_t window) {
+    const struct packed_key *keys = (const struct packed_key *)(const void *)s->packed.data;
+    key_walk_fini(&s->walk);
+    s->walk = (struct key_walk){node, shard, is_in_slots, &s->slots, window, .is_listed = s->is_rewound};
+    s->steps++;
+    for (size_t i = 0; s->is_rewound && i < s->packed.len / sizeof *keys; i++)
+        if (keys[i].shard == shard) buf_put(&s->walk.hashes, &keys[i].hash, sizeof keys[i].hash);
+}
+
+void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots) {
     slot_keys_fini(s);
-    *s = (struct slot_keys){{node, shard, is_in_slots, &s->slots, .window = FETCHED_AT_ONCE}, .slots = *slots};
+    *s = (struct slot_keys){.slots = *slots, .first = first, .end = end};
+    open_shard(s, node, first, atomic_load(&node->room.most) ? FETCHED_AT_FIRST : FETCHED_AT_ONCE);
+}
+
+void slot_keys_begin(struct slot_keys *s, struct node *node, uint32_t shard, const struct slot_set *slots) {
+    slot_keys_begin_range(s, node, shard, shard + 1, slots);
 }
 
 void slot_keys_rewind(struct slot_keys *s) {
-    s->walk.hashes.len = s->walk.at = s->walk.pinned_to = s->walk.window = 0;
-    buf_put_bytes(&s->walk.hashes, buf_bytes(&s->packed));
+    s->is_rewound = true;
+    open_shard(s, s->walk.node, s->first, 0);
 }
 
-static enum slice_result end_slice(const struct key_walk *w, enum key_walk_step step) {
+/* Fetched keys are pinned, so the window follows their sizes. A full node evicts them again at once, or they would displace hot keys. */
+static void release_fetched(struct slot_keys *s, const struct walked_key *k) {
+    struct key_walk *w = &s->walk;
+    uint64_t most = atomic_load(&w->node->room.most);
+    if (!k->key || !k->was_evicted || !most || s->is_rewound) return;
+    s->fetched_bytes_most = max_u64(s->fetched_bytes_most, key_mem_bytes(k->key, SIZE_SAMPLES));
+    w->window = min_u64(min_u64(2 * w->window, FETCHED_AT_ONCE), 1 + most / FETCHED_PART / s->fetched_bytes_most);
+    if (is_filling_up(w->node)) room_drop_fetched(w->node, w->shard, k->hash);
+}
+
+static enum slice_result end_slice(struct slot_keys *s, enum key_walk_step step) {
+    const struct key_walk *w = &s->walk;
     node_unlock(w->node, w->shard);
-    return step == KEY_WALK_END ? SLICE_DONE : step == KEY_WALK_KEY ? SLICE_MORE : SLICE_WAITS;
+    if (step != KEY_WALK_END) return step == KEY_WALK_KEY ? SLICE_MORE : SLICE_WAITS;
+    if (w->shard + 1 >= s->end) return SLICE_DONE;
+    open_shard(s, w->node, w->shard + 1, w->window);
+    return SLICE_MORE;
 }
 
 enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_t *keys) {
@@ -36,15 +95,18 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     enum key_walk_step step;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
     if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_FAR_LINKS, batch);
-    size_t end = w->at + SLICE_KEYS;
-    do {
-        step = key_walk_next(w, now, &k);
-        if (step != KEY_WALK_KEY || !k.is_wanted) continue;
-        if (!key_walk_pack(w, k.key, now.wall_ms, batch)) return end_slice(w, step), SLICE_FAILED;
-        buf_put(&s->packed, &k.hash, sizeof k.hash);
-        ++*keys;
-    } while (step == KEY_WALK_KEY && w->at < end && batch->len < SLICE_BYTES);
-    return end_slice(w, step);
+    for (size_t end = w->at + SLICE_KEYS; (step = key_walk_next(w, now, &k)) == KEY_WALK_KEY;) {
+        enum key_walk_slice slice = key_walk_pack_slice(w, &k, now.wall_ms, batch);
+        if (slice == KEY_SLICE_UNKNOWN) return end_slice(s, step), SLICE_FAILED;
+        if (slice == KEY_SLICE_WAITS) return end_slice(s, step), SLICE_WAITS;
+        s->steps++;
+        if (slice == KEY_SLICE_PART) break;
+        if (k.is_wanted) buf_put(&s->packed, &(struct packed_key){w->shard, k.hash}, sizeof(struct packed_key));
+        *keys += k.is_wanted;
+        release_fetched(s, &k);
+        if (w->at >= end || batch->len >= SLICE_BYTES) break;
+    }
+    return end_slice(s, step);
 }
 
 /* The slot's group may end a revocation. A copy that stayed here would count again when the slot comes back. */
@@ -58,35 +120,107 @@ static void end_revocations(const struct slot_keys *s, int64_t now_ms) {
     buf_fini(&records);
 }
 
+/* A large collection is buried, or thinned a slice at a time. */
+static size_t work_of_delete(const struct shard *shard, const struct walked_key *k) {
+    enum key_type type = k->is_wanted ? key_type(shard, k->key) : KEY_STRING;
+    return 1 + (type == KEY_STRING || type == KEY_UNKNOWN ? 0 : key_field_count(k->key, type) / 4);
+}
+
 enum slice_result slot_keys_delete(struct slot_keys *s) {
     struct key_walk *w = &s->walk;
     struct now now = node_now(w->node);
     struct walked_key k;
     enum key_walk_step step = KEY_WALK_KEY;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
-    for (size_t end = w->at + SLICE_KEYS; step == KEY_WALK_KEY && w->at < end;) {
+    if (w->is_thinning && awaits_peers(&s->pace, w->node, w->shard, now.mono_us)) return end_slice(s, step), SLICE_WAITS;
+    for (size_t work = 0; work < SLICE_KEYS;) {
         step = key_walk_next(w, now, &k);
-        if (step == KEY_WALK_UNREACHABLE && s->packed.len) { /* it was packed, so its slot is known without its name */
+        if (step == KEY_WALK_UNREACHABLE && s->is_rewound) { /* it was packed, so its slot is known without its name */
             shard_end_lost(shard_of(s), k.hash, 0, now.wall_ms);
             step = key_walk_next(w, now, &k);
         }
-        if (step == KEY_WALK_KEY && k.is_wanted) key_walk_delete(w, &k, now.wall_ms);
+        if (step != KEY_WALK_KEY) break;
+        s->steps++;
+        work += work_of_delete(shard_of(s), &k);
+        if (!k.is_wanted) release_fetched(s, &k);
+        if (key_walk_delete_slice(w, &k, now.wall_ms) == KEY_SLICE_PART) break;
     }
     if (step == KEY_WALK_END) end_revocations(s, now.wall_ms);
-    return end_slice(w, step);
+    return end_slice(s, step);
 }
 
-enum slice_result slot_keys_write(struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys) {
+/* ------------------------------------------------------------------ writing */
+
+static void forget_part(struct slot_writer *w, struct node *node) {
+    if (w->has_part) room_unpin(&node->room, shard_ref(node->shards[0], buf_bytes(&w->name)).hash);
+    w->has_part = false;
+    buf_fini(&w->name);
+}
+
+static void note_part(struct slot_writer *w, struct node *node, const struct place *at) {
+    room_pin(&node->room, at->ref.hash);
+    buf_put_bytes(&w->name, at->ref.name);
+    w->replica = shard_self(at->shard);
+    w->has_part = true;
+}
+
+/* A node that has resynced may have the whole key, from a later attempt without it. A part that stays is hidden, and CLEAR deletes it.
+ * Expiry removes a thick key in slices. */
+void slot_writer_fini(struct slot_writer *w, struct node *node) {
+    struct key_ref ref;
+    uint32_t index = w->has_part ? node_locate(node, buf_bytes(&w->name), &ref) : 0;
+    if (w->has_part && node_enter(node, index)) {
+        struct shard *shard = node->shards[index];
+        int64_t now_ms = node_now(node).wall_ms;
+        const struct key *key = shard_self(shard) == w->replica ? shard_peek(shard, ref, now_ms) : NULL;
+        if (key_is_thick(shard, key))
+            shard_expire(shard, ref, now_ms, now_ms);
+        else if (key)
+            shard_delete(shard, ref, now_ms);
+        node_unlock(node, index);
+    }
+    forget_part(w, node);
+}
+
+/* Returns why it has failed, or NULL. A peer in a full group may evict a key between two slices: its other slices are then skipped. */
+static const char *write_record(struct slot_writer *w, struct call *call, uint32_t shard, struct key_transfer *t) {
+    struct node *node = call->node;
+    struct place to = {.shard = node->shards[shard]};
+    uint64_t most = atomic_load(&node->room.most);
+    bool is_next = t->kind == TRANSFER_SLICE && !t->slice.is_first;
+    if (node_locate(node, t->name, &to.ref) != shard || (w->has_part ? !bytes_equal(t->name, buf_bytes(&w->name)) : is_next))
+        return "cannot read the keys";
+    if (most && t->slice.key_bytes > most) return "has no room for a key that is larger than its maxmemory; raise that, or delete the key";
+    bool may_be_evicted = is_next && room_evicts(node) && node_mem_about(node) + t->slice.key_bytes > most / 2;
+    t->is_hidden = true;
+    if (!key_transfer_write(call, &to, t) && !may_be_evicted) return is_next ? "has lost a part of a large key" : "cannot read the keys";
+    if (key_transfer_completes(t)) shard_key_arrived(to.shard, to.ref, t->uses);
+    if (!key_transfer_goes_on(t))
+        forget_part(w, node);
+    else if (!w->has_part)
+        note_part(w, node, &to);
+    return NULL;
+}
+
+enum slice_result slot_writer_write(struct slot_writer *w, struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys) {
     struct now now = node_now(node);
     struct buf error = {0};
     struct call call = {.node = node, .out = &error, .now_ms = now.wall_ms, .mono_us = now.mono_us};
     struct unpacker u = {batch, false};
     if (!node_enter(node, shard)) return SLICE_WAITS;
-    for (struct key_transfer t; key_transfer_unpack(&u, &t); *keys += !key_transfer_revokes(&t)) {
-        struct place to = {.shard = node->shards[shard]};
-        if (node_locate(node, t.name, &to.ref) != shard || !key_transfer_write(&call, &to, &t)) unpack_fail(&u);
-    }
+    if (w->has_part && awaits_peers(&w->pace, node, shard, now.mono_us)) return node_unlock(node, shard), SLICE_WAITS;
+    w->failure = NULL;
+    for (struct key_transfer t; !w->failure && key_transfer_unpack(&u, &t); *keys += key_transfer_completes(&t))
+        w->failure = write_record(w, &call, shard, &t);
     node_unlock(node, shard);
     buf_fini(&error);
-    return u.bad ? SLICE_FAILED : SLICE_DONE;
+    if (u.bad) w->failure = "cannot read the keys";
+    return w->failure ? SLICE_FAILED : SLICE_DONE;
+}
+
+enum slice_result slot_keys_write(struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys) {
+    struct slot_writer w = {0};
+    enum slice_result result = slot_writer_write(&w, node, shard, batch, keys);
+    slot_writer_fini(&w, node);
+    return result;
 }

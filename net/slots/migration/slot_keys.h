@@ -1,28 +1,53 @@
-/* Packs, writes and deletes the keys that some slots have in one shard. A batch is a run of records (net/routing/key_transfer.h).
+/* Packs, writes and deletes the keys that some slots have in some shards. A batch is a run of records (net/routing/key_transfer.h) for one
+ * shard.
  *
- * The functions lock the shard, and need node_flush, as writes do. */
+ * The functions lock one shard at a time, and need node_flush, as writes do. */
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 #define ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 
 #include "net/routing/key_walk.h"
 #include "net/routing/slots.h"
 
+/* A wait for peers between two slices of a key. */
+struct slice_pace {
+    int64_t since_us, asks_us;
+};
+
 /* Starts as {0}. */
 struct slot_keys {
     struct key_walk walk;
     struct slot_set slots;
-    struct buf packed; /* hashes of keys */
+    uint32_t first, end; /* shards */
+    uint64_t steps;      /* counts progress */
+    uint64_t fetched_bytes_most;
+    struct buf packed; /* the shard and hash of each key */
+    bool is_rewound;
+    struct slice_pace pace;
 };
-enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, or for a slow script */, SLICE_FAILED };
+enum slice_result { SLICE_DONE, SLICE_MORE, SLICE_WAITS /* for values, peers, or a slow script */, SLICE_FAILED };
 
-void slot_keys_begin(struct slot_keys *s, struct node *node, uint32_t shard, const struct slot_set *slots); /* ends the last walk */
+/* These end the last walk. */
+void slot_keys_begin_range(struct slot_keys *s, struct node *node, uint32_t first, uint32_t end, const struct slot_set *slots);
+void slot_keys_begin(struct slot_keys *s, struct node *node, uint32_t shard, const struct slot_set *slots);
 void slot_keys_fini(struct slot_keys *s);
-/* Each call does a slice of the work. FAILED: a value has a type that this release does not know. */
+/* Each call does a slice of the work, in the shard that walk.shard named before. FAILED: this release does not know a value's type. */
 enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_t *keys);
 enum slice_result slot_keys_delete(struct slot_keys *s);
 /* Lets slot_keys_delete remove the keys that were packed. It then fetches no values. */
 void slot_keys_rewind(struct slot_keys *s);
-/* DONE, WAITS, or FAILED if the batch is malformed. */
+
+/* The receiver's state between batches. Starts as {0}. */
+struct slot_writer {
+    bool has_part; /* of a key whose last slice has not come. It is pinned */
+    struct buf name;
+    uint32_t replica;
+    struct slice_pace pace;
+    const char *failure; /* completes "node N of group G ..." */
+};
+/* DONE, WAITS or FAILED. The slot map must hide the keys from clients. */
+enum slice_result slot_writer_write(struct slot_writer *w, struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys);
+void slot_writer_fini(struct slot_writer *w, struct node *node); /* deletes the part of a key */
+/* slot_writer_write for a batch that stands alone. */
 enum slice_result slot_keys_write(struct node *node, uint32_t shard, struct bytes batch, uint64_t *keys);
 
 #endif

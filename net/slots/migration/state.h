@@ -8,6 +8,7 @@
 #include "net/slots/migration/slot_keys.h"
 
 #define MS INT64_C(1000)
+#define BATCHES_AT_ONCE 64U
 
 /* Messages on LINE_MOVE. A participant answers its coordinator's requests in order.
  *
@@ -19,7 +20,7 @@ enum move_request {
     MOVE_FREEZE, /* text: a map; number: the ballot. The answer's token covers all writes to the frozen keys */
     MOVE_AWAIT,  /* text: tokens, whose writes the participant waits for */
     MOVE_CLEAR,  /* deletes keys that an earlier attempt or a losing map has left */
-    MOVE_KEYS,   /* text: a batch (slot_keys.h). The answer's token covers the copies */
+    MOVE_KEYS,   /* text: a batch (slot_keys.h); number: its shard, from the first frozen one. The answer's token covers the copies */
     MOVE_HOLD,   /* AWAIT, and then waits for the write-ahead log and the object store */
     MOVE_COMMIT,
     MOVE_ADOPT, /* text: a batch of revocations; number: their shard. From level 3 on */
@@ -36,7 +37,9 @@ struct participant {
     struct claim attempt; /* valid if is_frozen */
     struct slot_keys keys;
     struct buf counters;   /* for each shard, this node's writes that the store must have */
-    struct dot_set copies; /* the writes of the frozen shard whose values must be here */
+    struct dot_set copies; /* the writes of a frozen shard whose values must be here */
+    uint32_t shards_held;  /* frozen shards before that one */
+    struct slot_writer writer;
 };
 
 /* A participant, as its coordinator sees it. */
@@ -56,6 +59,7 @@ struct coordinator {
     struct claim move;
     struct slot_set slots;
     struct slot_keys keys;
+    size_t batch_bytes[BATCHES_AT_ONCE], batch_count; /* a ring */
     bool is_first_step, has_packed;
     uint64_t step_bytes, keys_sent;
     int64_t progress_us, step_us; /* the last progress; the start of the present shard */
@@ -169,12 +173,14 @@ void participant_init(struct migrator *m, struct waker waker);
 void participant_fini(struct migrator *m);
 
 /* coordinator.c */
+uint32_t coordinator_span_most(const struct migrator *m); /* shards that one attempt may freeze */
 int64_t coordinator_step(struct migrator *m);
 void coordinator_init(struct migrator *m, struct waker waker);
 void coordinator_fini(struct migrator *m);
 
 /* requests.c: the coordinator's lines. */
 const struct roster_node *best_node_of(const struct migrator *m, const struct group_id *group, bool wants_near); /* NULL: none serves */
+bool has_larger_peer(const struct node *node);
 bool coordinator_is_self(const struct migrator *m);
 bool participants_connect(struct migrator *m); /* false: coordinator.obstacle says why */
 enum audience { TO_SOURCE = 1, TO_TARGET = 2, TO_ALL = 3 };
