@@ -42,7 +42,7 @@ net/commands/rdb: core lattice/ persist/rdb net/commands/engine net/clients/wait
 net/server: core lattice/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
 
 net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/commands/rdb net/server net/options.h net/reply.h
-net/slots: core lattice/ gossip/ persist/ net/node net/clients net/commands/engine net/routing net/options.h net/reply.h
+net/slots: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h
 net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/rule.h net/options.h
 net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/consensus/raft net/options.h net/reply.h
 

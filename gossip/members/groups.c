@@ -12,6 +12,8 @@
  *   it has the group b and data from before groups, and a member of that time already runs with the group a
  *   it has no group, and meets a cluster of several groups
  *
+ * Nodes with `voter only` form a group that never gets slots. They wait until the other nodes have a group, and so a mesh.
+ *
  * The stored member table has the label too, so that the data of one group never serve in another. */
 
 #include "gossip/members/state.h"
@@ -33,6 +35,8 @@ void groups_start(struct gossip *g) {
 
 /* -------------------------------------------------------------------- labels */
 
+static bool is_voter_only(const char *name) { return strcmp(name, GOSSIP_VOTER_ONLY) == 0; }
+
 /* The node `but` does not count: its next process may have another name. */
 static const char *own_name(const struct gossip *g, uint64_t but) {
     for (uint32_t i = 0; i < g->known_count && !*g->config.group; i++) {
@@ -50,8 +54,9 @@ static void write_label(struct wire_writer *w, const char *name, uint64_t flags)
 
 void label_write(struct gossip *g, struct wire_writer *w) {
     const char *name = own_name(g, 0);
+    bool is_one_of_several = g->groups.mesh.several || is_voter_only(name); /* so that earlier releases do not take that name */
     uint64_t flags = (*g->config.group ? LABEL_NAMED : 0U) | (g->config.is_mesh ? LABEL_MESH : 0U) |
-                     (g->groups.mesh.several ? LABEL_SEVERAL : 0U) | (g->groups.refused ? LABEL_REFUSED : 0U);
+                     (is_one_of_several ? LABEL_SEVERAL : 0U) | (g->groups.refused ? LABEL_REFUSED : 0U);
     if (*name || flags) write_label(w, name, flags);
 }
 
@@ -93,7 +98,9 @@ void groups_restore(struct gossip *g, struct wire_reader *r, bool is_own) {
 bool gossip_fits_stored(struct gossip *g, struct buf *why) {
     pthread_mutex_lock(&g->lock);
     bool fits = !*g->groups.stored;
-    if (!fits)
+    if (!fits && is_voter_only(g->groups.stored))
+        buf_put_str(why, "dir is that of a node with voter only: start this node with --voter only, or with an empty dir");
+    else if (!fits)
         buf_printf(why, "dir has the data of group \"%s\": start this node with --group %s, or with an empty dir", g->groups.stored,
                    g->groups.stored);
     pthread_mutex_unlock(&g->lock);
@@ -113,7 +120,9 @@ void groups_tick(struct gossip *g) {
 /* --------------------------------------------------------------- other nodes */
 
 static void describe(const char *name, bool is_named, struct buf *out) {
-    if (is_named)
+    if (is_voter_only(name))
+        buf_put_str(out, "has voter only");
+    else if (is_named)
         buf_printf(out, "has group \"%s\"", name);
     else if (*name)
         buf_printf(out, "has no group yet, in a cluster that is becoming group \"%s\"", name);
@@ -161,6 +170,11 @@ bool groups_admit(struct gossip *g, struct replica_id sender, const struct card 
     if (is_named && are_named) {
         if (differs) meet_other_group(g, sender, card);
         return !differs;
+    }
+    if (is_voter_only(g->config.group) || is_voter_only(theirs->name)) {
+        clash(g, sender, card, false,
+              "beside a node with voter only, all others need the option group; restart them one by one with the same name");
+        return false;
     }
     if (has_several && !member_known(g, sender)) {
         clash(g, sender, card, !is_named, "in a cluster of several groups, each node needs the option group");

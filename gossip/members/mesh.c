@@ -33,10 +33,14 @@ struct outlook {
 
 /* ------------------------------------------------------------------- looking */
 
+static bool is_of_other_data(const struct gossip *mesh, const struct member *m) {
+    return member_counts(m) && strcmp(m->group, mesh->config.group) != 0 && strcmp(m->group, GOSSIP_VOTER_ONLY) != 0;
+}
+
 static void look_at_member(const struct gossip *g, const struct member *m, struct outlook *out) {
     bool is_ours = !g->config.is_mesh || strcmp(m->group, g->config.group) == 0;
     /* A node that is about to be refused is in the mesh for a moment. */
-    if (!is_ours && member_counts(m) && g->now.mono_us - m->found_us >= g->config.down_ms * MS) out->several = true;
+    if (!is_ours && is_of_other_data(g, m) && g->now.mono_us - m->found_us >= g->config.down_ms * MS) out->several = true;
     if (m->unidentified || !(is_ours || (member_is_heard(g, m) && m->owns_address))) return;
     struct sighting *s = &out->members[out->count++];
     *s = (struct sighting){.node = m->id.node, .epoch = m->epoch, .status = member_status_of(g, m), .is_ours = is_ours};
@@ -148,8 +152,7 @@ bool gossip_couple(struct gossip *group, struct gossip *mesh, int64_t mono_us) {
 bool gossip_has_other_groups(struct gossip *mesh) {
     bool has = false;
     pthread_mutex_lock(&mesh->lock);
-    for (uint32_t i = 0; i < mesh->known_count && !has; i++)
-        has = member_counts(mesh->known[i]) && strcmp(mesh->known[i]->group, mesh->config.group) != 0;
+    for (uint32_t i = 0; i < mesh->known_count && !has; i++) has = is_of_other_data(mesh, mesh->known[i]);
     pthread_mutex_unlock(&mesh->lock);
     return has;
 }

@@ -70,6 +70,10 @@ void sentinel_fini(struct host *h) {
     mem_free(h->sentinel);
 }
 
+static uint64_t announced_port(const struct config *config, int listening, int announced) {
+    return (uint64_t)config_integer(config, config_integer(config, listening) && config_integer(config, announced) ? announced : listening);
+}
+
 struct beacon sentinel_beacon(const struct host *h) {
     const struct sentinel *s = h->sentinel;
     uint64_t port = (uint64_t)config_integer(h->config, OPTION_REPLICA_ANNOUNCE_PORT);
@@ -77,8 +81,32 @@ struct beacon sentinel_beacon(const struct host *h) {
     return (struct beacon){is_ready ? (uint64_t)h->started.wall_ms : 0,
                            port ? port : atomic_load(&h->port),
                            {s->ip[0], s->ip[1]},
-                           (uint64_t)config_integer(h->config, OPTION_CLUSTER_CLIENT_PORT),
-                           (uint64_t)config_integer(h->config, OPTION_CLUSTER_CLIENT_TLS_PORT)};
+                           announced_port(h->config, OPTION_CLUSTER_CLIENT_PORT, OPTION_CLUSTER_ANNOUNCE_PORT),
+                           announced_port(h->config, OPTION_CLUSTER_CLIENT_TLS_PORT, OPTION_CLUSTER_ANNOUNCE_TLS_PORT)};
+}
+
+_Static_assert(SENTINEL_PROFILE_AT + PROFILE_PACKED_MAX / 8 < GOSSIP_REPORT_MAX, "a report has room for a profile");
+
+size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]) {
+    struct beacon beacon = sentinel_beacon(h);
+    struct profile profile;
+    struct buf packed = {0};
+    size_t count = SENTINEL_PROFILE_AT;
+    memcpy(numbers + SENTINEL_REPORT_AT, &beacon, sizeof beacon);
+    if (gossip_level(h->node->gossip) < LEVEL_FAR_LINKS || gossip_level(node_wide(h->node)) < LEVEL_FAR_LINKS) return count;
+    profile_of(h, &profile);
+    profile_pack(&profile, &packed);
+    while (packed.len % 8) buf_put_byte(&packed, 0);
+    for (size_t at = 0; at < packed.len; at += 8) numbers[count++] = take_big_endian(packed.data + at, 8);
+    buf_fini(&packed);
+    return count;
+}
+
+static void read_profile(const struct gossip_view *view, struct profile *out) {
+    uint8_t packed[8 * GOSSIP_REPORT_MAX] = {0};
+    size_t len = 0;
+    for (size_t i = SENTINEL_PROFILE_AT; i < view->report_count; i++, len += 8) put_big_endian(packed + len, view->report[i], 8);
+    profile_unpack(&(struct unpacker){bytes_of(packed, len), false}, out);
 }
 
 /* ---------------------------------------------------------------- choosing */
@@ -99,8 +127,9 @@ struct sentinel_node sentinel_node_of(uint64_t id, const char *address, bool is_
     return node;
 }
 
-static void add_node(struct census_of_nodes *c, const struct member_info *m, const struct beacon *b) {
+static void add_node(struct census_of_nodes *c, const struct member_info *m, const struct beacon *b, const struct profile *profile) {
     struct sentinel_node node = sentinel_node_of(m->id.node, m->address, strcmp(m->region, c->members[0].region) == 0, b);
+    node.profile = *profile;
     if (node.since_ms && node.port) buf_put(c->nodes, &node, sizeof node);
 }
 
@@ -112,7 +141,9 @@ static void add_view(void *census, const struct gossip_view *view) {
     for (size_t i = 1; i < c->count; i++) {
         if (c->members[i].id.node != view->node || !is_reached(&c->members[i])) continue;
         if (view->age_ms > VIEW_MS + VIEW_MS_A_MEMBER * (int64_t)c->count) continue;
-        add_node(c, &c->members[i], &b);
+        struct profile profile = {0};
+        read_profile(view, &profile);
+        add_node(c, &c->members[i], &b, &profile);
         c->told++;
     }
 }
@@ -156,7 +187,9 @@ bool sentinel_look(struct host *h, struct buf *nodes) {
     pthread_mutex_lock(&h->sentinel->lock); /* so that an older look cannot announce after a newer one */
     c.count = node_list_members(h->node, &c.members);
     struct beacon own = sentinel_beacon(h);
-    add_node(&c, &c.members[0], &own);
+    struct profile profile;
+    profile_of(h, &profile);
+    add_node(&c, &c.members[0], &own, &profile);
     gossip_views(g, add_view, &c);
     for (size_t i = 1; i < c.count; i++) reached += is_reached(&c.members[i]);
     if (nodes->len) {
@@ -192,7 +225,19 @@ void sentinel_keep_for_clusters(struct buf *nodes, size_t from, bool is_tls) {
     for (size_t i = from; i < nodes->len / sizeof *all; i++) {
         struct sentinel_node node = all[i];
         node.port = is_tls ? node.cluster_tls_port : node.cluster_port;
+        if (*node.profile.ip) memcpy(node.host, node.profile.ip, sizeof node.profile.ip);
         if (node.port && (kept == from || node.is_near == all[from].is_near)) all[kept++] = node;
     }
     nodes->len = kept * sizeof *all;
+}
+
+enum endpoint_type sentinel_endpoint_type(const struct host *h) {
+    return (enum endpoint_type)config_integer(h->config, OPTION_CLUSTER_PREFERRED_ENDPOINT_TYPE);
+}
+
+/* As in Redis, "?" marks a node without a host name. Below format level 3 a node cannot tell its name, so its address stands in. */
+const char *sentinel_endpoint(const struct sentinel_node *node, enum endpoint_type type) {
+    if (type == ENDPOINT_UNKNOWN) return "";
+    if (type == ENDPOINT_IP || !node->profile.is_known) return node->host;
+    return *node->profile.hostname ? node->profile.hostname : "?";
 }

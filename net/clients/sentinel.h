@@ -10,6 +10,7 @@
 #include <pthread.h>
 
 #include "gossip/gossip.h"
+#include "net/clients/profile.h"
 
 struct host;
 
@@ -22,13 +23,15 @@ struct beacon {
     uint64_t ip[2]; /* IPv6, or IPv4 mapped into it; 0: clients use the host of its gossip address */
     uint64_t cluster_port, cluster_tls_port;
 };
-#define SENTINEL_REPORT_AT 7 /* index of the beacon in a report */
+#define SENTINEL_REPORT_AT 7                                                                /* index of the beacon in a report */
+#define SENTINEL_PROFILE_AT (SENTINEL_REPORT_AT + sizeof(struct beacon) / sizeof(uint64_t)) /* 8 bytes of it in each number */
 
 struct sentinel_node {
     uint64_t id, since_ms;
     char host[GOSSIP_ADDRESS_MAX];
     uint16_t port, cluster_port, cluster_tls_port;
     bool is_near; /* in this node's region */
+    struct profile profile;
 };
 
 struct sentinel {
@@ -40,14 +43,18 @@ struct sentinel {
 
 void sentinel_init(struct host *h);
 void sentinel_fini(struct host *h);
-struct beacon sentinel_beacon(const struct host *h); /* may be called with the lock of gossip */
+struct beacon sentinel_beacon(const struct host *h);                               /* may be called with the lock of gossip */
+size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]); /* adds beacon and profile, and returns the new count */
 
 /* Appends the ready nodes (struct sentinel_node), the master first, and announces a new master. Returns false while a node that is up has
  * not said whether it is ready. */
 bool sentinel_look(struct host *h, struct buf *nodes);
-/* For cluster clients: from index `from` on, keeps the nodes that have the client's kind of port, and sets `port` to it. Nodes of other
- * regions name another master, so they stay only if this region has none. */
+/* For cluster clients: from index `from` on, keeps the nodes that have the client's kind of port, and sets `host` and `port` for it.
+ * Nodes of other regions name another master, so they stay only if this region has none. */
 void sentinel_keep_for_clusters(struct buf *nodes, size_t from, bool is_tls);
+enum endpoint_type { ENDPOINT_IP, ENDPOINT_HOSTNAME, ENDPOINT_UNKNOWN }; /* the choices of cluster-preferred-endpoint-type */
+enum endpoint_type sentinel_endpoint_type(const struct host *h);
+const char *sentinel_endpoint(const struct sentinel_node *node, enum endpoint_type type);
 struct sentinel_node sentinel_node_of(uint64_t id, const char *address, bool is_near, const struct beacon *b);
 int sentinel_master_first(const void *a, const void *b); /* compares nodes, for qsort */
 /* Call it about once a second, and every 100 ms while it returns true. */

@@ -27,9 +27,7 @@ size_t report_write(void *host, uint64_t numbers[GOSSIP_REPORT_MAX]) {
     struct report report = report_of(host);
     memcpy(numbers, &report, sizeof report);
     _Static_assert(sizeof report == SENTINEL_REPORT_AT * sizeof *numbers, "further numbers go behind the beacon");
-    struct beacon beacon = sentinel_beacon(host);
-    memcpy(numbers + SENTINEL_REPORT_AT, &beacon, sizeof beacon);
-    return (sizeof report + sizeof beacon) / sizeof *numbers;
+    return sentinel_report(host, numbers);
 }
 
 struct report report_read(const uint64_t *numbers, size_t count) {

@@ -144,14 +144,14 @@ static void put_group(const struct group_line *l, const struct roster_nodes *nod
 }
 
 /* An item for each range of slots, so a move may have several. */
-static void put_moves(const struct map *map, struct buf *out) {
+static void put_moves(const struct map *map, uint32_t shards, struct buf *out) {
     buf_put_str(out, ",\"moves\":[");
     RANGES_EACH (range, &map->claims) {
         if (!claim_moves(&range->claim)) continue;
         begin_item("from", range->claim.owner.text, out);
         put_text("to", range->claim.to.text, out);
         put_number("slots", range->last - range->first + 1, out);
-        put_number("shards_done", range->claim.done, out);
+        put_number("shards_done", claim_shards_held(&range->claim, &range->claim.to, shards), out);
         buf_put_byte(out, '}');
     }
     buf_put_byte(out, ']');
@@ -170,7 +170,7 @@ static void put_groups(struct host *h, struct buf *out) {
     buf_put_str(out, ",\"all\":[");
     for (size_t i = 0; i < m.overview.count; i++) put_group(&m.overview.lines[i], &m.overview.nodes, out);
     buf_put_byte(out, ']');
-    put_moves(&m.overview.map, out);
+    put_moves(&m.overview.map, h->node->shard_count, out);
     put_views(node_wide(h->node), out);
     buf_put_byte(out, '}');
     overview_fini(&m.overview);

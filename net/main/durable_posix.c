@@ -211,7 +211,7 @@ static bool read_store(struct durable *d, bool any, bool (*interrupted)(void *ar
 }
 
 static bool open_archive(struct durable *d, const char *dir, const char *cluster, bool any, bool (*interrupted)(void *arg), void *arg, struct buf *error) {
-    if (!archiver_wanted(d->host->config)) return true;
+    if (!archiver_wanted(d->host->config) || options_voter_only(d->host->config)) return true;
     struct archiver_folders folders;
     d->site_watch = site_watch_open(&(struct site_watch_config){d->host, dir, any, interrupted, arg}, &folders, error);
     if (d->site_watch) d->archiver = archiver_open(d->host, dir, cluster, &folders, (struct waker){ring, d}, error);

@@ -78,7 +78,9 @@ static bool read_name(struct app *a, int option, char **out) {
 
 static bool read_group(struct app *a, struct node_config *config) {
     if (!read_name(a, OPTION_GROUP, &a->group)) return false;
-    config->gossip.group = a->group;
+    if (*a->group && options_voter_only(a->config))
+        return BUF_FAIL(&a->error, "a node with voter only holds no merged keys, so it is in no group; set group only on the other nodes");
+    config->gossip.group = options_voter_only(a->config) ? GOSSIP_VOTER_ONLY : a->group;
     enum status status = *config->gossip.group ? replicator_open_mesh(a->replicator, &config->mesh_transport) : STATUS_OK;
     if (status != STATUS_OK) buf_printf(&a->error, "cannot open links to other groups: %s", status_text(status));
     return status == STATUS_OK;

@@ -124,11 +124,18 @@ static uint64_t node_of_token(const uint8_t *from, const uint8_t *end) {
     return strtoull(digits, NULL, 16);
 }
 
+/* While one group has all slots, a token may still come from a node outside it, such as one with `voter only`. */
+static bool is_of_empty_group(const struct slot_map *map, struct bytes token) {
+    const uint8_t *colon = map && token.len && slot_map_owns_all(map) ? memchr(token.data, ':', token.len) : NULL;
+    return colon && !bytes_equal(bytes_of(token.data, (size_t)(colon - token.data)), bytes_str(map->names[GROUP_OWN].text));
+}
+
 /* A token is a list of parts such as "a:1f-2e-7". A group that has no slots any more has given its keys to all members of others. */
 static void send_awaits(struct call *call, struct fan_out_state *st) {
     const struct session *s = call->session;
     struct bytes rest = call->argv[2];
-    st->has_own_part = !fan_out_has_groups(s) && !(rest.len && memchr(rest.data, ',', rest.len));
+    st->has_own_part =
+        !fan_out_has_groups(s) && !(rest.len && memchr(rest.data, ',', rest.len)) && !is_of_empty_group(host_slot_map(s->host), rest);
     st->has_own_part |=
         !host_slot_map(s->host) || !rest.len || !memchr(rest.data, ':', rest.len) || (session_remote(s) && session_remote(s)->is_part);
     if (st->has_own_part) return;

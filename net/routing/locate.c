@@ -5,7 +5,7 @@
 
 void key_groups_add(struct key_groups *s, unsigned stored_database, struct bytes key) {
     unsigned slot = slot_of(key);
-    uint32_t word = s->has_keys && slot == s->slot ? s->word : slot_map_word(s->slot_map, slot);
+    uint64_t word = s->has_keys && slot == s->slot ? s->word : slot_map_word(s->slot_map, slot);
     struct key_location spot = slot_map_locate_by(s->slot_map, word, stored_database, key);
     uint8_t group = spot.is_incoming || !spot.group ? GROUP_OWN : spot.group;
     if (!s->has_keys) {

@@ -12,7 +12,7 @@ struct key_groups {
     bool has_keys;
     uint8_t group, owner; /* of the first key */
     unsigned slot;        /* of the first key */
-    uint32_t word;        /* the map's entry for `slot`; read once, or a migration could split two keys of one tag */
+    uint64_t word;        /* the map's entry for `slot`; read once, or a migration could split two keys of one tag */
     bool is_cross_group, has_other_slots;
     bool is_frozen, is_incoming, is_near; /* true for any of the keys */
     bool has_wild_pattern;                /* a pattern, as in SORT BY, may name keys in any slot */

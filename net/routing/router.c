@@ -1,5 +1,6 @@
 /* The functions of routing.h that concern a whole node or thread. */
 #include "net/options.h"
+#include "net/routing/cross_slot.h"
 #include "net/routing/forward.h"
 
 static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination};
@@ -38,6 +39,7 @@ bool routing_may_forward(const struct host *h, unsigned database, struct bytes k
     return host_slot_map(h) || (rule && rule_kind(rule, database, key) == KEYS_DECIDED);
 }
 
+void routing_report_cross_slot(const struct host *h, struct buf *out) { cross_slot_report(h, out); }
 bool routing_has_all_keys(const struct host *h) { return slot_map_owns_all(host_slot_map(h)) && !host_rule(h); }
 bool routing_shows(const struct host *h, struct bytes stored_name) { return slot_map_shows(host_slot_map(h), stored_name); }
 

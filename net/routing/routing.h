@@ -16,7 +16,8 @@ void routing_close(struct host *h);
 void routing_follow_options(struct host *h);
 void routing_tick(struct worker *w); /* about every 100 ms */
 void routing_end_worker(struct worker *w);
-const char *routing_why_unready(const struct host *h); /* NULL: the node knows where all keys belong */
+const char *routing_why_unready(const struct host *h);                 /* NULL: the node knows where all keys belong */
+void routing_report_cross_slot(const struct host *h, struct buf *out); /* see cross_slot.h */
 bool routing_has_all_keys(const struct host *h);
 bool routing_may_forward(const struct host *h, unsigned database, struct bytes key);
 bool routing_shows(const struct host *h, struct bytes stored_name); /* false for a copy that a slot migration has made or left */

@@ -50,11 +50,11 @@ static uint32_t shard_of(const struct node *node, unsigned database, struct byte
     return shard;
 }
 
-struct key_location slot_map_locate_moving(const struct slot_map *a, uint32_t word, unsigned stored_database, struct bytes key) {
-    uint32_t shard = shard_of(a->node, stored_database, key), done = word >> SLOT_DONE_AT;
+struct key_location slot_map_locate_moving(const struct slot_map *a, uint64_t word, unsigned stored_database, struct bytes key) {
+    uint32_t shard = shard_of(a->node, stored_database, key);
     uint8_t owner = (uint8_t)word, to = (uint8_t)(word >> 8);
     bool is_frozen = slot_freezes(word, shard);
-    return (struct key_location){shard < done ? to : owner, owner, is_frozen, is_frozen && to == GROUP_OWN, slot_concerns_us(word)};
+    return (struct key_location){slot_holder(word, shard), owner, is_frozen, is_frozen && to == GROUP_OWN, slot_concerns_us(word)};
 }
 
 bool slot_map_shows(const struct slot_map *a, struct bytes stored_name) {
@@ -66,15 +66,15 @@ bool slot_map_shows(const struct slot_map *a, struct bytes stored_name) {
 void slot_map_own_slots(const struct slot_map *a, uint32_t shard, struct slot_set *out) {
     *out = (struct slot_set){0};
     for (unsigned slot = 0; slot < SLOTS; slot++) {
-        uint32_t word = atomic_load_explicit(&a->words[slot], memory_order_acquire);
-        if ((uint8_t)(shard < word >> SLOT_DONE_AT ? word >> 8 : word) == GROUP_OWN) slot_set_add(out, slot);
+        uint64_t word = atomic_load_explicit(&a->words[slot], memory_order_acquire);
+        if (slot_holder(word, shard) == GROUP_OWN) slot_set_add(out, slot);
     }
 }
 
 bool slot_map_freezes(struct slot_map *a, uint32_t shard) {
     if (!a || !slot_map_is_unsettled(a, node_now(a->node).mono_us)) return false;
     for (unsigned slot = 0; slot < SLOTS; slot++) {
-        uint32_t word = atomic_load_explicit(&a->words[slot], memory_order_relaxed);
+        uint64_t word = atomic_load_explicit(&a->words[slot], memory_order_relaxed);
         if (slot_freezes(word, shard) && slot_concerns_us(word)) return true;
     }
     return false;

@@ -24,11 +24,17 @@ enum { GROUP_NONE = 0, GROUP_OWN = 1, GROUP_NUMBERS = 256 };
 #define SLOT_FROZEN (7U << SLOT_FROZEN_AT) /* bits of slot_map.words: 0, or n if 2^(n-1) shards are frozen */
 #define SLOT_DONE_AT 19
 _Static_assert(NODE_SHARDS_MAX < 1U << (32 - SLOT_DONE_AT), "a word has room for all shards");
-static inline uint32_t slot_frozen_count(uint32_t word) { return 1U << ((word & SLOT_FROZEN) >> SLOT_FROZEN_AT) >> 1; }
-static inline bool slot_freezes(uint32_t word, uint32_t shard) {
-    return shard >= word >> SLOT_DONE_AT && shard < (word >> SLOT_DONE_AT) + slot_frozen_count(word);
+#define SLOT_END_AT 32
+static inline uint32_t slot_done(uint64_t word) { return (uint32_t)word >> SLOT_DONE_AT; }
+/* The group that has a slot's keys in this shard. */
+static inline uint8_t slot_holder(uint64_t word, uint32_t shard) {
+    return (uint8_t)(shard < slot_done(word) || shard >= word >> SLOT_END_AT ? word >> 8 : word);
 }
-static inline bool slot_concerns_us(uint32_t word) { return (uint8_t)word == GROUP_OWN || (uint8_t)(word >> 8) == GROUP_OWN; }
+static inline uint32_t slot_frozen_count(uint64_t word) { return 1U << ((word & SLOT_FROZEN) >> SLOT_FROZEN_AT) >> 1; }
+static inline bool slot_freezes(uint64_t word, uint32_t shard) {
+    return shard >= slot_done(word) && shard < slot_done(word) + slot_frozen_count(word);
+}
+static inline bool slot_concerns_us(uint64_t word) { return (uint8_t)word == GROUP_OWN || (uint8_t)(word >> 8) == GROUP_OWN; }
 
 struct slot_map {
     struct node *node;
@@ -37,7 +43,7 @@ struct slot_map {
     atomic_uint changes;                /* counts published changes */
     atomic_bool is_whole;               /* this group has all slots, and none moves */
     _Atomic int64_t unsettled_until_us; /* until then, a migration is planned, running or just over */
-    _Atomic uint32_t words[SLOTS];      /* owner:8 to:8 frozen:3 done:13; 0 until the first map is published */
+    _Atomic uint64_t words[SLOTS];      /* owner:8 to:8 frozen:3 done:13 end:32; 0 until the first map is published */
     struct staleness staleness;         /* of hot copies, by slot */
     _Atomic uint64_t learned;           /* counts changes to the claims, published or not; 0: no claims yet */
     atomic_bool is_mapless;             /* the wait for the first map has timed out */
@@ -74,11 +80,11 @@ struct key_location {
     bool is_incoming; /* frozen, and moving to this group */
     bool is_near;     /* its slot moves, from or to this group */
 };
-struct key_location slot_map_locate_moving(const struct slot_map *a, uint32_t word, unsigned stored_database, struct bytes key);
-static inline uint32_t slot_map_word(const struct slot_map *a, unsigned slot) {
+struct key_location slot_map_locate_moving(const struct slot_map *a, uint64_t word, unsigned stored_database, struct bytes key);
+static inline uint64_t slot_map_word(const struct slot_map *a, unsigned slot) {
     return atomic_load_explicit(&a->words[slot], memory_order_acquire);
 }
-static inline struct key_location slot_map_locate_by(const struct slot_map *a, uint32_t word, unsigned stored_database, struct bytes key) {
+static inline struct key_location slot_map_locate_by(const struct slot_map *a, uint64_t word, unsigned stored_database, struct bytes key) {
     uint8_t owner = (uint8_t)word;
     return owner == (uint8_t)(word >> 8) ? (struct key_location){.group = owner, .owner = owner}
                                          : slot_map_locate_moving(a, word, stored_database, key);

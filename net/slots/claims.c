@@ -2,6 +2,8 @@
 
 #include "net/node/node.h"
 
+#define FROZEN_STATES (CLAIM_SPAN_LOG_MAX + 2)
+
 static int order_of(uint64_t a, uint64_t b) { return (a > b) - (a < b); }
 
 static int claim_compare(const struct claim *a, const struct claim *b) {
@@ -11,6 +13,8 @@ static int claim_compare(const struct claim *a, const struct claim *b) {
                           order_of(b->is_frozen, a->is_frozen),
                           order_of(a->coordinator, b->coordinator),
                           order_of(a->span_log, b->span_log),
+                          order_of(a->course, b->course),
+                          order_of(a->end, b->end),
                           strcmp(a->owner.text, b->owner.text),
                           strcmp(a->to.text, b->to.text)};
     for (size_t i = 0; i < sizeof orders / sizeof *orders; i++)
@@ -72,11 +76,13 @@ static void ranges_pack(const struct ranges *r, struct buf *out) {
     pack_number(out, r->count);
     RANGES_EACH (range, r) {
         const struct claim *c = &range->claim;
-        const uint64_t numbers[] = {c->epoch, c->done, c->ballot, c->is_frozen ? c->span_log + 1 : 0, c->coordinator};
+        const uint64_t numbers[] = {c->epoch, c->done, c->ballot, (c->is_frozen ? c->span_log + 1 : 0) + FROZEN_STATES * c->course,
+                                    c->coordinator};
         pack_number(out, range->last);
         pack_text(out, bytes_str(c->owner.text));
         pack_text(out, claim_moves(c) ? bytes_str(c->to.text) : (struct bytes){0});
         for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) pack_number(out, numbers[i]);
+        if (c->course == COURSE_RETURN) pack_number(out, c->end);
     }
 }
 
@@ -87,10 +93,12 @@ static struct claim claim_unpack(struct unpacker *u) {
     c.epoch = unpack_at_most(u, UINT32_MAX);
     c.done = (uint32_t)unpack_at_most(u, NODE_SHARDS_MAX);
     c.ballot = unpack_at_most(u, INT64_MAX);
-    unsigned frozen = (unsigned)unpack_at_most(u, claim_moves(&c) ? CLAIM_SPAN_LOG_MAX + 1 : 0);
-    c.is_frozen = frozen;
-    c.span_log = frozen - c.is_frozen;
+    unsigned state = (unsigned)unpack_at_most(u, claim_moves(&c) ? FROZEN_STATES * (COURSE_RETURN + 1) - 1 : 0);
+    c.is_frozen = state % FROZEN_STATES;
+    c.span_log = state % FROZEN_STATES - c.is_frozen;
+    c.course = (enum course)(state / FROZEN_STATES);
     c.coordinator = unpack_number(u);
+    if (c.course == COURSE_RETURN) c.end = (uint32_t)unpack_at_most(u, NODE_SHARDS_MAX - 1);
     if (!*c.owner.text || !*c.to.text) unpack_fail(u);
     return c;
 }
@@ -112,6 +120,7 @@ static void ranges_unpack(struct unpacker *u, struct ranges *out) {
 void map_fini(struct map *m) {
     ranges_fini(&m->claims);
     ranges_fini(&m->plan.targets);
+    buf_fini(&m->plan.drained);
     *m = (struct map){0};
 }
 
@@ -122,7 +131,8 @@ static int plan_compare(const struct plan *a, const struct plan *b) {
         const struct slot_range *x = &a->targets.at[i], *y = &b->targets.at[i];
         order = x->last != y->last ? order_of(x->last, y->last) : claim_compare(&x->claim, &y->claim);
     }
-    return order;
+    if (!order) order = order_of(a->drained.len, b->drained.len);
+    return order || !a->drained.len ? order : memcmp(a->drained.data, b->drained.data, a->drained.len);
 }
 
 bool map_join(struct map *m, const struct map *other) {
@@ -134,6 +144,8 @@ bool map_join(struct map *m, const struct map *other) {
         m->plan.stamp = other->plan.stamp;
         m->plan.limit = other->plan.limit;
         ranges_replace(&m->plan.targets, &other->plan.targets);
+        m->plan.drained.len = 0;
+        buf_put_bytes(&m->plan.drained, buf_bytes(&other->plan.drained));
     }
     return ranges_join(&m->claims, &other->claims) || has_new_plan;
 }
@@ -157,6 +169,14 @@ void map_pack(const struct map *m, struct buf *out) {
     pack_number(out, m->plan.limit);
     ranges_pack(&m->claims, out);
     ranges_pack(&m->plan.targets, out);
+    buf_put_bytes(out, buf_bytes(&m->plan.drained));
+}
+
+static void drained_unpack(struct unpacker *u, struct buf *out) {
+    struct bytes all = u->rest;
+    for (uint64_t left = unpack_at_most(u, GROUPS_MAX); left; left--)
+        if (!*group_named(unpack_text(u)).text) unpack_fail(u);
+    if (!u->bad && !u->rest.len) buf_put_bytes(out, all);
 }
 
 bool map_unpack(struct bytes packed, struct map *out) {
@@ -168,6 +188,7 @@ bool map_unpack(struct bytes packed, struct map *out) {
         m.plan.limit = unpack_number(&u);
         ranges_unpack(&u, &m.claims);
         ranges_unpack(&u, &m.plan.targets);
+        if (m.plan.stamp && unpack_more(&u)) drained_unpack(&u, &m.plan.drained);
         if (!m.founded || !m.claims.count || !m.plan.stamp != !m.plan.targets.count || u.rest.len) unpack_fail(&u);
     }
     if (u.bad)
@@ -180,7 +201,18 @@ bool map_unpack(struct bytes packed, struct map *out) {
 /* -------------------------------------------------------------------- moves */
 
 bool claim_is_of_move(const struct claim *c, const struct claim *move) {
-    return c->epoch == move->epoch && group_is(&c->owner, &move->owner) && group_is(&c->to, &move->to);
+    return c->epoch == move->epoch && group_is(&c->owner, &move->owner) && group_is(&c->to, &move->to) &&
+           (c->course == COURSE_RETURN) == (move->course == COURSE_RETURN);
+}
+
+uint32_t claim_shards_held(const struct claim *c, const struct group_id *group, uint32_t shards) {
+    uint32_t end = claim_end(c, shards), of_owner = c->done < end ? end - c->done : 0;
+    return (group_is(&c->owner, group) ? of_owner : 0) + (group_is(&c->to, group) ? shards - of_owner : 0);
+}
+
+/* Any coordinator computes the same claim. So one that was lost, and tells its claim late, undoes no progress. */
+struct claim claim_return(const struct claim *cancelled) {
+    return (struct claim){cancelled->to, cancelled->owner, cancelled->epoch + 1, .course = COURSE_RETURN, .end = cancelled->done};
 }
 
 void map_slots_of_move(const struct map *m, const struct claim *move, struct slot_set *out) {
@@ -189,6 +221,12 @@ void map_slots_of_move(const struct map *m, const struct claim *move, struct slo
         if (!claim_is_of_move(&range->claim, move)) continue;
         for (unsigned slot = range->first; slot <= range->last; slot++) slot_set_add(out, slot);
     }
+}
+
+const struct claim *map_find_move(const struct map *m, const struct claim *move) {
+    RANGES_EACH (range, &m->claims)
+        if (claim_is_of_move(&range->claim, move)) return &range->claim;
+    return NULL;
 }
 
 const struct claim *map_find_ballot(const struct map *m, const struct claim *attempt) {

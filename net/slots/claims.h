@@ -17,12 +17,21 @@
  *       2      2     73      no
  *       3      0      0      no      b has the slot
  *
+ * From format level 3 on, a migration can be cancelled. It stops, and a **return** brings back the shards below `end`:
+ *
+ *       2      1     72      no      cancelled: no further shard moves to b
+ *       3      0      0      no      it returns from b to a, with end 1. No key has moved by this step
+ *       3      1     74      no
+ *       4      0      0      no      a has the slot
+ *
  * The **plan** says where operators want the slots to be. The newest plan wins. Two parts of a new cluster that have not met may each
  * create (**found**) a map. The older map then replaces the other one as a whole.
  *
- *   map    := founded plan-stamp plan-limit ranges ranges      the claims, then the plan; nothing if it is not founded
- *   ranges := count (last-slot owner to epoch done ballot frozen coordinator)*       packed as core/pack.h says
- *   frozen := 0 | span_log + 1 */
+ *   map    := founded plan-stamp plan-limit ranges ranges [drained]      the claims, then the plan; nothing if it is not founded
+ *   ranges := count (last-slot owner to epoch done ballot state coordinator [end])*       packed as core/pack.h says
+ *   state  := frozen + 8 * course
+ *   frozen := 0 | span_log + 1
+ *   drained := count name*       from level 3 on */
 #ifndef ANNEAL_NET_SLOTS_CLAIMS_H
 #define ANNEAL_NET_SLOTS_CLAIMS_H
 
@@ -32,6 +41,8 @@
 /* Adds a name to a sorted list, unless it is there or the list has GROUPS_MAX. Returns the new count. */
 size_t groups_add(struct group_id *names, size_t count, const struct group_id *name);
 
+enum course { COURSE_FORWARD, COURSE_CANCELLED, COURSE_RETURN }; /* the numbers are part of the formats */
+
 struct claim {
     struct group_id owner, to; /* equal unless the slot moves */
     uint64_t epoch;
@@ -40,7 +51,18 @@ struct claim {
     bool is_frozen;       /* that attempt, for the shard `done`, has not ended */
     uint64_t coordinator; /* of that attempt */
     unsigned span_log;    /* a frozen attempt has 2^span_log shards from `done` on; above 0 only from format level 3 on */
+    enum course course;
+    uint32_t end; /* of a return: `to` has kept the shards from this one on */
 };
+/* The owner has the shards from `done` up to this one, and `to` has all others. */
+static inline uint32_t claim_end(const struct claim *c, uint32_t shards) {
+    return c->course == COURSE_RETURN && c->end < shards ? c->end : shards;
+}
+static inline const struct group_id *claim_holder(const struct claim *c, uint32_t shard) {
+    return shard < c->done || shard >= claim_end(c, NODE_SHARDS_MAX) ? &c->to : &c->owner;
+}
+uint32_t claim_shards_held(const struct claim *c, const struct group_id *group, uint32_t shards);
+struct claim claim_return(const struct claim *cancelled);
 #define CLAIM_SPAN_LOG_MAX 6U
 static inline uint32_t claim_span_end(const struct claim *c) { return c->done + (1U << c->span_log); }
 static inline bool claim_moves(const struct claim *c) { return !group_is(&c->owner, &c->to); }
@@ -71,6 +93,7 @@ struct map {
         uint64_t stamp;        /* 0: there is none */
         uint64_t limit;        /* bytes a second; 0: as the option says */
         struct ranges targets; /* the planned owners */
+        struct buf drained;    /* packed; empty in a plan from below level 3 */
     } plan;
 };
 
@@ -81,9 +104,10 @@ bool map_raise(struct map *m, const struct slot_set *slots, const struct claim *
 void map_pack(const struct map *m, struct buf *out);
 bool map_unpack(struct bytes packed, struct map *out) MUST_CHECK;
 
-/* A migration consists of all slots whose claims have the same groups and epoch. They always share one claim. */
+/* A migration consists of all slots whose claims have the same groups, epoch and direction. They always share one claim. */
 bool claim_is_of_move(const struct claim *c, const struct claim *move);
 void map_slots_of_move(const struct map *m, const struct claim *move, struct slot_set *out);
+const struct claim *map_find_move(const struct map *m, const struct claim *move);      /* NULL: it has ended */
 const struct claim *map_find_ballot(const struct map *m, const struct claim *attempt); /* NULL unless that attempt is frozen */
 const struct claim *map_frozen_for(const struct map *m, const struct group_id *group); /* NULL: there is none */
 /* Ends an attempt, unless it has ended. With `commits`, its shards go to the new group. */

@@ -108,6 +108,7 @@ void grouped_list_nodes(const struct roster_nodes *all, const struct group_id *g
         if (!group_is(&f->group, group) || !f->is_up || !(f->announcement.flags & ANNOUNCEMENT_READY)) continue;
         memcpy(&b, f->announcement.beacon, sizeof b);
         struct sentinel_node node = sentinel_node_of(f->node, f->address, f->is_near, &b);
+        node.profile = f->announcement.profile;
         buf_put(nodes, &node, sizeof node);
         count++;
     }
@@ -123,7 +124,8 @@ static bool redirect(struct call *call, unsigned group, unsigned slot) {
     grouped_list_nodes(&all, &g->slot_map->names[group], call->session->cluster_port == CLUSTER_PORT_TLS, &nodes);
     const struct sentinel_node *master = (const void *)nodes.data;
     bool has_master = nodes.len;
-    if (has_master) buf_printf(call->out, "-MOVED %u %s:%u\r\n", slot, master->host, master->port);
+    if (has_master)
+        buf_printf(call->out, "-MOVED %u %s:%u\r\n", slot, sentinel_endpoint(master, sentinel_endpoint_type(g->host)), master->port);
     roster_nodes_fini(&all);
     buf_fini(&nodes);
     return has_master;

@@ -1,5 +1,7 @@
 #include "net/slots/overview.h"
 
+#include <stdlib.h>
+
 static const char *state_of(const struct group_line *l) {
     if (!l->nodes_up) return "down";
     if (l->slots_left) return "giving";
@@ -39,6 +41,12 @@ void overview_take(struct group_state *g, struct overview *o) {
         l->state = state_of(l);
         o->slots_left += l->slots_left;
     }
+}
+
+static int by_name(const void *name, const void *line) { return strcmp(name, ((const struct group_line *)line)->name.text); }
+
+const struct group_line *overview_find(const struct overview *o, const struct group_id *name) {
+    return bsearch(name->text, o->lines, o->count, sizeof *o->lines, by_name);
 }
 
 void overview_fini(struct overview *o) {

@@ -27,6 +27,7 @@ struct overview {
 };
 /* No lock of gossip or of a shard may be held. */
 void overview_take(struct group_state *g, struct overview *out);
+const struct group_line *overview_find(const struct overview *o, const struct group_id *name); /* NULL: there is none */
 void overview_fini(struct overview *o);
 
 #endif

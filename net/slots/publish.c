@@ -56,19 +56,20 @@ static unsigned number_of(struct slot_map *a, const struct group_id *name) {
 
 /* --------------------------------------------------------------- publishing */
 
-static uint32_t word_of(struct slot_map *a, const struct claim *c) {
+static uint64_t word_of(struct slot_map *a, const struct claim *c) {
     unsigned owner = number_of(a, &c->owner), to = number_of(a, &c->to);
-    return owner | to << 8 | (c->is_frozen ? (c->span_log + 1) << SLOT_FROZEN_AT : 0) | c->done << SLOT_DONE_AT;
+    return owner | to << 8 | (c->is_frozen ? (c->span_log + 1) << SLOT_FROZEN_AT : 0) | c->done << SLOT_DONE_AT |
+           (uint64_t)claim_end(c, NODE_SHARDS_MAX) << SLOT_END_AT;
 }
 
 /* A participant sees every step of a migration. So only the shards of one attempt become frozen, and the earlier ones were frozen before. */
 static bool publish_range(struct slot_map *a, const struct slot_range *range) {
-    uint32_t word = word_of(a, &range->claim), old = atomic_load(&a->words[range->first]), frozen = word & SLOT_FROZEN ? word : old;
+    uint64_t word = word_of(a, &range->claim), old = atomic_load(&a->words[range->first]), frozen = word & SLOT_FROZEN ? word : old;
     uint32_t shards[1U << CLAIM_SPAN_LOG_MAX], count = 0;
     unsigned same = range->first;
     while (same <= range->last && atomic_load_explicit(&a->words[same], memory_order_relaxed) == word) same++;
     if (same > range->last) return true;
-    for (uint32_t s = frozen >> SLOT_DONE_AT; slot_concerns_us(word) && slot_freezes(frozen, s) && s < a->node->shard_count; s++)
+    for (uint32_t s = slot_done(frozen); slot_concerns_us(word) && slot_freezes(frozen, s) && s < a->node->shard_count; s++)
         shards[count++] = s;
     if (!node_enter_several(a->node, shards, count)) return false;
     for (unsigned slot = range->first; slot <= range->last; slot++) atomic_store_explicit(&a->words[slot], word, memory_order_release);

@@ -1,13 +1,17 @@
 /* The nodes of all groups: the members of the mesh, each with the **announcement** that it sends about twice a second (gossip/lines.h).
  *
- *   announcement := flags view group-view map-hash map-weight holders keys bytes beacon(6) obstacle count quit*        packed as core/pack.h says
+ *   announcement := flags view group-view map-hash map-weight holders keys bytes beacon(6) obstacle count quit* [capacity profile]
+ *
+ * It is packed as core/pack.h says. The last two parts are sent from format level 3 on.
  *
  * Threads: any. The roster's lock is taken after that of the mesh. */
 #ifndef ANNEAL_NET_SLOTS_ROSTER_H
 #define ANNEAL_NET_SLOTS_ROSTER_H
 
+#include "net/clients/profile.h"
 #include "net/node/mailbox.h"
 #include "net/node/node.h"
+#include "net/slots/capacity.h"
 #include "net/slots/claims.h"
 
 #define ANNOUNCEMENT_QUITS 4U
@@ -37,11 +41,14 @@ struct announcement {
     char obstacle[OBSTACLE_BYTES]; /* why the slot migration that it coordinates is stalled */
     size_t quit_count;
     uint64_t quits[ANNOUNCEMENT_QUITS]; /* ballots that it will never commit */
+    bool has_details;                   /* the two below */
+    struct capacity capacity;
+    struct profile profile;
 };
 
 struct roster_node {
     uint64_t node;
-    struct group_id group;
+    struct group_id group; /* empty for a node with `voter only` */
     char address[GOSSIP_ADDRESS_MAX];
     bool is_self, is_near; /* in this node's region */
     bool is_up;            /* and this node has a connection to it */

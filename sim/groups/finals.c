@@ -133,12 +133,28 @@ static void purge(struct trial *t, uint32_t index) {
     }
 }
 
+void finals_scan(struct trial *t) {
+    unsigned database = (unsigned)trial_draw(t, DATABASES); /* apart, since compilers evaluate arguments in different orders */
+    scan(t, trial_draw(t, t->nodes), database);
+}
+
+static void check_cancel(struct trial *t) {
+    uint32_t index = trial_draw(t, t->nodes);
+    if (t->has_failed || gossip_level(node_wide(world_node(t->world, index))) < LEVEL_FAR_LINKS) return;
+    if (t->swarm->ssds || t->swarm->voters || trial_draw(t, 2)) {
+        finals_begin_move(t, index);
+        plans_cancel(t, index);
+    } else {
+        plans_overfill(t, index);
+    }
+    read_all(t, "CANCEL");
+}
+
 static void check_move(struct trial *t) {
     uint32_t index = trial_draw(t, t->nodes);
     each_marked(t, index, mark);
     finals_begin_move(t, index);
-    unsigned database = (unsigned)trial_draw(t, DATABASES); /* apart, since compilers evaluate arguments in different orders */
-    scan(t, trial_draw(t, t->nodes), database);
+    finals_scan(t);
     calm_await(t, "a plan");
     each_marked(t, index, check_mark);
     read_all(t, "a plan");
@@ -271,6 +287,7 @@ void finals_check(struct trial *t) {
     if (t->swarm->ssds && !t->has_failed) check_ssds(t);
     if (t->swarm->groups < 2 && !t->has_failed) check_backup(t);
     if (t->swarm->groups < 2 || t->has_failed || t->swarm->measures) return;
+    check_cancel(t);
     check_move(t);
     services_check(t);
     large_keys_check(t);

@@ -18,10 +18,13 @@ static void plan(struct trial *t) {
     char words[64];
     /* In bytes a second. A plan must be able to end before calm_await gives up, also with padded values. */
     const char *limit = trial_draw(t, 4) ? "" : t->swarm->pads ? " LIMIT 30000" : " LIMIT 2000";
-    if (trial_draw(t, 2))
-        snprintf(words, sizeof words, "ANNEAL REBALANCE%s", limit);
+    const char *force = trial_draw(t, 2) ? "" : " FORCE";
+    if (!trial_draw(t, 5))
+        snprintf(words, sizeof words, "ANNEAL REBALANCE CANCEL%s", limit);
+    else if (trial_draw(t, 2))
+        snprintf(words, sizeof words, "ANNEAL REBALANCE%s%s", limit, force);
     else
-        snprintf(words, sizeof words, "ANNEAL DRAIN g%u%s", trial_draw(t, t->swarm->groups), limit);
+        snprintf(words, sizeof words, "ANNEAL DRAIN g%u%s%s", trial_draw(t, t->swarm->groups), limit, force);
     tell(t, trial_draw(t, t->nodes), words);
 }
 

@@ -63,6 +63,17 @@ static void configure_voters(struct trial *t, uint32_t index) {
     configure(&t->servers[index], text);
 }
 
+/* The group of these nodes counts for no bootstrap. */
+static void configure_voter_only(struct trial *t, uint32_t index) {
+    struct server *s = &t->servers[index];
+    char text[32];
+    snprintf(text, sizeof text, "groups %d\n", (int)t->swarm->groups - 1);
+    if (config_integer(s->config, OPTION_GROUPS) == t->swarm->groups) configure(s, text);
+    if (!swarm_is_voter_only(t->swarm, swarm_group(t->swarm, index))) return;
+    configure(s, "group \"\"\n");
+    if (is_voter(t, index)) configure(s, "voter only\n");
+}
+
 static void open_voter(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     struct buf error = {0};
@@ -89,6 +100,7 @@ static void open_server(struct trial *t, uint32_t index) {
     configure(s, text);
     if (t->swarm->users) configure(s, "acl-replicate yes\n");
     if (t->swarm->voters) configure_voters(t, index);
+    if (t->swarm->voter_only) configure_voter_only(t, index);
     host_init(&s->host, world_node(t->world, index), s->config, &(struct host_ports){.wake = wakers->ring, .arg = wakers->arg});
     atomic_store(&s->host.loading, true);
     atomic_store(&s->host.joining, true);
@@ -218,6 +230,8 @@ static void check_single_writer(struct trial *t, uint32_t index) {
         struct key_location spot = slot_map_locate(host_slot_map(&s->host), slot_of(key), 0, key);
         s->takes |= (uint64_t)(spot.group == GROUP_OWN && !spot.is_frozen) << probe;
     }
+    if (s->takes && swarm_is_voter_only(t->swarm, swarm_group(t->swarm, index)))
+        trial_fail(t, "n%u has voter only, and takes merged keys", index);
     for (uint32_t other = 0; other < t->nodes; other++) {
         if (trial_is_in(t, other, swarm_group(t->swarm, index)) || !(t->servers[other].takes & s->takes)) continue;
         bool was_given_up = world_times_given_up(t->world, index) || world_times_given_up(t->world, other);
@@ -232,6 +246,8 @@ static void print_map(const struct trial *t, const struct map *map) {
         const struct claim *c = &range->claim;
         printf(" %u:%s/%llu", range->first, c->owner.text, (unsigned long long)c->epoch);
         if (claim_moves(c)) printf(">%s@%u%s", c->to.text, c->done, c->is_frozen ? "*" : "");
+        if (c->course == COURSE_CANCELLED) printf("(cancelled)");
+        if (c->course == COURSE_RETURN) printf("(returns %u)", c->end);
     }
     printf("\n");
 }

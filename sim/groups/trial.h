@@ -10,6 +10,7 @@
  *   services.c   those of sessions, jobs, tokens, tracking, channels, users and decided keys
  *   large_keys.c moves large keys in slices
  *   backups.c    takes and restores a backup, and ends revocations
+ *   plans.c      previews, refuses and cancels plans
  *   groups.c     the course of a run */
 #ifndef ANNEAL_SIM_GROUPS_TRIAL_H
 #define ANNEAL_SIM_GROUPS_TRIAL_H
@@ -174,6 +175,10 @@ bool calm_is_frozen(struct trial *t, uint32_t index);
 /* The reply lasts until the node's next one. Empty: the run has failed. */
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) __attribute__((format(printf, 3, 4)));
 
+/* plans.c */
+void plans_cancel(struct trial *t, uint32_t index);   /* the running plan, if there is one */
+void plans_overfill(struct trial *t, uint32_t index); /* drains a group into full ones, and cancels that */
+
 /* backups.c */
 void backups_take(struct trial *t, struct buf *file);
 void backups_restore(struct trial *t, struct buf *file);
@@ -188,6 +193,7 @@ bool ssds_break_one(struct trial *t);            /* false: none has values that 
 void services_await_leader(struct trial *t);     /* of decided keys, if the run has voters */
 void services_check(struct trial *t);
 void finals_begin_move(struct trial *t, uint32_t index);
+void finals_scan(struct trial *t);
 void finals_check(struct trial *t);
 
 #endif

@@ -647,10 +647,12 @@ void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
     pick_defaults(seed, given, out);
     pick_links(seed, given, out);
     if (given->groups > 0 && given->measures > 0) shape_measured(out);
+    out->voter_only = seed / 20 % 2;
     take_given(given, out);
     if (out->regions < 2) out->link_kbit = 0;
     if (!out->link_kbit) out->floods = 0;
     if (out->groups > out->nodes) out->groups = out->nodes;
+    if (out->groups < 3 || !out->voters) out->voter_only = 0;
     if (out->groups) out->misfits = out->copies = 0;
     if (out->groups && out->ssds) out->rooms = out->caps = 0;
     if (out->voters) expect_voters(out);

@@ -130,6 +130,7 @@
     X(groups, 0, WORLD_GROUPS_MAX, "groups that share the keys; such a run has its own clients and judges. 0: none")                \
     X(plans, 0, 1000, "times a minute that an operator sends ANNEAL REBALANCE or DRAIN")                                            \
     X(ambushes, 0, 100, "percent of the frozen shards that meet a further fault")                                                   \
+    X(voter_only, 0, 1, "1: with voters and three groups or more, the nodes of the last group have voter only")                     \
     X(ssds, 0, 1 << 30, "ssd-max-size of the nodes with a limit; with groups, of three nodes in four. 0: no node has an SSD")        \
     X(ssd_spills, 0, 100, "percent of the steps of gossip after which all values of a shard move to the SSD")                       \
     X(ssd_us, 1, 1000000, "most time that an SSD takes")                                                                            \
@@ -168,6 +169,7 @@ struct swarm {
 
 /* Picks all settings from the seed, except those that are set in `given`. */
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out);
+static inline bool swarm_is_voter_only(const struct swarm *s, uint32_t group) { return s->voter_only && group + 1 == s->groups; }
 static inline uint32_t swarm_group(const struct swarm *s, uint32_t index) { return (uint32_t)(index * s->groups / s->nodes); }
 static inline uint32_t swarm_region(const struct swarm *s, uint32_t index) { return s->regions ? (uint32_t)(index % s->regions) : 0; }
 /* The one-way delay between the regions of two nodes. */

@@ -474,6 +474,7 @@ static void node_init(struct world *w, uint32_t i, bool ring) {
     snprintf(n->address, sizeof n->address, "n%u:1", i);
     if (w->swarm->regions) snprintf(n->region, sizeof n->region, "r%u", (unsigned)(i % w->swarm->regions));
     if (w->swarm->groups) snprintf(n->group, sizeof n->group, "g%u", swarm_group(w->swarm, i));
+    if (swarm_is_voter_only(w->swarm, swarm_group(w->swarm, i))) snprintf(n->group, sizeof n->group, GOSSIP_VOTER_ONLY);
     /* Each node joins through its neighbour (a ring), or all join through the first two nodes. Both must become one cluster. */
     snprintf(n->join, sizeof n->join, "n%u:1,n%u:1", ring ? (i + 1) % nodes : 0, ring ? i : 1 % nodes);
     if (i + late < nodes) {

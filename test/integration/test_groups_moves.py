@@ -170,11 +170,11 @@ def test_evicted_values_move_and_a_full_group_stops_the_move():
         driver = min(range(2), key=lambda i: overview(clients[0])["a"]["members"][0].split()[1] != f"127.0.0.1:{cluster.gossip[i]}")
         until(lambda: clients[driver].execute_command("DEBUG", "EVICT") == 0)
         grow(cluster, clients, "b", "--maxmemory", "600kb", "--maxmemory-policy", "noeviction")
-        plan(clients[2], "REBALANCE")
+        plan(clients[2], "DRAIN", "a", "FORCE")
         until(lambda: "has no room for more keys (maxmemory)" in overview(clients[2])["a"]["waits-for"])
         clients[2].config_set("maxmemory", 0)
         settle(clients)
-        assert own_keys(cluster, 2) == sum(group_of(key, 2) for key in keys)
+        assert own_keys(cluster, 2) == len(keys)
         clients[1 - driver].config_set("evicted-reads-ms", 60000)
         assert clients[1 - driver].mget(keys) == ["v" * 1000] * 2000
 

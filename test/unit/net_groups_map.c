@@ -64,6 +64,8 @@ static struct claim any_claim(void) {
     c.ballot = below(2);
     c.is_frozen = claim_moves(&c) && below(2);
     c.coordinator = below(2);
+    c.course = claim_moves(&c) ? (enum course)below(3) : COURSE_FORWARD;
+    c.end = c.course == COURSE_RETURN ? below(2) : 0;
     return c;
 }
 
@@ -128,8 +130,15 @@ static void the_join_is_idempotent_commutative_and_associative(void **state) {
 
 /* A claim as a number whose digits are its fields, in the order of their importance. */
 static unsigned rank_of(const struct claim *c) {
-    const uint64_t digits[] = {
-        c->epoch, c->done, c->ballot, !c->is_frozen, c->coordinator, (uint64_t)c->owner.text[3] % 4, (uint64_t)c->to.text[3] % 4};
+    const uint64_t digits[] = {c->epoch,
+                               c->done,
+                               c->ballot,
+                               !c->is_frozen,
+                               c->coordinator,
+                               c->course,
+                               c->end,
+                               (uint64_t)c->owner.text[3] % 4,
+                               (uint64_t)c->to.text[3] % 4};
     uint64_t rank = 0;
     for (size_t i = 0; i < sizeof digits / sizeof *digits; i++) rank = 10 * rank + digits[i];
     return (unsigned)rank;
@@ -221,7 +230,11 @@ static void a_packed_map_reads_back_but_not_cut_or_with_more_bytes(void **state)
         struct buf packed = {0};
         map_pack(&m, &packed);
         for (size_t len = 1; len < packed.len; len++) assert_false(map_unpack(bytes_of(packed.data, len), &back));
+        if (m.plan.stamp) plan_set_drained(&m, names, round % 3);
+        packed.len = 0;
+        map_pack(&m, &packed);
         assert_true(map_unpack(buf_bytes(&packed), &back));
+        assert_int_equal(plan_has_drained(&back, &names[1]), m.plan.stamp && round % 3 == 2);
         assert_false(map_join(&back, &m));
         assert_false(map_join(&m, &back));
         map_fini(&back);
@@ -236,8 +249,8 @@ static void the_format_stays_and_a_map_that_breaks_a_rule_is_refused(void **stat
     /* Slots 0 to 9 are at rest in a. The others move from a to b, and are frozen. */
     uint8_t packed[] = {7, 0, 0, 2, 9, 1, 'a', 0, 1, 0, 0, 0, 0, 0xff, 0x7f, 1, 'a', 1, 'b', 2, 3, 71, 1, 5, 0};
     static const uint8_t faults[][2] = {
-        {0, 0} /* not founded */, {1, 1} /* a plan without targets */,    {6, ' '} /* no name */, {11, 1} /* frozen at rest */,
-        {14, 0x7e} /* too few */, {18, 0} /* no name of the new group */, {22, 2} /* no truth */,
+        {0, 0} /* not founded */, {1, 1} /* a plan without targets */,    {6, ' '} /* no name */,   {11, 1} /* frozen at rest */,
+        {14, 0x7e} /* too few */, {18, 0} /* no name of the new group */, {22, 24} /* no course */,
     };
     struct map m;
     (void)state;
@@ -297,7 +310,7 @@ static void plans_give_even_shares_by_the_fewest_moves_and_drained_groups_nothin
             if (chosen >> i & 1) takers[count++] = names[i];
         if (!count) continue;
         unsigned fewest = fewest_moves(&m, takers, count);
-        plan_rebalance(&m, takers, count, 1, 0);
+        plan_rebalance(&m, &(struct takers){takers, .count = count}, 1, 0);
         assert_int_equal(m.plan.stamp, round + 1); /* although the clock stands still */
         for (unsigned i = 0; i < GROUPS; i++) left += plan_slots_left(&m, &names[i], 8);
         assert_int_equal(left, fewest);
@@ -320,7 +333,7 @@ static void a_new_map_is_even_for_any_number_of_groups(void **state) {
         plan_initial(names, *count, 1, &m);
         assert_int_equal(map_groups(&m, found), *count);
         for (size_t i = 0; i < *count; i++) assert_even(plan_share(&m, &names[i]).slots, *count);
-        plan_rebalance(&m, names, *count, 1, 0);
+        plan_rebalance(&m, &(struct takers){names, .count = *count}, 1, 0);
         assert_true(plan_is_reached(&m));
         map_fini(&m);
     }
@@ -332,7 +345,7 @@ static void a_move_that_has_begun_goes_to_its_end_and_back_if_the_plan_says_so(v
     (void)state;
     plan_initial(names, 1, 1, &m);
     map_raise(&m, &(struct slot_set){{UINT64_MAX}}, &(struct claim){names[0], names[1], .epoch = 2, .done = 2});
-    plan_rebalance(&m, names, 1, 1, 0);
+    plan_rebalance(&m, &(struct takers){names, .count = 1}, 1, 0);
     assert_int_equal(plan_slots_left(&m, &names[0], 3), 32);
     assert_int_equal(plan_slots_left(&m, &names[1], 3), 64);
     assert_int_equal(plan_share(&m, &names[1]).arriving, 64);

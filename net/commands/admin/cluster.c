@@ -120,6 +120,7 @@ static void anneal_token(struct call *call) {
     struct session *s = call->session;
     struct gossip_token token;
     const char *group = host_group(s->host) ? host_slot_map(s->host)->names[GROUP_OWN].text : "";
+    if (host_group(s->host) && !*group) group = "voter-only";
     char text[64 + GOSSIP_GROUP_MAX];
     bool over;
     if (!has_seen_only_ours(call, &over)) {

@@ -41,6 +41,21 @@ static void cluster_myshardid(struct call *call) {
 
 static bool look(struct call *call, struct shown_cluster *c) { return is_for_clusters(call) && shards_look(call, c); }
 
+/* The last element has the names that the first one does not give. */
+static void put_slots_node(struct buf *out, const struct sentinel_node *node, enum endpoint_type type) {
+    bool adds_ip = type != ENDPOINT_IP, adds_hostname = type != ENDPOINT_HOSTNAME && *node->profile.hostname;
+    resp_array(out, 4);
+    if (type == ENDPOINT_UNKNOWN)
+        resp_null(out);
+    else
+        resp_bulk(out, bytes_str(sentinel_endpoint(node, type)));
+    resp_integer(out, node->port);
+    survey_put_id(out, node->id);
+    resp_map(out, (size_t)adds_ip + adds_hostname);
+    if (adds_ip) resp_field_str(out, "ip", node->host);
+    if (adds_hostname) resp_field_str(out, "hostname", node->profile.hostname);
+}
+
 static void cluster_slots(struct call *call) {
     struct shown_cluster c;
     if (!look(call, &c)) return;
@@ -49,13 +64,8 @@ static void cluster_slots(struct call *call) {
         resp_array(call->out, 2 + r->shard->count);
         resp_integer(call->out, r->first);
         resp_integer(call->out, r->last);
-        for (const struct sentinel_node *node = r->shard->nodes; node < r->shard->nodes + r->shard->count; node++) {
-            resp_array(call->out, 4);
-            resp_bulk(call->out, bytes_str(node->host));
-            resp_integer(call->out, node->port);
-            survey_put_id(call->out, node->id);
-            resp_map(call->out, 0);
-        }
+        for (const struct sentinel_node *node = r->shard->nodes; node < r->shard->nodes + r->shard->count; node++)
+            put_slots_node(call->out, node, sentinel_endpoint_type(call->session->host));
     }
     shards_fini(&c);
 }
@@ -79,12 +89,13 @@ static void put_shard(struct call *call, const struct shown_cluster *c, const st
     resp_bulk(out, bytes_str("nodes"));
     resp_array(out, s->count);
     for (const struct sentinel_node *node = s->nodes; node < s->nodes + s->count; node++) {
-        resp_map(out, 7);
+        resp_map(out, *node->profile.hostname ? 8 : 7);
         resp_bulk(out, bytes_str("id"));
         survey_put_id(out, node->id);
         resp_field_integer(out, call->session->cluster_port == CLUSTER_PORT_TLS ? "tls-port" : "port", node->port);
         resp_field_str(out, "ip", node->host);
-        resp_field_str(out, "endpoint", node->host);
+        resp_field_str(out, "endpoint", sentinel_endpoint(node, sentinel_endpoint_type(call->session->host)));
+        if (*node->profile.hostname) resp_field_str(out, "hostname", node->profile.hostname);
         resp_field_str(out, "role", node == s->nodes ? "master" : "replica");
         resp_field_integer(out, "replication-offset", 0);
         resp_field_str(out, "health", "online");
@@ -99,13 +110,14 @@ static void cluster_shards(struct call *call) {
     shards_fini(&c);
 }
 
-/* Appends a line of CLUSTER NODES, without the newline. There is no cluster bus, so its port is 0. */
+/* Appends a line of CLUSTER NODES, without the newline. There is no cluster bus, so its port is 0 unless one is announced. */
 static void put_line(const struct call *call, const struct shown_cluster *c, const struct shown_shard *s, size_t i, struct buf *out) {
     const struct sentinel_node *node = &s->nodes[i];
     char id[SURVEY_ID_BYTES], master[SURVEY_ID_BYTES];
     survey_id(node->id, id);
     survey_id(s->nodes[0].id, master);
-    buf_printf(out, "%s %s:%u@0 %s%s %s 0 0 %llu connected", id, node->host, node->port,
+    buf_printf(out, "%s %s:%u@%u%s%s %s%s %s 0 0 %llu connected", id, node->host, node->port, node->profile.bus_port,
+               *node->profile.hostname ? "," : "", node->profile.hostname,
                node->id == gossip_self(call->node->gossip).node ? "myself," : "", i ? "slave" : "master", i ? master : "-",
                (unsigned long long)c->epoch);
     for (const struct shown_range *r = c->ranges; !i && r < c->ranges + c->range_count; r++) {

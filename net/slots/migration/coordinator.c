@@ -18,6 +18,7 @@
 #define SPAN_PART 8U          /* and this part of all shards */
 #define GHOST_BYTES 4096U     /* guesses for an evicted value, and for the work that a key of the target is to CLEAR */
 #define TARGET_KEY_BYTES 256U
+#define STUCK_MS (7 * RETRY_MS) /* the pause after three failures in a row */
 
 enum stage { IDLE, JOINING, TELLING, RESTING, FREEZING, AWAITING, COPYING, HOLDING, COMMITTING, SECURING, DELETING, ENDING, CLOSING };
 
@@ -100,6 +101,8 @@ static void give_up(struct migrator *m) {
 
 static void begin(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
+    if (c->plan_stamp != m->map.plan.stamp) c->resume_us = 0;
+    c->plan_stamp = m->map.plan.stamp;
     if (m->now_us < c->resume_us || !m->is_open) return;
     c->resume_us = m->now_us + RETRY_MS * MS / 2;
     if (plan_is_reached(&m->map) || !coordinator_is_self(m) || !choose_target(m)) {
@@ -128,12 +131,13 @@ static void start_move(struct migrator *m) {
     if (!begun) c->move.epoch = map_epoch(&m->map) + 1;
     raise_claims(m);
     log_line(LOG_NOTICE, "groups: %u slots move from %s to %s, from shard %u of %u on", slot_set_count(&c->slots), m->group->text,
-             c->move.to.text, c->move.done, m->node->shard_count);
+             c->move.to.text, c->move.done, claim_end(&c->move, m->node->shard_count));
     c->is_first_step = true;
     c->step_bytes = c->keys_sent = 0;
     c->step_us = m->now_us;
     request_map(m, MOVE_TELL, 0);
-    request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0}); /* finds a failing disk or store before writes are frozen */
+    request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0});        /* finds a failing disk or store before writes are frozen */
+    if (c->move.course == COURSE_RETURN) request_await(m, c->self); /* for sweep_last_attempt */
     enter(m, TELLING);
 }
 
@@ -143,6 +147,34 @@ static bool is_announced(const struct migrator *m) {
         if (!f->is_self && roster_node_has(f, ANNOUNCEMENT_SERVES) && f->announcement.holders != m->holders)
             return m->now_us >= m->coordinator.progress_us + ANNOUNCE_MS * MS + 2 * gossip_trip_us(m->mesh);
     return true;
+}
+
+/* A migration that the plan wants in part runs to its end, unless it is stuck. */
+static bool is_unwanted(const struct migrator *m) {
+    const struct coordinator *c = &m->coordinator;
+    if (c->move.course != COURSE_FORWARD || gossip_level(m->mesh) < LEVEL_FAR_LINKS) return c->move.course == COURSE_CANCELLED;
+    unsigned wanted = plan_slots_wanted(&m->map, &c->move);
+    return !wanted || (wanted < slot_set_count(&c->slots) && c->patience_us >= STUCK_MS * MS);
+}
+
+/* All participants store this before the return begins, so that no later coordinator moves another shard. */
+static void cancel(struct migrator *m) {
+    m->coordinator.move.course = COURSE_CANCELLED;
+    raise_claims(m);
+    request_map(m, MOVE_TELL, 0);
+    request_all(m, TO_TARGET, MOVE_HOLD, 0, (struct bytes){0});
+}
+
+static void begin_return(struct migrator *m) {
+    struct coordinator *c = &m->coordinator;
+    struct claim back = claim_return(&c->move);
+    log_line(LOG_NOTICE, "groups: the move of %u slots from %s to %s is cancelled; %u of %u shards move back", slot_set_count(&c->slots),
+             m->group->text, c->move.to.text, c->move.done, m->node->shard_count);
+    c->patience_us = 0;
+    map_raise(&m->map, &c->slots, &back);
+    maps_change(m);
+    request_map(m, MOVE_TELL, 0);
+    enter(m, CLOSING);
 }
 
 static void finish(struct migrator *m) {
@@ -183,7 +215,8 @@ static unsigned choose_span_log(const struct migrator *m) {
     uint64_t unseen = target_bytes_per_shard(m) + atomic_load(&m->node->memory.ghosts) * GHOST_BYTES / m->node->shard_count;
     unsigned span_log = 0;
     if (c->patience_us || gossip_level(m->node->gossip) < LEVEL_FAR_LINKS) return 0;
-    for (uint32_t count = 1; count <= coordinator_span_most(m) && c->move.done + count <= m->node->shard_count; count++) {
+    for (uint32_t count = 1; count <= coordinator_span_most(m) && c->move.done + count <= claim_end(&c->move, m->node->shard_count);
+         count++) {
         bytes += shard_mem_about(m->node->shards[c->move.done + count - 1]) + unseen;
         span_log += bytes <= most && count == 2U << span_log;
     }
@@ -209,10 +242,12 @@ static void rest(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     struct gossip_token own;
     c->progress_us = m->now_us;
-    if (c->move.done < m->node->shard_count) {
+    bool has_more = c->move.done < claim_end(&c->move, m->node->shard_count);
+    if (has_more && !is_unwanted(m)) {
         if (m->now_us >= rest_end_us(m)) freeze(m);
         return;
     }
+    if (has_more) cancel(m);
     if (gossip_token(m->node->gossip, m->now_us, &own) == STATUS_OK) c->self->token = own;
     request_token(m, TO_SOURCE, c->self);
     enter(m, ENDING);
@@ -277,8 +312,8 @@ static void commit(struct migrator *m) {
 /* Makes the commit durable here before the keys are deleted. Else this node could restart as the owner of an empty shard. */
 static bool secure(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
-    const struct claim *now = begun_move(m, &c->move.to, 0);
-    if (!now || !claim_is_of_move(now, &c->move) || now->done != claim_span_end(&c->move)) {
+    const struct claim *now = map_find_move(&m->map, &c->move);
+    if (!now || now->done != claim_span_end(&c->move)) {
         coordinator_set_obstacle(c, "another node has ended the attempt");
         return false;
     }
@@ -292,16 +327,20 @@ static bool secure(struct migrator *m) {
     return true;
 }
 
+/* Before a return, the last attempt is that of the cancelled migration, which may have left copies in this group. */
 static void sweep_last_attempt(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     uint32_t first = (uint32_t)sub_or_zero(c->move.done, coordinator_span_most(m));
     if (c->move.done) slot_keys_begin_range(&c->keys, m->node, first, c->move.done, &c->slots);
+    if (c->move.done || c->move.course != COURSE_RETURN) return;
+    first = claim_end(&c->move, m->node->shard_count - 1);
+    slot_keys_begin_range(&c->keys, m->node, first, (uint32_t)min_u64(first + coordinator_span_most(m), m->node->shard_count), &c->slots);
 }
 
 static void delete_keys(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
     uint64_t steps = c->keys.steps;
-    enum slice_result result = c->move.done ? slot_keys_delete(&c->keys) : SLICE_DONE;
+    enum slice_result result = c->move.done || c->move.course == COURSE_RETURN ? slot_keys_delete(&c->keys) : SLICE_DONE;
     if (c->keys.steps != steps) c->progress_us = m->now_us;
     if (result == SLICE_DONE) enter(m, RESTING);
 }
@@ -343,7 +382,7 @@ static bool advance(struct migrator *m) {
         delete_keys(m);
         break;
     case ENDING:
-        finish(m);
+        (c->move.course == COURSE_CANCELLED ? begin_return : finish)(m);
         break;
     case CLOSING:
         stop(m, 0);

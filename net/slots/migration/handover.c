@@ -28,7 +28,7 @@ static void pack_if_foreign(void *search, const struct revoked_key *key) {
     struct search *s = search;
     struct migrator *m = s->migrator;
     const struct claim *c = ranges_find(&m->map.claims, slot_of(database_shown(key->name)));
-    const struct group_id *group = s->shard < c->done ? &c->to : &c->owner;
+    const struct group_id *group = claim_holder(c, s->shard);
     if (key->until_ms <= s->now_ms || database_of(key->name) >= DATABASES_MAX || claim_concerns(c, m->group)) return;
     s->has_found = true;
     if (!s->receiver) s->receiver = best_node_of(m, group, true);

@@ -147,7 +147,7 @@ struct shard_of_map {
 };
 
 static bool is_served(const struct shard_of_map *s, const struct claim *c) {
-    return group_is(s->shard < c->done ? &c->to : &c->owner, s->migrator->group);
+    return group_is(claim_holder(c, s->shard), s->migrator->group);
 }
 
 static bool has_moved(const void *arg, struct bytes key) {

@@ -2,6 +2,7 @@
 
 #include "net/clients/ready.h"
 #include "net/clients/sentinel.h"
+#include "net/slots/migration/heavy_slots.h"
 #include "net/slots/migration/state.h"
 
 #define IDLE_MS 100
@@ -45,7 +46,8 @@ static uint64_t count_keys(const struct node *node) {
 
 static unsigned flags_of(struct migrator *m) {
     struct gossip *g = m->node->gossip;
-    bool serves = grouped_serves(m->grouped), has_keys = m->loaded_us && !m->map.founded && (m->has_ungrouped || count_keys(m->node));
+    bool serves = grouped_serves(m->grouped),
+         has_keys = m->loaded_us && *m->group->text && !m->map.founded && (m->has_ungrouped || count_keys(m->node));
     bool is_smaller = room_evicts(m->node) && gossip_company(g) == COMPANY_HEARD && gossip_level(g) >= LEVEL_FAR_LINKS;
     return ANNOUNCEMENT_POSTED | (m->loaded_us ? ANNOUNCEMENT_LOADED : 0U) | (serves ? ANNOUNCEMENT_SERVES : 0U) |
            (serves && !ready_why_not(m->host) ? ANNOUNCEMENT_READY : 0U) | (has_keys ? ANNOUNCEMENT_HAS_KEYS : 0U) |
@@ -56,7 +58,8 @@ static unsigned flags_of(struct migrator *m) {
 /* During a move the map changes with each shard, and the nodes that must know are told by the coordinator. */
 static bool has_news(const struct announcement *now, const struct announcement *last, uint64_t epoch, uint64_t last_epoch) {
     return now->flags != last->flags || now->view != last->view || now->group_view != last->group_view || epoch != last_epoch ||
-           now->holders != last->holders || now->quit_count != last->quit_count || memcmp(now->quits, last->quits, sizeof now->quits) != 0;
+           now->has_details != last->has_details || now->capacity.maxmemory != last->capacity.maxmemory || now->holders != last->holders ||
+           now->quit_count != last->quit_count || memcmp(now->quits, last->quits, sizeof now->quits) != 0;
 }
 
 static int64_t post(struct migrator *m) {
@@ -67,12 +70,17 @@ static int64_t post(struct migrator *m) {
     uint64_t epoch = map_epoch(&m->map) + m->map.plan.stamp;
     _Static_assert(sizeof beacon == sizeof p.beacon, "an announcement has a beacon");
     participant_list_quits(m, &p);
+    p.has_details = gossip_level(m->mesh) >= LEVEL_FAR_LINKS;
+    p.capacity.maxmemory = atomic_load(&m->node->room.most);
     if (!has_news(&p, &m->posted, epoch, m->posted_epoch) && m->now_us < m->post_us + roster_every_us(m->nodes.count)) return INT64_MAX;
     beacon.ready_since_ms = (uint64_t)m->host->started.wall_ms;
     memcpy(p.beacon, &beacon, sizeof beacon);
     memcpy(p.obstacle, m->coordinator.obstacle, sizeof p.obstacle);
     p.keys = count_keys(m->node);
     p.bytes = node_mem_about(m->node);
+    p.capacity = capacity_of(m->node);
+    heavy_slots_list(m->heavy_slots, &p.capacity);
+    profile_of(m->host, &p.profile);
     roster_post(m->grouped->roster, &p);
     m->posted = p;
     m->posted_epoch = epoch;
@@ -95,6 +103,7 @@ int64_t migrator_step(struct migrator *m) {
     next_us = sooner(next_us, orphans_step(m));
     if (m->looked_us == m->now_us) {
         participant_thaw(m);
+        if (m->loaded_us) next_us = sooner(next_us, heavy_slots_step(m->heavy_slots, m->now_us));
         next_us = sooner(next_us, aims_step(m));
         next_us = sooner(next_us, post(m));
     }
@@ -111,6 +120,7 @@ struct migrator *migrator_new(struct host *host, struct waker waker) {
     m->mesh = node_wide(host->node);
     m->group = &m->slot_map->names[GROUP_OWN];
     rng_seed(&m->rng, m->node->clock.entropy(m->node->clock.self));
+    m->heavy_slots = heavy_slots_new(m->node);
     maps_init(m, waker);
     participant_init(m, waker);
     coordinator_init(m, waker);
@@ -130,6 +140,7 @@ void migrator_free(struct migrator *m) {
     coordinator_fini(m);
     participant_fini(m);
     maps_fini(m);
+    heavy_slots_free(m->heavy_slots);
     roster_nodes_fini(&m->nodes);
     mem_free(m);
 }

@@ -9,7 +9,7 @@
 #define LAG_SHARDS 2U /* by so many shards a participant's stored map may lag */
 
 static uint32_t shards_held(const struct migrator *m, const struct claim *c) {
-    return (group_is(&c->to, m->group) ? c->done : 0) + (group_is(&c->owner, m->group) ? m->node->shard_count - c->done : 0);
+    return claim_shards_held(c, m->group, m->node->shard_count);
 }
 
 static void suspect(struct migrator *m, unsigned first, unsigned last) {

@@ -64,6 +64,7 @@ struct coordinator {
     uint64_t step_bytes, keys_sent;
     int64_t progress_us, step_us; /* the last progress; the start of the present shard */
     int64_t resume_us, patience_us;
+    uint64_t plan_stamp; /* a new plan ends the pause */
     char obstacle[OBSTACLE_BYTES];
 };
 
@@ -130,6 +131,7 @@ struct migrator {
     struct refresh refresh;
     struct orphans orphans;
     struct handover handover;
+    struct heavy_slots *heavy_slots;
 };
 
 static inline int64_t sooner(int64_t a, int64_t b) { return a < b ? a : b; }
