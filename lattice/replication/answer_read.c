@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "lattice/replication/delta.h"
+#include "lattice/replication/image_read.h"
 #include "lattice/storage/ghosts.h"
 
 struct answer {
@@ -26,7 +27,10 @@ struct answer {
     } *entries; /* the increments in the answer, sorted */
     size_t sent_count, sent_cap, entry_count, entry_cap;
     const struct shard_summary *asked;
+    bool is_joined; /* the shard has its units already, and no others */
 };
+
+static const struct shard_summary nothing;
 
 /* Only pieces may say that an element was removed, or continue one. */
 static bool are_flags_of(uint64_t flags, uint64_t kind, bool in_pieces) {
@@ -47,7 +51,7 @@ static bool read_ghost(const struct shard *shard, struct wire_reader *r, struct 
     return !r->bad && database < DATABASES_MAX && dot_counter(ghost->dot) && ghost_takes_time(ghost->at_ms) && ghost_takes_dot(ghost->dot) && !dot_is_our_future(shard, ghost->dot);
 }
 
-static bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces) {
+bool read_whole(const struct shard *shard, struct wire_reader *r, struct parsed *p, uint64_t kind, bool in_pieces) {
     if (kind < KIND_KEY || !kind_exists(kind) || unit_only_adds(&(struct unit){.field_hash = kind})) return false;
     uint64_t flags = wire_read_u64(r);
     if ((flags & ~(uint64_t)(FLAG_UNTIL | FLAG_DATABASE | FLAG_KEYED)) == FLAG_EVICTED) return read_ghost(shard, r, p, kind, flags);
@@ -88,7 +92,7 @@ bool read_wholes(const struct shard *shard, struct wire_reader *r, struct parsed
     return !r->bad;
 }
 
-static bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
+static bool parse_head(const struct shard *shard, struct wire_reader *r, struct answer *a) {
     a->scope = wire_read_u64(r);
     bool has_resets = a->scope & SCOPE_RESETS;
     a->scope &= ~(uint64_t)SCOPE_RESETS;
@@ -107,7 +111,28 @@ static bool parse_answer(const struct shard *shard, struct wire_reader *r, struc
     uint64_t records = wire_read_u64(r);
     for (uint64_t i = 0; i < records && !r->bad; i++)
         if (!read_answer_record(shard, r, a)) return false;
-    return read_wholes(shard, r, &a->parsed, a->gathered != NULL);
+    return !r->bad;
+}
+
+static bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answer *a) {
+    return parse_head(shard, r, a) && read_wholes(shard, r, &a->parsed, a->gathered != NULL);
+}
+
+static void answer_fini(struct answer *a) {
+    context_fini(&a->context);
+    vclock_fini(&a->compacted);
+    parsed_fini(&a->parsed);
+    mem_free(a->records);
+    mem_free(a->names);
+    mem_free(a->sent);
+    mem_free(a->entries);
+}
+
+bool answer_skip_head(const struct shard *shard, struct wire_reader *r) {
+    struct answer a = {.asked = &nothing};
+    bool good = parse_head(shard, r, &a) && a.scope == SCOPE_ALL && !a.floors.at;
+    answer_fini(&a);
+    return good;
 }
 
 /* ------------------------------------------------------------ gathered pieces Pieces are collected in a shard that clients
@@ -419,15 +444,11 @@ static bool is_gathered_void(struct shard *shard, struct shard *gathered) {
 
 enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader, void (*pause)(void *arg), void *arg) {
     shard_assert_held(shard);
-    static const struct shard_summary nothing;
     struct answer a = {.asked = &nothing};
     bool good = parse_answer(shard, reader, &a);
     if (good) refill_with_pauses(shard, &a.parsed, pause, arg);
     if (good) shard->hooks->merge_ends(shard);
-    context_fini(&a.context);
-    vclock_fini(&a.compacted);
-    parsed_fini(&a.parsed);
-    mem_free(a.records);
+    answer_fini(&a);
     return good ? STATUS_OK : STATUS_ERR_MALFORMED;
 }
 
@@ -435,10 +456,10 @@ enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, c
     return shard_read_last_piece(shard, reader, asked, NULL, now_ms);
 }
 
-enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked, struct shard *gathered,
-                                  int64_t now_ms) {
+static enum status merge(struct shard *shard, struct wire_reader *reader, struct answer a, int64_t now_ms) {
     shard_assert_held(shard);
-    struct answer a = {.asked = asked, .gathered = gathered};
+    const struct shard_summary *asked = a.asked;
+    struct shard *gathered = a.gathered;
     enum status status = STATUS_OK;
     if (!parse_answer(shard, reader, &a) || context_claims_our_future(shard, &a.context)) {
         status = STATUS_ERR_MALFORMED;
@@ -456,7 +477,7 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     shard_observe(shard, a.clock, now_ms);
     lean_guess_prefixes(shard, &a.parsed);
     answer_comes(shard, &a);
-    remove_unsent(shard, &a);
+    if (!a.is_joined) remove_unsent(shard, &a);
     if (a.floors.at) floors_merge(shard, a.floors, &a.context.applied);
     if (gathered) gathered_move(gathered, shard);
     else add_parsed(shard, &a.parsed);
@@ -470,12 +491,15 @@ enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reade
     resets_join(shard, &a.parsed.resets);
     drops_end(shard, now_ms);
 out:
-    context_fini(&a.context);
-    vclock_fini(&a.compacted);
-    parsed_fini(&a.parsed);
-    mem_free(a.records);
-    mem_free(a.names);
-    mem_free(a.sent);
-    mem_free(a.entries);
+    answer_fini(&a);
     return status;
+}
+
+enum status shard_read_last_piece(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked, struct shard *gathered,
+                                  int64_t now_ms) {
+    return merge(shard, reader, (struct answer){.asked = asked, .gathered = gathered}, now_ms);
+}
+
+enum status answer_merge_head(struct shard *shard, struct wire_reader *r, int64_t now_ms) {
+    return merge(shard, r, (struct answer){.asked = &nothing, .is_joined = true}, now_ms);
 }

@@ -9,9 +9,16 @@
 
 #include <stdlib.h>
 
+#include "core/pack.h"
 #include "lattice/replication/units.h"
 
 #define SLICE_BYTES (1U << 20)
+
+/* For each element or key that a later pass has written, its last mark. Sorted by names. */
+struct latest {
+    struct unit_mark *marks;
+    size_t count;
+};
 
 struct image {
     struct shard *shard;
@@ -21,6 +28,12 @@ struct image {
     struct unit_marks marks;
     struct shard_summary nothing;
     bool is_in_slices, is_done;
+    struct {
+        size_t units, filtered; /* a mark's `at` is the number of units before it */
+        struct buf replacing;   /* marks */
+        struct latest latest;
+        bool is_done;
+    } taken;
 };
 
 struct image *image_begin(struct shard *shard, struct wire_writer *to, size_t elements, bool omits_spilled) {
@@ -62,12 +75,6 @@ static int by_name_and_place(const void *a, const void *b) {
     int order = by_name(a, b);
     return order ? order : (x->at > y->at) - (x->at < y->at);
 }
-
-/* For each element or key that a later pass has written, its last mark. Sorted by names. */
-struct latest {
-    struct unit_mark *marks;
-    size_t count;
-};
 
 static struct latest latest_of(const struct unit_mark *marks, size_t count) {
     struct buf found = {0};
@@ -114,8 +121,60 @@ static void put_together(struct image *image) {
     mem_free(latest.marks);
 }
 
+/* --------------------------------------------------------- slices that are taken
+ *
+ *     slice := (key-hash field-hash unit)*          packed as core/pack.h says */
+
+static void release_log(const struct image *image) { __atomic_fetch_sub(&replication_of(image->shard)->images, 1, __ATOMIC_RELAXED); }
+
+/* Returns the length of the head, which only the last slice has, at its beginning. */
+static size_t take_units(struct image *image, struct buf *out) {
+    const struct unit_mark *marks = (const struct unit_mark *)(void *)image->marks.list.data;
+    const struct buf *body = &image->to->body;
+    size_t count = image->marks.list.len / sizeof *marks, head_bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct unit_mark mark = marks[i];
+        struct bytes unit = bytes_of(body->data + mark.at, (i + 1 < count ? marks[i + 1].at : body->len) - mark.at);
+        mark.at = image->taken.units;
+        if (mark.replaces) buf_put(&image->taken.replacing, &mark, sizeof mark);
+        if (mark.what == MARKS_HEAD) head_bytes = unit.len;
+        if (mark.what != MARKS_ELEMENT && mark.what != MARKS_END) continue;
+        pack_number(out, mark.name.key_hash);
+        pack_number(out, mark.name.field_hash);
+        pack_text(out, unit);
+        image->taken.units++;
+    }
+    return head_bytes;
+}
+
+enum image_progress image_take_slice(struct image *image, struct buf *out) {
+    struct buf *replacing = &image->taken.replacing;
+    image->marks.list.len = 0;
+    if (answer_write_slice(image->shard, image->to, &image->nothing, &image->rest, SLICE_BYTES, &image->marks) != STATUS_OK)
+        return IMAGE_OUTDATED;
+    image->to->body.len = image->begin + take_units(image, out);
+    if (image->rest.len) return IMAGE_GOES_ON;
+    image->taken.latest = latest_of((const void *)replacing->data, replacing->len / sizeof(struct unit_mark));
+    image->taken.is_done = true;
+    buf_fini(replacing);
+    release_log(image);
+    return IMAGE_DONE;
+}
+
+void image_filter_slice(struct image *image, struct bytes slice, struct buf *out) {
+    assert(image->taken.is_done);
+    for (struct unpacker u = {slice, false}; unpack_more(&u);) {
+        struct unit_mark mark = {.name.key_hash = unpack_number(&u), .at = image->taken.filtered++, .what = MARKS_ELEMENT};
+        mark.name.field_hash = unpack_number(&u);
+        struct bytes unit = unpack_text(&u);
+        if (stays(&image->taken.latest, &mark)) buf_put_bytes(out, unit);
+    }
+}
+
 void image_end(struct image *image) {
-    __atomic_fetch_sub(&replication_of(image->shard)->images, 1, __ATOMIC_RELAXED);
+    if (!image->taken.is_done) release_log(image);
+    buf_fini(&image->taken.replacing);
+    mem_free(image->taken.latest.marks);
     if (image->is_done && image->is_in_slices) put_together(image);
     buf_fini(&image->rest);
     buf_fini(&image->marks.list);

@@ -20,4 +20,11 @@ bool image_go_on(struct image *image) MUST_CHECK;
 /* Joins the slices and frees the image. Before the last slice it aborts, leaving the writer unusable. Needs no lock. */
 void image_end(struct image *image);
 
+/* In place of image_go_on, for a caller that stores the slices outside memory. Appends the next slice to *out, with the shard locked.
+ * DONE: it was the last one, and the writer has the image's head. OUTDATED: the shard was flushed, so begin a new image. */
+enum image_progress { IMAGE_GOES_ON, IMAGE_DONE, IMAGE_OUTDATED };
+enum image_progress image_take_slice(struct image *image, struct buf *out) MUST_CHECK;
+/* After the last slice, pass all of them in their order. Appends the bytes that follow the head. Needs no lock. */
+void image_filter_slice(struct image *image, struct bytes slice, struct buf *out);
+
 #endif

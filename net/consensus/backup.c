@@ -8,6 +8,7 @@
 #include "persist/decided/batch.h"
 
 #define LOOK_MS 100
+#define PROGRESS_MS 10000
 #define OBJECT_BYTES (8U << 20)    /* an object is closed at this size, except the first of a generation */
 #define OBJECT_WEIGHT (128U << 10) /* each counts as at least so many bytes, since a restore reads them one by one */
 
@@ -25,7 +26,9 @@ struct backup {
 
     struct raft_backup_reading reading;
     struct restored restored;
+    struct batch_stream stream;
     uint64_t reading_leadership;
+    int64_t progress_us;
 
     uint64_t leadership, epoch, index; /* of the generation, and its last entry; leadership 0: there is none */
     struct raft_backup_generation generation;
@@ -34,6 +37,16 @@ struct backup {
     struct buf batches, batch;
     int64_t time_ms; /* of the last batch */
     int64_t next_us, packed_us;
+    uint64_t awaiting_leadership, awaited; /* the next generation waits for a snapshot with this entry; 0: it does not */
+    bool is_too_large;
+
+    /* While a generation begins in parts. Its objects are those of `snapshot`, one with `log`, and at last object 0. */
+    struct {
+        struct spool *snapshot; /* NULL: it does not */
+        size_t chunk;
+        struct buf log;
+        uint32_t count;
+    } parts;
 };
 
 static int64_t option(const struct backup *b, enum option which) { return config_integer(b->config.host->config, (int)which); }
@@ -58,25 +71,41 @@ static bool begin_restoring(struct backup *b) {
     b->reading_leadership = b->asking_leadership == b->answered_leadership ? 0 : b->asking_leadership;
     pthread_mutex_unlock(&b->lock);
     b->reading = (struct raft_backup_reading){.until_ms = INT64_MAX};
+    b->progress_us = node_now(b->config.host->node).mono_us + PROGRESS_MS * MS;
     return b->reading_leadership;
+}
+
+static void apply_object(struct backup *b) {
+    struct restored *r = &b->restored;
+    int64_t now_us = node_now(b->config.host->node).mono_us;
+    r->replica.front = b->config.host->node;
+    if (!r->bytes) replica_reset(&r->replica);
+    r->bytes += b->reading.batches.len;
+    struct batch_reader reader = replica_reader(&r->replica);
+    r->is_invalid = r->is_invalid || !raft_backup_apply(&b->stream, &reader, buf_bytes(&b->reading.batches));
+    buf_fini(&b->reading.batches);
+    if (!b->stream.has_time && !r->is_invalid) replica_tidy(&r->replica);
+    if (now_us < b->progress_us) return;
+    b->progress_us = now_us + PROGRESS_MS * MS;
+    log_line(LOG_NOTICE, "voter: restoring the decided keys from the object store, %zu MB so far", r->bytes >> 20);
 }
 
 /* A generation can be many times as large as its keys, so each object is applied when it arrives. */
 static bool restore_more(struct backup *b) {
-    struct restored *r = &b->restored;
-    bool is_done = raft_backup_read(&b->raft_backup, &b->reading);
-    if (!b->reading.batches.len) return is_done;
-    r->replica.front = b->config.host->node;
-    if (!r->bytes) replica_reset(&r->replica);
-    r->bytes += b->reading.batches.len;
-    for (struct unpacker u = {buf_bytes(&b->reading.batches), false}; !r->is_invalid && unpack_more(&u);)
-        r->is_invalid = !replica_apply(&r->replica, unpack_text(&u));
-    buf_fini(&b->reading.batches);
-    replica_tidy(&r->replica);
-    return is_done;
+    for (;;) {
+        bool is_done = raft_backup_read(&b->raft_backup, &b->reading), has_object = b->reading.batches.len;
+        if (has_object) apply_object(b);
+        if (is_done || !has_object) return is_done;
+    }
 }
 
 static void end_restoring(struct backup *b) {
+    b->restored.is_invalid |= b->stream.has_time;
+    batch_stream_end(&b->stream);
+    if (!b->reading.number) {
+        replica_fini(&b->restored.replica);
+        b->restored = (struct restored){0};
+    }
     if (b->restored.bytes) log_line(LOG_NOTICE, "voter: %zu bytes of decided keys were read from the object store", b->restored.bytes);
     b->raft_backup.listed_count = 0;
     pthread_mutex_lock(&b->lock);
@@ -109,32 +138,92 @@ static void pack_batch(struct backup *b, struct buf *batch) {
     buf_put_taken(&b->batches, batch);
 }
 
-/* Reserves room for the log after it, since a buffer that grows is copied. */
-static void pack_snapshot(struct backup *b, struct bytes snapshot) {
+static bool read_time(struct backup *b, struct spool *snapshot) {
     struct unpacker u;
-    b->time_ms = batch_open(&u, snapshot);
-    if (snapshot.len > OBJECT_BYTES) mem_purge(); /* of the snapshot before */
-    snapshot_reserve(&b->batches, 2 * snapshot.len);
-    pack_text(&b->batches, snapshot);
+    bool is_read = spool_read(snapshot, 0, &b->batch);
+    b->time_ms = batch_open(&u, buf_bytes(&b->batch));
+    buf_fini(&b->batch);
+    return is_read;
 }
 
-/* Returns false if the log has lost some of the entries meanwhile. */
+/* Reserves room for the log after it, since a buffer that grows is copied. */
+static bool pack_snapshot(struct backup *b, struct spool *snapshot) {
+    if (spool_bytes(snapshot) > OBJECT_BYTES) mem_purge();
+    snapshot_reserve(&b->batches, spool_bytes(snapshot) + 2 * b->config.part_bytes);
+    pack_number(&b->batches, spool_bytes(snapshot));
+    for (size_t i = 0; i < spool_chunks(snapshot); i++)
+        if (!spool_read(snapshot, i, &b->batches)) return false;
+    return true;
+}
+
+static void end_parts(struct backup *b) {
+    spool_drop(b->parts.snapshot);
+    buf_fini(&b->parts.log);
+    memset(&b->parts, 0, sizeof b->parts);
+}
+
+/* Packs the next object of a generation that begins in parts. Gives the generation up if its snapshot cannot be read. */
+static void pack_part(struct backup *b) {
+    if (b->parts.chunk == spool_chunks(b->parts.snapshot)) {
+        buf_pour(&b->parts.log, &b->batches);
+    } else if (!raft_backup_pack_part(&b->batches, b->parts.snapshot, &b->parts.chunk, b->config.part_bytes)) {
+        b->leadership = 0;
+        buf_fini(&b->batches);
+        end_parts(b);
+        return;
+    }
+    b->first_bytes += b->batches.len;
+    b->number = b->batches.len ? ++b->parts.count : 0;
+    if (!b->number) raft_backup_pack_begin(&b->batches, b->parts.count);
+}
+
+/* Returns false if the log has lost some of the entries meanwhile, or if no object can hold them. */
 static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
     while (b->index < upto && b->batches.len < most && voter_read(b->config.voter, b->epoch, &b->index, &b->batch))
         pack_batch(b, &b->batch);
     buf_fini(&b->batch);
     struct voter_view view = voter_look(b->config.voter);
-    return view.epoch == b->epoch && b->index >= view.before;
+    return view.epoch == b->epoch && b->index >= view.before && b->batches.len <= OBJECT_PLAIN_BYTES_MAX;
+}
+
+static bool may_use_parts(const struct backup *b) { return gossip_level(b->config.host->node->gossip) >= LEVEL_FAR_LINKS; }
+
+static bool can_begin_generation(struct backup *b) {
+    uint64_t epoch, index;
+    struct spool *snapshot = voter_snapshot(b->config.voter, &epoch, &index);
+    bool was_too_large = b->is_too_large;
+    b->is_too_large = !may_use_parts(b) && spool_bytes(snapshot) > OBJECT_PLAIN_BYTES_MAX - OBJECT_BYTES;
+    spool_drop(snapshot);
+    b->raft_backup.failures += b->is_too_large;
+    if (b->is_too_large && !was_too_large)
+        log_line(LOG_WARNING, "object store: a copy of more than 4 GiB of decided keys needs format level 3; send ANNEAL UPGRADE");
+    return !b->is_too_large;
+}
+
+/* A generation must begin with all that earlier ones have. A long log would be in memory twice for that, so a new snapshot replaces it. */
+static bool awaits_snapshot(struct backup *b, const struct voter_view *view) {
+    if (!b->awaited) b->awaited = view->commit;
+    if (view->snapshot >= b->awaited || view->log_bytes <= RAFT_BACKUP_PART_BYTES) return false;
+    voter_want_snapshot_with(b->config.voter, b->awaited);
+    return true;
 }
 
 static void begin_generation(struct backup *b, const struct voter_view *view, uint64_t leadership) {
-    struct blob *snapshot = voter_snapshot(b->config.voter, &b->epoch, &b->index);
-    if (blob_bytes(snapshot).len) pack_snapshot(b, blob_bytes(snapshot));
-    blob_drop(snapshot);
-    b->leadership = b->epoch == view->epoch && pack_log(b, view->commit, SIZE_MAX) ? leadership : 0;
+    b->leadership = 0;
+    if (awaits_snapshot(b, view)) return;
+    struct spool *snapshot = voter_snapshot(b->config.voter, &b->epoch, &b->index);
+    bool has_parts = may_use_parts(b) && spool_bytes(snapshot) > b->config.part_bytes;
+    bool is_read = !spool_bytes(snapshot) || (read_time(b, snapshot) && (has_parts || pack_snapshot(b, snapshot)));
+    if (is_read && b->epoch == view->epoch && pack_log(b, b->awaited, SIZE_MAX)) b->leadership = leadership;
     b->generation = (struct raft_backup_generation){view->lineage, b->index, b->time_ms};
-    b->first_bytes = b->batches.len;
-    b->later_bytes = b->number = 0;
+    b->first_bytes = has_parts ? 0 : b->batches.len;
+    b->awaited = b->later_bytes = b->number = 0;
+    if (has_parts && b->leadership) {
+        b->parts.snapshot = spool_keep(snapshot);
+        buf_pour(&b->batches, &b->parts.log);
+        pack_part(b);
+    }
+    spool_drop(snapshot);
 }
 
 static bool is_generation_long(const struct backup *b) {
@@ -142,28 +231,42 @@ static bool is_generation_long(const struct backup *b) {
     return percent && b->later_bytes > (uint64_t)option(b, OPTION_REWRITE_MIN_SIZE) && b->later_bytes > b->first_bytes / 100 * percent;
 }
 
+static bool is_held_up(const struct backup *b) { return !b->leadership && (b->awaited || b->is_too_large); }
+
 /* A leader that stops continues its generation after it has handed over, since the next one may be stopping, too. */
 static bool pack_object(struct backup *b, int64_t now_us) {
     uint64_t begun = atomic_load(&b->begun);
     struct voter_view view = voter_look(b->config.voter);
     bool leads = begun && begun == view.leadership, stops = atomic_load(&b->stops);
     if (!leads && !stops) b->leadership = 0;
-    if (now_us < b->next_us && !stops && (!leads || b->leadership == begun)) return false;
+    if (!leads || b->awaiting_leadership != begun) b->awaited = 0;
+    b->awaiting_leadership = begun;
+    b->is_too_large &= leads;
+    if (now_us < b->next_us && !stops && (!leads || b->leadership == begun || b->is_too_large)) return false;
+    if (!is_held_up(b)) b->packed_us = now_us;
     b->next_us = now_us + option(b, OPTION_SEGMENT_INTERVAL_MS) * MS;
-    if (leads && (b->leadership != begun || is_generation_long(b)))
+    if (leads && (b->leadership != begun || (!stops && is_generation_long(b))) && can_begin_generation(b))
         begin_generation(b, &view, begun);
     else if (b->leadership && !pack_log(b, view.commit, OBJECT_BYTES))
         b->leadership = 0;
     if (!b->leadership) buf_fini(&b->batches);
     if (b->batches.len >= OBJECT_BYTES) b->next_us = now_us;
     if (!b->batches.len && (b->leadership || !leads)) atomic_store(&b->has_all, view.commit);
-    if (b->number && b->batches.len) b->later_bytes += b->batches.len > OBJECT_WEIGHT ? b->batches.len : OBJECT_WEIGHT;
-    b->packed_us = now_us;
+    if (b->number && b->batches.len && !b->parts.snapshot)
+        b->later_bytes += b->batches.len > OBJECT_WEIGHT ? b->batches.len : OBJECT_WEIGHT;
+    voter_keep_log(b->config.voter, b->leadership ? b->index : b->awaited);
     return b->batches.len;
 }
 
 static void end_storing(struct backup *b) {
-    b->number++;
+    if (b->parts.snapshot && b->number) {
+        pack_part(b);
+        b->job = b->batches.len ? STORING : IDLE;
+        return;
+    }
+    b->job = b->number ? IDLE : LISTING;
+    b->number += 1 + b->parts.count;
+    end_parts(b);
     atomic_store(&b->has_all, b->index);
 }
 
@@ -193,7 +296,6 @@ static bool run_job(struct backup *b, struct now now) {
     case STORING:
         if (!raft_backup_put(v, &b->generation, b->number, &b->batches)) return false;
         end_storing(b);
-        b->job = b->number == 1 ? LISTING : IDLE;
         return true;
     case LISTING:
         if (!raft_backup_list(v)) return false;
@@ -214,8 +316,9 @@ int64_t backup_step(struct backup *b) {
     struct now now = node_now(h->node);
     if (atomic_load(&h->node->room.most)) mem_share_arena();
     while (run_job(b, now)) continue;
+    bool is_current = (b->job == IDLE && !is_held_up(b)) || b->job == RESTORING;
     atomic_store(&host_consensus(h)->backup_failures, b->raft_backup.failures);
-    atomic_store(&host_consensus(h)->backup_behind_ms, b->job == IDLE || b->job == RESTORING ? 0 : 1 + (now.mono_us - b->packed_us) / MS);
+    atomic_store(&host_consensus(h)->backup_behind_ms, is_current ? 0 : 1 + (now.mono_us - b->packed_us) / MS);
     return b->job == IDLE && b->next_us < now.mono_us + LOOK_MS * MS ? b->next_us : now.mono_us + LOOK_MS * MS;
 }
 
@@ -231,6 +334,8 @@ struct backup *backup_new(const struct backup_config *config) {
 
 void backup_free(struct backup *b) {
     raft_backup_fini(&b->raft_backup);
+    end_parts(b);
+    batch_stream_end(&b->stream);
     buf_fini(&b->reading.batches);
     replica_fini(&b->restored.replica);
     replica_fini(&b->answer.replica);

@@ -6,7 +6,8 @@
 
 #define FOLLOW_MS 20
 #define SUMMARY_MS 100
-#define SNAPSHOT_PACE 16U      /* bytes of a snapshot for each byte that the log grows meanwhile */
+#define SNAPSHOT_AGAIN_MS 1000
+#define SNAPSHOT_PACE 24U      /* bytes that a snapshot writes for each byte that the log grows meanwhile */
 #define LARGE_BYTES (4U << 20) /* a smaller snapshot does not matter for memory */
 
 struct decider {
@@ -14,14 +15,16 @@ struct decider {
     struct mailbox mail;
     struct replica replica;
     uint64_t epoch, applied; /* epoch 0: the replica must be rebuilt */
-    struct buf batch;
+    struct batch_stream batch;
     struct leadership *leadership;
     uint64_t elected, first_index; /* the voter's leadership for which a first batch was submitted, and its index */
     struct forwarded_id stopped;
     bool is_broken;
     int64_t summary_us;
     uint64_t published_rule;
-    uint64_t log_bytes;  /* when the snapshot was begun */
+    uint64_t log_bytes; /* when the snapshot was begun */
+    uint64_t snapshot_index;
+    int64_t snapshot_us; /* no snapshot begins before, since the last one has failed */
     uint64_t peak_bytes; /* the largest size of the keys since they last shrank */
     struct defrag_aside defrag;
 };
@@ -29,33 +32,40 @@ struct decider {
 static struct gossip *gossip_of(const struct decider *d) { return node_wide(d->config.host->node); }
 
 /* The allocator keeps freed pages for a second, and a large piece seldom fits into them. */
-static void purge_before(const struct decider *d, uint64_t bytes) {
-    if (bytes > LARGE_BYTES && atomic_load(&d->config.host->node->room.most)) mem_purge();
+static void purge_before(uint64_t bytes) {
+    if (bytes > LARGE_BYTES) mem_purge();
 }
 
 /* ---------------------------------------------------------------- following */
 
 static void fail(struct decider *d, const char *source) {
-    log_line(LOG_WARNING, "voter: %s has an entry that this release cannot apply; this node votes no more until it starts again", source);
+    log_line(LOG_WARNING,
+             "voter: %s is damaged, or has an entry that this release cannot apply; this node votes no more until it starts again", source);
     d->is_broken = true;
     voter_fail(d->config.voter);
 }
 
-static void apply(struct decider *d, struct bytes batch, const char *source) {
-    if (!d->is_broken && !replica_apply(&d->replica, batch)) fail(d, source);
+static void apply_piece(void *arg, struct bytes piece) {
+    struct decider *d = arg;
+    struct batch_reader reader = replica_reader(&d->replica);
+    batch_stream_feed(&d->batch, &reader, piece);
 }
 
+static void load_snapshot(struct decider *d) {
+    struct spool *snapshot = voter_snapshot(d->config.voter, &d->epoch, &d->applied);
+    replica_reset(&d->replica);
+    purge_before(spool_bytes(snapshot));
+    struct batch_reader reader = replica_reader(&d->replica);
+    if (!d->is_broken && !batch_apply_spool(&reader, snapshot)) fail(d, "the snapshot");
+    spool_drop(snapshot);
+}
+
+/* It stops at the view's commit index, so that a steady stream of entries does not put the next snapshot off. */
 static void follow(struct decider *d, const struct voter_view *view) {
-    if (d->epoch != view->epoch || d->applied < view->before) {
-        struct blob *snapshot = voter_snapshot(d->config.voter, &d->epoch, &d->applied);
-        replica_reset(&d->replica);
-        purge_before(d, blob_bytes(snapshot).len);
-        if (blob_bytes(snapshot).len) apply(d, blob_bytes(snapshot), "the snapshot");
-        blob_drop(snapshot);
-    }
-    while (!d->is_broken && voter_read(d->config.voter, d->epoch, &d->applied, &d->batch)) apply(d, buf_bytes(&d->batch), "the log");
-    buf_empty(&d->batch, 1U << 20);
-    replica_tidy(&d->replica);
+    if (d->epoch != view->epoch || d->applied < view->before) load_snapshot(d);
+    while (!d->is_broken && d->applied < view->commit && voter_read_pieces(d->config.voter, d->epoch, &d->applied, apply_piece, d))
+        if (!batch_stream_end(&d->batch)) fail(d, "the log");
+    if (!d->is_broken) replica_tidy(&d->replica);
 }
 
 /* Closes the lines of forwarded requests, so that their senders look for the leader again. */
@@ -65,6 +75,19 @@ static void refuse_requests(struct decider *d) {
 }
 
 /* ------------------------------------------------------------------ leading */
+
+/* The restored keys are one proposal, so that the voters have all or none of them. It is also the next snapshot. */
+static bool propose_restored(struct decider *d) {
+    struct spool_config config = voter_spool_config(d->config.voter);
+    struct spool *snapshot;
+    while (!replica_snapshot(&d->replica, &config, &snapshot)) continue;
+    purge_before(spool_bytes(snapshot));
+    d->applied = voter_submit_spool(d->config.voter, d->elected, snapshot);
+    if (d->applied) voter_offer_snapshot(d->config.voter, d->epoch, d->elected, d->applied, spool_keep(snapshot));
+    if (!d->applied) d->epoch = 0;
+    spool_drop(snapshot);
+    return d->applied;
+}
 
 /* Returns false while the object store has not answered. */
 static bool restore(struct decider *d, bool *is_restored) {
@@ -77,21 +100,22 @@ static bool restore(struct decider *d, bool *is_restored) {
     if (restored.replica.time_ms < d->replica.time_ms) restored.replica.time_ms = d->replica.time_ms;
     replica_fini(&d->replica);
     d->replica = restored.replica;
-    purge_before(d, restored.bytes);
     if (restored.is_invalid) fail(d, "the object store");
-    return !d->is_broken;
+    return !d->is_broken && propose_restored(d);
 }
 
 /* A new leader knows what is committed only when an entry of its own is. */
 static void try_to_lead(struct decider *d, const struct voter_view *view) {
-    struct leadership_config config = {d->config.host, d->config.voter, &d->replica, *view, d->applied, .stopped = &d->stopped};
+    struct leadership_config config = {d->config.host, d->config.voter, &d->replica, *view, .stopped = &d->stopped};
     if (d->elected != view->leadership) {
-        d->batch.len = 0;
-        pack_number(&d->batch, (uint64_t)d->replica.time_ms);
-        d->first_index = voter_submit(d->config.voter, d->elected = view->leadership, buf_bytes(&d->batch));
+        struct buf batch = {0};
+        pack_number(&batch, (uint64_t)d->replica.time_ms);
+        d->first_index = voter_submit(d->config.voter, d->elected = view->leadership, buf_bytes(&batch));
+        buf_fini(&batch);
     }
-    if (d->first_index && d->applied >= d->first_index && d->epoch == view->epoch && restore(d, &config.is_restored))
-        d->leadership = leadership_begin(&config);
+    if (!d->first_index || d->applied < d->first_index || d->epoch != view->epoch || !restore(d, &config.is_restored)) return;
+    config.index = d->applied;
+    d->leadership = leadership_begin(&config);
 }
 
 static void end_leadership(struct decider *d) {
@@ -102,29 +126,31 @@ static void end_leadership(struct decider *d) {
 
 /* ----------------------------------------------------------------- stepping */
 
-/* Writes during a snapshot take memory in it and in the log. So with maxmemory they wait for its slices. */
+/* Writes during a snapshot take memory in the log, so they wait for its steps. */
 static bool snapshot_lags(const struct decider *d, const struct voter_view *view) {
-    uint64_t allowed = d->log_bytes + replica_snapshot_bytes(&d->replica) / SNAPSHOT_PACE;
-    return view->log_bytes > allowed && atomic_load(&d->config.host->node->room.most);
+    return view->log_bytes > d->log_bytes + snapshot_writer_bytes(d->replica.snapshot) / SNAPSHOT_PACE;
 }
 
 /* A leader's snapshot is the state after a batch, so all that has run is sealed before each slice. Returns true if it goes on. */
-static bool make_snapshot(struct decider *d, const struct voter_view *view) {
-    struct buf snapshot = {0};
-    if (!view->wants_snapshot && !replica_makes_snapshot(&d->replica)) return false;
-    uint64_t index = d->leadership ? leadership_seal(d->leadership) : d->applied;
-    if (index <= view->snapshot || d->is_broken) return false;
-    if (!replica_makes_snapshot(&d->replica)) {
-        purge_before(d, node_mem_about(d->replica.node));
-        d->log_bytes = view->log_bytes;
+static bool make_snapshot(struct decider *d, const struct voter_view *view, int64_t now_us) {
+    struct spool_config config = voter_spool_config(d->config.voter);
+    struct spool *snapshot;
+    if (!d->epoch || d->is_broken || (!d->replica.snapshot && (!view->wants_snapshot || now_us < d->snapshot_us))) return false;
+    if (!d->replica.snapshot) d->log_bytes = view->log_bytes;
+    if (!d->replica.snapshot || snapshot_writer_reads_keys(d->replica.snapshot)) {
+        d->snapshot_index = d->leadership ? leadership_seal(d->leadership) : d->applied;
+        if (d->snapshot_index <= view->snapshot) return false;
     }
-    while (!replica_snapshot(&d->replica, &snapshot))
+    while (!replica_snapshot(&d->replica, &config, &snapshot))
         if (!snapshot_lags(d, view)) return true;
-    voter_offer_snapshot(d->config.voter, d->epoch, d->leadership ? d->elected : 0, index, &snapshot);
+    if (snapshot)
+        voter_offer_snapshot(d->config.voter, d->epoch, d->leadership ? d->elected : 0, d->snapshot_index, snapshot);
+    else
+        d->snapshot_us = now_us + SNAPSHOT_AGAIN_MS * MS;
     return false;
 }
 
-/* Deletes add little to the log, so the snapshot would keep the deleted keys in memory. */
+/* Deletes add little to the log, so the snapshot would keep the deleted keys, and a restart would load them. */
 static void note_size(struct decider *d, uint64_t bytes) {
     bool has_shrunk = 2 * bytes + LARGE_BYTES < d->peak_bytes;
     if (has_shrunk) voter_want_snapshot(d->config.voter);
@@ -133,13 +159,14 @@ static void note_size(struct decider *d, uint64_t bytes) {
 
 static void publish_summary(struct decider *d, int64_t now_us) {
     const struct node *node = d->replica.node;
+    if (!d->epoch) return; /* the replica has a rule that was never proposed */
     if ((now_us < d->summary_us && d->published_rule == d->replica.rule_number) ||
         (d->leadership && leadership_has_new_rule(d->leadership)))
         return;
     struct summary summary = {.bytes = node_mem_about(node)};
     d->summary_us = now_us + SUMMARY_MS * MS;
     node_set_beside(d->config.host->node, summary.bytes);
-    if (!replica_makes_snapshot(&d->replica)) note_size(d, summary.bytes);
+    if (!d->replica.snapshot) note_size(d, summary.bytes);
     for (unsigned i = 0; i < DATABASES_MAX; i++) summary.databases[i] = node_database_counts(node, databases_stored(&node->databases, i));
     voter_tell(d->config.voter, &summary, d->published_rule = d->replica.rule_number, buf_bytes(&d->replica.rule));
 }
@@ -160,7 +187,7 @@ int64_t decider_step(struct decider *d) {
     if (d->config.backup && d->leadership && d->replica.rule_number && !leadership_has_new_rule(d->leadership))
         backup_begin(d->config.backup, d->elected);
     if (defrag_follow(d->config.host->node->defrag, d->replica.node->shards[0], &d->defrag) && next_us > now_us + MS) next_us = now_us + MS;
-    if (make_snapshot(d, &view)) next_us = now_us;
+    if (make_snapshot(d, &view, now_us)) next_us = now_us;
     publish_summary(d, now_us);
     gossip_lines_flush(gossip_of(d));
     return next_us;
@@ -184,6 +211,5 @@ void decider_free(struct decider *d) {
     mailbox_fini(&d->mail);
     node_set_beside(d->config.host->node, 0);
     replica_fini(&d->replica);
-    buf_fini(&d->batch);
     mem_free(d);
 }

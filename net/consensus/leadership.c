@@ -38,9 +38,8 @@ struct leadership {
     struct held *first, **end;
     uint64_t sealed, released; /* indexes of batches */
     uint64_t rule_at;          /* the batch with a new rule, or UNSEALED; 0: the rule is committed */
-    bool owes_image;
-    bool noted_groups;    /* the warning of may_move_keys was logged */
-    int64_t due_since_us; /* when the oldest unsealed work arrived; 0: none */
+    bool noted_groups;         /* the warning of may_move_keys was logged */
+    int64_t due_since_us;      /* when the oldest unsealed work arrived; 0: none */
     int64_t chores_us, mark_us;
     int64_t offset_ms;             /* the leader's time minus the monotonic clock */
     int64_t slewed_us, stepped_us; /* when offset_ms last fell; when the last step ended */
@@ -238,9 +237,8 @@ uint64_t leadership_seal(struct leadership *r) {
     if (now.wall_ms > replica->time_ms) replica->time_ms = now.wall_ms;
     pack_number(&batch, (uint64_t)replica->time_ms);
     if (r->rule_at == UNSEALED) replica_pack_rule(replica, &batch);
-    replica_pack_writes(replica, r->owes_image, &batch);
+    replica_pack_writes(replica, &batch);
     buf_put_bytes(&batch, buf_bytes(&r->outcomes));
-    if (r->owes_image) mem_purge(); /* frees the pages left over from building the image */
     r->sealed = voter_submit(r->config.voter, r->config.view.leadership, buf_bytes(&batch));
     buf_fini(&batch);
     if (!r->sealed) return 0;
@@ -252,7 +250,6 @@ uint64_t leadership_seal(struct leadership *r) {
     for (struct downstream *peer = r->downstreams.first; peer; peer = peer->next) hold(r, held, peer);
     buf_fini(&r->events);
     buf_fini(&r->changes);
-    r->owes_image = false;
     return r->sealed;
 }
 
@@ -363,7 +360,6 @@ struct leadership *leadership_begin(const struct leadership_config *config) {
     r->config = *config;
     r->end = &r->first;
     r->sealed = r->released = config->index;
-    r->owes_image = config->is_restored;
     r->rule_at = config->is_restored ? UNSEALED : 0;
     r->tracker = (struct shard_tracker){on_changed, r};
     r->rule = rule_new(buf_bytes(&config->replica->rule), (struct bytes){0});

@@ -17,7 +17,7 @@ struct leadership_config {
     struct replica *replica; /* has applied the whole Raft log */
     struct voter_view view;
     uint64_t index;               /* of the last entry */
-    bool is_restored;             /* the replica has keys from the object store that the Raft log lacks */
+    bool is_restored;             /* the replica has keys from the object store that are not committed yet */
     struct forwarded_id *stopped; /* see struct downstreams; it outlives the leadership */
 };
 

@@ -1,14 +1,12 @@
 #include "net/consensus/replica.h"
 
 #include "core/buf_taken.h"
-#include "persist/decided/raft_log.h"
 #include <assert.h>
 
 /* The writer of all decided keys. A follower's shard must be another replica, or it would refuse the deltas as its own. */
 static const struct replica_id WRITER = {UINT64_C(0xdec1ded), 1}, READER = {UINT64_C(0xdec1ded), 2};
 
 static struct shard *shard_of(const struct replica *r) { return r->node->shards[0]; }
-static struct replay replay_of(const struct replica *r) { return (struct replay){r->node->shards, 1, r->node->replicas, NULL}; }
 
 static uint32_t index_of(const struct replica *r, struct replica_id id) {
     uint32_t index = 0;
@@ -18,7 +16,7 @@ static uint32_t index_of(const struct replica *r, struct replica_id id) {
 }
 
 void replica_fini(struct replica *r) {
-    replay_slices_fini(&r->slices);
+    snapshot_writer_free(&r->snapshot);
     if (r->node) node_free(r->node);
     buf_fini(&r->rule);
     *r = (struct replica){.front = r->front};
@@ -35,13 +33,13 @@ void replica_reset(struct replica *r) {
                                              .large = r->front->large,
                                              .log_bytes_max = UINT64_C(1) << 40,
                                              .gossip = gossip});
+    r->replay = (struct replay){r->node->shards, 1, r->node->replicas, NULL};
 }
 
 /* ---------------------------------------------------------------- following */
 
-bool replica_apply(struct replica *r, struct bytes batch) {
-    struct replay replay = replay_of(r);
-    return batch_apply(&(struct batch_reader){&replay, READER, &r->time_ms, &r->slices, &r->rule, &r->rule_number}, batch);
+struct batch_reader replica_reader(struct replica *r) {
+    return (struct batch_reader){&r->replay, READER, &r->time_ms, &r->snapshot, &r->rule, &r->rule_number};
 }
 
 void replica_tidy(struct replica *r) {
@@ -55,7 +53,7 @@ void replica_tidy(struct replica *r) {
 /* ------------------------------------------------------------------ leading */
 
 void replica_lead(struct replica *r) {
-    replay_slices_fini(&r->slices);
+    snapshot_writer_free(&r->snapshot);
     replica_tidy(r);
     shard_lock(shard_of(r));
     shard_write_as(shard_of(r), index_of(r, WRITER));
@@ -77,17 +75,16 @@ static void give_part(struct buf *batch, enum batch_part kind, struct buf *text)
     buf_put_taken(batch, text);
 }
 
-void replica_pack_writes(struct replica *r, bool whole, struct buf *batch) {
+void replica_pack_writes(struct replica *r, struct buf *batch) {
     struct shard *shard = shard_of(r);
-    struct replay replay = replay_of(r);
     struct wire_writer w;
     struct buf text = {0};
     uint64_t upto;
     wire_init(&w, r->node->replicas);
     shard_lock(shard);
-    enum status status = whole ? STATUS_ERR_GAP : shard_write_delta(shard, &w, r->packed, &upto);
+    enum status status = shard_write_delta(shard, &w, r->packed, &upto);
     if (status == STATUS_OK) replay_finish(&w, &text);
-    if (status != STATUS_OK && status != STATUS_ERR_NOT_FOUND) replay_write_locked_image(&replay, 0, &text, NULL);
+    if (status != STATUS_OK && status != STATUS_ERR_NOT_FOUND) replay_write_locked_image(&r->replay, 0, &text, NULL);
     feed_hold(shard, FEED_DISK, r->packed = shard_own(shard));
     shard_stable(shard, shard_applied(shard));
     shard_unlock(shard);
@@ -102,17 +99,13 @@ void replica_pack_rule(const struct replica *r, struct buf *batch) {
     give_part(batch, PART_RULE, &text);
 }
 
-bool replica_snapshot(struct replica *r, struct buf *batch) {
-    struct replay replay = replay_of(r);
-    struct buf image = {0};
-    bool begins = !replica_makes_snapshot(r);
-    if (!replay_write_slice(&replay, 0, &r->slices, r->front->large ? r->front->large : REPLAY_SLICE_ELEMENTS, &image, NULL)) {
-        /* Growing the buffer would copy it, so room for the keys and for further writes is reserved at once. */
-        if (begins && atomic_load(&r->front->room.most)) snapshot_reserve(&r->slices.wire.body, node_mem_about(r->node) / 4 * 5);
-        return false;
-    }
-    pack_number(batch, (uint64_t)r->time_ms);
-    replica_pack_rule(r, batch);
-    give_part(batch, PART_IMAGE, &image);
-    return true;
+bool replica_snapshot(struct replica *r, const struct spool_config *config, struct spool **out) {
+    struct buf front = {0};
+    if (!r->snapshot) r->snapshot = snapshot_writer_new(&r->replay, r->front->large ? r->front->large : REPLAY_SLICE_ELEMENTS, config);
+    pack_number(&front, (uint64_t)r->time_ms);
+    replica_pack_rule(r, &front);
+    bool is_done = snapshot_writer_step(r->snapshot, buf_bytes(&front), out);
+    if (is_done) snapshot_writer_free(&r->snapshot);
+    buf_fini(&front);
+    return is_done;
 }

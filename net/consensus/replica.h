@@ -15,26 +15,25 @@ struct replica {
     struct node *node;
     int64_t time_ms; /* of the last batch */
     struct buf rule;
-    uint64_t rule_number; /* 0: no leader has begun yet */
-    uint64_t packed;      /* a leader's writes that are in batches */
-    struct replay_slices slices;
+    uint64_t rule_number;             /* 0: no leader has begun yet */
+    uint64_t packed;                  /* a leader's writes that are in batches */
+    struct snapshot_writer *snapshot; /* NULL: none is under way */
+    struct replay replay;
 };
 
 void replica_reset(struct replica *r); /* empties it, and makes it a follower's */
 void replica_fini(struct replica *r);
-/* False: the batch is malformed, or does not follow the one before. The replica is of no use then. */
-bool replica_apply(struct replica *r, struct bytes batch) MUST_CHECK;
+/* For applying batches. After one that is malformed, or does not follow the one before, the replica is of no use. */
+struct batch_reader replica_reader(struct replica *r);
 void replica_tidy(struct replica *r); /* for a follower, from time to time: frees memory */
 
 void replica_lead(struct replica *r);
 bool replica_has_writes(const struct replica *r);
-/* These append parts to a batch: the writes since the last call, as a delta unless `whole`; and the rule. */
-void replica_pack_writes(struct replica *r, bool whole, struct buf *batch);
+/* These append parts to a batch: the writes since the last call, and the rule. */
+void replica_pack_writes(struct replica *r, struct buf *batch);
 void replica_pack_rule(const struct replica *r, struct buf *batch);
 
-/* Works on a snapshot for some milliseconds. Returns true when *batch has it, with the state at that call. */
-bool replica_snapshot(struct replica *r, struct buf *batch);
-static inline bool replica_makes_snapshot(const struct replica *r) { return r->slices.image; }
-static inline size_t replica_snapshot_bytes(const struct replica *r) { return r->slices.wire.body.len; } /* so far */
+/* Works on a snapshot for some milliseconds, and returns as snapshot_writer_step does. */
+bool replica_snapshot(struct replica *r, const struct spool_config *config, struct spool **out);
 
 #endif

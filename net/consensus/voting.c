@@ -4,6 +4,8 @@
 #include "net/consensus/destination.h"
 #include "net/options.h"
 
+#define PIECES_A_PART (RAFT_BACKUP_PART_BYTES / VOTER_PIECE_BYTES)
+
 struct voting *voting_open(const struct voting_config *config, struct buf *error) {
     struct host *h = config->host;
     struct voter_config own = {node_wide(h->node),
@@ -17,7 +19,6 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
                                .is_election_set = config_is_set(h->config, OPTION_DECIDED_ELECTION_MS),
                                .log_bytes = config->log_bytes ? config->log_bytes : VOTER_LOG_BYTES,
                                .piece_bytes = config->piece_bytes ? config->piece_bytes : VOTER_PIECE_BYTES,
-                               .has_store = config->store.submit != NULL,
                                .voter_only = options_voter_only(h->config),
                                .own = config->wakers[VOTING_VOTER],
                                .writer = config->wakers[VOTING_WRITER],
@@ -27,7 +28,8 @@ struct voting *voting_open(const struct voting_config *config, struct buf *error
     struct voting *v = mem_alloc(sizeof *v);
     *v = (struct voting){h, voter, .store = config->store};
     if (v->store.submit)
-        v->backup = backup_new(&(struct backup_config){h, voter, v->store, config->keys, config->wakers[VOTING_BACKUP], own.reader});
+        v->backup = backup_new(&(struct backup_config){h, voter, v->store, config->keys, config->wakers[VOTING_BACKUP], own.reader,
+                                                       PIECES_A_PART * own.piece_bytes});
     v->decider = decider_new(&(struct decider_config){h, voter, own.reader, v->backup});
     atomic_store(&host_consensus(h)->voter, voter);
     return v;

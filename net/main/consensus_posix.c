@@ -56,6 +56,42 @@ static bool waits(struct patience *p) {
     return !p->is_interrupted(p->arg);
 }
 
+static bool put(struct raft_backup *home, uint32_t number, struct buf *body, struct patience *p) {
+    while (!raft_backup_put(home, &(struct raft_backup_generation){0}, number, body))
+        if (!waits(p)) return false;
+    return true;
+}
+
+/* The copy is one generation, whose object 0 is written last. Below format level 3 that object holds all batches. */
+static bool copy_objects(struct app *a, struct raft_backup *past, struct raft_backup_reading *r, struct raft_backup *home,
+                         struct patience *p) {
+    struct buf body = {0};
+    uint32_t count = 0;
+    bool goes_on = true, has_parts = gossip_level(a->node->gossip) >= LEVEL_FAR_LINKS;
+    for (bool is_done = false; goes_on && !is_done;) {
+        is_done = raft_backup_read(past, r);
+        if (!r->batches.len) {
+            goes_on = is_done || waits(p);
+            continue;
+        }
+        bool can_join = raft_backup_has_batches(buf_bytes(&body)) && raft_backup_has_batches(buf_bytes(&r->batches));
+        size_t joined = body.len + r->batches.len;
+        has_parts |= !can_join;
+        if (has_parts && body.len && (!can_join || joined > RAFT_BACKUP_PART_BYTES)) goes_on = put(home, ++count, &body, p);
+        if (!has_parts && joined > OBJECT_PLAIN_BYTES_MAX)
+            goes_on =
+                BUF_FAIL(&a->error, "more than 4 GiB of decided keys and their writes need format level 3, or an earlier restore-to: ");
+        buf_pour(&r->batches, &body);
+    }
+    if (goes_on && r->number && count) {
+        goes_on = put(home, ++count, &body, p);
+        raft_backup_pack_begin(&body, count);
+    }
+    if (goes_on && r->number && body.len) goes_on = put(home, 0, &body, p);
+    buf_fini(&body);
+    return goes_on;
+}
+
 /* restore-from may be set on one node alone, which need not be the first leader. So it copies the decided keys to the store that all use. */
 static bool copy_past(struct app *a, struct patience *p) {
     struct raft_backup home = {.clock = a->node->clock}, past;
@@ -65,10 +101,7 @@ static bool copy_past(struct app *a, struct patience *p) {
     if (!archiver_open_stores(&a->host, (struct waker){bell_wake, &p->bell}, NULL, &home.store, &source, &a->error)) return false;
     past.store = source.store;
     struct raft_backup_reading reading = {.manifest = source.manifest, .until_ms = source.until_ms};
-    bool goes_on = true;
-    while (goes_on && !raft_backup_read(&past, &reading)) goes_on = waits(p);
-    bool has_keys = reading.batches.len;
-    while (goes_on && has_keys && !raft_backup_put(&home, &(struct raft_backup_generation){0}, 0, &reading.batches)) goes_on = waits(p);
+    bool goes_on = copy_objects(a, &past, &reading, &home, p);
     if (!goes_on) buf_put_str(&a->error, "the decided keys are not restored yet; begin again with an empty directory and store");
     store_close(&home.store);
     store_close(&past.store);

@@ -1,5 +1,7 @@
 #include "persist/decided/batch.h"
 
+#include "core/minmax.h"
+
 static bool read_delta(const struct batch_reader *r, struct bytes delta) {
     struct shard *shard = r->to->shards[0];
     struct wire_reader reader;
@@ -12,17 +14,13 @@ static bool read_delta(const struct batch_reader *r, struct bytes delta) {
     return status == STATUS_OK;
 }
 
-static bool read_image(const struct batch_reader *r, struct bytes image) {
+void batch_clear(const struct batch_reader *r) {
     struct shard *shard = r->to->shards[0];
-    struct replay_counts counts = {0};
     uint32_t self;
-    if (replicas_intern(r->to->replicas, r->self, &self) != STATUS_OK) return false;
-    if (r->slices) replay_slices_fini(r->slices);
+    if (r->own) snapshot_writer_free(r->own);
     shard_lock(shard);
-    shard_reset(shard, self);
+    shard_reset(shard, replicas_intern(r->to->replicas, r->self, &self) == STATUS_OK ? self : shard_self(shard));
     shard_unlock(shard);
-    replay_read_image(&(struct replay_sink){.to = *r->to, .now_ms = *r->time_ms, .counts = &counts}, image);
-    return counts.images;
 }
 
 static bool read_rule(const struct batch_reader *r, struct bytes part) {
@@ -34,13 +32,84 @@ static bool read_rule(const struct batch_reader *r, struct bytes part) {
     return !u.bad;
 }
 
-bool batch_apply(const struct batch_reader *r, struct bytes batch) {
+static bool apply_part(const struct batch_reader *r, enum batch_part kind, struct bytes text) {
+    return kind == PART_OUTCOME || (kind == PART_DELTA ? read_delta : read_rule)(r, text);
+}
+
+/* ---------------------------------------------------------------- streaming
+ * These return how many bytes they have used. Malformed bytes look like incomplete ones: they are left over at the end. */
+
+static size_t use_time(struct batch_stream *s, const struct batch_reader *r, struct bytes bytes) {
     struct unpacker u;
+    *r->time_ms = max_i64(*r->time_ms, batch_open(&u, bytes));
+    s->has_time = !u.bad;
+    return u.bad ? 0 : bytes.len - u.rest.len;
+}
+
+static size_t use_image(struct batch_stream *s, const struct batch_reader *r, struct bytes bytes) {
+    struct shard *shard = r->to->shards[0];
+    bytes.len = min_u64(bytes.len, s->image_bytes);
+    shard_lock(shard);
+    size_t used = image_read_more(&s->image, shard, bytes);
+    if (bytes.len == s->image_bytes) {
+        s->is_invalid = !image_read_end(&s->image, shard, bytes_of(bytes.data + used, bytes.len - used), *r->time_ms);
+        image_reader_fini(&s->image);
+        used = bytes.len;
+    }
+    shard_unlock(shard);
+    s->image_bytes -= used;
+    return used;
+}
+
+static size_t use_part(struct batch_stream *s, const struct batch_reader *r, struct bytes bytes) {
+    struct unpacker u = {bytes, false};
     enum batch_part kind;
-    bool is_good = true;
-    int64_t time_ms = batch_open(&u, batch);
-    if (time_ms > *r->time_ms) *r->time_ms = time_ms;
-    for (struct bytes text; is_good && batch_next(&u, &kind, &text);)
-        is_good = kind == PART_OUTCOME || (kind == PART_DELTA ? read_delta : kind == PART_IMAGE ? read_image : read_rule)(r, text);
-    return is_good && !u.bad;
+    struct bytes text;
+    if (unpack_number(&u) == PART_IMAGE) {
+        if (!(s->image_bytes = unpack_number(&u))) return 0;
+        batch_clear(r);
+    } else {
+        u = (struct unpacker){bytes, false};
+        if (!batch_next(&u, &kind, &text)) return 0;
+        s->is_invalid = !apply_part(r, kind, text);
+    }
+    return bytes.len - u.rest.len;
+}
+
+void batch_stream_feed(struct batch_stream *s, const struct batch_reader *r, struct bytes piece) {
+    bool has_pending = s->pending.len;
+    if (s->is_invalid) return;
+    if (has_pending) buf_put_bytes(&s->pending, piece);
+    struct bytes rest = has_pending ? buf_bytes(&s->pending) : piece;
+    for (size_t used = 1; used && rest.len && !s->is_invalid; rest = bytes_of(rest.data + used, rest.len - used))
+        used = (!s->has_time ? use_time : s->image_bytes ? use_image : use_part)(s, r, rest);
+    if (!has_pending)
+        buf_put_bytes(&s->pending, rest);
+    else if (rest.len < s->pending.len)
+        buf_drop_front(&s->pending, s->pending.len - rest.len);
+}
+
+bool batch_stream_end(struct batch_stream *s) {
+    bool is_good = s->has_time && !s->is_invalid && !s->pending.len && !s->image_bytes;
+    image_reader_fini(&s->image);
+    buf_fini(&s->pending);
+    *s = (struct batch_stream){0};
+    return is_good;
+}
+
+bool batch_apply(const struct batch_reader *r, struct bytes batch) {
+    struct batch_stream s = {0};
+    batch_stream_feed(&s, r, batch);
+    return batch_stream_end(&s);
+}
+
+bool batch_apply_spool(const struct batch_reader *r, struct spool *batch) {
+    struct batch_stream s = {0};
+    struct buf chunk = {0};
+    for (size_t i = 0; i < spool_chunks(batch) && !s.is_invalid; i++, chunk.len = 0) {
+        s.is_invalid = !spool_read(batch, i, &chunk);
+        batch_stream_feed(&s, r, buf_bytes(&chunk));
+    }
+    buf_fini(&chunk);
+    return batch_stream_end(&s) || !spool_bytes(batch);
 }

@@ -10,7 +10,8 @@
 #define ANNEAL_PERSIST_DECIDED_BATCH_H
 
 #include "core/pack.h"
-#include "persist/replay.h"
+#include "lattice/replication/image_read.h"
+#include "persist/decided/snapshot_writer.h"
 
 enum batch_part { PART_DELTA, PART_IMAGE, PART_RULE, PART_OUTCOME };
 
@@ -37,11 +38,24 @@ struct batch_reader {
     const struct replay *to;      /* one shard */
     struct replica_id self;       /* of that shard after an image. Not the writer of the batches, or it would refuse their deltas */
     int64_t *time_ms;             /* rises to that of each batch */
-    struct replay_slices *slices; /* of a snapshot under way, which an image ends; may be NULL */
+    struct snapshot_writer **own; /* a snapshot under way, which an image ends; may be NULL */
     struct buf *rule;             /* NULL: rules are skipped */
     uint64_t *rule_number;
 };
 /* False: the batch is invalid. Its first parts may have been applied. */
 bool batch_apply(const struct batch_reader *r, struct bytes batch);
+void batch_clear(const struct batch_reader *r); /* removes all keys */
+
+/* Applies a batch that arrives in pieces, which may be cut anywhere. Its image is never in memory as a whole. Starts as {0}. */
+struct batch_stream {
+    struct buf pending; /* bytes that cannot be applied yet */
+    bool has_time, is_invalid;
+    uint64_t image_bytes; /* left of the image that is being read */
+    struct image_reader image;
+};
+void batch_stream_feed(struct batch_stream *s, const struct batch_reader *r, struct bytes piece);
+bool batch_stream_end(struct batch_stream *s); /* returns as batch_apply does; *s is {0} again */
+/* As batch_apply. False also if the spool cannot be read. An empty one is valid. */
+bool batch_apply_spool(const struct batch_reader *r, struct spool *batch);
 
 #endif

@@ -8,7 +8,7 @@
 #define PREFIX "decided/"
 #define HEX_DIGITS 16U
 #define AGAIN_US 1000000
-#define COPIED_BYTES_MAX (4U << 20) /* a larger object is compressed only if that halves it, since it takes a copy */
+#define COPIED_BYTES_MAX (6U << 20) /* a larger object is compressed only if that halves it, since it takes a copy */
 /* The deadline of a GET grows with its limit. So the limit begins low, and rises while the object is larger. */
 #define GET_BYTES_FIRST (UINT64_C(1) << 20)
 #define GET_GROWTH 8U
@@ -91,7 +91,8 @@ bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation 
         raft_backup_key(v->key, generation, number);
         struct bytes plain = buf_bytes(batches);
         struct buf *taken = plain.len > COPIED_BYTES_MAX && !object_compresses_well(plain) ? batches : NULL;
-        object_write_taking(LEVEL_LIFETIMES, OBJECT_DECIDED, (const uint8_t *)nonce, bytes_str(v->key), plain, taken, &v->keys, &v->body);
+        unsigned level = raft_backup_has_batches(plain) ? LEVEL_LIFETIMES : LEVEL_FAR_LINKS;
+        object_write_taking(level, OBJECT_DECIDED, (const uint8_t *)nonce, bytes_str(v->key), plain, taken, &v->keys, &v->body);
         buf_fini(batches);
         ask(v, STORE_PUT);
     }
@@ -112,8 +113,10 @@ bool raft_backup_get(struct raft_backup *v, const char *key, struct buf *plain, 
     if (v->stage == RAFT_BACKUP_IDLE) {
         snprintf(v->key, sizeof v->key, "%s", key);
         ask(v, STORE_GET);
+        while (v->request.bytes_max < v->got_bytes && v->request.bytes_max < RAFT_BACKUP_PART_BYTES) v->request.bytes_max *= GET_GROWTH;
     }
     if (!is_answered(v)) return false;
+    v->got_bytes = v->request.data.len;
     *status =
         v->request.result == STORE_MISSING ? STATUS_ERR_NOT_FOUND : object_read(buf_bytes(&v->request.data), &v->keys, &object, plain);
     if (*status == STATUS_OK && object.kind == OBJECT_DECIDED && !bytes_equal(object.head, bytes_str(key))) *status = STATUS_ERR_MALFORMED;

@@ -2,6 +2,10 @@
  *
  *   decided/BORN-LINEAGE-INDEX-TIME/NUMBER       object 0 of a generation has all keys as of the log's entry INDEX, and the others follow it
  *   body := (length batch)*                      committed batches (batch.h), packed as core/pack.h says
+ *         | 0 BEGIN count                        removes all keys. In object 0: the generation is whole only with the next `count` objects
+ *         | 0 PART bytes | 0 LAST_PART bytes     the next bytes of a snapshot
+ *
+ * Bodies that begin with 0 need format level 3. They spread a large object 0 over the following ones, and object 0 is written after these.
  *
  * The four parts of a generation's name have 16 hex digits, and NUMBER has 10 decimal ones. So later generations have greater keys.
  *
@@ -13,8 +17,19 @@
 #include "core/port.h"
 #include "persist/archive/layout.h"
 #include "persist/archive/object.h"
+#include "persist/decided/batch.h"
 #include "persist/decided/raft_log.h"
 #include "persist/store/cursor.h"
+
+#define RAFT_BACKUP_PART_BYTES (4U << 20)
+
+enum raft_backup_body { BODY_BEGIN, BODY_PART, BODY_LAST_PART };
+static inline bool raft_backup_has_batches(struct bytes body) { return !body.len || body.data[0]; }
+void raft_backup_pack_begin(struct buf *body, uint32_t count);
+/* Packs about `bytes` of a snapshot, and moves *chunk on. False: it cannot be read. */
+bool raft_backup_pack_part(struct buf *body, struct spool *snapshot, size_t *chunk, size_t bytes) MUST_CHECK;
+/* Applies the next body of a generation. False: it is invalid. End the stream after the last one. */
+bool raft_backup_apply(struct batch_stream *stream, const struct batch_reader *to, struct bytes body) MUST_CHECK;
 
 struct raft_backup_generation {
     struct lineage lineage; /* {0}: restore-from has copied it from another store */
@@ -47,10 +62,11 @@ struct raft_backup {
     struct raft_backup_object *listed; /* in the order of their keys */
     size_t listed_count, listed_cap;
     bool lists;
+    size_t got_bytes; /* of the last object that was read; the next one is often as large */
 };
 
 bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation *generation, uint32_t number,
-                     struct buf *batches); /* the first call frees *batches */
+                     struct buf *batches); /* at most OBJECT_PLAIN_BYTES_MAX; the first call frees them */
 bool raft_backup_delete(struct raft_backup *v, const struct raft_backup_object *object);
 bool raft_backup_list(struct raft_backup *v); /* fills `listed` */
 /* Leaves in `listed` only the objects that can be deleted. The newest `generations` generations up to `own` stay, and those that a restore to a time from
@@ -65,12 +81,14 @@ void raft_backup_fini(struct raft_backup *v); /* close the store first */
 struct raft_backup_reading {
     uint64_t manifest;
     int64_t until_ms;
-    struct buf batches; /* the result, for the caller to free; empty if the store has no decided keys */
+    struct buf batches; /* the body of the last object, for the caller to free */
     bool is_listed;
     size_t passed;   /* listed objects after the first one of the generation that is read */
-    uint32_t number; /* of the next object */
+    uint32_t number; /* of the next object; 0 at the end: the store has no decided keys */
+    uint32_t needed; /* the generation is not whole without the objects up to this one */
+    bool is_done;
 };
-/* Reads the newest generation whose first object is whole. The caller may take `batches` away between the calls. */
+/* Reads the newest generation that is whole. After each call, apply `batches` and empty it. If it was not empty, call again at once. */
 bool raft_backup_read(struct raft_backup *v, struct raft_backup_reading *r);
 
 /* For a reader that has listed the objects, and fetches them itself. */

@@ -21,9 +21,10 @@ static bool learn_time(struct raft_backup *v, struct raft_backup_reading *r) {
     return true;
 }
 
-/* Drops the batches from `at` on that are too late. Returns true if there were none. */
-static bool cut_off(struct raft_backup_reading *r, size_t at) {
-    for (struct unpacker u = {bytes_of(r->batches.data + at, r->batches.len - at), false}, batch; unpack_more(&u);) {
+/* Drops the batches that are too late. Returns true if there were none. */
+static bool cut_off(struct raft_backup_reading *r) {
+    if (!raft_backup_has_batches(buf_bytes(&r->batches))) return true;
+    for (struct unpacker u = {buf_bytes(&r->batches), false}, batch; unpack_more(&u);) {
         size_t before = r->batches.len - u.rest.len;
         if (batch_open(&batch, unpack_text(&u)) <= r->until_ms) continue;
         r->batches.len = before;
@@ -53,22 +54,41 @@ static bool hand_over(const struct raft_backup_source *s, struct raft_backup_rea
     return is_taken;
 }
 
+static uint32_t needed_by(struct bytes first) {
+    struct unpacker u = {first, false};
+    return !unpack_number(&u) && unpack_number(&u) == BODY_BEGIN ? (uint32_t)unpack_at_most(&u, UINT32_MAX) : 0;
+}
+
+/* Turns to the generation before. The reader must drop the keys that it has got of this one. */
+static void pass_over(const struct raft_backup_source *s, struct raft_backup_reading *r) {
+    if (r->number) {
+        r->batches.len = 0;
+        raft_backup_pack_begin(&r->batches, 0);
+        hand_over(s, r);
+    }
+    r->number = r->needed = 0;
+    r->passed++;
+}
+
 bool raft_backup_read_from(const struct raft_backup_source *source, struct raft_backup_reading *r) {
-    for (const struct raft_backup_generation *generation; (generation = generation_to_read(source, r));) {
+    for (const struct raft_backup_generation *generation; !r->is_done && (generation = generation_to_read(source, r));) {
         char key[LAYOUT_KEY_BYTES];
         enum status status;
-        size_t at = r->batches.len;
         raft_backup_key(key, generation, r->number);
-        if (!source->get(source->arg, key, &r->batches, &status)) return false;
-        bool goes_on = status == STATUS_OK && (at == r->batches.len || cut_off(r, at));
-        if (status == STATUS_OK && hand_over(source, r) && goes_on) {
-            r->number++;
-            continue;
-        }
-        if (status == STATUS_ERR_MALFORMED || (status == STATUS_ERR_NOT_FOUND && (!r->number || !is_last_listed(source, r))))
+        if (r->batches.len || !source->get(source->arg, key, &r->batches, &status)) return false;
+        if (status != STATUS_OK) r->batches.len = 0;
+        if (!r->number) r->needed = needed_by(buf_bytes(&r->batches));
+        bool is_needed = r->number <= r->needed, is_in_time = cut_off(r);
+        if (status == STATUS_ERR_MALFORMED || (status == STATUS_ERR_NOT_FOUND && (is_needed || !is_last_listed(source, r))))
             log_line(LOG_WARNING, "object store: %s is damaged or missing, so the decided keys are restored as they were before it", key);
-        if (r->number) break;
-        r->passed++;
+        if (status == STATUS_OK && hand_over(source, r)) {
+            r->number++;
+            r->is_done = !is_in_time;
+        } else if (is_needed) {
+            pass_over(source, r);
+        } else {
+            r->is_done = true;
+        }
     }
     return true;
 }

@@ -2,8 +2,6 @@
 
 #include <assert.h>
 
-#define TRUSTED_PART 16U
-
 void lineage_pack(struct buf *out, struct lineage lineage) {
     pack_number(out, lineage.born_ms);
     pack_number(out, lineage.id);
@@ -74,12 +72,6 @@ void snapshot_reserve(struct buf *data, size_t bytes) {
     *data = larger;
 }
 
-/* A buffer that grows is copied, so it gets its full size early: when enough has come to trust the length. */
-void snapshot_append(struct buf *data, uint64_t length, struct bytes part) {
-    if (data->len >= length / TRUSTED_PART) snapshot_reserve(data, length);
-    buf_put_bytes(data, part);
-}
-
 /* ------------------------------------------------------------------ entries */
 
 const struct entry *raft_log_at(const struct raft_log *l, uint64_t index) {
@@ -116,13 +108,13 @@ void raft_log_compact(struct raft_log *l, const struct raft_log_snapshot *snapsh
     for (size_t i = 0; i < dropped; i++) blob_drop(l->entries[i].data);
     memmove(l->entries, l->entries + dropped, (l->count -= dropped) * sizeof *l->entries);
     l->before += dropped;
-    blob_drop(l->snapshot.data);
+    spool_drop(l->snapshot.data);
     l->snapshot = *snapshot;
 }
 
 void raft_log_restart(struct raft_log *l, const struct raft_log_snapshot *snapshot) {
     cut_behind(l, l->before);
-    blob_drop(l->snapshot.data);
+    spool_drop(l->snapshot.data);
     l->snapshot = *snapshot;
     l->before = snapshot->index;
 }
@@ -139,8 +131,8 @@ static unsigned ends_of(const struct entry *entry) {
     return entry->type == ENTRY_PROPOSAL && blob_bytes(entry->data).len ? blob_bytes(entry->data).data[0] : PROPOSAL_FIRST;
 }
 
-/* Returns the index of the last entry of the next whole proposal, or 0. A leader may have left one unfinished: *index moves over that. */
-static uint64_t find_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index) {
+/* A leader may have left a proposal unfinished: *index moves over that. */
+uint64_t raft_log_find_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index) {
     bool has_begun = false;
     for (uint64_t at = *index + 1; at <= upto; at++) {
         const struct entry *entry = raft_log_at(l, at);
@@ -159,12 +151,12 @@ static size_t bytes_between(const struct raft_log *l, uint64_t after, uint64_t l
 }
 
 bool raft_log_read_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index, struct buf *proposal) {
-    uint64_t last = find_proposal(l, upto, index);
+    uint64_t last = raft_log_find_proposal(l, upto, index);
     proposal->len = 0;
     if (last > *index + 1) snapshot_reserve(proposal, 2 * bytes_between(l, *index, last)); /* the reader may add to it */
     while (*index < last) {
         struct bytes piece = blob_bytes(raft_log_at(l, ++*index)->data);
-        assert(piece.len); /* find_proposal moves over an empty entry */
+        assert(piece.len); /* raft_log_find_proposal moves over an empty entry */
         buf_put(proposal, piece.data + 1, piece.len - 1);
     }
     return last;

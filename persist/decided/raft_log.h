@@ -1,10 +1,11 @@
 /* A voter's persistent state: its Raft id, its term and vote, a snapshot of the decided keys, and the Raft log after it. This is the copy
- * in memory, and raft_log_file.h keeps it on the disk. Not thread-safe. */
+ * in memory, apart from the data of a large snapshot, and raft_log_file.h keeps it on the disk. Not thread-safe. */
 #ifndef ANNEAL_PERSIST_DECIDED_RAFT_LOG_H
 #define ANNEAL_PERSIST_DECIDED_RAFT_LOG_H
 
 #include "core/blob.h"
 #include "core/pack.h"
+#include "persist/decided/spool.h"
 
 /* One unbroken history of the decided keys. A new one begins with the first voters, and after the loss of their majority. */
 struct lineage {
@@ -43,14 +44,12 @@ struct raft_log_snapshot {
     uint64_t index, term;      /* 0: there is none */
     uint64_t membership_index; /* the entry that set this membership */
     struct membership membership;
-    struct blob *data;
+    struct spool *data;
 };
 void raft_log_snapshot_pack(struct buf *out, const struct raft_log_snapshot *image); /* without its data */
 void raft_log_snapshot_unpack(struct unpacker *u, struct raft_log_snapshot *out);
 /* Makes room for `bytes` in all. Unlike buf_reserve it touches no unused page, so these take no memory. */
 void snapshot_reserve(struct buf *data, size_t bytes);
-/* Appends a part to the data of a snapshot that is said to have `length` bytes. */
-void snapshot_append(struct buf *data, uint64_t length, struct bytes part);
 
 /* SPARE: the node is no member, but may know of a lineage. FOUNDING: it has promised to begin `lineage` with the membership of its snapshot. */
 enum raft_log_stage { RAFT_LOG_SPARE, RAFT_LOG_FOUNDING, RAFT_LOG_MEMBER };
@@ -83,5 +82,7 @@ enum { ENTRY_PROPOSAL = 1, PROPOSAL_FIRST = 1, PROPOSAL_LAST = 2 };
 /* Replaces *proposal by the next proposal after *index that ends by `upto`, and moves *index to its end. False: there is none. *index may have moved
  * over entries without a proposal. */
 bool raft_log_read_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index, struct buf *proposal);
+/* Moves *index to the entry before that proposal, and returns the index of its last entry. 0: there is none. */
+uint64_t raft_log_find_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index);
 
 #endif

@@ -6,8 +6,15 @@
 #define VERSION 1
 #define NEXT_FILE RAFT_LOG_FILE ".new"
 #define PART_BYTES (2U << 20) /* a part takes only some milliseconds to write, so the voter's heartbeats continue */
+#define PACE 8U /* bytes of parts for each byte of batches meanwhile, since the log grows in memory until the file is replaced */
 
 enum { HEAD = 1, PART, BATCH };
+
+/* Each PART is one chunk of the spool. */
+static enum status read_from_file(const struct raft_log_file *f, struct spool *data, size_t head_bytes) {
+    if (spool_bytes(data) <= f->memory_bytes) return STATUS_OK;
+    return spool_use_file(data, RAFT_LOG_FILE, JOURNAL_HEADER_BYTES + head_bytes + JOURNAL_HEADER_BYTES, JOURNAL_HEADER_BYTES);
+}
 
 /* ------------------------------------------------------------------ reading */
 
@@ -16,7 +23,8 @@ struct reading {
     struct raft_log *raft_log;
     uint16_t last; /* the kind of the record before */
     uint64_t length;
-    struct buf data;
+    size_t head_bytes;
+    struct spool *data;
     enum status status;
     bool exists;
 };
@@ -24,6 +32,7 @@ struct reading {
 static void read_head(struct reading *r, struct unpacker *u) {
     struct raft_log *l = r->raft_log;
     struct raft_log_snapshot snapshot;
+    r->head_bytes = u->rest.len;
     if (unpack_number(u) != VERSION)
         r->status = STATUS_ERR_VERSION;
     else if (unpack_number(u) != r->file->cluster)
@@ -54,13 +63,13 @@ static void read_batch(struct raft_log *l, struct unpacker *u) {
 static bool read_record(void *arg, uint16_t kind, struct bytes payload) {
     struct reading *r = arg;
     struct unpacker u = {payload, false};
-    bool begins_batches = kind == BATCH && r->last && r->last != BATCH && r->data.len == r->length;
+    bool begins_batches = kind == BATCH && r->last && r->last != BATCH && spool_bytes(r->data) == r->length;
     if (r->status != STATUS_OK) return false;
-    if (begins_batches) r->raft_log->snapshot.data = blob_take(&r->data);
+    if (begins_batches) r->raft_log->snapshot.data = spool_keep(r->data);
     if (kind == HEAD && !r->last)
         read_head(r, &u);
-    else if (kind == PART && r->last && r->last != BATCH)
-        snapshot_append(&r->data, r->length, payload);
+    else if (kind == PART && r->last && r->last != BATCH && payload.len)
+        (r->length > r->file->memory_bytes ? spool_note_chunk : spool_append_chunk)(r->data, payload);
     else if (kind == BATCH && (begins_batches || r->last == BATCH))
         read_batch(r->raft_log, &u);
     else
@@ -101,9 +110,11 @@ enum status raft_log_file_read(struct raft_log_file *f, struct raft_log *out) {
     struct journal_report report = {0};
     enum status status = f->disk.list(f->disk.self, note_file, &r);
     if (status != STATUS_OK || !r.exists) return status;
+    r.data = spool_new(&(struct spool_config){f->disk, .memory_bytes = SIZE_MAX});
     status = journal_read(&f->disk, RAFT_LOG_FILE, read_record, note_damage, &r, &report);
     if (status == STATUS_OK && r.status == STATUS_OK && r.last == BATCH && report.torn_bytes) status = read_tail(&r, &report);
-    buf_fini(&r.data);
+    if (status == STATUS_OK && r.last == BATCH) status = read_from_file(f, r.data, r.head_bytes);
+    spool_drop(r.data);
     if (r.last != BATCH) { /* the snapshot is not whole */
         struct lineage lineage = out->lineage;
         raft_log_fini(out);
@@ -129,16 +140,20 @@ static enum status append(struct journal *j, uint16_t kind, struct bytes payload
     return journal_sync(j);
 }
 
-enum status raft_log_file_append(struct raft_log_file *f, struct bytes batch) { return append(f->journal, BATCH, batch); }
+enum status raft_log_file_append(struct raft_log_file *f, struct bytes batch) {
+    f->next.appended += batch.len;
+    return append(f->journal, BATCH, batch);
+}
 
 static void forget_next(struct raft_log_file *f) {
     if (f->next.journal) journal_free(f->next.journal);
     buf_fini(&f->next.head);
-    blob_drop(f->next.data);
+    spool_drop(f->next.data);
     memset(&f->next, 0, sizeof f->next);
 }
 
 static enum status give_up(struct raft_log_file *f, enum status status) {
+    if (status == STATUS_ERR_FULL) spool_free_disk(f->next.data);
     forget_next(f);
     (void)f->disk.remove(f->disk.self, NEXT_FILE); /* it takes room; the next try removes it in any case */
     return status;
@@ -148,17 +163,17 @@ void raft_log_file_begin(struct raft_log_file *f, const struct raft_log *l) {
     forget_next(f);
     struct buf *head = &f->next.head;
     f->next.runs = true;
-    f->next.data = blob_keep(l->snapshot.data);
+    f->next.data = spool_keep(l->snapshot.data);
     pack_number(head, VERSION);
     pack_number(head, f->cluster);
     pack_number(head, l->stage);
     pack_number(head, l->id);
     lineage_pack(head, l->lineage);
     raft_log_snapshot_pack(head, &l->snapshot);
-    pack_number(head, blob_bytes(f->next.data).len);
+    pack_number(head, spool_bytes(f->next.data));
 }
 
-bool raft_log_file_has_parts(const struct raft_log_file *f) { return !f->next.journal || f->next.written < blob_bytes(f->next.data).len; }
+bool raft_log_file_has_parts(const struct raft_log_file *f) { return !f->next.journal || f->next.written < spool_chunks(f->next.data); }
 
 static enum status open_next(struct raft_log_file *f) {
     enum status status = f->disk.remove(f->disk.self, NEXT_FILE);
@@ -168,12 +183,19 @@ static enum status open_next(struct raft_log_file *f) {
     return status;
 }
 
+static enum status write_chunk(struct raft_log_file *f) {
+    struct buf chunk = {0};
+    bool is_read = spool_read(f->next.data, f->next.written++, &chunk);
+    journal_give(f->next.journal, PART, &chunk);
+    return is_read ? journal_write(f->next.journal) : STATUS_ERR_IO;
+}
+
 enum status raft_log_file_write_part(struct raft_log_file *f) {
-    struct bytes data = blob_bytes(f->next.data);
-    size_t len = data.len - f->next.written < PART_BYTES ? data.len - f->next.written : PART_BYTES;
     enum status status = f->next.journal ? STATUS_OK : open_next(f);
-    if (status == STATUS_OK && len) status = append(f->next.journal, PART, bytes_of(data.data + f->next.written, len));
-    f->next.written += len;
+    uint64_t end = journal_bytes(f->next.journal) + PART_BYTES + PACE * f->next.appended;
+    f->next.appended = 0;
+    while (status == STATUS_OK && raft_log_file_has_parts(f) && journal_bytes(f->next.journal) < end) status = write_chunk(f);
+    if (status == STATUS_OK && f->next.written) status = journal_sync(f->next.journal);
     return status == STATUS_OK ? status : give_up(f, status);
 }
 
@@ -190,6 +212,7 @@ enum status raft_log_file_end(struct raft_log_file *f, struct bytes batch) {
     if (f->journal) journal_free(f->journal);
     f->journal = f->next.journal;
     f->next.journal = NULL;
+    (void)read_from_file(f, f->next.data, f->next.head.len); /* after an error the spool keeps its own copy */
     forget_next(f);
     return STATUS_OK;
 }

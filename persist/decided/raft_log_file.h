@@ -21,18 +21,20 @@
 #define RAFT_LOG_FILE "anneal-votes"
 #define RAFT_LOG_FILE_ASIDE RAFT_LOG_FILE ".aside" /* the last one that was damaged, or of a lineage that has ended */
 
-/* Set `disk` and `cluster`, and the rest to zero. */
+/* Set the first three, and the rest to zero. */
 struct raft_log_file {
     struct disk_port disk;
     uint64_t cluster;        /* a hash of the cluster's name */
+    size_t memory_bytes;     /* a longer snapshot is not kept in memory, but read from the file */
     struct journal *journal; /* NULL until the file was written once */
     struct {
         bool runs;
         struct journal *journal;
         struct buf head;
-        struct blob *data;
-        size_t written;
-    } next; /* the file that will replace it */
+        struct spool *data;
+        size_t written;    /* chunks */
+        uint64_t appended; /* bytes that the old file has taken since the last part */
+    } next;                /* the file that will replace it */
 };
 
 /* OK: *out is the Raft log, which is {0} if there is no file. ERR_MALFORMED: the file is damaged, and *out has what came before the damage.

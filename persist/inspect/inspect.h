@@ -108,8 +108,9 @@ enum inspect_exit state_print(const struct state *s, struct inspect *i, int64_t 
 
 /* ---- decided.c ---- */
 
-/* Applies a batch of the voters' log. False: it is invalid. */
-bool state_decided_batch(struct state *s, struct bytes cluster, struct bytes batch);
+struct batch_stream;
+/* As raft_backup_apply. */
+bool state_decided_object(struct state *s, struct bytes cluster, struct batch_stream *stream, struct bytes body);
 /* Reads a voter's file, if there is one, and reports its damage. Its last writes may not have been committed. */
 void state_decided_file(struct state *s, struct inspect *i, struct bytes cluster, struct disk_port disk);
 

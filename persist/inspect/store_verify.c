@@ -224,6 +224,7 @@ struct generation_reader {
     struct reading *reading;
     struct bytes cluster;
     struct item *item; /* the last one that was fetched */
+    struct batch_stream stream;
 };
 
 static bool get_batches(void *arg, const char *key, struct buf *plain, enum status *status) {
@@ -243,9 +244,7 @@ static bool get_batches(void *arg, const char *key, struct buf *plain, enum stat
 
 static bool take_batches(void *arg, struct bytes batches) {
     struct generation_reader *generation = arg;
-    bool is_good = true;
-    for (struct unpacker u = {batches, false}; is_good && unpack_more(&u);)
-        is_good = state_decided_batch(&generation->reading->state, generation->cluster, unpack_text(&u));
+    bool is_good = state_decided_object(&generation->reading->state, generation->cluster, &generation->stream, batches);
     if (!is_good) item_damaged(generation->item, "damaged: a batch is invalid");
     return is_good;
 }
@@ -253,12 +252,13 @@ static bool take_batches(void *arg, struct bytes batches) {
 static void read_decided(struct reading *r, struct bytes cluster) {
     struct catalog *c = r->c;
     struct raft_backup_object *listed = mem_zero(c->count, sizeof *listed);
-    struct generation_reader generation = {r, cluster, NULL};
+    struct generation_reader generation = {r, cluster, .item = NULL};
     struct raft_backup_source source = {listed, 0, get_batches, take_batches, &generation};
     struct raft_backup_reading reading = {.until_ms = r->inspect->manifest && r->used ? r->used->made_ms : r->inspect->until_ms};
     for (size_t n = 0; n < c->count; n++)
         if (c->items[n].kind == OBJECT_DECIDED) listed[source.count++] = (struct raft_backup_object){c->items[n].generation, (uint32_t)c->items[n].number};
     raft_backup_read_from(&source, &reading);
+    batch_stream_end(&generation.stream);
     buf_fini(&reading.batches);
     mem_free(listed);
 }

@@ -32,14 +32,14 @@ static struct buf write_anew(struct raft_log_file *f, const struct raft_log *l) 
     pack_number(&all, l->id);
     lineage_pack(&all, l->lineage);
     raft_log_snapshot_pack(&all, &l->snapshot);
-    pack_text(&all, blob_bytes(l->snapshot.data));
+    for (size_t i = 0; i < spool_chunks(l->snapshot.data); i++) CHECK(spool_read(l->snapshot.data, i, &all));
     return all;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct input in = input_of(data, size);
     struct disk_sim *disk = disk_sim_new(1);
-    struct raft_log_file f = {.disk = disk_sim_port(disk), .cluster = 7};
+    struct raft_log_file f = {.disk = disk_sim_port(disk), .cluster = 7, .memory_bytes = 4};
     struct raft_log first = {0}, second = {0};
     write_records(&f.disk, &in);
     enum status status = raft_log_file_read(&f, &first);

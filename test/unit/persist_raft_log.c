@@ -11,6 +11,7 @@
 #include "test/unit/counted_memory.h"
 
 #define CLUSTER 77
+#define IN_MEMORY 1000 /* bytes of a snapshot */
 /* The file that `write_sample` left in the first release with voters. It never changes: all later releases must read it. */
 #define KEPT_FILE "test/unit/kept/anneal-votes-1"
 #define SAMPLE "stage 2, id 11, lineage 1700000000000-9, seats at 2: 11@1 13@2 15@3?, snapshot 3/1 keys, "
@@ -25,7 +26,7 @@ static void new_disk(uint64_t seed) {
     raft_log_fini(&raft_log);
     if (disk) disk_sim_free(disk);
     disk = seed ? disk_sim_new(seed) : NULL;
-    if (disk) file = (struct raft_log_file){.disk = disk_sim_port(disk), .cluster = CLUSTER};
+    if (disk) file = (struct raft_log_file){.disk = disk_sim_port(disk), .cluster = CLUSTER, .memory_bytes = IN_MEMORY};
 }
 
 static int set_up(void **state) {
@@ -47,7 +48,21 @@ static void put(uint64_t index, uint64_t term, uint8_t type, const char *text) {
 }
 
 static struct raft_log_snapshot snapshot_of(uint64_t index, struct bytes data) {
-    return (struct raft_log_snapshot){index, 1, 2, {3, {{11, 1, true}, {13, 2, true}, {15, 3, false}}}, blob_copy(data)};
+    struct spool *spool = spool_new(&(struct spool_config){file.disk, "spool", IN_MEMORY, IN_MEMORY});
+    spool_append(spool, data);
+    return (struct raft_log_snapshot){index, 1, 2, {3, {{11, 1, true}, {13, 2, true}, {15, 3, false}}}, spool};
+}
+
+static struct blob *content_of(struct spool *spool) {
+    struct buf all = {0};
+    for (size_t i = 0; i < spool_chunks(spool); i++) assert_true(spool_read(spool, i, &all));
+    return blob_take(&all);
+}
+
+static void assert_snapshot(struct bytes expected) {
+    struct blob *data = content_of(raft_log.snapshot.data);
+    assert_true(bytes_equal(blob_bytes(data), expected));
+    blob_drop(data);
 }
 
 #define SHOWN(blob) (int)blob_bytes(blob).len, blob_bytes(blob).len ? (const char *)blob_bytes(blob).data : ""
@@ -56,15 +71,17 @@ static struct raft_log_snapshot snapshot_of(uint64_t index, struct bytes data) {
 static const char *described(const struct raft_log *l) {
     static char text[1000];
     const struct raft_log_snapshot *s = &l->snapshot;
+    struct blob *data = content_of(s->data);
     FILE *out = fmemopen(text, sizeof text, "w");
     fprintf(out, "stage %d, id %ju, lineage %ju-%ju, seats at %ju:", l->stage, l->id, l->lineage.born_ms, l->lineage.id,
             s->membership_index);
     for (const struct raft_member *member = s->membership.at; member < s->membership.at + s->membership.count; member++)
         fprintf(out, " %ju@%ju%s", member->id, member->node, member->votes ? "" : "?");
-    fprintf(out, ", snapshot %ju/%ju %.*s, term %ju, vote %ju:", s->index, s->term, SHOWN(s->data), l->term, l->vote);
+    fprintf(out, ", snapshot %ju/%ju %.*s, term %ju, vote %ju:", s->index, s->term, SHOWN(data), l->term, l->vote);
     for (uint64_t i = l->before + 1; i <= raft_log_last(l); i++)
         fprintf(out, " %ju/%ju/%d %.*s", i, raft_log_at(l, i)->term, raft_log_at(l, i)->type, SHOWN(raft_log_at(l, i)->data));
     fclose(out);
+    blob_drop(data);
     return text;
 }
 
@@ -306,15 +323,55 @@ static void the_old_file_counts_until_a_large_snapshot_is_whole(void **state) {
         put(8, 3, 1, "eight");
         assert_int_equal(save(8, raft_log_file_append), STATUS_OK);
         raft_log_file_close(&file);
+        raft_log_fini(&raft_log);
         disk_sim_crash(disk);
         assert_int_equal(read_anew(), STATUS_OK);
         assert_int_equal(raft_log_last(&raft_log), 8);
         assert_int_equal(raft_log.before, is_finished ? 5 : 3);
-        assert_true(bytes_equal(blob_bytes(raft_log.snapshot.data), is_finished ? bytes_of(data, BYTES) : bytes_str("keys")));
+        assert_snapshot(is_finished ? bytes_of(data, BYTES) : bytes_str("keys"));
         assert_int_equal(replace_file(), STATUS_OK); /* over the half file, if there is one */
         assert_int_equal(read_anew(), STATUS_OK);
     }
     mem_free(data);
+}
+
+static struct bytes take_large_snapshot(void) {
+    static uint8_t data[20 * IN_MEMORY];
+    for (size_t i = 0; i < sizeof data; i++) data[i] = (uint8_t)(i / 101);
+    struct raft_log_snapshot snapshot = snapshot_of(5, bytes_of(data, sizeof data));
+    raft_log_compact(&raft_log, &snapshot, 0);
+    return bytes_of(data, sizeof data);
+}
+
+static void a_large_snapshot_is_kept_once_on_the_disk_and_its_damage_is_noticed(void **state) {
+    (void)state;
+    write_sample();
+    struct bytes data = take_large_snapshot();
+    assert_int_equal(spool_memory_bytes(raft_log.snapshot.data), IN_MEMORY);
+    assert_false(disk_sim_has(disk, "spool"));
+    for (int restarts = 0; restarts < 2; restarts++) {
+        assert_int_equal(restarts ? read_anew() : replace_file(), STATUS_OK);
+        assert_int_equal(spool_memory_bytes(raft_log.snapshot.data), 0);
+        assert_in_range(disk_sim_bytes(disk), data.len, data.len + IN_MEMORY);
+        assert_snapshot(data);
+    }
+    disk_sim_rot_at(disk, RAFT_LOG_FILE, data.len / 2);
+    assert_int_equal(replace_file(), STATUS_ERR_IO);
+    assert_true(spool_is_damaged(raft_log.snapshot.data));
+}
+
+static void a_snapshot_stays_in_memory_while_the_disk_has_no_room_for_it(void **state) {
+    (void)state;
+    for (int fits_once = 0; fits_once < 2; fits_once++) {
+        new_disk(1);
+        write_sample();
+        disk_sim_limit(disk, fits_once ? 30 * IN_MEMORY : 10 * IN_MEMORY);
+        struct bytes data = take_large_snapshot();
+        assert_int_equal(replace_file(), STATUS_ERR_FULL);
+        assert_int_equal(spool_memory_bytes(raft_log.snapshot.data), data.len);
+        assert_int_equal(replace_file(), fits_once ? STATUS_OK : STATUS_ERR_FULL);
+        assert_snapshot(data);
+    }
 }
 
 /* Saves one entry after the other, as a voter does, until the power fails. Returns the last one that was confirmed. */
@@ -386,6 +443,8 @@ int main(void) {
         CASE(the_file_of_another_cluster_or_a_later_release_is_refused),
         CASE(a_batch_ends_near_its_limit_but_has_at_least_one_entry),
         CASE(the_old_file_counts_until_a_large_snapshot_is_whole),
+        CASE(a_large_snapshot_is_kept_once_on_the_disk_and_its_damage_is_noticed),
+        CASE(a_snapshot_stays_in_memory_while_the_disk_has_no_room_for_it),
         CASE(no_confirmed_entry_is_lost_on_a_disk_that_fails),
         CASE(a_replacement_that_finds_no_room_leaves_the_old_file_in_use),
         CASE(a_file_that_is_set_aside_is_kept_and_not_read),

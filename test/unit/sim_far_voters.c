@@ -61,7 +61,11 @@ static void step_node(int n) {
     struct voter_view view = voter_look(voter(n));
     if (view.wants_snapshot && view.leadership && snapshot_bytes) {
         struct buf image = noise(snapshot_bytes);
-        voter_offer_snapshot(voter(n), view.epoch, 0, view.commit, &image);
+        struct spool_config config = voter_spool_config(voter(n));
+        struct spool *snapshot = spool_new(&config);
+        spool_append(snapshot, buf_bytes(&image));
+        buf_fini(&image);
+        voter_offer_snapshot(voter(n), view.epoch, 0, view.commit, snapshot);
     }
     EACH(to) depart(&links[n][to], &homes[to].frames);
 }

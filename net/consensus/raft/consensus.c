@@ -258,7 +258,7 @@ static void receive_snapshot(struct voter *v, struct raft_message *message, cons
     *s = (struct raft_install_snapshot){
         s->version, s->term, snapshot->index, snapshot->term, configuration_of(&snapshot->membership), snapshot->membership_index, {0}};
     if (!step(v, (struct raft_event){.type = RAFT_RECEIVE, .receive = {message}}, NULL, &u) || !(u.flags & RAFT_UPDATE_SNAPSHOT)) {
-        blob_drop(snapshot->data);
+        spool_drop(snapshot->data);
         return;
     }
     v->raft.installs = true;

@@ -1,36 +1,29 @@
-/* A voter's memory beside the decided keys: its log, and whole copies of the keys.
+/* A voter's memory beside the decided keys. Large snapshots are on the disk, so that is mostly the Raft log.
  *
- * One copy is the snapshot. A second one is the next snapshot, while it is made or arrives. With an object store, a third one is the first
- * object of a row. All count at all times, since eviction cannot make room as fast as a copy is made. */
+ * The log has a budget as large as the keys. A snapshot is due at half of it, and three quarters may be kept for a voter that catches up. */
 #include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
-#define LOG_PART 16U /* the log may always take this part of maxmemory, or snapshots would never pause */
+#define LOG_PART 6U /* maxmemory cuts the budget down to this part of it at most, or snapshots would never pause */
 
-static unsigned copies(const struct voter *v) { return v->config.has_store ? 3 : 2; }
-
-/* Returns 0, for no limit, also if the copies cannot fit. A short log would only cause more snapshots then. */
-static uint64_t maxmemory_of(const struct voter *v) {
-    const struct queues *q = gossip_queues(v->config.gossip);
-    uint64_t most = q ? atomic_load(&q->maxmemory) : 0;
-    return v->announced.summary.bytes <= most / (1 + copies(v)) ? most : 0;
+/* Until the keys are loaded, their snapshot gives an estimate. */
+static uint64_t keys_bytes(const struct voter *v) {
+    if (v->announced.rule_index) return v->announced.summary.bytes;
+    return max_u64(v->announced.summary.bytes, max_u64(spool_bytes(v->raft_log.snapshot.data), spool_bytes(v->arriving.data)));
 }
 
-static uint64_t copies_bytes(const struct voter *v) {
-    uint64_t snapshot = blob_bytes(v->raft_log.snapshot.data).len;
-    uint64_t next = max_u64(snapshot, min_u64(v->announced.summary.bytes, snapshot + v->raft_log.bytes));
-    return snapshot + (copies(v) - 1) * max_u64(next, v->arriving.data.len);
+static uint64_t budget(const struct voter *v) {
+    const struct queues *q = gossip_queues(v->config.gossip);
+    uint64_t most = q ? atomic_load(&q->maxmemory) : 0, keys = keys_bytes(v);
+    return most ? min_u64(keys, max_u64(max_u64(most, keys) / LOG_PART, sub_or_zero(most, keys) / 2)) : keys;
 }
 
 uint64_t footprint_log_bytes_max(const struct voter *v) {
-    uint64_t most = maxmemory_of(v);
-    return most ? max_u64(most / LOG_PART, sub_or_zero(most / 2, copies_bytes(v))) : UINT64_MAX;
+    uint64_t all = budget(v);
+    return min_u64(all / 2, max_u64(all / 4, sub_or_zero(all, v->memory.trailing_bytes)));
 }
 
-uint64_t footprint_catch_up_bytes_max(const struct voter *v) {
-    uint64_t most = maxmemory_of(v);
-    return most ? max_u64(2 * most / LOG_PART, sub_or_zero(most - most / 3, copies_bytes(v))) : UINT64_MAX;
-}
+uint64_t footprint_catch_up_bytes_max(const struct voter *v) { return budget(v) / 4 * 3; }
 
 static uint64_t trailing_bytes(struct voter *v) {
     const struct raft_log *l = &v->raft_log;
@@ -42,7 +35,10 @@ static uint64_t trailing_bytes(struct voter *v) {
     return v->memory.trailing_bytes;
 }
 
+/* Keys that are about to be loaded count already, since eviction cannot make room as fast as they load. */
 void footprint_count(struct voter *v) {
-    uint64_t bytes = v->raft_log.bytes + trailing_bytes(v) + copies_bytes(v);
+    uint64_t bytes =
+        v->raft_log.bytes + trailing_bytes(v) + spool_memory_bytes(v->raft_log.snapshot.data) + spool_memory_bytes(v->arriving.data);
+    bytes += keys_bytes(v) - v->announced.summary.bytes;
     queues_count(gossip_queues(v->config.gossip), QUEUE_RAFT, &v->memory.counted, bytes);
 }

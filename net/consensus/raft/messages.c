@@ -137,7 +137,7 @@ static void unpack_body(struct unpacker *u, struct raft_message *m, struct raft_
     }
 }
 
-void message_take(struct voter *v, uint64_t node, struct bytes message, struct buf *snapshot_data) {
+void message_take(struct voter *v, uint64_t node, struct bytes message, struct spool *snapshot_data) {
     struct unpacker u = {message, false};
     struct raft_log_snapshot snapshot = {0};
     char address[20];
@@ -150,7 +150,7 @@ void message_take(struct voter *v, uint64_t node, struct bytes message, struct b
     is_ours = is_ours && !u.bad && m.server_id && !v->member.is_broken && (m.type == RAFT_INSTALL_SNAPSHOT) == (snapshot_data != NULL);
     if (is_ours && v->raft_log.stage == RAFT_LOG_SPARE && m.type == RAFT_APPEND_ENTRIES) membership_invited(v, lineage);
     if (is_ours && raft_is_ready(v) && lineage_is_same(lineage, v->raft_log.lineage)) {
-        if (snapshot_data) snapshot.data = blob_take(snapshot_data);
+        snapshot.data = spool_keep(snapshot_data);
         consensus_receive(v, &m, &snapshot);
     }
     if (m.type == RAFT_APPEND_ENTRIES) mem_free(m.append_entries.entries);

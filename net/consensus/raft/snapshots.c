@@ -4,10 +4,12 @@
  *   the length of the data, with Raft's message after it; then the data, in any number of messages
  *
  * The receiver closes the line when the snapshot is on its disk. */
+#include "core/minmax.h"
 #include "net/consensus/raft/state.h"
 
 #define BACKLOG_BYTES (4U << 20)
-#define LOGS_KEPT 4U /* so many times the usual log is kept for a voter that catches up */
+#define LOGS_KEPT 4U        /* so many times the usual log is kept for a voter that catches up */
+#define PIECES_IN_MEMORY 4U /* a longer snapshot is only on the disk */
 #define SHIP_AGAIN_MS 5
 #define ENTRY_BYTES 256U /* each entry counts as at least this size, which bounds their number */
 
@@ -21,45 +23,38 @@ static uint64_t log_bytes(const struct voter *v) {
 }
 
 /* The bytes of Raft log that are kept for a voter that catches up. */
-static uint64_t catch_up_bytes(const struct voter *v) {
-    uint64_t usual = LOGS_KEPT * log_bytes(v), most = LOGS_KEPT * blob_bytes(v->raft_log.snapshot.data).len;
-    if (most > footprint_catch_up_bytes_max(v)) most = footprint_catch_up_bytes_max(v);
-    return most > usual ? most : usual;
-}
+static uint64_t catch_up_bytes(const struct voter *v) { return max_u64(LOGS_KEPT * log_bytes(v), footprint_catch_up_bytes_max(v)); }
 
-/* A large snapshot is not kept beside a newer one. So the newer one waits while the log has room, and then ends the shipping. */
-static bool is_large(const struct voter *v, uint64_t bytes) { return footprint_log_bytes_max(v) != UINT64_MAX && bytes > log_bytes(v); }
-
-static bool transfers_large(const struct voter *v) {
-    for (const struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++)
-        if (is_large(v, blob_bytes(c->snapshot).len)) return true;
-    return v->arriving.line && is_large(v, v->arriving.length);
-}
+/* A damaged snapshot never gets into a new file, so the next one does not wait for that. */
+static bool awaits_file(const struct voter *v) { return v->disk.is_long && !spool_is_damaged(v->raft_log.snapshot.data); }
 
 bool snapshot_is_wanted(const struct voter *v) {
     const struct raft_log *l = &v->raft_log;
-    uint64_t log = weight(l->bytes, raft_log_last(l) - l->snapshot.index);
-    bool is_long = log > log_bytes(v) && (log > blob_bytes(l->snapshot.data).len || log > footprint_log_bytes_max(v));
-    bool is_due = (v->offer.is_wanted || is_long) && (!transfers_large(v) || log > catch_up_bytes(v));
-    return is_due && raft_is_ready(v) && !v->offer.is_there && !v->disk.is_long && v->commit > l->snapshot.index;
+    bool is_long = weight(l->bytes, raft_log_last(l) - l->snapshot.index) > max_u64(log_bytes(v), footprint_log_bytes_max(v));
+    bool is_due = v->offer.is_wanted || is_long || spool_is_damaged(l->snapshot.data);
+    return is_due && raft_is_ready(v) && !v->offer.is_there && !awaits_file(v) && v->commit > l->snapshot.index;
+}
+
+struct spool_config voter_spool_config(const struct voter *v) {
+    return (struct spool_config){v->config.disk, RAFT_LOG_FILE ".made", PIECES_IN_MEMORY * v->config.piece_bytes, v->config.piece_bytes};
 }
 
 static void drop_offer(struct voter *v) {
-    blob_drop(v->offer.snapshot.data);
+    spool_drop(v->offer.snapshot.data);
     v->offer.snapshot.data = NULL;
     v->offer.is_there = false;
 }
 
-void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t leadership, uint64_t index, struct buf *data) {
+void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t leadership, uint64_t index, struct spool *data) {
     pthread_mutex_lock(&v->lock);
     drop_offer(v);
     v->offer.is_there =
         epoch == v->epoch && (index <= v->commit ? !leadership || leadership == v->leadership : leadership && leadership == v->leadership);
     if (v->offer.is_there)
-        v->offer.snapshot = (struct raft_log_snapshot){index, raft_log_term_at(&v->raft_log, index), .data = blob_take(data)};
+        v->offer.snapshot = (struct raft_log_snapshot){index, raft_log_term_at(&v->raft_log, index), .data = spool_keep(data)};
     v->offer.is_wanted &= !v->offer.is_there;
     pthread_mutex_unlock(&v->lock);
-    buf_fini(data);
+    spool_drop(data);
     waker_ring(&v->config.own);
 }
 
@@ -69,9 +64,21 @@ void voter_want_snapshot(struct voter *v) {
     pthread_mutex_unlock(&v->lock);
 }
 
+void voter_want_snapshot_with(struct voter *v, uint64_t index) {
+    pthread_mutex_lock(&v->lock);
+    v->offer.is_wanted |= (v->offer.is_there ? v->offer.snapshot.index : v->raft_log.snapshot.index) < index;
+    pthread_mutex_unlock(&v->lock);
+}
+
+void voter_keep_log(struct voter *v, uint64_t index) {
+    pthread_mutex_lock(&v->lock);
+    v->offer.kept = index;
+    pthread_mutex_unlock(&v->lock);
+}
+
 /* Returns the first entry that a lagging voter needs. Without it, a slow link would carry one snapshot after the other. */
 static uint64_t first_needed(const struct voter *v) {
-    uint64_t first = UINT64_MAX;
+    uint64_t first = v->offer.kept && v->offer.kept >= v->raft_log.before ? v->offer.kept : UINT64_MAX;
     for (const struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++) {
         uint64_t index = c->snapshot_line ? c->snapshot_index : entries_flow(v, c) ? c->entries.sent : UINT64_MAX;
         if (index >= v->raft_log.before && index < first) first = index;
@@ -87,16 +94,21 @@ static uint64_t trailing_of(const struct voter *v, uint64_t index) {
     return count;
 }
 
+/* The voter would need another snapshot after this one, which keeps an old file on the disk meanwhile. */
+static bool is_shipped_in_vain(const struct voter *v, const struct raft_peer *c) {
+    return c->snapshot && c->snapshot_index < v->raft_log.before;
+}
+
 static void take_offer(struct voter *v) {
     struct raft_log_snapshot *snapshot = &v->offer.snapshot;
-    if (!v->offer.is_there || !raft_is_ready(v) || v->disk.is_long) return;
+    if (!v->offer.is_there || !raft_is_ready(v) || awaits_file(v)) return;
     if (snapshot->index <= v->raft_log.snapshot.index || raft_log_term_at(&v->raft_log, snapshot->index) != snapshot->term) {
         drop_offer(v);
     } else if (snapshot->index <= v->disk.saved && snapshot->index <= raft_commit_index(&v->raft.raft)) {
-        for (struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++)
-            if (is_large(v, blob_bytes(c->snapshot).len)) snapshots_end_shipping(v, c);
         snapshot->membership_index = membership_after(&v->raft_log, snapshot->index, &snapshot->membership);
         consensus_compact(v, snapshot, trailing_of(v, snapshot->index));
+        for (struct raft_peer *c = v->peers.at; c < v->peers.at + v->peers.count; c++)
+            if (is_shipped_in_vain(v, c)) snapshots_end_shipping(v, c);
         snapshot->data = NULL;
         v->offer.is_there = false;
         v->disk.is_long = v->disk.restarts_rewrite = true;
@@ -110,10 +122,10 @@ void snapshots_ship(struct voter *v, uint64_t node, struct bytes head) {
     struct buf first = {0};
     if (c->snapshot_line) return;
     c->snapshot_line = gossip_line_open(v->config.gossip, LINE_SNAPSHOT, node, &v->snapshot_mail.user);
-    c->snapshot = blob_keep(v->raft_log.snapshot.data);
+    c->snapshot = spool_keep(v->raft_log.snapshot.data);
     c->snapshot_index = v->raft_log.snapshot.index;
     c->shipped = 0;
-    pack_number(&first, blob_bytes(c->snapshot).len);
+    pack_number(&first, spool_bytes(c->snapshot));
     buf_put_bytes(&first, head);
     gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&first));
     buf_fini(&first);
@@ -121,21 +133,24 @@ void snapshots_ship(struct voter *v, uint64_t node, struct bytes head) {
 
 void snapshots_end_shipping(struct voter *v, struct raft_peer *c) {
     if (c->snapshot_line) gossip_line_close(v->config.gossip, c->snapshot_line);
-    blob_drop(c->snapshot);
+    spool_drop(c->snapshot);
     c->snapshot = NULL;
     c->snapshot_line = 0;
 }
 
 /* Returns true if more is left. */
 static bool ship_more(struct voter *v, struct raft_peer *c) {
-    struct bytes data = blob_bytes(c->snapshot);
-    while (c->shipped < data.len && gossip_line_backlog(v->config.gossip, c->snapshot_line) < BACKLOG_BYTES) {
-        size_t len = data.len - c->shipped < v->config.piece_bytes ? data.len - c->shipped : v->config.piece_bytes;
-        gossip_line_send(v->config.gossip, c->snapshot_line, bytes_of(data.data + c->shipped, len));
-        c->shipped += len;
+    struct buf chunk = {0};
+    for (; c->shipped < spool_chunks(c->snapshot) && gossip_line_backlog(v->config.gossip, c->snapshot_line) < BACKLOG_BYTES;
+         chunk.len = 0) {
+        if (spool_read(c->snapshot, c->shipped++, &chunk))
+            gossip_line_send(v->config.gossip, c->snapshot_line, buf_bytes(&chunk));
+        else
+            snapshots_end_shipping(v, c);
     }
-    if (c->shipped < data.len) return true;
-    blob_drop(c->snapshot);
+    buf_fini(&chunk);
+    if (c->shipped < spool_chunks(c->snapshot)) return true;
+    spool_drop(c->snapshot);
     c->snapshot = NULL;
     return false;
 }
@@ -145,7 +160,8 @@ static bool ship_more(struct voter *v, struct raft_peer *c) {
 static void end_arriving(struct voter *v) {
     if (v->arriving.line) gossip_line_close(v->config.gossip, v->arriving.line);
     buf_fini(&v->arriving.head);
-    buf_fini(&v->arriving.data);
+    spool_drop(v->arriving.data);
+    v->arriving.data = NULL;
     v->arriving.line = 0;
 }
 
@@ -156,13 +172,16 @@ static void take_letter(struct voter *v, const struct letter *letter) {
             if (c->snapshot_line == letter->line) snapshots_end_shipping(v, c);
         if (letter->line == v->arriving.line) end_arriving(v);
     } else if (letter->line > v->arriving.newest) {
+        struct spool_config config = voter_spool_config(v);
+        config.name = RAFT_LOG_FILE ".received";
         end_arriving(v);
+        v->arriving.data = spool_new(&config);
         v->arriving.newest = v->arriving.line = letter->line;
         v->arriving.node = letter->node;
         v->arriving.length = unpack_number(&u);
         buf_put_bytes(&v->arriving.head, u.rest);
     } else if (letter->line == v->arriving.line) {
-        snapshot_append(&v->arriving.data, v->arriving.length, letter->bytes);
+        if (v->arriving.head.len) spool_append(v->arriving.data, letter->bytes); /* else it is installed, and must not change */
     } else {
         gossip_line_close(v->config.gossip, letter->line);
     }
@@ -170,9 +189,9 @@ static void take_letter(struct voter *v, const struct letter *letter) {
 
 static void install(struct voter *v) {
     struct buf head = v->arriving.head;
-    if (head.len && v->arriving.data.len >= v->arriving.length && !v->disk.is_outdated) {
+    if (head.len && spool_bytes(v->arriving.data) >= v->arriving.length && !v->disk.is_outdated) {
         v->arriving.head = (struct buf){0};
-        message_take(v, v->arriving.node, buf_bytes(&head), &v->arriving.data);
+        message_take(v, v->arriving.node, buf_bytes(&head), v->arriving.data);
         buf_fini(&head);
     }
     if (!v->arriving.head.len && !v->raft.installs) end_arriving(v);

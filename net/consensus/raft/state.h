@@ -15,9 +15,9 @@ struct raft_peer {
     uint64_t node;
     uint64_t line_out, line_in; /* 0: none */
     uint64_t snapshot_line;     /* on which it gets `snapshot`; 0: none */
-    struct blob *snapshot;
+    struct spool *snapshot;
     uint64_t snapshot_index;
-    size_t shipped;
+    size_t shipped; /* chunks */
     int64_t trip_us;   /* timeouts.c */
     bool has_pre_vote; /* timeouts.c: it got this voter's pre-vote since the last vote or heartbeat */
     struct {
@@ -94,11 +94,12 @@ struct voter {
     struct {
         uint64_t line;   /* 0: no snapshot is arriving */
         struct buf head; /* a message of messages.c */
-        struct buf data;
+        struct spool *data;
         uint64_t node, length, newest; /* newest: the highest line number so far */
     } arriving;                        /* snapshots.c */
     struct {
         bool is_there, is_wanted;
+        uint64_t kept; /* see voter_keep_log */
         struct raft_log_snapshot snapshot;
     } offer; /* snapshots.c */
 
@@ -146,7 +147,7 @@ void membership_now(const struct voter *v, struct membership *out); /* committed
 struct raft_peer *peer_of(struct voter *v, uint64_t node);
 void message_pack(const struct voter *v, const struct raft_message *message, struct buf *out);
 void message_send(struct voter *v, uint64_t node, struct bytes message);
-void message_take(struct voter *v, uint64_t node, struct bytes message, struct buf *snapshot_data); /* the last may be NULL */
+void message_take(struct voter *v, uint64_t node, struct bytes message, struct spool *snapshot_data); /* the last may be NULL */
 void messages_take_letters(struct voter *v);
 void peers_forget(struct voter *v);
 
@@ -172,7 +173,7 @@ int64_t snapshots_tick(struct voter *v); /* returns when to call again */
 bool snapshot_is_wanted(const struct voter *v);
 void snapshots_forget(struct voter *v);
 
-/* footprint.c: counts and limits the memory of the log and the snapshots. UINT64_MAX: no limit. */
+/* footprint.c: counts and limits the memory of the log. */
 void footprint_count(struct voter *v);
 uint64_t footprint_log_bytes_max(const struct voter *v);      /* after the snapshot */
 uint64_t footprint_catch_up_bytes_max(const struct voter *v); /* of the log that is kept for a voter that catches up */

@@ -28,13 +28,15 @@ struct voter_view voter_look(struct voter *v) {
     return view;
 }
 
-uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposal) {
+/* `ends`: whether these bytes begin and end their proposal. `after`: the entry that they must follow, or 0. */
+static uint64_t submit(struct voter *v, uint64_t leadership, struct bytes proposal, unsigned ends, uint64_t after) {
     uint64_t index = 0;
     voter_lock(v);
+    if (after && after != raft_log_last(&v->raft_log)) proposal.len = 0;
     for (size_t at = 0, len; leadership == v->leadership && at < proposal.len; at += len) {
         len = proposal.len - at < v->config.piece_bytes ? proposal.len - at : v->config.piece_bytes;
         struct buf piece = {.data = mem_alloc(len + 1), .cap = len + 1};
-        buf_put_byte(&piece, (at ? 0 : PROPOSAL_FIRST) | (at + len == proposal.len ? PROPOSAL_LAST : 0));
+        buf_put_byte(&piece, (uint8_t)((at ? 0 : ends & PROPOSAL_FIRST) | (at + len == proposal.len ? ends & PROPOSAL_LAST : 0)));
         buf_put(&piece, proposal.data + at, len);
         if (!(index = consensus_submit(v, RAFT_COMMAND, &piece))) break;
     }
@@ -46,6 +48,37 @@ uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposa
     return index;
 }
 
+uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposal) {
+    return submit(v, leadership, proposal, PROPOSAL_FIRST | PROPOSAL_LAST, 0);
+}
+
+uint64_t voter_submit_spool(struct voter *v, uint64_t leadership, struct spool *proposal) {
+    struct buf chunk = {0};
+    uint64_t index = 0;
+    for (size_t i = 0, count = spool_chunks(proposal); i < count && (index || !i); i++, chunk.len = 0) {
+        unsigned ends = (i ? 0U : PROPOSAL_FIRST) | (i + 1 < count ? 0U : PROPOSAL_LAST);
+        index = spool_read(proposal, i, &chunk) ? submit(v, leadership, buf_bytes(&chunk), ends, index) : 0;
+    }
+    buf_fini(&chunk);
+    return index;
+}
+
+bool voter_read_pieces(struct voter *v, uint64_t epoch, uint64_t *index, void (*take)(void *arg, struct bytes piece), void *arg) {
+    pthread_mutex_lock(&v->lock);
+    uint64_t last = epoch == v->epoch && *index >= v->raft_log.before ? raft_log_find_proposal(&v->raft_log, v->commit, index) : 0;
+    size_t count = last ? last - *index : 0;
+    struct blob **pieces = mem_alloc(count * sizeof(struct blob *));
+    for (size_t i = 0; i < count; i++) pieces[i] = blob_keep(raft_log_at(&v->raft_log, ++*index)->data);
+    pthread_mutex_unlock(&v->lock);
+    for (size_t i = 0; i < count; i++) {
+        struct bytes piece = blob_bytes(pieces[i]);
+        take(arg, bytes_of(piece.data + 1, piece.len - 1));
+        blob_drop(pieces[i]);
+    }
+    mem_free(pieces);
+    return last;
+}
+
 bool voter_read(struct voter *v, uint64_t epoch, uint64_t *index, struct buf *proposal) {
     pthread_mutex_lock(&v->lock);
     bool is_read = epoch == v->epoch && *index >= v->raft_log.before && raft_log_read_proposal(&v->raft_log, v->commit, index, proposal);
@@ -53,9 +86,9 @@ bool voter_read(struct voter *v, uint64_t epoch, uint64_t *index, struct buf *pr
     return is_read;
 }
 
-struct blob *voter_snapshot(struct voter *v, uint64_t *epoch, uint64_t *index) {
+struct spool *voter_snapshot(struct voter *v, uint64_t *epoch, uint64_t *index) {
     pthread_mutex_lock(&v->lock);
-    struct blob *data = blob_keep(v->raft_log.snapshot.data);
+    struct spool *data = spool_keep(v->raft_log.snapshot.data);
     *epoch = v->epoch;
     *index = v->raft_log.snapshot.index;
     pthread_mutex_unlock(&v->lock);
@@ -197,7 +230,8 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error) {
     v->config = *config;
     v->node = gossip_self(config->gossip).node;
     v->epoch = 1;
-    v->disk.file = (struct raft_log_file){.disk = config->disk, .cluster = config->cluster};
+    v->disk.file =
+        (struct raft_log_file){.disk = config->disk, .cluster = config->cluster, .memory_bytes = voter_spool_config(v).memory_bytes};
     pthread_mutex_init(&v->lock, NULL);
     mailbox_init(&v->mail, config->gossip, config->own);
     mailbox_init(&v->snapshot_mail, config->gossip, config->own);

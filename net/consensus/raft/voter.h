@@ -18,12 +18,11 @@ struct voter_config {
     uint64_t cluster;  /* a hash of the cluster's name */
     unsigned founders; /* the option `voters` */
     unsigned election_ms;
-    uint64_t log_bytes;       /* a longer log is compacted once it also exceeds the snapshot. As many bytes are kept before the snapshot */
-    size_t piece_bytes;       /* longer proposals take several entries, so that heartbeats pass between them */
+    uint64_t log_bytes; /* a longer log is compacted once it also exceeds half of the keys. As many bytes are kept before the snapshot */
+    size_t piece_bytes; /* longer proposals take several entries, so that heartbeats pass between them */
     struct waker own, reader; /* for the thread of voter_step, and for the one that follows voter_look */
     struct gossip *group;     /* the gossip of this node's data, which has the time and the format level */
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
-    bool has_store;
     bool voter_only; /* the node holds no merged keys */
     struct waker writer;
 };
@@ -52,14 +51,21 @@ struct voter_view voter_look(struct voter *v);
 
 /* Appends a proposal to the log, and returns the index of its last entry. 0: the leadership is over, and the proposal may or may not be committed. */
 uint64_t voter_submit(struct voter *v, uint64_t leadership, struct bytes proposal);
+/* As voter_submit, for a proposal that is not in memory. 0 also if it cannot be read, or if another entry has come in between. */
+uint64_t voter_submit_spool(struct voter *v, uint64_t leadership, struct spool *proposal);
 /* Replaces *proposal by the next committed proposal after *index, and moves *index to its end. False: there is none yet, or the epoch is over, or
  * *index is before view.before. *index may have moved over entries without a proposal. */
 bool voter_read(struct voter *v, uint64_t epoch, uint64_t *index, struct buf *proposal);
+/* As voter_read, but passes the proposal to `take` in pieces, without a copy. */
+bool voter_read_pieces(struct voter *v, uint64_t epoch, uint64_t *index, void (*take)(void *arg, struct bytes piece), void *arg);
 /* Returns a reference to the snapshot's data, which is NULL for an empty one, and sets the epoch and the index that it has. */
-struct blob *voter_snapshot(struct voter *v, uint64_t *epoch, uint64_t *index);
-/* Takes *data as the state after the entry `index`, when that is committed. A leader passes its leadership if it may not be yet; others pass 0. */
-void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t leadership, uint64_t index, struct buf *data);
-void voter_want_snapshot(struct voter *v); /* requests a snapshot although the log is short */
+struct spool *voter_snapshot(struct voter *v, uint64_t *epoch, uint64_t *index);
+/* Takes the reference to `data` as the state after the entry `index`, when that is committed. A leader passes its leadership if it may not be yet; others pass 0. */
+void voter_offer_snapshot(struct voter *v, uint64_t epoch, uint64_t leadership, uint64_t index, struct spool *data);
+struct spool_config voter_spool_config(const struct voter *v);  /* for the one thread that makes snapshots */
+void voter_keep_log(struct voter *v, uint64_t index);           /* keeps the entries after it, as for a voter that catches up; 0: none */
+void voter_want_snapshot(struct voter *v);                      /* requests a snapshot although the log is short */
+void voter_want_snapshot_with(struct voter *v, uint64_t index); /* unless the newest one has this entry */
 /* Sets the summary and the rule that this voter announces. The rule must be committed. */
 void voter_tell(struct voter *v, const struct summary *summary, uint64_t rule_index, struct bytes rule);
 /* The log has an entry that cannot be applied. This voter takes no further part until it starts again. */
