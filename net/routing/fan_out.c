@@ -218,7 +218,7 @@ static bool needs_second_round(const struct call *call, const struct fan_out_sta
 static void park(struct call *call, struct fan_out_state *st) {
     struct fan_out_state *kept = wait_keep(call->session, &FAN_OUT);
     if (kept != st) *kept = *st;
-    if (routing_has_pending(call->session)) forward_park(call->session, call->argv, call->argc);
+    if (routing_has_pending(call->session) && !call->session->wait.parked) forward_park(call->session, call->argv, call->argc);
 }
 
 /* With an older map than the writer's, a read would go to the key's old group. That group answers from a frozen copy, or asks a node that
@@ -319,4 +319,12 @@ void fan_out_resume(struct call *call) {
 struct bytes fan_out_others(const struct call *call) {
     const struct fan_out_state *st = wait_state(call->session, &FAN_OUT);
     return st ? buf_bytes(&st->sum) : (struct bytes){0};
+}
+
+void fan_out_ask_leader(struct call *call, const struct bytes *argv, size_t argc) {
+    struct fan_out_state *st = wait_state(call->session, &FAN_OUT);
+    st->sum.len = 0;
+    call->session->wait.begun = false; /* so that only the reply wakes the client */
+    forward_part(call, DESTINATION_LEADER, argv, argc, true);
+    park(call, st);
 }

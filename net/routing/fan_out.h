@@ -17,5 +17,7 @@ void fan_out_begin(struct call *call, enum key_kinds kinds);
 bool fan_out_has_begun(const struct session *s);
 void fan_out_resume(struct call *call);               /* call when all replies have come, or to retry the local part */
 struct bytes fan_out_others(const struct call *call); /* for the local handler: the merged replies of the other destinations */
+/* For the local handler: parks the client until the reply to this request has replaced those replies. */
+void fan_out_ask_leader(struct call *call, const struct bytes *argv, size_t argc);
 
 #endif

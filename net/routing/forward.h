@@ -40,6 +40,7 @@ struct session_routing {
     bool closes;          /* close the connection after the batch's replies */
     struct user *user;    /* the user that `rules` describes */
     struct buf rules;
+    struct spool *export; /* of a remote session: the decided keys that SYNC has yet to fetch */
 };
 
 static inline struct session_routing *session_routing(struct session *s) {

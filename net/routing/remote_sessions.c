@@ -152,6 +152,7 @@ static void remote_free(struct downstreams *peers, struct remote *v) {
     fifo_remove(&v->downstream->queue, &v->queued);
     request_finish(v->session);
     if (v->session->unsettled.listed) downstreams_commit(peers);
+    spool_drop(v->session->routing->export);
     session_free(v->session);
     while (v->first) drop_first(peers, v);
     forget_user(v);

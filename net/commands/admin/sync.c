@@ -6,7 +6,7 @@
  * never in memory. Both passes fetch evicted values. A failure in the first pass is an error. In the second one no reply fits any more: the
  * connection closes without the mark, and the log file has the reason.
  *
- * The decided keys come from the leader in one piece, before the first pass, and are the last ones of the file. */
+ * The decided keys are exported by the leader before the first pass (sync_decided.h), and are the last ones of the file. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -15,6 +15,7 @@
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"
 #include "net/node/tier/tier.h"
+#include "net/commands/admin/sync_decided.h"
 #include "net/routing/fan_out.h"
 #include "net/routing/forward.h"
 #include "persist/rdb/export.h"
@@ -48,6 +49,10 @@ static const char *take_wish(struct bytes name, struct bytes value, unsigned *wi
 
 /* REPLCONF [option value ...] */
 static void cmd_replconf(struct call *call) {
+    if (session_remote(call->session) && call->argc == 3 && bytes_is(call->argv[1], "decided-page")) {
+        sync_decided_page(call);
+        return;
+    }
     unsigned wishes = call->session->sync_wishes;
     const char *error = call->argc % 2 ? NULL : "ERR syntax error";
     for (size_t i = 1; i < call->argc && !error; i += 2) error = take_wish(call->argv[i], call->argv[i + 1], &wishes);
@@ -61,8 +66,10 @@ static void cmd_replconf(struct call *call) {
 
 struct sync {
     struct rdb_export export;
+    struct sync_decided decided;
     enum { SYNC_LOOKS, SYNC_SENDS, SYNC_SENT } stage;
     bool has_libraries; /* this pass has taken them */
+    bool has_reply;     /* the file has the leader's last reply */
     uint32_t shard;
     uint32_t self;    /* this node's replica; changes when the node drops its data */
     int64_t moved_us; /* time of the last progress */
@@ -150,37 +157,8 @@ static bool is_pass_done(const struct call *call, const struct sync *sync) {
     return sync->has_libraries && sync->shard == call->node->shard_count;
 }
 
-/* At the leader. The reply is a plus sign, and then the version, the number of keys, and the keys, packed as core/pack.h says. */
-static void give_decided(struct call *call) {
-    struct node *node = call->node;
-    struct rdb_export export = {.replicas = node->replicas, .order = databases_order(&node->databases), .now_ms = call->now_ms};
-    struct buf keys = {0}, some = {0};
-    enum rdb_progress progress = RDB_GOES_ON;
-    shard_lock(node->shards[0]);
-    for (; progress == RDB_GOES_ON; some.len = 0) {
-        progress = rdb_export_keys(&export, node->shards[0], &some);
-        buf_put_bytes(&keys, buf_bytes(&some));
-    }
-    shard_unlock(node->shards[0]);
-    if (progress == RDB_SHARD_DONE) {
-        buf_put_byte(call->out, '+');
-        pack_number(call->out, export.version);
-        pack_number(call->out, export.keys);
-        pack_text(call->out, buf_bytes(&keys));
-    } else {
-        resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know");
-    }
-    buf_fini(&keys);
-    buf_fini(&some);
-}
-
 static void take_decided(const struct call *call, struct sync *sync, struct buf *out) {
-    struct bytes part = fan_out_others(call);
-    if (!part.len || call->session->sync_wishes & WISH_NO_KEYS) return;
-    struct unpacker u = {bytes_of(part.data + 1, part.len - 1), false};
-    unsigned version = (unsigned)unpack_at_most(&u, UINT8_MAX);
-    uint64_t count = unpack_number(&u);
-    rdb_export_keys_of(&sync->export, version, count, unpack_text(&u), out);
+    if (!(call->session->sync_wishes & WISH_NO_KEYS)) sync_decided_take(call, &sync->decided, &sync->export, out);
 }
 
 static bool is_decided(const void *rule, unsigned database, struct bytes name) { return rule_kind(rule, database, name) == KEYS_DECIDED; }
@@ -196,8 +174,20 @@ static void begin_file(const struct call *call, struct sync *sync) {
     sync->has_libraries = false;
 }
 
+/* Output would be held behind a forwarded request, so a call either takes a reply or asks for the next. Returns false after the last. */
+static bool adds_decided(struct call *call, struct sync *sync) {
+    if (sync->has_reply && sync->decided.asked == sync->decided.pages) return false;
+    if (sync->has_reply) {
+        sync_decided_ask(call, &sync->decided);
+    } else {
+        take_decided(call, sync, call->out);
+        call_park(call, &SYNC, sync->moved_us = call->mono_us);
+    }
+    sync->has_reply = !sync->has_reply;
+    return true;
+}
+
 static void end_file(const struct call *call, struct sync *sync) {
-    take_decided(call, sync, call->out);
     rdb_export_end(&sync->export, call->out);
     buf_put_str(call->out, sync->mark);
     sync->stage = SYNC_SENT;
@@ -217,11 +207,11 @@ static void go_on(struct call *call, struct sync *sync) {
     size_t before = call->out->len;
     bool waits = before >= RDB_EXPORT_BYTES;
     sync->export.now_ms = call->now_ms;
-    if (!error && is_pass_done(call, sync) && sync->stage == SYNC_SENDS) {
-        end_file(call, sync);
+    if (!error && !waits && is_pass_done(call, sync) && sync->stage == SYNC_SENDS) {
+        if (!adds_decided(call, sync)) end_file(call, sync);
         return;
     }
-    if (!error && is_pass_done(call, sync)) begin_file(call, sync);
+    if (!error && is_pass_done(call, sync) && sync->stage == SYNC_LOOKS) begin_file(call, sync);
     for (bool more = !error && !waits; more;) {
         error = step(call, sync, &waits);
         if (!waits || call->out->len > before) sync->moved_us = call->mono_us;
@@ -254,7 +244,7 @@ static void cmd_sync(struct call *call) {
     if (error) {
         resp_error(call->out, error);
     } else if (session_remote(call->session)) {
-        give_decided(call);
+        sync_decided_export(call);
     } else if (sync) {
         go_on(call, sync);
     } else {

@@ -17,7 +17,7 @@ struct raft_peer {
     uint64_t snapshot_line;     /* on which it gets `snapshot`; 0: none */
     struct spool *snapshot;
     uint64_t snapshot_index;
-    size_t shipped; /* chunks */
+    size_t shipped;    /* chunks */
     int64_t trip_us;   /* timeouts.c */
     bool has_pre_vote; /* timeouts.c: it got this voter's pre-vote since the last vote or heartbeat */
     struct {

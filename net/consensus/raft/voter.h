@@ -23,7 +23,7 @@ struct voter_config {
     struct waker own, reader; /* for the thread of voter_step, and for the one that follows voter_look */
     struct gossip *group;     /* the gossip of this node's data, which has the time and the format level */
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
-    bool voter_only; /* the node holds no merged keys */
+    bool voter_only;          /* the node holds no merged keys */
     struct waker writer;
 };
 #define VOTER_LOG_BYTES (8U << 20)
